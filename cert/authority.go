@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// backdate is how far in the past a new certificate's validity starts, to allow for clocks that are behind.
+// backdate is how far in the past a new certificate's validity starts, to allow for clocks that are
+// behind.
 const backdate = 5 * time.Minute
 
 // Authority is a certificate authority (CA).
@@ -27,7 +28,8 @@ type Authority struct {
 // Pair is a PEM-encoded certificate and its private key.
 type Pair struct{ Cert, Key []byte }
 
-// NewAuthority creates a self-signed CA that expires valid after now. It also returns the CA's certificate and key.
+// NewAuthority creates a self-signed CA that expires valid after now. It also returns the CA's
+// certificate and key.
 func NewAuthority(name string, now time.Time, valid time.Duration) (*Authority, Pair, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: name},

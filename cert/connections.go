@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// clientConn is an accepted connection. If the client presents a certificate, the connection is closed when that certificate expires
-// or its CA is removed. TLS itself verifies certificates only during the handshake.
+// clientConn is an accepted connection. If the client presents a certificate, the connection is
+// closed when that certificate expires or its CA is removed. TLS itself verifies certificates only
+// during the handshake.
 type clientConn struct {
 	net.Conn
 	files *Files
@@ -31,7 +32,8 @@ func (f *Files) track(conn net.Conn) net.Conn {
 	return c
 }
 
-// recordChain stores the certificate chain that a client presented, if its connection is tracked and still open.
+// recordChain stores the certificate chain that a client presented, if its connection is tracked
+// and still open.
 func (f *Files) recordChain(conn net.Conn, chain []*x509.Certificate) {
 	if s, ok := conn.(*sniffed); ok {
 		conn = s.Conn
@@ -44,7 +46,8 @@ func (f *Files) recordChain(conn net.Conn, chain []*x509.Certificate) {
 	}
 }
 
-// closeUntrusted closes the connections whose certificates would fail a new handshake. Each distinct chain is verified once.
+// closeUntrusted closes the connections whose certificates would fail a new handshake. Each
+// distinct chain is verified once.
 func (f *Files) closeUntrusted(log *slog.Logger) {
 	chains, conns := map[string][]*x509.Certificate{}, map[string][]*clientConn{}
 	f.clientsMu.Lock()

@@ -15,8 +15,8 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// Config names a program's certificate files, all of which are optional. A client without Cert and Key presents no certificate, and a
-// client without CA trusts the system's CAs.
+// Config names a program's certificate files, all of which are optional. A client without Cert and
+// Key presents no certificate, and a client without CA trusts the system's CAs.
 type Config struct {
 	Cert, Key string // PEM files with the program's certificate chain and its private key
 	CA        string // PEM file with the CAs that sign peers' certificates; it has several during a CA rotation
@@ -46,7 +46,8 @@ type state struct {
 // Open loads the files in cfg.
 func Open(cfg Config) (*Files, error) { return open(cfg, false) }
 
-// OpenMember reads the files of a cluster member. Both it and every later Reload reject a certificate that other members would reject.
+// OpenMember reads the files of a cluster member. Both it and every later Reload reject a
+// certificate that other members would reject.
 func OpenMember(cfg Config) (*Files, error) { return open(cfg, true) }
 
 func open(cfg Config, member bool) (*Files, error) {
@@ -60,8 +61,9 @@ func open(cfg Config, member bool) (*Files, error) {
 	return f, nil
 }
 
-// Reload reads the files again and reports whether their contents changed. If the files are invalid or inconsistent, for example because a
-// new certificate was written before its key, it returns an error and keeps the previous contents.
+// Reload reads the files again and reports whether their contents changed. If the files are invalid
+// or inconsistent, for example because a new certificate was written before its key, it returns an
+// error and keeps the previous contents.
 func (f *Files) Reload() (bool, error) {
 	var content [3][]byte
 	for i, name := range []string{f.cfg.Cert, f.cfg.Key, f.cfg.CA} {
@@ -150,8 +152,9 @@ func (f *Files) checkMember(text []byte, roots *x509.CertPool) error {
 	return nil
 }
 
-// Watch reloads the files at the given interval and on each signal from asked, until ctx is cancelled. If a reload fails, it logs the error
-// and keeps the previous contents. After each reload, it closes the client connections whose certificates are no longer trusted.
+// Watch reloads the files at the given interval and on each signal from asked, until ctx is
+// cancelled. If a reload fails, it logs the error and keeps the previous contents. After each
+// reload, it closes the client connections whose certificates are no longer trusted.
 func (f *Files) Watch(ctx context.Context, every time.Duration, asked <-chan os.Signal, log *slog.Logger) {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
@@ -191,6 +194,6 @@ func (f *Files) Changed() <-chan struct{} {
 	return f.changed
 }
 
-// Ends returns the expiry of the program's certificate or of the longest-lived CA, whichever is earlier. It returns the zero time if
-// neither is configured.
+// Ends returns the expiry of the program's certificate or of the longest-lived CA, whichever is
+// earlier. It returns the zero time if neither is configured.
 func (f *Files) Ends() time.Time { return f.current().expiry }

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// Credentials returns gRPC client credentials that reload the files before each handshake. If the reload fails, the handshake uses the
-// previous contents.
+// Credentials returns gRPC client credentials that reload the files before each handshake. If the
+// reload fails, the handshake uses the previous contents.
 func (f *Files) Credentials() credentials.TransportCredentials {
 	return &transport{credentials.NewTLS(f.Client(nil)), func() *tls.Config {
 		_, _ = f.Reload()

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// MemberURI is the URI that identifies a member certificate. The Raft port accepts no other certificates.
+// MemberURI is the URI that identifies a member certificate. The Raft port accepts no other
+// certificates.
 const MemberURI = "urn:rowlock:member"
 
 // clientURI is the prefix of the URI in a client certificate. The client's name follows it.
@@ -17,14 +18,15 @@ const clientURI = "urn:rowlock:client:"
 // clientName matches valid client names.
 var clientName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
 
-// Identity identifies the holder of a certificate. The zero value means that the certificate has no Rowlock identity.
+// Identity identifies the holder of a certificate. The zero value means that the certificate has no
+// Rowlock identity.
 type Identity struct {
 	Member bool
 	Client string // the client's name, if any
 }
 
-// Of returns the identity in a certificate's URIs. It rejects a certificate with more than one identity, because different readers could
-// choose different ones.
+// Of returns the identity in a certificate's URIs. It rejects a certificate with more than one
+// identity, because different readers could choose different ones.
 func Of(c *x509.Certificate) (Identity, error) {
 	var id Identity
 	stated := 0

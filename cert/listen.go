@@ -15,22 +15,25 @@ import (
 )
 
 const (
-	// handshakeByte is the first byte of every TLS connection. No plaintext Rowlock protocol starts with it.
+	// handshakeByte is the first byte of every TLS connection. No plaintext Rowlock protocol starts
+	// with it.
 	handshakeByte = 0x16
-	// firstByteTimeout limits the wait for a connection's first byte, which shows whether it uses TLS.
+	// firstByteTimeout limits the wait for a connection's first byte, which shows whether it uses
+	// TLS.
 	firstByteTimeout = 10 * time.Second
 	// maxSniffing limits the number of connections that are waiting for their first byte.
 	maxSniffing = 1024
 )
 
-// inProcessNetwork is the network name of gRPC's bufconn. Such connections, like the HTTP gateway's, never leave the process.
+// inProcessNetwork is the network name of gRPC's bufconn. Such connections, like the HTTP
+// gateway's, never leave the process.
 const inProcessNetwork = "bufconn"
 
 // ErrPlaintext is returned for a connection that does not use TLS when TLS is required.
 var ErrPlaintext = errors.New("this server requires TLS, but the connection is not encrypted")
 
-// Sniff reads the first byte of an accepted connection and reports whether it starts a TLS handshake. The returned connection yields that
-// byte again.
+// Sniff reads the first byte of an accepted connection and reports whether it starts a TLS
+// handshake. The returned connection yields that byte again.
 func Sniff(c net.Conn) (net.Conn, bool, error) {
 	var first [1]byte
 	for {
@@ -70,8 +73,8 @@ func (s *sniffed) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// Either returns a listener that accepts both TLS and plaintext connections, for use while a cluster enables TLS. It returns TLS
-// connections as *tls.Conn.
+// Either returns a listener that accepts both TLS and plaintext connections, for use while a
+// cluster enables TLS. It returns TLS connections as *tls.Conn.
 func Either(l net.Listener, config *tls.Config) net.Listener {
 	e := &dualListener{Listener: l, config: config, ready: make(chan net.Conn), sniffing: make(chan struct{}, maxSniffing), closed: make(chan struct{})}
 	go e.run()
@@ -149,8 +152,8 @@ func (e *dualListener) Close() error {
 	return err
 }
 
-// ServerCredentials returns credentials for a gRPC server. If required is set, TLS clients must present a certificate. If plaintext is set,
-// connections without TLS are also accepted.
+// ServerCredentials returns credentials for a gRPC server. If required is set, TLS clients must
+// present a certificate. If plaintext is set, connections without TLS are also accepted.
 func (f *Files) ServerCredentials(required, plaintext bool) credentials.TransportCredentials {
 	return &serverTransport{TransportCredentials: credentials.NewTLS(f.Server(required, nil, "h2")), files: f, plaintext: plaintext}
 }
@@ -161,7 +164,8 @@ type serverTransport struct {
 	plaintext bool
 }
 
-// ServerHandshake implements credentials.TransportCredentials. gRPC sets the deadline for the handshake.
+// ServerHandshake implements credentials.TransportCredentials. gRPC sets the deadline for the
+// handshake.
 func (t *serverTransport) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if c.LocalAddr().Network() == inProcessNetwork {
 		return insecure.NewCredentials().ServerHandshake(c)

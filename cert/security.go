@@ -13,15 +13,16 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// Security is a member's TLS configuration. A nil *Security is valid, and means that connections are neither encrypted nor authenticated by
-// certificates.
+// Security is a member's TLS configuration. A nil *Security is valid, and means that connections
+// are neither encrypted nor authenticated by certificates.
 type Security struct {
-	// Files holds the member's certificate and the CAs that sign member and client certificates. Connections between members require a
-	// certificate with the URI MemberURI.
+	// Files holds the member's certificate and the CAs that sign member and client certificates.
+	// Connections between members require a certificate with the URI MemberURI.
 	Files *Files
 	// Clients requires clients to present a certificate.
 	Clients bool
-	// Plaintext also allows incoming and outgoing connections without TLS, so that a running cluster can enable TLS one member at a time.
+	// Plaintext also allows incoming and outgoing connections without TLS, so that a running
+	// cluster can enable TLS one member at a time.
 	Plaintext bool
 }
 
@@ -33,8 +34,8 @@ func (s *Security) Credentials() credentials.TransportCredentials {
 	return s.Files.ServerCredentials(s.Clients, s.Plaintext)
 }
 
-// Listen wraps the HTTP server's listener with TLS. It does not require client certificates, because health probes have none. The server's
-// handler must enforce s.Clients.
+// Listen wraps the HTTP server's listener with TLS. It does not require client certificates,
+// because health probes have none. The server's handler must enforce s.Clients.
 func (s *Security) Listen(l net.Listener) net.Listener {
 	if s == nil {
 		return l
@@ -47,8 +48,8 @@ func (s *Security) Listen(l net.Listener) net.Listener {
 	return tls.NewListener(l, config)
 }
 
-// Peer returns the credentials for requests to other members. The caller should try them in order, and continue with the next only if
-// SpeaksPlain reports true for the error.
+// Peer returns the credentials for requests to other members. The caller should try them in order,
+// and continue with the next only if SpeaksPlain reports true for the error.
 func (s *Security) Peer() []credentials.TransportCredentials {
 	switch {
 	case s == nil:
@@ -59,14 +60,15 @@ func (s *Security) Peer() []credentials.TransportCredentials {
 	return []credentials.TransportCredentials{s.Files.PeerCredentials()}
 }
 
-// SpeaksPlain reports whether a handshake error indicates that the peer does not use TLS, as opposed to a rejected certificate.
+// SpeaksPlain reports whether a handshake error indicates that the peer does not use TLS, as
+// opposed to a rejected certificate.
 func SpeaksPlain(err error) bool {
 	var record tls.RecordHeaderError
 	return errors.As(err, &record) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// FromMember returns an error unless the caller of a gRPC handler presented a member certificate. It accepts every caller if TLS is off or
-// plaintext is allowed.
+// FromMember returns an error unless the caller of a gRPC handler presented a member certificate.
+// It accepts every caller if TLS is off or plaintext is allowed.
 func (s *Security) FromMember(ctx context.Context) error {
 	if s == nil || s.Plaintext {
 		return nil
@@ -79,8 +81,8 @@ func (s *Security) FromMember(ctx context.Context) error {
 	return errors.New("this method requires a member certificate, but the caller presented none")
 }
 
-// ShownBy returns the identity in the verified certificate of a connection's peer. It returns the zero Identity if there is no such
-// certificate or its identity is invalid.
+// ShownBy returns the identity in the verified certificate of a connection's peer. It returns the
+// zero Identity if there is no such certificate or its identity is invalid.
 func ShownBy(info credentials.AuthInfo) Identity {
 	t, ok := info.(credentials.TLSInfo)
 	if !ok || len(t.State.VerifiedChains) == 0 {

@@ -7,7 +7,8 @@ import (
 	"fmt"
 )
 
-// Admit decides whether the holder of a verified certificate may connect. It returns an error to reject the connection.
+// Admit decides whether the holder of a verified certificate may connect. It returns an error to
+// reject the connection.
 type Admit func(*x509.Certificate) error
 
 // Members is an Admit function that accepts only member certificates.
@@ -22,9 +23,10 @@ func Members(c *x509.Certificate) error {
 	return nil
 }
 
-// Server returns a server configuration that uses the current certificate and CAs for each handshake. Client certificates are verified if a
-// CA is configured. If required is set, clients must present a certificate. admit, which may be nil, can reject a verified certificate.
-// protocols lists the ALPN protocols, such as h2.
+// Server returns a server configuration that uses the current certificate and CAs for each
+// handshake. Client certificates are verified if a CA is configured. If required is set, clients
+// must present a certificate. admit, which may be nil, can reject a verified certificate. protocols
+// lists the ALPN protocols, such as h2.
 func (f *Files) Server(required bool, admit Admit, protocols ...string) *tls.Config {
 	base := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: protocols}
 	base.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -56,8 +58,9 @@ func (f *Files) Server(required bool, admit Admit, protocols ...string) *tls.Con
 	return base
 }
 
-// Client returns a client configuration with the current certificate and CAs. It does not follow later reloads, so call Client for each
-// connection. The server's certificate must be valid for the dialed host. admit may be nil.
+// Client returns a client configuration with the current certificate and CAs. It does not follow
+// later reloads, so call Client for each connection. The server's certificate must be valid for the
+// dialed host. admit may be nil.
 func (f *Files) Client(admit Admit) *tls.Config {
 	s := f.current()
 	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: s.roots}
@@ -70,9 +73,10 @@ func (f *Files) Client(admit Admit) *tls.Config {
 	return config
 }
 
-// Peer returns the configuration for one connection to another member. The peer must present a trusted member certificate, but its host
-// names are not checked, so that all members can share one certificate and can change addresses. This does not let one member be mistaken
-// for another, because each request identifies its recipient.
+// Peer returns the configuration for one connection to another member. The peer must present a
+// trusted member certificate, but its host names are not checked, so that all members can share one
+// certificate and can change addresses. This does not let one member be mistaken for another,
+// because each request identifies its recipient.
 func (f *Files) Peer() *tls.Config {
 	config := f.Client(nil)
 	config.InsecureSkipVerify = true // This skips the host name check. VerifyConnection verifies the chain.
@@ -85,8 +89,9 @@ func (f *Files) Peer() *tls.Config {
 	return config
 }
 
-// Trusts verifies the peer's certificate of an open connection against the current CAs and the current time. Callers use it to close
-// connections after a certificate expires or its CA is removed.
+// Trusts verifies the peer's certificate of an open connection against the current CAs and the
+// current time. Callers use it to close connections after a certificate expires or its CA is
+// removed.
 func (f *Files) Trusts(c tls.ConnectionState) error {
 	if len(c.PeerCertificates) == 0 {
 		return errors.New("the peer presented no certificate")

@@ -19,8 +19,8 @@ const (
 	BatchEnded  BatchState = "ended"  // closed, and all tasks have ended; retrying a dead letter reverts to BatchClosed
 )
 
-// BatchInfo is a snapshot of a batch. Each task is counted once, in its current state. Times that do not apply are zero, and callbacks that
-// were not configured are nil.
+// BatchInfo is a snapshot of a batch. Each task is counted once, in its current state. Times that
+// do not apply are zero, and callbacks that were not configured are nil.
 type BatchInfo struct {
 	ID         string     `json:"id"`
 	Name       string     `json:"name"`
@@ -39,10 +39,11 @@ type BatchInfo struct {
 	CancelRequested bool `json:"cancel_requested"`
 	// IdleTimeout is the value from NewBatch.
 	IdleTimeout time.Duration `json:"-"` // JSON has idle_timeout_seconds
-	// ExpiresAt is when the batch closes automatically unless a task is added. It is zero if the batch is closed or has waiting or running
-	// tasks.
+	// ExpiresAt is when the batch closes automatically unless a task is added. It is zero if the
+	// batch is closed or has waiting or running tasks.
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
-	// ResultsDropped reports that some finished members have left the history, so their results can no longer be read.
+	// ResultsDropped reports that some finished members have left the history, so their results can
+	// no longer be read.
 	ResultsDropped bool `json:"results_dropped"`
 	// Expired reports that the batch closed automatically, so OnSuccess is not enqueued.
 	Expired    bool           `json:"expired"`
@@ -60,8 +61,9 @@ func (b BatchInfo) MarshalJSON() ([]byte, error) {
 	}{plain(b), b.IdleTimeout.Seconds()})
 }
 
-// BatchCallback is a task that a batch enqueues exactly once. State is waiting, enqueued, retrying or refused. If the callback could not be
-// enqueued, Err is the reason. A retrying callback is tried again at NextAt; a refused one is not.
+// BatchCallback is a task that a batch enqueues exactly once. State is waiting, enqueued, retrying
+// or refused. If the callback could not be enqueued, Err is the reason. A retrying callback is
+// tried again at NextAt; a refused one is not.
 type BatchCallback struct {
 	Queue    string    `json:"queue"`
 	Kind     string    `json:"kind"`
@@ -73,18 +75,20 @@ type BatchCallback struct {
 	NextAt   time.Time `json:"next_at,omitzero"`
 }
 
-// NewBatch describes a batch to create. Callbacks are optional. They cannot belong to a batch or have dependencies, and their payloads are
-// limited to 16 KiB.
+// NewBatch describes a batch to create. Callbacks are optional. They cannot belong to a batch or
+// have dependencies, and their payloads are limited to 16 KiB.
 type NewBatch struct {
 	Name string // human-readable; up to 128 bytes
 	// OnSuccess is enqueued when the batch is closed and all its tasks have completed.
 	OnSuccess *NewTask
 	// OnDeath is enqueued once, on the first dead letter, even if the batch is still open.
 	OnDeath *NewTask
-	// OnComplete is enqueued when the batch is closed and all its tasks have finished, with any outcome.
+	// OnComplete is enqueued when the batch is closed and all its tasks have finished, with any
+	// outcome.
 	OnComplete *NewTask
-	// IdleTimeout closes an open batch when, for this long, it has had no waiting or running tasks and none were added. This enqueues
-	// OnComplete but not OnSuccess. The range is 1 s to 366 days, and the default is 7 days.
+	// IdleTimeout closes an open batch when, for this long, it has had no waiting or running tasks
+	// and none were added. This enqueues OnComplete but not OnSuccess. The range is 1 s to 366
+	// days, and the default is 7 days.
 	IdleTimeout time.Duration
 }
 
@@ -110,8 +114,8 @@ type Batches struct{ service rowlockv1.BatchServiceClient }
 // Batches returns the batch API.
 func (c *Client) Batches() Batches { return Batches{c.batches} }
 
-// Create creates a batch. Add tasks with the InBatch option, then call Close. OnSuccess and OnComplete are enqueued only after the batch is
-// closed.
+// Create creates a batch. Add tasks with the InBatch option, then call Close. OnSuccess and
+// OnComplete are enqueued only after the batch is closed.
 func (b Batches) Create(ctx context.Context, n NewBatch) (*BatchInfo, error) {
 	req := &rowlockv1.CreateBatchRequest{Name: n.Name, RequestId: requestID(ctx), IdleTimeoutSeconds: n.IdleTimeout.Seconds()}
 	req.AddedBy = leaseOf(ctx)
@@ -122,13 +126,15 @@ func (b Batches) Create(ctx context.Context, n NewBatch) (*BatchInfo, error) {
 	return one[BatchInfo](resp.GetBatch(), withOptionNames(err))
 }
 
-// Get returns a batch. It returns ErrNotFound if the batch does not exist, or has finished and is no longer kept (24 h at most).
+// Get returns a batch. It returns ErrNotFound if the batch does not exist, or has finished and is
+// no longer kept (24 h at most).
 func (b Batches) Get(ctx context.Context, id string) (*BatchInfo, error) {
 	resp, err := b.service.GetBatch(ctx, &rowlockv1.GetBatchRequest{Id: id})
 	return one[BatchInfo](resp.GetBatch(), err)
 }
 
-// Page returns up to limit batches (1 to 1,000; default 100), oldest first, and the next cursor, which is empty on the last page.
+// Page returns up to limit batches (1 to 1,000; default 100), oldest first, and the next cursor,
+// which is empty on the last page.
 func (b Batches) Page(ctx context.Context, cursor string, limit int) ([]*BatchInfo, string, error) {
 	resp, err := b.service.ListBatches(ctx, &rowlockv1.ListBatchesRequest{Cursor: cursor, Limit: bounded(limit)})
 	return onePage[BatchInfo](resp.GetBatches(), resp.GetNextCursor(), err)
@@ -145,13 +151,15 @@ func (b Batches) Close(ctx context.Context, id string) (*BatchInfo, error) {
 	return one[BatchInfo](resp.GetBatch(), err)
 }
 
-// Cancel closes a batch and asynchronously cancels its waiting and running tasks. Dead letters are kept.
+// Cancel closes a batch and asynchronously cancels its waiting and running tasks. Dead letters are
+// kept.
 func (b Batches) Cancel(ctx context.Context, id string) (*BatchInfo, error) {
 	resp, err := b.service.CancelBatch(ctx, &rowlockv1.CancelBatchRequest{Id: id, RequestId: requestID(ctx)})
 	return one[BatchInfo](resp.GetBatch(), err)
 }
 
-// Wait returns the batch once it is closed and all its tasks have finished. It polls, backing off to once a second.
+// Wait returns the batch once it is closed and all its tasks have finished. It polls, backing off
+// to once a second.
 func (b Batches) Wait(ctx context.Context, id string) (*BatchInfo, error) {
 	return poll(ctx, func() (*BatchInfo, error) { return b.Get(ctx, id) }, func(info *BatchInfo) bool { return info.State == BatchEnded })
 }

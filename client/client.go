@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Client is a connection to a cluster. It is safe for concurrent use; one Client per process is enough.
+// Client is a connection to a cluster. It is safe for concurrent use; one Client per process is
+// enough.
 type Client struct {
 	config   Config
 	warnings *slog.Logger // Config.Logger, or else the default logger
@@ -66,17 +67,19 @@ func New(config Config) (*Client, error) {
 	return c, nil
 }
 
-// Close closes the connections and waits for background work to stop. Calls in progress fail with ErrClosed, or with ErrUnknownOutcome if a
-// server may have received them.
+// Close closes the connections and waits for background work to stop. Calls in progress fail with
+// ErrClosed, or with ErrUnknownOutcome if a server may have received them.
 func (c *Client) Close() error {
 	c.producer.close()
 	return c.pool.close()
 }
 
-// Conn returns a connection for the generated stubs in package rowlockv1, for RPCs that Client does not wrap. It fails over to the next
-// address when a server is unavailable. Unary RPCs are retried, so set request_id on those that change state. Streams are not retried, but
-// the next stream after an error uses the next address. Cancelling a stream's context with the cause ErrUnavailable counts as such an
-// error.
+// Conn returns a connection for the generated stubs in package rowlockv1, for RPCs that Client does
+// not wrap. It fails over to the next address when a server is unavailable. Unary RPCs are retried,
+// so set request_id on those that change state. Streams are not retried, but the next stream after
+// an error uses the next address. Cancelling a stream's context with the cause ErrUnavailable
+// counts as such an error.
 //
-// Config.Codec applies to unary RPCs, and data that it cannot decode is returned as stored. Streams always carry data as stored.
+// Config.Codec applies to unary RPCs, and data that it cannot decode is returned as stored. Streams
+// always carry data as stored.
 func (c *Client) Conn() grpc.ClientConnInterface { return levelConn{c.pool.withCodec(true), c} }

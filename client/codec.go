@@ -8,27 +8,31 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Codec encodes payloads and results before they are sent to the servers, and decodes them for handlers and readers. Package keyring
-// provides a Codec that encrypts. All programs that enqueue, run or read a cluster's tasks must use the same codec. It must be safe for
-// concurrent use, and is not called for empty data. The size limits of values apply to its output, so a codec can compress a large value
-// or store it elsewhere.
+// Codec encodes payloads and results before they are sent to the servers, and decodes them for
+// handlers and readers. Package keyring provides a Codec that encrypts. All programs that enqueue,
+// run or read a cluster's tasks must use the same codec. It must be safe for concurrent use, and is
+// not called for empty data. The size limits of values apply to its output, so a codec can compress
+// a large value or store it elsewhere.
 //
-// The subject identifies the data as payload:KIND, result:TASK-ID, output:TASK-ID, step:NAME, checkpoint:NAME or signal:NAME, and is the
-// same for Encode and Decode. A codec can detect swapped data by binding it to the subject, for example as a cipher's associated data or a
-// key service's encryption context.
+// The subject identifies the data as payload:KIND, result:TASK-ID, output:TASK-ID, step:NAME,
+// checkpoint:NAME or signal:NAME, and is the same for Encode and Decode. A codec can detect swapped
+// data by binding it to the subject, for example as a cipher's associated data or a key service's
+// encryption context.
 //
-// Decode also receives data that was sent without a codec, and should return it unchanged. Its errors are treated like handler errors:
-// worker.Snooze postpones the task, worker.Permanent dead-letters it, and any other error causes a retry.
+// Decode also receives data that was sent without a codec, and should return it unchanged. Its
+// errors are treated like handler errors: worker.Snooze postpones the task, worker.Permanent
+// dead-letters it, and any other error causes a retry.
 type Codec interface {
 	Encode(ctx context.Context, subject string, data []byte) ([]byte, error)
 	Decode(ctx context.Context, subject string, data []byte) ([]byte, error)
 }
 
-// Codec returns the configured codec. The default is an empty keyring, which encrypts nothing and reports the key ID of encrypted data.
+// Codec returns the configured codec. The default is an empty keyring, which encrypts nothing and
+// reports the key ID of encrypted data.
 func (c *Client) Codec() Codec { return c.config.Codec }
 
-// PayloadSubject returns the codec subject for payloads of a kind. The kind is used because it never changes, and because a task has no ID
-// yet when it is encoded.
+// PayloadSubject returns the codec subject for payloads of a kind. The kind is used because it
+// never changes, and because a task has no ID yet when it is encoded.
 func PayloadSubject(kind string) string { return "payload:" + kind }
 
 // ResultSubject returns the codec subject for a task's result.
@@ -39,8 +43,9 @@ func OutputSubject(taskID string) string { return "output:" + taskID }
 
 type asStored struct{}
 
-// AsStored returns a context in which reads bypass Config.Codec and return payloads and results as stored. Use it to export or compare
-// stored data. WriteJournal requests on Conn also bypass the codec.
+// AsStored returns a context in which reads bypass Config.Codec and return payloads and results as
+// stored. Use it to export or compare stored data. WriteJournal requests on Conn also bypass the
+// codec.
 func AsStored(ctx context.Context) context.Context { return context.WithValue(ctx, asStored{}, true) }
 
 func isAsStored(ctx context.Context) bool { return ctx.Value(asStored{}) != nil }

@@ -75,7 +75,8 @@ func (c *codecConn) entries(ctx context.Context, entries ...*rowlockv1.JournalEn
 	}
 }
 
-// usesCodec reports whether an entry has data that passes through the codec. The servers write the value of a race, so it does not.
+// usesCodec reports whether an entry has data that passes through the codec. The servers write the
+// value of a race, so it does not.
 func usesCodec(e *rowlockv1.JournalEntry) bool {
 	return len(e.GetValue())+len(e.GetErrorDetail()) > 0 && e.GetKind() != rowlockv1.JournalEntry_race
 }

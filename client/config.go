@@ -73,7 +73,8 @@ type Config struct {
 	// which is faster.
 	DialOptions []grpc.DialOption
 
-	// Codec encodes payloads and results, for example to encrypt them. If nil, they are sent unchanged.
+	// Codec encodes payloads and results, for example to encrypt them. If nil, they are sent
+	// unchanged.
 	Codec Codec
 
 	// Middleware wraps every enqueue. The first element is the outermost.
@@ -145,7 +146,8 @@ func completeAddr(addr string) (string, error) {
 		return addr, nil
 	}
 
-	// Behind a reverse proxy, the address can end in a path prefix. The port belongs before that prefix.
+	// Behind a reverse proxy, the address can end in a path prefix. The port belongs before that
+	// prefix.
 	if target, prefix := splitPrefix(addr); target != addr {
 		full, err := completeAddr(target)
 		return full + prefix, err

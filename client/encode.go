@@ -15,14 +15,15 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Each call encodes its own tasks before they join a shared batch. An encoding error therefore affects only that caller, and the client
-// never reads the caller's data later.
+// Each call encodes its own tasks before they join a shared batch. An encoding error therefore
+// affects only that caller, and the client never reads the caller's data later.
 
-// tasksField is the field number of EnqueueRequest.tasks. Concatenated encoded fields form a valid message, so tasks can be encoded
-// separately.
+// tasksField is the field number of EnqueueRequest.tasks. Concatenated encoded fields form a valid
+// message, so tasks can be encoded separately.
 const tasksField protowire.Number = 1
 
-// encoded is a task encoded as a field of an EnqueueRequest. It is nil if its caller has withdrawn it.
+// encoded is a task encoded as a field of an EnqueueRequest. It is nil if its caller has withdrawn
+// it.
 type encoded []byte
 
 // encodeOne builds and encodes a task.
@@ -38,7 +39,8 @@ func (c *Client) encodeOne(ctx context.Context, args Args, options []Option) (en
 	return e, err
 }
 
-// encodeAll builds and encodes the tasks of one call. It also returns their digest if the call has a request ID.
+// encodeAll builds and encodes the tasks of one call. It also returns their digest if the call has
+// a request ID.
 func (c *Client) encodeAll(ctx context.Context, tasks []NewTask) (_ []encoded, digest callDigest, _ error) {
 	list := make([]encoded, len(tasks))
 	named := givenID(ctx) != ""
@@ -80,8 +82,8 @@ func (c *Client) prepare(ctx context.Context, t *rowlockv1.NewTask) error {
 // arena is the size of the buffers that the tasks of one call share.
 const arena = 64 << 10
 
-// encode appends a task to buf, or to a new buffer of at least size bytes if it does not fit. It returns the buffer and the encoded task,
-// which is the buffer's suffix.
+// encode appends a task to buf, or to a new buffer of at least size bytes if it does not fit. It
+// returns the buffer and the encoded task, which is the buffer's suffix.
 func encode(buf []byte, size int, t *rowlockv1.NewTask) ([]byte, encoded, error) {
 	n := proto.Size(t)
 	if n > maxTaskBytes {

@@ -24,13 +24,15 @@ import (
 var (
 	// errConnEnded means that an enqueue connection ended before the server received the request.
 	errConnEnded = &Error{Code: codes.Unavailable, Message: "the enqueue connection was closed"}
-	// errConnBroken means that an enqueue connection ended without a response. The server may have received the request.
+	// errConnBroken means that an enqueue connection ended without a response. The server may have
+	// received the request.
 	errConnBroken = &Error{Code: codes.Unavailable, Message: "the enqueue connection was interrupted"}
 
 	errDeclined = errors.New("enqueue connections are not supported at this address")
 )
 
-// route is the destination of an endpoint's gRPC connection. An enqueue connection goes to the same IP address.
+// route is the destination of an endpoint's gRPC connection. An enqueue connection goes to the same
+// IP address.
 type route struct {
 	addr      net.Addr
 	authority string
@@ -104,8 +106,8 @@ func (c *enqueueConn) close() { c.wait.end() }
 
 // roundTrip makes one attempt of a request, and chooses the endpoint for the next.
 //
-// Health checks use the gRPC connection, so they do not notice if only this one is dead. It therefore counts as broken when a response
-// takes longer than frozenAfter.
+// Health checks use the gRPC connection, so they do not notice if only this one is dead. It
+// therefore counts as broken when a response takes longer than frozenAfter.
 func (c *enqueueConn) roundTrip(req *rowlockv1.EnqueueRequest, deadline time.Time) (*rowlockv1.EnqueueResponse, *Error) {
 	c.wait.urgent = c.pool.hasAlternative(c.endpoint)
 	c.wait.begin()

@@ -28,12 +28,14 @@ func FromEnv() (*Client, error) {
 	return New(config)
 }
 
-// ConfigFromEnv returns a configuration from the environment variables that the command line also uses. All are optional.
+// ConfigFromEnv returns a configuration from the environment variables that the command line also
+// uses. All are optional.
 //
 //   - ROWLOCK_ADDR: comma-separated addresses
 //   - ROWLOCK_TLS_CA, ROWLOCK_TLS_CERT, ROWLOCK_TLS_KEY: PEM files, reloaded for each connection
 //   - ROWLOCK_TOKEN_FILE, reloaded for each request, or ROWLOCK_TOKEN with the token itself
-//   - ROWLOCK_CREDENTIALS_DIR: a directory with ca.crt, tls.crt, tls.key and token, used as defaults for the variables above
+//   - ROWLOCK_CREDENTIALS_DIR: a directory with ca.crt, tls.crt, tls.key and token, used as
+//     defaults for the variables above
 //   - ROWLOCK_PAYLOAD_KEYS: a key file for package keyring
 func ConfigFromEnv() (Config, error) {
 	var config Config
@@ -97,7 +99,8 @@ func existing(dir, name string) string {
 	return path // other errors are reported when the file is read
 }
 
-// tokenIn returns the first token in a file. A server's token file may also contain hashes, and has two tokens during a rotation.
+// tokenIn returns the first token in a file. A server's token file may also contain hashes, and has
+// two tokens during a rotation.
 func tokenIn(path string) (string, error) {
 	file, err := os.ReadFile(path)
 	if err != nil {
@@ -140,7 +143,8 @@ type rotating struct {
 	files *cert.Files
 }
 
-// ClientHandshake reloads the files. If they are inconsistent, as during a rotation, it uses their previous contents.
+// ClientHandshake reloads the files. If they are inconsistent, as during a rotation, it uses their
+// previous contents.
 func (c rotating) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	_, _ = c.files.Reload()
 	return c.TransportCredentials.ClientHandshake(ctx, authority, conn)

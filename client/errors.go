@@ -19,7 +19,8 @@ var (
 	ErrInvalid = errors.New("invalid argument")
 	// ErrNotFound means that the task, queue or other resource does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrConflict means that a unique key or request ID is in use. [Error].ExistingID is the task that holds the key.
+	// ErrConflict means that a unique key or request ID is in use. [Error].ExistingID is the task
+	// that holds the key.
 	ErrConflict = errors.New("already exists")
 	// ErrState means that the state of the task or queue does not allow the change.
 	ErrState = errors.New("refused in this state")
@@ -29,22 +30,25 @@ var (
 	ErrDraining = errors.New("the queue is being drained")
 	// ErrBatchClosed means that the batch accepts no new tasks.
 	ErrBatchClosed = errors.New("the batch is closed")
-	// ErrSignalTooLate means that the task will not receive a signal: its wait has timed out or was cancelled, or the task has finished.
+	// ErrSignalTooLate means that the task will not receive a signal: its wait has timed out or was
+	// cancelled, or the task has finished.
 	ErrSignalTooLate = errors.New("the signal came too late")
 	// ErrMailboxFull means that a task has reached its limit of messages that it has not received.
 	ErrMailboxFull = errors.New("the mailbox is full")
-	// ErrOverloaded means that the servers are overloaded. [Error].RetryAfter may suggest when to retry.
+	// ErrOverloaded means that the servers are overloaded. [Error].RetryAfter may suggest when to
+	// retry.
 	ErrOverloaded = errors.New("overloaded")
 	// ErrNoSpace means that the servers refuse new tasks because their disks are full.
 	ErrNoSpace = errors.New("no space left on the server")
-	// ErrNoMemory means that the servers refuse new tasks because the backlog fills their memory. The client doesn't retry the
-	// request; [Error].RetryAfter suggests when to.
+	// ErrNoMemory means that the servers refuse new tasks because the backlog fills their memory.
+	// The client doesn't retry the request; [Error].RetryAfter suggests when to.
 	ErrNoMemory = errors.New("not enough memory on the server")
-	// ErrQueueFull means that the queue has reached its limit of tasks or payload bytes; see QueueSettings.MaxTasks. The message includes
-	// the numbers.
+	// ErrQueueFull means that the queue has reached its limit of tasks or payload bytes; see
+	// QueueSettings.MaxTasks. The message includes the numbers.
 	ErrQueueFull = errors.New("the queue is full")
-	// ErrQuotaExceeded means that a quota that covers the queue is full; see Quota. The message names the quota, the limit and its use.
-	// Such an error also matches ErrQueueFull. The client doesn't retry the request.
+	// ErrQuotaExceeded means that a quota that covers the queue is full; see Quota. The message
+	// names the quota, the limit and its use. Such an error also matches ErrQueueFull. The client
+	// doesn't retry the request.
 	ErrQuotaExceeded = errors.New("a quota is full")
 	// ErrPositionLost means that the events after a position are no longer retained.
 	ErrPositionLost = errors.New("the events after this position are no longer retained")
@@ -52,14 +56,15 @@ var (
 	ErrDenied = errors.New("denied")
 	// ErrUnavailable means that no server responded in time.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrUnknownOutcome means that the response was lost, so the request may or may not have been applied. Use WithRequestID to retry it
-	// safely.
+	// ErrUnknownOutcome means that the response was lost, so the request may or may not have been
+	// applied. Use WithRequestID to retry it safely.
 	ErrUnknownOutcome = errors.New("outcome unknown")
 	// ErrClosed means that the Client was closed.
 	ErrClosed = errors.New("the client is closed")
 )
 
-// The reasons and metadata keys that servers attach to errors when the status code is not specific enough.
+// The reasons and metadata keys that servers attach to errors when the status code is not specific
+// enough.
 const (
 	reasonUnknownProducer   = "unknown_producer"
 	reasonSequenceForgotten = "sequence_forgotten"
@@ -203,7 +208,8 @@ func fromError(err error) *Error {
 	return e
 }
 
-// fromPart converts the status of one item of a request to an error. It returns nil if the item succeeded.
+// fromPart converts the status of one item of a request to an error. It returns nil if the item
+// succeeded.
 func fromPart(s *rowlockv1.Status, existingID string) error {
 	if s == nil || s.GetCode() == int32(codes.OK) {
 		return nil
@@ -218,7 +224,8 @@ func fromPart(s *rowlockv1.Status, existingID string) error {
 // unknown wraps err in ErrUnknownOutcome.
 func unknown(err error) error { return fmt.Errorf("%w: %w", ErrUnknownOutcome, err) }
 
-// PartialError reports that some items of a request were refused. It unwraps to the first of their errors.
+// PartialError reports that some items of a request were refused. It unwraps to the first of their
+// errors.
 type PartialError struct {
 	Failed, Total int
 	First         error

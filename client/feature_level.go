@@ -13,11 +13,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// RequireFeatureLevel returns an error that names what if the cluster's feature level is lower than level. Call it before a request through
-// Conn whose fields an older server would ignore; the methods of Client check the level themselves. The level never falls, so a success
-// is remembered. If the status is not available to this client, the servers decide.
+// RequireFeatureLevel returns an error that names what if the cluster's feature level is lower than
+// level. Call it before a request through Conn whose fields an older server would ignore; the
+// methods of Client check the level themselves. The level never falls, so a success is remembered.
+// If the status is not available to this client, the servers decide.
 //
-// A cluster that is still starting has no level yet. The call then retries as any request does; see Config.RetryFor.
+// A cluster that is still starting has no level yet. The call then retries as any request does; see
+// Config.RetryFor.
 func (c *Client) RequireFeatureLevel(ctx context.Context, level uint32, what string) error {
 	if c.level.Load() >= level {
 		return nil
@@ -40,13 +42,15 @@ func (c *Client) requireLevel6(ctx context.Context, what string) error {
 	return c.RequireFeatureLevel(ctx, 6, what)
 }
 
-// requireLevelOf returns an error if the servers may be of a version that ignores a part of a request or task.
+// requireLevelOf returns an error if the servers may be of a version that ignores a part of a
+// request or task.
 func (c *Client) requireLevelOf(ctx context.Context, request any) error {
 	level, feature := featurelevel.Required(request)
 	return c.RequireFeatureLevel(ctx, level, feature)
 }
 
-// awaitLevel returns the cluster's feature level. It treats a server that does not know the level as unavailable.
+// awaitLevel returns the cluster's feature level. It treats a server that does not know the level
+// as unavailable.
 func (p *pool) awaitLevel(ctx context.Context) (uint32, error) {
 	outcome := outcomeTracker{reads: true}
 	r := retrier{bound: p.config.RetryFor, began: time.Now()}

@@ -49,7 +49,8 @@ type ScheduleHealth struct {
 	// Schedules.Acknowledge.
 	LatestProblemAt time.Time `json:"latest_problem_at,omitzero"`
 
-	// Acknowledgement is set while an operator has acknowledged all problems of an unhealthy schedule.
+	// Acknowledgement is set while an operator has acknowledged all problems of an unhealthy
+	// schedule.
 	Acknowledgement *OperatorNote `json:"acknowledgement,omitempty"`
 
 	// Pause is set while the schedule is paused, if it is known who paused it or why.
@@ -153,7 +154,8 @@ type QueueHealth struct {
 	TaskID    string `json:"task_id,omitempty"` // the task that Reason is about, if any
 	Code      string `json:"code,omitempty"`    // why that task is not running, as in Reason.Code
 
-	// FailingWarning is set if all attempts have failed for 15 minutes. It does not affect the verdict.
+	// FailingWarning is set if all attempts have failed for 15 minutes. It does not affect the
+	// verdict.
 	FailingWarning string `json:"failing_warning,omitempty"`
 
 	// HungWarning is set if tasks are due and no running task has shown progress for 30 minutes. It

@@ -22,15 +22,19 @@ const maxRequestID = 64
 
 type requestIDKey struct{}
 
-// WithRequestID attaches an idempotency key of up to 64 bytes to the call that uses the context. For 24 h, the servers apply a request with
-// that ID once and replay its response for retries. After ErrUnknownOutcome, repeat the call with the same ID, even after a restart. It
-// works for every method that changes state, except those that address a worker by name, which are already safe to repeat.
+// WithRequestID attaches an idempotency key of up to 64 bytes to the call that uses the context.
+// For 24 h, the servers apply a request with that ID once and replay its response for retries.
+// After ErrUnknownOutcome, repeat the call with the same ID, even after a restart. It works for
+// every method that changes state, except those that address a worker by name, which are already
+// safe to repeat.
 //
-// IDs are scoped to the name of the client's token: they survive its rotation, and do not collide with the IDs of other names.
+// IDs are scoped to the name of the client's token: they survive its rotation, and do not collide
+// with the IDs of other names.
 //
-// Use the context for one call only. Once a call has succeeded, even in part, a different call with the context returns ErrConflict. The
-// labels and trace contexts of tasks are not compared. Neither are calls with separate contexts: if they share an ID, the later call gets
-// the response of the earlier one.
+// Use the context for one call only. Once a call has succeeded, even in part, a different call with
+// the context returns ErrConflict. The labels and trace contexts of tasks are not compared. Neither
+// are calls with separate contexts: if they share an ID, the later call gets the response of the
+// earlier one.
 func WithRequestID(ctx context.Context, id string) context.Context {
 	return context.WithValue(ctx, requestIDKey{}, &namedCall{id: id, turn: make(chan struct{}, 1), applied: map[*pool]callDigest{}})
 }
@@ -52,7 +56,8 @@ type namedCall struct {
 
 type callDigest [sha256.Size]byte
 
-// digestOf identifies a request, ignoring labels, trace contexts and leases, which may change on a retry. It clears those fields.
+// digestOf identifies a request, ignoring labels, trace contexts and leases, which may change on a
+// retry. It clears those fields.
 func digestOf(req proto.Message) callDigest {
 	var tasks []*rowlockv1.NewTask
 	switch r := req.(type) {
@@ -74,8 +79,8 @@ func digestOf(req proto.Message) callDigest {
 	return sha256.Sum256(data)
 }
 
-// callNamed makes a call with the context's request ID, unless a different call has used the ID. The servers would replay the response of
-// that call, so this one would seem to succeed.
+// callNamed makes a call with the context's request ID, unless a different call has used the ID.
+// The servers would replay the response of that call, so this one would seem to succeed.
 func (p *pool) callNamed(ctx context.Context, digest callDigest, call func() (applied bool, err error)) error {
 	n := ctx.Value(requestIDKey{}).(*namedCall)
 	select {
@@ -154,7 +159,8 @@ type outcomeTracker struct {
 	reads        bool // the call changes nothing
 	named        bool // the call has a request ID or sequence number, so it is applied at most once
 	maybeApplied bool // an attempt may have been applied
-	// triedAt is the endpoint of all attempts that may have been applied, or nil if they went to several.
+	// triedAt is the endpoint of all attempts that may have been applied, or nil if they went to
+	// several.
 	triedAt *endpoint
 }
 
@@ -178,7 +184,8 @@ func (f *outcomeTracker) record(ep *endpoint, sent bool, e *Error) {
 	}
 }
 
-// wrap returns the caller's error for a call that ends with err. It adds ErrUnknownOutcome if an attempt may have been applied.
+// wrap returns the caller's error for a call that ends with err. It adds ErrUnknownOutcome if an
+// attempt may have been applied.
 func (f *outcomeTracker) wrap(err error) error {
 	if f.maybeApplied {
 		return unknown(err)

@@ -25,7 +25,8 @@ type Imported struct {
 	State State `json:"state,omitempty"`
 	// HolderID is the task that holds its unique key.
 	HolderID string `json:"holder_id,omitempty"`
-	// Warning is set if the task is a dead letter that is older than its queue's DeadLetterRetention, which will delete it.
+	// Warning is set if the task is a dead letter that is older than its queue's
+	// DeadLetterRetention, which will delete it.
 	Warning string `json:"warning,omitempty"`
 	Err     error  `json:"-" api:"-"`
 }
@@ -35,13 +36,14 @@ func (i *Imported) complete(r *rowlockv1.ImportResult) { i.Err = fromPart(r.GetE
 // ImportOption configures an import.
 type ImportOption func(*rowlockv1.ImportTasksRequest)
 
-// ReplaceExisting lets an imported task replace a live task with the same ID, unless that task is running or has dependents. By default,
-// the imported task is refused with ErrConflict.
+// ReplaceExisting lets an imported task replace a live task with the same ID, unless that task is
+// running or has dependents. By default, the imported task is refused with ErrConflict.
 func ReplaceExisting() ImportOption {
 	return func(r *rowlockv1.ImportTasksRequest) { r.OnConflict = rowlockv1.ImportTasksRequest_replace }
 }
 
-// RerunFinished imports completed and cancelled tasks as pending tasks. By default, they are refused with ErrState.
+// RerunFinished imports completed and cancelled tasks as pending tasks. By default, they are
+// refused with ErrState.
 func RerunFinished() ImportOption {
 	return func(r *rowlockv1.ImportTasksRequest) { r.Rerun = true }
 }
@@ -51,8 +53,9 @@ func DryRun() ImportOption {
 	return func(r *rowlockv1.ImportTasksRequest) { r.DryRun = true }
 }
 
-// Families tracks parent tasks across the requests of an import, to distinguish them from unrelated tasks with the same IDs. Use it if you
-// send ImportTasks requests yourself; Import does this automatically.
+// Families tracks parent tasks across the requests of an import, to distinguish them from unrelated
+// tasks with the same IDs. Use it if you send ImportTasks requests yourself; Import does this
+// automatically.
 type Families struct {
 	parents map[string]*timestamppb.Timestamp // each parent's enqueue time; nil until it has been sent
 }
@@ -100,12 +103,14 @@ func referencedIDs(t *rowlockv1.Task) []string {
 	return ids
 }
 
-// Import restores tasks under their original IDs. The tasks come from Get or List and must include their payloads. Pass parents before or
-// together with their children. If a task has fewer Steps than StepCount, complete them with Client.Steps, or it is refused.
+// Import restores tasks under their original IDs. The tasks come from Get or List and must include
+// their payloads. Pass parents before or together with their children. If a task has fewer Steps
+// than StepCount, complete them with Client.Steps, or it is refused.
 //
-// A task that is live or in the history is refused, so an import is safe to repeat. A task from another cluster whose ID belongs to a
-// different task gets a new ID. Import returns one Imported per task, in order, and a PartialError if any was refused. It logs each
-// distinct Warning to [Config].Logger.
+// A task that is live or in the history is refused, so an import is safe to repeat. A task from
+// another cluster whose ID belongs to a different task gets a new ID. Import returns one Imported
+// per task, in order, and a PartialError if any was refused. It logs each distinct Warning to
+// [Config].Logger.
 func (c *Client) Import(ctx context.Context, tasks []*TaskInfo, options ...ImportOption) ([]Imported, error) {
 	out := make([]Imported, 0, len(tasks))
 	partial := PartialError{Total: len(tasks)}

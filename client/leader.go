@@ -9,16 +9,18 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Every member accepts every call. A follower forwards most of them, which costs as much as serving them, and names the leader.
-// The client moves to the leader once it has connected. If the leader is unreachable, as behind a load balancer, the client stays.
+// Every member accepts every call. A follower forwards most of them, which costs as much as serving
+// them, and names the leader. The client moves to the leader once it has connected. If the leader
+// is unreachable, as behind a load balancer, the client stays.
 
 const (
 	// leaderHeader names the leader to which a member forwarded the call.
 	leaderHeader = "rowlock-leader"
 	// leaderConnectTimeout bounds connecting to the leader. A worker waits for that before it starts.
 	leaderConnectTimeout = time.Second
-	// firstPause is how long an unreachable address is avoided; its machine may only have been busy. The pause doubles with each attempt,
-	// up to longestPause, because behind a load balancer the leader is never reachable.
+	// firstPause is how long an unreachable address is avoided; its machine may only have been
+	// busy. The pause doubles with each attempt, up to longestPause, because behind a load balancer
+	// the leader is never reachable.
 	firstPause, longestPause = 5 * time.Second, 5 * time.Minute
 )
 
@@ -34,7 +36,8 @@ type pause struct {
 	end    time.Time
 }
 
-// errMoved ends a worker's stream at a follower before it receives tasks. The worker reconnects to the leader.
+// errMoved ends a worker's stream at a follower before it receives tasks. The worker reconnects to
+// the leader.
 var errMoved = &Error{Code: codes.Unavailable, Reason: reasonMoved, Message: "the client has switched to the leader"}
 
 func leaderIn(header metadata.MD) string {
@@ -53,7 +56,8 @@ func (p *pool) switchInBackground(ep *endpoint, leader string) {
 	}
 }
 
-// toLeader replaces the current endpoint with the leader if that is reachable, and reports whether it did.
+// toLeader replaces the current endpoint with the leader if that is reachable, and reports whether
+// it did.
 func (p *pool) toLeader(ep *endpoint, leader string) bool {
 	next := p.beginSwitch(ep, leader)
 	if next == nil {
@@ -64,7 +68,8 @@ func (p *pool) toLeader(ep *endpoint, leader string) bool {
 	return p.finishSwitch(ep, next, next.connect(ctx))
 }
 
-// beginSwitch starts a switch from ep and returns the leader's endpoint. It returns nil if no switch should be attempted now.
+// beginSwitch starts a switch from ep and returns the leader's endpoint. It returns nil if no
+// switch should be attempted now.
 func (p *pool) beginSwitch(ep *endpoint, leader string) *endpoint {
 	addr, err := completeAddr(leader)
 	p.mu.Lock()
@@ -83,7 +88,8 @@ func (p *pool) beginSwitch(ep *endpoint, leader string) *endpoint {
 	return next
 }
 
-// finishSwitch completes the switch that beginSwitch started, and reports whether the current endpoint changed.
+// finishSwitch completes the switch that beginSwitch started, and reports whether the current
+// endpoint changed.
 func (p *pool) finishSwitch(ep, next *endpoint, connected bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -123,7 +129,8 @@ func (s *stream) move() {
 	}
 }
 
-// movedTo reports whether another call has replaced ep with the leader. It waits for a move that is in progress.
+// movedTo reports whether another call has replaced ep with the leader. It waits for a move that is
+// in progress.
 func (p *pool) movedTo(ep *endpoint, leader string) bool {
 	p.mu.Lock()
 	ended := p.switching.ended

@@ -15,10 +15,12 @@ type lease struct {
 	token           uint64
 }
 
-// WithLease returns a context whose new tasks, workflows and batches are follow-ups of a running task. A full quota delays them instead
-// of failing that task, and they can join its batch after the batch is closed. The servers ignore a lease that has ended.
+// WithLease returns a context whose new tasks, workflows and batches are follow-ups of a running
+// task. A full quota delays them instead of failing that task, and they can join its batch after
+// the batch is closed. The servers ignore a lease that has ended.
 //
-// A worker's handlers get such a context automatically. An HTTP handler passes the headers X-Rowlock-Task-Id and X-Rowlock-Token.
+// A worker's handlers get such a context automatically. An HTTP handler passes the headers
+// X-Rowlock-Task-Id and X-Rowlock-Token.
 func WithLease(ctx context.Context, taskID string, token uint64) context.Context {
 	return AsBatchMember(ctx, "", taskID, token)
 }
@@ -36,7 +38,8 @@ func leaseOf(ctx context.Context) *rowlockv1.BatchMember {
 	return nil
 }
 
-// setAddedBy adds the context's lease to a task. Each task carries its own, because the tasks of several handlers can share a request.
+// setAddedBy adds the context's lease to a task. Each task carries its own, because the tasks of
+// several handlers can share a request.
 func setAddedBy(ctx context.Context, t *rowlockv1.NewTask) {
 	if t.GetAddedBy() == nil {
 		t.AddedBy = leaseOf(ctx)
@@ -46,8 +49,9 @@ func setAddedBy(ctx context.Context, t *rowlockv1.NewTask) {
 // The field numbers of NewTask.batch_id and NewTask.added_by.
 const batchField, addedByField protowire.Number = 27, 29
 
-// dividingSize returns the size by which a call with a request ID is divided into requests. A retry must be divided in the same way, with
-// or without a lease, and in every version. So the lease counts only in a task for its own batch, as it always has.
+// dividingSize returns the size by which a call with a request ID is divided into requests. A retry
+// must be divided in the same way, with or without a lease, and in every version. So the lease
+// counts only in a task for its own batch, as it always has.
 func dividingSize(ctx context.Context, t encoded) int {
 	l, _ := ctx.Value(leaseKey{}).(lease)
 	fields, _ := protowire.ConsumeBytes(t[protowire.SizeTag(tasksField):])

@@ -15,21 +15,24 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A frozen process or a vanished machine keeps its connections open for a while. While calls wait for a server, the client therefore
-// measures its silence, sends a health check after a while, and fails the calls over if nothing arrives. To avoid abandoning a server
-// that is only busy, any received byte counts as a response, time in which this program did not run is ignored, and a slow response
-// extends later timeouts.
+// A frozen process or a vanished machine keeps its connections open for a while. While calls wait
+// for a server, the client therefore measures its silence, sends a health check after a while, and
+// fails the calls over if nothing arrives. To avoid abandoning a server that is only busy, any
+// received byte counts as a response, time in which this program did not run is ignored, and a slow
+// response extends later timeouts.
 
 const (
 	// measureInterval is how often the silence of a server is measured.
 	measureInterval = 250 * time.Millisecond
 	// suspectAfter is the silence after which a server is probed.
 	suspectAfter = 500 * time.Millisecond
-	// The probe timeout is slowFactor times the slowest recent response, bounded by minProbeTimeout and maxProbeTimeout.
+	// The probe timeout is slowFactor times the slowest recent response, bounded by minProbeTimeout
+	// and maxProbeTimeout.
 	minProbeTimeout = time.Second
 	maxProbeTimeout = 8 * time.Second
 	slowFactor      = 4
-	// A write that can be retried at another address has shorter limits, so that it arrives there when a new leader has been elected.
+	// A write that can be retried at another address has shorter limits, so that it arrives there
+	// when a new leader has been elected.
 	urgentSuspectAfter, urgentProbeTimeout = 200 * time.Millisecond, 450 * time.Millisecond
 	// frozenAfter is the response time beyond which a server counts as frozen instead of slow.
 	frozenAfter = 3 * time.Second
@@ -52,7 +55,8 @@ type livenessMonitor struct {
 	measuring bool // measure is scheduled
 }
 
-// pendingCall is a call that is waiting for a server. Its context is cancelled with the cause ErrUnavailable if the server stays silent.
+// pendingCall is a call that is waiting for a server. Its context is cancelled with the cause
+// ErrUnavailable if the server stays silent.
 type pendingCall struct {
 	ctx     context.Context // the context of the waiting call
 	cancel  context.CancelCauseFunc
@@ -164,7 +168,8 @@ func (l *livenessMonitor) hasUrgentCall() bool {
 	return false
 }
 
-// patience returns the silence after which the call wants a probe, and how long it waits for the response.
+// patience returns the silence after which the call wants a probe, and how long it waits for the
+// response.
 func (p *pendingCall) patience(slowest time.Duration) (silence, timeout time.Duration) {
 	silence, timeout = suspectAfter, minProbeTimeout
 	if p.urgent {

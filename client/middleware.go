@@ -9,9 +9,10 @@ import (
 // EnqueueFunc enqueues tasks and returns one Receipt per task, like Client.EnqueueMany.
 type EnqueueFunc func(ctx context.Context, tasks []NewTask) ([]Receipt, error)
 
-// Middleware wraps enqueueing. It can add options, reject or count tasks, or propagate a trace. It receives all tasks of one Enqueue,
-// EnqueueMany or graph together, and must forward the same number. Schedule templates and batch callbacks do not pass through it, because
-// the servers enqueue those tasks later.
+// Middleware wraps enqueueing. It can add options, reject or count tasks, or propagate a trace. It
+// receives all tasks of one Enqueue, EnqueueMany or graph together, and must forward the same
+// number. Schedule templates and batch callbacks do not pass through it, because the servers
+// enqueue those tasks later.
 type Middleware func(next EnqueueFunc) EnqueueFunc
 
 // around wraps enqueue in the middleware. The first is the outermost.

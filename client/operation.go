@@ -44,21 +44,24 @@ func (s OperationState) Ended() bool {
 type Selection struct {
 	Queue string `json:"queue,omitempty"`
 	Kind  string `json:"kind,omitempty"`
-	// States are either live or finished states. Empty means all live states that the action covers. Cancel covers all live states. Retry
-	// covers scheduled and dead_letter. Delete covers all live states except running, as well as completed and cancelled.
+	// States are either live or finished states. Empty means all live states that the action
+	// covers. Cancel covers all live states. Retry covers scheduled and dead_letter. Delete covers
+	// all live states except running, as well as completed and cancelled.
 	States []State `json:"states,omitempty"`
 	// Where is a boolean CEL filter of up to 4 KiB, such as error.contains("timeout").
 	Where string `json:"where,omitempty"`
-	// KeepDependencies makes a retry skip a dead letter with the reason dependency_failed if a parent that had to succeed is still a dead
-	// letter, or was cancelled or deleted. Without it, such a task runs. Start then requires feature level 12.
+	// KeepDependencies makes a retry skip a dead letter with the reason dependency_failed if a
+	// parent that had to succeed is still a dead letter, or was cancelled or deleted. Without it,
+	// such a task runs. Start then requires feature level 12.
 	KeepDependencies bool `json:"keep_dependencies,omitempty"`
 }
 
-// Canary retries one task, then one percent, then the rest. After each of the first two stages, the operation waits until every task in the
-// stage has finished or failed another attempt.
+// Canary retries one task, then one percent, then the rest. After each of the first two stages, the
+// operation waits until every task in the stage has finished or failed another attempt.
 type Canary struct {
 	Wait time.Duration // maximum wait, 1 s to 24 h; the default is 5 min
-	// MaxFailed is the fraction of a stage's tasks, 0 to 1, that may fail another attempt or be dead-lettered before the operation stops.
+	// MaxFailed is the fraction of a stage's tasks, 0 to 1, that may fail another attempt or be
+	// dead-lettered before the operation stops.
 	MaxFailed float64 `api:"max_failed_percent"`
 }
 
@@ -83,8 +86,9 @@ type OperationInfo struct {
 	State     OperationState `json:"state"`
 	Message   string         `json:"message,omitempty"` // the reason that it stopped
 	Expected  uint64         `json:"expected,omitempty"`
-	// Visited counts the tasks evaluated against the filter. Matched counts those that matched or could not be evaluated. Each matched task
-	// is Changed, Skipped because another request changed it first, Failed, or counted in DependencyFailed. Errors has the first ten failures.
+	// Visited counts the tasks evaluated against the filter. Matched counts those that matched or
+	// could not be evaluated. Each matched task is Changed, Skipped because another request changed
+	// it first, Failed, or counted in DependencyFailed. Errors has the first ten failures.
 	Visited uint64           `json:"visited"`
 	Matched uint64           `json:"matched"`
 	Changed uint64           `json:"changed"`
@@ -98,7 +102,8 @@ type OperationInfo struct {
 	UpdatedAt time.Time `json:"updated_at,omitzero"`
 	EndedAt   time.Time `json:"ended_at,omitzero"`
 	NextAt    time.Time `json:"next_at,omitzero"` // when the rate or the canary allows the next step
-	// Stage is 1 or 2 during the canary, then 3. CanaryFailed of the CanaryTasks in the last evaluated stage failed again.
+	// Stage is 1 or 2 during the canary, then 3. CanaryFailed of the CanaryTasks in the last
+	// evaluated stage failed again.
 	Stage        int `json:"stage"`
 	CanaryTasks  int `json:"canary_tasks,omitempty"`
 	CanaryFailed int `json:"canary_failed,omitempty"`
@@ -131,7 +136,8 @@ func Named(name string) OperationOption {
 	return func(r *rowlockv1.StartOperationRequest) { r.Name = name }
 }
 
-// Expecting sets the approximate number of matching tasks, as returned by Count. A canary's second stage is one percent of it.
+// Expecting sets the approximate number of matching tasks, as returned by Count. A canary's second
+// stage is one percent of it.
 func Expecting(tasks uint64) OperationOption {
 	return func(r *rowlockv1.StartOperationRequest) { r.Expected = tasks }
 }
@@ -146,9 +152,10 @@ func (c *Client) Operations() Operations {
 	return Operations{rowlockv1.NewOperationServiceClient(levelConn{namedConn{c.pool, c.pool}, c})}
 }
 
-// Start starts an operation, which runs on the servers until it has visited every task that exists now. Use Wait to wait for it. The
-// request is applied once, even if it is retried. Start returns ErrInvalid for an invalid filter, with the position of the error, and
-// ErrState if 100 operations are unfinished.
+// Start starts an operation, which runs on the servers until it has visited every task that exists
+// now. Use Wait to wait for it. The request is applied once, even if it is retried. Start returns
+// ErrInvalid for an invalid filter, with the position of the error, and ErrState if 100 operations
+// are unfinished.
 func (o Operations) Start(ctx context.Context, a Action, s Selection, options ...OperationOption) (*OperationInfo, error) {
 	req := &rowlockv1.StartOperationRequest{Action: a.proto(), Selection: convert[rowlockv1.Selection](&s), RequestId: requestID(ctx)}
 	for _, option := range options {
@@ -164,11 +171,13 @@ type OperationCount struct {
 	Visited  uint64      `json:"visited"`
 	Failed   uint64      `json:"failed"`   // tasks for which the filter could not be evaluated
 	Examples []*TaskInfo `json:"examples"` // up to five
-	// Complete reports whether all tasks were visited. If false, the count timed out after 30 s or at the context's deadline.
+	// Complete reports whether all tasks were visited. If false, the count timed out after 30 s or
+	// at the context's deadline.
 	Complete bool `json:"complete"`
 	// States counts the matching tasks by state. It is empty if the server is too old to report it.
 	States map[State]uint64 `json:"states,omitempty" api:"-"`
-	// DependencyFailed is how many of the Matched tasks would be skipped because of Selection.KeepDependencies.
+	// DependencyFailed is how many of the Matched tasks would be skipped because of
+	// Selection.KeepDependencies.
 	DependencyFailed uint64 `json:"dependency_failed,omitempty"`
 }
 
@@ -185,13 +194,15 @@ func (n *OperationCount) complete(p *rowlockv1.CountOperationResponse) {
 	}
 }
 
-// Get returns an operation. It returns ErrNotFound if the operation does not exist, or ended more than 7 days or 1,000 operations ago.
+// Get returns an operation. It returns ErrNotFound if the operation does not exist, or ended more
+// than 7 days or 1,000 operations ago.
 func (o Operations) Get(ctx context.Context, id string) (*OperationInfo, error) {
 	resp, err := o.service.GetOperation(ctx, &rowlockv1.GetOperationRequest{Id: id})
 	return one[OperationInfo](resp.GetOperation(), err)
 }
 
-// Page returns up to limit operations (1 to 1,000; default 100), newest first, and the next cursor, which is empty on the last page.
+// Page returns up to limit operations (1 to 1,000; default 100), newest first, and the next cursor,
+// which is empty on the last page.
 func (o Operations) Page(ctx context.Context, cursor string, limit int) ([]*OperationInfo, string, error) {
 	resp, err := o.service.ListOperations(ctx, &rowlockv1.ListOperationsRequest{Cursor: cursor, Limit: bounded(limit)})
 	return onePage[OperationInfo](resp.GetOperations(), resp.GetNextCursor(), err)
@@ -202,14 +213,15 @@ func (o Operations) List(ctx context.Context) iter.Seq2[*OperationInfo, error] {
 	return pages("", func(cursor string) ([]*OperationInfo, string, error) { return o.Page(ctx, cursor, 0) })
 }
 
-// Abort stops an operation without undoing its changes. It returns ErrState if the operation has already ended.
+// Abort stops an operation without undoing its changes. It returns ErrState if the operation has
+// already ended.
 func (o Operations) Abort(ctx context.Context, id string) (*OperationInfo, error) {
 	resp, err := o.service.AbortOperation(ctx, &rowlockv1.AbortOperationRequest{Id: id, RequestId: requestID(ctx)})
 	return one[OperationInfo](resp.GetOperation(), err)
 }
 
-// Wait returns the operation once it has ended. It polls, backing off to once a second, and passes every response to each, if that is not
-// nil. Cancelling ctx does not stop the operation.
+// Wait returns the operation once it has ended. It polls, backing off to once a second, and passes
+// every response to each, if that is not nil. Cancelling ctx does not stop the operation.
 func (o Operations) Wait(ctx context.Context, id string, each func(*OperationInfo)) (*OperationInfo, error) {
 	return poll(ctx, func() (*OperationInfo, error) { return o.Get(ctx, id) }, func(op *OperationInfo) bool {
 		if each != nil {
@@ -219,7 +231,8 @@ func (o Operations) Wait(ctx context.Context, id string, each func(*OperationInf
 	})
 }
 
-// DeadLetterGroup is a set of dead letters with the same queue and kind whose last errors differ only in numbers, names and locations.
+// DeadLetterGroup is a set of dead letters with the same queue and kind whose last errors differ
+// only in numbers, names and locations.
 type DeadLetterGroup struct {
 	// Fingerprint selects the group in filters: fingerprint == "0123456789abcdef".
 	Fingerprint string `json:"fingerprint"`
@@ -229,13 +242,15 @@ type DeadLetterGroup struct {
 	// FirstAt and LastAt are when the first and the last task in the group were dead-lettered.
 	FirstAt time.Time `json:"first_at,omitzero"`
 	LastAt  time.Time `json:"last_at,omitzero"`
-	// ExampleID is the most recent dead letter, ExampleError its last error message, and ExampleReason why it was dead-lettered.
+	// ExampleID is the most recent dead letter, ExampleError its last error message, and
+	// ExampleReason why it was dead-lettered.
 	ExampleID     string `json:"example_id"`
 	ExampleError  string `json:"example_error"`
 	ExampleReason string `json:"example_reason"`
 	// RanOn describes the workers that ran the last attempts. It is nil if none is known.
 	RanOn *GroupWorkers `json:"ran_on,omitempty" api:"."`
-	// ExampleSummary is the line of ExampleError that names the cause. It is empty if the message is one short line.
+	// ExampleSummary is the line of ExampleError that names the cause. It is empty if the message
+	// is one short line.
 	ExampleSummary string `json:"example_summary,omitempty"`
 	// EnqueuedBy describes the schedules that enqueued the group's tasks. It is nil if none did.
 	EnqueuedBy *GroupSchedules `json:"enqueued_by,omitempty" api:"."`
@@ -268,12 +283,14 @@ type DeadLetterGroups struct {
 	// GroupsTotal and TasksTotal count all groups, at most 10,000, and all dead letters.
 	GroupsTotal uint64 `json:"groups_total"`
 	TasksTotal  uint64 `json:"tasks_total"`
-	// Complete reports whether all dead letters were visited. If false, the scan timed out after 30 s or at the context's deadline.
+	// Complete reports whether all dead letters were visited. If false, the scan timed out after 30
+	// s or at the context's deadline.
 	Complete bool `json:"complete"`
 }
 
-// DeadLetterGroups groups the selected dead letters and returns the limit largest groups (1 to 1,000; default 100). s.States is ignored. It
-// scans all dead letters, which takes a few seconds per million.
+// DeadLetterGroups groups the selected dead letters and returns the limit largest groups (1 to
+// 1,000; default 100). s.States is ignored. It scans all dead letters, which takes a few seconds
+// per million.
 func (c *Client) DeadLetterGroups(ctx context.Context, s Selection, limit int) (*DeadLetterGroups, error) {
 	resp, err := c.Operations().service.ListDeadLetterGroups(ctx, &rowlockv1.ListDeadLetterGroupsRequest{
 		Queue: s.Queue, Kind: s.Kind, Where: s.Where, Limit: bounded(limit),

@@ -12,8 +12,9 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// optionNames maps the API's field names, without their parent message, to the Go options and struct fields that set them. Error messages
-// use the Go names. The fields of tasks and queue settings are listed only if regularName does not give their name.
+// optionNames maps the API's field names, without their parent message, to the Go options and
+// struct fields that set them. Error messages use the Go names. The fields of tasks and queue
+// settings are listed only if regularName does not give their name.
 var optionNames = map[string]string{
 	// Tasks
 	"payload": "the payload", "payload_json": "", "ttl_seconds": "TTL", "unique_key": "Unique", "unique_window_seconds": "UniqueFor",
@@ -31,7 +32,8 @@ var optionNames = map[string]string{
 
 var (
 	fieldWord = regexp.MustCompile(`[a-z]+(?:_[a-z]+)*(?:\[\d+\])?(?:\.[a-z]+(?:_[a-z]+)*(?:\[\d+\])?)*`)
-	// fieldHolder matches the parent message at the start of a field path. It captures the parent if the request can have several.
+	// fieldHolder matches the parent message at the start of a field path. It captures the parent
+	// if the request can have several.
 	fieldHolder = regexp.MustCompile(`^(?:(?:task|spec|settings)\.|(on_success|on_death|on_complete|tasks\[\d+\])\.)`)
 )
 
@@ -54,8 +56,9 @@ func optionName(field string) string {
 	return ""
 }
 
-// regularName returns a field path of a task or of queue settings in camel case, without the suffix "_seconds". It returns "" for any other
-// text, and for a path that starts with a field in optionNames.
+// regularName returns a field path of a task or of queue settings in camel case, without the suffix
+// "_seconds". It returns "" for any other text, and for a path that starts with a field in
+// optionNames.
 func regularName(path string) (name string) {
 	first, _, nested := strings.Cut(path, ".")
 	f := view.Field(first, &rowlockv1.NewTask{}, &rowlockv1.QueueSettings{})
@@ -68,8 +71,9 @@ func regularName(path string) (name string) {
 	return name
 }
 
-// withOptionNames replaces API field names with Go names in an InvalidArgument error. A name that is also an ordinary word
-// is replaced only at the start of the message. Quoted text is the caller's input, and is left unchanged.
+// withOptionNames replaces API field names with Go names in an InvalidArgument error. A name that
+// is also an ordinary word is replaced only at the start of the message. Quoted text is the
+// caller's input, and is left unchanged.
 func withOptionNames(err error) error {
 	var e *Error
 	if !errors.As(err, &e) || error(e) != err || e.Code != codes.InvalidArgument { //nolint:errorlint // a wrapped error is returned unchanged

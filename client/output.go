@@ -12,7 +12,8 @@ import (
 const (
 	// outputPoll is the interval at which a followed task's output is polled.
 	outputPoll = 500 * time.Millisecond
-	// outputLinger is how long polling continues after a task has ended, because its final output can arrive after its outcome.
+	// outputLinger is how long polling continues after a task has ended, because its final output
+	// can arrive after its outcome.
 	outputLinger = 2 * time.Second
 )
 
@@ -21,7 +22,8 @@ type OutputQuery struct {
 	TaskID string
 	// Attempt selects one attempt, starting at 1.
 	Attempt int
-	// LastLines starts this many lines before the end, within the last MiB. Zero starts at the beginning.
+	// LastLines starts this many lines before the end, within the last MiB. Zero starts at the
+	// beginning.
 	LastLines int
 	// Follow streams output until the task finishes.
 	Follow bool
@@ -43,8 +45,8 @@ type Output struct {
 	DataErr error `json:"-" api:"-"`
 }
 
-// Output iterates, in order, over what a task's attempts wrote to worker.RawTask.Output, or to standard error if a program ran them. It
-// stops after the first error.
+// Output iterates, in order, over what a task's attempts wrote to worker.RawTask.Output, or to
+// standard error if a program ran them. It stops after the first error.
 func (c *Client) Output(ctx context.Context, q OutputQuery) iter.Seq2[*Output, error] {
 	return func(yield func(*Output, error) bool) {
 		request := &rowlockv1.GetOutputRequest{Id: q.TaskID, Attempt: uint32(max(q.Attempt, 0)), Last: q.LastLines > 0}
@@ -95,7 +97,8 @@ func (c *Client) Output(ctx context.Context, q OutputQuery) iter.Seq2[*Output, e
 	}
 }
 
-// lastLines trims pieces to the given number of final lines. An unterminated last line counts as a line.
+// lastLines trims pieces to the given number of final lines. An unterminated last line counts as a
+// line.
 func lastLines(pieces []*Output, lines int) []*Output {
 	open := true // no data follows, so a final newline does not start a line
 	for i := len(pieces) - 1; i >= 0; i-- {

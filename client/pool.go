@@ -50,8 +50,8 @@ type endpoint struct {
 	route atomic.Pointer[route]
 }
 
-// pool is a grpc.ClientConnInterface over several addresses. All calls go to the current endpoint. If it is unavailable, the pool fails
-// over to the next one, or to the leader if a server named it.
+// pool is a grpc.ClientConnInterface over several addresses. All calls go to the current endpoint.
+// If it is unavailable, the pool fails over to the next one, or to the leader if a server named it.
 type pool struct {
 	config    Config
 	transport credentials.TransportCredentials
@@ -143,7 +143,8 @@ func (p *pool) close() error {
 	return errors.Join(errs...)
 }
 
-// Invoke makes a unary call, retrying with failover while servers are unavailable. It implements grpc.ClientConnInterface.
+// Invoke makes a unary call, retrying with failover while servers are unavailable. It implements
+// grpc.ClientConnInterface.
 func (p *pool) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	if m, ok := args.(proto.Message); ok {
 		if err := checkText(m); err != nil {
@@ -192,7 +193,8 @@ func (e *endpoint) connect(ctx context.Context) bool {
 	}
 }
 
-// once makes one attempt of a unary call, and chooses the endpoint for the next. It reports whether the request may have been sent.
+// once makes one attempt of a unary call, and chooses the endpoint for the next. It reports whether
+// the request may have been sent.
 func (p *pool) once(ctx context.Context, ep *endpoint, method string, args, reply any, opts ...grpc.CallOption) (sent bool, _ *Error) {
 	w := ep.liveness.newCall(ctx)
 	w.urgent = isShortWrite(args) && p.hasAlternative(ep)
@@ -222,7 +224,8 @@ func (p *pool) once(ctx context.Context, ep *endpoint, method string, args, repl
 	return to.Addr != nil, e
 }
 
-// isShortWrite reports whether a request changes something, is applied once however often it is sent, and does not wait at the server.
+// isShortWrite reports whether a request changes something, is applied once however often it is
+// sent, and does not wait at the server.
 func isShortWrite(request any) bool {
 	switch r := request.(type) {
 	case *rowlockv1.EnqueueRequest:
@@ -235,12 +238,14 @@ func isShortWrite(request any) bool {
 	return false
 }
 
-// hasAlternative reports whether a call can leave an endpoint that has worked, and be retried at another.
+// hasAlternative reports whether a call can leave an endpoint that has worked, and be retried at
+// another.
 func (p *pool) hasAlternative(ep *endpoint) bool {
 	return p.config.RetryFor >= 0 && (len(p.config.Addrs) > 1 || ep.addr != p.config.Addrs[0]) && ep.liveness.heard.any()
 }
 
-// guarded converts panics to errors, because the program's interceptors and credentials run on the client's goroutines.
+// guarded converts panics to errors, because the program's interceptors and credentials run on the
+// client's goroutines.
 func guarded(call func() error) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -258,7 +263,8 @@ func silent(ep *endpoint) *Error {
 	}
 }
 
-// final returns the error for the caller, which includes its context's error if the context has ended.
+// final returns the error for the caller, which includes its context's error if the context has
+// ended.
 func (p *pool) final(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w (last error: %w)", ctx.Err(), err)
@@ -271,8 +277,8 @@ func (p *pool) final(ctx context.Context, err error) error {
 	return err
 }
 
-// failOverIfAtFault fails over if an error is the endpoint's fault. Once the context is done, that is the case only if it was cancelled
-// because the server did not respond.
+// failOverIfAtFault fails over if an error is the endpoint's fault. Once the context is done, that
+// is the case only if it was cancelled because the server did not respond.
 func (p *pool) failOverIfAtFault(ctx context.Context, ep *endpoint, e *Error) {
 	switch {
 	case ctx.Err() == nil:
@@ -370,8 +376,8 @@ func (p *pool) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	return &stream{ClientStream: s, pool: p, endpoint: ep, wait: w, caller: ctx, outcome: f, longLived: method == rowlockv1.WorkerService_Work_FullMethodName}, nil
 }
 
-// stream tells the pool when its endpoint is unavailable. Its user can report that too, by cancelling the stream's context with the
-// cause ErrUnavailable.
+// stream tells the pool when its endpoint is unavailable. Its user can report that too, by
+// cancelling the stream's context with the cause ErrUnavailable.
 type stream struct {
 	grpc.ClientStream
 	pool      *pool

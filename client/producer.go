@@ -10,13 +10,13 @@ import (
 // minAttemptTimeout is the time that a healthy server gets to respond, however small RetryFor is.
 const minAttemptTimeout = time.Second
 
-// Small requests overlap when the last slowRequests each took slowRequest or longer. The time is then spent on the network, and there is
-// little to gain from batching.
+// Small requests overlap when the last slowRequests each took slowRequest or longer. The time is
+// then spent on the network, and there is little to gain from batching.
 const slowRequest, slowRequests = 4 * time.Millisecond, 4
 
-// producer sends tasks in batches. While one is in flight, new calls fill the next, which is sent when the response arrives, or at once
-// if it is large. The servers commit concurrent requests with one fsync, so small parallel requests would only wait for each
-// other.
+// producer sends tasks in batches. While one is in flight, new calls fill the next, which is sent
+// when the response arrives, or at once if it is large. The servers commit concurrent requests with
+// one fsync, so small parallel requests would only wait for each other.
 type producer struct {
 	config   Config
 	pool     *pool
@@ -105,7 +105,8 @@ func (p *producer) addToOpenBatch(t encoded, startsCall bool) place {
 	return place{last, index}
 }
 
-// addNamed puts the tasks of a call with a request ID into separate batches, and passes their places to the callback.
+// addNamed puts the tasks of a call with a request ID into separate batches, and passes their
+// places to the callback.
 func (p *producer) addNamed(ctx context.Context, tasks []encoded, placed func(place)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -129,8 +130,8 @@ func (p *producer) addNamed(ctx context.Context, tasks []encoded, placed func(pl
 	return nil
 }
 
-// RetryFor bounds a call during an outage, including its time in the queue. It counts from the start of the call or of the outage,
-// whichever is later.
+// RetryFor bounds a call during an outage, including its time in the queue. It counts from the
+// start of the call or of the outage, whichever is later.
 
 // retryDeadline returns the deadline of a failed batch and the number of consecutive failures.
 func (p *producer) retryDeadline(b *batch) (until time.Time, failed int) {
@@ -151,7 +152,8 @@ func (p *producer) initialDeadline(b *batch) time.Time {
 	return from.Add(p.config.RetryFor)
 }
 
-// attemptTimeout returns the timeout of an attempt that starts now, or the outage's error if the batch has expired.
+// attemptTimeout returns the timeout of an attempt that starts now, or the outage's error if the
+// batch has expired.
 func (p *producer) attemptTimeout(b *batch, now time.Time) (time.Duration, *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -176,8 +178,8 @@ func (p *producer) firstLimit() time.Duration {
 	return min(p.config.AttemptTimeout, max(p.config.RetryFor, minAttemptTimeout))
 }
 
-// aged reports whether a batch has waited so long that new calls need a separate one, with a later deadline.
-// The caller holds mu.
+// aged reports whether a batch has waited so long that new calls need a separate one, with a later
+// deadline. The caller holds mu.
 func (p *producer) aged(b *batch) bool {
 	return p.outage != nil && p.config.RetryFor > 0 && time.Since(b.began) > p.config.RetryFor/10
 }
@@ -193,7 +195,8 @@ func (p *producer) ready() bool {
 	return true // all but the last are full
 }
 
-// start starts the senders with the first task, so that a client that enqueues nothing has none. The caller holds mu.
+// start starts the senders with the first task, so that a client that enqueues nothing has none.
+// The caller holds mu.
 func (p *producer) start() {
 	if p.started {
 		return
@@ -204,8 +207,8 @@ func (p *producer) start() {
 	}
 }
 
-// withdraw removes a task whose caller has stopped waiting, and returns the error of any current outage. It reports false if the task
-// may have been sent.
+// withdraw removes a task whose caller has stopped waiting, and returns the error of any current
+// outage. It reports false if the task may have been sent.
 func (p *producer) withdraw(at place) (outage *Error, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -255,7 +258,8 @@ func (p *producer) take() *batch {
 			p.work.Wait()
 			p.idle--
 		case !yielded:
-			// The callers that the last response woke are about to call again: let them join this batch.
+			// The callers that the last response woke are about to call again: let them join this
+			// batch.
 			yielded = true
 			p.mu.Unlock()
 			runtime.Gosched()

@@ -13,13 +13,15 @@ import (
 	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
-// gRPC reports a proxy's HTTP response and a stream that a proxy broke off only in the text of an error. The transport policy in
-// sdk/conformance/README.md specifies how to treat them, and its tests would notice a change of these texts.
+// gRPC reports a proxy's HTTP response and a stream that a proxy broke off only in the text of an
+// error. The transport policy in sdk/conformance/README.md specifies how to treat them, and its
+// tests would notice a change of these texts.
 var (
 	httpStatus   = regexp.MustCompile(`^unexpected HTTP status code received from server: (\d{3})`)
 	brokenStream = regexp.MustCompile(`^(stream terminated by RST_STREAM|server closed the stream without sending trailers|unexpected EOF)`)
 	htmlBody     = regexp.MustCompile(`(?s)("text/html[^"]*")\ndata: .*`)
-	// rejectedPlaintext matches the errors that a plaintext client gets from a server or proxy that requires TLS.
+	// rejectedPlaintext matches the errors that a plaintext client gets from a server or proxy that
+	// requires TLS.
 	rejectedPlaintext = regexp.MustCompile(`error reading server preface: .*(frame too large|EOF|connection reset)|write: broken pipe`)
 )
 
@@ -61,7 +63,8 @@ func (p *pool) ofProxy(status int, original *Error) *Error {
 		e.proxy = false // a server may have received the request
 	case status < http.StatusBadRequest, status == http.StatusNotFound, status == http.StatusMethodNotAllowed,
 		status == http.StatusMisdirectedRequest:
-		// The address looks wrong. If one has worked before, a proxy is being reconfigured; if there are others, they may work.
+		// The address looks wrong. If one has worked before, a proxy is being reconfigured; if
+		// there are others, they may work.
 		if !p.served.Load() && p.size() == 1 {
 			e.Code = original.Code
 		}
@@ -80,7 +83,8 @@ func splitPrefix(addr string) (target, prefix string) {
 	return addr[:i], strings.TrimRight(addr[i:], "/")
 }
 
-// withPrefix prepends a path to every method. These options come last, so that the program's interceptors see the plain names.
+// withPrefix prepends a path to every method. These options come last, so that the program's
+// interceptors see the plain names.
 func withPrefix(prefix string) []grpc.DialOption {
 	if prefix == "" {
 		return nil

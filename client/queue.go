@@ -32,7 +32,8 @@ type QueueInfo struct {
 	FailedAttemptsTotal uint64 `json:"failed_attempts_total"`
 	EnqueuedTotal       uint64 `json:"enqueued_total"`
 
-	// OldestPendingAt is the enqueue time of the oldest pending task that no hold keeps from starting.
+	// OldestPendingAt is the enqueue time of the oldest pending task that no hold keeps from
+	// starting.
 	OldestPendingAt time.Time `json:"oldest_pending_at,omitzero"`
 
 	Settings QueueSettings `json:"settings"`

@@ -13,18 +13,21 @@ type Quota struct {
 	Pattern string      `json:"pattern"`
 	Limits  QuotaLimits `json:"limits"`
 	Use     QuotaUse    `json:"use"`
-	// ManagedBy is the tool that maintains the quota, such as a Helm release. It may undo other changes.
+	// ManagedBy is the tool that maintains the quota, such as a Helm release. It may undo other
+	// changes.
 	ManagedBy string    `json:"managed_by,omitempty"`
 	ChangedAt time.Time `json:"changed_at,omitzero"`
 }
 
-// QuotaLimits are the limits of a quota. Zero is unlimited. Work beyond a limit is refused with ErrQuotaExceeded.
+// QuotaLimits are the limits of a quota. Zero is unlimited. Work beyond a limit is refused with
+// ErrQuotaExceeded.
 type QuotaLimits struct {
 	// MemoryBytes limits the server memory for tasks, journals, dead letters and other live records.
 	MemoryBytes uint64 `json:"memory_bytes,omitzero"`
 	// PayloadBytes limits the payloads and step results of live tasks, including dead letters.
 	PayloadBytes uint64 `json:"payload_bytes,omitzero"`
-	// HistoryBytes limits finished tasks. The oldest are removed at the limit, and nothing is refused.
+	// HistoryBytes limits finished tasks. The oldest are removed at the limit, and nothing is
+	// refused.
 	HistoryBytes uint64 `json:"history_bytes,omitzero"`
 	Queues       uint64 `json:"queues,omitzero"`
 	Schedules    uint64 `json:"schedules,omitzero"`
@@ -47,8 +50,8 @@ type Quotas struct{ service rowlockv1.QuotaServiceClient }
 // Quotas returns the quota API.
 func (c *Client) Quotas() Quotas { return Quotas{rowlockv1.NewQuotaServiceClient(c.Conn())} }
 
-// Set changes the limits listed in fields, by their API names such as memory_bytes or rate. Without fields, it changes all non-zero limits.
-// It creates the quota if necessary.
+// Set changes the limits listed in fields, by their API names such as memory_bytes or rate. Without
+// fields, it changes all non-zero limits. It creates the quota if necessary.
 func (q Quotas) Set(ctx context.Context, pattern string, l QuotaLimits, fields ...string) (*Quota, error) {
 	resp, err := q.service.SetQuota(ctx, &rowlockv1.SetQuotaRequest{Pattern: pattern, Fields: fields, Limits: convert[rowlockv1.QuotaLimits](&l)})
 	return one[Quota](resp.GetQuota(), err)
@@ -60,7 +63,8 @@ func (q Quotas) Get(ctx context.Context, pattern string) (*Quota, error) {
 	return one[Quota](resp.GetQuota(), err)
 }
 
-// List iterates over the quotas that concern the caller's queues, ordered by pattern. It stops after the first error.
+// List iterates over the quotas that concern the caller's queues, ordered by pattern. It stops
+// after the first error.
 func (q Quotas) List(ctx context.Context) iter.Seq2[*Quota, error] {
 	return pages("", func(cursor string) ([]*Quota, string, error) {
 		resp, err := q.service.ListQuotas(ctx, &rowlockv1.ListQuotasRequest{Cursor: cursor})

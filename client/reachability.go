@@ -8,7 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// reachability logs a warning once when no server is reachable, so that the program does not appear to hang.
+// reachability logs a warning once when no server is reachable, so that the program does not appear
+// to hang.
 type reachability struct {
 	first *slog.Logger // used until a server has been reached
 	later *slog.Logger

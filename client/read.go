@@ -12,7 +12,8 @@ import (
 // ReadOption configures a read.
 type ReadOption func(*rowlockv1.GetTaskRequest)
 
-// Stale reads the local state of the member that receives the request, which may lag behind the leader.
+// Stale reads the local state of the member that receives the request, which may lag behind the
+// leader.
 func Stale() ReadOption { return func(r *rowlockv1.GetTaskRequest) { r.Stale = true } }
 
 // OmitPayload omits the payload and the result.
@@ -24,7 +25,8 @@ func (c *Client) Get(ctx context.Context, id string, options ...ReadOption) (*Ta
 	return t, err
 }
 
-// GetAt is like Get, but also returns a position. A Watch from that position receives every later event.
+// GetAt is like Get, but also returns a position. A Watch from that position receives every later
+// event.
 func (c *Client) GetAt(ctx context.Context, id string, options ...ReadOption) (*TaskInfo, string, error) {
 	return c.get(ctx, &rowlockv1.GetTaskRequest{Id: id}, options)
 }
@@ -47,8 +49,8 @@ type Query struct {
 	// States are either live states or finished states (completed, cancelled).
 	States   []State
 	WorkerID string
-	// Where is a boolean CEL filter, such as age > duration("1h"). The servers evaluate it, so it cannot match fields in encrypted
-	// payloads.
+	// Where is a boolean CEL filter, such as age > duration("1h"). The servers evaluate it, so it
+	// cannot match fields in encrypted payloads.
 	Where string
 	// BatchID selects the tasks of a batch.
 	BatchID string
@@ -66,14 +68,16 @@ type Query struct {
 	OmitPayload bool
 }
 
-// Page returns one page of tasks, which may be short or empty, and the next cursor, which is empty on the last page.
+// Page returns one page of tasks, which may be short or empty, and the next cursor, which is empty
+// on the last page.
 func (c *Client) Page(ctx context.Context, q Query) ([]*TaskInfo, string, error) {
 	tasks, next, _, err := c.PageAt(ctx, q)
 	return tasks, next, err
 }
 
-// PageAt is like Page, but also returns a position for Watch. Watching from the first page's position misses no change to any page,
-// although it may report changes that later pages already show.
+// PageAt is like Page, but also returns a position for Watch. Watching from the first page's
+// position misses no change to any page, although it may report changes that later pages already
+// show.
 func (c *Client) PageAt(ctx context.Context, q Query) (tasks []*TaskInfo, next, position string, err error) {
 	if q.WaitingFor != "" {
 		if err := c.requireLevel6(ctx, "the filter WaitingFor"); err != nil {
@@ -91,7 +95,8 @@ func (c *Client) PageAt(ctx context.Context, q Query) (tasks []*TaskInfo, next, 
 	return tasks, resp.GetNextCursor(), resp.GetPosition(), nil
 }
 
-// List iterates over the selected tasks: live tasks by ID, and finished tasks by finish time. It stops after the first error.
+// List iterates over the selected tasks: live tasks by ID, and finished tasks by finish time. It
+// stops after the first error.
 func (c *Client) List(ctx context.Context, q Query) iter.Seq2[*TaskInfo, error] {
 	q.States = slices.Clone(q.States)
 	return pages(q.Cursor, func(cursor string) ([]*TaskInfo, string, error) {
@@ -131,8 +136,9 @@ type Explanation struct {
 	Reasons []Reason `json:"reasons"`
 }
 
-// Reason is one cause that keeps a task from running. Code identifies it, for example delayed, retry_backoff, queue_paused, no_worker,
-// no_worker_for_kind, waits_for_turn, blocked, running, finished, dead_letter, group_paused, workers_busy or operation.
+// Reason is one cause that keeps a task from running. Code identifies it, for example delayed,
+// retry_backoff, queue_paused, no_worker, no_worker_for_kind, waits_for_turn, blocked, running,
+// finished, dead_letter, group_paused, workers_busy or operation.
 type Reason struct {
 	Code     string    `json:"code"`
 	Message  string    `json:"message"`

@@ -15,7 +15,8 @@ type Receipt struct {
 	Err error
 }
 
-// MarshalJSON uses the API's field names: id, existing and error. It also writes the Go field names, for compatibility.
+// MarshalJSON uses the API's field names: id, existing and error. It also writes the Go field
+// names, for compatibility.
 func (r Receipt) MarshalJSON() ([]byte, error) {
 	text := ""
 	if r.Err != nil {
@@ -30,7 +31,8 @@ func (r Receipt) MarshalJSON() ([]byte, error) {
 	}{r.ID, r.Existing, text, plain(r)})
 }
 
-// UnmarshalJSON reads the output of MarshalJSON. For an error that is not an [Error], only the message is preserved.
+// UnmarshalJSON reads the output of MarshalJSON. For an error that is not an [Error], only the
+// message is preserved.
 func (r *Receipt) UnmarshalJSON(text []byte) error {
 	var read struct {
 		ID       string

@@ -8,8 +8,8 @@ import (
 
 const (
 	firstRetryWait = 20 * time.Millisecond
-	// maxRetryWait is short compared with a leader election, because any extra sleep prolongs the outage. Overloaded servers specify
-	// their own delay.
+	// maxRetryWait is short compared with a leader election, because any extra sleep prolongs the
+	// outage. Overloaded servers specify their own delay.
 	maxRetryWait = 250 * time.Millisecond
 )
 
@@ -28,7 +28,8 @@ func (r *retrier) wait(ctx context.Context, e *Error) error {
 	}
 	now := time.Now()
 	if r.until.IsZero() {
-		// The time that it took to notice the failure counts. A long wait at a healthy server before that does not.
+		// The time that it took to notice the failure counts. A long wait at a healthy server
+		// before that does not.
 		r.until = now.Add(r.bound - min(now.Sub(r.began), frozenAfter))
 	}
 	pause := backoff(r.attempt, firstRetryWait, maxRetryWait)
@@ -47,8 +48,8 @@ func (r *retrier) wait(ctx context.Context, e *Error) error {
 	}
 }
 
-// backoff doubles the pause with every attempt. Its upper half is random, so that clients that failed together do not retry
-// together.
+// backoff doubles the pause with every attempt. Its upper half is random, so that clients that
+// failed together do not retry together.
 func backoff(attempt int, first, limit time.Duration) time.Duration {
 	d := limit
 	if attempt < 30 {

@@ -112,7 +112,8 @@ type ScheduleInfo struct {
 
 	// Deadline is how soon after its tick a run must succeed, as set by SucceedWithin, or 0.
 	Deadline time.Duration `json:"-"` // JSON has deadline_seconds
-	// EffectiveDeadline is the deadline of the next run: Deadline, or else the default. Lists omit it.
+	// EffectiveDeadline is the deadline of the next run: Deadline, or else the default. Lists omit
+	// it.
 	EffectiveDeadline time.Duration `json:"-"` // JSON has effective_deadline_seconds
 
 	Health ScheduleHealth `json:"health,omitzero"`
@@ -179,7 +180,8 @@ const (
 	// OverlapCancel cancels the earlier tasks and fires when their workers have stopped. Only the
 	// latest waiting tick fires.
 	OverlapCancel Overlap = "cancel"
-	// OverlapReplaceWaiting enqueues another task, and cancels the earlier tasks that have not started.
+	// OverlapReplaceWaiting enqueues another task, and cancels the earlier tasks that have not
+	// started.
 	OverlapReplaceWaiting Overlap = "replace_waiting"
 )
 
@@ -221,7 +223,8 @@ func (t ScheduleTick) MarshalJSON() ([]byte, error) {
 	}{plain(t), t.Late.Seconds()})
 }
 
-// Schedules manages schedules. A schedule enqueues its task once per tick, even across leader changes.
+// Schedules manages schedules. A schedule enqueues its task once per tick, even across leader
+// changes.
 type Schedules struct {
 	service rowlockv1.ScheduleServiceClient
 	logger  *slog.Logger

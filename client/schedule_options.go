@@ -29,8 +29,8 @@ func AlsoAt(expressions ...string) ScheduleOption {
 	}
 }
 
-// InDialect reads the expressions in the syntax of another scheduler: quartz, spring, eventbridge, jenkins, crontab or kubernetes. The
-// server stores their translation.
+// InDialect reads the expressions in the syntax of another scheduler: quartz, spring, eventbridge,
+// jenkins, crontab or kubernetes. The server stores their translation.
 func InDialect(dialect string) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error {
 		r.Spec.Expression = dialectMark + dialect + "\n" + r.GetSpec().GetExpression()
@@ -38,7 +38,8 @@ func InDialect(dialect string) ScheduleOption {
 	}
 }
 
-// dialectMark starts the first line of an expression between InDialect and withDialect, so that the order of options does not matter.
+// dialectMark starts the first line of an expression between InDialect and withDialect, so that the
+// order of options does not matter.
 const dialectMark = "\x00"
 
 // withDialect prefixes the lines of an expression with the dialect of InDialect, if any.
@@ -59,7 +60,8 @@ func withDialect(expression string) string {
 	return strings.Join(lines, "\n")
 }
 
-// ExceptOn excludes dates in the schedule's time zone: "2030-12-25", "*-12-25" for every year, or a range such as "*-12-24..*-01-01".
+// ExceptOn excludes dates in the schedule's time zone: "2030-12-25", "*-12-25" for every year, or a
+// range such as "*-12-24..*-01-01".
 func ExceptOn(dates ...string) ScheduleOption {
 	if len(dates) == 0 {
 		return AlsoAt()
@@ -82,7 +84,8 @@ func EndingAt(end time.Time) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error { r.Spec.EndAt = timestamppb.New(end); return nil }
 }
 
-// OnMisfire sets the policy for missed ticks. The default is MisfireFireOnce. For MisfireCatchUp, use CatchUp.
+// OnMisfire sets the policy for missed ticks. The default is MisfireFireOnce. For MisfireCatchUp,
+// use CatchUp.
 func OnMisfire(m Misfire) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error {
 		p, ok := rowlockv1.Misfire_Policy_value[string(m)]
@@ -102,12 +105,14 @@ func CatchUp(n int) ScheduleOption {
 	}
 }
 
-// MisfireGrace sets how late a tick may be before it counts as missed. The default is 60 s, and the minimum is 1 s.
+// MisfireGrace sets how late a tick may be before it counts as missed. The default is 60 s, and the
+// minimum is 1 s.
 func MisfireGrace(d time.Duration) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error { r.Misfire.GraceSeconds = d.Seconds(); return nil }
 }
 
-// OnOverlap sets the policy for a tick while an earlier task is unfinished. The default is OverlapSkip.
+// OnOverlap sets the policy for a tick while an earlier task is unfinished. The default is
+// OverlapSkip.
 func OnOverlap(o Overlap) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error {
 		p, ok := rowlockv1.Overlap_Policy_value[string(o)]
@@ -119,7 +124,8 @@ func OnOverlap(o Overlap) ScheduleOption {
 	}
 }
 
-// KeepTicks sets the minimum number of ticks kept in the history. The default is 100, and the maximum is 1,000.
+// KeepTicks sets the minimum number of ticks kept in the history. The default is 100, and the
+// maximum is 1,000.
 func KeepTicks(n int) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error { r.HistoryTicks = bounded(n); return nil }
 }
@@ -129,7 +135,8 @@ func EndAfterRuns(n int) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error { r.MaxRuns = bounded(n); return nil }
 }
 
-// EndAfterFailures stops the schedule after n consecutive dead letters. Resume restarts it, as does a Put that changes anything.
+// EndAfterFailures stops the schedule after n consecutive dead letters. Resume restarts it, as does
+// a Put that changes anything.
 func EndAfterFailures(n int) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error { r.MaxFailures = bounded(n); return nil }
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// DeclaredSchedule is a schedule in a program's code. Its fields are the arguments of [Schedules.Put]. To schedule a workflow, set Workflow
-// instead of Args.
+// DeclaredSchedule is a schedule in a program's code. Its fields are the arguments of
+// [Schedules.Put]. To schedule a workflow, set Workflow instead of Args.
 type DeclaredSchedule struct {
 	Name, Expression string
 	Args             Args
@@ -20,22 +20,25 @@ type DeclaredSchedule struct {
 
 // SyncOptions configures [Schedules.Sync].
 type SyncOptions struct {
-	// Prune is a name prefix that only this program uses, such as "shop-". Schedules that have it and are not declared are deleted, even if
-	// none is declared. If Prune is empty, nothing is deleted.
+	// Prune is a name prefix that only this program uses, such as "shop-". Schedules that have it
+	// and are not declared are deleted, even if none is declared. If Prune is empty, nothing is
+	// deleted.
 	Prune string
-	// DryRun validates the schedules and returns the names that would be deleted, but changes nothing.
+	// DryRun validates the schedules and returns the names that would be deleted, but changes
+	// nothing.
 	DryRun bool
 }
 
 // errEnded means that the servers have skipped a declared schedule.
 var errEnded = errors.New("all its ticks are in the past")
 
-// Sync creates or updates the declared schedules, then prunes others and returns their names. It validates all schedules before it stores
-// any. An existing schedule keeps its history and paused state, and its next tick unless the times change. Sync is safe to repeat after an
-// error and at every start of a program, and ignores [WithRequestID]. It needs the operator role.
+// Sync creates or updates the declared schedules, then prunes others and returns their names. It
+// validates all schedules before it stores any. An existing schedule keeps its history and paused
+// state, and its next tick unless the times change. Sync is safe to repeat after an error and at
+// every start of a program, and ignores [WithRequestID]. It needs the operator role.
 //
-// If the cluster lacks a schedule whose ticks are all in the past, Sync skips it and logs a warning to [Config].Logger. It also logs
-// the server's warnings.
+// If the cluster lacks a schedule whose ticks are all in the past, Sync skips it and logs a warning
+// to [Config].Logger. It also logs the server's warnings.
 func (s Schedules) Sync(ctx context.Context, declared []DeclaredSchedule, o SyncOptions) (deleted []string, err error) {
 	ctx = context.WithValue(ctx, requestIDKey{}, nil) // one ID cannot serve several requests
 	names := map[string]bool{}

@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// session is a producer's registration with the servers. They apply each sequence number once, and keep the responses from acked_below
-// on for retries (Raft dissertation, 6.3).
+// session is a producer's registration with the servers. They apply each sequence number once, and
+// keep the responses from acked_below on for retries (Raft dissertation, 6.3).
 type session struct {
 	id uint64
 

@@ -13,7 +13,8 @@ import (
 // sizeRefusal matches the messages with which the servers refuse large values.
 var sizeRefusal = regexp.MustCompile(`: store (the data|large inputs) elsewhere|^the request (body )?is too large \(`)
 
-// withSizeAdvice adds a link to a server's message about a large value. The remedy is a codec, of which the servers know nothing.
+// withSizeAdvice adds a link to a server's message about a large value. The remedy is a codec, of
+// which the servers know nothing.
 func withSizeAdvice(message string) string {
 	if !sizeRefusal.MatchString(message) {
 		return message
@@ -25,8 +26,8 @@ func tooLarge(n int) error {
 	return refuse("a task of %d bytes is too large for a request: store its payload elsewhere; see %s", n, largevalue.Guide)
 }
 
-// checkTaskSizes rejects a workflow, batch or schedule with a task that fits in no request. It must run after the codec, which may
-// shrink the payloads.
+// checkTaskSizes rejects a workflow, batch or schedule with a task that fits in no request. It must
+// run after the codec, which may shrink the payloads.
 func checkTaskSizes(request any) error {
 	var tasks []*rowlockv1.NewTask
 	switch r := request.(type) {

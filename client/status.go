@@ -50,8 +50,9 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	return one[Status](p, err)
 }
 
-// ResumeCluster lets a cluster dispatch tasks after a restore has suspended it, and reports whether it was suspended; see
-// Status.SuspendedSince. Overdue work then proceeds as after an outage. It needs the admin role.
+// ResumeCluster lets a cluster dispatch tasks after a restore has suspended it, and reports whether
+// it was suspended; see Status.SuspendedSince. Overdue work then proceeds as after an outage. It
+// needs the admin role.
 func (c *Client) ResumeCluster(ctx context.Context) (resumed bool, err error) {
 	p, err := c.cluster.ResumeCluster(ctx, &rowlockv1.ResumeClusterRequest{})
 	return p.GetResumed(), err

@@ -66,7 +66,8 @@ type Step struct {
 	// handler had made since it last started from the top. It is 0 if the worker did not report it.
 	SaveNumber uint64 `json:"save_number,omitempty"`
 
-	// ErrorDetail holds the type, fields and causes of a step's error, from which a replay rebuilds it.
+	// ErrorDetail holds the type, fields and causes of a step's error, from which a replay rebuilds
+	// it.
 	ErrorDetail []byte `json:"error_detail,omitempty"`
 
 	// Provisional reports that the entry has failed or timed out, and that no work is known to depend

@@ -224,10 +224,12 @@ type TaskError struct {
 	Message  string    `json:"message"`
 	WorkerID string    `json:"worker_id,omitempty"`
 
-	// Summary is the line of Message that names the cause. It is empty if the message is one short line.
+	// Summary is the line of Message that names the cause. It is empty if the message is one short
+	// line.
 	Summary string `json:"summary,omitempty"`
 
-	// Step is the name of the step whose attempt failed. It is empty if the task's own attempt failed.
+	// Step is the name of the step whose attempt failed. It is empty if the task's own attempt
+	// failed.
 	Step string `json:"step,omitempty"`
 
 	// StepAttempt counts the step's attempts from 1.

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// MarshalJSON writes the task in the format that 'rowlock enqueue --from-file' and 'rowlock outbox' read. No Codec is applied to the
-// payload.
+// MarshalJSON writes the task in the format that 'rowlock enqueue --from-file' and 'rowlock outbox'
+// read. No Codec is applied to the payload.
 func (t NewTask) MarshalJSON() ([]byte, error) {
 	if t.Args == nil {
 		return nil, refuse("a task without Args")
@@ -45,15 +45,17 @@ func (t NewTask) MarshalJSON() ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-// staysJSON reports whether a payload keeps its meaning after databases and programs have re-encoded it as JSON. Raw bytes might be signed,
-// null cannot be distinguished from no payload, PostgreSQL rejects NUL characters, and a large payload might outgrow the servers' limit.
+// staysJSON reports whether a payload keeps its meaning after databases and programs have
+// re-encoded it as JSON. Raw bytes might be signed, null cannot be distinguished from no payload,
+// PostgreSQL rejects NUL characters, and a large payload might outgrow the servers' limit.
 func staysJSON(args Args, payload []byte) bool {
 	_, isRaw := args.(raw)
 	return !isRaw && !bytes.Equal(payload, []byte("null")) && !bytes.Contains(payload, []byte(`\u0000`)) &&
 		reencodedSize(payload) <= 1<<20
 }
 
-// reencodedSize returns an upper bound for the size of JSON in PostgreSQL, which adds spaces and writes out the exponents of numbers.
+// reencodedSize returns an upper bound for the size of JSON in PostgreSQL, which adds spaces and
+// writes out the exponents of numbers.
 func reencodedSize(text []byte) int {
 	count := func(s string) int { return bytes.Count(text, []byte(s)) }
 	return len(text) + count(",") + count(":") + 324*(count("e+")+count("e-"))

@@ -28,14 +28,15 @@ func Queue(name string) Option {
 // Priority sets the priority, from 0 to 9. 9 is leased first, and the default is 5.
 func Priority(priority int) Option {
 	return func(t *rowlockv1.NewTask) {
-		// A plain conversion to uint32 could wrap an out-of-range priority around to a valid one. After
-		// the clamp, an invalid priority stays invalid (-1 becomes the largest uint32), so the servers
-		// refuse it.
+		// A plain conversion to uint32 could wrap an out-of-range priority around to a valid one.
+		// After the clamp, an invalid priority stays invalid (-1 becomes the largest uint32), so
+		// the servers refuse it.
 		t.Priority = new(uint32(min(max(priority, -1), 1<<16)))
 	}
 }
 
-// Delay postpones the task by d, counted from when the servers accept it. A negative d means no delay.
+// Delay postpones the task by d, counted from when the servers accept it. A negative d means no
+// delay.
 func Delay(d time.Duration) Option {
 	return func(t *rowlockv1.NewTask) { t.DelaySeconds = max(d, 0).Seconds() }
 }

@@ -15,9 +15,9 @@ func (c *Client) checkKey(ctx context.Context, queue, uniqueKey string) error {
 	return c.RequireFeatureLevel(ctx, protocol.LevelByKey, "finding a task by its unique key")
 }
 
-// GetByKey is like Get, for the task that holds a unique key in a queue. A task that has finished or is a dead letter holds its key until
-// the end of its UniqueFor window. Like the other methods that take a key, it returns ErrNotFound if no task holds the key.
-// It requires feature level 9.
+// GetByKey is like Get, for the task that holds a unique key in a queue. A task that has finished
+// or is a dead letter holds its key until the end of its UniqueFor window. Like the other methods
+// that take a key, it returns ErrNotFound if no task holds the key. It requires feature level 9.
 func (c *Client) GetByKey(ctx context.Context, queue, uniqueKey string, options ...ReadOption) (*TaskInfo, error) {
 	if err := c.checkKey(ctx, queue, uniqueKey); err != nil {
 		return nil, err
@@ -26,7 +26,8 @@ func (c *Client) GetByKey(ctx context.Context, queue, uniqueKey string, options 
 	return t, err
 }
 
-// WaitByKey is like Wait, for the task that GetByKey would return. It keeps waiting for that task even if the key passes to another.
+// WaitByKey is like Wait, for the task that GetByKey would return. It keeps waiting for that task
+// even if the key passes to another.
 func (c *Client) WaitByKey(ctx context.Context, queue, uniqueKey string) (*TaskInfo, error) {
 	t, err := c.GetByKey(ctx, queue, uniqueKey, OmitPayload())
 	if err != nil {
@@ -35,7 +36,8 @@ func (c *Client) WaitByKey(ctx context.Context, queue, uniqueKey string) (*TaskI
 	return c.Wait(ctx, t.ID)
 }
 
-// CancelByKey cancels the task that GetByKey would return, and returns its ID. A retry does not cancel the key's next task.
+// CancelByKey cancels the task that GetByKey would return, and returns its ID. A retry does not
+// cancel the key's next task.
 func (c *Client) CancelByKey(ctx context.Context, queue, uniqueKey string) (id string, err error) {
 	if err := c.checkKey(ctx, queue, uniqueKey); err != nil {
 		return "", err
@@ -51,7 +53,8 @@ func (c *Client) CancelByKey(ctx context.Context, queue, uniqueKey string) (id s
 	return results[0].GetId(), fromPart(results[0].GetError(), "")
 }
 
-// RescheduleByKey reschedules the task that GetByKey would return, and returns its ID. A retry does not change the key's next task.
+// RescheduleByKey reschedules the task that GetByKey would return, and returns its ID. A retry does
+// not change the key's next task.
 func (c *Client) RescheduleByKey(ctx context.Context, queue, uniqueKey string, s Schedule) (id string, err error) {
 	if err := c.checkKey(ctx, queue, uniqueKey); err != nil {
 		return "", err

@@ -19,13 +19,15 @@ const (
 	maxPoll   = time.Second
 )
 
-// Wait returns the task once it is completed, cancelled or dead-lettered. It keeps waiting across leader changes until ctx is done. It
-// returns ErrNotFound if the task does not exist or is deleted.
+// Wait returns the task once it is completed, cancelled or dead-lettered. It keeps waiting across
+// leader changes until ctx is done. It returns ErrNotFound if the task does not exist or is
+// deleted.
 func (c *Client) Wait(ctx context.Context, id string) (*TaskInfo, error) {
 	return c.wait(ctx, &rowlockv1.WaitTaskRequest{Id: id}, func(t *TaskInfo) bool { return t.State.Ended() })
 }
 
-// WaitUntilLeft returns the task once it is not in the live state s, even if it leaves that state only briefly.
+// WaitUntilLeft returns the task once it is not in the live state s, even if it leaves that state
+// only briefly.
 func (c *Client) WaitUntilLeft(ctx context.Context, id string, s State) (*TaskInfo, error) {
 	return c.wait(ctx, &rowlockv1.WaitTaskRequest{Id: id, LeavesState: s.proto()}, func(t *TaskInfo) bool { return t.State != s })
 }
@@ -47,17 +49,20 @@ func (c *Client) wait(ctx context.Context, req *rowlockv1.WaitTaskRequest, done 
 	}
 }
 
-// ErrTaskEnded means that a task was completed, cancelled or dead-lettered without saving the checkpoint that the caller waited for.
+// ErrTaskEnded means that a task was completed, cancelled or dead-lettered without saving the
+// checkpoint that the caller waited for.
 var ErrTaskEnded = errors.New("the task ended without saving the checkpoint")
 
-// levelCheckpointWaits is the feature level of WaitForCheckpoint. An older server would ignore the checkpoint, and wait for the task's end.
+// levelCheckpointWaits is the feature level of WaitForCheckpoint. An older server would ignore the
+// checkpoint, and wait for the task's end.
 const levelCheckpointWaits = 8
 
-// WaitForCheckpoint returns the named checkpoint of a task once its Number is greater than after. Pass 0 to wait until the checkpoint
-// exists, and the Number of the previous result to wait until it changes. Values that are overwritten in the meantime are skipped.
+// WaitForCheckpoint returns the named checkpoint of a task once its Number is greater than after.
+// Pass 0 to wait until the checkpoint exists, and the Number of the previous result to wait until
+// it changes. Values that are overwritten in the meantime are skipped.
 //
-// It keeps waiting across leader changes until ctx is done. It returns ErrTaskEnded if the task ends first, and ErrNotFound if the task
-// does not exist or is deleted. It requires feature level 8.
+// It keeps waiting across leader changes until ctx is done. It returns ErrTaskEnded if the task
+// ends first, and ErrNotFound if the task does not exist or is deleted. It requires feature level 8.
 func (c *Client) WaitForCheckpoint(ctx context.Context, id, name string, after int) (Step, error) {
 	if name == "" || after < 0 {
 		return Step{}, refuse("a wait for a checkpoint requires a name, and a number that is not negative")
@@ -99,7 +104,8 @@ func poll[T any](ctx context.Context, get func() (*T, error), done func(*T) bool
 	}
 }
 
-// ErrTaskFailed means that a task was cancelled or dead-lettered, and so has no result. The error is a [TaskFailedError].
+// ErrTaskFailed means that a task was cancelled or dead-lettered, and so has no result. The error
+// is a [TaskFailedError].
 var ErrTaskFailed = errors.New("the task didn't complete")
 
 // TaskFailedError describes a task that finished without completing.
@@ -117,9 +123,10 @@ func (e *TaskFailedError) Error() string {
 // Is reports whether target is ErrTaskFailed.
 func (e *TaskFailedError) Is(target error) bool { return target == ErrTaskFailed }
 
-// Result waits for the task to finish and calls DecodeResult. It returns ErrTaskFailed if the task did not complete. A dead letter
-// may still complete later if it is retried. If the ID is from a receipt with Existing set, use ResultOf. To read a result that is not
-// JSON, use Result[Bytes], not Result[[]byte].
+// Result waits for the task to finish and calls DecodeResult. It returns ErrTaskFailed if the task
+// did not complete. A dead letter may still complete later if it is retried. If the ID is from a
+// receipt with Existing set, use ResultOf. To read a result that is not JSON, use Result[Bytes],
+// not Result[[]byte].
 func Result[T any](ctx context.Context, c *Client, id string) (result T, err error) {
 	t, err := c.Wait(ctx, id)
 	if err != nil {
@@ -128,8 +135,8 @@ func Result[T any](ctx context.Context, c *Client, id string) (result T, err err
 	return resultOf[T](t)
 }
 
-// ResultOf is like Result for a task that was enqueued with args. It returns ErrConflict if a unique key returned a task of another kind,
-// whose result has another meaning.
+// ResultOf is like Result for a task that was enqueued with args. It returns ErrConflict if a
+// unique key returned a task of another kind, whose result has another meaning.
 func ResultOf[T any](ctx context.Context, c *Client, args Args, id string) (result T, err error) {
 	t, err := c.Wait(ctx, id)
 	if err != nil {

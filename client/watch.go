@@ -45,7 +45,8 @@ type Event struct {
 
 // WatchQuery selects events. Zero fields match all events.
 type WatchQuery struct {
-	// IDs selects tasks. An empty list is no filter. With more than 1,000, the client receives the events of all tasks and filters them.
+	// IDs selects tasks. An empty list is no filter. With more than 1,000, the client receives the
+	// events of all tasks and filters them.
 	IDs   []string
 	Queue string // a move between queues matches both
 	Kind  string
@@ -53,19 +54,21 @@ type WatchQuery struct {
 	States []State
 	// Progress includes progress events.
 	Progress bool
-	// After is the position to resume after, from an event, [Client.GetAt] or [Client.PageAt]. Empty starts now. "oldest" starts at the
-	// oldest event retained by the first member that is contacted.
+	// After is the position to resume after, from an event, [Client.GetAt] or [Client.PageAt].
+	// Empty starts now. "oldest" starts at the oldest event retained by the first member that is
+	// contacted.
 	After string
-	// OnPosition, if set, is called when all events up to a position have been handled, even while there are no events. Store the position
-	// to resume from it after a restart.
+	// OnPosition, if set, is called when all events up to a position have been handled, even while
+	// there are no events. Store the position to resume from it after a restart.
 	OnPosition func(position string) `api:"-"`
 }
 
-// Watch iterates over task events, in order and without duplicates, until ctx is done or the caller stops. If a connection breaks, or a
-// member stops or falls behind, Watch resumes from the same position on another member. It stops after the first error:
+// Watch iterates over task events, in order and without duplicates, until ctx is done or the caller
+// stops. If a connection breaks, or a member stops or falls behind, Watch resumes from the same
+// position on another member. It stops after the first error:
 //
-//   - ErrPositionLost: no member retains the events after the position, because the caller was disconnected or too slow. List the tasks,
-//     and watch from the position of the list.
+//   - ErrPositionLost: no member retains the events after the position, because the caller was
+//     disconnected or too slow. List the tasks, and watch from the position of the list.
 //   - ErrUnavailable: no member was reachable for Config.RetryFor.
 func (c *Client) Watch(ctx context.Context, q WatchQuery) iter.Seq2[*Event, error] {
 	q.IDs, q.States = slices.Clone(q.IDs), slices.Clone(q.States)
@@ -101,7 +104,8 @@ type watcher struct {
 // maxWatchIDs is the maximum number of task IDs in a watch request.
 const maxWatchIDs = 1_000
 
-// filterLocally moves the IDs out of the request if they exceed its limit. Splitting them among streams would lose the order of events.
+// filterLocally moves the IDs out of the request if they exceed its limit. Splitting them among
+// streams would lose the order of events.
 func (w *watcher) filterLocally() error {
 	if len(w.query.IDs) <= maxWatchIDs {
 		return nil
@@ -172,7 +176,8 @@ func (w *watcher) shouldResume(ctx context.Context, failure error, accepted bool
 		// The stream broke in transit, or was cancelled because the server stopped responding.
 		e.Code = codes.Unavailable
 	case e.Code == codes.Unauthenticated && accepted:
-		// The stream's token expired, was rotated or has new grants. The next stream is opened with the current credentials.
+		// The stream's token expired, was rotated or has new grants. The next stream is opened with
+		// the current credentials.
 		e.Code = codes.Unavailable
 		w.retry = retrier{began: time.Now()} // an idle watch may have made no progress since the previous token expired
 	}

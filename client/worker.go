@@ -21,7 +21,8 @@ type WorkerInfo struct {
 	// SilentSince is set once the worker has sent no heartbeat for a third of its session TTL.
 	SilentSince time.Time `json:"silent_since,omitzero"`
 	Draining    bool      `json:"draining,omitempty"` // the worker accepts no new tasks
-	// PausedReason is why the worker has paused leasing, such as a failing endpoint. It is empty if the worker is not paused.
+	// PausedReason is why the worker has paused leasing, such as a failing endpoint. It is empty if
+	// the worker is not paused.
 	PausedReason string    `json:"paused_reason,omitempty"`
 	PausedSince  time.Time `json:"paused_since,omitzero"`
 	// MaxRunning is the number of tasks that the worker runs at once, for the queues that it limits.
@@ -29,7 +30,8 @@ type WorkerInfo struct {
 	Outcomes   WorkerOutcomes `json:"outcomes,omitzero"`
 }
 
-// WorkerOutcomes counts the attempts that a worker has ended since its session opened, or since the leader last restarted.
+// WorkerOutcomes counts the attempts that a worker has ended since its session opened, or since the
+// leader last restarted.
 type WorkerOutcomes struct {
 	Completed uint64    `json:"completed"`
 	Failed    uint64    `json:"failed"`
@@ -56,9 +58,11 @@ func (w *WorkerInfo) complete(p *rowlockv1.Worker) {
 	}
 }
 
-// Worker returns a session and up to 100 of its running tasks. worker is a session ID, or a worker_id that only one session has.
+// Worker returns a session and up to 100 of its running tasks. worker is a session ID, or a
+// worker_id that only one session has.
 //
-// It returns ErrNotFound if there is no such open session, and ErrState if several sessions have the worker_id.
+// It returns ErrNotFound if there is no such open session, and ErrState if several sessions have
+// the worker_id.
 func (c *Client) Worker(ctx context.Context, worker string) (*WorkerInfo, []*TaskInfo, error) {
 	resp, err := c.workers.GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: worker})
 	if err != nil {
@@ -71,16 +75,17 @@ func (c *Client) Worker(ctx context.Context, worker string) (*WorkerInfo, []*Tas
 	return convert[WorkerInfo](resp.GetWorker()), tasks, nil
 }
 
-// DrainWorker makes a worker finish its leased tasks and exit without accepting new ones. It is idempotent. See Worker for the argument and
-// errors.
+// DrainWorker makes a worker finish its leased tasks and exit without accepting new ones. It is
+// idempotent. See Worker for the argument and errors.
 func (c *Client) DrainWorker(ctx context.Context, worker string) (*WorkerInfo, error) {
 	resp, err := c.workers.DrainWorker(ctx, &rowlockv1.DrainWorkerRequest{Worker: worker})
 	return one[WorkerInfo](resp.GetWorker(), err)
 }
 
-// EvictWorker closes the session of a worker that is known to be dead, and returns the session's last state. Its tasks are requeued
-// immediately without counting an attempt, and later outcomes are rejected. A worker that is still alive opens a new session. See Worker
-// for the argument and errors.
+// EvictWorker closes the session of a worker that is known to be dead, and returns the session's
+// last state. Its tasks are requeued immediately without counting an attempt, and later outcomes
+// are rejected. A worker that is still alive opens a new session. See Worker for the argument and
+// errors.
 func (c *Client) EvictWorker(ctx context.Context, worker string) (*WorkerInfo, error) {
 	resp, err := c.workers.EvictWorker(ctx, &rowlockv1.EvictWorkerRequest{Worker: worker})
 	return one[WorkerInfo](resp.GetWorker(), err)

@@ -11,7 +11,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Graph is a set of dependent tasks to enqueue atomically. It can have up to 1,000 tasks and 1 MiB of payloads.
+// Graph is a set of dependent tasks to enqueue atomically. It can have up to 1,000 tasks and 1 MiB
+// of payloads.
 type Graph struct {
 	name  string
 	tasks []graphTask
@@ -27,9 +28,10 @@ type graphTask struct {
 // NewGraph returns an empty graph. The name is informational and may be empty.
 func NewGraph(name string) *Graph { return &Graph{name: name} }
 
-// Add adds a task named ref, which must be unique in the graph and consist of letters, digits, dots, underscores and hyphens. Options
-// declare its dependencies. After, AfterFailure and AfterEnd refer to tasks in the graph, added in any order. DependsOn, DependsOnFailure
-// and DependsOnEnd refer to existing tasks.
+// Add adds a task named ref, which must be unique in the graph and consist of letters, digits,
+// dots, underscores and hyphens. Options declare its dependencies. After, AfterFailure and AfterEnd
+// refer to tasks in the graph, added in any order. DependsOn, DependsOnFailure and DependsOnEnd
+// refer to existing tasks.
 func (g *Graph) Add(ref string, args Args, options ...Option) *Graph {
 	t, err := build(args, options)
 	if err == nil {
@@ -68,8 +70,8 @@ const (
 	WorkflowCancelled WorkflowState = "cancelled" // all tasks have ended, and the workflow was cancelled
 )
 
-// WorkflowInfo describes an enqueued graph and counts its tasks by state. It is kept for up to 24 h after all its tasks are completed,
-// cancelled or deleted.
+// WorkflowInfo describes an enqueued graph and counts its tasks by state. It is kept for up to 24 h
+// after all its tasks are completed, cancelled or deleted.
 type WorkflowInfo struct {
 	ID         string        `json:"id"`
 	Name       string        `json:"name,omitempty"`
@@ -97,9 +99,9 @@ func (c *Client) Workflows() Workflows {
 	return Workflows{rowlockv1.NewWorkflowServiceClient(c.Conn()), c}
 }
 
-// Enqueue enqueues a graph atomically. When it returns without an error, all tasks are durable. An error identifies the task and the
-// problem. It matches ErrInvalid for an invalid graph, such as one with a cycle or an unknown name, and ErrConflict for a unique key that
-// is in use.
+// Enqueue enqueues a graph atomically. When it returns without an error, all tasks are durable. An
+// error identifies the task and the problem. It matches ErrInvalid for an invalid graph, such as
+// one with a cycle or an unknown name, and ErrConflict for a unique key that is in use.
 func (w Workflows) Enqueue(ctx context.Context, g *Graph) (GraphReceipt, error) {
 	tasks, err := g.build()
 	if err != nil {
@@ -158,14 +160,15 @@ func (w Workflows) Get(ctx context.Context, id string) (*WorkflowInfo, error) {
 	return one[WorkflowInfo](resp.GetWorkflow(), err)
 }
 
-// Tasks returns a workflow's tasks, parents before children, without payloads and results. Tasks that were deleted or have left the history
-// are omitted.
+// Tasks returns a workflow's tasks, parents before children, without payloads and results. Tasks
+// that were deleted or have left the history are omitted.
 func (w Workflows) Tasks(ctx context.Context, id string) ([]*TaskInfo, error) {
 	resp, err := w.service.GetWorkflow(ctx, &rowlockv1.GetWorkflowRequest{Id: id, WithTasks: true})
 	return all[TaskInfo](resp.GetTasks(), err)
 }
 
-// Page returns up to limit workflows (1 to 1,000; default 100), newest first, and the next cursor, which is empty on the last page.
+// Page returns up to limit workflows (1 to 1,000; default 100), newest first, and the next cursor,
+// which is empty on the last page.
 func (w Workflows) Page(ctx context.Context, cursor string, limit int) ([]*WorkflowInfo, string, error) {
 	resp, err := w.service.ListWorkflows(ctx, &rowlockv1.ListWorkflowsRequest{Cursor: cursor, Limit: bounded(limit)})
 	return onePage[WorkflowInfo](resp.GetWorkflows(), resp.GetNextCursor(), err)
@@ -176,7 +179,8 @@ func (w Workflows) List(ctx context.Context) iter.Seq2[*WorkflowInfo, error] {
 	return pages("", func(cursor string) ([]*WorkflowInfo, string, error) { return w.Page(ctx, cursor, 0) })
 }
 
-// Cancel asynchronously cancels a workflow's unfinished tasks, and returns their number. Dead letters are kept.
+// Cancel asynchronously cancels a workflow's unfinished tasks, and returns their number. Dead
+// letters are kept.
 func (w Workflows) Cancel(ctx context.Context, id string) (int, error) {
 	resp, err := w.service.CancelWorkflow(ctx, &rowlockv1.CancelWorkflowRequest{Id: id, RequestId: requestID(ctx)})
 	return int(resp.GetTasks()), err

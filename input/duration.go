@@ -40,7 +40,8 @@ var (
 	errUnitless = errors.New("want a duration with its unit, such as 90s, 5m, 2h or 7d")
 )
 
-// Duration parses a duration like time.ParseDuration. It also accepts forms such as 7d, 2w, 1d12h, "90 s", "5 min" and "2 hours".
+// Duration parses a duration like time.ParseDuration. It also accepts forms such as 7d, 2w, 1d12h,
+// "90 s", "5 min" and "2 hours".
 func Duration(s string) (time.Duration, error) {
 	rest := Trim(s)
 	negative := strings.HasPrefix(rest, "-")
@@ -84,8 +85,8 @@ func durationPart(s string) (part time.Duration, rest string, err error) {
 	if !ok {
 		return 0, "", errDuration
 	}
-	// Let time.ParseDuration scale the number, because it handles fractions without rounding errors. It has no days or weeks, so parse
-	// those as hours and multiply.
+	// Let time.ParseDuration scale the number, because it handles fractions without rounding
+	// errors. It has no days or weeks, so parse those as hours and multiply.
 	base, factor := strings.TrimLeft(length.String(), "0123456789"), time.Duration(1) // "1s" gives "s".
 	switch {
 	case length >= time.Hour:

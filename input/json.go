@@ -36,7 +36,8 @@ func jsonError(b []byte, at int, problem string) error {
 	return e
 }
 
-// CheckJSON checks that b is exactly one JSON value in UTF-8. Its errors give the position and the likely cause.
+// CheckJSON checks that b is exactly one JSON value in UTF-8. Its errors give the position and the
+// likely cause.
 func CheckJSON(b []byte) error {
 	if err := CheckText(b); err != nil {
 		return jsonError(b, firstInvalidByte(b), err.Error())

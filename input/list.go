@@ -9,9 +9,9 @@ import (
 // Pair is a key and its value.
 type Pair struct{ Key, Value string }
 
-// List parses a comma-separated list and trims white space from each item. An item in double quotes can contain commas, keeps its white
-// space, and can be empty. A quote inside it is doubled. An unquoted empty item is an error, because it usually comes from an unset
-// variable.
+// List parses a comma-separated list and trims white space from each item. An item in double quotes
+// can contain commas, keeps its white space, and can be empty. A quote inside it is doubled. An
+// unquoted empty item is an error, because it usually comes from an unset variable.
 func List(s string) ([]string, error) {
 	var items []string
 	for rest, more := Trim(s), Trim(s) != ""; more; {
@@ -68,8 +68,9 @@ func JoinList(items []string) string {
 	return strings.Join(written, ",")
 }
 
-// Pairs parses a list of the form key=value,key=value and trims white space from keys and values. If there is only one pair, commas are
-// part of its value. Otherwise, a pair that contains a comma must be quoted as a whole, as in "title=Ham, spiced",size=4.
+// Pairs parses a list of the form key=value,key=value and trims white space from keys and values.
+// If there is only one pair, commas are part of its value. Otherwise, a pair that contains a comma
+// must be quoted as a whole, as in "title=Ham, spiced",size=4.
 func Pairs(s string) ([]Pair, error) {
 	items := []string{Trim(s)}
 	if strings.Count(s, "=") != 1 || strings.HasPrefix(items[0], `"`) {
@@ -90,7 +91,8 @@ func Pairs(s string) ([]Pair, error) {
 	return pairs, nil
 }
 
-// Name returns the element of names that matches s. It ignores case, and treats spaces, hyphens and underscores as equal.
+// Name returns the element of names that matches s. It ignores case, and treats spaces, hyphens and
+// underscores as equal.
 func Name(s string, names []string) (string, bool) {
 	plain := func(s string) string {
 		return strings.ToLower(strings.NewReplacer(" ", "_", "-", "_").Replace(Trim(s)))

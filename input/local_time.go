@@ -11,7 +11,8 @@ type LocalTime struct {
 	dateOnly bool
 }
 
-// ParseLocalTime reads the forms that Time refuses only because they have no zone, such as 2030-01-31 and 2030-01-31 08:00.
+// ParseLocalTime reads the forms that Time refuses only because they have no zone, such as
+// 2030-01-31 and 2030-01-31 08:00.
 func ParseLocalTime(s string) (local LocalTime, ok bool) {
 	s = Trim(s)
 	local.dateOnly = dateForm.MatchString(s)
@@ -26,10 +27,11 @@ func ParseLocalTime(s string) (local LocalTime, ok bool) {
 	return local, err == nil
 }
 
-// First returns the time in a zone. For a date, this is the start of the day. A time of day that daylight saving skips or repeats is an
-// error.
+// First returns the time in a zone. For a date, this is the start of the day. A time of day that
+// daylight saving skips or repeats is an error.
 func (l LocalTime) First(zone *time.Location) (time.Time, error) {
-	// Try the offsets before and after a possible change. time.Date does not define which one it uses.
+	// Try the offsets before and after a possible change. time.Date does not define which one it
+	// uses.
 	var candidates, matches []time.Time
 	for _, shift := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {
 		_, offset := l.clock.Add(shift).In(zone).Zone()

@@ -7,8 +7,9 @@ import (
 	"github.com/agnivade/levenshtein"
 )
 
-// Nearest returns the name that given is probably a misspelling of, or "" if there is none. It allows about one edit per three letters, or
-// reordered letters, up to three edits. Failing that, it returns a name that starts with given.
+// Nearest returns the name that given is probably a misspelling of, or "" if there is none. It
+// allows about one edit per three letters, or reordered letters, up to three edits. Failing that,
+// it returns a name that starts with given.
 func Nearest(given string, names []string) string {
 	letters := func(s string) string { return string(slices.Sorted(slices.Values([]byte(s)))) }
 	best, distance := "", 4

@@ -9,8 +9,8 @@ import (
 
 var errWhole = errors.New("want an integer")
 
-// Whole parses an integer and returns it in canonical decimal form. Leading zeros do not mean octal, so 010 is ten. It also accepts forms
-// such as 7.0 and 1e3.
+// Whole parses an integer and returns it in canonical decimal form. Leading zeros do not mean
+// octal, so 010 is ten. It also accepts forms such as 7.0 and 1e3.
 func Whole(s string) (string, error) {
 	s = Trim(s)
 	digits, negative := strings.CutPrefix(s, "-")
@@ -37,7 +37,8 @@ func Whole(s string) (string, error) {
 	return digits, nil
 }
 
-// parseOtherInteger parses an integer that has characters other than decimal digits, such as 0x10, 1_000, 7.0 or 1e3.
+// parseOtherInteger parses an integer that has characters other than decimal digits, such as 0x10,
+// 1_000, 7.0 or 1e3.
 func parseOtherInteger(s string) (int64, error) {
 	if n, err := strconv.ParseInt(s, 0, 64); err == nil {
 		return n, nil

@@ -18,8 +18,8 @@ var sizes = map[string]uint64{
 // maxSize is the largest accepted size.
 const maxSize = 1 << 62
 
-// Size parses a number of bytes, such as 268435456, 512MiB, 64Mi, 1.5GiB or 64MB (64,000,000). It rejects 64M, which could mean either MiB
-// or MB.
+// Size parses a number of bytes, such as 268435456, 512MiB, 64Mi, 1.5GiB or 64MB (64,000,000). It
+// rejects 64M, which could mean either MiB or MB.
 func Size(s string) (uint64, error) {
 	s = Trim(s)
 	end := strings.IndexFunc(s, func(r rune) bool { return r != '.' && (r < '0' || r > '9') })

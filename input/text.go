@@ -33,8 +33,8 @@ func (e *LineError) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e
 // Unwrap returns the underlying error.
 func (e *LineError) Unwrap() error { return e.Err }
 
-// NewReader returns a reader that removes a leading byte order mark and, if the mark indicates UTF-16, converts the text to UTF-8. Input
-// without a mark is passed through unchanged.
+// NewReader returns a reader that removes a leading byte order mark and, if the mark indicates
+// UTF-16, converts the text to UTF-8. Input without a mark is passed through unchanged.
 func NewReader(r io.Reader) io.Reader {
 	in := bufio.NewReaderSize(r, longestMark) // larger reads bypass the buffer
 	mark, _ := in.Peek(longestMark)           // The next read reports any error.
@@ -95,7 +95,8 @@ func CheckText(b []byte) error {
 	return fmt.Errorf("not UTF-8: the byte 0x%X%s belongs to another encoding, such as Windows-1252: save it as UTF-8", b[at], where)
 }
 
-// firstInvalidByte returns the index of the first NUL or invalid UTF-8 byte, or len(b) if there is none.
+// firstInvalidByte returns the index of the first NUL or invalid UTF-8 byte, or len(b) if there is
+// none.
 func firstInvalidByte(b []byte) int {
 	end := bytes.IndexByte(b, 0)
 	if end < 0 {
@@ -114,8 +115,9 @@ func firstInvalidByte(b []byte) int {
 	return end
 }
 
-// Lines calls fn with each non-empty line, trimmed of white space, and stops at the first error. Lines can end with LF, CRLF or CR. Lines
-// returns a LineError for a line that is not valid text or is longer than longest bytes.
+// Lines calls fn with each non-empty line, trimmed of white space, and stops at the first error.
+// Lines can end with LF, CRLF or CR. Lines returns a LineError for a line that is not valid text or
+// is longer than longest bytes.
 func Lines(r io.Reader, longest int, fn func(number int, line []byte) error) error {
 	scanner := bufio.NewScanner(NewReader(r))
 	scanner.Buffer(make([]byte, min(64<<10, longest)), longest)

@@ -16,8 +16,9 @@ var (
 	zoneForm = regexp.MustCompile(`^([+-]\d\d):?(\d\d)?(?: (?:UTC|GMT|[+-]\d{4}))?$`)
 )
 
-// Time parses an RFC 3339 time. It also accepts a space instead of the T, omitted seconds, the zones +0000, +00, UTC and GMT, and the
-// output of date -R. It rejects a time without a zone, which would mean different instants on different machines.
+// Time parses an RFC 3339 time. It also accepts a space instead of the T, omitted seconds, the
+// zones +0000, +00, UTC and GMT, and the output of date -R. It rejects a time without a zone, which
+// would mean different instants on different machines.
 func Time(s string) (time.Time, error) {
 	s = Trim(s)
 	if t, err := time.Parse(time.RFC3339Nano, s); err == nil {

@@ -10,24 +10,28 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// LogEntry is an applied entry of the cluster's log. It may be an internal Raft entry, which the state machine does not see.
+// LogEntry is an applied entry of the cluster's log. It may be an internal Raft entry, which the
+// state machine does not see.
 type LogEntry = logarchive.Entry
 
-// ErrLogGap means that the requested entries are not in this member's log, because they were compacted or replaced by a snapshot.
+// ErrLogGap means that the requested entries are not in this member's log, because they were
+// compacted or replaced by a snapshot.
 var ErrLogGap = errors.New("the log does not reach back far enough")
 
 // appliedLog reads applied entries back from this member's log.
 //
-// A log entry at or below the applied index is always the entry that was applied. raft overwrites and deletes only uncommitted entries, and
-// raftLog.reconcileSnapshot and LogStore.Reconcile remove stale entries after a snapshot is installed. The only exception is the
-// placeholder that reconcileSnapshot writes at the snapshot's index (see isPlaceholder).
+// A log entry at or below the applied index is always the entry that was applied. raft overwrites
+// and deletes only uncommitted entries, and raftLog.reconcileSnapshot and LogStore.Reconcile remove
+// stale entries after a snapshot is installed. The only exception is the placeholder that
+// reconcileSnapshot writes at the snapshot's index (see isPlaceholder).
 type appliedLog struct {
 	log     *raftLog
 	applied func() uint64
 }
 
-// read calls take for each applied entry with an index above after, in order, until their total size reaches bytes. take may retain the
-// entry's data. read returns the index of the last entry, or after if there was none.
+// read calls take for each applied entry with an index above after, in order, until their total
+// size reaches bytes. take may retain the entry's data. read returns the index of the last entry,
+// or after if there was none.
 //
 // It returns ErrLogGap if one of the entries is not in the log.
 func (a *appliedLog) read(after uint64, bytes int, take func(LogEntry) error) (last uint64, err error) {
@@ -56,7 +60,8 @@ func (a *appliedLog) readAfter(_ context.Context, end logarchive.Link, bytes int
 	return err
 }
 
-// term returns the term of an applied entry, or ErrLogGap if the entry is not in the log or not yet applied.
+// term returns the term of an applied entry, or ErrLogGap if the entry is not in the log or not yet
+// applied.
 func (a *appliedLog) term(index uint64) (uint64, error) {
 	var l raft.Log
 	err := a.log.LogStore.GetLog(index, &l)
@@ -66,6 +71,6 @@ func (a *appliedLog) term(index uint64) (uint64, error) {
 	return l.Term, err
 }
 
-// isPlaceholder reports whether l was written by raftLog.reconcileSnapshot in place of a conflicting entry. A placeholder has no timestamp,
-// whereas a leader sets one on every entry.
+// isPlaceholder reports whether l was written by raftLog.reconcileSnapshot in place of a
+// conflicting entry. A placeholder has no timestamp, whereas a leader sets one on every entry.
 func isPlaceholder(l *raft.Log) bool { return l.Type == raft.LogNoop && l.AppendedAt.IsZero() }

@@ -16,8 +16,9 @@ import (
 // verdictTimeout is how long a full backup waits for the members to confirm its state hash.
 const verdictTimeout = 30 * time.Second
 
-// saveFull writes a full backup of this member's state to the archive destination. If the members do not confirm the backup's state hash
-// within verdictTimeout, the backup is saved with Manifest.Agreed unset. The hashes in later log entries can still verify the backup.
+// saveFull writes a full backup of this member's state to the archive destination. If the members
+// do not confirm the backup's state hash within verdictTimeout, the backup is saved with
+// Manifest.Agreed unset. The hashes in later log entries can still verify the backup.
 func (n *Node) saveFull(ctx context.Context) (m archive.Manifest, err error) {
 	c := n.config.Archive
 	b, err := n.Backup(ctx)
@@ -53,8 +54,8 @@ func writeArchive(w io.Writer, from io.Reader, o archive.Options, m archive.Mani
 	return a.Close(m)
 }
 
-// Archive returns the status of the log archive, and reports whether this member is configured to archive the log. If it is not, only Index
-// and At are set.
+// Archive returns the status of the log archive, and reports whether this member is configured to
+// archive the log. If it is not, only Index and At are set.
 func (n *Node) Archive() (ArchiveStatus, bool) {
 	var s ArchiveStatus
 	n.replica.read(func(m *task.Machine) { s.Index, s.At = m.Archived().Index, m.Archived().At })
@@ -75,7 +76,8 @@ func (n *Node) Archive() (ArchiveStatus, bool) {
 		return s, true
 	}
 	recorded := s.At
-	// Use the archiver's own position, because the replicated position may refer to a full backup that is not yet written.
+	// Use the archiver's own position, because the replicated position may refer to a full backup
+	// that is not yet written.
 	s.Index, s.At = c.end.Index, c.end.StateTime
 	switch {
 	case c.end.Index != 0 && c.end.Index >= n.Applied():
@@ -136,21 +138,24 @@ func (m *metrics) archiveGauges(n *Node) {
 	})
 }
 
-// ReadLog calls take for each applied entry with an index above after, in order, until their total size reaches bytes. It returns the index
-// of the last entry, or after if there was none.
+// ReadLog calls take for each applied entry with an index above after, in order, until their total
+// size reaches bytes. It returns the index of the last entry, or after if there was none.
 //
 // It returns ErrLogGap if one of the entries is not in this member's log.
 func (n *Node) ReadLog(after uint64, bytes int, take func(LogEntry) error) (last uint64, err error) {
 	return n.appliedLog.read(after, bytes, take)
 }
 
-// LogTerm returns the term of an applied entry, or ErrLogGap if the entry is not in this member's log.
+// LogTerm returns the term of an applied entry, or ErrLogGap if the entry is not in this member's
+// log.
 func (n *Node) LogTerm(index uint64) (uint64, error) { return n.appliedLog.term(index) }
 
-// SameHistory verifies that the archives stored in b under this cluster's ID belong to this cluster's history. It checks the last full
-// backup and the last log archive of each timeline. The result is reliable only on the leader.
+// SameHistory verifies that the archives stored in b under this cluster's ID belong to this
+// cluster's history. It checks the last full backup and the last log archive of each timeline. The
+// result is reliable only on the leader.
 //
-// It returns ErrOtherHistory if an archive belongs to another history. Other errors mean that the check could not be completed.
+// It returns ErrOtherHistory if an archive belongs to another history. Other errors mean that the
+// check could not be completed.
 func (n *Node) SameHistory(ctx context.Context, b bucket.Bucket, keys archive.Keys) error {
 	lines, err := logarchive.List(ctx, b, n.identity.ClusterID)
 	if err != nil {

@@ -10,8 +10,9 @@ import (
 // errBusy means that an earlier call to the destination has not returned yet.
 var errBusy = errors.New("an earlier request to the destination is still pending")
 
-// boundedCall puts a timeout on calls that may ignore their context and hang, such as calls to a network file system. A call that times out
-// keeps running in the background, and further calls fail with errBusy until it returns.
+// boundedCall puts a timeout on calls that may ignore their context and hang, such as calls to a
+// network file system. A call that times out keeps running in the background, and further calls
+// fail with errBusy until it returns.
 type boundedCall struct{ busy chan struct{} }
 
 func newBoundedCall() *boundedCall { return &boundedCall{busy: make(chan struct{}, 1)} }

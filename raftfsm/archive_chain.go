@@ -14,15 +14,16 @@ import (
 // errNoFull means that the destination has no full backup on which log archives could build.
 var errNoFull = errors.New("there is no full backup of this timeline to start from")
 
-// chainStatus describes the chain at the destination. A chain is a full backup and the consecutive log archives after it.
+// chainStatus describes the chain at the destination. A chain is a full backup and the consecutive
+// log archives after it.
 type chainStatus struct {
 	end  *logarchive.Link
 	line *logarchive.Line // the timeline's archives, if end is valid
 	gap  error            // why a new full backup is needed, or nil if end is valid
 }
 
-// locate finds the end of the chain at the destination and resumes from it. If there is no chain, or the log no longer reaches back to its
-// end, locate starts a new chain with a full backup.
+// locate finds the end of the chain at the destination and resumes from it. If there is no chain,
+// or the log no longer reaches back to its end, locate starts a new chain with a full backup.
 func (a *archiver) locate(ctx context.Context) error {
 	timeline := a.timeline
 	f, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (chainStatus, error) { return a.inspect(ctx, timeline) })
@@ -45,10 +46,12 @@ func (a *archiver) locate(ctx context.Context) error {
 	return a.resume(ctx, from)
 }
 
-// resumePoint returns the position after which this member continues a chain whose end it has applied.
+// resumePoint returns the position after which this member continues a chain whose end it has
+// applied.
 //
-// A full backup can be ahead of the log archives, and resuming after it would leave a gap. Archiving therefore resumes after the last log
-// archive, unless the next entry is no longer in this member's log.
+// A full backup can be ahead of the log archives, and resuming after it would leave a gap.
+// Archiving therefore resumes after the last log archive, unless the next entry is no longer in
+// this member's log.
 func (a *archiver) resumePoint(ctx context.Context, f chainStatus) (*logarchive.Link, error) {
 	tail, ok, err := f.line.Tail(ctx, a.config.Bucket, a.config.Options.Keys())
 	if err != nil {
@@ -64,8 +67,9 @@ func (a *archiver) resumePoint(ctx context.Context, f chainStatus) (*logarchive.
 	return &tail, err
 }
 
-// coverNewKeys saves a full backup if this member's keys alone cannot restore the end of the chain, because the log archives that it
-// is about to add would be useless to them. The chain still continues from its end, so that a holder of both keys finds no gap.
+// coverNewKeys saves a full backup if this member's keys alone cannot restore the end of the chain,
+// because the log archives that it is about to add would be useless to them. The chain still
+// continues from its end, so that a holder of both keys finds no gap.
 func (a *archiver) coverNewKeys(ctx context.Context, f chainStatus) error {
 	if a.checkContinuity(*f.end) != nil { // resume starts a new chain or fails
 		return nil //nolint:nilerr // see above
@@ -84,7 +88,8 @@ func (a *archiver) coverNewKeys(ctx context.Context, f chainStatus) error {
 	return nil
 }
 
-// inspect lists the destination, verifies that its archives belong to this cluster's history, and finds the end of the timeline's chain.
+// inspect lists the destination, verifies that its archives belong to this cluster's history, and
+// finds the end of the timeline's chain.
 func (a *archiver) inspect(ctx context.Context, timeline string) (f chainStatus, err error) {
 	lines, err := logarchive.List(ctx, a.config.Bucket, a.cluster)
 	if err != nil {
@@ -117,8 +122,8 @@ func (a *archiver) findEnd(ctx context.Context, lines []logarchive.Line, timelin
 	return f, nil
 }
 
-// checkContinuity returns ErrLogGap if this member's log cannot continue the chain from end. The chain must belong to this cluster's
-// history.
+// checkContinuity returns ErrLogGap if this member's log cannot continue the chain from end. The
+// chain must belong to this cluster's history.
 func (a *archiver) checkContinuity(end logarchive.Link) error {
 	_, err := a.log.term(end.Index)
 	if errors.Is(err, ErrLogGap) && end.Index < a.log.applied() { // only the next entry is needed
@@ -127,12 +132,13 @@ func (a *archiver) checkContinuity(end logarchive.Link) error {
 	return err
 }
 
-// recheck periodically verifies that the chain is still at the destination. An operator or a bucket lifecycle rule may have removed the
-// full backup, without which the log archives are useless. Archiving then resumes from the remaining archives, or restarts with a full
-// backup.
+// recheck periodically verifies that the chain is still at the destination. An operator or a bucket
+// lifecycle rule may have removed the full backup, without which the log archives are useless.
+// Archiving then resumes from the remaining archives, or restarts with a full backup.
 //
-// The first recheck comes early, to detect a second writer. A cluster started from a copy of a data directory cannot tell the original
-// cluster's archive from its own until one of the two clusters writes to the archive. The original writes at least once every NoteEvery.
+// The first recheck comes early, to detect a second writer. A cluster started from a copy of a data
+// directory cannot tell the original cluster's archive from its own until one of the two clusters
+// writes to the archive. The original writes at least once every NoteEvery.
 func (a *archiver) recheck(ctx context.Context) error {
 	every := a.config.RecheckEvery
 	if a.fresh {
@@ -171,10 +177,12 @@ func (a *archiver) recheck(ctx context.Context) error {
 	return a.resume(ctx, f.end)
 }
 
-// withdraw checks whether another cluster has archived a different history beyond the index after, at which this member began writing. If
-// so, it removes the archives that this member wrote, because the destination belonged to the other cluster first.
+// withdraw checks whether another cluster has archived a different history beyond the index after,
+// at which this member began writing. If so, it removes the archives that this member wrote,
+// because the destination belonged to the other cluster first.
 //
-// It also reads the archives that this member wrote, because the other cluster overwrites those that cover the same indexes.
+// It also reads the archives that this member wrote, because the other cluster overwrites those
+// that cover the same indexes.
 func (a *archiver) withdraw(ctx context.Context, timeline string, after uint64, wrote []string) error {
 	if len(wrote) == 0 {
 		return nil
@@ -203,9 +211,9 @@ func (a *archiver) withdraw(ctx context.Context, timeline string, after uint64, 
 	return nil
 }
 
-// verifyAsLeader is like lineage.verify, but confirms leadership before it reports ErrOtherHistory. A leader that does not know that it has
-// been deposed would otherwise mistake its successor's archives for another history, and remove archives on which the successor's archives
-// build.
+// verifyAsLeader is like lineage.verify, but confirms leadership before it reports ErrOtherHistory.
+// A leader that does not know that it has been deposed would otherwise mistake its successor's
+// archives for another history, and remove archives on which the successor's archives build.
 func (a *archiver) verifyAsLeader(ctx context.Context, m archive.Manifest) error {
 	if err := a.lineage.verify(ctx, m); !errors.Is(err, ErrOtherHistory) {
 		return err
@@ -216,7 +224,8 @@ func (a *archiver) verifyAsLeader(ctx context.Context, m archive.Manifest) error
 	return a.lineage.verify(ctx, m)
 }
 
-// removeOwn removes the archives that this member has written, except any that the other cluster has since overwritten.
+// removeOwn removes the archives that this member has written, except any that the other cluster
+// has since overwritten.
 func (a *archiver) removeOwn(ctx context.Context, wrote []string) error {
 	for _, name := range wrote {
 		if m, err := logarchive.ReadManifest(ctx, a.config.Bucket, name, a.config.Options.Keys()); err != nil || a.lineage.verify(ctx, m) != nil {
@@ -231,7 +240,8 @@ func (a *archiver) removeOwn(ctx context.Context, wrote []string) error {
 	return nil
 }
 
-// resume continues the chain from end. If the log no longer reaches back that far, it starts a new chain with a full backup.
+// resume continues the chain from end. If the log no longer reaches back that far, it starts a new
+// chain with a full backup.
 func (a *archiver) resume(ctx context.Context, end *logarchive.Link) error {
 	err := a.checkContinuity(*end)
 	if errors.Is(err, ErrLogGap) {
@@ -249,8 +259,8 @@ func (a *archiver) resume(ctx context.Context, end *logarchive.Link) error {
 	return nil
 }
 
-// startOver starts a new chain with a full backup, and makes the members keep the entries that follow the backup. oldEnd is the last index
-// of the previous chain, or 0.
+// startOver starts a new chain with a full backup, and makes the members keep the entries that
+// follow the backup. oldEnd is the last index of the previous chain, or 0.
 func (a *archiver) startOver(ctx context.Context, oldEnd uint64, why error) error {
 	a.end, a.pieces = nil, logarchive.Pieces{}
 	if errors.Is(why, ErrLogGap) && a.lastGap != oldEnd { // report each gap once, even if the full backup is retried
@@ -262,8 +272,8 @@ func (a *archiver) startOver(ctx context.Context, oldEnd uint64, why error) erro
 	var level uint32
 	a.read(func(m *task.Machine) { level = m.FeatureLevel() })
 	if level < task.LevelFeatures {
-		// For its first few seconds, a new cluster's feature level is too low for NoteArchived. Pin the local log instead, or under load
-		// the entries after the backup would be compacted.
+		// For its first few seconds, a new cluster's feature level is too low for NoteArchived. Pin
+		// the local log instead, or under load the entries after the backup would be compacted.
 		defer a.hold(a.log.applied())(true)
 	} else if err := a.announce(ctx, a.log.applied()); err != nil {
 		return err

@@ -18,11 +18,12 @@ var ErrOtherHistory = errors.New("the destination has archives of a different hi
 // otherHistoryRemedy tells the operator what to do about ErrOtherHistory.
 const otherHistoryRemedy = "nothing is written or removed there. If this cluster runs on a copy of another cluster's data, stop it and assign a new ID ('rowlock cluster new-id'); otherwise use an empty destination"
 
-// lineage distinguishes this cluster's archives from those of another cluster with the same ID, such as one started from a copy of a data
-// directory. Indexes and terms are not sufficient, because both histories can use the same ones.
+// lineage distinguishes this cluster's archives from those of another cluster with the same ID,
+// such as one started from a copy of a data directory. Indexes and terms are not sufficient,
+// because both histories can use the same ones.
 //
-// An archive of another history is always detected if this member's log still covers the archive's indexes, or if the epoch at those
-// indexes is known.
+// An archive of another history is always detected if this member's log still covers the archive's
+// indexes, or if the epoch at those indexes is known.
 type lineage struct {
 	log *appliedLog
 	at  func() store.Position
@@ -43,7 +44,8 @@ func (k *lineage) verifyAll(ctx context.Context, b bucket.Bucket, lines []logarc
 	return nil
 }
 
-// verify returns ErrOtherHistory if the archive with manifest m does not belong to this cluster's history.
+// verify returns ErrOtherHistory if the archive with manifest m does not belong to this cluster's
+// history.
 func (k *lineage) verify(ctx context.Context, m archive.Manifest) error {
 	other := func(format string, a ...any) error {
 		return fmt.Errorf("%w: %s: %s", ErrOtherHistory, fmt.Sprintf(format, a...), otherHistoryRemedy)

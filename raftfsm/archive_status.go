@@ -84,13 +84,16 @@ type ArchiveStatus struct {
 	To string
 	// Every is how often new entries are archived.
 	Every time.Duration
-	// Active reports that this member is archiving, which only the leader does. Other members know only the last replicated values of Index
-	// and At. While a full backup is restarting the archive, those values already refer to that backup, although it is not yet written.
+	// Active reports that this member is archiving, which only the leader does. Other members know
+	// only the last replicated values of Index and At. While a full backup is restarting the
+	// archive, those values already refer to that backup, although it is not yet written.
 	Active bool
-	// Index is the last entry that is known to be archived, or 0 if there is none. At is the state time at that entry.
+	// Index is the last entry that is known to be archived, or 0 if there is none. At is the state
+	// time at that entry.
 	Index uint64
 	At    task.Time
-	// Lag is an upper bound on the age of the oldest change that is not archived. It approximates the data loss if all members are lost.
+	// Lag is an upper bound on the age of the oldest change that is not archived. It approximates
+	// the data loss if all members are lost.
 	Lag time.Duration
 	// Success is when this member last had all applied entries archived.
 	Success time.Time
@@ -98,7 +101,8 @@ type ArchiveStatus struct {
 	Problem string
 	// FailingSince is when this member's series of failures began, if Problem is set.
 	FailingSince time.Time
-	// OtherHistory reports that the last attempt failed because the destination has archives of another history. Nothing is written to it.
+	// OtherHistory reports that the last attempt failed because the destination has archives of
+	// another history. Nothing is written to it.
 	OtherHistory bool
 }
 

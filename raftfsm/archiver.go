@@ -18,8 +18,9 @@ import (
 const (
 	// archivePoll is how often the archiver checks whether an archive is due.
 	archivePoll = 100 * time.Millisecond
-	// announceBytes is the amount of newly archived log after which the archiver replicates the last archived index without waiting for
-	// NoteEvery. Members need that index to compact their logs.
+	// announceBytes is the amount of newly archived log after which the archiver replicates the
+	// last archived index without waiting for NoteEvery. Members need that index to compact their
+	// logs.
 	announceBytes = 64 << 20
 	// minBackoff and maxBackoff bound the delay after a failure, which doubles each time.
 	minBackoff = time.Second
@@ -29,8 +30,10 @@ const (
 // archiver copies applied log entries to the bucket while this member leads.
 //
 // Invariants:
-//   - Only applied entries are archived, so two members that both believe they lead write the same entries.
-//   - An archive is removed only after another archive with all of its entries has been written. The exception is withdraw.
+//   - Only applied entries are archived, so two members that both believe they lead write the same
+//     entries.
+//   - An archive is removed only after another archive with all of its entries has been written.
+//     The exception is withdraw.
 //   - A slow or failing destination blocks only the archiver.
 type archiver struct {
 	config         *ArchiveConfig
@@ -70,7 +73,8 @@ type archiver struct {
 	holdoff logarchive.Holdoff
 }
 
-// run archives the log until ctx is done. A request that is in progress may still complete afterward, which is harmless.
+// run archives the log until ctx is done. A request that is in progress may still complete
+// afterward, which is harmless.
 func (a *archiver) run(ctx context.Context) {
 	a.end = nil
 	a.pieces = logarchive.Pieces{}
@@ -115,8 +119,9 @@ func (a *archiver) attempt(ctx context.Context) (wait time.Duration) {
 // flushTimeout is how long a restore or a stopping member waits for the log to be archived.
 const flushTimeout = 10 * time.Second
 
-// flush archives all applied entries now. A restore calls it before replacing the state, so that a mistaken restore can be undone. It makes
-// one attempt and waits at most flushTimeout. It does nothing if a is nil.
+// flush archives all applied entries now. A restore calls it before replacing the state, so that a
+// mistaken restore can be undone. It makes one attempt and waits at most flushTimeout. It does
+// nothing if a is nil.
 func (a *archiver) flush(ctx context.Context) {
 	if a == nil {
 		return
@@ -135,8 +140,9 @@ func (a *archiver) flush(ctx context.Context) {
 	}
 }
 
-// finish archives the applied entries that the destination lacks, after Raft has stopped. Every member calls it, because a member cannot
-// know whether a leader will outlive it. It waits at most flushTimeout, and does nothing if a is nil.
+// finish archives the applied entries that the destination lacks, after Raft has stopped. Every
+// member calls it, because a member cannot know whether a leader will outlive it. It waits at most
+// flushTimeout, and does nothing if a is nil.
 func (a *archiver) finish() {
 	if a == nil {
 		return
@@ -156,7 +162,8 @@ func (a *archiver) finish() {
 	a.logger.Info("the archive is complete", "to", a.config.Bucket.String(), "index", a.log.applied())
 }
 
-// shipRest extends the chain at the destination to the last applied entry. It cannot start a chain, which needs a running cluster.
+// shipRest extends the chain at the destination to the last applied entry. It cannot start a chain,
+// which needs a running cluster.
 func (a *archiver) shipRest(ctx context.Context) error {
 	if a.suspended() {
 		return errors.New("a suspended cluster is not archived")
@@ -177,7 +184,8 @@ func (a *archiver) shipRest(ctx context.Context) error {
 		if err != nil || f.gap != nil {
 			return f, cmp.Or(err, f.gap)
 		}
-		// The leader may have archived entries that this member has not applied. They are no evidence of another history.
+		// The leader may have archived entries that this member has not applied. They are no
+		// evidence of another history.
 		if f.end.Index > a.log.applied() {
 			return f, nil
 		}
@@ -196,8 +204,8 @@ func (a *archiver) shipRest(ctx context.Context) error {
 	return err
 }
 
-// step performs the work that is due. The log of a suspended cluster is not archived, because the operator has yet to confirm that the
-// right state was restored.
+// step performs the work that is due. The log of a suspended cluster is not archived, because the
+// operator has yet to confirm that the right state was restored.
 func (a *archiver) step(ctx context.Context) error {
 	if a.suspended() || a.heldOff(ctx) {
 		a.condition.wait()
@@ -246,7 +254,8 @@ func (a *archiver) due() bool {
 	return a.log.log.BytesBehind(a.end.Index) >= a.config.Bytes
 }
 
-// maybeAnnounce replicates the archive's position if NoteEvery has elapsed or announceBytes have been archived since the last announcement.
+// maybeAnnounce replicates the archive's position if NoteEvery has elapsed or announceBytes have
+// been archived since the last announcement.
 func (a *archiver) maybeAnnounce(ctx context.Context) error {
 	var known task.Archived
 	var level uint32
@@ -262,7 +271,8 @@ func (a *archiver) maybeAnnounce(ctx context.Context) error {
 	return a.announce(ctx, a.end.Index)
 }
 
-// announce proposes a command that tells the members that they need not retain the entries up to index for archiving.
+// announce proposes a command that tells the members that they need not retain the entries up to
+// index for archiving.
 func (a *archiver) announce(ctx context.Context, index uint64) error {
 	done := make(chan error, 1)
 	a.submit([]task.Command{&task.NoteArchived{Index: index}}, true, func(_ []task.Result, err error) { done <- err })
@@ -282,7 +292,8 @@ func (a *archiver) suspended() (suspended bool) {
 	return suspended
 }
 
-// heldOff reports whether archiving must wait because this cluster is Unused and the destination belongs to another cluster.
+// heldOff reports whether archiving must wait because this cluster is Unused and the destination
+// belongs to another cluster.
 func (a *archiver) heldOff(ctx context.Context) bool {
 	var unused bool
 	a.read(func(m *task.Machine) { unused = Unused(m) })
@@ -311,8 +322,8 @@ func (a *archiver) currentTimeline() (name string) {
 	return name
 }
 
-// ship writes the next archive, which may merge the small ones before it, and reports whether more entries may be waiting. It returns
-// ErrLogGap if the next entry is not in the log.
+// ship writes the next archive, which may merge the small ones before it, and reports whether more
+// entries may be waiting. It returns ErrLogGap if the next entry is not in the log.
 func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 	if a.log.applied() <= a.end.Index {
 		return false, nil
@@ -348,7 +359,8 @@ func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 	return more, nil
 }
 
-// discard removes archives that have been merged. A failure is harmless, and pruning removes them later.
+// discard removes archives that have been merged. A failure is harmless, and pruning removes them
+// later.
 func (a *archiver) discard(ctx context.Context, names []string) {
 	if len(names) == 0 {
 		return
@@ -361,7 +373,8 @@ func (a *archiver) discard(ctx context.Context, names []string) {
 	}
 }
 
-// baseManifest returns the metadata for an archive that ends at index last. The shipper adds the fields that describe the contents.
+// baseManifest returns the metadata for an archive that ends at index last. The shipper adds the
+// fields that describe the contents.
 func (a *archiver) baseManifest(last uint64) (m archive.Manifest) {
 	m.Epoch = epochOf(a.lineage.at(), last)
 	m.ClusterID = a.cluster

@@ -23,10 +23,12 @@ const (
 	pilotEvery = 500 * time.Millisecond
 )
 
-// pilot uses raft-autopilot to promote standbys while this member leads. It never removes members, because a member that is down is
-// expected to return. Dead members are removed by an operator, or by reapDeadVoter once they have been replaced.
+// pilot uses raft-autopilot to promote standbys while this member leads. It never removes members,
+// because a member that is down is expected to return. Dead members are removed by an operator, or
+// by reapDeadVoter once they have been replaced.
 //
-// The set of known servers always comes from the Raft configuration, never from DNS, which can temporarily omit a member.
+// The set of known servers always comes from the Raft configuration, never from DNS, which can
+// temporarily omit a member.
 type pilot struct {
 	node *Node
 }
@@ -92,10 +94,12 @@ func (p pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 	return out
 }
 
-// RemoveFailedServer does nothing. It is never called, because autopilot's cleanup of dead servers is disabled.
+// RemoveFailedServer does nothing. It is never called, because autopilot's cleanup of dead servers
+// is disabled.
 func (p pilot) RemoveFailedServer(*autopilot.Server) {}
 
-// held reports whether a standby must not be promoted. autopilot itself counts only the entries that a standby lacks, however large.
+// held reports whether a standby must not be promoted. autopilot itself counts only the entries
+// that a standby lacks, however large.
 func (p pilot) held(id raft.ServerID) bool {
 	return p.node.peerMonitor.status(id).Held || !p.node.mayPromote(id) || p.node.healthOf(id) != nil
 }
@@ -123,16 +127,16 @@ func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autop
 	return changes
 }
 
-// promotions wraps raft for autopilot, which acts on a view of the cluster that may be out of date. raft's AddVoter would add back a member
-// that has just been removed, or revert a change of address. The wrapper promotes a server only if it is still a standby at the same
-// address.
+// promotions wraps raft for autopilot, which acts on a view of the cluster that may be out of date.
+// raft's AddVoter would add back a member that has just been removed, or revert a change of
+// address. The wrapper promotes a server only if it is still a standby at the same address.
 type promotions struct {
 	*raft.Raft
 	membershipMu *longlock.Mutex // Node.membershipMu
 }
 
-// AddVoter promotes a standby of the current configuration. It ignores the configuration index that autopilot passes, which is not a real
-// index.
+// AddVoter promotes a standby of the current configuration. It ignores the configuration index that
+// autopilot passes, which is not a real index.
 func (p promotions) AddVoter(id raft.ServerID, address raft.ServerAddress, _ uint64, timeout time.Duration) raft.IndexFuture {
 	p.membershipMu.Lock()
 	defer p.membershipMu.Unlock()

@@ -14,8 +14,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Backup is a copy of this member's state immediately after one log entry, with metadata about that state. The caller must close it,
-// because the copy occupies as much disk space as the state file.
+// Backup is a copy of this member's state immediately after one log entry, with metadata about that
+// state. The caller must close it, because the copy occupies as much disk space as the state file.
 //
 // Reads are throttled while the member is busy. See disk.Pacer.
 type Backup struct {
@@ -23,7 +23,8 @@ type Backup struct {
 	paced             io.Reader // throttled reader of Image
 	ClusterID, NodeID string
 	Index, Term       uint64 // last entry included
-	// Hash is the state hash. It is computed under the same lock that froze the state for the image, so the hash always matches the image.
+	// Hash is the state hash. It is computed under the same lock that froze the state for the
+	// image, so the hash always matches the image.
 	Hash         uint64
 	Timeline     uint64
 	FeatureLevel uint32
@@ -36,7 +37,8 @@ type Backup struct {
 // Read reads the copy. It fails once the context passed to Node.Backup is done.
 func (b *Backup) Read(to []byte) (int, error) { return b.paced.Read(to) }
 
-// Manifest returns the backup's manifest. The creation time, verdict and body are filled in when the archive is written.
+// Manifest returns the backup's manifest. The creation time, verdict and body are filled in when
+// the archive is written.
 func (b *Backup) Manifest(version string) archive.Manifest {
 	return archive.Manifest{
 		Kind: archive.Full, ClusterID: b.ClusterID, NodeID: b.NodeID, Version: version, Timeline: logarchive.TimelineName(b.Timeline),
@@ -51,8 +53,9 @@ var errNoState = errors.New("this member has not applied any entries yet")
 // catchUpTimeout is how long a backup waits for this member to catch up with the leader.
 const catchUpTimeout = 10 * time.Second
 
-// catchUpWithLeader waits until this member has applied every write that was acknowledged before the call. If no leader responds, it
-// returns nil and the backup uses the local state. Without a leader, such a backup gets no verdict either.
+// catchUpWithLeader waits until this member has applied every write that was acknowledged before
+// the call. If no leader responds, it returns nil and the backup uses the local state. Without a
+// leader, such a backup gets no verdict either.
 func (n *Node) catchUpWithLeader(ctx context.Context) error {
 	if n.leadership.serving() { // the leader applies each write before acknowledging it
 		return nil
@@ -74,11 +77,12 @@ func (n *Node) catchUpWithLeader(ctx context.Context) error {
 	return nil
 }
 
-// Backup writes a checkpoint and copies the state file, without blocking writes. Any member can make a backup, even without a leader. If a
-// leader is reachable, the backup includes every write that was acknowledged before the call. ctx also governs reads from the returned
-// Backup.
+// Backup writes a checkpoint and copies the state file, without blocking writes. Any member can
+// make a backup, even without a leader. If a leader is reachable, the backup includes every write
+// that was acknowledged before the call. ctx also governs reads from the returned Backup.
 //
-// It returns store.ErrNoSpace if the disk has no space for the copy, and ErrStopped if the member is stopping or has failed.
+// It returns store.ErrNoSpace if the disk has no space for the copy, and ErrStopped if the member
+// is stopping or has failed.
 func (n *Node) Backup(ctx context.Context) (*Backup, error) {
 	if n.stopping.Load() || n.fatal.get() != nil {
 		return nil, ErrStopped
@@ -117,10 +121,12 @@ func (n *Node) Backup(ctx context.Context) (*Backup, error) {
 	return b, nil
 }
 
-// BackupPacer returns the pacer that throttles state copies, so that backups do not slow down this member's other work.
+// BackupPacer returns the pacer that throttles state copies, so that backups do not slow down this
+// member's other work.
 func (n *Node) BackupPacer() *disk.Pacer { return n.pacer }
 
-// describe records the metadata of the machine at position p. The caller must hold the machine's lock.
+// describe records the metadata of the machine at position p. The caller must hold the machine's
+// lock.
 func (b *Backup) describe(m *task.Machine, p store.Position) {
 	b.Index = p.Index
 	b.Term = p.Term

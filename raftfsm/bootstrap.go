@@ -12,7 +12,8 @@ import (
 // Founder is one of the initial members of a cluster.
 type Founder struct{ ServerID, Address string }
 
-// Forming describes a server without state that is looking for its cluster. It is the argument of Config.Form.
+// Forming describes a server without state that is looking for its cluster. It is the argument of
+// Config.Form.
 type Forming struct {
 	NodeID string
 	Self   Founder
@@ -20,12 +21,13 @@ type Forming struct {
 	SupportedLevel uint32
 	// ClusterID is the cluster to which the server has already committed itself, or empty.
 	ClusterID string
-	// Promise durably commits the server to a cluster. The server can never join another cluster afterward, which prevents two clusters
-	// from being bootstrapped from the same servers.
+	// Promise durably commits the server to a cluster. The server can never join another cluster
+	// afterward, which prevents two clusters from being bootstrapped from the same servers.
 	Promise func(clusterID string) error
 }
 
-// Founding is the result of Config.Form. It names the cluster, and says whether this server bootstraps it together with Founders.
+// Founding is the result of Config.Form. It names the cluster, and says whether this server
+// bootstraps it together with Founders.
 type Founding struct {
 	ClusterID string
 	Bootstrap bool
@@ -35,7 +37,8 @@ type Founding struct {
 // Alone reports whether the server bootstraps a cluster without other founders.
 func (f Founding) Alone() bool { return f.Bootstrap && len(f.Founders) == 0 }
 
-// findCluster calls Config.Form if the data directory has no state, and commits this member to the resulting cluster.
+// findCluster calls Config.Form if the data directory has no state, and commits this member to the
+// resulting cluster.
 func (n *Node) findCluster(p store.Position) (Founding, error) {
 	last, err := n.log.LastIndex()
 	if err != nil {

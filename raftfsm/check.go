@@ -24,11 +24,12 @@ type CheckResult struct {
 	Hashes []Checksum
 }
 
-// Check verifies this member's data while the member keeps running. It copies the state file and checks every page, checksum, index and
-// invariant of the copy, which it loads into separate memory. It then compares the copy's hash with that of the live state, and reads every
-// log entry.
+// Check verifies this member's data while the member keeps running. It copies the state file and
+// checks every page, checksum, index and invariant of the copy, which it loads into separate
+// memory. It then compares the copy's hash with that of the live state, and reads every log entry.
 //
-// Problems are reported as findings, not as errors. Check returns ErrNoSpace if the disk has no space for the copy.
+// Problems are reported as findings, not as errors. Check returns ErrNoSpace if the disk has no
+// space for the copy.
 func (n *Node) Check(ctx context.Context, progress func(phase string)) (*CheckResult, error) {
 	progress("copy")
 	path, hash, err := n.copyState(ctx)
@@ -54,7 +55,8 @@ func (r *CheckResult) add(f Finding) {
 	r.Findings = append(r.Findings, f)
 }
 
-// copyState copies the current state to a file. It returns the path, and the hash of the in-memory state at the copy's position.
+// copyState copies the current state to a file. It returns the path, and the hash of the in-memory
+// state at the copy's position.
 func (n *Node) copyState(ctx context.Context) (path string, hash uint64, err error) {
 	view, hash, err := n.checkpoints.viewWithHash()
 	if err != nil {
@@ -68,7 +70,8 @@ func (n *Node) copyState(ctx context.Context) (path string, hash uint64, err err
 	return path, hash, err
 }
 
-// viewWithHash writes a checkpoint, and returns a view of it and the hash of the in-memory state at the same position.
+// viewWithHash writes a checkpoint, and returns a view of it and the hash of the in-memory state at
+// the same position.
 func (c *checkpointer) viewWithHash() (view *store.View, hash uint64, err error) {
 	inspect := func(m *task.Machine, _ store.Position) { hash = m.Hash() }
 	err = c.takeAndRun(inspect, func() (err error) {

@@ -16,14 +16,15 @@ type Checksum struct {
 	Hash  uint64
 }
 
-// checksumsKept is the number of hashes that a member keeps. They cover a few minutes, so that they can still be compared with those of a
-// lagging member, and with a verdict, which arrives in a later entry.
+// checksumsKept is the number of hashes that a member keeps. They cover a few minutes, so that they
+// can still be compared with those of a lagging member, and with a verdict, which arrives in a
+// later entry.
 const checksumsKept = 16
 
 // checksums holds this member's most recent state hashes.
 //
-// Each hash is computed after an entry with a Checksum command and before the next entry, so members with the same state have the same hash
-// at that index.
+// Each hash is computed after an entry with a Checksum command and before the next entry, so
+// members with the same state have the same hash at that index.
 type checksums struct {
 	dir     string // data directory, which is marked if the state has diverged
 	metrics *metrics
@@ -34,7 +35,8 @@ type checksums struct {
 	changed chan struct{} // closed when agreed changes; created on demand by awaitAgreed
 }
 
-// Checksums returns the last hashes of this member's state, by ascending index, for the leader to compare.
+// Checksums returns the last hashes of this member's state, by ascending index, for the leader to
+// compare.
 func (n *Node) Checksums() []Checksum { return n.replica.checksums.list() }
 
 func (c *checksums) add(x Checksum) {
@@ -52,7 +54,8 @@ func (c *checksums) list() []Checksum {
 	return append([]Checksum(nil), c.kept...)
 }
 
-// clear discards the hashes after the state has been replaced, because verdicts on the old state do not apply to the new one.
+// clear discards the hashes after the state has been replaced, because verdicts on the old state do
+// not apply to the new one.
 func (c *checksums) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,8 +72,9 @@ func (c *checksums) last() uint64 {
 	return 0
 }
 
-// check compares this member's hash with the majority's hash, if this member has a hash at agreed.Index. On a mismatch, it marks the data
-// directory as diverged and returns ErrDiverged, and the caller must stop the node.
+// check compares this member's hash with the majority's hash, if this member has a hash at
+// agreed.Index. On a mismatch, it marks the data directory as diverged and returns ErrDiverged, and
+// the caller must stop the node.
 func (c *checksums) check(agreed Checksum) error {
 	own, known := hashAt(c.list(), agreed.Index)
 	if !known {

@@ -14,20 +14,23 @@ import (
 )
 
 const (
-	// ClockAlarm is how far the cluster's time may be ahead of the agreed time before that is reported. A smaller lead disappears
-	// within minutes.
+	// ClockAlarm is how far the cluster's time may be ahead of the agreed time before that is
+	// reported. A smaller lead disappears within minutes.
 	ClockAlarm = time.Minute
-	// clockPollInterval is how often the voters' clocks are read. A reading counts for three such intervals.
+	// clockPollInterval is how often the voters' clocks are read. A reading counts for three such
+	// intervals.
 	clockPollInterval = time.Second
-	// agreementTimeout is how long a new leader waits for the clocks of a majority. It then continues from the state time.
+	// agreementTimeout is how long a new leader waits for the clocks of a majority. It then
+	// continues from the state time.
 	agreementTimeout = 2 * peerTimeout
 )
 
-// Now returns the time on which the voters' clocks agree. Use it instead of the wall clock wherever the time has a lasting effect.
+// Now returns the time on which the voters' clocks agree. Use it instead of the wall clock wherever
+// the time has a lasting effect.
 func (n *Node) Now() time.Time { return n.clockMonitor.agreement.Now() }
 
-// clockMonitor reads the voters' clocks. Every member does so, because any voter must know the time as soon as it is elected, and all
-// members expire tokens and output.
+// clockMonitor reads the voters' clocks. Every member does so, because any voter must know the time
+// as soon as it is elected, and all members expire tokens and output.
 type clockMonitor struct {
 	node      *Node
 	agreement *clock.Agreement
@@ -99,8 +102,8 @@ func (c *clockMonitor) poll(ctx context.Context, voter raft.Server) (valid *Desc
 	return valid
 }
 
-// refresh reads a majority's clocks if this member's clock is ahead of the agreed time, as it is just after the machines wake up. The
-// leader calls it before it stamps an entry.
+// refresh reads a majority's clocks if this member's clock is ahead of the agreed time, as it is
+// just after the machines wake up. The leader calls it before it stamps an entry.
 func (c *clockMonitor) refresh() {
 	for range 2 { // the second reading confirms a jump
 		if !c.agreement.Ahead() || !c.pollMajority() {
@@ -109,7 +112,8 @@ func (c *clockMonitor) refresh() {
 	}
 }
 
-// pollMajority polls the other voters until they form a majority with this one. It returns false if too few respond.
+// pollMajority polls the other voters until they form a majority with this one. It returns false if
+// too few respond.
 func (c *clockMonitor) pollMajority() bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -127,7 +131,8 @@ func (c *clockMonitor) pollMajority() bool {
 	return ctx.Err() != nil
 }
 
-// await waits briefly until the agreed time is known. It returns at once unless this member has just started.
+// await waits briefly until the agreed time is known. It returns at once unless this member has
+// just started.
 func (c *clockMonitor) await(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, agreementTimeout)
 	defer cancel()
@@ -140,11 +145,13 @@ func (c *clockMonitor) await(ctx context.Context) {
 type ClockStatus struct {
 	// Offset is how far the wall clock is ahead of the agreed time.
 	Offset time.Duration
-	// Problem describes a clock that is wrong or in doubt. It is empty if the clock agrees with a majority.
+	// Problem describes a clock that is wrong or in doubt. It is empty if the clock agrees with a
+	// majority.
 	Problem string
 	// Wrong reports that a majority contradicts the clock. The member then avoids leadership.
 	Wrong bool
-	// Lead is how far the cluster's time is ahead of the agreed time. Only the leader reports it, and only if a majority agrees.
+	// Lead is how far the cluster's time is ahead of the agreed time. Only the leader reports it,
+	// and only if a majority agrees.
 	Lead time.Duration
 }
 

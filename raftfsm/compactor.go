@@ -11,19 +11,23 @@ import (
 )
 
 const (
-	// minTrailing is the number of checkpointed entries that are always kept, regardless of their size, for members that lag slightly.
+	// minTrailing is the number of checkpointed entries that are always kept, regardless of their
+	// size, for members that lag slightly.
 	minTrailing = 64
-	// compactStep is the number of entries deleted per transaction. It is small because appends wait for the deletion.
+	// compactStep is the number of entries deleted per transaction. It is small because appends
+	// wait for the deletion.
 	compactStep = 256
 	// minCompaction is the smallest number of entries that is worth deleting.
 	minCompaction = 64
-	// pinLinger is how long the entries after a snapshot are kept once the snapshot has been sent, to give the recipient time to load it.
+	// pinLinger is how long the entries after a snapshot are kept once the snapshot has been sent,
+	// to give the recipient time to load it.
 	pinLinger = time.Minute
 	// pinBytes is the log size at which pins are ignored.
 	pinBytes = 1 << 30
 )
 
-// compactor deletes the oldest log entries. It does so often and in small steps, because a deletion blocks appends like any other write.
+// compactor deletes the oldest log entries. It does so often and in small steps, because a deletion
+// blocks appends like any other write.
 //
 // It never deletes the entry at the state file's position or any later entry.
 type compactor struct {
@@ -45,7 +49,8 @@ type pin struct {
 	expires time.Time // zero until the pin is released
 }
 
-// hold pins the entries from index onward until release is called. If linger is true, the pin lasts for another pinLinger.
+// hold pins the entries from index onward until release is called. If linger is true, the pin lasts
+// for another pinLinger.
 func (c *compactor) hold(index uint64) (release func(linger bool)) {
 	p := &pin{index: index}
 	c.mu.Lock()
@@ -120,7 +125,8 @@ func (c *compactor) end(durable, last uint64) uint64 {
 		end = min(end, lowest-min(lowest, minTrailing))
 	}
 	if c.restoring != nil && c.log.Bytes() < pinBytes {
-		// On a slow link, a follower may need longer than the snapshot's pin lasts, and would then get one snapshot after another.
+		// On a slow link, a follower may need longer than the snapshot's pin lasts, and would then
+		// get one snapshot after another.
 		if lowest, ok := c.restoring(last-minTrailing, c.now().Add(-pinLinger)); ok {
 			end = min(end, lowest-min(lowest, minTrailing))
 		}
@@ -128,17 +134,20 @@ func (c *compactor) end(durable, last uint64) uint64 {
 	return min(end, c.archive.from(end))
 }
 
-// archiveWait is how long a member without an archive configuration keeps unarchived entries, counted from the last archive. It allows for
-// a daily archive command that runs up to an hour late.
+// archiveWait is how long a member without an archive configuration keeps unarchived entries,
+// counted from the last archive. It allows for a daily archive command that runs up to an hour
+// late.
 const archiveWait = task.Duration(25 * time.Hour / time.Microsecond)
 
-// archivePin keeps the entries that are not archived yet. Every member keeps them, because any member may become the leader.
+// archivePin keeps the entries that are not archived yet. Every member keeps them, because any
+// member may become the leader.
 //
-// The log may grow to RaftConfig.ArchiveBytes or to half of the disk space that is available to the log, whichever is less. Beyond that
-// limit, no entries are kept for the archive, because the archive will have a gap in any case.
+// The log may grow to RaftConfig.ArchiveBytes or to half of the disk space that is available to the
+// log, whichever is less. Beyond that limit, no entries are kept for the archive, because the
+// archive will have a gap in any case.
 //
-// The replicated position of the archive lags behind the real one. A log that begins after that position, as it does after a snapshot, is
-// therefore no sign of a gap.
+// The replicated position of the archive lags behind the real one. A log that begins after that
+// position, as it does after a snapshot, is therefore no sign of a gap.
 type archivePin struct {
 	replica *replica
 	log     *raftLog

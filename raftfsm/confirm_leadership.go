@@ -6,11 +6,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A deposed leader may not know that it has been replaced, and would serve stale reads. It must therefore have a quorum of voters
-// acknowledge a request that it sent after the read began (Raft dissertation, section 6.4, step 3). raft's VerifyLeader is not sufficient,
-// because it also counts standbys, and responses to requests that were sent earlier.
+// A deposed leader may not know that it has been replaced, and would serve stale reads. It must
+// therefore have a quorum of voters acknowledge a request that it sent after the read began (Raft
+// dissertation, section 6.4, step 3). raft's VerifyLeader is not sufficient, because it also counts
+// standbys, and responses to requests that were sent earlier.
 
-// leadershipProbe is a heartbeat that checks whether a server accepts this member as the leader of a term.
+// leadershipProbe is a heartbeat that checks whether a server accepts this member as the leader of
+// a term.
 type leadershipProbe struct {
 	to   raft.Server
 	term uint64
@@ -23,8 +25,9 @@ type raftState interface {
 	GetConfiguration() raft.ConfigurationFuture
 }
 
-// confirmLeadership returns nil once a quorum of voters has accepted a request of the current term that was sent after the call began. This
-// proves that no later leader had been elected when the call began. Calls must not overlap.
+// confirmLeadership returns nil once a quorum of voters has accepted a request of the current term
+// that was sent after the call began. This proves that no later leader had been elected when the
+// call began. Calls must not overlap.
 func (t *transport) confirmLeadership(node raftState) error {
 	start, term := time.Now(), node.CurrentTerm()
 	poll := time.NewTicker(readyPoll)
@@ -54,14 +57,15 @@ func (t *transport) confirmLeadership(node raftState) error {
 	}
 }
 
-// ackedWithin reports whether this member leads, and a quorum has accepted requests of its term that were sent at most d ago.
+// ackedWithin reports whether this member leads, and a quorum has accepted requests of its term
+// that were sent at most d ago.
 func (t *transport) ackedWithin(node raftState, d time.Duration) bool {
 	term, voters := node.CurrentTerm(), votersOf(node.GetConfiguration().Configuration().Servers)
 	return node.State() == raft.Leader && t.quorumAcked(voters, term, time.Now().Add(-d))
 }
 
-// quorumAcked reports whether a majority of voters has accepted a request of the given term that was sent at or after from. This member
-// counts as having accepted.
+// quorumAcked reports whether a majority of voters has accepted a request of the given term that
+// was sent at or after from. This member counts as having accepted.
 func (t *transport) quorumAcked(voters []raft.Server, term uint64, from time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -75,8 +79,8 @@ func (t *transport) quorumAcked(voters []raft.Server, term uint64, from time.Tim
 	return votes > len(voters)/2
 }
 
-// probe sends q in the background. Each server has at most one outstanding probe and one waiting probe, which a newer one replaces. An
-// unresponsive server therefore blocks only one goroutine.
+// probe sends q in the background. Each server has at most one outstanding probe and one waiting
+// probe, which a newer one replaces. An unresponsive server therefore blocks only one goroutine.
 func (t *transport) probe(q leadershipProbe) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

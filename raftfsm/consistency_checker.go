@@ -18,17 +18,19 @@ import (
 const (
 	// collectTimeout is how long a voter may take to report its hashes.
 	collectTimeout = 2 * time.Second
-	// Voters get 1/settleDivisor of the interval, but at most maxSettle, to apply a Checksum entry before their hashes are collected.
+	// Voters get 1/settleDivisor of the interval, but at most maxSettle, to apply a Checksum entry
+	// before their hashes are collected.
 	settleDivisor = 4
 	maxSettle     = time.Second
 )
 
-// consistencyChecker compares the voters' states while this member leads. At each interval, it proposes an entry after which every member
-// hashes its state. It then collects the voters' hashes, and publishes the majority's hash, called the verdict, in the next such entry.
+// consistencyChecker compares the voters' states while this member leads. At each interval, it
+// proposes an entry after which every member hashes its state. It then collects the voters' hashes,
+// and publishes the majority's hash, called the verdict, in the next such entry.
 //
 // Invariants:
-//   - The hash of a strict majority of all voters is authoritative. A member with a different hash stops. If that member is the leader, it
-//     stops before publishing the verdict.
+//   - The hash of a strict majority of all voters is authoritative. A member with a different hash
+//     stops. If that member is the leader, it stops before publishing the verdict.
 //   - Without such a majority, no member stops. The mismatch is logged and counted.
 type consistencyChecker struct {
 	level     func() uint32 // the cluster's feature level
@@ -45,7 +47,8 @@ type consistencyChecker struct {
 	triggered chan struct{} // holds a pending request for an immediate check
 }
 
-// trigger requests an immediate check of the current state. A request made during a check causes another check.
+// trigger requests an immediate check of the current state. A request made during a check causes
+// another check.
 func (j *consistencyChecker) trigger() {
 	select {
 	case j.triggered <- struct{}{}:
@@ -53,7 +56,8 @@ func (j *consistencyChecker) trigger() {
 	}
 }
 
-// run performs checks until ctx is done. In an idle cluster, it stops proposing entries once the last verdict is published.
+// run performs checks until ctx is done. In an idle cluster, it stops proposing entries once the
+// last verdict is published.
 func (j *consistencyChecker) run(ctx context.Context) {
 	tick := time.NewTicker(j.interval)
 	defer tick.Stop()
@@ -96,8 +100,8 @@ func (j *consistencyChecker) run(ctx context.Context) {
 	}
 }
 
-// propose publishes the last verdict in an entry that also makes the members hash their states. It returns false if the proposal fails, for
-// example because of overload or lost leadership.
+// propose publishes the last verdict in an entry that also makes the members hash their states. It
+// returns false if the proposal fails, for example because of overload or lost leadership.
 func (j *consistencyChecker) propose(ctx context.Context, verdict task.Checksum) bool {
 	done := make(chan error, 1)
 	j.submit([]task.Command{&verdict}, true, func(_ []task.Result, err error) { done <- err })
@@ -109,8 +113,8 @@ func (j *consistencyChecker) propose(ctx context.Context, verdict task.Checksum)
 	}
 }
 
-// compare collects the voters' hashes and returns the verdict. It returns the zero value if no majority agrees, or if this member has
-// itself diverged.
+// compare collects the voters' hashes and returns the verdict. It returns the zero value if no
+// majority agrees, or if this member has itself diverged.
 func (j *consistencyChecker) compare(ctx context.Context) (verdict task.Checksum) {
 	voters := j.voters()
 	reports := j.collect(ctx, voters)
@@ -141,7 +145,8 @@ func (j *consistencyChecker) compare(ctx context.Context) (verdict task.Checksum
 
 func (j *consistencyChecker) voters() []raft.Server { return votersOf(j.servers()) }
 
-// collect fetches the hashes of all voters concurrently. The report of an unresponsive voter is empty.
+// collect fetches the hashes of all voters concurrently. The report of an unresponsive voter is
+// empty.
 func (j *consistencyChecker) collect(ctx context.Context, voters []raft.Server) [][]Checksum {
 	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
@@ -211,11 +216,13 @@ func indexes(reports [][]Checksum) []uint64 {
 	return slices.Compact(out)
 }
 
-// verdictRetry is how long AwaitVerdict waits before it requests another check, in case the leader or the voters have changed.
+// verdictRetry is how long AwaitVerdict waits before it requests another check, in case the leader
+// or the voters have changed.
 const verdictRetry = 4 * time.Second
 
-// Judge makes the leader compare the members' state hashes as soon as possible and publish the verdict. It does not wait for the result. It
-// returns a *NotLeaderError if this member is not the leader.
+// Judge makes the leader compare the members' state hashes as soon as possible and publish the
+// verdict. It does not wait for the result. It returns a *NotLeaderError if this member is not the
+// leader.
 func (n *Node) Judge() error {
 	if !n.leadership.serving() {
 		return n.leaderError()
@@ -224,12 +231,14 @@ func (n *Node) Judge() error {
 	return nil
 }
 
-// AwaitVerdict waits for a verdict at or after the backup's entry that matches this member's state, and returns it. Such a verdict confirms
-// that the backup leads to the same state as the majority has. AwaitVerdict repeatedly asks the leader for a check. If this member is the
-// only voter, it returns the backup's own hash.
+// AwaitVerdict waits for a verdict at or after the backup's entry that matches this member's state,
+// and returns it. Such a verdict confirms that the backup leads to the same state as the majority
+// has. AwaitVerdict repeatedly asks the leader for a check. If this member is the only voter, it
+// returns the backup's own hash.
 //
-// It returns the context's error if no verdict arrives in time, for example because no majority of voters responds. It returns
-// ErrDiverged if this member's state differs from the majority's. The backup must then be discarded.
+// It returns the context's error if no verdict arrives in time, for example because no majority of
+// voters responds. It returns ErrDiverged if this member's state differs from the majority's. The
+// backup must then be discarded.
 func (n *Node) AwaitVerdict(ctx context.Context, b *Backup) (Checksum, error) {
 	if voters := votersOf(n.servers()); len(voters) == 1 && voters[0].ID == identity.ServerID(n.identity) {
 		return Checksum{Index: b.Index, Hash: b.Hash}, nil

@@ -11,17 +11,20 @@ import (
 // Description is the status that a member reports to other members.
 type Description struct {
 	NodeID, ServerID, ClusterID string
-	// ProcessID is random, and changes at each start. It is empty if the member runs an older version.
+	// ProcessID is random, and changes at each start. It is empty if the member runs an older
+	// version.
 	ProcessID string
 	// Address is the Raft address, and API is the address for clients.
 	Address, API string
 	Version      string
-	// FeatureLevel is the highest feature level that the member supports and allows; see Config.MaxFeatureLevel.
+	// FeatureLevel is the highest feature level that the member supports and allows; see
+	// Config.MaxFeatureLevel.
 	FeatureLevel uint32
-	// LastIndex and LastTerm identify the end of the member's log. AppliedIndex is the last entry that it has applied.
+	// LastIndex and LastTerm identify the end of the member's log. AppliedIndex is the last entry
+	// that it has applied.
 	LastIndex, LastTerm, AppliedIndex uint64
-	// LastContact is the time since the member last heard from the leader. It is 0 on the leader, and negative if there has been no
-	// contact.
+	// LastContact is the time since the member last heard from the leader. It is 0 on the leader,
+	// and negative if there has been no contact.
 	LastContact time.Duration
 	// Held reports that the member asks to remain a standby.
 	Held bool
@@ -31,8 +34,9 @@ type Description struct {
 	Condition *Condition
 	// WallTime is the member's own clock. It is zero if the member does not report it.
 	WallTime time.Time
-	// Reaches reports whether each other voter, by server ID, responded to the member's last request. Members lists the server IDs in the
-	// member's latest configuration. Both are empty if the member runs an older version.
+	// Reaches reports whether each other voter, by server ID, responded to the member's last
+	// request. Members lists the server IDs in the member's latest configuration. Both are empty if
+	// the member runs an older version.
 	Reaches map[string]bool
 	Members []string
 }
@@ -50,11 +54,13 @@ type Discoverer interface {
 	Judge(ctx context.Context, address string) error
 }
 
-// SetDiscoverer sets the client for requests to other members. Until then, no other member is considered healthy. It must be called only
-// once, and before Run if the node is to check at its start that it is not a copy of a running member.
+// SetDiscoverer sets the client for requests to other members. Until then, no other member is
+// considered healthy. It must be called only once, and before Run if the node is to check at its
+// start that it is not a copy of a running member.
 func (n *Node) SetDiscoverer(d Discoverer) { n.peerMonitor.discoverer.Store(&d) }
 
-// Describe returns this member's status. The caller must fill in API and Version, which the node does not know.
+// Describe returns this member's status. The caller must fill in API and Version, which the node
+// does not know.
 func (n *Node) Describe() Description {
 	d := Description{
 		NodeID: n.identity.NodeID, ServerID: string(identity.ServerID(n.identity)), ClusterID: n.identity.ClusterID,

@@ -7,9 +7,11 @@ import (
 )
 
 const (
-	// slowWrite is the log write latency at which a disk is too slow for a leader. A healthy disk takes less than 10 ms.
+	// slowWrite is the log write latency at which a disk is too slow for a leader. A healthy disk
+	// takes less than 10 ms.
 	slowWrite = 500 * time.Millisecond
-	// slowWrites is the number of consecutive slow writes that mark a disk as slow, so that a single pause does not.
+	// slowWrites is the number of consecutive slow writes that mark a disk as slow, so that a
+	// single pause does not.
 	slowWrites = 5
 	// slowFor is how long the measurements remain valid after the last write.
 	slowFor = time.Minute
@@ -51,7 +53,8 @@ func (s *diskSpeed) begin(at time.Time) {
 	s.began = at
 }
 
-// hangs reports whether the write in progress has been stalled for so long that another member should lead.
+// hangs reports whether the write in progress has been stalled for so long that another member
+// should lead.
 func (s *diskSpeed) hangs() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,7 +77,8 @@ func (s *diskSpeed) observe(took time.Duration, now time.Time) {
 	}
 }
 
-// slow returns the lowest latency of the last slowWrites writes, and reports whether even that latency is too high.
+// slow returns the lowest latency of the last slowWrites writes, and reports whether even that
+// latency is too high.
 func (s *diskSpeed) slow(now time.Time) (lowest time.Duration, slow bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

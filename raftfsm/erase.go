@@ -14,14 +14,16 @@ import (
 )
 
 const (
-	// eraseTimeout is how long an erasure waits until the log's entries are no longer needed, in addition to the archive interval.
+	// eraseTimeout is how long an erasure waits until the log's entries are no longer needed, in
+	// addition to the archive interval.
 	eraseTimeout = 2 * time.Minute
 	// minErasePoll and maxErasePoll bound the delay between its checks, which doubles each time.
 	minErasePoll, maxErasePoll = 50 * time.Millisecond, 2 * time.Second
 )
 
-// prepareVacuum removes the deleted data that a vacuum of the file would otherwise keep. Unless erase is set, it does not fail, because a
-// member that has no leader or no space must still be able to vacuum.
+// prepareVacuum removes the deleted data that a vacuum of the file would otherwise keep. Unless
+// erase is set, it does not fail, because a member that has no leader or no space must still be
+// able to vacuum.
 func (n *Node) prepareVacuum(ctx context.Context, file string, erase bool) error {
 	switch {
 	case file == LogFile && erase:
@@ -41,7 +43,8 @@ func (n *Node) prepareVacuum(ctx context.Context, file string, erase bool) error
 	return nil
 }
 
-// awaitAcknowledged waits until this member has applied every write that was acknowledged before the call.
+// awaitAcknowledged waits until this member has applied every write that was acknowledged before
+// the call.
 func (n *Node) awaitAcknowledged(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
@@ -58,7 +61,8 @@ func (n *Node) awaitAcknowledged(ctx context.Context) error {
 	return nil
 }
 
-// eraseLog deletes all entries that the log has now, as soon as nothing needs them. A member that is down then needs a snapshot.
+// eraseLog deletes all entries that the log has now, as soon as nothing needs them. A member that
+// is down then needs a snapshot.
 func (n *Node) eraseLog(ctx context.Context) error {
 	if err := n.awaitAcknowledged(ctx); err != nil {
 		return err
@@ -85,8 +89,8 @@ func (n *Node) eraseLog(ctx context.Context) error {
 	})
 }
 
-// awaitUnneeded waits until the entries up to last can be deleted after the next checkpoint. It asks the members and the archive
-// themselves, because the compactor's pins outlast their need.
+// awaitUnneeded waits until the entries up to last can be deleted after the next checkpoint. It
+// asks the members and the archive themselves, because the compactor's pins outlast their need.
 func (n *Node) awaitUnneeded(ctx context.Context, last uint64) error {
 	deadline := time.Now().Add(eraseTimeout)
 	if c := n.config.Archive; c != nil {
@@ -94,8 +98,9 @@ func (n *Node) awaitUnneeded(ctx context.Context, last uint64) error {
 	}
 	for pause := minErasePoll; ; pause = min(2*pause, maxErasePoll) {
 		if n.Applied() <= last {
-			// The log must keep the entry at the state file's position. A hash check adds an entry that has no data, even in an idle
-			// cluster. A failed request is repeated in the next round.
+			// The log must keep the entry at the state file's position. A hash check adds an entry
+			// that has no data, even in an idle cluster. A failed request is repeated in the next
+			// round.
 			_ = n.requestConsistencyCheck(ctx)
 		}
 		need := n.neededByMembers(last)
@@ -147,7 +152,8 @@ func (n *Node) neededByArchive(ctx context.Context, last uint64) error {
 	return errors.New("it is not archived: run 'rowlock backup log' while the vacuum waits")
 }
 
-// checkArchived returns an error unless the destination has this cluster's log up to index. Any member may call it.
+// checkArchived returns an error unless the destination has this cluster's log up to index. Any
+// member may call it.
 func (a *archiver) checkArchived(ctx context.Context, index uint64) error {
 	f, err := call(ctx, newBoundedCall(), a.config.Timeout, func(ctx context.Context) (chainStatus, error) {
 		lines, err := logarchive.List(ctx, a.config.Bucket, a.cluster)

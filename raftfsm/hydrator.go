@@ -10,15 +10,18 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// unreadableDelay is how long a task with an unreadable payload waits before it is leased again. Without a delay, a single-member cluster,
-// which cannot change its leader, would lease the task in a tight loop.
+// unreadableDelay is how long a task with an unreadable payload waits before it is leased again.
+// Without a delay, a single-member cluster, which cannot change its leader, would lease the task in
+// a tight loop.
 const unreadableDelay = task.Duration(60_000_000)
 
-// hydrateBytes bounds the data that is read for one Lease command. It is reached only at feature levels at which Apply does not enforce
-// task.LeaseBytes, and only if the tasks are much larger than the dispatcher expected.
+// hydrateBytes bounds the data that is read for one Lease command. It is reached only at feature
+// levels at which Apply does not enforce task.LeaseBytes, and only if the tasks are much larger
+// than the dispatcher expected.
 const hydrateBytes = 12 << 20
 
-// hydrator reads the payloads, journal values and parent results of leased tasks from the state file if they have been evicted from memory.
+// hydrator reads the payloads, journal values and parent results of leased tasks from the state
+// file if they have been evicted from memory.
 type hydrator struct {
 	store   *store.Store
 	replica *replica
@@ -27,8 +30,9 @@ type hydrator struct {
 	logger  *slog.Logger
 }
 
-// hydrate fills in the on-disk data of the leased tasks in results. A task whose data cannot be read is never delivered, and its lease is
-// released without counting an attempt. If the data is corrupt, this member also transfers leadership if it can.
+// hydrate fills in the on-disk data of the leased tasks in results. A task whose data cannot be
+// read is never delivered, and its lease is released without counting an attempt. If the data is
+// corrupt, this member also transfers leadership if it can.
 func (h *hydrator) hydrate(results []task.Result) {
 	disk := leaseReader{store: h.store}
 	defer disk.close()
@@ -51,8 +55,9 @@ func (h *hydrator) hydrate(results []task.Result) {
 	}
 }
 
-// ReadPayloads returns a copy of leased tasks with the payloads that are still on disk; see task.Leased.Unread. The sender reads them just
-// before it needs them, so that waiting tasks take no memory. A task is left out if its lease has ended, or as described for hydrate.
+// ReadPayloads returns a copy of leased tasks with the payloads that are still on disk; see
+// task.Leased.Unread. The sender reads them just before it needs them, so that waiting tasks take
+// no memory. A task is left out if its lease has ended, or as described for hydrate.
 func (n *Node) ReadPayloads(leased []task.Leased) []task.Leased {
 	h, read := n.payloads, make([]task.Leased, 0, len(leased))
 	for _, l := range leased {
@@ -90,7 +95,8 @@ func (h *hydrator) isHeld(l *task.Leased) (held bool) {
 	return held
 }
 
-// releaseExcess returns tasks to their queues undelivered, in their original order. The revocations correct the dispatcher's lease count.
+// releaseExcess returns tasks to their queues undelivered, in their original order. The revocations
+// correct the dispatcher's lease count.
 func (h *hydrator) releaseExcess(leased []task.Leased) {
 	back := &task.Finish{}
 	for _, l := range slices.Backward(leased) {

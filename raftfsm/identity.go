@@ -9,9 +9,9 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// identify loads the member's identity from the data directory, or creates one. If the directory has neither a Raft log nor a state, it
-// assigns a new incarnation. Such a server no longer knows how it voted or which entries it acknowledged, so it must not act as the same
-// member.
+// identify loads the member's identity from the data directory, or creates one. If the directory
+// has neither a Raft log nor a state, it assigns a new incarnation. Such a server no longer knows
+// how it voted or which entries it acknowledged, so it must not act as the same member.
 func identify(c Config, p store.Position) (store.Identity, error) {
 	id, ok, err := store.LoadIdentity(c.DataDir)
 	if err != nil {
@@ -53,9 +53,10 @@ func identify(c Config, p store.Position) (store.Identity, error) {
 	return id, err
 }
 
-// lacksRaftState reports whether a data directory, whose state file is at position p, has neither a Raft log nor a state. A state without a
-// log is accepted if it was just restored or its cluster has a single voter. Otherwise lacksRaftState returns store.ErrCorrupt, because
-// other members rely on the entries that this member acknowledged.
+// lacksRaftState reports whether a data directory, whose state file is at position p, has neither a
+// Raft log nor a state. A state without a log is accepted if it was just restored or its cluster
+// has a single voter. Otherwise lacksRaftState returns store.ErrCorrupt, because other members rely
+// on the entries that this member acknowledged.
 func lacksRaftState(dir string, p store.Position) (bool, error) {
 	exists, err := store.HasLog(dir)
 	switch {

@@ -5,12 +5,13 @@ import "time"
 const (
 	// entrySpacing is the shortest interval between entries that justifies another entry in flight.
 	entrySpacing = time.Millisecond
-	// roundTripPeriod is the length of a sampling period. A measured round trip affects the estimate for at least one period and at most
-	// two.
+	// roundTripPeriod is the length of a sampling period. A measured round trip affects the
+	// estimate for at least one period and at most two.
 	roundTripPeriod = 5 * time.Second
 )
 
-// roundTrip estimates the network round trip to a quorum as the shortest recent sample, which excludes time spent waiting for a CPU.
+// roundTrip estimates the network round trip to a quorum as the shortest recent sample, which
+// excludes time spent waiting for a CPU.
 type roundTrip struct {
 	current, previous time.Duration // the minimum of each period
 	began             time.Time     // start of the current period
@@ -29,14 +30,16 @@ func (r *roundTrip) observe(sample time.Duration, now time.Time) time.Duration {
 	return min(r.current, r.previous)
 }
 
-// entriesInFlight returns how many entries to replicate at a time: as many as a follower can write during a round trip. With fewer in
-// flight, a proposal waits for an earlier entry's round trip. With more, entries queue at the follower's disk instead of being batched.
+// entriesInFlight returns how many entries to replicate at a time: as many as a follower can write
+// during a round trip. With fewer in flight, a proposal waits for an earlier entry's round trip.
+// With more, entries queue at the follower's disk instead of being batched.
 func entriesInFlight(minimum int, roundTrip, write time.Duration) int {
 	return min(max(minimum, 1+int(roundTrip/max(write, entrySpacing))), maxInFlight)
 }
 
-// confirmQuorum runs one round of the leader lease. The round's heartbeats involve no disk, so confirmQuorum also uses them to measure the
-// network round trip, and adjusts the number of entries in flight. Calls must not overlap.
+// confirmQuorum runs one round of the leader lease. The round's heartbeats involve no disk, so
+// confirmQuorum also uses them to measure the network round trip, and adjusts the number of entries
+// in flight. Calls must not overlap.
 func (n *Node) confirmQuorum() error {
 	start := time.Now()
 	if err := n.transport.confirmLeadership(n.raft); err != nil {

@@ -20,24 +20,26 @@ import (
 const (
 	// leaderHealthInterval is how often a member checks whether it is fit to lead.
 	leaderHealthInterval = 250 * time.Millisecond
-	// stallTimeout is how long a leader may go without committing a pending entry before it steps down. The timeout doubles, up to
-	// stallLimit, each time that stepping down does not help, for example because a majority is down or loading a snapshot.
+	// stallTimeout is how long a leader may go without committing a pending entry before it steps
+	// down. The timeout doubles, up to stallLimit, each time that stepping down does not help, for
+	// example because a majority is down or loading a snapshot.
 	stallTimeout, stallLimit = 5 * time.Second, time.Minute
 	// lagTimeout is how long a leader may take to apply a committed entry.
 	lagTimeout = 5 * time.Second
-	// settleTime is how long a new leader is exempt from transfers for slowness, so that leadership does not circulate among members that
-	// are all slow.
+	// settleTime is how long a new leader is exempt from transfers for slowness, so that leadership
+	// does not circulate among members that are all slow.
 	settleTime = 30 * time.Second
 	// handOverPause is the delay after a failed leadership transfer. It doubles up to stallLimit.
 	handOverPause = 2 * time.Second
 )
 
-// leaderHealth transfers leadership away from a leader that has no space for new tasks, has a wrong clock or a slow disk, applies
-// entries late, or cannot be called by a majority. It also makes a leader step down if a quorum acknowledges its heartbeats but not its
-// entries.
+// leaderHealth transfers leadership away from a leader that has no space for new tasks, has a wrong
+// clock or a slow disk, applies entries late, or cannot be called by a majority. It also makes a
+// leader step down if a quorum acknowledges its heartbeats but not its entries.
 //
-// Leadership is transferred only to a member that reports itself as fit, or that at least has the free space that this member lacks. If
-// there is no such member, the leader stays and continues to serve the requests that need no space.
+// Leadership is transferred only to a member that reports itself as fit, or that at least has the
+// free space that this member lacks. If there is no such member, the leader stays and continues to
+// serve the requests that need no space.
 type leaderHealth struct {
 	node    *Node
 	space   *disk.Room
@@ -151,7 +153,8 @@ func (d *leaderHealth) check(now time.Time) {
 	}
 }
 
-// diagnose returns why this member should not lead, as a metric label and as a message. Both are empty if it is fit.
+// diagnose returns why this member should not lead, as a metric label and as a message. Both are
+// empty if it is fit.
 func (d *leaderHealth) diagnose(now time.Time) (reason, why string) {
 	n := d.node
 	switch {
@@ -176,9 +179,9 @@ func (d *leaderHealth) diagnose(now time.Time) (reason, why string) {
 	return "", ""
 }
 
-// checkQuorumSpace returns a message that names the full voters if fewer than a majority have space for new tasks, and "" otherwise.
-// Without such a majority, new tasks must be rejected: they would use up the followers' remaining space, and outcomes could no longer be
-// committed.
+// checkQuorumSpace returns a message that names the full voters if fewer than a majority have space
+// for new tasks, and "" otherwise. Without such a majority, new tasks must be rejected: they would
+// use up the followers' remaining space, and outcomes could no longer be committed.
 func (d *leaderHealth) checkQuorumSpace(voters []raft.Server) string {
 	var full []string
 	withSpace := 0
@@ -198,7 +201,8 @@ func (d *leaderHealth) checkQuorumSpace(voters []raft.Server) string {
 		withSpace, len(voters), strings.Join(full, ", "))
 }
 
-// conditionOf returns a voter's last reported condition, and how long the voter has been unresponsive.
+// conditionOf returns a voter's last reported condition, and how long the voter has been
+// unresponsive.
 func (d *leaderHealth) conditionOf(id raft.ServerID) (*Condition, time.Duration) {
 	if id == identity.ServerID(d.node.identity) {
 		return &Condition{Full: d.node.checkpoints.backlogged() || d.space.Short() != nil}, 0
@@ -207,7 +211,8 @@ func (d *leaderHealth) conditionOf(id raft.ServerID) (*Condition, time.Duration)
 	return status.Condition, status.silent()
 }
 
-// successor returns the voter with the longest log among those that are fit to take over, or nil if there is none.
+// successor returns the voter with the longest log among those that are fit to take over, or nil if
+// there is none.
 func (d *leaderHealth) successor(voters []raft.Server, reason string) *raft.Server {
 	var best *raft.Server
 	var length uint64
@@ -218,7 +223,8 @@ func (d *leaderHealth) successor(voters []raft.Server, reason string) *raft.Serv
 		if v.ID == identity.ServerID(d.node.identity) || !status.healthy(d.node.config.Raft.HeartbeatTimeout, last) {
 			continue
 		}
-		// A leader that is out of space also accepts an unfit successor that has space, because a slow leader is better than a full one.
+		// A leader that is out of space also accepts an unfit successor that has space, because a
+		// slow leader is better than a full one.
 		if c := status.Condition; c != nil && (c.Full || c.Behind > lagTimeout/2 || c.Unfit != "" && !short) {
 			continue
 		}
@@ -229,9 +235,10 @@ func (d *leaderHealth) successor(voters []raft.Server, reason string) *raft.Serv
 	return best
 }
 
-// reachableSuccessor returns the connected voter with the longest log if this leader has been unreachable for too long, and otherwise nil.
-// That voter need not be healthy or fit. A member that cannot call its leader does not know that it is up to date, and any leader is better
-// than one that receives no requests.
+// reachableSuccessor returns the connected voter with the longest log if this leader has been
+// unreachable for too long, and otherwise nil. That voter need not be healthy or fit. A member that
+// cannot call its leader does not know that it is up to date, and any leader is better than one
+// that receives no requests.
 func (d *leaderHealth) reachableSuccessor(voters []raft.Server, reach reachability, now time.Time) (best *raft.Server) {
 	n := d.node
 	if !reach.unreachable(n.peerMonitor.self) {
@@ -270,8 +277,9 @@ func (d *leaderHealth) handOver(to raft.Server, reason, why string) {
 
 // stalled reports whether entries have been waiting too long without any being committed.
 //
-// The timer is reset while a snapshot is being sent. The snapshot's recipient accepts no entries, possibly for a long time, and an election
-// would only leave workers without a leader. Time during which this process was paused does not count either.
+// The timer is reset while a snapshot is being sent. The snapshot's recipient accepts no entries,
+// possibly for a long time, and an election would only leave workers without a leader. Time during
+// which this process was paused does not count either.
 func (d *leaderHealth) stalled(now time.Time, commit, last uint64) bool {
 	if gap := now.Sub(d.lastStallCheck); gap > 4*leaderHealthInterval && !d.since.IsZero() {
 		d.since = d.since.Add(gap)
@@ -287,8 +295,9 @@ func (d *leaderHealth) stalled(now time.Time, commit, last uint64) bool {
 	return now.Sub(d.since) > d.stallTimeout
 }
 
-// stepDown gives up leadership without a successor, to force an election. The election opens new connections to all members and favors the
-// longest log. raft has no method for this, but it steps down when an append fails, so stepDown makes the next append fail.
+// stepDown gives up leadership without a successor, to force an election. The election opens new
+// connections to all members and favors the longest log. raft has no method for this, but it steps
+// down when an append fails, so stepDown makes the next append fail.
 func (d *leaderHealth) stepDown() {
 	d.node.config.Logger.Error("stepping down: a quorum acknowledges heartbeats but does not accept entries",
 		"committed", d.committed, "last", d.node.raft.LastIndex(), "for", d.stallTimeout)
@@ -299,8 +308,9 @@ func (d *leaderHealth) stepDown() {
 	d.node.raft.Barrier(time.Second) // triggers the append that fails
 }
 
-// admissionError returns the error with which to reject new tasks, or nil to accept them. err is the result of this member's own space
-// check. Even if err is nil, tasks are rejected while too few voters have space.
+// admissionError returns the error with which to reject new tasks, or nil to accept them. err is
+// the result of this member's own space check. Even if err is nil, tasks are rejected while too few
+// voters have space.
 func (d *leaderHealth) admissionError(err error) error {
 	switch {
 	case err != nil:

@@ -10,11 +10,12 @@ import (
 	"github.com/rowlock/rowlock/internal/base/aligned"
 )
 
-// leaderLease bounds how long a deposed leader can keep renewing worker sessions. The field length is the lease's duration, counted from
-// the last round or heartbeats that a quorum acknowledged. The lease therefore expires at most that long after a successor is elected.
+// leaderLease bounds how long a deposed leader can keep renewing worker sessions. The field length
+// is the lease's duration, counted from the last round or heartbeats that a quorum acknowledged.
+// The lease therefore expires at most that long after a successor is elected.
 //
-// A valid lease does not rule out a successor, which an early election or a leadership transfer can produce at any time. Reads must
-// therefore call confirm, never valid.
+// A valid lease does not rule out a successor, which an early election or a leadership transfer can
+// produce at any time. Reads must therefore call confirm, never valid.
 //
 // Confirmations are batched: all callers that arrive during one round share the next round.
 type leaderLease struct {
@@ -22,7 +23,8 @@ type leaderLease struct {
 	alone  func() bool  // reports whether this member is the only voter
 	leads  func() bool  // reports whether raft is in the leader state
 	length time.Duration
-	// ackedWithin reports whether a quorum has accepted requests of this leader's term that were sent at most that long ago.
+	// ackedWithin reports whether a quorum has accepted requests of this leader's term that were
+	// sent at most that long ago.
 	ackedWithin func(time.Duration) bool
 
 	mu      sync.Mutex // guards the fields below
@@ -49,7 +51,8 @@ func (l *leaderLease) valid() bool {
 	return confirmed || l.ackedWithin(l.length)
 }
 
-// confirm blocks until a quorum has confirmed this member's leadership in a round that started after the call.
+// confirm blocks until a quorum has confirmed this member's leadership in a round that started
+// after the call.
 func (l *leaderLease) confirm(ctx context.Context) error {
 	if l.alone() {
 		if !l.leads() {
@@ -99,8 +102,9 @@ func (l *leaderLease) runRounds() {
 	}
 }
 
-// keep renews the lease four times per lease period, until ctx is done. An idle leader leaves that to raft's heartbeats while they arrive
-// in time. A busy one runs its own rounds, because they also measure the round trip. lastIndex returns the end of the log.
+// keep renews the lease four times per lease period, until ctx is done. An idle leader leaves that
+// to raft's heartbeats while they arrive in time. A busy one runs its own rounds, because they also
+// measure the round trip. lastIndex returns the end of the log.
 func (l *leaderLease) keep(ctx context.Context, lastIndex func() uint64) {
 	var seen uint64
 	for pause := time.Duration(0); sleep(ctx, pause); {

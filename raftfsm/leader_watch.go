@@ -16,10 +16,12 @@ const silenceSteps = 20
 
 // leaderWatch announces changes of the leader, and measures the leader's silence on a follower.
 //
-// Only time in which this process ran counts as silence. After a stall, the leader's heartbeats may be waiting in the socket buffers.
+// Only time in which this process ran counts as silence. After a stall, the leader's heartbeats may
+// be waiting in the socket buffers.
 type leaderWatch struct {
-	// silentAfter is the silence after which requests are no longer forwarded, and lostAfter the silence after which failover suspects
-	// the leader. step is the time between measurements from silentAfter on.
+	// silentAfter is the silence after which requests are no longer forwarded, and lostAfter the
+	// silence after which failover suspects the leader. step is the time between measurements from
+	// silentAfter on.
 	silentAfter, lostAfter, step time.Duration
 
 	contact func() contact
@@ -37,10 +39,12 @@ type contact struct {
 	at     time.Time
 }
 
-// newLeaderWatch derives the thresholds from raft's timeouts. A leader sends heartbeats at least five times per heartbeat timeout.
+// newLeaderWatch derives the thresholds from raft's timeouts. A leader sends heartbeats at least
+// five times per heartbeat timeout.
 //
-// lostAfter is a little less than the heartbeat timeout, so that failover's poll ends before any of raft's timers starts a competing
-// campaign. It is not less than the leader lease: a leader that a quorum has not heard for that long steps down in any case.
+// lostAfter is a little less than the heartbeat timeout, so that failover's poll ends before any of
+// raft's timers starts a competing campaign. It is not less than the leader lease: a leader that a
+// quorum has not heard for that long steps down in any case.
 func newLeaderWatch(c RaftConfig) *leaderWatch {
 	step := c.HeartbeatTimeout / silenceSteps
 	return &leaderWatch{
@@ -85,8 +89,8 @@ func (w *leaderWatch) announce() {
 	w.changed = make(chan struct{})
 }
 
-// run measures the silence until ctx is done. While the leader responds, it wakes up together with the health check. It sleeps while this
-// member follows no leader.
+// run measures the silence until ctx is done. While the leader responds, it wakes up together with
+// the health check. It sleeps while this member follows no leader.
 func (w *leaderWatch) run(ctx context.Context) {
 	var last contact
 	var silence, planned time.Duration
@@ -135,9 +139,11 @@ func (w *leaderWatch) report(last contact, before, silence time.Duration) {
 	}
 }
 
-// LeaderChanged returns a channel that is closed when this member starts serving, or the result of OtherLeader or LeaderSilent may have
-// changed. Call it before those methods, so that no change is missed.
+// LeaderChanged returns a channel that is closed when this member starts serving, or the result of
+// OtherLeader or LeaderSilent may have changed. Call it before those methods, so that no change is
+// missed.
 func (n *Node) LeaderChanged() <-chan struct{} { return n.leaderWatch.next() }
 
-// LeaderSilent reports whether this member follows a leader that it has not heard for half a heartbeat timeout.
+// LeaderSilent reports whether this member follows a leader that it has not heard for half a
+// heartbeat timeout.
 func (n *Node) LeaderSilent() bool { return n.leaderWatch.silent.Load() }

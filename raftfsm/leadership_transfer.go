@@ -12,18 +12,21 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
-// raft's own leadership transfer is not used. It rejects all proposals while it waits for the target, without a deadline, and a second
-// attempt can leave it rejecting them forever (raft#696). handOver implements section 3.10 of the Raft dissertation instead.
+// raft's own leadership transfer is not used. It rejects all proposals while it waits for the
+// target, without a deadline, and a second attempt can leave it rejecting them forever (raft#696).
+// handOver implements section 3.10 of the Raft dissertation instead.
 
 const (
 	// inFlightTimeout is how long a leadership transfer waits for the entries in flight.
 	inFlightTimeout = time.Second
-	// transferRest is the ratio of the time for which writes run undisturbed after a failed transfer to the time for which they were paused.
+	// transferRest is the ratio of the time for which writes run undisturbed after a failed
+	// transfer to the time for which they were paused.
 	transferRest = 2
 )
 
-// Transfer transfers leadership to the voter with the given ID, or to any healthy voter if id is empty. It returns ErrRefused, without
-// having delayed any write, if that voter is unreachable or lags.
+// Transfer transfers leadership to the voter with the given ID, or to any healthy voter if id is
+// empty. It returns ErrRefused, without having delayed any write, if that voter is unreachable or
+// lags.
 func (n *Node) Transfer(ctx context.Context, id string) error {
 	c, err := n.leaderConfiguration()
 	if err != nil {
@@ -62,8 +65,8 @@ func (n *Node) transferError(err error) error {
 	return fmt.Errorf("%w: cannot transfer leadership: %w", ErrRefused, err)
 }
 
-// stepDown transfers leadership to the best voter that has the whole log, if this member is the leader and there is such a voter. It
-// returns within a few seconds.
+// stepDown transfers leadership to the best voter that has the whole log, if this member is the
+// leader and there is such a voter. It returns within a few seconds.
 func (n *Node) stepDown() {
 	candidates := n.otherVoters(n.servers())
 	if n.raft.State() != raft.Leader || len(candidates) == 0 {
@@ -79,7 +82,8 @@ func (n *Node) otherVoters(servers []raft.Server) []raft.Server {
 	return slices.DeleteFunc(votersOf(servers), func(s raft.Server) bool { return s.ID == identity.ServerID(n.identity) })
 }
 
-// preferred returns the candidates that are healthy and fit to lead. Failing that, it returns the healthy ones, and failing that all.
+// preferred returns the candidates that are healthy and fit to lead. Failing that, it returns the
+// healthy ones, and failing that all.
 func (n *Node) preferred(candidates []raft.Server) []raft.Server {
 	var healthy, fit []raft.Server
 	for _, s := range candidates {
@@ -100,8 +104,9 @@ func (n *Node) preferred(candidates []raft.Server) []raft.Server {
 	return candidates
 }
 
-// handOver transfers leadership to the first of the candidates that proves to have the whole log. Writes continue until one has. Transfers
-// run one at a time, and a failed one delays the next, so that repeated attempts cannot keep writes paused.
+// handOver transfers leadership to the first of the candidates that proves to have the whole log.
+// Writes continue until one has. Transfers run one at a time, and a failed one delays the next, so
+// that repeated attempts cannot keep writes paused.
 func (n *Node) handOver(ctx context.Context, candidates []raft.Server) error {
 	term := n.raft.CurrentTerm()
 	current, err := n.awaitReplicated(ctx, candidates, 1)
@@ -124,12 +129,13 @@ func (n *Node) handOver(ctx context.Context, candidates []raft.Server) error {
 	return nil
 }
 
-// yieldTo makes a voter campaign once it has the last entry, and waits until that ends this member's term. It takes at most inFlightTimeout
-// and two election timeouts.
+// yieldTo makes a voter campaign once it has the last entry, and waits until that ends this
+// member's term. It takes at most inFlightTimeout and two election timeouts.
 //
-// Callers of Submit do not get ErrUnknownOutcome, because yieldTo first waits for the entries in flight, and queues new proposals. If the
-// transfer fails, the queued proposals are replicated. If it succeeds, they are rejected without having reached any log, so callers can
-// safely retry them on the new leader.
+// Callers of Submit do not get ErrUnknownOutcome, because yieldTo first waits for the entries in
+// flight, and queues new proposals. If the transfer fails, the queued proposals are replicated. If
+// it succeeds, they are rejected without having reached any log, so callers can safely retry them
+// on the new leader.
 func (n *Node) yieldTo(to raft.Server, term uint64) error {
 	deposed := func() bool { return !n.leads(term) }
 	if deposed() {
@@ -163,8 +169,8 @@ func (n *Node) leads(term uint64) bool {
 	return n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
 }
 
-// urge asks a voter to start an election, unless ctx is done before the voter has been identified. The caller watches for the election
-// instead of a response.
+// urge asks a voter to start an election, unless ctx is done before the voter has been identified.
+// The caller watches for the election instead of a response.
 func (t *transport) urge(ctx context.Context, voter raft.Server) {
 	header := t.header()
 	if t.verifyIdentity(voter.ID, voter.Address, header) == nil && ctx.Err() == nil {
@@ -172,7 +178,8 @@ func (t *transport) urge(ctx context.Context, voter raft.Server) {
 	}
 }
 
-// pause stops sealing entries until resume is called. It returns when no entry is in flight or the timeout expires.
+// pause stops sealing entries until resume is called. It returns when no entry is in flight or the
+// timeout expires.
 func (p *proposer) pause(timeout time.Duration) {
 	p.mu.Lock()
 	p.pauses++

@@ -7,7 +7,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// leaseReader reads the parts of leased tasks that only the state file has. It opens the file on first use.
+// leaseReader reads the parts of leased tasks that only the state file has. It opens the file on
+// first use.
 type leaseReader struct {
 	store   *store.Store
 	view    *store.View
@@ -27,8 +28,8 @@ func (r *leaseReader) close() {
 	}
 }
 
-// complete fills in the values of a task's journal, the results of its parents and a small payload. It leaves a large payload to
-// Node.ReadPayloads.
+// complete fills in the values of a task's journal, the results of its parents and a small payload.
+// It leaves a large payload to Node.ReadPayloads.
 func (r *leaseReader) complete(l *task.Leased) (err error) {
 	if l.PayloadOnDisk {
 		if err = r.open(); err != nil {

@@ -14,18 +14,21 @@ import (
 )
 
 const (
-	// preconditionTimeout is how long a change of the leader or the members waits for its preconditions. It covers a member that has just
-	// started, or whose leader has just been elected.
+	// preconditionTimeout is how long a change of the leader or the members waits for its
+	// preconditions. It covers a member that has just started, or whose leader has just been
+	// elected.
 	preconditionTimeout = 2 * time.Second
-	// preconditionPoll is how often such a change requests the status of a member that is not healthy.
+	// preconditionPoll is how often such a change requests the status of a member that is not
+	// healthy.
 	preconditionPoll = 100 * time.Millisecond
 )
 
-// health returns why a member is not healthy, or nil if it responds, hears from the leader and has applied the log. last is the leader's
-// last log index. This is the only definition of a healthy member: lists, metrics, promotions and leadership transfers all use it.
+// health returns why a member is not healthy, or nil if it responds, hears from the leader and has
+// applied the log. last is the leader's last log index. This is the only definition of a healthy
+// member: lists, metrics, promotions and leadership transfers all use it.
 //
-// Both the leader's and the member's own lagTracker must agree. Only the member knows that it has restarted since the previous poll, and
-// the report of an older version is more lenient.
+// Both the leader's and the member's own lagTracker must agree. Only the member knows that it has
+// restarted since the previous poll, and the report of an older version is more lenient.
 func (s *peerStatus) health(heartbeat time.Duration, last uint64) error {
 	switch {
 	case s.err != nil:
@@ -46,7 +49,8 @@ func (n *Node) healthOf(id raft.ServerID) error {
 	return status.health(n.config.Raft.HeartbeatTimeout, n.raft.LastIndex())
 }
 
-// awaitHealthy polls the servers until one of them is healthy. After preconditionTimeout, it returns what is wrong with each.
+// awaitHealthy polls the servers until one of them is healthy. After preconditionTimeout, it
+// returns what is wrong with each.
 func (n *Node) awaitHealthy(ctx context.Context, servers []raft.Server) error {
 	for deadline := time.Now().Add(preconditionTimeout); ; {
 		var problems []string
@@ -67,9 +71,10 @@ func (n *Node) awaitHealthy(ctx context.Context, servers []raft.Server) error {
 	}
 }
 
-// awaitReplicated waits until at least enough of the servers have acknowledged, after the call began, that they have all entries that this
-// leader had then. Unlike a polled status, this shows that replication works at this moment. It returns those servers and, if they are too
-// few after preconditionTimeout, an error that names the others.
+// awaitReplicated waits until at least enough of the servers have acknowledged, after the call
+// began, that they have all entries that this leader had then. Unlike a polled status, this shows
+// that replication works at this moment. It returns those servers and, if they are too few after
+// preconditionTimeout, an error that names the others.
 func (n *Node) awaitReplicated(ctx context.Context, servers []raft.Server, enough int) (current []raft.Server, err error) {
 	began := time.Now()
 	term := n.raft.CurrentTerm()

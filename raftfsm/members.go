@@ -16,11 +16,12 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// The leader makes membership changes one at a time. It refuses a change in advance if fewer than a majority of the remaining voters would
-// be reachable and up to date.
+// The leader makes membership changes one at a time. It refuses a change in advance if fewer than a
+// majority of the remaining voters would be reachable and up to date.
 //
-// A check is valid only for the configuration that it examined, so Node.membershipMu is held from reading the configuration until the
-// change completes. raft can make a change conditional on the configuration's index, but GetConfiguration does not return that index.
+// A check is valid only for the configuration that it examined, so Node.membershipMu is held from
+// reading the configuration until the change completes. raft can make a change conditional on the
+// configuration's index, but GetConfiguration does not return that index.
 
 // changeTimeout is how long a configuration change may wait for raft to start it.
 const changeTimeout = 10 * time.Second
@@ -36,8 +37,8 @@ var (
 	ErrRefused = nodeerror.ErrRefused
 )
 
-// lastTerm returns the term of the last log entry, or of the snapshot if that is newer. A member that installed a snapshot in an idle
-// cluster has no entries after it.
+// lastTerm returns the term of the last log entry, or of the snapshot if that is newer. A member
+// that installed a snapshot in an idle cluster has no entries after it.
 func (n *Node) lastTerm() uint64 {
 	stats := n.raft.Stats()
 	number := func(name string) uint64 {
@@ -53,7 +54,8 @@ func (n *Node) lastTerm() uint64 {
 	return number("last_log_term")
 }
 
-// leaderConfiguration returns the Raft configuration, or an error if this member is not serving as leader.
+// leaderConfiguration returns the Raft configuration, or an error if this member is not serving as
+// leader.
 func (n *Node) leaderConfiguration() (raft.Configuration, error) {
 	if !n.leadership.serving() {
 		return raft.Configuration{}, n.leaderError()
@@ -72,7 +74,8 @@ func findMember(c raft.Configuration, id string) (raft.Server, error) {
 	return raft.Server{}, fmt.Errorf("%w: %s", ErrNoMember, id)
 }
 
-// member returns the configuration and the member with the given node ID or server ID. It fails unless this member is serving as leader.
+// member returns the configuration and the member with the given node ID or server ID. It fails
+// unless this member is serving as leader.
 func (n *Node) member(id string) (c raft.Configuration, s raft.Server, err error) {
 	if c, err = n.leaderConfiguration(); err == nil {
 		s, err = findMember(c, id)
@@ -80,10 +83,12 @@ func (n *Node) member(id string) (c raft.Configuration, s raft.Server, err error
 	return c, s, err
 }
 
-// Join adds a server to the cluster as a standby, or updates the address of an existing member. It is idempotent.
+// Join adds a server to the cluster as a standby, or updates the address of an existing member. It
+// is idempotent.
 //
-// It returns ErrTooOld if the cluster's feature level is above supportedLevel, ErrMemberExists if another live member has the same node ID
-// or address or if another process responds as this server at its old address, and a *NotLeaderError if this member is not the leader.
+// It returns ErrTooOld if the cluster's feature level is above supportedLevel, ErrMemberExists if
+// another live member has the same node ID or address or if another process responds as this server
+// at its old address, and a *NotLeaderError if this member is not the leader.
 func (n *Node) Join(ctx context.Context, id, address string, supportedLevel uint32) error {
 	return n.leadership.leveler.admit(id, supportedLevel, func() error { return n.addStandby(ctx, id, address) })
 }
@@ -115,8 +120,8 @@ func (n *Node) addStandby(ctx context.Context, id, address string) error {
 	return n.awaitChange(n.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, changeTimeout))
 }
 
-// replace removes a member whose node ID or address a joining server has taken, for example after the member's disk was wiped. It fails if
-// that member is still alive.
+// replace removes a member whose node ID or address a joining server has taken, for example after
+// the member's disk was wiped. It fails if that member is still alive.
 func (n *Node) replace(ctx context.Context, s raft.Server) error {
 	c, err := n.leaderConfiguration() // an earlier call may have changed the configuration
 	if err != nil {
@@ -133,8 +138,8 @@ func (n *Node) replace(ctx context.Context, s raft.Server) error {
 	return n.awaitChange(n.raft.RemoveServer(s.ID, 0, changeTimeout))
 }
 
-// Remove removes a member from the cluster. If that member is the leader, Remove only transfers leadership and returns a *NotLeaderError,
-// and the caller must repeat the call on the new leader.
+// Remove removes a member from the cluster. If that member is the leader, Remove only transfers
+// leadership and returns a *NotLeaderError, and the caller must repeat the call on the new leader.
 func (n *Node) Remove(ctx context.Context, id string) error {
 	return n.shrink(ctx, id, "removed", func(s raft.Server) raft.IndexFuture {
 		responds := n.peerMonitor.status(s.ID).err == nil
@@ -146,8 +151,8 @@ func (n *Node) Remove(ctx context.Context, id string) error {
 	})
 }
 
-// Demote makes a voter a standby until Promote is called. If that voter is the leader, Demote only transfers leadership and the caller must
-// repeat the call, as with Remove.
+// Demote makes a voter a standby until Promote is called. If that voter is the leader, Demote only
+// transfers leadership and the caller must repeat the call, as with Remove.
 func (n *Node) Demote(ctx context.Context, id string) error {
 	c, s, err := n.member(id)
 	if err != nil {
@@ -193,7 +198,8 @@ func (n *Node) shrink(ctx context.Context, id, what string, change func(raft.Ser
 	return nil
 }
 
-// Promote makes a standby a voter immediately, regardless of Config.MaxVoters. The standby must be healthy.
+// Promote makes a standby a voter immediately, regardless of Config.MaxVoters. The standby must be
+// healthy.
 func (n *Node) Promote(ctx context.Context, id string) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
@@ -231,7 +237,8 @@ func (n *Node) setRemoteStandby(ctx context.Context, s raft.Server, standby bool
 	return (*d).SetStandby(ctx, string(s.Address), standby)
 }
 
-// SetStandby durably sets whether this member asks to remain a standby, which prevents automatic promotion.
+// SetStandby durably sets whether this member asks to remain a standby, which prevents automatic
+// promotion.
 func (n *Node) SetStandby(standby bool) error {
 	n.identityMu.Lock()
 	defer n.identityMu.Unlock()
@@ -244,8 +251,8 @@ func (n *Node) SetStandby(standby bool) error {
 	return nil
 }
 
-// checkQuorumWithout returns ErrMajority if, without the given member, fewer than a majority of the remaining voters would be reachable,
-// or if commits would then have to wait for a voter that lags.
+// checkQuorumWithout returns ErrMajority if, without the given member, fewer than a majority of the
+// remaining voters would be reachable, or if commits would then have to wait for a voter that lags.
 func (n *Node) checkQuorumWithout(c raft.Configuration, without raft.ServerID) error {
 	voters := votersOf(c.Servers)
 	votes := len(voters)
@@ -272,8 +279,9 @@ func (n *Node) checkQuorumWithout(c raft.Configuration, without raft.ServerID) e
 	return n.checkLagWithout(voters, without)
 }
 
-// checkLagWithout returns ErrMajority if a majority of the voters has the whole log, but a majority of the remaining voters does not. If
-// commits wait for a lagging voter already, the change does no harm, and may be the repair.
+// checkLagWithout returns ErrMajority if a majority of the voters has the whole log, but a majority
+// of the remaining voters does not. If commits wait for a lagging voter already, the change does no
+// harm, and may be the repair.
 func (n *Node) checkLagWithout(remaining []raft.Server, without raft.ServerID) error {
 	began := time.Now()
 	current, err := n.awaitReplicated(context.Background(), remaining, len(remaining)/2+1)
@@ -314,11 +322,13 @@ type MemberState struct {
 	Problem string
 	// Silent is how long the member has been unresponsive, or 0 if it responds.
 	Silent time.Duration
-	// Healthy reports that the member responds and has applied the log, except for the entries of the last few seconds.
+	// Healthy reports that the member responds and has applied the log, except for the entries of
+	// the last few seconds.
 	Healthy bool
 }
 
-// Members returns the status of all members. It returns a *NotLeaderError if this member is not the leader.
+// Members returns the status of all members. It returns a *NotLeaderError if this member is not the
+// leader.
 func (n *Node) Members() ([]MemberState, error) {
 	if !n.leadership.serving() {
 		return nil, n.leaderError()
@@ -346,8 +356,9 @@ func (n *Node) Members() ([]MemberState, error) {
 // Serving reports whether this member is the leader and ready to serve requests.
 func (n *Node) Serving() bool { return n.leadership.serving() }
 
-// Lag returns the number of entries that this member knows to be committed but has not applied, and the time since it last heard from the
-// leader. contact is 0 on the leader, and negative if there has been no contact.
+// Lag returns the number of entries that this member knows to be committed but has not applied, and
+// the time since it last heard from the leader. contact is 0 on the leader, and negative if there
+// has been no contact.
 func (n *Node) Lag() (entries uint64, contact time.Duration) {
 	commit, applied := n.raft.CommitIndex(), n.replica.applied.index.Load()
 	at := n.raft.LastContact()
@@ -361,7 +372,8 @@ func (n *Node) Lag() (entries uint64, contact time.Duration) {
 	return commit - min(applied, commit), contact
 }
 
-// OtherLeader returns the leader's Raft address, or "" if this member is the leader or no leader is known.
+// OtherLeader returns the leader's Raft address, or "" if this member is the leader or no leader is
+// known.
 func (n *Node) OtherLeader() string {
 	address, id := n.raft.LeaderWithID()
 	if id == identity.ServerID(n.identity) {
@@ -370,13 +382,15 @@ func (n *Node) OtherLeader() string {
 	return string(address)
 }
 
-// HasMemberAt reports whether a Raft address is in this member's configuration, or is that of the leader, which may have moved.
+// HasMemberAt reports whether a Raft address is in this member's configuration, or is that of the
+// leader, which may have moved.
 func (n *Node) HasMemberAt(address string) bool {
 	listed := slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return string(s.Address) == address })
 	return listed || address == n.OtherLeader()
 }
 
-// LeaderAPI returns the leader's API address, or "" if this member is the leader or has not learned the address.
+// LeaderAPI returns the leader's API address, or "" if this member is the leader or has not learned
+// the address.
 func (n *Node) LeaderAPI() string {
 	_, leader := n.raft.LeaderWithID()
 	return n.peerMonitor.status(leader).API

@@ -10,14 +10,15 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
-// Release removes members that are leaving permanently, given by their node IDs. They are demoted immediately, in the given order, and
-// serve requests as standbys until they stop. They are then removed. If this member is among them, it first transfers leadership to a voter
-// that stays.
+// Release removes members that are leaving permanently, given by their node IDs. They are demoted
+// immediately, in the given order, and serve requests as standbys until they stop. They are then
+// removed. If this member is among them, it first transfers leadership to a voter that stays.
 //
-// The caller must call Release repeatedly, each time with the full list. A member that is no longer listed may be promoted again.
+// The caller must call Release repeatedly, each time with the full list. A member that is no longer
+// listed may be promoted again.
 //
-// Release returns ErrMajority if the remaining voters currently have no reachable majority, and a *NotLeaderError if this member is not the
-// leader.
+// Release returns ErrMajority if the remaining voters currently have no reachable majority, and a
+// *NotLeaderError if this member is not the leader.
 func (n *Node) Release(ctx context.Context, nodeIDs []string) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
@@ -47,7 +48,8 @@ func (n *Node) Release(ctx context.Context, nodeIDs []string) error {
 	return nil
 }
 
-// release demotes a leaving voter, or removes a leaving standby that has stopped responding. The caller must hold n.membershipMu.
+// release demotes a leaving voter, or removes a leaving standby that has stopped responding. The
+// caller must hold n.membershipMu.
 func (n *Node) release(s raft.Server) error {
 	status := n.peerMonitor.status(s.ID)
 	c, err := n.leaderConfiguration() // the previous step may have changed the configuration

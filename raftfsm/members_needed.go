@@ -12,8 +12,9 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
-// CheckQuorumWithoutSelf returns ErrMajority if the healthy voters other than this member are not a quorum. It polls them, so it works on
-// any member. It returns nil on a standby, and in a cluster of one or two voters, where waiting would not help.
+// CheckQuorumWithoutSelf returns ErrMajority if the healthy voters other than this member are not a
+// quorum. It polls them, so it works on any member. It returns nil on a standby, and in a cluster
+// of one or two voters, where waiting would not help.
 func (n *Node) CheckQuorumWithoutSelf(ctx context.Context) error {
 	voters := votersOf(n.servers())
 	self := identity.ServerID(n.identity)

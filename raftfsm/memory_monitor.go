@@ -15,13 +15,15 @@ import (
 // memoryInterval is how often a member updates its clusterMemory.
 const memoryInterval = 250 * time.Millisecond
 
-// MemoryStatus is a member's report of its memory. Sizes are in bytes, and a budget of 0 is unlimited or unknown.
+// MemoryStatus is a member's report of its memory. Sizes are in bytes, and a budget of 0 is
+// unlimited or unknown.
 type MemoryStatus struct {
 	// Used is the estimated size of the state; see task.Footprint.
 	Used uint64
 	// Budget is how large the state may grow on this member.
 	Budget uint64
-	// ClusterBudget is the smallest budget of all members, and LimitedBy the node ID of the member that has it.
+	// ClusterBudget is the smallest budget of all members, and LimitedBy the node ID of the member
+	// that has it.
 	ClusterBudget uint64
 	LimitedBy     string
 	// HeapFull reports that the heap of this member is close to its limit.
@@ -41,7 +43,8 @@ func (n *Node) memoryStatus() MemoryStatus {
 	}
 }
 
-// memoryMonitor keeps the memoryGuard informed about the other members, and evicts records of finished work when memory is short.
+// memoryMonitor keeps the memoryGuard informed about the other members, and evicts records of
+// finished work when memory is short.
 type memoryMonitor struct {
 	node *Node
 	full bool // whether memory was last logged as full
@@ -62,8 +65,9 @@ func (m *memoryMonitor) run(ctx context.Context) {
 	}
 }
 
-// survey finds the smallest budget of all members. A member that is down still counts, because it must be able to load the state when it
-// returns. Followers learn the result from the leader, so that the result survives an election.
+// survey finds the smallest budget of all members. A member that is down still counts, because it
+// must be able to load the state when it returns. Followers learn the result from the leader, so
+// that the result survives an election.
 func (m *memoryMonitor) survey() *clusterMemory {
 	n := m.node
 	known, own := *n.memory.cluster.Load(), n.memoryStatus()
@@ -102,8 +106,8 @@ func (c *clusterMemory) include(nodeID string, s MemoryStatus) {
 	}
 }
 
-// evict proposes the eviction of records of finished work while memory is short, so that those records do not block new tasks. It returns
-// after at most memoryInterval.
+// evict proposes the eviction of records of finished work while memory is short, so that those
+// records do not block new tasks. It returns after at most memoryInterval.
 func (m *memoryMonitor) evict(ctx context.Context) {
 	n, c := m.node, m.node.memory.cluster.Load()
 	ctx, cancel := context.WithTimeout(ctx, memoryInterval)

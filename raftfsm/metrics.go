@@ -81,8 +81,9 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	return m
 }
 
-// committed records the commit latency of an entry. The arguments are the times at which the entry was submitted to raft, appended to the
-// log, reported as committed by raft, and known to be on this member's disk.
+// committed records the commit latency of an entry. The arguments are the times at which the entry
+// was submitted to raft, appended to the log, reported as committed by raft, and known to be on
+// this member's disk.
 func (m *metrics) committed(submitted, appended, agreed, written time.Time) {
 	m.commitSeconds.Observe(written.Sub(submitted).Seconds())
 	m.commitSteps.take.Observe(appended.Sub(submitted).Seconds())
@@ -176,8 +177,8 @@ func (m *metrics) unregister() {
 	}
 }
 
-// raftGauges adds gauges that read this member's Raft state at scrape time. They must not wait for raft's main goroutine, which may be
-// stalled.
+// raftGauges adds gauges that read this member's Raft state at scrape time. They must not wait for
+// raft's main goroutine, which may be stalled.
 func (m *metrics) raftGauges(n *Node) {
 	opened := time.Now()
 	m.gauge("rowlock_raft_leader", "1 on the active leader. The sum over all members is 1, or briefly 0.", func() float64 {
@@ -208,7 +209,8 @@ func (m *metrics) raftGauges(n *Node) {
 	m.gauge("rowlock_raft_standbys", "Standbys known to this member.", func() float64 { return float64(n.countMembers(raft.Nonvoter)) })
 }
 
-// sinceContact returns the time since this member last heard from a leader, or since it was opened. It returns 0 on the leader.
+// sinceContact returns the time since this member last heard from a leader, or since it was opened.
+// It returns 0 on the leader.
 func sinceContact(r *raft.Raft, opened time.Time) time.Duration {
 	if r.State() == raft.Leader {
 		return 0
@@ -230,11 +232,12 @@ func (n *Node) countMembers(s raft.ServerSuffrage) (members int) {
 	return members
 }
 
-// maxUndated is the number of oldest entries that age searches for a timestamp. The bootstrap entry and placeholders have none.
+// maxUndated is the number of oldest entries that age searches for a timestamp. The bootstrap entry
+// and placeholders have none.
 const maxUndated = 8
 
-// age returns the age of the oldest entry that has a timestamp, or 0 if there is none. The timestamp comes from the leader that appended
-// the entry.
+// age returns the age of the oldest entry that has a timestamp, or 0 if there is none. The
+// timestamp comes from the leader that appended the entry.
 func (l *raftLog) age() time.Duration {
 	first, err := l.FirstIndex()
 	if err != nil || first == 0 {
@@ -242,7 +245,8 @@ func (l *raftLog) age() time.Duration {
 	}
 	for i := first; i < first+maxUndated; i++ {
 		var entry raft.Log
-		// Bypass l.GetLog, which stops the node if the entry is corrupt. This entry may never be needed again.
+		// Bypass l.GetLog, which stops the node if the entry is corrupt. This entry may never be
+		// needed again.
 		if err := l.LogStore.GetLog(i, &entry); err != nil {
 			return 0
 		}

@@ -2,7 +2,8 @@ package raftfsm
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// memberCollector exports the leader's view of each member, which covers members that the metrics scraper cannot reach.
+// memberCollector exports the leader's view of each member, which covers members that the metrics
+// scraper cannot reach.
 type memberCollector struct {
 	node            *Node
 	silent, healthy *prometheus.Desc
@@ -33,7 +34,8 @@ func (c *memberCollector) Collect(ch chan<- prometheus.Metric) {
 	if err != nil { // this member is not the leader
 		return
 	}
-	// While a wiped server rejoins, two members can have the same node ID. Export only the first, because labels must be unique.
+	// While a wiped server rejoins, two members can have the same node ID. Export only the first,
+	// because labels must be unique.
 	shown := map[string]bool{}
 	for _, m := range members {
 		if shown[m.Member.NodeID] {

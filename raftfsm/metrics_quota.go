@@ -8,8 +8,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// quotaCollector exports the limits and use of quotas. Only administrators create quotas, and at most task.MaxQuotas, which bounds the
-// number of series.
+// quotaCollector exports the limits and use of quotas. Only administrators create quotas, and at
+// most task.MaxQuotas, which bounds the number of series.
 type quotaCollector struct {
 	guard               *quotaGuard
 	used, max, refusals *prometheus.Desc

@@ -192,7 +192,8 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	if err := n.awaitReadIndex(ctx); err != nil {
 		return 0, err
 	}
-	// The index may be that of an internal Raft entry, so a follower must wait for it with AwaitPassed.
+	// The index may be that of an internal Raft entry, so a follower must wait for it with
+	// AwaitPassed.
 	return n.replica.at().Index, nil
 }
 

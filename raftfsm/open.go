@@ -396,7 +396,8 @@ func (n *Node) assembleLeadership(stateClock *clock.Clock, alone func() bool) {
 		firstServing:   make(chan struct{}),
 	}
 
-	// The ticks of schedules create tasks, so they are also subject to the memory limit and to quotas.
+	// The ticks of schedules create tasks, so they are also subject to the memory limit and to
+	// quotas.
 	schedules := calendar.New(stateClock.Now, n.replica.read, cfg.Logger)
 	dueTicks := n.memory.limitTicks(schedules.Commands)
 	n.leadership.scheduleTicker = clock.NewTicker(stateClock, submit, n.quotas.delayTicks(dueTicks))

@@ -14,8 +14,8 @@ import (
 
 // OutputConfig limits the task output that this member stores.
 type OutputConfig struct {
-	// Bytes limits the output of all tasks together. Default 1 GiB. If it is negative, no output is stored. The streams of steps may take
-	// an eighth as much in addition.
+	// Bytes limits the output of all tasks together. Default 1 GiB. If it is negative, no output is
+	// stored. The streams of steps may take an eighth as much in addition.
 	Bytes int64
 	// Age is the longest time for which output is kept. Default 7 days.
 	Age time.Duration
@@ -31,19 +31,22 @@ type OutputQuery = output.Query
 var ErrNoOutput = errors.New("this member does not store task output")
 
 const (
-	// outputTick is how often the limits on stored output are enforced, and how often output is deleted to free space on a full disk.
-	// outputSweep is how often the output of deleted tasks is erased.
+	// outputTick is how often the limits on stored output are enforced, and how often output is
+	// deleted to free space on a full disk. outputSweep is how often the output of deleted tasks is
+	// erased.
 	outputTick  = time.Second
 	outputSweep = 10 * time.Minute
 	// The pause after a sweep is at least sweepRest times as long as the sweep.
 	sweepRest = 50
-	// sweepView is the number of tasks that are looked up per view. It is small because a view blocks the application of entries.
+	// sweepView is the number of tasks that are looked up per view. It is small because a view
+	// blocks the application of entries.
 	sweepView = 16
 	// streamShare is the ratio between the limits on output and on the streams of steps.
 	streamShare = 8
 )
 
-// openOutput opens the stores of output and of streams. They are separate, so that streams never displace output.
+// openOutput opens the stores of output and of streams. They are separate, so that streams never
+// displace output.
 func (n *Node) openOutput() {
 	dir, bytes := store.Dir(n.config.DataDir), n.config.Output.Bytes
 	if bytes < 0 {
@@ -66,13 +69,14 @@ func (n *Node) openOutputStore(dir string, bytes int64) *output.Store {
 	return o
 }
 
-// outputStores returns the open stores. Streams come first, so that they are the first to free space on a full disk.
+// outputStores returns the open stores. Streams come first, so that they are the first to free
+// space on a full disk.
 func (n *Node) outputStores() []*output.Store {
 	return slices.DeleteFunc([]*output.Store{n.streams, n.output}, func(o *output.Store) bool { return o == nil })
 }
 
-// WriteOutput stores a chunk of output on this member. It returns disk.ErrNoSpace if the disk is too full, and ErrNoOutput if this member
-// does not store output.
+// WriteOutput stores a chunk of output on this member. It returns disk.ErrNoSpace if the disk is
+// too full, and ErrNoOutput if this member does not store output.
 func (n *Node) WriteOutput(r *OutputRecord) error {
 	if n.output == nil {
 		return ErrNoOutput
@@ -80,7 +84,8 @@ func (n *Node) WriteOutput(r *OutputRecord) error {
 	return n.output.Append(r)
 }
 
-// ReadOutput returns the matching output records on this member, in order, and reports whether there are more.
+// ReadOutput returns the matching output records on this member, in order, and reports whether
+// there are more.
 func (n *Node) ReadOutput(q OutputQuery) (records []OutputRecord, more bool, err error) {
 	if n.output == nil {
 		return nil, false, nil
@@ -88,7 +93,8 @@ func (n *Node) ReadOutput(q OutputQuery) (records []OutputRecord, more bool, err
 	return n.output.Read(q)
 }
 
-// WriteStream is WriteOutput for a chunk of a step's stream. The record's Attempt is the number of the step's run.
+// WriteStream is WriteOutput for a chunk of a step's stream. The record's Attempt is the number of
+// the step's run.
 func (n *Node) WriteStream(r *OutputRecord) error {
 	if n.streams == nil {
 		return ErrNoOutput
@@ -130,7 +136,8 @@ func (n *Node) maintainOutput(ctx context.Context) {
 		for _, o := range n.outputStores() {
 			o.Tend()
 		}
-		// Do not sweep while the state lags, for example during replay at startup. Existing tasks would appear to be deleted.
+		// Do not sweep while the state lags, for example during replay at startup. Existing tasks
+		// would appear to be deleted.
 		if begun := time.Now(); begun.After(next) && n.condition().Follows {
 			if err := n.SweepOutput(ctx); err != nil && ctx.Err() == nil {
 				n.config.Logger.Warn("cannot erase the output of deleted tasks; retrying", "error", err)
@@ -140,7 +147,8 @@ func (n *Node) maintainOutput(ctx context.Context) {
 	}
 }
 
-// SweepOutput erases the output and streams of tasks that are no longer in this member's state. The node also does this periodically.
+// SweepOutput erases the output and streams of tasks that are no longer in this member's state. The
+// node also does this periodically.
 func (n *Node) SweepOutput(ctx context.Context) error {
 	var errs []error
 	for _, o := range n.outputStores() {

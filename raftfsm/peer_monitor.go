@@ -23,7 +23,8 @@ const (
 
 var errNotPolled = errors.New("it has not been probed yet")
 
-// peerMonitor polls the status of other members. The leader polls all members, and a follower polls only the leader.
+// peerMonitor polls the status of other members. The leader polls all members, and a follower polls
+// only the leader.
 type peerMonitor struct {
 	raft       *raft.Raft
 	self       raft.ServerID
@@ -66,8 +67,8 @@ func newPeerMonitor(self raft.ServerID) *peerMonitor {
 	return &peerMonitor{self: self, statuses: map[raft.ServerID]peerStatus{}, polling: map[raft.ServerID]bool{}}
 }
 
-// status returns the last known status of a member. Its err field is nil only if the member responded recently and with the expected server
-// ID.
+// status returns the last known status of a member. Its err field is nil only if the member
+// responded recently and with the expected server ID.
 func (l *peerMonitor) status(id raft.ServerID) peerStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -158,8 +159,8 @@ func (l *peerMonitor) watched() []raft.Server {
 	return list
 }
 
-// refresh polls servers immediately and waits for the results. It is for decisions that need a more recent status than periodic polling
-// provides.
+// refresh polls servers immediately and waits for the results. It is for decisions that need a more
+// recent status than periodic polling provides.
 func (l *peerMonitor) refresh(ctx context.Context, servers []raft.Server) {
 	d := l.discoverer.Load()
 	if d == nil {
@@ -205,8 +206,8 @@ func (l *peerMonitor) poll(ctx context.Context, d Discoverer, s raft.Server) {
 	l.statuses[s.ID] = old
 }
 
-// trackLag updates the lag after a poll. The leader tracks how far the polled member is behind, and a follower tracks how far it is itself
-// behind the leader. The caller must hold l.mu.
+// trackLag updates the lag after a poll. The leader tracks how far the polled member is behind, and
+// a follower tracks how far it is itself behind the leader. The caller must hold l.mu.
 func (l *peerMonitor) trackLag(s *peerStatus, now time.Time) {
 	if l.raft.State() == raft.Leader {
 		s.log.observe(s.LastIndex, l.raft.LastIndex(), now)
@@ -230,7 +231,8 @@ func (l *peerMonitor) trackLeaderLag() {
 	l.own.observe(own, last, time.Now())
 }
 
-// ownLag returns how long this member, which has applied the log up to progress, has been behind, and whether it is keeping up.
+// ownLag returns how long this member, which has applied the log up to progress, has been behind,
+// and whether it is keeping up.
 func (l *peerMonitor) ownLag(progress uint64, now time.Time) (behind time.Duration, follows bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,7 +8,8 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
-// peerOutages holds the members that the leader has reported as unavailable, so that the start and the end of each outage are logged once.
+// peerOutages holds the members that the leader has reported as unavailable, so that the start and
+// the end of each outage are logged once.
 type peerOutages map[raft.ServerID]outage
 
 // outage describes an unavailable member.
@@ -17,7 +18,8 @@ type outage struct {
 	silent bool // true if the member does not respond, false if it responds but lags
 }
 
-// update checks all members, logs the changes and returns the current outages. Only the leader may call it.
+// update checks all members, logs the changes and returns the current outages. Only the leader may
+// call it.
 func (r peerOutages) update(n *Node, now time.Time) peerOutages {
 	next := peerOutages{}
 	for _, s := range n.servers() {
@@ -44,8 +46,8 @@ func (r peerOutages) update(n *Node, now time.Time) peerOutages {
 	return next
 }
 
-// unavailable reports whether the member has been unresponsive or lagging for too long. It also returns the error of the last poll, if that
-// failed.
+// unavailable reports whether the member has been unresponsive or lagging for too long. It also
+// returns the error of the last poll, if that failed.
 func (s *peerStatus) unavailable() (bool, error) {
 	if !s.since.IsZero() {
 		return s.silent() > freshFor, s.err

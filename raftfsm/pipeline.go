@@ -13,10 +13,11 @@ import (
 const (
 	// maxAppendEntries is the most entries that raft puts in one request.
 	maxAppendEntries = 64
-	// maxRequestBytes bounds the total size of the entries in one request, which the follower holds in memory until it is complete.
+	// maxRequestBytes bounds the total size of the entries in one request, which the follower holds
+	// in memory until it is complete.
 	maxRequestBytes = 4 << 20
-	// maxPipelined and maxPipelinedBytes bound the unacknowledged requests to one follower. The one request beyond maxInFlight is for a
-	// commit index update.
+	// maxPipelined and maxPipelinedBytes bound the unacknowledged requests to one follower. The one
+	// request beyond maxInFlight is for a commit index update.
 	maxPipelined, maxPipelinedBytes = maxInFlight + 1, 2 * maxRequestBytes
 	// repeatInterval is how often an idle leader repeats a request that tells a follower nothing new.
 	repeatInterval = time.Second
@@ -28,9 +29,10 @@ var errLagging = errors.New("the follower is too far behind for pipelining")
 
 // pipeline sends requests to a follower without waiting for earlier responses.
 //
-// raft stops reading responses after the first rejection but keeps sending, so raft's own pipeline fills up and blocks the sender forever
-// (raft#612). This wrapper never lets raft's pipeline fill. Senders wait in the wrapper instead, and the first rejection or error fails the
-// waiting senders, after which raft falls back to one request at a time.
+// raft stops reading responses after the first rejection but keeps sending, so raft's own pipeline
+// fills up and blocks the sender forever (raft#612). This wrapper never lets raft's pipeline fill.
+// Senders wait in the wrapper instead, and the first rejection or error fails the waiting senders,
+// after which raft falls back to one request at a time.
 type pipeline struct {
 	transport *transport
 	id        raft.ServerID
@@ -52,14 +54,14 @@ type pipeline struct {
 	closeOnce sync.Once
 }
 
-// commitUpdate is the content of a request without entries, and the value of transport.failures. After a failure, a follower may have
-// restarted and lost its commit index.
+// commitUpdate is the content of a request without entries, and the value of transport.failures.
+// After a failure, a follower may have restarted and lost its commit index.
 type commitUpdate struct{ previous, commit, failures uint64 }
 
 // AppendEntriesPipeline implements raft.Transport. It refuses a pipeline to a follower that lags.
 //
-// A pipeline sends one request per new entry or commit timeout, so such a follower catches up faster without a pipeline. raft asks for a
-// pipeline again after every successful request.
+// A pipeline sends one request per new entry or commit timeout, so such a follower catches up
+// faster without a pipeline. raft asks for a pipeline again after every successful request.
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
 	if t.lags(id) {
 		return nil, raft.ErrPipelineReplicationNotSupported
@@ -88,7 +90,8 @@ func (t *transport) lags(id raft.ServerID) bool {
 	return node == nil || index+maxAppendEntries/2 < node.LastIndex()
 }
 
-// AppendEntries implements raft.AppendPipeline. It blocks while the pipeline is full. A split request yields a future per part.
+// AppendEntries implements raft.AppendPipeline. It blocks while the pipeline is full. A split
+// request yields a future per part.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (_ raft.AppendFuture, err error) {
 	if len(args.Entries) >= maxAppendEntries {
 		return nil, errLagging
@@ -104,8 +107,8 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.Append
 	return p.last, nil
 }
 
-// skip reports whether to drop a request that only updates the commit index. Such updates must not fill the pipeline ahead of entries, and
-// raft repeats them every commit timeout.
+// skip reports whether to drop a request that only updates the commit index. Such updates must not
+// fill the pipeline ahead of entries, and raft repeats them every commit timeout.
 func (p *pipeline) skip(args *raft.AppendEntriesRequest) bool {
 	repeated := p.skipped
 	p.skipped = len(args.Entries) == 0 && p.requests.Load() > 0
@@ -115,8 +118,9 @@ func (p *pipeline) skip(args *raft.AppendEntriesRequest) bool {
 	return p.skipped
 }
 
-// redundant reports whether to drop a request that only repeats the last commit index update. raft sends one every commit timeout, which
-// would keep an idle follower awake. A new commit index is never delayed.
+// redundant reports whether to drop a request that only repeats the last commit index update. raft
+// sends one every commit timeout, which would keep an idle follower awake. A new commit index is
+// never delayed.
 func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
 	if len(args.Entries) > 0 {
 		return false
@@ -151,8 +155,8 @@ func (p *pipeline) send(args *raft.AppendEntriesRequest) (raft.AppendFuture, err
 	return future, err
 }
 
-// full reports whether a request of this size must wait. A follower syncs each request separately, so a pipeline that is deeper than
-// necessary only keeps raft from batching.
+// full reports whether a request of this size must wait. A follower syncs each request separately,
+// so a pipeline that is deeper than necessary only keeps raft from batching.
 func (p *pipeline) full(size int64) bool {
 	n := p.requests.Load()
 	return n > p.transport.inFlight.Load() || n > 0 && p.bytes.Load()+size > maxPipelinedBytes
@@ -167,7 +171,8 @@ func (p *pipeline) release(request *raft.AppendEntriesRequest) {
 	}
 }
 
-// relay checks responses and passes them to raft, up to and including the first that is not a success.
+// relay checks responses and passes them to raft, up to and including the first that is not a
+// success.
 func (p *pipeline) relay() {
 	defer close(p.ended)
 	defer func() { _ = p.inner.Close() }() // fails a send that is in progress
@@ -199,8 +204,9 @@ func (p *pipeline) relay() {
 // Consumer implements raft.AppendPipeline.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
-// Close implements raft.AppendPipeline. It waits briefly for outstanding responses, because closing the connection can discard requests
-// that the follower has not read, such as the entry that removes it from the cluster.
+// Close implements raft.AppendPipeline. It waits briefly for outstanding responses, because closing
+// the connection can discard requests that the follower has not read, such as the entry that
+// removes it from the cluster.
 func (p *pipeline) Close() error {
 	p.closeOnce.Do(func() {
 		close(p.closing)
@@ -224,7 +230,8 @@ func (p *pipeline) drain() {
 	}
 }
 
-// split yields consecutive requests of at most maxRequestBytes that together equal q. raft limits requests only by their number of entries.
+// split yields consecutive requests of at most maxRequestBytes that together equal q. raft limits
+// requests only by their number of entries.
 func split(q *raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesRequest] {
 	return func(yield func(*raft.AppendEntriesRequest) bool) {
 		rest := *q

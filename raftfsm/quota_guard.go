@@ -11,16 +11,19 @@ import (
 )
 
 const (
-	// maxRateDebt keeps the time arithmetic of a very large request under a very low rate from overflowing.
+	// maxRateDebt keeps the time arithmetic of a very large request under a very low rate from
+	// overflowing.
 	maxRateDebt = 365 * 24 * time.Hour
-	// maxQuotaPrefixes bounds the commands that limit error details in one entry, so that they fit in companionReserve.
+	// maxQuotaPrefixes bounds the commands that limit error details in one entry, so that they fit
+	// in companionReserve.
 	maxQuotaPrefixes = 200
 	// refusingTime is how long after its last refusal a limit is reported as refusing work.
 	refusingTime = time.Minute
 )
 
-// quotaGuard refuses commands that would exceed a quota. Like memoryGuard, it runs on the leader before a command is proposed, and its
-// state is not replicated. A new leader therefore allows one more burst of each rate.
+// quotaGuard refuses commands that would exceed a quota. Like memoryGuard, it runs on the leader
+// before a command is proposed, and its state is not replicated. A new leader therefore allows one
+// more burst of each rate.
 type quotaGuard struct {
 	replica *replica
 	now     func() time.Time
@@ -45,12 +48,14 @@ type refusals struct {
 	revision uint64 // of the quota at that time
 }
 
-// rateBucket implements the generic cell rate algorithm. A request is admitted whole while the bucket allows one task, so that requests
-// may be larger than the burst. Later requests wait until the average is restored.
+// rateBucket implements the generic cell rate algorithm. A request is admitted whole while the
+// bucket allows one task, so that requests may be larger than the burst. Later requests wait until
+// the average is restored.
 type rateBucket struct {
 	rate task.Rate
 	full time.Time // when the whole burst is available again
-	// spawned is like full, but counts only children and follow-ups, so that producers cannot hold them up.
+	// spawned is like full, but counts only children and follow-ups, so that producers cannot hold
+	// them up.
 	spawned time.Time
 }
 
@@ -83,7 +88,8 @@ func newQuotaGuard(r *replica) *quotaGuard {
 	}
 }
 
-// QuotaAdmission is the share of quotas that a request holds while its commands are replicated. The nil value holds nothing.
+// QuotaAdmission is the share of quotas that a request holds while its commands are replicated. The
+// nil value holds nothing.
 type QuotaAdmission struct {
 	guard  *quotaGuard
 	shares []*quotaShare
@@ -100,8 +106,9 @@ type quotaShare struct {
 	bucket  rateBucket
 }
 
-// AdmitQuotas checks the commands of one request against the quotas, and returns a *task.QuotaError if none of them may be proposed. A
-// task of an Enqueue or a child is refused on its own instead: it is replaced in its command, and gets the code task.QuotaExceeded.
+// AdmitQuotas checks the commands of one request against the quotas, and returns a *task.QuotaError
+// if none of them may be proposed. A task of an Enqueue or a child is refused on its own instead:
+// it is replaced in its command, and gets the code task.QuotaExceeded.
 //
 // The caller must call Release when the commands have been applied or have failed.
 func (n *Node) AdmitQuotas(cs []task.Command) (*QuotaAdmission, error) {
@@ -164,7 +171,8 @@ func (g *quotaGuard) reserve(key string, use task.QuotaUse) {
 	}
 }
 
-// Release ends the admission. If the commands certainly had no effect, unused must be true: their tasks then do not count toward a rate.
+// Release ends the admission. If the commands certainly had no effect, unused must be true: their
+// tasks then do not count toward a rate.
 func (a *QuotaAdmission) Release(unused bool) {
 	if a == nil {
 		return
@@ -181,8 +189,8 @@ func (a *QuotaAdmission) Release(unused bool) {
 	}
 }
 
-// RefusingLimits returns the limits that have recently refused work on this member, under one revision of a quota. It must not be called
-// during a Read.
+// RefusingLimits returns the limits that have recently refused work on this member, under one
+// revision of a quota. It must not be called during a Read.
 func (n *Node) RefusingLimits(pattern string, revision uint64) (limits []task.QuotaLimit) {
 	g := n.quotas
 	g.mu.Lock()
@@ -246,7 +254,8 @@ func (r *quotaRequest) decide(d *task.QuotaNeed) *task.QuotaError {
 		if !refused {
 			continue
 		}
-		// An attempt that has added follow-ups waits, because another attempt would repeat them. Any other frees its worker.
+		// An attempt that has added follow-ups waits, because another attempt would repeat them.
+		// Any other frees its worker.
 		if why.RetryAfter == 0 && r.hasAdded(d) {
 			why.RetryAfter = stepPause
 		}
@@ -396,8 +405,8 @@ func (r *quotaRequest) mayExceed(d *task.QuotaNeed, s *quotaShare, e task.QuotaE
 	return !StepsTakeTurnsIn(&e) || d.Parent != 0 && r.keepsPace(d, &e)
 }
 
-// delayTicks wraps the source of due schedule ticks, and marks those that must wait for a quota. One entry of ticks is in flight at a time,
-// so nothing stays reserved.
+// delayTicks wraps the source of due schedule ticks, and marks those that must wait for a quota.
+// One entry of ticks is in flight at a time, so nothing stays reserved.
 func (g *quotaGuard) delayTicks(due func() []task.Command) func() []task.Command {
 	return func() []task.Command {
 		cs := due()
@@ -426,7 +435,8 @@ func (g *quotaGuard) admitting(submit submitFunc) submitFunc {
 
 type submitFunc = func(cs []task.Command, urgent bool, done func([]task.Result, error))
 
-// quotaPrefixes returns the commands that must precede cs in their entry to keep task errors from filling the memory of a quota.
+// quotaPrefixes returns the commands that must precede cs in their entry to keep task errors from
+// filling the memory of a quota.
 func quotaPrefixes(r *replica, cs []task.Command) (prefixes []task.Command) {
 	if !r.metered.Load() || !slices.ContainsFunc(cs, recordsErrors) {
 		return nil

@@ -8,8 +8,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Steps, children and follow-ups cannot wait for room in a quota, because the tasks that wait hold that room. From pacedPercent of a limit
-// on memory or payloads, they are paced instead: the use may grow by the limit per hour, and what is freed can be used again at once.
+// Steps, children and follow-ups cannot wait for room in a quota, because the tasks that wait hold
+// that room. From pacedPercent of a limit on memory or payloads, they are paced instead: the use
+// may grow by the limit per hour, and what is freed can be used again at once.
 const (
 	pacedPercent = 125
 	// minHourlyGrowth is the pace of small quotas, in bytes.
@@ -18,7 +19,8 @@ const (
 	paceBurst = time.Minute
 )
 
-// StepsTakeTurnsIn reports whether a quota is so full that the steps, children and follow-ups of its tasks are paced.
+// StepsTakeTurnsIn reports whether a quota is so full that the steps, children and follow-ups of
+// its tasks are paced.
 func StepsTakeTurnsIn(full *task.QuotaError) bool { return full.Percent() >= pacedPercent }
 
 // growthMark is an amount of bytes at a time.
@@ -27,7 +29,8 @@ type growthMark struct {
 	at    time.Time
 }
 
-// ahead reports whether the growth from the mark to bytes exceeds what the pace of a limit allows until a time.
+// ahead reports whether the growth from the mark to bytes exceeds what the pace of a limit allows
+// until a time.
 func (k growthMark) ahead(bytes, limit uint64, until time.Time) bool {
 	return float64(bytes)-float64(k.bytes) > until.Sub(k.at).Hours()*float64(max(limit, minHourlyGrowth))
 }
@@ -37,8 +40,9 @@ type quotaPace struct {
 	limit uint64
 	mark  growthMark // of the quota's use, when it was last within the pace
 
-	// Steps that have run are always recorded, and can take the use far ahead of the pace. Tasks then finish one at a time. Children have
-	// their own turn, so that they do not wait for their parents.
+	// Steps that have run are always recorded, and can take the use far ahead of the pace. Tasks
+	// then finish one at a time. Children have their own turn, so that they do not wait for their
+	// parents.
 	parents, children quotaTurn
 }
 
@@ -57,8 +61,9 @@ func (g *quotaGuard) paceOf(full *task.QuotaError) *quotaPace {
 	return g.paces[key]
 }
 
-// allows reports whether the pace lets a task add to the use. A task that has begun to do so gets a longer burst, and a child a longer
-// one than its parent, so that the room goes to the work that is closest to freeing it.
+// allows reports whether the pace lets a task add to the use. A task that has begun to do so gets a
+// longer burst, and a child a longer one than its parent, so that the room goes to the work that is
+// closest to freeing it.
 func (p *quotaPace) allows(used uint64, begun, child bool, now time.Time) bool {
 	if !p.mark.ahead(used, p.limit, now) {
 		p.mark = growthMark{used, now}
@@ -73,8 +78,8 @@ func (p *quotaPace) allows(used uint64, begun, child bool, now time.Time) bool {
 	return !p.mark.ahead(used, p.limit, now.Add(burst))
 }
 
-// take reports whether a task has or gets the turn. The turn passes on when its holder has finished, or is not running and the pace has
-// caught up with what it has added.
+// take reports whether a task has or gets the turn. The turn passes on when its holder has
+// finished, or is not running and the pace has caught up with what it has added.
 func (t *quotaTurn) take(m *task.Machine, id task.ID, full *task.QuotaError, now time.Time) bool {
 	if id == t.holder {
 		return true
@@ -89,7 +94,8 @@ func (t *quotaTurn) take(m *task.Machine, id task.ID, full *task.QuotaError, now
 	return true
 }
 
-// admitsTask reports whether a task with durable steps may go on, and returns the turn that it needs for that, if any.
+// admitsTask reports whether a task with durable steps may go on, and returns the turn that it
+// needs for that, if any.
 func (p *quotaPace) admitsTask(m *task.Machine, id task.ID, full *task.QuotaError, now time.Time) (bool, *quotaTurn) {
 	_, child := m.QuotaCharge(id)
 	if p.allows(full.Used, m.JournalFootprint(id) > 0, child, now) {
@@ -102,7 +108,8 @@ func (p *quotaPace) admitsTask(m *task.Machine, id task.ID, full *task.QuotaErro
 	return turn.take(m, id, full, now), turn
 }
 
-// admitStep reports whether a task may start further steps. It returns an error if the task ignores that far beyond the limit.
+// admitStep reports whether a task may start further steps. It returns an error if the task ignores
+// that far beyond the limit.
 func (g *quotaGuard) admitStep(id task.ID) (ok bool, err error) {
 	if !g.replica.metered.Load() {
 		return true, nil
@@ -130,7 +137,8 @@ func (g *quotaGuard) admitStep(id task.ID) (ok bool, err error) {
 	return ok, err
 }
 
-// StepTurnHolders returns the tasks that have or last had the turns of a full quota. It must not be called during a Read.
+// StepTurnHolders returns the tasks that have or last had the turns of a full quota. It must not be
+// called during a Read.
 func (n *Node) StepTurnHolders(full *task.QuotaError) []task.ID {
 	n.quotas.mu.Lock()
 	defer n.quotas.mu.Unlock()

@@ -16,12 +16,14 @@ import (
 const (
 	// fullRetry is the delay before a write to a full disk is retried.
 	fullRetry = 100 * time.Millisecond
-	// fullTimeout is how long a member waits for free space before it fails an append. See raftLog.spaceTimeout for exceptions.
+	// fullTimeout is how long a member waits for free space before it fails an append. See
+	// raftLog.spaceTimeout for exceptions.
 	fullTimeout = 2 * time.Second
 )
 
-// raftLog adapts store.LogStore to raft, which steps down or panics when a write fails. If the disk is full, raftLog retries the write
-// until space is available. After any other failure the state of the disk is unknown, so raftLog stops the node.
+// raftLog adapts store.LogStore to raft, which steps down or panics when a write fails. If the disk
+// is full, raftLog retries the write until space is available. After any other failure the state of
+// the disk is unknown, so raftLog stops the node.
 type raftLog struct {
 	*store.LogStore
 	fatal     *fatal
@@ -56,8 +58,8 @@ func (l *raftLog) Close() error {
 
 func (l *raftLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs appends entries. On the leader of several voters, command entries are normally written in the background (see logTail). All
-// other entries are on disk when StoreLogs returns.
+// StoreLogs appends entries. On the leader of several voters, command entries are normally written
+// in the background (see logTail). All other entries are on disk when StoreLogs returns.
 func (l *raftLog) StoreLogs(logs []*raft.Log) error {
 	changesMembers := slices.ContainsFunc(logs, func(e *raft.Log) bool { return e.Type == raft.LogConfiguration })
 	if !changesMembers && l.forceStepDown.Load() && l.leads() && l.forceStepDown.Swap(false) {
@@ -77,7 +79,8 @@ func (l *raftLog) StoreLogs(logs []*raft.Log) error {
 		l.tail.addWritten(logs)
 		l.truncated.Store(false)
 	case changesMembers && l.leads():
-		// raft adopts the new configuration even though the write failed, and would count votes by a configuration that is not in the log.
+		// raft adopts the new configuration even though the write failed, and would count votes by
+		// a configuration that is not in the log.
 		l.fatal.fail("change membership", fmt.Errorf("%w: %w", ErrRestart, err))
 	}
 	return err
@@ -95,9 +98,10 @@ func (l *raftLog) store(logs []*raft.Log, timeout time.Duration) error {
 
 // spaceTimeout returns how long an append may wait for free space, or 0 if it must wait indefinitely.
 //
-// The only voter waits indefinitely, because no other member could take over. So does a member whose log was just truncated. raft replaces
-// conflicting entries in two steps, a deletion and an append. If the append fails, raft still remembers the deleted entries as the end of
-// its log, and could vote or lead on the basis of entries that no longer exist.
+// The only voter waits indefinitely, because no other member could take over. So does a member
+// whose log was just truncated. raft replaces conflicting entries in two steps, a deletion and an
+// append. If the append fails, raft still remembers the deleted entries as the end of its log, and
+// could vote or lead on the basis of entries that no longer exist.
 func (l *raftLog) spaceTimeout() time.Duration {
 	if l.alone() || l.truncated.Load() {
 		return 0
@@ -121,8 +125,8 @@ func (l *raftLog) DeleteRange(from, to uint64) error {
 	return err
 }
 
-// GetLog reads an entry. raft panics if it cannot read an entry that it must apply. If the entry is corrupt, GetLog therefore never
-// returns, and makes Run return an error instead.
+// GetLog reads an entry. raft panics if it cannot read an entry that it must apply. If the entry is
+// corrupt, GetLog therefore never returns, and makes Run return an error instead.
 func (l *raftLog) GetLog(index uint64, log *raft.Log) error {
 	if recent := l.tail.get(index); recent != nil {
 		*log = *recent
@@ -144,11 +148,12 @@ func (l *raftLog) LastIndex() (uint64, error) {
 	return l.LogStore.LastIndex()
 }
 
-// halt blocks the calling raft goroutine forever. Run has returned or is about to, and the process then exits.
+// halt blocks the calling raft goroutine forever. Run has returned or is about to, and the process
+// then exits.
 func (l *raftLog) halt() { select {} }
 
-// write calls fn, and retries it while the disk is full until the timeout expires or the node stops. A timeout of 0 never expires. Any
-// other error is fatal to the node.
+// write calls fn, and retries it while the disk is full until the timeout expires or the node
+// stops. A timeout of 0 never expires. Any other error is fatal to the node.
 func (l *raftLog) write(timeout time.Duration, fn func() error) error {
 	start := time.Now()
 	for {
@@ -173,7 +178,8 @@ func (l *raftLog) write(timeout time.Duration, fn func() error) error {
 	}
 }
 
-// verify reads the entries after position p before raft replays them, so that corruption causes an error instead of a panic.
+// verify reads the entries after position p before raft replays them, so that corruption causes an
+// error instead of a panic.
 func (l *raftLog) verify(p store.Position) error {
 	last, err := l.LastIndex()
 	if err != nil {
@@ -188,14 +194,16 @@ func (l *raftLog) verify(p store.Position) error {
 	return nil
 }
 
-// reconcileSnapshot makes the log consistent with a state that was installed at position p while raft is running.
+// reconcileSnapshot makes the log consistent with a state that was installed at position p while
+// raft is running.
 //
-// It deletes the entries before p, because a gap would otherwise separate them from the entries that follow. If the entry at p has a
-// different term, it overwrites that entry with a placeholder. Otherwise raft would compare the stale entry with the leader's, reject the
-// leader's requests, and be sent snapshots forever (raft#697).
+// It deletes the entries before p, because a gap would otherwise separate them from the entries
+// that follow. If the entry at p has a different term, it overwrites that entry with a placeholder.
+// Otherwise raft would compare the stale entry with the leader's, reject the leader's requests, and
+// be sent snapshots forever (raft#697).
 //
-// It returns ErrRestart if the conflicting entry is the last one, because raft caches that entry's term. LogStore.Reconcile repairs the log
-// at the next start.
+// It returns ErrRestart if the conflicting entry is the last one, because raft caches that entry's
+// term. LogStore.Reconcile repairs the log at the next start.
 func (l *raftLog) reconcileSnapshot(p store.Position) error {
 	first, err := l.FirstIndex()
 	if err != nil || first == 0 {

@@ -36,7 +36,8 @@ var slogLevels = map[hclog.Level]slog.Level{
 	hclog.Warn: slog.LevelWarn, hclog.Error: slog.LevelError,
 }
 
-// Log writes a message. It logs raft's info messages, routine warnings and repeated warnings at debug level.
+// Log writes a message. It logs raft's info messages, routine warnings and repeated warnings at
+// debug level.
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := slogLevels[level]
 	routine := level == hclog.Info || isFirstElection(msg, args) || peerFailureMessages[msg] || isLocalClose(args)
@@ -49,8 +50,8 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	l.logger.Log(context.Background(), to, "raft: "+msg, plainArgs(args)...) //nolint:sloglint // the message is raft's
 }
 
-// peerFailureMessages are the messages that raft logs several times per second while a member is down. They are demoted to debug level,
-// because peerOutages logs each outage once.
+// peerFailureMessages are the messages that raft logs several times per second while a member is
+// down. They are demoted to debug level, because peerOutages logs each outage once.
 var peerFailureMessages = map[string]bool{
 	"failed to heartbeat to": true, "failed to appendEntries to": true, "failed to contact": true,
 	"failed to pipeline appendEntries": true, "failed to start pipeline replication to": true,
@@ -63,8 +64,8 @@ const (
 	maxRemembered = 1000
 )
 
-// logDeduplicator remembers raft's recent messages for each peer. Without a quorum or on a full disk, raft repeats a message on every
-// attempt.
+// logDeduplicator remembers raft's recent messages for each peer. Without a quorum or on a full
+// disk, raft repeats a message on every attempt.
 type logDeduplicator struct {
 	mu sync.Mutex // guards at
 	at map[string]time.Time
@@ -90,8 +91,8 @@ func (s *logDeduplicator) repeated(msg string, args []any) bool {
 	return known && now.Sub(last) < quietFor
 }
 
-// isFirstElection reports whether a message announces an election by a member that has never had a leader. That is normal at startup,
-// unlike the loss of a leader.
+// isFirstElection reports whether a message announces an election by a member that has never had a
+// leader. That is normal at startup, unlike the loss of a leader.
 func isFirstElection(msg string, args []any) bool {
 	if msg != "heartbeat timeout reached, starting election" {
 		return false
@@ -104,7 +105,8 @@ func isFirstElection(msg string, args []any) bool {
 	return false
 }
 
-// isLocalClose reports whether a message is about a connection or transport that this member closed itself, as it does when it stops.
+// isLocalClose reports whether a message is about a connection or transport that this member closed
+// itself, as it does when it stops.
 func isLocalClose(args []any) bool {
 	return slices.ContainsFunc(args, func(arg any) bool {
 		err, ok := arg.(error)
@@ -112,8 +114,8 @@ func isLocalClose(args []any) bool {
 	})
 }
 
-// plainArgs resolves hclog's deferred formats, and converts values that would be JSON objects to strings. Log collectors reject a field
-// that is a string in one line and an object in another.
+// plainArgs resolves hclog's deferred formats, and converts values that would be JSON objects to
+// strings. Log collectors reject a field that is a string in one line and an object in another.
 func plainArgs(args []any) []any {
 	out := make([]any, len(args))
 	for i, a := range args {

@@ -14,9 +14,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// receiver filters the requests of other servers before raft sees them. It rejects requests that would be unsafe to handle, responds to
-// some requests in place of raft, and adjusts AppendEntries requests. See transport for the hazard of requests that are meant for another
-// server.
+// receiver filters the requests of other servers before raft sees them. It rejects requests that
+// would be unsafe to handle, responds to some requests in place of raft, and adjusts AppendEntries
+// requests. See transport for the hazard of requests that are meant for another server.
 type receiver struct {
 	self    raft.ServerID
 	founder bool // whether this process has agreed to bootstrap a cluster; see mayVoteUnaddressed
@@ -42,7 +42,8 @@ var (
 	errRaftBlocked = errors.New("this member is waiting for its disk")
 )
 
-// receive forwards incoming requests to raft, except those that the receiver intercepts. It returns when the transport is closed.
+// receive forwards incoming requests to raft, except those that the receiver intercepts. It returns
+// when the transport is closed.
 func (t *transport) receive() {
 	for {
 		select {
@@ -63,10 +64,11 @@ func (t *transport) receive() {
 	}
 }
 
-// forward hands a request to raft, after storing its term if it comes from a leader. It returns false if the transport is closed.
+// forward hands a request to raft, after storing its term if it comes from a leader. It returns
+// false if the transport is closed.
 //
-// raft accepts no requests while it waits for the disk. After raftTimeout the sender may have given up and sent another request, so
-// forward fails the old one instead of letting requests accumulate.
+// raft accepts no requests while it waits for the disk. After raftTimeout the sender may have given
+// up and sent another request, so forward fails the old one instead of letting requests accumulate.
 func (t *transport) forward(rpc raft.RPC) bool {
 	if err := t.storeTerm(leaderTerm(rpc.Command)); err != nil {
 		t.respond(rpc, nil, err)
@@ -89,7 +91,8 @@ func (t *transport) forward(rpc raft.RPC) bool {
 	return true
 }
 
-// deliver gives raft a request from this member itself, and reports whether raft handled it before ctx was done.
+// deliver gives raft a request from this member itself, and reports whether raft handled it before
+// ctx was done.
 func (t *transport) deliver(ctx context.Context, request any) bool {
 	response := make(chan raft.RPCResponse, 1)
 	select {
@@ -100,7 +103,8 @@ func (t *transport) deliver(ctx context.Context, request any) bool {
 	return (<-response).Error == nil
 }
 
-// respond responds to a request in place of raft. If the request has a body, respond first discards all of it in the background.
+// respond responds to a request in place of raft. If the request has a body, respond first discards
+// all of it in the background.
 func (t *transport) respond(rpc raft.RPC, response any, err error) {
 	if rpc.Reader == nil {
 		rpc.Respond(response, err)
@@ -115,13 +119,14 @@ func (t *transport) respond(rpc raft.RPC, response any, err error) {
 // Consumer implements raft.Transport.
 func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
 
-// SetHeartbeatHandler implements raft.Transport. Heartbeats bypass the request queue, so that a follower responds to them even while raft
-// waits for the disk.
+// SetHeartbeatHandler implements raft.Transport. Heartbeats bypass the request queue, so that a
+// follower responds to them even while raft waits for the disk.
 //
-// raft handles such a heartbeat concurrently with its main goroutine, and a heartbeat of a newer term raises the current term. If the main
-// goroutine is still appending entries as the leader of the previous term, it stamps them with the new term. The new leader could then
-// write different entries with the same index and term, which Raft assumes to be identical. A heartbeat therefore bypasses the queue only
-// if this server is already a follower in the heartbeat's term.
+// raft handles such a heartbeat concurrently with its main goroutine, and a heartbeat of a newer
+// term raises the current term. If the main goroutine is still appending entries as the leader of
+// the previous term, it stamps them with the new term. The new leader could then write different
+// entries with the same index and term, which Raft assumes to be identical. A heartbeat therefore
+// bypasses the queue only if this server is already a follower in the heartbeat's term.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if err := t.receiver.checkTarget(rpc.Command); err != nil {
@@ -139,9 +144,11 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	})
 }
 
-// awaitHeartbeats waits for the heartbeats that raft is handling, and must be called between raft's shutdown and the closing of the log.
-// Heartbeats run on the transport's goroutines, so raft.Shutdown does not wait for them. A heartbeat that sees the shutdown as a change of
-// state writes the term, and that write needs an open log. raft ignores heartbeats that begin after its shutdown.
+// awaitHeartbeats waits for the heartbeats that raft is handling, and must be called between raft's
+// shutdown and the closing of the log. Heartbeats run on the transport's goroutines, so
+// raft.Shutdown does not wait for them. A heartbeat that sees the shutdown as a change of state
+// writes the term, and that write needs an open log. raft ignores heartbeats that begin after its
+// shutdown.
 func (t *transport) awaitHeartbeats() {
 	t.heartbeats.Lock()
 	defer t.heartbeats.Unlock()
@@ -159,8 +166,8 @@ func (r *receiver) isStale(term uint64) bool {
 	return node != nil && node.CurrentTerm() > term
 }
 
-// intercept returns a response or an error if raft must not see the request. It returns nil, nil if the request should be forwarded to
-// raft, and may have modified the request in that case.
+// intercept returns a response or an error if raft must not see the request. It returns nil, nil if
+// the request should be forwarded to raft, and may have modified the request in that case.
 func (r *receiver) intercept(request any) (reply any, err error) {
 	if err := r.checkTarget(request); err != nil {
 		return nil, err
@@ -170,9 +177,11 @@ func (r *receiver) intercept(request any) (reply any, err error) {
 		if string(q.Addr) == removalNotice {
 			r.notifiedOf.Store(q.PrevLogEntry)
 		}
-		// Wait until the entries that this member appended as leader are on disk. Otherwise raft could acknowledge entries that are only in
-		// memory, and the sender would count them as durable. If this member is still the leader, it may append more entries after the
-		// wait. The request was built before those entries existed and cannot refer to them, so they need not be on disk.
+		// Wait until the entries that this member appended as leader are on disk. Otherwise raft
+		// could acknowledge entries that are only in memory, and the sender would count them as
+		// durable. If this member is still the leader, it may append more entries after the wait.
+		// The request was built before those entries existed and cannot refer to them, so they need
+		// not be on disk.
 		if err := r.log.tail.waitWritten(r.log.tail.lastUnwritten(), false); err != nil {
 			return nil, err
 		}
@@ -207,8 +216,9 @@ func (r *receiver) intercept(request any) (reply any, err error) {
 	return nil, nil
 }
 
-// checkTarget returns an error if a request is meant for another server. Older versions do not name a target, so a request without one is
-// accepted until the cluster's feature level guarantees that no member runs such a version.
+// checkTarget returns an error if a request is meant for another server. Older versions do not name
+// a target, so a request without one is accepted until the cluster's feature level guarantees that
+// no member runs such a version.
 func (r *receiver) checkTarget(request any) error {
 	field := targetField(request)
 	if field == nil {
@@ -225,19 +235,23 @@ func (r *receiver) checkTarget(request any) error {
 	return nil
 }
 
-// mayVoteUnaddressed reports whether this server may handle a vote request of the given term that names no target.
+// mayVoteUnaddressed reports whether this server may handle a vote request of the given term that
+// names no target.
 //
-// Such a request comes from an older version, which does not check who responds. If this server has lost its disk, the request may be meant
-// for the server's previous incarnation. The vote would count for that incarnation, and could elect a candidate that lacks entries which
-// the previous incarnation had acknowledged.
+// Such a request comes from an older version, which does not check who responds. If this server has
+// lost its disk, the request may be meant for the server's previous incarnation. The vote would
+// count for that incarnation, and could elect a candidate that lacks entries which the previous
+// incarnation had acknowledged.
 //
-// The server therefore votes only if its own ID is in its configuration and the request's term is later than its current term. The previous
-// incarnation is removed before the new one is added, so a majority has stored the removal by the time the new ID is in a configuration. In
-// a later term, that majority rejects any candidate whose log lacks the removal, regardless of how this server votes. The current term is
-// not safe, because some voters may have voted in that term before they stored the removal.
+// The server therefore votes only if its own ID is in its configuration and the request's term is
+// later than its current term. The previous incarnation is removed before the new one is added, so
+// a majority has stored the removal by the time the new ID is in a configuration. In a later term,
+// that majority rejects any candidate whose log lacks the removal, regardless of how this server
+// votes. The current term is not safe, because some voters may have voted in that term before they
+// stored the removal.
 //
-// A server without a configuration votes only if it has agreed to bootstrap a cluster, because the first election takes place before the
-// configuration reaches the server.
+// A server without a configuration votes only if it has agreed to bootstrap a cluster, because the
+// first election takes place before the configuration reaches the server.
 func (r *receiver) mayVoteUnaddressed(term uint64) bool {
 	node := r.raft.Load()
 	if node == nil {
@@ -250,9 +264,9 @@ func (r *receiver) mayVoteUnaddressed(term uint64) bool {
 	return term > node.CurrentTerm() && slices.ContainsFunc(members, func(s raft.Server) bool { return s.ID == r.self })
 }
 
-// hasEntry reports whether this member has the log up to the committed entry with the given index and term. Installing a snapshot at that
-// entry would add nothing, and could discard later entries that this member has acknowledged, so intercept reports success without
-// installing it.
+// hasEntry reports whether this member has the log up to the committed entry with the given index
+// and term. Installing a snapshot at that entry would add nothing, and could discard later entries
+// that this member has acknowledged, so intercept reports success without installing it.
 func (r *receiver) hasEntry(index, term uint64) bool {
 	if index <= r.replica.at().Index {
 		return true
@@ -263,13 +277,15 @@ func (r *receiver) hasEntry(index, term uint64) bool {
 
 // clampAppend adjusts an AppendEntries request to work around two problems in raft:
 //
-//   - raft limits the leader's commit index only by the end of the local log. Local entries beyond the end of the request may come from a
-//     deposed leader, and must not be committed. clampAppend limits the commit index to the last entry of the request, as figure 2 of the
-//     Raft paper requires.
-//   - After a snapshot is installed, the log may no longer hold the entry that precedes the request. raft would reject the request, and the
-//     leader would back up to the start of its log and send another snapshot. Applied entries are committed and need no consistency check,
-//     so clampAppend removes them from the request and disables the check. It leaves the entries unchanged if the request contradicts the
-//     term of the last applied entry.
+//   - raft limits the leader's commit index only by the end of the local log. Local entries beyond
+//     the end of the request may come from a deposed leader, and must not be committed. clampAppend
+//     limits the commit index to the last entry of the request, as figure 2 of the Raft paper
+//     requires.
+//   - After a snapshot is installed, the log may no longer hold the entry that precedes the
+//     request. raft would reject the request, and the leader would back up to the start of its log
+//     and send another snapshot. Applied entries are committed and need no consistency check, so
+//     clampAppend removes them from the request and disables the check. It leaves the entries
+//     unchanged if the request contradicts the term of the last applied entry.
 func (r *receiver) clampAppend(q *raft.AppendEntriesRequest) {
 	last := q.PrevLogEntry + uint64(len(q.Entries))
 	q.LeaderCommitIndex = min(q.LeaderCommitIndex, last)

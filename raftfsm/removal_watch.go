@@ -12,11 +12,13 @@ import (
 // removedProblem is what a removed member reports about itself.
 const removedProblem = "it was removed from the cluster: stop it, or restart it to rejoin"
 
-// removalNotice replaces the sender's address in the request of notifyRemoved. An address never contains a space.
+// removalNotice replaces the sender's address in the request of notifyRemoved. An address never
+// contains a space.
 const removalNotice = "you were removed"
 
-// notifyRemoved tells a server, in the background, that it was responding when the entry at index removed it. The entry itself does not
-// show that, because a frozen process finds it in its socket buffer later.
+// notifyRemoved tells a server, in the background, that it was responding when the entry at index
+// removed it. The entry itself does not show that, because a frozen process finds it in its socket
+// buffer later.
 //
 // The notice is an AppendEntries request of term 0, which raft rejects as stale in every version.
 func (t *transport) notifyRemoved(s raft.Server, index uint64) {
@@ -25,14 +27,15 @@ func (t *transport) notifyRemoved(s raft.Server, index uint64) {
 	t.spawn(func() { _ = t.AppendEntries(s.ID, s.Address, notice, &raft.AppendEntriesResponse{}) }) // if it is lost, the server counts as unresponsive
 }
 
-// RemovedWhileUnresponsive reports whether this member is removed, and has not been notified that it was responding at the time. Unlike
-// Status, it never waits for the state's lock.
+// RemovedWhileUnresponsive reports whether this member is removed, and has not been notified that
+// it was responding at the time. Unlike Status, it never waits for the state's lock.
 func (n *Node) RemovedWhileUnresponsive() bool {
 	return n.removed.Load() && n.transport.receiver.notifiedOf.Load() == 0
 }
 
-// watchRemoval keeps n.removed current until ctx is done. A server that is joining does not count as removed, and neither does one that
-// hears from a leader: it may be replaying its own earlier removal.
+// watchRemoval keeps n.removed current until ctx is done. A server that is joining does not count
+// as removed, and neither does one that hears from a leader: it may be replaying its own earlier
+// removal.
 func (n *Node) watchRemoval(ctx context.Context) {
 	wasMember := false
 	for {
@@ -53,8 +56,9 @@ func (n *Node) watchRemoval(ctx context.Context) {
 	}
 }
 
-// listedInNewest reports whether this member is in the configuration of the most recent log, among its own and the voters'. listed is the
-// answer for its own log, which lacks the removal if the member was unreachable at the time.
+// listedInNewest reports whether this member is in the configuration of the most recent log, among
+// its own and the voters'. listed is the answer for its own log, which lacks the removal if the
+// member was unreachable at the time.
 func (n *Node) listedInNewest(listed bool) bool {
 	newest := rank{term: n.lastTerm(), index: n.raft.LastIndex()}
 	for _, v := range n.voterPolls.all() {

@@ -30,7 +30,8 @@ type ReplayConfig struct {
 	Keys   archive.Keys
 	// Dir is the directory in which the state file is created. It must be empty or not exist.
 	Dir string
-	// SupportedLevel is the highest feature level that the replay accepts. Default task.SupportedLevel.
+	// SupportedLevel is the highest feature level that the replay accepts. Default
+	// task.SupportedLevel.
 	SupportedLevel uint32
 	// Bytes is the size of the changes that triggers a write to the state file. Default 8 MiB.
 	Bytes int
@@ -40,12 +41,14 @@ type ReplayConfig struct {
 	Unpacking func(done, total int64)
 	// Progress periodically receives the index of the last applied entry. It may be nil.
 	Progress func(index uint64)
-	// Hashes maps log indexes to the state hashes that the replay must reproduce, in manifest format. They come from later full backups.
+	// Hashes maps log indexes to the state hashes that the replay must reproduce, in manifest
+	// format. They come from later full backups.
 	Hashes map[uint64]string
 	// Check enables a check of all invariants of the final state.
 	Check bool
-	// SetAside, if not nil, receives the commands that panic, and the replay continues without those commands. It also receives the later
-	// commands that the omission affects. If SetAside is nil, a panic ends the replay with a *setaside.PanicError.
+	// SetAside, if not nil, receives the commands that panic, and the replay continues without
+	// those commands. It also receives the later commands that the omission affects. If SetAside is
+	// nil, a panic ends the replay with a *setaside.PanicError.
 	SetAside *os.File
 	// Logger is required.
 	Logger *slog.Logger
@@ -60,8 +63,8 @@ type Replayed struct {
 	LiveTasks uint64
 	Level     uint32 // feature level
 	Entries   uint64 // number of entries applied after the full backup
-	// Verified is the last index at which the replayed state's hash matched the hash of the cluster's majority. It is 0 if the log had no
-	// such hash.
+	// Verified is the last index at which the replayed state's hash matched the hash of the
+	// cluster's majority. It is 0 if the log had no such hash.
 	Verified uint64
 	// SetAside describes what was written to ReplayConfig.SetAside.
 	SetAside setaside.Summary
@@ -86,15 +89,16 @@ func (e *FullBackupError) Error() string { return e.Name + ": " + e.Err.Error() 
 
 func (e *FullBackupError) Unwrap() error { return e.Err }
 
-// Replay reconstructs the state at a point in time. It unpacks a full backup and applies the archived log entries after it, as a member
-// would. It verifies the state against the hashes that the members recorded in the log. It needs as much memory as a member with that
-// state.
+// Replay reconstructs the state at a point in time. It unpacks a full backup and applies the
+// archived log entries after it, as a member would. It verifies the state against the hashes that
+// the members recorded in the log. It needs as much memory as a member with that state.
 //
-// If the log cannot be replayed to the target, Replay returns the error together with a description of the last good state, which has no
-// Path.
+// If the log cannot be replayed to the target, Replay returns the error together with a description
+// of the last good state, which has no Path.
 //
-// Errors include archive errors such as archive.ErrDamaged, logarchive.ErrGap, logarchive.ErrDiverged, ErrReplay, store.ErrNotEmpty,
-// task.ErrNewerLevel and write errors. After an error, the contents of the directory are unusable.
+// Errors include archive errors such as archive.ErrDamaged, logarchive.ErrGap,
+// logarchive.ErrDiverged, ErrReplay, store.ErrNotEmpty, task.ErrNewerLevel and write errors. After
+// an error, the contents of the directory are unusable.
 func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
 	setDefault(&c.SupportedLevel, task.SupportedLevel)
 	setDefault(&c.Bytes, 8<<20)
@@ -122,8 +126,8 @@ func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
 	return r, err
 }
 
-// replayOnce makes one pass over the archives. If aside is not nil, the entries are applied through aside, which writes the commands that
-// it sets aside to file.
+// replayOnce makes one pass over the archives. If aside is not nil, the entries are applied through
+// aside, which writes the commands that it sets aside to file.
 func replayOnce(ctx context.Context, c ReplayConfig, aside *setaside.Replay, file io.Writer) (r Replayed, err error) {
 	if err := unpackFull(ctx, c); err != nil {
 		return r, &FullBackupError{Name: c.Plan.Full.Name, Err: err}
@@ -260,8 +264,8 @@ func (p *replayer) pastTarget(e logarchive.Entry) bool {
 	return err == nil && h.Time > p.target.Time.UnixMicro()
 }
 
-// warnOfJump warns if the first entry past the target time was written by a clock that was ahead. Later entries may then precede the
-// target in real time.
+// warnOfJump warns if the first entry past the target time was written by a clock that was ahead.
+// Later entries may then precede the target in real time.
 func (p *replayer) warnOfJump(e logarchive.Entry) {
 	h, err := task.ReadHeader(e.Data)
 	if at := time.UnixMicro(h.Time); err == nil && at.Sub(p.config.Plan.Covers.To.Time) > ClockAlarm || time.Until(at) > ClockAlarm {
@@ -270,8 +274,8 @@ func (p *replayer) warnOfJump(e logarchive.Entry) {
 	}
 }
 
-// step applies an entry, and verifies the resulting state if its hash is known. After an error, the position is unchanged but the machine
-// is unusable.
+// step applies an entry, and verifies the resulting state if its hash is known. After an error, the
+// position is unchanged but the machine is unusable.
 func (p *replayer) step(e logarchive.Entry) error {
 	before := p.position
 	p.position.Index, p.position.Term = e.Index, e.Term

@@ -63,8 +63,8 @@ type applyResult struct {
 	rewinding    bool      // whether the time is being set back
 }
 
-// apply applies a command entry. After an error, the machine and the position are unchanged. The exception is task.ErrRestored, which skips
-// the entry and so advances the position.
+// apply applies a command entry. After an error, the machine and the position are unchanged. The
+// exception is task.ErrRestored, which skips the entry and so advances the position.
 func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -79,8 +79,8 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 	if err != nil {
 		return out, err
 	}
-	// A restore entry does not advance the position. The state after that entry is the restored one, and a checkpoint must not record the
-	// old state at the entry's index.
+	// A restore entry does not advance the position. The state after that entry is the restored
+	// one, and a checkpoint must not record the old state at the entry's index.
 	if out.effects.Image.Timeline == 0 {
 		r.position = positionAfter(r.position, l)
 	}
@@ -98,9 +98,10 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 	return out, nil
 }
 
-// crashOnPanic terminates the process, or calls onPanic, if err reports a panic. The machine is then partly modified, and a read or a
-// checkpoint would see a state that no log produces. The caller's write lock must therefore never be released. That rules out a graceful
-// shutdown, and also a panic on the calling goroutine, which would run the deferred unlock.
+// crashOnPanic terminates the process, or calls onPanic, if err reports a panic. The machine is
+// then partly modified, and a read or a checkpoint would see a state that no log produces. The
+// caller's write lock must therefore never be released. That rules out a graceful shutdown, and
+// also a panic on the calling goroutine, which would run the deferred unlock.
 func (r *replica) crashOnPanic(err error) {
 	var p *setaside.PanicError
 	if !errors.As(err, &p) {

@@ -19,9 +19,10 @@ import (
 
 // OnlineRestore describes a restore that replaces the state of a running cluster with a backup.
 //
-// The restore is replicated like any other change. A log entry names a state file, and each member replaces its state with that file when
-// it applies the entry. Every member has the verified file before the entry is proposed, so the restore takes effect on all members or on
-// none, despite crashes and elections.
+// The restore is replicated like any other change. A log entry names a state file, and each member
+// replaces its state with that file when it applies the entry. Every member has the verified file
+// before the entry is proposed, so the restore takes effect on all members or on none, despite
+// crashes and elections.
 type OnlineRestore struct {
 	// Path is the state file that ReceiveImage returned. Restore takes ownership of it.
 	Path string
@@ -29,7 +30,8 @@ type OnlineRestore struct {
 	Hash *uint64
 	// Why is the reason that the cluster reports while it is suspended.
 	Why string
-	// Note identifies the caller in the audit log, which the cluster keeps across the restore. If it is nil, no record is written.
+	// Note identifies the caller in the audit log, which the cluster keeps across the restore. If
+	// it is nil, no record is written.
 	Note *task.AuditNote
 	// DryRun only verifies the state file, and changes nothing.
 	DryRun bool
@@ -39,18 +41,21 @@ type OnlineRestore struct {
 type RestoreSummary struct {
 	store.Restored
 	ClusterID string
-	// Adopted reports that the cluster was new, and took over the tokens and the audit log of the backup.
+	// Adopted reports that the cluster was new, and took over the tokens and the audit log of the
+	// backup.
 	Adopted bool
 }
 
 // restoreLock is held while this leader performs a restore.
 type restoreLock struct{ sync.Mutex }
 
-// Restore replaces the cluster's state with a backup. It must be called on the leader, and returns once this member has the restored state.
-// The cluster keeps its members and its cluster ID, and is suspended until task.ResumeCluster.
+// Restore replaces the cluster's state with a backup. It must be called on the leader, and returns
+// once this member has the restored state. The cluster keeps its members and its cluster ID, and is
+// suspended until task.ResumeCluster.
 //
-// If the error is a *NotLeaderError, ErrLevel, ErrRefused, ErrBadBackup, task.ErrNewerLevel or ErrNoSpace, the state is unchanged. After
-// ErrUnknownOutcome or the context's error, the restore may have taken effect or may take effect later.
+// If the error is a *NotLeaderError, ErrLevel, ErrRefused, ErrBadBackup, task.ErrNewerLevel or
+// ErrNoSpace, the state is unchanged. After ErrUnknownOutcome or the context's error, the restore
+// may have taken effect or may take effect later.
 func (n *Node) Restore(ctx context.Context, r OnlineRestore) (done RestoreSummary, err error) {
 	defer func() { err = errors.Join(err, removeIfThere(r.Path)) }()
 	done.ClusterID = n.identity.ClusterID
@@ -98,7 +103,8 @@ func (n *Node) Restore(ctx context.Context, r OnlineRestore) (done RestoreSummar
 		if n.replica.level() > done.Level {
 			return errLevelRose
 		}
-		// A proposal cannot be withdrawn, so ignore cancellation from here on. Joins must stay blocked while the entry is in flight.
+		// A proposal cannot be withdrawn, so ignore cancellation from here on. Joins must stay
+		// blocked while the entry is in flight.
 		var c task.Command = &task.InstallImage{SHA256: sum, Timeline: done.Timeline.ID, Term: term, Adopt: adopt}
 		if r.Note != nil && n.replica.level() >= task.LevelAudit {
 			c = &task.Audited{Note: *r.Note, Command: c}
@@ -111,7 +117,8 @@ func (n *Node) Restore(ctx context.Context, r OnlineRestore) (done RestoreSummar
 	return done, n.awaitTimeline(ctx, done.Timeline.ID)
 }
 
-// levelTimeout is how long a restore waits for the required feature level. A new cluster reaches it shortly after bootstrap.
+// levelTimeout is how long a restore waits for the required feature level. A new cluster reaches it
+// shortly after bootstrap.
 const levelTimeout = 5 * time.Second
 
 func (n *Node) awaitLevel(ctx context.Context) error {
@@ -129,7 +136,8 @@ func (n *Node) awaitLevel(ctx context.Context) error {
 	return nil
 }
 
-// restoration returns the adjustments that the backup's state m needs in order to replace this cluster's state.
+// restoration returns the adjustments that the backup's state m needs in order to replace this
+// cluster's state.
 func (n *Node) restoration(m *task.Machine, p store.Position, why string) (r task.Restoration, err error) {
 	n.replica.read(func(own *task.Machine) {
 		r = task.Restoration{
@@ -159,10 +167,11 @@ func (n *Node) proposeImage(ctx context.Context, c task.Command) error {
 	return nil
 }
 
-// ReceiveImage stores a state file with the given digest and size in a temporary file, and returns its path for Restore. The file does not
-// survive a restart.
+// ReceiveImage stores a state file with the given digest and size in a temporary file, and returns
+// its path for Restore. The file does not survive a restart.
 //
-// It returns ErrNoSpace if the disk has no space for the file, and ErrBadBackup if the data does not match the digest or size.
+// It returns ErrNoSpace if the disk has no space for the file, and ErrBadBackup if the data does
+// not match the digest or size.
 func (n *Node) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader) (path string, err error) {
 	if free, ok := n.checkpoints.free(); ok && free < size {
 		return "", fmt.Errorf("%w: the state file needs %d bytes, but member %s has only %d free",
@@ -175,7 +184,8 @@ func (n *Node) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader) 
 	return path, err
 }
 
-// awaitTimeline blocks until this member has reached timeline id or a later one and, if it is the leader, is serving again.
+// awaitTimeline blocks until this member has reached timeline id or a later one and, if it is the
+// leader, is serving again.
 func (n *Node) awaitTimeline(ctx context.Context, id uint64) error {
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
@@ -209,15 +219,15 @@ func removeIfThere(path string) error {
 type ImageAnnouncement struct {
 	// Term is the leader's term. A member that has seen a later term rejects the file.
 	Term uint64
-	// After is a log index. No entry after that index refers to a previously staged file, so a member that has applied the log up to After
-	// can delete such files.
+	// After is a log index. No entry after that index refers to a previously staged file, so a
+	// member that has applied the log up to After can delete such files.
 	After  uint64
 	SHA256 [sha256.Size]byte
 	Size   uint64 // in bytes
 }
 
-// errOtherLeader aborts a restore if the leader's term has ended. A later leader may have distributed another file, or added members that
-// do not have this one.
+// errOtherLeader aborts a restore if the leader's term has ended. A later leader may have
+// distributed another file, or added members that do not have this one.
 var errOtherLeader = fmt.Errorf("%w: the leader has changed since the restore began: restore again", ErrRefused)
 
 // errOtherRestore aborts a restore if another restore took effect after it was prepared.
@@ -228,12 +238,14 @@ var errLevelRose = fmt.Errorf("%w: the cluster's feature level has risen since t
 
 // imagesLock is held while staged state files are removed.
 //
-// A delayed request of a deposed leader must not remove a file that a later leader has distributed. dropImages therefore checks the term
-// and removes the files under this lock. Either dropImages sees the later term, or it finishes before the later leader's file is stored.
+// A delayed request of a deposed leader must not remove a file that a later leader has distributed.
+// dropImages therefore checks the term and removes the files under this lock. Either dropImages
+// sees the later term, or it finishes before the later leader's file is stored.
 type imagesLock struct{ sync.Mutex }
 
-// stageImage stages the prepared file on this member and returns its digest. It first commits a Tick as a barrier, because an earlier
-// restore may still be in flight and needs its own file until it is applied.
+// stageImage stages the prepared file on this member and returns its digest. It first commits a
+// Tick as a barrier, because an earlier restore may still be in flight and needs its own file until
+// it is applied.
 func (n *Node) stageImage(ctx context.Context, term uint64, path string) (sum [sha256.Size]byte, err error) {
 	if _, err := n.Propose(ctx, &task.Tick{}); errors.Is(err, ErrRestored) {
 		return sum, errOtherRestore
@@ -256,7 +268,8 @@ func (n *Node) stageImage(ctx context.Context, term uint64, path string) (sum [s
 	return sum, n.store.AdoptImage(sum, path)
 }
 
-// dropImages removes the staged files to make way for a file from the leader of the given term. It fails if that term has ended.
+// dropImages removes the staged files to make way for a file from the leader of the given term. It
+// fails if that term has ended.
 func (n *Node) dropImages(term uint64) error {
 	n.imagesMu.Lock()
 	defer n.imagesMu.Unlock()
@@ -304,13 +317,15 @@ func (n *Node) sendImage(ctx context.Context, d Discoverer, to raft.Server, term
 	if err != nil {
 		return err
 	}
-	// The recipient may not have applied an earlier restore yet, and must keep that restore's file until it has done so.
+	// The recipient may not have applied an earlier restore yet, and must keep that restore's file
+	// until it has done so.
 	a := ImageAnnouncement{Term: term, After: n.replica.applied.index.Load(), SHA256: sum, Size: uint64(info.Size())}
 	return n.streamImage(ctx, d, to, a, f)
 }
 
-// TakeImage stages a state file that the leader is about to restore. It first waits until this member has applied the log up to a.After, so
-// that the previously staged files are no longer needed.
+// TakeImage stages a state file that the leader is about to restore. It first waits until this
+// member has applied the log up to a.After, so that the previously staged files are no longer
+// needed.
 //
 // It returns ErrRefused if this member has seen a term later than a.Term.
 func (n *Node) TakeImage(ctx context.Context, a ImageAnnouncement, from io.Reader) error {
@@ -327,12 +342,14 @@ func (n *Node) TakeImage(ctx context.Context, a ImageAnnouncement, from io.Reade
 	return n.store.AdoptImage(a.SHA256, path)
 }
 
-// installImage applies a restore entry. It replaces the state with the file that the entry names, at the entry's position.
+// installImage applies a restore entry. It replaces the state with the file that the entry names,
+// at the entry's position.
 //
-// It is safe against crashes. Until the file is swapped in, the old state file and the log are unchanged, so a restarted member applies the
-// entry again. After the swap, the state file is at the entry's position. No checkpoint is allowed between applying the entry and the swap.
-// The records that the cluster keeps across the restore already include the entry's effects, so a restart from such a checkpoint would
-// apply those effects twice.
+// It is safe against crashes. Until the file is swapped in, the old state file and the log are
+// unchanged, so a restarted member applies the entry again. After the swap, the state file is at
+// the entry's position. No checkpoint is allowed between applying the entry and the swap. The
+// records that the cluster keeps across the restore already include the entry's effects, so a
+// restart from such a checkpoint would apply those effects twice.
 func (f *fsm) installImage(l *raft.Log, c task.InstallImage) error {
 	path, err := f.store.KeptImage(c.SHA256)
 	if err != nil {
@@ -351,7 +368,8 @@ func (f *fsm) installImage(l *raft.Log, c task.InstallImage) error {
 	if err != nil {
 		return err
 	}
-	// Reject proposals that are based on the old state, and accept no others until the leader-only state is rebuilt.
+	// Reject proposals that are based on the old state, and accept no others until the leader-only
+	// state is rebuilt.
 	f.proposer.enterTimeline(c.Timeline)
 	if err := f.checkpoints.replaceState(func() error { return f.install(&image{path: path, position: p, began: start}) }); err != nil {
 		return err
@@ -365,8 +383,8 @@ func (f *fsm) installImage(l *raft.Log, c task.InstallImage) error {
 	return nil
 }
 
-// rebuild restarts the leader's components if this member is serving as leader, because they were built from a state that has been
-// replaced. It is called on the goroutine that applies entries.
+// rebuild restarts the leader's components if this member is serving as leader, because they were
+// built from a state that has been replaced. It is called on the goroutine that applies entries.
 func (l *leadership) rebuild() {
 	l.resyncTickers()
 	if !l.servingFlag.Swap(false) {

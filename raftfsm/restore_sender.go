@@ -10,10 +10,12 @@ import (
 )
 
 const (
-	// imageSilence is how long a member may fail to respond to polls before the transfer of a restored state to it is abandoned.
+	// imageSilence is how long a member may fail to respond to polls before the transfer of a
+	// restored state to it is abandoned.
 	imageSilence = 15 * time.Second
-	// imageStall is how long a member that responds may accept no part of that state. It is long because the connection buffers several
-	// megabytes, and because the member first applies the earlier entries and finally syncs the file.
+	// imageStall is how long a member that responds may accept no part of that state. It is long
+	// because the connection buffers several megabytes, and because the member first applies the
+	// earlier entries and finally syncs the file.
 	imageStall = 5 * time.Minute
 )
 
@@ -29,7 +31,8 @@ func (n *Node) streamImage(ctx context.Context, d Discoverer, to raft.Server, a 
 		func(ctx context.Context, from io.Reader) error { return d.SendImage(ctx, string(to.Address), a, from) })
 }
 
-// sendWithProgress calls send, and cancels it once it stops reading from image. silent returns how long the recipient has not responded.
+// sendWithProgress calls send, and cancels it once it stops reading from image. silent returns how
+// long the recipient has not responded.
 func sendWithProgress(
 	ctx context.Context, image io.Reader, silent func() time.Duration, send func(context.Context, io.Reader) error,
 ) error {

@@ -9,16 +9,20 @@ import (
 )
 
 const (
-	// stopTimeout is how long a stopping node waits for the entries in flight, and for raft to shut down.
+	// stopTimeout is how long a stopping node waits for the entries in flight, and for raft to shut
+	// down.
 	stopTimeout = 3 * time.Second
-	// readyPoll is the interval for polling conditions that have no notification, such as a follower catching up.
+	// readyPoll is the interval for polling conditions that have no notification, such as a
+	// follower catching up.
 	readyPoll = 20 * time.Millisecond
 )
 
-// Run runs the node until ctx is done, and then shuts it down in order. It transfers leadership, waits for the entries in flight, writes a
-// final checkpoint, stops Raft, completes the log archive and closes the files.
+// Run runs the node until ctx is done, and then shuts it down in order. It transfers leadership,
+// waits for the entries in flight, writes a final checkpoint, stops Raft, completes the log archive
+// and closes the files.
 //
-// Run returns nil after a normal shutdown. After an error, the node cannot be used. It must be called only once.
+// Run returns nil after a normal shutdown. After an error, the node cannot be used. It must be
+// called only once.
 func (n *Node) Run(ctx context.Context) error {
 	p := &runGroups{}
 	p.flush, p.stopFlush = context.WithCancel(context.Background())
@@ -74,7 +78,8 @@ type runGroups struct {
 	working, leading              sync.WaitGroup
 }
 
-// drain is the first phase of a graceful shutdown. It transfers leadership, waits for the entries in flight and writes a checkpoint.
+// drain is the first phase of a graceful shutdown. It transfers leadership, waits for the entries
+// in flight and writes a checkpoint.
 func (n *Node) drain(p *runGroups) {
 	n.stepDown()
 	n.stopping.Store(true)
@@ -92,8 +97,8 @@ func (n *Node) drain(p *runGroups) {
 	}
 }
 
-// shutdown stops raft, fails the remaining proposals and closes the files. raft must stop first, because it writes the log and its
-// snapshots write the state file.
+// shutdown stops raft, fails the remaining proposals and closes the files. raft must stop first,
+// because it writes the log and its snapshots write the state file.
 func (n *Node) shutdown(p *runGroups) {
 	p.stopLead()
 	p.stopWork()
@@ -161,7 +166,8 @@ type fatal struct {
 
 func newFatal() *fatal { return &fatal{failed: make(chan struct{})} }
 
-// fail records an error and makes Run stop the node. Only the first call has an effect. It never blocks, so raft's goroutines may call it.
+// fail records an error and makes Run stop the node. Only the first call has an effect. It never
+// blocks, so raft's goroutines may call it.
 func (f *fatal) fail(what string, err error) {
 	f.once.Do(func() {
 		f.err = &fatalError{what: what, err: err}

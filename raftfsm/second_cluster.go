@@ -11,16 +11,19 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// A member that loses its disk and may bootstrap alone starts a second, empty cluster at an address that clients still use. Its only
-// evidence is that the members of its former cluster keep dialing it, each about once a second.
+// A member that loses its disk and may bootstrap alone starts a second, empty cluster at an address
+// that clients still use. Its only evidence is that the members of its former cluster keep dialing
+// it, each about once a second.
 //
-// The server refuses requests instead of exiting, because the dialer may be the last survivor of a lost cluster, and the operator may be
-// about to restore a backup here.
+// The server refuses requests instead of exiting, because the dialer may be the last survivor of a
+// lost cluster, and the operator may be about to restore a backup here.
 //
-// Only an active guard survives a restart. Otherwise, a stray cluster could take down a single server that has run for years.
+// Only an active guard survives a restart. Otherwise, a stray cluster could take down a single
+// server that has run for years.
 
 const (
-	// foreignDialWindow is the longest interval between two dials that counts as repeated dialing, and how long the last one has effect.
+	// foreignDialWindow is the longest interval between two dials that counts as repeated dialing,
+	// and how long the last one has effect.
 	foreignDialWindow = 5 * time.Second
 	// foreignDialLogInterval is how often the advice is repeated.
 	foreignDialLogInterval = 10 * time.Second
@@ -36,15 +39,16 @@ type foreignDials struct {
 	marked       bool // see markGuard
 }
 
-// secondClusterProblem is what such a server reports about itself. It must not contain "; ", which separates problems.
+// secondClusterProblem is what such a server reports about itself. It must not contain "; ", which
+// separates problems.
 const secondClusterProblem = "it has bootstrapped a new cluster alone, but members of another cluster keep dialing it, so it refuses " +
 	"requests, even after a restart. If it was one of those members, stop it, move its data directory away, and start it with --join. " +
 	"To retire it, stop it before you run 'rowlock cluster remove', after which they stop connecting. " +
 	"If their cluster is lost, stop them, or restore a backup here. " +
 	"If their cluster is unrelated, remove its member at this address, or give this server another --raft-addr"
 
-// armGuard enables the guard if this process has bootstrapped a cluster alone, or the previous one was guarded when it stopped. Raft must
-// have started.
+// armGuard enables the guard if this process has bootstrapped a cluster alone, or the previous one
+// was guarded when it stopped. Raft must have started.
 func (n *Node) armGuard(founding Founding) error {
 	marked, err := store.Guarded(n.config.DataDir)
 	if err != nil {
@@ -75,7 +79,8 @@ func (n *Node) watchGuard(ctx context.Context) {
 	}
 }
 
-// markGuard records in the data directory whether the server is guarded. The caller must hold n.foreignDials.mu.
+// markGuard records in the data directory whether the server is guarded. The caller must hold
+// n.foreignDials.mu.
 func (n *Node) markGuard() {
 	d := &n.foreignDials
 	guarded := n.MayBeSecondCluster()
@@ -105,8 +110,9 @@ func (n *Node) noteForeignDial(clusterID string, from net.Addr) {
 	}
 }
 
-// MayBeSecondCluster reports whether this server has bootstrapped a cluster alone, and members of another cluster keep dialing it. The
-// API then refuses requests. A restore or a second member shows that the new cluster is intended.
+// MayBeSecondCluster reports whether this server has bootstrapped a cluster alone, and members of
+// another cluster keep dialing it. The API then refuses requests. A restore or a second member
+// shows that the new cluster is intended.
 func (n *Node) MayBeSecondCluster() bool {
 	at := n.foreignDials.repeatedAt.Load()
 	return at != nil && time.Since(*at) < foreignDialWindow && n.foreignDials.armed.Load() &&

@@ -10,8 +10,9 @@ import (
 // refusalLife is how long a team stays refused while the memory for sessions is full.
 const refusalLife = 250 * time.Millisecond
 
-// sessionShare admits worker sessions. Checking a team's use of the reserve reads all sessions under the state's lock, so a refusal is
-// cached for refusalLife. Otherwise a client that keeps trying would slow down Apply.
+// sessionShare admits worker sessions. Checking a team's use of the reserve reads all sessions
+// under the state's lock, so a refusal is cached for refusalLife. Otherwise a client that keeps
+// trying would slow down Apply.
 type sessionShare struct {
 	mu      sync.Mutex
 	refused map[task.Team]bool

@@ -16,8 +16,9 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// snapshots implements raft.SnapshotStore. The only snapshot is the state file. Its index, term and configuration are read from the file's
-// position, so raft and the file cannot disagree about the file's contents.
+// snapshots implements raft.SnapshotStore. The only snapshot is the state file. Its index, term and
+// configuration are read from the file's position, so raft and the file cannot disagree about the
+// file's contents.
 type snapshots struct {
 	sending     *atomic.Int32 // number of snapshots being sent
 	store       *store.Store
@@ -59,8 +60,8 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{snapshotMeta(p)}, nil
 }
 
-// Open opens the received snapshot if it has the given ID. Otherwise it opens the current state file, which may be newer than the snapshot
-// that List reported.
+// Open opens the received snapshot if it has the given ID. Otherwise it opens the current state
+// file, which may be newer than the snapshot that List reported.
 func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	s.mu.Lock()
 	received := s.received
@@ -86,8 +87,8 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return m, &snapshotStream{snapshots: s, view: view, release: s.compactor.hold(p.Index)}, nil
 }
 
-// snapshotStream reads the state file for a follower. It pins the log entries after the snapshot, which the follower needs once it has
-// loaded the snapshot.
+// snapshotStream reads the state file for a follower. It pins the log entries after the snapshot,
+// which the follower needs once it has loaded the snapshot.
 type snapshotStream struct {
 	snapshots *snapshots
 	view      *store.View // owned by the stream until source is set
@@ -97,8 +98,8 @@ type snapshotStream struct {
 	sent      bool
 }
 
-// Read starts the copy on its first call. Open does not start it, because raft opens a snapshot before it knows whether the follower is
-// reachable.
+// Read starts the copy on its first call. Open does not start it, because raft opens a snapshot
+// before it knows whether the follower is reachable.
 func (s *snapshotStream) Read(b []byte) (int, error) {
 	if s.source == nil {
 		s.began = time.Now()
@@ -129,9 +130,10 @@ func (s *snapshotStream) Close() error {
 	return s.source.Close()
 }
 
-// stream copies the state file and returns a reader of the copy. A slow follower must not keep a read transaction open, because that
-// prevents bbolt from reusing free pages. stream reads directly from the transaction only if there is no space for a copy. On success, it
-// takes ownership of view.
+// stream copies the state file and returns a reader of the copy. A slow follower must not keep a
+// read transaction open, because that prevents bbolt from reusing free pages. stream reads directly
+// from the transaction only if there is no space for a copy. On success, it takes ownership of
+// view.
 func (s *snapshots) stream(view *store.View) (io.ReadCloser, error) {
 	if !hasSpaceFor(s.dir, view.Size()) {
 		return pipe(view), nil
@@ -175,8 +177,9 @@ func hasSpaceFor(dir string, size int64) bool {
 	return err == nil && free > 5*uint64(size)
 }
 
-// Create returns a sink for a new snapshot, to which raft writes nothing. transport.receiveSnapshot has already stored a snapshot from the
-// leader. For a local snapshot, raft calls localSnapshot.Persist, which writes a checkpoint instead.
+// Create returns a sink for a new snapshot, to which raft writes nothing. transport.receiveSnapshot
+// has already stored a snapshot from the leader. For a local snapshot, raft calls
+// localSnapshot.Persist, which writes a checkpoint instead.
 func (s *snapshots) Create(_ raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	return &sink{snapshots: s, position: store.Position{
@@ -236,7 +239,8 @@ func (s *sink) Cancel() error {
 	return errors.Join(s.file.Close(), os.Remove(s.file.Name()))
 }
 
-// receive stores a snapshot, which may be nil, for take, and deletes any earlier one that was never installed.
+// receive stores a snapshot, which may be nil, for take, and deletes any earlier one that was never
+// installed.
 func (s *snapshots) receive(i *image) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

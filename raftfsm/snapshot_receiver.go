@@ -12,8 +12,9 @@ import (
 
 // receiveSnapshot stores the snapshot that follows the request q, and only then has raft install it.
 //
-// raft would read the snapshot from the connection on its main goroutine, and neither vote nor campaign until the last byte has arrived. A
-// slow or frozen leader could thus keep the other voters from electing a new one.
+// raft would read the snapshot from the connection on its main goroutine, and neither vote nor
+// campaign until the last byte has arrived. A slow or frozen leader could thus keep the other
+// voters from electing a new one.
 func (t *transport) receiveSnapshot(rpc raft.RPC, q *raft.InstallSnapshotRequest) {
 	file := &sink{snapshots: t.receiver.snapshots, position: store.Position{Index: q.LastLogIndex, Term: q.LastLogTerm}}
 	current := guardedReader{rpc.Reader, func() bool { return !t.receiver.isStale(q.Term) }}
@@ -28,7 +29,8 @@ func (t *transport) receiveSnapshot(rpc raft.RPC, q *raft.InstallSnapshotRequest
 	rpc.Respond(t.installSnapshot(file, *q))
 }
 
-// installSnapshot verifies a complete snapshot, and sends raft the request without the contents. raft finds the file by its position.
+// installSnapshot verifies a complete snapshot, and sends raft the request without the contents.
+// raft finds the file by its position.
 func (t *transport) installSnapshot(file *sink, q raft.InstallSnapshotRequest) (response any, err error) {
 	t.installing.Lock()
 	defer t.installing.Unlock()

@@ -30,7 +30,8 @@ type Status struct {
 	StateBytes    uint64 // size of the state file, including free pages
 	Members       []Member
 	StateTime     task.Time
-	// FeatureLevel is the cluster's feature level as known to this member. SupportedLevel is the highest level that this member supports.
+	// FeatureLevel is the cluster's feature level as known to this member. SupportedLevel is the
+	// highest level that this member supports.
 	FeatureLevel, SupportedLevel uint32
 	// MaxFeatureLevel is Config.MaxFeatureLevel.
 	MaxFeatureLevel uint32
@@ -89,7 +90,8 @@ func votersOf(servers []raft.Server) []raft.Server {
 	return voters
 }
 
-// degraded describes the non-fatal problems of this member, or returns "" if there are none. behind is the member's current lag.
+// degraded describes the non-fatal problems of this member, or returns "" if there are none. behind
+// is the member's current lag.
 func (n *Node) degraded(behind time.Duration, clock *ClockStatus) string {
 	var problems []string
 	if err := n.fatal.get(); err != nil {
@@ -123,21 +125,23 @@ func (n *Node) degraded(behind time.Duration, clock *ClockStatus) string {
 type Condition struct {
 	// Degraded describes problems that do not stop the member. It is empty if there are none.
 	Degraded string
-	// Unfit is the reason why another member should lead if possible. It is empty if this member is fit to lead.
+	// Unfit is the reason why another member should lead if possible. It is empty if this member is
+	// fit to lead.
 	Unfit string
 	// Full reports that the member has no disk space for new tasks.
 	Full bool
-	// Follows reports that the member is up to date (see lagTracker.keepsUp) or, on the leader, that its entries are committed and applied
-	// promptly.
+	// Follows reports that the member is up to date (see lagTracker.keepsUp) or, on the leader,
+	// that its entries are committed and applied promptly.
 	// Behind is how long the member has been missing an entry.
 	Follows bool
 	Behind  time.Duration
-	// DiskFree, DiskSize and DiskReserve describe the data directory's file system, in bytes. New tasks are refused while less than the
-	// reserve is free.
+	// DiskFree, DiskSize and DiskReserve describe the data directory's file system, in bytes. New
+	// tasks are refused while less than the reserve is free.
 	DiskFree, DiskSize, DiskReserve uint64
 	// Memory is zero for a member of an older version.
 	Memory MemoryStatus
-	// Clock is nil if the member runs an older version, or has no recent response from a majority of the voters.
+	// Clock is nil if the member runs an older version, or has no recent response from a majority
+	// of the voters.
 	Clock *ClockStatus
 }
 

@@ -10,19 +10,22 @@ import (
 )
 
 const (
-	// maxTurns is how many tasks may run steps at once when the backlog reaches journalPercent of the budget. It applies separately to
-	// tasks with and without a journal.
+	// maxTurns is how many tasks may run steps at once when the backlog reaches journalPercent of
+	// the budget. It applies separately to tasks with and without a journal.
 	maxTurns = 16
 	// turnIdleTime is how long a task that is not running steps can keep its turn.
 	turnIdleTime = 10 * time.Second
-	// stepPause is the shortest time for which a task without a turn is snoozed. The longest is twice that.
+	// stepPause is the shortest time for which a task without a turn is snoozed. The longest is
+	// twice that.
 	stepPause = time.Second
 )
 
-// stepTurns decides which tasks may start steps while memory is nearly full. If all tasks ran, their journals would grow together and none
-// would finish. A few at a time finish, which frees memory for the others. The turns are the leader's own state, and are not replicated.
+// stepTurns decides which tasks may start steps while memory is nearly full. If all tasks ran,
+// their journals would grow together and none would finish. A few at a time finish, which frees
+// memory for the others. The turns are the leader's own state, and are not replicated.
 //
-// A task competes for these turns only if its quotas let it run steps, so no two tasks wait for each other's turns.
+// A task competes for these turns only if its quotas let it run steps, so no two tasks wait for
+// each other's turns.
 type stepTurns struct {
 	guard *memoryGuard
 	now   func() time.Time
@@ -38,8 +41,9 @@ type stepTurn struct {
 	usedAt  time.Time
 }
 
-// AdmitStep is called before a running task adds to its journal. If pause is not 0, the worker must start no further step of the task for
-// that long. It returns an error only if the task ignores such pauses until memory is far beyond the budget.
+// AdmitStep is called before a running task adds to its journal. If pause is not 0, the worker must
+// start no further step of the task for that long. It returns an error only if the task ignores
+// such pauses until memory is far beyond the budget.
 func (n *Node) AdmitStep(id task.ID) (pause time.Duration, err error) {
 	return n.memory.steps.admit(id)
 }
@@ -65,8 +69,8 @@ func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
 	return jitteredPause(), nil
 }
 
-// pauseLeases sets StepPause in the lease of each task that gets no turn, so that its worker starts no steps. Tasks that use no steps are
-// not affected.
+// pauseLeases sets StepPause in the lease of each task that gets no turn, so that its worker starts
+// no steps. Tasks that use no steps are not affected.
 func (s *stepTurns) pauseLeases(results []task.Result) {
 	c, used := s.guard.cluster.Load(), s.guard.replica.footprint.Load()
 	clusterFull := c.budget != 0 && used >= c.percent(journalPercent)
@@ -89,10 +93,12 @@ func (s *stepTurns) pauseLeases(results []task.Result) {
 
 func jitteredPause() time.Duration { return stepPause + rand.N(stepPause) }
 
-// take renews or assigns a task's turn. It reports whether the task had a turn, and whether it has one now.
+// take renews or assigns a task's turn. It reports whether the task had a turn, and whether it has
+// one now.
 //
-// If memory is scarce, tasks with and without a journal have one turn each, and a task keeps it for a while when it suspends.
-// A suspension frees no memory, so passing the turn on at once would let the journals grow at full speed.
+// If memory is scarce, tasks with and without a journal have one turn each, and a task keeps it for
+// a while when it suspends. A suspension frees no memory, so passing the turn on at once would let
+// the journals grow at full speed.
 func (s *stepTurns) take(scarce bool, id task.ID, resumed bool) (had, has bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

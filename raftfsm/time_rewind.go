@@ -14,7 +14,8 @@ import (
 // rewindRetry is the delay after a step of a rewind that failed.
 const rewindRetry = 100 * time.Millisecond
 
-// errRewinding rejects a proposal during a rewind. It had no effect, and the caller should retry soon.
+// errRewinding rejects a proposal during a rewind. It had no effect, and the caller should retry
+// soon.
 var errRewinding = fmt.Errorf("%w: %s", ErrOverloaded, task.TimeRewinding.Error())
 
 // refusedByRewind reports whether a proposal's commands were refused because of a rewind.
@@ -29,8 +30,8 @@ type TimeLead struct {
 	Ahead bool
 }
 
-// TimeLead returns how far the cluster's time is ahead. It returns a *NotLeaderError if this member is not the leader, and ErrRefused if
-// the real time is in doubt.
+// TimeLead returns how far the cluster's time is ahead. It returns a *NotLeaderError if this member
+// is not the leader, and ErrRefused if the real time is in doubt.
 func (n *Node) TimeLead() (TimeLead, error) {
 	if !n.leadership.serving() {
 		return TimeLead{}, n.leaderError()
@@ -43,15 +44,17 @@ func (n *Node) TimeLead() (TimeLead, error) {
 	return l, nil
 }
 
-// rewinder proposes the steps of a rewind while this member leads. A new leader continues where the previous one stopped.
+// rewinder proposes the steps of a rewind while this member leads. A new leader continues where the
+// previous one stopped.
 type rewinder struct {
 	node   *Node
 	submit submitter
 	wake   chan struct{}
 }
 
-// applied is called after each entry that leaves a rewind in progress. It sets the leader's clock back before the next step is proposed.
-// Entries that still have the old time precede that step in the log, so they are refused and do not advance the state time.
+// applied is called after each entry that leaves a rewind in progress. It sets the leader's clock
+// back before the next step is proposed. Entries that still have the old time precede that step in
+// the log, so they are refused and do not advance the state time.
 func (r *rewinder) applied() {
 	r.node.leadership.clock.Start(r.node.replica.stateTime.Load())
 	select {
@@ -98,8 +101,9 @@ func (r *rewinder) complete(ctx context.Context) bool {
 	return false
 }
 
-// saveBase adds a full backup to the log archive. A restore to a time stops at the first entry with a later timestamp. From an earlier
-// backup, it would stop at the entries with the wrong time, and could not reach any time after the rewind.
+// saveBase adds a full backup to the log archive. A restore to a time stops at the first entry with
+// a later timestamp. From an earlier backup, it would stop at the entries with the wrong time, and
+// could not reach any time after the rewind.
 func (r *rewinder) saveBase(ctx context.Context) {
 	if r.node.config.Archive == nil {
 		return

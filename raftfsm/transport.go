@@ -24,18 +24,23 @@ const (
 	pooledConns = 3
 )
 
-// transport carries Raft messages, and ensures that each response comes from the server that the request was meant for.
+// transport carries Raft messages, and ensures that each response comes from the server that the
+// request was meant for.
 //
-// raft identifies servers by ID, but its NetworkTransport dials an address and accepts a response from any server that listens there. A
-// server that lost its disk restarts at its old address with an empty log. If its vote counted for its previous incarnation, it could help
-// elect a leader that lacks entries which that incarnation had acknowledged, and committed writes would be lost. Two rules prevent this:
+// raft identifies servers by ID, but its NetworkTransport dials an address and accepts a response
+// from any server that listens there. A server that lost its disk restarts at its old address with
+// an empty log. If its vote counted for its previous incarnation, it could help elect a leader that
+// lacks entries which that incarnation had acknowledged, and committed writes would be lost. Two
+// rules prevent this:
 //
-//   - A request names its target server, and every other server rejects it. The target's ID travels in the deprecated Leader or Candidate
-//     field. raft reads those fields only if the RPC header has no address, and headers have had one since raft 1.3.
-//   - A response names its sender in the RPC header. A response from any server but the target is treated as an error.
+//   - A request names its target server, and every other server rejects it. The target's ID travels
+//     in the deprecated Leader or Candidate field. raft reads those fields only if the RPC header
+//     has no address, and headers have had one since raft 1.3.
+//   - A response names its sender in the RPC header. A response from any server but the target is
+//     treated as an error.
 //
-// Versions that predate feature level 4 neither name a target nor check it. Their responses still name the sender, so the second rule
-// covers them. See receiver for how their requests are handled.
+// Versions that predate feature level 4 neither name a target nor check it. Their responses still
+// name the sender, so the second rule covers them. See receiver for how their requests are handled.
 type transport struct {
 	*raft.NetworkTransport
 	bulk          *raft.NetworkTransport // sends snapshots, and large requests outside pipelines
@@ -109,13 +114,14 @@ func newTransport(s *stream.Layer, r *receiver, appended prometheus.Observer, lo
 	return t
 }
 
-// targetPrefix marks a field that holds the target's server ID. Older versions put an address in the field, and an address never contains a
-// space.
+// targetPrefix marks a field that holds the target's server ID. Older versions put an address in
+// the field, and an address never contains a space.
 const targetPrefix = "for "
 
 func encodeTarget(id raft.ServerID) []byte { return []byte(targetPrefix + string(id)) }
 
-// targetField returns the field of request that names its target server, or nil if the request type has no such field.
+// targetField returns the field of request that names its target server, or nil if the request type
+// has no such field.
 func targetField(request any) *[]byte {
 	switch q := request.(type) {
 	case *raft.AppendEntriesRequest:
@@ -170,11 +176,12 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	return nil
 }
 
-// outgoing returns a copy of an AppendEntries request that is ready to send, pipelined or not. The copy names its target, and its commit
-// index covers only entries that are on this member's disk (see logTail).
+// outgoing returns a copy of an AppendEntries request that is ready to send, pipelined or not. The
+// copy names its target, and its commit index covers only entries that are on this member's disk
+// (see logTail).
 //
-// It fails while a write to the leader's log is stalled. raft would continue to send heartbeats (raft#503), so the followers would never
-// elect a leader that can make progress.
+// It fails while a write to the leader's log is stalled. raft would continue to send heartbeats
+// (raft#503), so the followers would never elect a leader that can make progress.
 func (t *transport) outgoing(id raft.ServerID, args *raft.AppendEntriesRequest) (*raft.AppendEntriesRequest, error) {
 	if l := t.receiver.log; l != nil && l.speed.hangs() {
 		return nil, errDiskStalled
@@ -247,8 +254,8 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	return nil
 }
 
-// RequestPreVote implements raft.WithPreVote. The request has no field for its target. That is safe because a pre-vote changes no state on
-// the server that receives it.
+// RequestPreVote implements raft.WithPreVote. The request has no field for its target. That is safe
+// because a pre-vote changes no state on the server that receives it.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if err := t.receiver.checkOwnAddress(); err != nil {
 		return err
@@ -290,14 +297,15 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 	return t.NetworkTransport.TimeoutNow(id, target, args, resp)
 }
 
-// verifyIdentity checks that the server at target has the given ID. It precedes InstallSnapshot and TimeoutNow, whose responses cannot be
-// relied on to name their sender. It sends an AppendEntries request of term 0, which every server rejects as stale without changing its
-// state.
+// verifyIdentity checks that the server at target has the given ID. It precedes InstallSnapshot and
+// TimeoutNow, whose responses cannot be relied on to name their sender. It sends an AppendEntries
+// request of term 0, which every server rejects as stale without changing its state.
 func (t *transport) verifyIdentity(id raft.ServerID, target raft.ServerAddress, self raft.RPCHeader) error {
 	return t.AppendEntries(id, target, &raft.AppendEntriesRequest{RPCHeader: self}, &raft.AppendEntriesResponse{})
 }
 
-// acknowledge records that the peer has accepted request q, and so accepts this server as the leader of the request's term.
+// acknowledge records that the peer has accepted request q, and so accepts this server as the
+// leader of the request's term.
 func (p *peer) acknowledge(q *raft.AppendEntriesRequest, sent, now time.Time) {
 	if q.Term > p.term || q.Term == p.term && sent.After(p.ackedSentAt) {
 		p.term, p.ackedSentAt = q.Term, sent
@@ -332,11 +340,13 @@ func (t *transport) peer(id raft.ServerID) *peer {
 	return p
 }
 
-// lastAccepted returns when a server last accepted a replication request or a snapshot from this member, and the last log index that it is
-// known to have. ok is false if it has accepted neither since this process started.
+// lastAccepted returns when a server last accepted a replication request or a snapshot from this
+// member, and the last log index that it is known to have. ok is false if it has accepted neither
+// since this process started.
 //
-// A healthy follower accepts a replication request about every repeatInterval, or every commit timeout while awaitingAcks is positive.
-// Heartbeats do not count, because a member that cannot write still responds to them.
+// A healthy follower accepts a replication request about every repeatInterval, or every commit
+// timeout while awaitingAcks is positive. Heartbeats do not count, because a member that cannot
+// write still responds to them.
 func (t *transport) lastAccepted(id raft.ServerID) (at time.Time, index uint64, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -347,7 +357,8 @@ func (t *transport) lastAccepted(id raft.ServerID) (at time.Time, index uint64, 
 	return p.accepted, p.index, true
 }
 
-// advancedAfter reports whether a follower has received more of the log after the given time, in whole entries or in part.
+// advancedAfter reports whether a follower has received more of the log after the given time, in
+// whole entries or in part.
 func (t *transport) advancedAfter(since time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -359,8 +370,9 @@ func (t *transport) advancedAfter(since time.Time) bool {
 	return t.layer.SentAfter(since)
 }
 
-// restoringFrom returns the lowest index of the followers that are catching up after a snapshot and have made progress after the given
-// time. A follower has caught up once it has the entry at index goal.
+// restoringFrom returns the lowest index of the followers that are catching up after a snapshot and
+// have made progress after the given time. A follower has caught up once it has the entry at index
+// goal.
 func (t *transport) restoringFrom(goal uint64, since time.Time) (lowest uint64, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -392,7 +404,8 @@ func (t *transport) Close() error {
 	return err
 }
 
-// spawn runs fn on a goroutine that Close waits for. It returns false without running fn if the transport is closed.
+// spawn runs fn on a goroutine that Close waits for. It returns false without running fn if the
+// transport is closed.
 func (t *transport) spawn(fn func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -33,8 +33,8 @@ const (
 
 // VacuumConfig configures when a member vacuums its files automatically.
 type VacuumConfig struct {
-	// FreePercent is the share of free pages at which a file is vacuumed. Default 50, at most 99. A negative value disables automatic
-	// vacuums.
+	// FreePercent is the share of free pages at which a file is vacuumed. Default 50, at most 99. A
+	// negative value disables automatic vacuums.
 	FreePercent int
 	// MinBytes is the size of the smallest file that is vacuumed. Default 256 MiB.
 	MinBytes uint64
@@ -44,9 +44,11 @@ type VacuumConfig struct {
 	BytesPerSecond int64
 }
 
-// Vacuum returns the free pages of StateFile or LogFile to the file system while the member keeps running. See store.Store.Vacuum.
+// Vacuum returns the free pages of StateFile or LogFile to the file system while the member keeps
+// running. See store.Store.Vacuum.
 //
-// With o.Erase, a vacuum of StateFile also erases the output of deleted tasks, and a vacuum of LogFile first deletes all current entries.
+// With o.Erase, a vacuum of StateFile also erases the output of deleted tasks, and a vacuum of
+// LogFile first deletes all current entries.
 func (n *Node) Vacuum(ctx context.Context, file string, o VacuumOptions) (VacuumResult, error) {
 	o.MinFree = n.config.MinFree
 	vacuum := n.store.Vacuum
@@ -91,7 +93,8 @@ func vacuumError(err error) error {
 }
 
 const (
-	// vacuumCheckInterval is how often a member checks whether a vacuum is due. vacuumSlot is the length of each member's turn.
+	// vacuumCheckInterval is how often a member checks whether a vacuum is due. vacuumSlot is the
+	// length of each member's turn.
 	vacuumCheckInterval = time.Minute
 	vacuumSlot          = 15 * time.Minute
 )
@@ -137,8 +140,9 @@ func (c VacuumConfig) due(size, free uint64) bool {
 	return size >= c.MinBytes && size > 0 && free*100/size >= uint64(c.FreePercent)
 }
 
-// vacuumTurn reports whether it is the turn of self to vacuum. Members take turns by the wall clock, so no two vacuum at the same time if
-// their clocks agree and each vacuum ends within its turn.
+// vacuumTurn reports whether it is the turn of self to vacuum. Members take turns by the wall
+// clock, so no two vacuum at the same time if their clocks agree and each vacuum ends within its
+// turn.
 func vacuumTurn(servers []raft.Server, self raft.ServerID, now time.Time) bool {
 	servers = slices.Clone(servers)
 	slices.SortFunc(servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
@@ -170,14 +174,16 @@ func newVacuumMetrics(m *metrics) (v vacuumMetrics) {
 }
 
 const (
-	// reclaimCheckInterval is how often a member that is short of disk space checks its state file for free pages.
+	// reclaimCheckInterval is how often a member that is short of disk space checks its state file
+	// for free pages.
 	reclaimCheckInterval = 10 * time.Second
 	// minReclaim is the smallest number of free bytes that is worth reclaiming.
 	minReclaim = 1 << 20
 )
 
-// runReclaims returns the state file's free pages to the file system while new tasks are refused for lack of space, until ctx is done. This
-// lets a shorter retention free space on a full disk, where a vacuum has no space for its copy.
+// runReclaims returns the state file's free pages to the file system while new tasks are refused
+// for lack of space, until ctx is done. This lets a shorter retention free space on a full disk,
+// where a vacuum has no space for its copy.
 func (n *Node) runReclaims(ctx context.Context) {
 	tick := time.NewTicker(reclaimCheckInterval)
 	defer tick.Stop()

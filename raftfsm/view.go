@@ -6,10 +6,12 @@ import (
 )
 
 type (
-	// View is a consistent snapshot of the state in memory and on disk. It is valid only inside the callback that receives it. That
-	// callback blocks Apply, so it must be quick and must not propose.
+	// View is a consistent snapshot of the state in memory and on disk. It is valid only inside the
+	// callback that receives it. That callback blocks Apply, so it must be quick and must not
+	// propose.
 	View = query.View
-	// Scan iterates over the tasks that match a filter, and holds the state lock for about a millisecond at a time.
+	// Scan iterates over the tasks that match a filter, and holds the state lock for about a
+	// millisecond at a time.
 	Scan = query.Scan
 	// Reader runs a callback on a View, as Node.Read does.
 	Reader = query.Reader

@@ -9,8 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// voterPolls holds the results of the requests that every member sends to every other voter once a second (see clockMonitor). Unlike the
-// statuses in peerMonitor, they do not depend on which member leads.
+// voterPolls holds the results of the requests that every member sends to every other voter once a
+// second (see clockMonitor). Unlike the statuses in peerMonitor, they do not depend on which member
+// leads.
 type voterPolls struct {
 	mu     sync.Mutex // guards voters
 	voters map[raft.ServerID]voterPoll
@@ -20,17 +21,19 @@ type voterPolls struct {
 type voterPoll struct {
 	at time.Time // when the last request ended
 	ok bool      // whether the voter responded to it
-	// silent is how long the voter has not responded. Only time in which this member ran and knew a leader counts, so a member that was
-	// cut off does not take the others for dead.
+	// silent is how long the voter has not responded. Only time in which this member ran and knew a
+	// leader counts, so a member that was cut off does not take the others for dead.
 	silent time.Duration
-	// members is the configuration in the voter's last response, and log is the end of its log. Older versions report no members.
+	// members is the configuration in the voter's last response, and log is the end of its log.
+	// Older versions report no members.
 	members []string
 	log     rank
 	// address and processID identify the process that sent that response.
 	address, processID string
 }
 
-// record stores the result of a request. response is nil if the request failed. led reports whether this member knows a leader.
+// record stores the result of a request. response is nil if the request failed. led reports whether
+// this member knows a leader.
 func (p *voterPolls) record(id raft.ServerID, response *Description, led bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

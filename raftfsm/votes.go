@@ -17,13 +17,16 @@ import (
 // The keys that raft writes for a vote, in this order.
 const keyTerm, keyVoteTerm, keyCandidate = "CurrentTerm", "LastVoteTerm", "LastVoteCand"
 
-// votesPerElection is the number of consecutive votes that fit in an election timeout: the candidate's, a voter's, and one as a margin.
+// votesPerElection is the number of consecutive votes that fit in an election timeout: the
+// candidate's, a voter's, and one as a margin.
 const votesPerElection = 3
 
-// votes is raft's stable store. It combines the three writes of a vote into one, and keeps the election timeout long enough for them.
+// votes is raft's stable store. It combines the three writes of a vote into one, and keeps the
+// election timeout long enough for them.
 //
-// A term is on disk before this member campaigns in it, votes in it, or accepts entries or a snapshot in it. A term that the member has
-// only heard of commits it to nothing, and stays in memory: forgetting it in a crash is the same as never having received the message.
+// A term is on disk before this member campaigns in it, votes in it, or accepts entries or a
+// snapshot in it. A term that the member has only heard of commits it to nothing, and stays in
+// memory: forgetting it in a crash is the same as never having received the message.
 type votes struct {
 	log     *raftLog
 	address []byte        // this member as a candidate
@@ -105,7 +108,8 @@ func (v *votes) write(b ballot) error {
 	term := max(b.term, v.term.Load())
 	values := []store.LogValue{{Key: []byte(keyTerm), Value: binary.BigEndian.AppendUint64(nil, term)}}
 	if b.candidate != nil && (b.term != v.last.term || !bytes.Equal(b.candidate, v.last.candidate)) {
-		// The vote's term comes last, so that a partial write cannot give this term's vote to the previous candidate.
+		// The vote's term comes last, so that a partial write cannot give this term's vote to the
+		// previous candidate.
 		values = append(values, store.LogValue{Key: []byte(keyCandidate), Value: b.candidate},
 			store.LogValue{Key: []byte(keyVoteTerm), Value: binary.BigEndian.AppendUint64(nil, b.term)})
 	} else if term == v.term.Load() {
@@ -126,8 +130,9 @@ func (v *votes) write(b ballot) error {
 	})
 }
 
-// fitTimeout records how long a vote took, on this member or another, and sets raft's election timeout. The timeout is reset whenever this
-// member knows a leader, so that one stalled write does not slow down later elections.
+// fitTimeout records how long a vote took, on this member or another, and sets raft's election
+// timeout. The timeout is reset whenever this member knows a leader, so that one stalled write does
+// not slow down later elections.
 func (v *votes) fitTimeout(took time.Duration) {
 	v.timing.Lock()
 	defer v.timing.Unlock()

@@ -34,7 +34,8 @@ type alertService struct {
 
 const (
 	maxAlertQueues = 100
-	// minAlertAge is the smallest age threshold, in seconds, because the leader evaluates alerts every ten seconds.
+	// minAlertAge is the smallest age threshold, in seconds, because the leader evaluates alerts
+	// every ten seconds.
 	minAlertAge = 10.0
 )
 
@@ -121,7 +122,8 @@ func (s *alertService) newRecord(req *pb.PutAlertRequest) (r alert.Record, err e
 	return r, nil
 }
 
-// checkSchedules validates the condition on schedules. A leader of an earlier version would drop it from the record.
+// checkSchedules validates the condition on schedules. A leader of an earlier version would drop it
+// from the record.
 func (s *alertService) checkSchedules(names []string) error {
 	wrong := slices.IndexFunc(names, func(name string) bool { return !queuePattern.MatchString(name) })
 	switch {

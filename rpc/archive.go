@@ -22,7 +22,8 @@ type archiveNode interface {
 }
 
 const (
-	// defaultLogBytes and maxLogBytes limit the data in a ReadLog response. A single entry may exceed them.
+	// defaultLogBytes and maxLogBytes limit the data in a ReadLog response. A single entry may
+	// exceed them.
 	defaultLogBytes = 2 << 20
 	maxLogBytes     = 3 << 20
 )

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// auditPatience is how long a request starts new attempts to write its record. A follower waits only a second for the response of a
-	// former leader. An attempt in progress may take auditTimeout, because abandoning a slow write would duplicate the record.
+	// auditPatience is how long a request starts new attempts to write its record. A follower waits
+	// only a second for the response of a former leader. An attempt in progress may take
+	// auditTimeout, because abandoning a slow write would duplicate the record.
 	auditPatience = 500 * time.Millisecond
 	// auditTimeout bounds one attempt, because the leader may be frozen.
 	auditTimeout = 5 * time.Second
@@ -25,8 +26,9 @@ const (
 	maxAuditBacklog = 1000
 )
 
-// auditRecorder adds the actions that proposed no command to the audit log. There may be no leader at that moment, above all if the action
-// itself ended the leadership, so it retries: briefly within the request, and then in the background.
+// auditRecorder adds the actions that proposed no command to the audit log. There may be no leader
+// at that moment, above all if the action itself ended the leadership, so it retries: briefly
+// within the request, and then in the background.
 //
 // It also retries after an unknown outcome, because a repeated record is better than a missing one.
 type auditRecorder struct {
@@ -91,8 +93,8 @@ func (r *auditRecorder) retry(ctx context.Context, note task.AuditNote) {
 	}
 }
 
-// flush waits up to LeaderPatience for the backlog to be written. Operators often stop a member just after they have moved its
-// leadership.
+// flush waits up to LeaderPatience for the backlog to be written. Operators often stop a member
+// just after they have moved its leadership.
 func (r *auditRecorder) flush(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, members.LeaderPatience)
 	defer cancel()
@@ -116,7 +118,8 @@ func (r *auditRecorder) write(ctx context.Context, note task.AuditNote) error {
 	return r.peers.RecordAction(ctx, leader, note)
 }
 
-// needsLeader reports whether a write failed because no leader was serving. A leader also stops serving during a restore.
+// needsLeader reports whether a write failed because no leader was serving. A leader also stops
+// serving during a restore.
 func needsLeader(err error) bool {
 	if err == nil {
 		return false

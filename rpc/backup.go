@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// maxBackups limits a member's concurrent backups, because each keeps a copy of the state file on its disk.
+	// maxBackups limits a member's concurrent backups, because each keeps a copy of the state file
+	// on its disk.
 	maxBackups = 2
 	// backupChunk is the number of bytes of the state file in one message.
 	backupChunk = 256 << 10
@@ -115,7 +116,8 @@ func sendImage(ctx context.Context, out *sender.Sender[*pb.SaveBackupResponse], 
 	}
 }
 
-// verdict waits for the members to agree on the state hash. It aborts the backup if this member's state is known to be wrong.
+// verdict waits for the members to agree on the state hash. It aborts the backup if this member's
+// state is known to be wrong.
 func (s *backupService) verdict(ctx context.Context, b *raftfsm.Backup, abort context.CancelCauseFunc) *pb.BackupVerdict {
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()

@@ -97,8 +97,8 @@ func (s *batchService) CancelBatch(ctx context.Context, req *pb.CancelBatchReque
 	return &pb.CancelBatchResponse{Batch: b, Tasks: item.Other}, err
 }
 
-// propose replicates a command whose result has one item. If the recorded result does not match, the request ID was already used for
-// another batch or method, and propose returns ErrMixedUp.
+// propose replicates a command whose result has one item. If the recorded result does not match,
+// the request ID was already used for another batch or method, and propose returns ErrMixedUp.
 func (s *batchService) propose(ctx context.Context, id task.ID, requestID string, c task.Command) (task.Item, error) {
 	if err := message.CheckRequestID(requestID); err != nil {
 		return task.Item{}, err
@@ -155,8 +155,8 @@ func viewBatch(b *task.Batch) *pb.Batch {
 	return out
 }
 
-// viewCallback converts a callback to its API message, or returns nil if the batch has no such callback. A callback that is due is reported
-// as waiting.
+// viewCallback converts a callback to its API message, or returns nil if the batch has no such
+// callback. A callback that is due is reported as waiting.
 func viewCallback(c *task.BatchCallback) *pb.BatchCallback {
 	if c.State == task.CallbackNone {
 		return nil

@@ -111,8 +111,9 @@ func (s *clusterService) ListMembers(ctx context.Context, _ *pb.ListMembersReque
 	return out, nil
 }
 
-// JoinCluster adds a server to the cluster. It is audited only if it may have changed the membership, because members repeat the request
-// at every start, and a refused server does so twice a second.
+// JoinCluster adds a server to the cluster. It is audited only if it may have changed the
+// membership, because members repeat the request at every start, and a refused server does so twice
+// a second.
 func (s *clusterService) JoinCluster(ctx context.Context, req *pb.JoinClusterRequest) (*pb.JoinClusterResponse, error) {
 	joiner := req.GetMember()
 	known := slices.ContainsFunc(s.node.Status().Members, func(m raftfsm.Member) bool {
@@ -168,7 +169,8 @@ func (s *clusterService) TransferLeadership(ctx context.Context, req *pb.Transfe
 	return &pb.TransferLeadershipResponse{LeaderId: s.newLeader(ctx)}, nil
 }
 
-// newLeader waits briefly for this member to learn the new leader, and returns its node ID. It returns "" on timeout.
+// newLeader waits briefly for this member to learn the new leader, and returns its node ID. It
+// returns "" on timeout.
 func (s *clusterService) newLeader(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, members.LeaderPatience)
 	defer cancel()

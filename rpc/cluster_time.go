@@ -52,7 +52,8 @@ func (s *clusterService) awaitRewind(ctx context.Context) error {
 	}
 }
 
-// refuseWrongClock returns an error if the member with the given node or server ID would hand leadership back because of its clock.
+// refuseWrongClock returns an error if the member with the given node or server ID would hand
+// leadership back because of its clock.
 func (s *clusterService) refuseWrongClock(id string) error {
 	list, err := s.node.Members()
 	for i := range list {

@@ -31,7 +31,8 @@ type Config struct {
 	// APIAddr is the host:port to listen on for gRPC. Port 0 picks a free port. The default is
 	// 127.0.0.1:7300.
 	APIAddr string
-	// HTTPAddr is the host:port for the JSON gateway, metrics and probes. The default is 127.0.0.1:7302.
+	// HTTPAddr is the host:port for the JSON gateway, metrics and probes. The default is
+	// 127.0.0.1:7302.
 	HTTPAddr string
 
 	// Socket is a further listener for gRPC, which an embedded server sets. Run closes it. It may be
@@ -108,7 +109,8 @@ type Config struct {
 	// server's ports, files and backups. It may be nil.
 	Surroundings func() *pb.GetSecurityResponse
 
-	// Backups returns the state of this member's scheduled backups. It is nil if the member takes none.
+	// Backups returns the state of this member's scheduled backups. It is nil if the member takes
+	// none.
 	Backups func() BackupStatus
 
 	// Issuers are the OIDC issuers whose tokens are also accepted.

@@ -18,7 +18,8 @@ import (
 // maxGroups limits the groups that one request tracks.
 const maxGroups = 10_000
 
-// One request counts up to maxGroupSchedules schedules in all of its groups, and the response names shownGroupSchedules for each group.
+// One request counts up to maxGroupSchedules schedules in all of its groups, and the response names
+// shownGroupSchedules for each group.
 const maxGroupSchedules, shownGroupSchedules = 100_000, 10
 
 // ListDeadLetterGroups scans the dead letters, and groups them by queue, kind and error fingerprint.
@@ -140,7 +141,8 @@ func (x *group) largestSchedules() []*pb.ScheduleFailures {
 	return all[:min(len(all), shownGroupSchedules)]
 }
 
-// largest returns up to limit groups with the most tasks. Among groups of equal size, the most recent comes first.
+// largest returns up to limit groups with the most tasks. Among groups of equal size, the most
+// recent comes first.
 func (g *groups) largest(limit int) []*pb.DeadLetterGroup {
 	out := make([]*pb.DeadLetterGroup, 0, len(g.by))
 	for key, x := range g.by {

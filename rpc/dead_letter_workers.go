@@ -13,10 +13,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A group of dead letters counts up to maxGroupWorkers workers, and the response has shownGroupWorkers of them.
+// A group of dead letters counts up to maxGroupWorkers workers, and the response has
+// shownGroupWorkers of them.
 const maxGroupWorkers, shownGroupWorkers = 100, 10
 
-// knownWorkers has the open and recently closed sessions that the caller may see, by worker ID. ClosedAt is 0 for an open session.
+// knownWorkers has the open and recently closed sessions that the caller may see, by worker ID.
+// ClosedAt is 0 for an open session.
 type knownWorkers map[string][]*task.ClosedSession
 
 func readKnownWorkers(p *permit.Permit, v *raftfsm.View) knownWorkers {
@@ -33,8 +35,9 @@ func readKnownWorkers(p *permit.Permit, v *raftfsm.View) knownWorkers {
 	return known
 }
 
-// sessionOf returns the session in which an attempt failed. A worker ID may be reused by the next version of a deployment, so the time
-// must match as well. It returns nil if no session matches, or several with different labels do.
+// sessionOf returns the session in which an attempt failed. A worker ID may be reused by the next
+// version of a deployment, so the time must match as well. It returns nil if no session matches, or
+// several with different labels do.
 func (k knownWorkers) sessionOf(e *task.AttemptError) (found *task.ClosedSession) {
 	for _, s := range k[e.Worker] {
 		switch {

@@ -14,8 +14,8 @@ import (
 // replayedField is in the response to every request that has a request_id.
 const replayedField = "replayed"
 
-// deduplicated wraps the handler of an authenticated request. It scopes request IDs and producers to the caller, and marks a response
-// that was replayed.
+// deduplicated wraps the handler of an authenticated request. It scopes request IDs and producers
+// to the caller, and marks a response that was replayed.
 func deduplicated(handler grpc.UnaryHandler) grpc.UnaryHandler {
 	return func(ctx context.Context, req any) (any, error) {
 		if p := access.From(ctx); p.Name != "" && (p.Name != "anonymous" || p.TokenID != "") {

@@ -61,7 +61,8 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 	return out, nil
 }
 
-// GetBackupHealth reports on backups and the log archive. It runs on the leader, which is the member that writes both.
+// GetBackupHealth reports on backups and the log archive. It runs on the leader, which is the
+// member that writes both.
 func (s *clusterService) GetBackupHealth(ctx context.Context, _ *pb.GetBackupHealthRequest) (*pb.GetBackupHealthResponse, error) {
 	if !s.node.Status().Serving {
 		return nil, node.NotLeader(s.node)

@@ -11,11 +11,12 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// enqueueConnShare limits enqueue connections to 1/enqueueConnShare of the API port's connections. Their clients also have gRPC
-// connections, so they must not crowd out other clients.
+// enqueueConnShare limits enqueue connections to 1/enqueueConnShare of the API port's connections.
+// Their clients also have gRPC connections, so they must not crowd out other clients.
 const enqueueConnShare = 4
 
-// newEnqueueConns returns a server that passes its requests through the interceptor, as unary Enqueue requests.
+// newEnqueueConns returns a server that passes its requests through the interceptor, as unary
+// Enqueue requests.
 func (s *Server) newEnqueueConns(i *interceptor) *enqueueconn.Server {
 	const method = pb.TaskService_Enqueue_FullMethodName
 	info, tasks := &grpc.UnaryServerInfo{FullMethod: method}, s.newTaskService()

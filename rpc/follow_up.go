@@ -9,8 +9,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// callerLeases finds the leases in one request that make new work a follow-up. Viewers can see a fencing token, so it proves nothing: as
-// for any other use of a lease, the caller must be allowed to run the task. The quotas check that the lease is still held.
+// callerLeases finds the leases in one request that make new work a follow-up. Viewers can see a
+// fencing token, so it proves nothing: as for any other use of a lease, the caller must be allowed
+// to run the task. The quotas check that the lease is still held.
 type callerLeases struct {
 	node   node.Inspector
 	caller *access.Principal

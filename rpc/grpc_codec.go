@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/message"
 )
 
-// responseCodec is gRPC's protobuf codec, except that one stored string with invalid UTF-8 does not fail the whole response.
+// responseCodec is gRPC's protobuf codec, except that one stored string with invalid UTF-8 does not
+// fail the whole response.
 type responseCodec struct{ encoding.CodecV2 }
 
 func newResponseCodec() responseCodec { return responseCodec{encoding.GetCodecV2(grpcproto.Name)} }

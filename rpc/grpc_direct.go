@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/members"
 )
 
-// directMethods serves the gateway's short requests on the HTTP handler's goroutine. They pass the same interceptors as gRPC requests,
-// but skip HTTP/2 framing and its goroutine handoffs.
+// directMethods serves the gateway's short requests on the HTTP handler's goroutine. They pass the
+// same interceptors as gRPC requests, but skip HTTP/2 framing and its goroutine handoffs.
 type directMethods map[string]directMethod
 
 // directMethod decodes a request with the given function and handles it.
@@ -20,8 +20,9 @@ type directMethod func(ctx context.Context, decode func(any) error) (any, error)
 
 var gatewayPeer = &peer.Peer{Addr: innerAddr{}}
 
-// call handles a request whose context has its incoming metadata. It removes the outgoing metadata, so that requests which the handler
-// sends to other members do not carry the caller's credentials by accident. The caller must not modify the response.
+// call handles a request whose context has its incoming metadata. It removes the outgoing metadata,
+// so that requests which the handler sends to other members do not carry the caller's credentials
+// by accident. The caller must not modify the response.
 func (d directMethods) call(ctx context.Context, method string, request proto.Message) (proto.Message, error) {
 	ctx = peer.NewContext(metadata.NewOutgoingContext(ctx, nil), gatewayPeer)
 	response, err := d[method](grpc.NewContextWithServerTransportStream(ctx, directStream(method)), func(into any) error {

@@ -19,15 +19,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// gRPC buffers up to members.Window bytes for a stream whose handler is not reading. These limits bound the streams that a client
-// without credentials can bring into that state.
+// gRPC buffers up to members.Window bytes for a stream whose handler is not reading. These limits
+// bound the streams that a client without credentials can bring into that state.
 const (
 	maxWaitingAuthentications = 32
 	maxReflectionStreams      = 16
 )
 
-// registrar registers services so that their unary requests are decoded by the interceptor. A grpc.UnaryServerInterceptor alone
-// would run only after decoding.
+// registrar registers services so that their unary requests are decoded by the interceptor. A
+// grpc.UnaryServerInterceptor alone would run only after decoding.
 type registrar struct {
 	*grpc.Server
 	interceptor *interceptor
@@ -49,7 +49,8 @@ func (r registrar) RegisterService(desc *grpc.ServiceDesc, service any) {
 	r.Server.RegisterService(&wrapped, service)
 }
 
-// receive wraps the generated handler of a unary method. The request's memory is released before the response is sent.
+// receive wraps the generated handler of a unary method. The request's memory is released before
+// the response is sent.
 func (i *interceptor) receive(method string, handler grpc.MethodHandler) grpc.MethodHandler {
 	return func(srv any, ctx context.Context, unlimited func(any) error, next grpc.UnaryServerInterceptor) (any, error) {
 		request := i.budget.NewRequest()
@@ -64,7 +65,8 @@ func (i *interceptor) receive(method string, handler grpc.MethodHandler) grpc.Me
 	}
 }
 
-// reject counts and logs a unary request that failed before it reached the interceptor, and returns its status.
+// reject counts and logs a unary request that failed before it reached the interceptor, and returns
+// its status.
 func (i *interceptor) reject(ctx context.Context, method string, begin time.Time, err error) error {
 	i.metrics.countStarted(method)
 	i.guard.Denied(ctx, i.port, method, err)
@@ -93,8 +95,8 @@ func fromGateway(ctx context.Context) bool {
 	return ok && p.Addr.Network() == members.InnerNetwork
 }
 
-// authenticate verifies a request's credentials. That can wait for the leader or an issuer; when too many requests are waiting,
-// only credentials that can be verified at once are accepted.
+// authenticate verifies a request's credentials. That can wait for the leader or an issuer; when
+// too many requests are waiting, only credentials that can be verified at once are accepted.
 func (i *interceptor) authenticate(ctx context.Context, method string) error {
 	if err := i.checkCluster(method); err != nil {
 		return err
@@ -108,7 +110,8 @@ func (i *interceptor) authenticate(ctx context.Context, method string) error {
 	return i.guard.Authenticate(ctx, i.port, method)
 }
 
-// openStream authenticates a stream and puts its messages under the budget. The caller must call release.
+// openStream authenticates a stream and puts its messages under the budget. The caller must call
+// release.
 func (i *interceptor) openStream(in grpc.ServerStream, info *grpc.StreamServerInfo) (_ grpc.ServerStream, release func(), err error) {
 	if err := i.authenticate(in.Context(), info.FullMethod); err != nil {
 		return nil, nil, err

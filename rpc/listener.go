@@ -6,8 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// boundedListener limits open connections, so that clients cannot use up the file descriptors that the log and the state file need. It
-// closes excess connections immediately. If it left them in the accept queue, other clients would wait behind them.
+// boundedListener limits open connections, so that clients cannot use up the file descriptors that
+// the log and the state file need. It closes excess connections immediately. If it left them in the
+// accept queue, other clients would wait behind them.
 type boundedListener struct {
 	net.Listener
 	limit   int64

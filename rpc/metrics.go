@@ -100,7 +100,8 @@ func newMetrics(c *Config, guard *access.Guard, health *diagnosis.Watch, conns f
 	}
 }
 
-// expiryMetric reports when the member's certificates expire. Without TLS it is +Inf, so that expiry alerts do not fire.
+// expiryMetric reports when the member's certificates expire. Without TLS it is +Inf, so that
+// expiry alerts do not fire.
 func expiryMetric(security *cert.Security) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "rowlock_tls_expiry_timestamp_seconds",
@@ -113,7 +114,8 @@ func expiryMetric(security *cert.Security) prometheus.Collector {
 	})
 }
 
-// callMetrics counts requests. The requests and errors counters have the same labels, so that queries can divide them.
+// callMetrics counts requests. The requests and errors counters have the same labels, so that
+// queries can divide them.
 type callMetrics struct {
 	requests  *prometheus.CounterVec
 	errors    *prometheus.CounterVec
@@ -136,7 +138,8 @@ func (m *callMetrics) prepare(s *grpc.Server) {
 	}
 }
 
-// countFinished records the result of a request. The duration of a stream is not meaningful and is not recorded.
+// countFinished records the result of a request. The duration of a stream is not meaningful and is
+// not recorded.
 func (m *callMetrics) countFinished(fullMethod string, stream bool, took time.Duration, code codes.Code) {
 	s := m.methods[fullMethod]
 	if s == nil {

@@ -19,10 +19,12 @@ const (
 	kindIdleAfter = task.Duration(time.Hour / time.Microsecond)
 )
 
-// kindCollector exports attempts by queue and kind. It sums the counts of the activity history, so Apply does no lookup for it.
+// kindCollector exports attempts by queue and kind. It sums the counts of the activity history, so
+// Apply does no lookup for it.
 //
-// A member counts only while it leads, so that increases can be summed over members. Every member exports the rows, so that a new leader's
-// series exist before its first attempt. Counts arrive once a second, which bounds the error at a change of leader.
+// A member counts only while it leads, so that increases can be summed over members. Every member
+// exports the rows, so that a new leader's series exist before its first attempt. Counts arrive
+// once a second, which bounds the error at a change of leader.
 type kindCollector struct {
 	node  node.Lessor
 	flush func() // passes the newest counts to add
@@ -93,8 +95,9 @@ type kindRow struct {
 	active                            task.Time // the step of its last event
 }
 
-// kindTable bounds the size of a scrape. It names up to limit pairs of queue and kind, plus a reserve for the queues that have few of them.
-// Up to limit queues get a row for their remaining kinds, and one last row has the rest. Counts never move between rows.
+// kindTable bounds the size of a scrape. It names up to limit pairs of queue and kind, plus a
+// reserve for the queues that have few of them. Up to limit queues get a row for their remaining
+// kinds, and one last row has the rest. Counts never move between rows.
 type kindTable struct {
 	limit int
 	rows  map[kindLabels]kindRow
@@ -119,8 +122,9 @@ func (t *kindTable) add(c *task.TallyCount) {
 	row.completed += c.Completed
 	row.failed += c.Failed
 	row.crashed += c.Crashed
-	// Invariant: a task completes, fails or crashes only by leaving the running state, which adds a run time to the same count. The
-	// difference therefore cannot underflow. A step can fail without ending the attempt.
+	// Invariant: a task completes, fails or crashes only by leaving the running state, which adds a
+	// run time to the same count. The difference therefore cannot underflow. A step can fail
+	// without ending the attempt.
 	row.other += c.RunTime.Count() - c.Completed - failedTasks - c.Crashed
 	row.runTime.Add(&c.RunTime)
 	row.active = c.Step

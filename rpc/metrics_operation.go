@@ -7,7 +7,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// operationCollector exports the number of unfinished bulk operations. Like queueCollector, it does so only on the leader.
+// operationCollector exports the number of unfinished bulk operations. Like queueCollector, it does
+// so only on the leader.
 type operationCollector struct {
 	node  node.Inspector
 	count *prometheus.Desc

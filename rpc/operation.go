@@ -62,7 +62,8 @@ func (s *operationService) StartOperation(ctx context.Context, req *pb.StartOper
 	return &pb.StartOperationResponse{Operation: op}, nil
 }
 
-// selection validates and authorizes a selection. Its queue must exist, so that a misspelled name is not mistaken for an empty result.
+// selection validates and authorizes a selection. Its queue must exist, so that a misspelled name
+// is not mistaken for an empty result.
 func (s *operationService) selection(ctx context.Context, action pb.Operation_Action, in *pb.Selection) (*selection, error) {
 	sel, err := newSelection(action, in, featureLevel(s.node))
 	if err != nil {

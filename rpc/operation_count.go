@@ -15,8 +15,8 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// CountOperation counts the tasks that a bulk operation would select. It counts each task state separately, so that it can use the
-// summaries of live tasks and of the history.
+// CountOperation counts the tasks that a bulk operation would select. It counts each task state
+// separately, so that it can use the summaries of live tasks and of the history.
 func (s *operationService) CountOperation(ctx context.Context, req *pb.CountOperationRequest) (*pb.CountOperationResponse, error) {
 	sel, err := s.selection(ctx, req.GetAction(), req.GetSelection())
 	if err != nil {
@@ -68,8 +68,9 @@ func (s *operationService) CountOperation(ctx context.Context, req *pb.CountOper
 	return out, nil
 }
 
-// countDependencyFailed predicts how many tasks a retry with keep_dependencies would skip. Like the operation, it visits the dead letters
-// from the oldest to the newest, so that a parent that would be retried does not count against its dependents.
+// countDependencyFailed predicts how many tasks a retry with keep_dependencies would skip. Like the
+// operation, it visits the dead letters from the oldest to the newest, so that a parent that would
+// be retried does not count against its dependents.
 func (s *operationService) countDependencyFailed(ctx context.Context, sel *selection, until time.Time) (n uint64, complete bool, err error) {
 	if !slices.Contains(sel.states, task.DeadLetter) {
 		return 0, true, nil
@@ -121,7 +122,8 @@ func countUntil(ctx context.Context, seconds float64) (time.Time, error) {
 	return until, err
 }
 
-// mixExamples takes examples from each state in turn, so that every state that matches is represented.
+// mixExamples takes examples from each state in turn, so that every state that matches is
+// represented.
 func mixExamples(byState [][]*pb.Task) (mixed []*pb.Task) {
 	for i := range countExamples {
 		for _, examples := range byState {

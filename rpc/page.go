@@ -53,7 +53,8 @@ func (c cursor) String() string {
 	return base64.RawURLEncoding.EncodeToString(append(b, c.name...))
 }
 
-// parseCursor decodes a cursor, which must be for the given kind of list and query. An empty string is the start of the list.
+// parseCursor decodes a cursor, which must be for the given kind of list and query. An empty string
+// is the start of the list.
 func parseCursor(s string, kind byte, query uint32) (cursor, error) {
 	c := cursor{kind: kind, query: query}
 	if s == "" {
@@ -97,8 +98,9 @@ func pageLimit(limit uint32) (int, error) {
 	return int(limit), nil
 }
 
-// readPage reads one page of a list that is sorted by key, and returns the cursor of the next page. The read function adds up to limit
-// items after the cursor to the response, advances the cursor, and reports whether more items may follow.
+// readPage reads one page of a list that is sorted by key, and returns the cursor of the next page.
+// The read function adds up to limit items after the cursor to the response, advances the cursor,
+// and reports whether more items may follow.
 func readPage(
 	ctx context.Context, n node.Reader, req interface {
 		GetLimit() uint32
@@ -123,8 +125,9 @@ func readPage(
 	return next, err
 }
 
-// visiblePage reads one page of a list, omitting the items that the caller may not see. It keeps reading until the page is full. The cursor
-// is the key of a visible item, so that it does not reveal another team's names.
+// visiblePage reads one page of a list, omitting the items that the caller may not see. It keeps
+// reading until the page is full. The cursor is the key of a visible item, so that it does not
+// reveal another team's names.
 type visiblePage[T any] struct {
 	kind  byte
 	query uint32
@@ -143,7 +146,8 @@ type pageRequest interface {
 	GetCursor() string
 }
 
-// read fills the page and returns the cursor of the next one. It releases the state's lock between fetches.
+// read fills the page and returns the cursor of the next one. It releases the state's lock between
+// fetches.
 func (p visiblePage[T]) read(ctx context.Context, n node.Reader, req pageRequest) (next string, err error) {
 	left, err := pageLimit(req.GetLimit())
 	if err != nil {

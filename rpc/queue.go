@@ -85,8 +85,8 @@ func (s *queueService) read(ctx context.Context, name string, stale bool) (out *
 	return out, err
 }
 
-// workerCount counts the sessions that serve each queue. Sessions with patterns are grouped by their queue list, so that a list that many
-// workers share is matched only once.
+// workerCount counts the sessions that serve each queue. Sessions with patterns are grouped by
+// their queue list, so that a list that many workers share is matched only once.
 type workerCount struct {
 	named    map[string]uint32
 	patterns map[string]*sessionGroup

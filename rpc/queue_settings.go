@@ -75,7 +75,8 @@ func breakerMode(in pb.QueueSettings_BreakerMode) (task.BreakerMode, error) {
 	return task.BreakerMode(mode), nil
 }
 
-// settingsFields returns the settings that a request changes: those that it names, or else those that it sets. s is their converted form.
+// settingsFields returns the settings that a request changes: those that it names, or else those
+// that it sets. s is their converted form.
 func settingsFields(req *pb.SetQueueRequest, s *task.QueueSettings) (fields task.SettingsField, err error) {
 	names := req.GetFields()
 	in := req.GetSettings()
@@ -135,7 +136,8 @@ const (
 	maxWeights     = 1000
 )
 
-// setQueueLimits validates and converts a queue's concurrency limits, rate limits and fair key weights.
+// setQueueLimits validates and converts a queue's concurrency limits, rate limits and fair key
+// weights.
 func setQueueLimits(out *task.QueueSettings, in *pb.QueueSettings) (err error) {
 	out.MaxRunning, out.KeyMaxRunning = in.GetMaxRunning(), in.GetKeyMaxRunning()
 	if out.Rate, err = rate("settings.rate", in.GetRate()); err != nil {
@@ -235,7 +237,8 @@ func viewSettings(s *task.QueueSettings) *pb.QueueSettings {
 		MaxTasks: s.MaxTasks, MaxBytes: s.MaxBytes, DeadLetterQueue: s.DeadLetterQueue,
 		DeadLetterRetentionSeconds: message.Seconds(s.DeadLetterRetention), KeepStepValues: s.KeepStepValues,
 	}
-	// These are absent unless they are on, because programs send the settings back, and an older member refuses the names.
+	// These are absent unless they are on, because programs send the settings back, and an older
+	// member refuses the names.
 	if s.Fairness == task.FairnessTime {
 		out.Fairness = pb.QueueSettings_time.Enum()
 	}

@@ -148,7 +148,8 @@ func (s *quotaService) read(ctx context.Context, pattern string, stale bool) (*p
 
 func errNoQuota(pattern string) error { return fault.NotFound("no quota has the pattern %q", pattern) }
 
-// overlapsScope reports whether some queue name could match both a pattern and a caller's scope, where nil is all queues.
+// overlapsScope reports whether some queue name could match both a pattern and a caller's scope,
+// where nil is all queues.
 func overlapsScope(scope []string, pattern string) bool {
 	return scope == nil || slices.ContainsFunc(scope, func(own string) bool { return task.PatternsOverlap(own, pattern) })
 }
@@ -195,7 +196,8 @@ func (s *quotaService) DeleteQuota(ctx context.Context, req *pb.DeleteQuotaReque
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return nil, err
 	}
-	// The condition fails for a missing quota, but a retry of a successful deletion gets its recorded result.
+	// The condition fails for a missing quota, but a retry of a successful deletion gets its
+	// recorded result.
 	remove := &task.DeleteDocument{Space: task.SpaceQuota, Name: req.GetPattern(), If: task.NoRevision - 1}
 	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		if _, ok := v.Quota(req.GetPattern()); ok {
@@ -276,7 +278,8 @@ func explainQuota(ctx context.Context, n node.State, t *task.Task) []*pb.Reason 
 	return []*pb.Reason{{Code: "quota_full", Message: text}}
 }
 
-// largestTurnHolder returns the other task that is most likely to keep a quota full, among those that the caller may see.
+// largestTurnHolder returns the other task that is most likely to keep a quota full, among those
+// that the caller may see.
 func largestTurnHolder(ctx context.Context, n node.State, full *task.QuotaError, except task.ID) (largest task.ID, bytes int) {
 	holders := node.StepTurnHolders(n, full)
 	n.Machine(func(m *task.Machine) {

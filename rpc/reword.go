@@ -20,7 +20,8 @@ func (r rewording) status(s *status.Status) *status.Status {
 	return status.FromProto(p)
 }
 
-// response rewords the failures that a successful response reports: those of its parts, of the member and of its backups.
+// response rewords the failures that a successful response reports: those of its parts, of the
+// member and of its backups.
 func (r rewording) response(reply any) {
 	if r == nil {
 		return

@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// AcknowledgeSchedule stores the time of the newest problem, not that of the request, so a failure that is committed between the read and
-// the command is not covered.
+// AcknowledgeSchedule stores the time of the newest problem, not that of the request, so a failure
+// that is committed between the read and the command is not covered.
 func (s *scheduleService) AcknowledgeSchedule(ctx context.Context, req *pb.AcknowledgeScheduleRequest) (*pb.AcknowledgeScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err

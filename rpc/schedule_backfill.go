@@ -151,8 +151,8 @@ func readFiredTicks(v *raftfsm.View, s *task.Schedule, now task.Time) firedTicks
 		if e.Outcome == task.TickFired {
 			f.first[e.Nominal] = e.Task
 		}
-		// Backfills are out of order, so only a regular tick shows how far back the ledger reaches. If it waited before it fired, the
-		// ticks of that wait were recorded before it.
+		// Backfills are out of order, so only a regular tick shows how far back the ledger reaches.
+		// If it waited before it fired, the ticks of that wait were recorded before it.
 		switch {
 		case e.Origin != task.FromTick:
 		case e.Outcome == task.TickFired:
@@ -167,7 +167,8 @@ func readFiredTicks(v *raftfsm.View, s *task.Schedule, now task.Time) firedTicks
 	return f
 }
 
-// describe adds the history to a response. made has the backfill's results, if it ran. On a retry, the history already has their tasks.
+// describe adds the history to a response. made has the backfill's results, if it ran. On a retry,
+// the history already has their tasks.
 func (f *firedTicks) describe(out *pb.BackfillScheduleResponse, nominals []task.Time, made []task.Item) {
 	out.HistorySince = message.Timestamp(f.since)
 	for i, r := range out.GetResults() {

@@ -19,12 +19,14 @@ const maxPlaceholderWarnings = 10
 
 var (
 	placeholders = []string{task.PlaceholderTime, task.PlaceholderUnix, task.PlaceholderDate, task.PlaceholderSchedule}
-	// placeholderLike matches a word in double braces, and a placeholder's name in the single braces that format strings leave.
+	// placeholderLike matches a word in double braces, and a placeholder's name in the single
+	// braces that format strings leave.
 	placeholderLike = regexp.MustCompile(`(?i)\{\{\s*\.?[a-z][^{}"\n]{0,60}\}\}|\{\{?\s*(nominal[ _-]?[a-z]{0,20}|schedule)\s*\}\}?`)
 )
 
-// checkPlaceholders sets ExpandAll if a schedule's templates need it, and warns of placeholders that would reach tasks unchanged. These are
-// not errors, because a payload may be a template for its handler.
+// checkPlaceholders sets ExpandAll if a schedule's templates need it, and warns of placeholders
+// that would reach tasks unchanged. These are not errors, because a payload may be a template for
+// its handler.
 func checkPlaceholders(c *task.PutSchedule, level uint32) (warnings []string, err error) {
 	warn := func(format string, args ...any) {
 		if w := fmt.Sprintf(format, args...); len(warnings) < maxPlaceholderWarnings && !slices.Contains(warnings, w) {
@@ -81,7 +83,8 @@ func usesDate(t *task.NewTask) bool {
 	return bytes.Contains(t.Payload, []byte(task.PlaceholderDate)) || strings.Contains(t.UniqueKey, task.PlaceholderDate)
 }
 
-// describeLiterals returns an addition to the description of a schedule that was stored before some of its placeholders were supported.
+// describeLiterals returns an addition to the description of a schedule that was stored before some
+// of its placeholders were supported.
 func describeLiterals(s *task.Schedule) string {
 	literal := func(t *task.NewTask) bool {
 		return usesDate(t) || slices.ContainsFunc(placeholders, func(p string) bool { return strings.Contains(t.UniqueKey, p) })

@@ -42,7 +42,8 @@ const (
 	shownTimes = 5
 )
 
-// unpackSchedule copies the request's schedule field, which has the form that GetSchedule returns, into its individual fields.
+// unpackSchedule copies the request's schedule field, which has the form that GetSchedule returns,
+// into its individual fields.
 func unpackSchedule(req *pb.PutScheduleRequest) error {
 	s := req.GetSchedule()
 	if s == nil {
@@ -239,7 +240,8 @@ func nextTimes(parsed *cron.Schedule, next task.Time) []*timestamppb.Timestamp {
 // maxListedCommand is the size in bytes up to which a list includes the payload of a crontab entry.
 const maxListedCommand = 4 << 10
 
-// viewSchedule converts a schedule to its API message. Unless whole is set, it omits the payloads and live IDs, which may be large.
+// viewSchedule converts a schedule to its API message. Unless whole is set, it omits the payloads
+// and live IDs, which may be large.
 func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
 	out := &pb.Schedule{
 		Name: s.Name, Paused: s.Paused, Revision: s.Revision,

@@ -13,10 +13,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// These warnings name what a change leaves running. The change may already be committed, so they read this member's state without
-// confirming its leadership, and a failure to read only omits the warning.
+// These warnings name what a change leaves running. The change may already be committed, so they
+// read this member's state without confirming its leadership, and a failure to read only omits the
+// warning.
 
-// putWarnings returns the warnings about a schedule's earlier runs. It gives the same result before and after cmd is applied.
+// putWarnings returns the warnings about a schedule's earlier runs. It gives the same result before
+// and after cmd is applied.
 func (s *scheduleService) putWarnings(ctx context.Context, cmd *task.PutSchedule) (warnings []string) {
 	_ = s.withSchedule(ctx, cmd.Name, true, func(v *raftfsm.View, schedule *task.Schedule) {
 		if !v.HasSchedule(cmd) {
@@ -32,8 +34,9 @@ func (s *scheduleService) putWarnings(ctx context.Context, cmd *task.PutSchedule
 	return warnings
 }
 
-// earlierPause describes the pause that a schedule has before a request pauses it, or returns "". Unlike the other reads, it confirms the
-// leadership, because a new leader may not have applied that pause yet.
+// earlierPause describes the pause that a schedule has before a request pauses it, or returns "".
+// Unlike the other reads, it confirms the leadership, because a new leader may not have applied
+// that pause yet.
 func (s *scheduleService) earlierPause(ctx context.Context, name string) (text string) {
 	_ = s.withSchedule(ctx, name, false, func(v *raftfsm.View, schedule *task.Schedule) {
 		if !schedule.Paused {
@@ -47,7 +50,8 @@ func (s *scheduleService) earlierPause(ctx context.Context, name string) (text s
 	return text
 }
 
-// pauseWarning names the earlier pause, and a run that keeps retrying although its schedule is paused. It returns nil if there is neither.
+// pauseWarning names the earlier pause, and a run that keeps retrying although its schedule is
+// paused. It returns nil if there is neither.
 func (s *scheduleService) pauseWarning(ctx context.Context, name, earlier string) *string {
 	var warnings []string
 	if earlier != "" && !node.Replayed(ctx) { // A retry finds its own pause.
@@ -81,7 +85,8 @@ func (s *queueService) deleteWarning(ctx context.Context, queue string) *string 
 		"run 'rowlock schedule delete NAME' or 'rowlock schedule set NAME QUEUE'", diagnosis.CountOf(len(names), "schedule"), list))
 }
 
-// schedulesOf returns the names of the schedules that use a queue and that the caller may see. It reads pages, because a read blocks Apply.
+// schedulesOf returns the names of the schedules that use a queue and that the caller may see. It
+// reads pages, because a read blocks Apply.
 func (s *queueService) schedulesOf(ctx context.Context, queue string) (names []string) {
 	after := ""
 	for ctx.Err() == nil {

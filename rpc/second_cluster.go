@@ -24,9 +24,10 @@ func (s *Server) mayBeSecondCluster() bool {
 	return ok && guard.MayBeSecondCluster()
 }
 
-// checkCluster refuses a request to a server that may be a second cluster, unless an operator needs the method to examine the server, to
-// save what it has accepted, or to restore a backup. It must precede authentication: a second cluster knows none of the clients' tokens,
-// and a client that is denied does not try another member.
+// checkCluster refuses a request to a server that may be a second cluster, unless an operator needs
+// the method to examine the server, to save what it has accepted, or to restore a backup. It must
+// precede authentication: a second cluster knows none of the clients' tokens, and a client that is
+// denied does not try another member.
 func (s *Server) checkCluster(method string) error {
 	if !s.mayBeSecondCluster() || strings.HasPrefix(method, "/grpc.") { // health and reflection
 		return nil
@@ -39,8 +40,8 @@ func (s *Server) checkCluster(method string) error {
 	return errSecondCluster
 }
 
-// checkedStream ends a stream at its next message once checkCluster fails. A worker that connected before the first dials would otherwise
-// never return to its cluster.
+// checkedStream ends a stream at its next message once checkCluster fails. A worker that connected
+// before the first dials would otherwise never return to its cluster.
 type checkedStream struct {
 	grpc.ServerStream
 	method string

@@ -37,7 +37,8 @@ type selection struct {
 	keepDependencies bool
 }
 
-// setStates validates and sets the selected states. The default is all live states that the action covers.
+// setStates validates and sets the selected states. The default is all live states that the action
+// covers.
 func (s *selection) setStates(words []pb.Task_State, level uint32) error {
 	covered := s.action.CoversAt(level)
 	for i, w := range words {
@@ -106,7 +107,8 @@ func stateList(list []task.State) string {
 }
 
 const (
-	// maxSearch limits how long a request scans tasks. searchMargin is the part of its deadline that is reserved for the response.
+	// maxSearch limits how long a request scans tasks. searchMargin is the part of its deadline
+	// that is reserved for the response.
 	maxSearch    = 30 * time.Second
 	searchMargin = 500 * time.Millisecond
 )
@@ -122,15 +124,15 @@ type search struct {
 	stale   bool
 }
 
-// newSearch returns a search that evaluates f at the wall clock time now. State time is not enough, because it does not advance in an idle
-// cluster.
+// newSearch returns a search that evaluates f at the wall clock time now. State time is not enough,
+// because it does not advance in an idle cluster.
 func newSearch(n node.Reader, scan raftfsm.Scan, f *filter.Filter, now time.Time) *search {
 	scan.Filter, scan.Now = f, now.UnixMicro()
 	return &search{node: n, scan: scan}
 }
 
-// step advances the scan by calling next. Only the search's first read is linearizable, unless stale is set. Later reads use this member's
-// state, which is at least as recent.
+// step advances the scan by calling next. Only the search's first read is linearizable, unless
+// stale is set. Later reads use this member's state, which is at least as recent.
 func (s *search) step(ctx context.Context, next func(read raftfsm.Reader) error) error {
 	err := next(func(fn func(*raftfsm.View) error) error {
 		return s.node.Read(ctx, s.stale || s.began, func(v *raftfsm.View) error {
@@ -146,8 +148,8 @@ func (s *search) step(ctx context.Context, next func(read raftfsm.Reader) error)
 	return err
 }
 
-// chunk passes up to limit further matches to take. If take returns false, the scan resumes after that task. Filter evaluation stops when
-// within is done.
+// chunk passes up to limit further matches to take. If take returns false, the scan resumes after
+// that task. Filter evaluation stops when within is done.
 func (s *search) chunk(ctx, within context.Context, limit int, take func(t *task.Task) (more bool)) error {
 	var tasks []task.Task
 	err := s.step(ctx, func(read raftfsm.Reader) (err error) {
@@ -163,7 +165,8 @@ func (s *search) chunk(ctx, within context.Context, limit int, take func(t *task
 	return err
 }
 
-// searchUntil returns the time at which a request must stop scanning in order to respond before its deadline.
+// searchUntil returns the time at which a request must stop scanning in order to respond before its
+// deadline.
 func searchUntil(ctx context.Context) time.Time {
 	now := time.Now()
 	until := now.Add(maxSearch)
@@ -174,7 +177,8 @@ func searchUntil(ctx context.Context) time.Time {
 	return until
 }
 
-// all calls next until the scan ends or the time until has passed, and reports whether the scan completed.
+// all calls next until the scan ends or the time until has passed, and reports whether the scan
+// completed.
 func (s *search) all(ctx context.Context, until time.Time, next func(ctx context.Context, read raftfsm.Reader) error) (complete bool, err error) {
 	within, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
@@ -191,7 +195,8 @@ func (s *search) all(ctx context.Context, until time.Time, next func(ctx context
 	return true, nil
 }
 
-// count returns the number of matching tasks, and whether the scan completed in time. It passes up to limit examples to show.
+// count returns the number of matching tasks, and whether the scan completed in time. It passes up
+// to limit examples to show.
 func (s *search) count(ctx context.Context, until time.Time, limit int, show func(t *task.Task)) (n uint64, complete bool, err error) {
 	first := *s
 	s.scan.Examples = limit

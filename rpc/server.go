@@ -117,8 +117,8 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 
-	// The guard tells the session keeper which credential renewed a worker's session, and whether that
-	// credential has been revoked.
+	// The guard tells the session keeper which credential renewed a worker's session, and whether
+	// that credential has been revoked.
 	cfg.Node.Sessions().SetCredentials(s.guard)
 
 	// The services need diagnoser.Waits and the diagnoser needs the output service, so the diagnoser

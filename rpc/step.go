@@ -155,7 +155,8 @@ func listedJournal(v *raftfsm.View, p *permit.Permit, id task.ID, req *pb.ListSt
 	return page, t.Queue, err
 }
 
-// addJournals adds the first page of its journal to each task that has one. The page may be newer than the task.
+// addJournals adds the first page of its journal to each task that has one. The page may be newer
+// than the task.
 func addJournals(ctx context.Context, n node.Reader, tasks ...*pb.Task) error {
 	for _, t := range tasks {
 		if t.GetJournal() == nil {

@@ -17,7 +17,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// RetryFromStep rewinds a live task, or enqueues a finished one again with the beginning of its journal.
+// RetryFromStep rewinds a live task, or enqueues a finished one again with the beginning of its
+// journal.
 func (s *stepService) RetryFromStep(ctx context.Context, req *pb.RetryFromStepRequest) (*pb.RetryFromStepResponse, error) {
 	id, err := message.TaskID("task_id", req.GetTaskId())
 	if err != nil {
@@ -84,7 +85,8 @@ func (s *stepService) CompleteStep(ctx context.Context, req *pb.CompleteStepRequ
 	return &pb.CompleteStepResponse{State: message.States[item.State]}, nil
 }
 
-// explainNoEntry gives a NoSuchStep error the rule of the refused request. It returns other errors unchanged.
+// explainNoEntry gives a NoSuchStep error the rule of the refused request. It returns other errors
+// unchanged.
 func explainNoEntry(err error, name, rule string) error {
 	if e, ok := errors.AsType[*fault.Task](err); ok && e.Code == task.NoSuchStep {
 		e.Text = fmt.Sprintf("the journal has no step %q: list the entries with 'rowlock task steps'; %s; "+
@@ -93,7 +95,8 @@ func explainNoEntry(err error, name, rule string) error {
 	return err
 }
 
-// maxRewindRounds limits how often a Rewind is prepared again because its child has finished meanwhile.
+// maxRewindRounds limits how often a Rewind is prepared again because its child has finished
+// meanwhile.
 const maxRewindRounds = 3
 
 // rewind proposes c for a live task, and returns the entries that it repeats.
@@ -130,7 +133,8 @@ func endedChild(v *raftfsm.View, parent, id task.ID) (task.ParentOutcome, error)
 	return task.ParentOutcome{}, nil
 }
 
-// repeatFrom enqueues a finished task again, and returns the journal entries that the new task does not inherit.
+// repeatFrom enqueues a finished task again, and returns the journal entries that the new task does
+// not inherit.
 func (s *stepService) repeatFrom(ctx context.Context, requestID string, c *task.Rewind, guard retryGuard) (task.Item, []task.JournalEntry, error) {
 	t, err := s.finishedTask(ctx, c.ID)
 	if err != nil {
@@ -146,7 +150,8 @@ func (s *stepService) repeatFrom(ctx context.Context, requestID string, c *task.
 	if err := s.node.Read(ctx, false, func(v *raftfsm.View) error { return keepCompletedChild(v, &t, c, &again) }); err != nil {
 		return task.Item{}, nil, err
 	}
-	// This comes first, so that the old children have ended and released their unique keys before the new ones are spawned.
+	// This comes first, so that the old children have ended and released their unique keys before
+	// the new ones are spawned.
 	if err := s.cancelChildren(ctx, c.ID, removed); err != nil {
 		return task.Item{}, nil, err
 	}
@@ -154,7 +159,8 @@ func (s *stepService) repeatFrom(ctx context.Context, requestID string, c *task.
 	return item, removed, err
 }
 
-// keepCompletedChild adds to a rerun the result of the failed child that c repeats alone, if that child has completed since.
+// keepCompletedChild adds to a rerun the result of the failed child that c repeats alone, if that
+// child has completed since.
 func keepCompletedChild(v *raftfsm.View, t *task.Task, c *task.Rewind, again *task.NewTask) error {
 	e, failed := t.FailedChild(c)
 	if !failed {

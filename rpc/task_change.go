@@ -39,8 +39,8 @@ func newChange(ids []string, requestID string) (*change, error) {
 	return c, nil
 }
 
-// parentsFirst sorts the tasks by ID, which puts parents before their dependents. A task that was retried before its parents would not wait
-// for them.
+// parentsFirst sorts the tasks by ID, which puts parents before their dependents. A task that was
+// retried before its parents would not wait for them.
 func (c *change) parentsFirst() {
 	order := make([]int, len(c.ids))
 	for i := range order {
@@ -91,9 +91,10 @@ func (c *change) record(i int, item task.Item) {
 	}
 }
 
-// auditLive returns the context for the first command of a request that handles finished tasks with a second command. If all tasks have
-// finished, the first command finds none of them, and the audit log must not record that as a failure. Unless only is None, a task counts
-// as finished only if it is in that state.
+// auditLive returns the context for the first command of a request that handles finished tasks with
+// a second command. If all tasks have finished, the first command finds none of them, and the audit
+// log must not record that as a failure. Unless only is None, a task counts as finished only if it
+// is in that state.
 func (c *change) auditLive(ctx context.Context, n node.Reader, only task.State) context.Context {
 	if !node.Audits(ctx) {
 		return ctx
@@ -114,7 +115,8 @@ func (c *change) auditLive(ctx context.Context, n node.Reader, only task.State) 
 
 func (c *change) refuse(i int, err error) { c.results[i].Error = fault.Part(err) }
 
-// readHistory calls fn for each task that was not live, after reading it from the history. A task that is not found gets an error.
+// readHistory calls fn for each task that was not live, after reading it from the history. A task
+// that is not found gets an error.
 func (c *change) readHistory(ctx context.Context, n node.Reader, fn func(i int, t *task.Task)) error {
 	if len(c.notLive) == 0 {
 		return nil
@@ -294,7 +296,8 @@ func (s *taskService) itemError(ctx context.Context, item task.Item) error {
 	return &fault.Task{ID: item.ID, Code: item.Code, State: item.State}
 }
 
-// RetryTasks makes live tasks pending. A finished task is immutable, so a new task that refers to it is enqueued instead.
+// RetryTasks makes live tasks pending. A finished task is immutable, so a new task that refers to
+// it is enqueued instead.
 func (s *taskService) RetryTasks(ctx context.Context, req *pb.RetryTasksRequest) (*pb.RetryTasksResponse, error) {
 	c, err := newChange(req.GetIds(), req.GetRequestId())
 	if err != nil {
@@ -401,8 +404,8 @@ func (s *taskService) DeleteTasks(ctx context.Context, req *pb.DeleteTasksReques
 	return &pb.DeleteTasksResponse{Results: c.results}, nil
 }
 
-// deleteFinished deletes tasks from the history. A retried request no longer finds the tasks, but still proposes the command, because the
-// recorded result says which were deleted.
+// deleteFinished deletes tasks from the history. A retried request no longer finds the tasks, but
+// still proposes the command, because the recorded result says which were deleted.
 func (s *taskService) deleteFinished(ctx context.Context, c *change, refs []task.FinishedRef) error {
 	if len(refs) == 0 && c.request == "" {
 		return nil

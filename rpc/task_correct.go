@@ -15,7 +15,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// CorrectTasks changes live tasks in place and retries them. Finished tasks are immutable, so corrected copies are enqueued instead.
+// CorrectTasks changes live tasks in place and retries them. Finished tasks are immutable, so
+// corrected copies are enqueued instead.
 func (s *taskService) CorrectTasks(ctx context.Context, req *pb.CorrectTasksRequest) (*pb.CorrectTasksResponse, error) {
 	guard := retryGuard{keepDependencies: req.GetKeepDependencies(), unfinishedOnly: req.GetUnfinishedOnly()}
 	results, err := s.correct(ctx, req.GetCorrections(), req.GetRequestId(), true, guard)
@@ -25,8 +26,8 @@ func (s *taskService) CorrectTasks(ctx context.Context, req *pb.CorrectTasksRequ
 	return &pb.CorrectTasksResponse{Results: results}, nil
 }
 
-// EditTasks changes live tasks in place without retrying them. It is a separate method because an older server would ignore a new field
-// of CorrectTasks and run the tasks.
+// EditTasks changes live tasks in place without retrying them. It is a separate method because an
+// older server would ignore a new field of CorrectTasks and run the tasks.
 func (s *taskService) EditTasks(ctx context.Context, req *pb.EditTasksRequest) (*pb.EditTasksResponse, error) {
 	if level := featureLevel(s.node); level < task.LevelCorrectInPlace {
 		return nil, errCorrectionLevel("editing tasks", level)
@@ -89,8 +90,9 @@ func (s *taskService) correct(ctx context.Context, list []*pb.Correction, reques
 	return c.results, c.refuseFinished(ctx, s.node, task.None)
 }
 
-// planCorrections chooses a command for each task, and returns the feature level that it planned for. The plan is sorted by task ID, so
-// that a dead letter that is corrected together with its parent waits for that parent again.
+// planCorrections chooses a command for each task, and returns the feature level that it planned
+// for. The plan is sorted by task ID, so that a dead letter that is corrected together with its
+// parent waits for that parent again.
 func (s *taskService) planCorrections(ctx context.Context, c *change, edits []task.Correct, guard retryGuard) (plan []correction, level uint32, err error) {
 	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		level = v.FeatureLevel()
@@ -121,8 +123,9 @@ func (s *taskService) planCorrections(ctx context.Context, c *change, edits []ta
 	return plan, level, err
 }
 
-// planCorrection chooses the command for one task; t is the zero Task if it does not exist. Refusals are left to the state machine where
-// possible, so that a retried request gets its recorded response whatever has happened to the task since.
+// planCorrection chooses the command for one task; t is the zero Task if it does not exist.
+// Refusals are left to the state machine where possible, so that a retried request gets its
+// recorded response whatever has happened to the task since.
 func (s *taskService) planCorrection(v *raftfsm.View, t *task.Task, edit *task.Correct, guard retryGuard) (correction, error) {
 	queue := cmp.Or(edit.Queue, t.OriginQueue, t.Queue)
 	switch {
@@ -154,8 +157,8 @@ func corrected(n task.NewTask, t *task.Task, edit *task.Correct) task.NewTask {
 	return n
 }
 
-// proposeCorrections replicates the plan. Each command is deduplicated by its position in the request, because a retry may plan
-// differently.
+// proposeCorrections replicates the plan. Each command is deduplicated by its position in the
+// request, because a retry may plan differently.
 func (s *taskService) proposeCorrections(ctx context.Context, c *change, plan []correction, level uint32) error {
 	cs := make([]task.Command, len(plan))
 	for k, t := range plan {
@@ -180,8 +183,8 @@ func (s *taskService) proposeCorrections(ctx context.Context, c *change, plan []
 	return nil
 }
 
-// submitUngrouped submits commands in a cluster below task.LevelAuditGroup. An audit record covers only one command there, so only the
-// first is audited.
+// submitUngrouped submits commands in a cluster below task.LevelAuditGroup. An audit record covers
+// only one command there, so only the first is audited.
 func submitUngrouped(ctx context.Context, n node.Writer, cs []task.Command) ([]task.Result, error) {
 	if len(cs) == 0 {
 		return nil, nil

@@ -12,11 +12,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxEnqueueParts exceeds the number of parts of the largest Enqueue request, in which two adjacent parts have over message.PartBytes.
+// maxEnqueueParts exceeds the number of parts of the largest Enqueue request, in which two adjacent
+// parts have over message.PartBytes.
 const maxEnqueueParts = 64
 
-// checkDigest refuses a request whose ID was used with another digest, and reports whether it was used with the same one. It looks at every
-// possible part, because a part that was refused whole has no record, and the earlier request may have had more parts than this one.
+// checkDigest refuses a request whose ID was used with another digest, and reports whether it was
+// used with the same one. It looks at every possible part, because a part that was refused whole
+// has no record, and the earlier request may have had more parts than this one.
 func (s *taskService) checkDigest(ctx context.Context, req *pb.EnqueueRequest) (same bool, err error) {
 	request := &task.Request{ID: req.GetRequestId(), Command: &task.Enqueue{}}
 	if err := node.Scope(ctx, s.node, request); err != nil {

@@ -256,8 +256,9 @@ func (s *taskService) importPart(
 			return call.fillResults(indexes, cmd.Tasks, predicted)
 		}
 
-		// If the ID counter has not passed the imported IDs, a concurrent enqueue could be assigned one
-		// of them. Advance the counter first, and prepare the part again from the resulting state.
+		// If the ID counter has not passed the imported IDs, a concurrent enqueue could be assigned
+		// one of them. Advance the counter first, and prepare the part again from the resulting
+		// state.
 		if reservation != nil {
 			if err := s.advanceCounters(ctx, reservation); err != nil {
 				return err
@@ -327,9 +328,9 @@ func (s *taskService) retryCollisions(
 		return err
 	}
 
-	// The part number is included in the command's request ID. With the same number, the retry would
-	// get the recorded response of the first proposal. The new number is unused, because a request has
-	// no more parts than tasks.
+	// The part number is included in the command's request ID. With the same number, the retry
+	// would get the recorded response of the first proposal. The new number is unused, because a
+	// request has no more parts than tasks.
 	retryPart := part + task.MaxImportTasks
 	return s.importPart(ctx, call, retryPart, collided)
 }
@@ -346,8 +347,8 @@ func (c *importCall) prepare(v *raftfsm.View, cmd *task.ImportTasks, indexes []i
 		imported := &cmd.Tasks[i]
 		*imported = c.tasks[index].ImportedTask
 
-		// The enqueue time helps to recognize a task that was already imported. The state machine would
-		// replace a future time with its own, so such a time is shifted here.
+		// The enqueue time helps to recognize a task that was already imported. The state machine
+		// would replace a future time with its own, so such a time is shifted here.
 		imported.EnqueuedAt = shiftToPast(imported.EnqueuedAt, v.Now())
 		if _, err := assignID(v, imported); err != nil {
 			return err

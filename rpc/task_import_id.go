@@ -5,9 +5,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// assignID sets the ID that an imported task has, or will get, in this cluster. That is its original ID, unless an unrelated task has it
-// or it is ahead of the clock. It sets t.Found to the state of the existing task with that ID, if any. It returns false if unrelated tasks
-// have all the candidate IDs.
+// assignID sets the ID that an imported task has, or will get, in this cluster. That is its
+// original ID, unless an unrelated task has it or it is ahead of the clock. It sets t.Found to the
+// state of the existing task with that ID, if any. It returns false if unrelated tasks have all the
+// candidate IDs.
 func assignID(v *raftfsm.View, t *task.ImportedTask) (bool, error) {
 	own, free := t.ID, task.ID(0)
 	for n := 0; n <= task.Places; n++ {
@@ -43,19 +44,20 @@ func taskAt(v *raftfsm.View, id task.ID) (task.Task, bool, error) {
 	return v.Task(id)
 }
 
-// clockStep is the unit by which an enqueue time in this cluster's future is moved back. It is deliberately not a round number, so that the
-// tasks of two schedules are not a multiple of it apart.
+// clockStep is the unit by which an enqueue time in this cluster's future is moved back. It is
+// deliberately not a round number, so that the tasks of two schedules are not a multiple of it
+// apart.
 const clockStep task.Duration = 61_803_399
 
-// isSame reports whether t is the same task as the existing one with its ID. It is if both were enqueued in the same microsecond, allowing
-// for shiftToPast, or if t's enqueue time is unknown.
+// isSame reports whether t is the same task as the existing one with its ID. It is if both were
+// enqueued in the same microsecond, allowing for shiftToPast, or if t's enqueue time is unknown.
 func isSame(t *task.ImportedTask, there *task.Task) bool {
 	ahead := t.EnqueuedAt - there.EnqueuedAt
 	return t.EnqueuedAt == 0 || ahead >= 0 && ahead%clockStep == 0
 }
 
-// shiftToPast subtracts a multiple of clockStep from t so that it is not after now. The state machine would replace a future time with now,
-// and isSame could then no longer recognize the task.
+// shiftToPast subtracts a multiple of clockStep from t so that it is not after now. The state
+// machine would replace a future time with now, and isSame could then no longer recognize the task.
 func shiftToPast(t, now task.Time) task.Time {
 	if t > now {
 		t -= (t - now + clockStep - 1) / clockStep * clockStep

@@ -7,8 +7,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// prepareJournal translates the IDs of the task that spawned t, and of the children that may still report to t. A completed child keeps its
-// ID, because its encrypted result is bound to it.
+// prepareJournal translates the IDs of the task that spawned t, and of the children that may still
+// report to t. A completed child keeps its ID, because its encrypted result is bound to it.
 func (c *importCall) prepareJournal(k *parentResolver, t *task.ImportedTask, moved bool) (err error) {
 	if t.SpawnedBy != 0 {
 		if t.SpawnedBy, err = c.spawner(k, t, moved); err != nil {
@@ -47,7 +47,8 @@ func keepKeys(t *task.ImportedTask, original task.ID) {
 	t.Inherits = &in
 }
 
-// spawner returns the ID of t's parent in this cluster. A parent that an earlier request has imported is recognized by its entry for t.
+// spawner returns the ID of t's parent in this cluster. A parent that an earlier request has
+// imported is recognized by its entry for t.
 func (c *importCall) spawner(k *parentResolver, t *task.ImportedTask, moved bool) (task.ID, error) {
 	if _, known := c.enqueuedAt[t.SpawnedBy]; !known {
 		for n := task.Places; n >= 0; n-- { // the original ID is last: it may belong to an unrelated task
@@ -59,7 +60,8 @@ func (c *importCall) spawner(k *parentResolver, t *task.ImportedTask, moved bool
 	return c.localID(k, t.SpawnedBy, moved)
 }
 
-// prepareChild records the outcome of a child that has finished before its parent arrives, and gives a missing child time to arrive.
+// prepareChild records the outcome of a child that has finished before its parent arrives, and
+// gives a missing child time to arrive.
 func (c *importCall) prepareChild(k *parentResolver, parent task.ID, e *task.JournalEntry) error {
 	e.Deadline = 0
 	if k.LiveState(e.Child) != task.None {

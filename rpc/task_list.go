@@ -19,15 +19,18 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// maxScan limits the tasks that one page examines. A page with few matches ends early and returns a cursor. For live tasks without a filter
-// expression, the limit is maxLiveScan, because only the returned tasks are copied.
+// maxScan limits the tasks that one page examines. A page with few matches ends early and returns a
+// cursor. For live tasks without a filter expression, the limit is maxLiveScan, because only the
+// returned tasks are copied.
 const (
 	maxScan     = 10_000
 	maxLiveScan = 131_072
-	// maxScanBytes limits the size of the finished tasks that a page reads while it holds the state's lock.
+	// maxScanBytes limits the size of the finished tasks that a page reads while it holds the
+	// state's lock.
 	maxScanBytes = 64 << 20
-	// pageTime is how long a filtered page may scan regardless of maxScan. Most filters evaluate a hundred times maxScan tasks in that
-	// time. A page with a slow filter ends after slowPage, even if it has not reached maxScan.
+	// pageTime is how long a filtered page may scan regardless of maxScan. Most filters evaluate a
+	// hundred times maxScan tasks in that time. A page with a slow filter ends after slowPage, even
+	// if it has not reached maxScan.
 	pageTime = 50 * time.Millisecond
 	slowPage = 4 * pageTime
 )
@@ -48,7 +51,8 @@ type listing struct {
 	at                  cursor
 }
 
-// ListTasks returns a page of tasks. By default, live tasks are sorted by ID, and finished tasks by queue and then by finish time.
+// ListTasks returns a page of tasks. By default, live tasks are sorted by ID, and finished tasks by
+// queue and then by finish time.
 func (s *taskService) ListTasks(ctx context.Context, req *pb.ListTasksRequest) (*pb.ListTasksResponse, error) {
 	out, err := s.listTasks(ctx, req)
 	if err == nil && !req.GetOmitPayload() {
@@ -172,7 +176,8 @@ func newListing(req *pb.ListTasksRequest) (l listing, err error) {
 	return l, err
 }
 
-// waitingFor returns the filter for the tasks that wait for a signal or mailbox and match where, which is valid or empty.
+// waitingFor returns the filter for the tasks that wait for a signal or mailbox and match where,
+// which is valid or empty.
 func waitingFor(name, where string) (*filter.Filter, error) {
 	if err := message.CheckEntryName(name); err != nil {
 		return nil, fault.Invalid("waiting_for: %v", err)
@@ -352,8 +357,8 @@ func (p *page) matches(t *task.Task) bool {
 		(p.batch == 0 || t.Batch == p.batch)
 }
 
-// readWhere fills a page with the tasks that match a filter. The page is not a snapshot, because the member continues to apply entries
-// while the filter is evaluated.
+// readWhere fills a page with the tasks that match a filter. The page is not a snapshot, because
+// the member continues to apply entries while the filter is evaluated.
 func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 	scan := raftfsm.Scan{
 		Queue: p.queue, Kind: p.kind, States: p.states, Payload: !p.omit, Within: p.within,

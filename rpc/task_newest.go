@@ -15,8 +15,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// historyPosition is a finished task's sort key in the newest-first list of all queues: its finish time, then its queue's number, then its
-// sequence in that queue's history. It is unique.
+// historyPosition is a finished task's sort key in the newest-first list of all queues: its finish
+// time, then its queue's number, then its sequence in that queue's history. It is unique.
 type historyPosition struct {
 	at       task.Time
 	queue    uint32
@@ -66,7 +66,8 @@ func (p *page) park(h *historyCursor) {
 	h.parked = true
 }
 
-// advance moves the top cursor past its first task, or reads that task again if the cursor is parked. It then restores the heap's order.
+// advance moves the top cursor past its first task, or reads that task again if the cursor is
+// parked. It then restores the heap's order.
 func (p *page) advance(ctx context.Context, n node.Reader, open *historyHeap) error {
 	h := (*open)[0]
 	h.tasks, h.parked = h.tasks[1:], false
@@ -107,8 +108,9 @@ func (p *historyHeap) Pop() any {
 	return last
 }
 
-// readNewest fills a page with the finished tasks of all queues, newest first. The page is not a snapshot, because the state is locked only
-// while a piece of one history is read. Tasks that finish meanwhile sort before the page, so they do not affect it.
+// readNewest fills a page with the finished tasks of all queues, newest first. The page is not a
+// snapshot, because the state is locked only while a piece of one history is read. Tasks that
+// finish meanwhile sort before the page, so they do not affect it.
 func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error {
 	after, err := p.after()
 	if err != nil {
@@ -147,7 +149,8 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 		}
 	}
 	heap.Init(&open)
-	// With many queues, opening their histories can use up the time of a search page. Scan for at least as long.
+	// With many queues, opening their histories can use up the time of a search page. Scan for at
+	// least as long.
 	if least := time.Now().Add(time.Since(begin)); !p.yield.IsZero() && least.After(p.yield) {
 		p.yield = least
 	}
@@ -218,8 +221,8 @@ func (p *page) after() (*historyPosition, error) {
 // maxSkip limits the tasks that skipUnmatched skips while it holds the state's lock.
 const maxSkip = 4096
 
-// readMore reads up to count more tasks into h, after skipping tasks that cannot match. If h.tasks is still empty afterward, the history is
-// exhausted.
+// readMore reads up to count more tasks into h, after skipping tasks that cannot match. If h.tasks
+// is still empty afterward, the history is exhausted.
 func (p *page) readMore(ctx context.Context, n node.Reader, h *historyCursor, count int) error {
 	for len(h.tasks) == 0 && h.before > h.first {
 		p.pacer.Rest()
@@ -253,8 +256,8 @@ func (p *page) readMore(ctx context.Context, n node.Reader, h *historyCursor, co
 	return nil
 }
 
-// skipUnmatched advances h to the next task with a matching state and kind, in the part of the history that is on disk. It reports whether
-// the caller should read from the new position.
+// skipUnmatched advances h to the next task with a matching state and kind, in the part of the
+// history that is on disk. It reports whether the caller should read from the new position.
 func (p *page) skipUnmatched(v *raftfsm.View, h *historyCursor) (wanted bool, err error) {
 	if p.kind == "" && slices.Contains(p.states, task.Completed) && slices.Contains(p.states, task.Cancelled) {
 		return true, nil
@@ -280,8 +283,8 @@ func (p *page) skipUnmatched(v *raftfsm.View, h *historyCursor) (wanted bool, er
 	return wanted, err
 }
 
-// seekAfter moves h to the first task that sorts after the given position. It uses binary search, because a history is ordered by finish
-// time.
+// seekAfter moves h to the first task that sorts after the given position. It uses binary search,
+// because a history is ordered by finish time.
 func (h *historyCursor) seekAfter(ctx context.Context, n node.Reader, after historyPosition) (err error) {
 	length := int(h.before - h.first)
 	h.before = h.first + uint64(sort.Search(length, func(i int) bool {

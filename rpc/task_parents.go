@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxParentResultBytes limits the results of finished parents that one command carries. Beyond it, a child receives its parent's state
-// without the result.
+// maxParentResultBytes limits the results of finished parents that one command carries. Beyond it,
+// a child receives its parent's state without the result.
 const maxParentResultBytes = 64 << 10
 
 // parentResolver looks up the outcomes of new tasks' parents in the history.
@@ -20,7 +20,8 @@ func newParentResolver(v *raftfsm.View, budget int) *parentResolver {
 	return &parentResolver{v, budget}
 }
 
-// resolve records in t the outcomes of its finished parents. It returns a refusal if a parent does not exist or can no longer complete.
+// resolve records in t the outcomes of its finished parents. It returns a refusal if a parent does
+// not exist or can no longer complete.
 func (k *parentResolver) resolve(t *task.NewTask) (refusal, err error) {
 	t.ParentsDone, t.Ended = nil, nil
 	for i, id := range t.DependsOn {
@@ -56,7 +57,8 @@ func (k *parentResolver) parent(t *task.NewTask, id task.ID, when task.EdgeWhen,
 	return nil, nil
 }
 
-// completed records a completed parent in t. It includes the result if the feature level supports that and the budget allows it.
+// completed records a completed parent in t. It includes the result if the feature level supports
+// that and the budget allows it.
 func (k *parentResolver) completed(t *task.NewTask, parent *task.Task) {
 	if k.FeatureLevel() < task.LevelFeatures || len(parent.Result) == 0 && parent.Ref == "" {
 		t.ParentsDone = append(t.ParentsDone, parent.ID)
@@ -70,8 +72,8 @@ func (k *parentResolver) completed(t *task.NewTask, parent *task.Task) {
 	t.Ended = append(t.Ended, o)
 }
 
-// importedParent looks up a parent of the imported task t, and reports whether it exists. If the parent has finished or is missing, its
-// outcome is added to t.Ended.
+// importedParent looks up a parent of the imported task t, and reports whether it exists. If the
+// parent has finished or is missing, its outcome is added to t.Ended.
 func (k *parentResolver) importedParent(t *task.NewTask, id task.ID) (there bool, err error) {
 	parent, ok, err := k.Task(id)
 	switch {

@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// planReplacement corrects a live task in a cluster below task.LevelCorrectInPlace, where a corrected copy replaces the task. It refuses
-// tasks that would lose a relationship that way.
+// planReplacement corrects a live task in a cluster below task.LevelCorrectInPlace, where a
+// corrected copy replaces the task. It refuses tasks that would lose a relationship that way.
 func (s *taskService) planReplacement(v *raftfsm.View, t *task.Task, edit *task.Correct) (correction, error) {
 	level := v.FeatureLevel()
 	atomic, dead := level >= task.LevelReplace, t.State == task.DeadLetter
@@ -39,8 +39,8 @@ func errCorrectionLevel(what string, level uint32) error {
 		"%s requires feature level %d, and the cluster is at level %d: finish upgrading all members", what, task.LevelCorrectInPlace, level)
 }
 
-// cancelReplaced cancels the replaced tasks in a cluster that has no Replace command. It runs last so that an interrupted request loses
-// no task; a worker may then run both versions.
+// cancelReplaced cancels the replaced tasks in a cluster that has no Replace command. It runs last
+// so that an interrupted request loses no task; a worker may then run both versions.
 func (s *taskService) cancelReplaced(ctx context.Context, c *change, plan []correction) error {
 	replaced := &task.Cancel{}
 	for _, t := range plan {

@@ -11,8 +11,8 @@ type retryGuard struct {
 	unfinishedOnly   bool
 }
 
-// checkCopy returns an error if the request may not enqueue a copy of the finished task t. A finished task never changes, so the check
-// cannot be outdated when the copy is applied.
+// checkCopy returns an error if the request may not enqueue a copy of the finished task t. A
+// finished task never changes, so the check cannot be outdated when the copy is applied.
 func (g retryGuard) checkCopy(t *task.Task) error {
 	switch {
 	case g.unfinishedOnly:

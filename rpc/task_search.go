@@ -25,8 +25,8 @@ const searchPageTime = 100 * time.Millisecond
 // listSearch is the cursor kind of a search in its first phase; each later phase adds one.
 const listSearch byte = 50
 
-// searchPhases are the groups of states that a search scans, in order. A text search starts with the dead letters, which are few and the
-// most likely target.
+// searchPhases are the groups of states that a search scans, in order. A text search starts with
+// the dead letters, which are few and the most likely target.
 func searchPhases(text bool) [][]task.State {
 	finished := []task.State{task.Completed, task.Cancelled}
 	if text {
@@ -133,7 +133,8 @@ func newTaskSearch(req *pb.SearchTasksRequest) (*taskSearch, error) {
 	for i := range q.phases {
 		q.phases[i] = slices.DeleteFunc(q.phases[i], func(st task.State) bool { return len(q.states) > 0 && !slices.Contains(q.states, st) })
 	}
-	// The hash omits the time range, so that a cursor stays valid for a range that is relative to now.
+	// The hash omits the time range, so that a cursor stays valid for a range that is relative to
+	// now.
 	query := queryHash(slices.Concat(q.phases...), q.queue, q.kind, text, req.GetWhere(), strconv.Itoa(len(q.phases)))
 	for q.phase = range q.phases {
 		if q.at, err = parseCursor(req.GetCursor(), listSearch+byte(q.phase), query); err == nil {

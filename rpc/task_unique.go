@@ -12,9 +12,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A command's result has no room for the end of a unique window, so a refusal reads it from the state afterwards.
+// A command's result has no room for the end of a unique window, so a refusal reads it from the
+// state afterwards.
 
-// windowEnd returns the end of the window in which holder has a key, or 0. The result of a retried request may name an earlier holder.
+// windowEnd returns the end of the window in which holder has a key, or 0. The result of a retried
+// request may name an earlier holder.
 func windowEnd(n node.Inspector, queue, key string, holder task.ID) (end task.Time) {
 	n.Machine(func(m *task.Machine) {
 		if current, until := m.KeyWindow(queue, key); current == holder {
@@ -29,7 +31,8 @@ func keyTaken(n node.Inspector, t *task.NewTask, holder task.ID) error {
 	return &fault.Task{ID: holder, Code: task.UniqueTaken, Until: windowEnd(n, t.Queue, t.UniqueKey, holder)}
 }
 
-// hideHolders removes the ID and the window of each task that holds a unique key in a queue that the caller may not see.
+// hideHolders removes the ID and the window of each task that holds a unique key in a queue that
+// the caller may not see.
 func hideHolders(p *permit.Permit, tasks []*pb.NewTask, results []*pb.EnqueueResult) {
 	for i, r := range results {
 		if !r.GetExisting() || p.Views(tasks[i].GetQueue()) {
@@ -42,7 +45,8 @@ func hideHolders(p *permit.Permit, tasks []*pb.NewTask, results []*pb.EnqueueRes
 	}
 }
 
-// keyTakenIn refuses to let the existing task id run in a queue, by default its own, because another task has its unique key there.
+// keyTakenIn refuses to let the existing task id run in a queue, by default its own, because
+// another task has its unique key there.
 func keyTakenIn(n node.Inspector, id task.ID, queue string) error {
 	var until task.Time
 	n.Machine(func(m *task.Machine) {

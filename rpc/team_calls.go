@@ -13,8 +13,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// teamCalls limits the short requests in progress of callers that are restricted to some queues. The budget for requests does not charge
-// small ones, so the goroutines of one team's requests could otherwise exhaust the member's memory.
+// teamCalls limits the short requests in progress of callers that are restricted to some queues.
+// The budget for requests does not charge small ones, so the goroutines of one team's requests
+// could otherwise exhaust the member's memory.
 type teamCalls struct {
 	// Workers have their own slots, so that a team's producers cannot keep it from finishing tasks.
 	workers, others *slots.Pool

@@ -21,8 +21,9 @@ const (
 var errRecordFlood = fault.Again(fault.New(codes.ResourceExhausted, "overloaded",
 	"this team's recent request IDs and producers fill the cluster's memory: reuse clients, or send more tasks per request"), time.Second)
 
-// teamRecords finds the teams that create most request IDs and producers. Those records belong to no quota and cannot be evicted for
-// some minutes, so a flood of them, even with tasks that are refused, would fill the memory budget of all teams.
+// teamRecords finds the teams that create most request IDs and producers. Those records belong to
+// no quota and cannot be evicted for some minutes, so a flood of them, even with tasks that are
+// refused, would fill the memory budget of all teams.
 type teamRecords struct {
 	crowded func() bool // see raftfsm.Node.CrowdedByRecords
 
@@ -31,7 +32,8 @@ type teamRecords struct {
 	total  int
 }
 
-// admit counts a request that would create a record, and refuses it if memory is short and its team floods.
+// admit counts a request that would create a record, and refuses it if memory is short and its team
+// floods.
 func (r *teamRecords) admit(team task.Team, req any) error {
 	if createsRecord(req) && r.count(team) && r.crowded() {
 		return errRecordFlood

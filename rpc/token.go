@@ -41,8 +41,8 @@ const (
 	maxCallRate    = 1_000_000
 	// rotationOverlap is how long old tokens stay valid after a rotation, by default.
 	rotationOverlap = 24 * time.Hour
-	// maxSecrets limits the valid tokens of one name. A client that reaches it rotates faster than the overlap expires, so it has probably
-	// lost a token.
+	// maxSecrets limits the valid tokens of one name. A client that reaches it rotates faster than
+	// the overlap expires, so it has probably lost a token.
 	maxSecrets = 10
 )
 
@@ -128,7 +128,8 @@ func checkCreateToken(req *pb.CreateTokenRequest) error {
 	)
 }
 
-// checkOIDCGrant refuses a grant that would be ignored, by an older member or in favor of another grant to the same subject.
+// checkOIDCGrant refuses a grant that would be ignored, by an older member or in favor of another
+// grant to the same subject.
 func (s *accessService) checkOIDCGrant(r *access.Record) error {
 	if (r.Group != "" || !r.ExpiresAt.IsZero()) && s.node.Status().FeatureLevel < task.LevelOIDCGrants {
 		return fmt.Errorf("a grant to a group, or to a subject with a TTL: %w", raftfsm.ErrLevel)

@@ -43,8 +43,8 @@ func (s *workflowService) EnqueueGraph(ctx context.Context, req *pb.EnqueueGraph
 	return out, nil
 }
 
-// proposeGraph proposes a graph. If an outside parent is no longer live, it adds the parent's outcome from the history and proposes the
-// graph again.
+// proposeGraph proposes a graph. If an outside parent is no longer live, it adds the parent's
+// outcome from the history and proposes the graph again.
 func (s *workflowService) proposeGraph(ctx context.Context, requestID string, cmd *task.EnqueueGraph) (task.Result, error) {
 	for round := 1; ; round++ {
 		results, err := node.Submit(ctx, s.node, []task.Command{node.Once(requestID, cmd)}, false)

@@ -10,8 +10,8 @@ type slab [arenaSlab]byte
 // spareSlabs holds slabs for reuse by later commits. The garbage collector may free them.
 var spareSlabs = sync.Pool{New: func() any { return new(slab) }}
 
-// arena allocates memory for the values of one transaction. bbolt references the values until the transaction ends, and then they are all
-// released at once.
+// arena allocates memory for the values of one transaction. bbolt references the values until the
+// transaction ends, and then they are all released at once.
 type arena struct {
 	slabs []*slab // the last one is being filled
 	used  int     // bytes allocated from the last slab

@@ -33,8 +33,9 @@ const (
 // bucketOf returns the name of the bucket for records of kind k.
 func bucketOf(k task.Kind) string { return fmt.Sprintf("record_%d", k) }
 
-// lastBaseKind is the last record kind whose bucket exists in every state file. The bucket of a later kind is created by the first commit
-// that writes such a record, so it may be missing, as it is in files from older versions.
+// lastBaseKind is the last record kind whose bucket exists in every state file. The bucket of a
+// later kind is created by the first commit that writes such a record, so it may be missing, as it
+// is in files from older versions.
 const lastBaseKind = task.KindUnique
 
 // dataBuckets returns the names of all buckets that a state file can have, except bucketMeta.
@@ -53,12 +54,12 @@ func bucketsUpTo(last task.Kind) []string {
 	return names
 }
 
-// statePage is the page size in bytes of a new state file. A checkpoint changes many adjacent keys, so pages larger than the system's leave
-// fewer pages to traverse, split and write.
+// statePage is the page size in bytes of a new state file. A checkpoint changes many adjacent keys,
+// so pages larger than the system's leave fewer pages to traverse, split and write.
 const statePage = 16 << 10
 
-// boltOptions returns the bbolt options for the state file and raft.db. Commits do not write the freelist. Instead, bbolt rebuilds it with
-// one traversal of the tree when it opens the file.
+// boltOptions returns the bbolt options for the state file and raft.db. Commits do not write the
+// freelist. Instead, bbolt rebuilds it with one traversal of the tree when it opens the file.
 func boltOptions(reserve int) *bbolt.Options {
 	return &bbolt.Options{
 		Timeout:         time.Second,
@@ -69,7 +70,8 @@ func boltOptions(reserve int) *bbolt.Options {
 	}
 }
 
-// unsyncedOptions returns the options for building a file that the caller syncs once, before it renames the file.
+// unsyncedOptions returns the options for building a file that the caller syncs once, before it
+// renames the file.
 func unsyncedOptions() *bbolt.Options {
 	o := boltOptions(0)
 	o.NoSync, o.NoGrowSync = true, true
@@ -120,8 +122,8 @@ func openError(path string, err error) error {
 	return fmt.Errorf("open %s: %w", path, disk.NoSpace(err))
 }
 
-// createBolt creates the file at path unless it exists. It calls build on a temporary path, syncs the result and renames it, so a crash
-// never leaves a partial file at path.
+// createBolt creates the file at path unless it exists. It calls build on a temporary path, syncs
+// the result and renames it, so a crash never leaves a partial file at path.
 func createBolt(d Dir, path string, build func(tmp string) error) error {
 	there, err := exists(path)
 	if err != nil || there {
@@ -142,8 +144,9 @@ func createBolt(d Dir, path string, build func(tmp string) error) error {
 	return disk.MoveDurably(file, path)
 }
 
-// handle is a reference-counted open state file, shared by the store and its views. The file is closed once the handle is retired and its
-// last user has released it, so replacing the state file does not wait for readers.
+// handle is a reference-counted open state file, shared by the store and its views. The file is
+// closed once the handle is retired and its last user has released it, so replacing the state file
+// does not wait for readers.
 type handle struct {
 	db     *bbolt.DB
 	closed chan struct{} // closed after db is closed
@@ -193,11 +196,12 @@ func (h *handle) close() {
 	close(h.closed)
 }
 
-// boltErrorLogger is a bbolt logger that stops the watchdog timer of a write as soon as the write fails.
+// boltErrorLogger is a bbolt logger that stops the watchdog timer of a write as soon as the write
+// fails.
 //
-// After a failed write, bbolt scans the whole file for free pages before it returns the error. The scan is slow for a large file, but is
-// not I/O that could hang. If the timer kept running, the watchdog would mistake a full disk for a hung one. The zero value is ready to
-// use.
+// After a failed write, bbolt scans the whole file for free pages before it returns the error. The
+// scan is slow for a large file, but is not I/O that could hang. If the timer kept running, the
+// watchdog would mistake a full disk for a hung one. The zero value is ready to use.
 type boltErrorLogger struct {
 	*bbolt.DefaultLogger // discards all messages; set by options
 
@@ -205,7 +209,8 @@ type boltErrorLogger struct {
 	stopped atomic.Uint64 // number of timers that Errorf has stopped
 }
 
-// Errorf stops the timer of the current write. bbolt calls it on the writing goroutine, before it rolls back.
+// Errorf stops the timer of the current write. bbolt calls it on the writing goroutine, before it
+// rolls back.
 func (e *boltErrorLogger) Errorf(string, ...any) {
 	if stop := e.stop.Swap(nil); stop != nil {
 		(*stop)()
@@ -213,8 +218,8 @@ func (e *boltErrorLogger) Errorf(string, ...any) {
 	}
 }
 
-// stopOnError arranges for stop to be called if bbolt logs an error. The caller must call end when the write returns. end also calls stop,
-// so stop must be idempotent.
+// stopOnError arranges for stop to be called if bbolt logs an error. The caller must call end when
+// the write returns. end also calls stop, so stop must be idempotent.
 func (e *boltErrorLogger) stopOnError(stop func()) (end func()) {
 	e.stop.Store(&stop)
 	return func() {

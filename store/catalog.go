@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Catalog iterates over the tasks of a View without building a state machine, so its memory use does not depend on the number of tasks. It
-// is valid until the view is closed.
+// Catalog iterates over the tasks of a View without building a state machine, so its memory use
+// does not depend on the number of tasks. It is valid until the view is closed.
 type Catalog struct {
 	view    *View
 	queues  []task.Queue // indexed by queue number, which starts at 1
@@ -68,8 +68,8 @@ func (c *Catalog) queueName(number uint32) string {
 	return ""
 }
 
-// Live calls fn for each live task in ID order, and stops at the first error. The tasks have PayloadOnDisk set instead of a payload; use
-// Hydrate to read it.
+// Live calls fn for each live task in ID order, and stops at the first error. The tasks have
+// PayloadOnDisk set instead of a payload; use Hydrate to read it.
 func (c *Catalog) Live(fn func(t *task.Task) error) error {
 	var id task.ID
 	var stored taskValue
@@ -124,8 +124,8 @@ func (c *Catalog) Hydrate(t *task.Task) (err error) {
 // catalogStep is the most finished tasks that Finished reads at a time.
 const catalogStep = 256
 
-// Finished calls fn for each task in the history, including its payload, and stops at the first error. It visits one queue at a time, and
-// each queue's tasks in the order in which they finished.
+// Finished calls fn for each task in the history, including its payload, and stops at the first
+// error. It visits one queue at a time, and each queue's tasks in the order in which they finished.
 func (c *Catalog) Finished(fn func(t *task.Task) error) error {
 	for _, q := range c.queues[1:] {
 		for from := q.History.First; from < q.History.Next; {
@@ -147,7 +147,8 @@ func (c *Catalog) Finished(fn func(t *task.Task) error) error {
 	return nil
 }
 
-// Task returns the live or finished task with the given ID, including its payload. It reports false if there is no such task.
+// Task returns the live or finished task with the given ID, including its payload. It reports false
+// if there is no such task.
 func (c *Catalog) Task(id task.ID) (task.Task, bool, error) {
 	var stored taskValue
 	found := false

@@ -24,8 +24,9 @@ type Finding struct {
 	Part  string    `json:"part"`            // a bucket, or another part of the file or state
 	Tasks []task.ID `json:"tasks,omitempty"` // the affected tasks, if known; at most 100
 	Text  string    `json:"text"`
-	// Grave means that the member's data cannot be trusted, so the member must not serve. Otherwise the damage is limited, for example to
-	// individual tasks, and reading the damaged data returns an error.
+	// Grave means that the member's data cannot be trusted, so the member must not serve. Otherwise
+	// the damage is limited, for example to individual tasks, and reading the damaged data returns
+	// an error.
 	Grave bool `json:"grave"`
 }
 
@@ -36,12 +37,14 @@ func (f Finding) String() string { return f.File + ": " + f.Part + ": " + f.Text
 type CheckOptions struct {
 	// SupportedLevel is the highest feature level to accept. Zero means task.SupportedLevel.
 	SupportedLevel uint32
-	// Most is the maximum number of findings to report. Zero means 1,000. Further findings are only counted.
+	// Most is the maximum number of findings to report. Zero means 1,000. Further findings are only
+	// counted.
 	Most int
 	// Progress is called at the start of each phase. It may be nil.
 	Progress func(phase string)
-	// Replay, if set, applies each command entry after the state file's position to the loaded state, until it returns false or an error.
-	// The error becomes a finding of the part PartReplay, except that task.ErrNewerLevel ends the check.
+	// Replay, if set, applies each command entry after the state file's position to the loaded
+	// state, until it returns false or an error. The error becomes a finding of the part
+	// PartReplay, except that task.ErrNewerLevel ends the check.
 	Replay func(m *task.Machine, entry *raft.Log) (more bool, err error)
 }
 
@@ -73,8 +76,9 @@ type check struct {
 	chunks map[uint32]span // range of the history chunks seen so far, by queue number
 	loaded *task.Machine   // nil if the state cannot be loaded
 
-	// unconfirmed is the number of index values whose last location has not been found in a chunk. If none is left after the history, the
-	// index needs no lookups, which would read every chunk again.
+	// unconfirmed is the number of index values whose last location has not been found in a chunk.
+	// If none is left after the history, the index needs no lookups, which would read every chunk
+	// again.
 	unconfirmed uint64
 	index       *cursor // over the history_id bucket; nil until the first chunk
 }
@@ -94,11 +98,12 @@ func (c *check) add(f Finding) {
 	}
 }
 
-// CheckDir verifies the files of a stopped member without changing them. It checks every page and checksum, the indexes against the tasks,
-// the state machine's invariants, the log, and that the log continues from the state file.
+// CheckDir verifies the files of a stopped member without changing them. It checks every page and
+// checksum, the indexes against the tasks, the state machine's invariants, the log, and that the
+// log continues from the state file.
 //
-// Problems with the files are returned in the report. An error means that the check could not run; for example, ErrLocked means that the
-// member is running.
+// Problems with the files are returned in the report. An error means that the check could not run;
+// for example, ErrLocked means that the member is running.
 func CheckDir(ctx context.Context, dir string, o CheckOptions) (*CheckReport, error) {
 	d := Dir(dir)
 	lock, err := lockDir(d)
@@ -188,7 +193,8 @@ func (c *check) state(file, path string) error {
 	return c.machine(file, &View{handle: h, tx: tx, position: c.Position})
 }
 
-// structural records err as a finding if it means that the file is damaged, missing or in an unknown format. It returns any other error.
+// structural records err as a finding if it means that the file is damaged, missing or in an
+// unknown format. It returns any other error.
 func (c *check) structural(file string, err error) error {
 	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrFormat) || errors.Is(err, os.ErrNotExist) {
 		c.add(Finding{File: file, Part: "structure", Text: err.Error(), Grave: true})
@@ -197,7 +203,8 @@ func (c *check) structural(file string, err error) error {
 	return err
 }
 
-// machine loads the state machine, verifies its invariants and derived data, and checks each queue against its stored history.
+// machine loads the state machine, verifies its invariants and derived data, and checks each queue
+// against its stored history.
 func (c *check) machine(file string, v *View) error {
 	l := task.NewLoader(cmp.Or(c.SupportedLevel, task.SupportedLevel))
 	var m *task.Machine
@@ -245,7 +252,8 @@ func (c *check) history(file string, q *task.Queue) {
 	}
 }
 
-// records verifies each record of a state file, and checks the history and its index against each other.
+// records verifies each record of a state file, and checks the history and its index against each
+// other.
 func (c *check) records(file string, tx *bbolt.Tx) error {
 	for _, name := range append(dataBuckets(), bucketMeta) {
 		bucket := tx.Bucket([]byte(name))
@@ -286,7 +294,8 @@ func (c *check) records(file string, tx *bbolt.Tx) error {
 	return nil
 }
 
-// verifyRecord verifies the checksums of one record. It also returns the IDs of the tasks in the record, if they can be determined.
+// verifyRecord verifies the checksums of one record. It also returns the IDs of the tasks in the
+// record, if they can be determined.
 func verifyRecord(tx *bbolt.Tx, bucket string, k, v []byte) ([]task.ID, error) {
 	switch bucket {
 	case bucketTask:
@@ -327,8 +336,8 @@ func chunkIDs(k, v []byte) (ids []task.ID) {
 	return ids
 }
 
-// verifyIndex checks that the last location in an index value refers to a chunk of the same run and to a task of the same ID group.
-// Trimming depends on this invariant; see index.go.
+// verifyIndex checks that the last location in an index value refers to a chunk of the same run and
+// to a task of the same ID group. Trimming depends on this invariant; see index.go.
 func verifyIndex(tx *bbolt.Tx, k, v []byte) error {
 	x, err := decodeIndex(k, v)
 	if err != nil {
@@ -350,7 +359,8 @@ func verifyIndex(tx *bbolt.Tx, k, v []byte) error {
 // span is the half-open range of sequence numbers that a queue's chunks cover.
 type span struct{ first, next uint64 }
 
-// chunk checks that a chunk directly follows the previous chunk of its queue, and that its tasks are indexed. It updates previous.
+// chunk checks that a chunk directly follows the previous chunk of its queue, and that its tasks
+// are indexed. It updates previous.
 func (c *check) chunk(tx *bbolt.Tx, previous *chunk, k, v []byte) ([]task.ID, error) {
 	x, err := decodeChunk(k, v)
 	if err != nil {
@@ -370,7 +380,8 @@ func (c *check) chunk(tx *bbolt.Tx, previous *chunk, k, v []byte) ([]task.ID, er
 	return c.indexed(tx, x)
 }
 
-// indexed checks that the index contains each task of x that has not been trimmed or deleted. It returns the missing tasks.
+// indexed checks that the index contains each task of x that has not been trimmed or deleted. It
+// returns the missing tasks.
 func (c *check) indexed(tx *bbolt.Tx, x chunk) ([]task.ID, error) {
 	v := &View{tx: tx}
 	mark, err := v.mark(x.queue)
@@ -413,7 +424,8 @@ func (c *check) indexed(tx *bbolt.Tx, x chunk) ([]task.ID, error) {
 // The names of the log's files in findings.
 const logFile, segmentsDir = "raft.db", "raft-log"
 
-// EntriesFile returns the name of the file or directory, within the data directory, that holds the log's entries.
+// EntriesFile returns the name of the file or directory, within the data directory, that holds the
+// log's entries.
 func (l *LogStore) EntriesFile() string {
 	if l.Kind() == LogWAL {
 		return segmentsDir
@@ -426,7 +438,8 @@ type segmentsError struct{ error }
 
 func (e segmentsError) Unwrap() error { return e.error }
 
-// log checks the log of a stopped member: its pages, each entry, and that there is no gap between the state file and the log.
+// log checks the log of a stopped member: its pages, each entry, and that there is no gap between
+// the state file and the log.
 func (c *check) log(d Dir) error {
 	c.Progress("log")
 	l, err := readLogFiles(d)
@@ -473,7 +486,8 @@ func (c *check) log(d Dir) error {
 	return c.replay(l)
 }
 
-// replay applies the entries that the member would apply at its next start, up to the first unreadable one.
+// replay applies the entries that the member would apply at its next start, up to the first
+// unreadable one.
 func (c *check) replay(l *LogStore) error {
 	var entry raft.Log
 	stale := l.getLog(c.Position.Index, &entry) == nil && entry.Term != c.Position.Term // Reconcile drops such a log
@@ -498,8 +512,9 @@ func (c *check) replay(l *LogStore) error {
 
 // readLogFiles opens the log of a stopped member read-only.
 //
-// It returns fs.ErrNotExist if there is no log, and ErrCorrupt if the files are damaged. With ErrCorrupt it may also return a LogStore that
-// holds the entries before the damage. The caller must close the files of any non-nil LogStore.
+// It returns fs.ErrNotExist if there is no log, and ErrCorrupt if the files are damaged. With
+// ErrCorrupt it may also return a LogStore that holds the entries before the damage. The caller
+// must close the files of any non-nil LogStore.
 func readLogFiles(d Dir) (*LogStore, error) {
 	l := &LogStore{dir: d, conf: map[string]struct{}{}}
 	walk := &logWalk{sizes: &l.sizes, keys: l.conf}

@@ -6,8 +6,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A chunk stores consecutive finished tasks of one queue under one key of the history bucket. The key is the queue number and the sequence
-// number of the first task. The value starts with a checksum that covers everything except the payloads, followed by:
+// A chunk stores consecutive finished tasks of one queue under one key of the history bucket. The
+// key is the queue number and the sequence number of the first task. The value starts with a
+// checksum that covers everything except the payloads, followed by:
 //
 //	run(8)       the first sequence number of the run that the chunk belongs to; see index.go
 //	count(4)
@@ -20,7 +21,8 @@ const (
 	chunkHead  = crcSize + 8 + 4
 	chunkEntry = 8 + 4 + 4 + 4
 
-	// chunkTasks and chunkBytes limit the size of a chunk. A task that is larger than chunkBytes gets its own chunk.
+	// chunkTasks and chunkBytes limit the size of a chunk. A task that is larger than chunkBytes
+	// gets its own chunk.
 	chunkTasks = 4096
 	chunkBytes = 64 << 10
 )
@@ -68,7 +70,8 @@ func decodeChunk(key, b []byte) (chunk, error) {
 	if binary.BigEndian.Uint32(b) != checksum(key, b[crcSize:len(b)-len(c.payloads)]) {
 		return bad("checksum doesn't match")
 	}
-	// A chunk from encodeChunk always passes the following checks. They prevent a panic on a crafted image with valid checksums.
+	// A chunk from encodeChunk always passes the following checks. They prevent a panic on a
+	// crafted image with valid checksums.
 	if c.run > c.first || c.first+count < c.first {
 		return bad("chunk's sequences are out of bounds")
 	}
@@ -159,7 +162,8 @@ func encodeChunk(a *arena, key []byte, run uint64, tasks []chunkTask) []byte {
 	return b
 }
 
-// withoutPayloads returns the part of a chunk's value that decodeChunk reads, or nil if the value is malformed.
+// withoutPayloads returns the part of a chunk's value that decodeChunk reads, or nil if the value
+// is malformed.
 func withoutPayloads(b []byte) []byte {
 	if len(b) < chunkHead {
 		return nil

@@ -12,18 +12,20 @@ import (
 	"github.com/rowlock/rowlock/store/wal"
 )
 
-// ErrNotEmpty means that a directory cannot be restored into or become a data directory, because it already contains other data.
+// ErrNotEmpty means that a directory cannot be restored into or become a data directory, because it
+// already contains other data.
 var ErrNotEmpty = errors.New("the directory isn't empty")
 
 // Claim is a locked data directory that an offline restore is about to fill.
 //
-// A restore writes several files, so a crash can leave it incomplete. Begin therefore writes a marker, which Finish removes. A server
-// refuses to start from a marked directory (see Unfinished), and a repeated restore overwrites it.
+// A restore writes several files, so a crash can leave it incomplete. Begin therefore writes a
+// marker, which Finish removes. A server refuses to start from a marked directory (see Unfinished),
+// and a repeated restore overwrites it.
 type Claim struct {
 	Dir  Dir
 	lock *dirLock
-	// unfinished is the cluster ID of an interrupted restore into the directory. finished is the cluster ID of a completed restore from
-	// which no member has been started.
+	// unfinished is the cluster ID of an interrupted restore into the directory. finished is the
+	// cluster ID of a completed restore from which no member has been started.
 	unfinished, finished string
 }
 
@@ -32,11 +34,13 @@ type restoringFile struct {
 	ClusterID string `json:"cluster_id"`
 }
 
-// ClaimForRestore locks data directories for a restore, creating them if necessary. The caller must close each Claim.
+// ClaimForRestore locks data directories for a restore, creating them if necessary. The caller must
+// close each Claim.
 //
-// Each directory must be empty or left over from an interrupted restore. A directory that was restored completely, but never started, is
-// accepted only if the same restore is unfinished in another of the directories. ClaimForRestore returns ErrNotEmpty for any other
-// contents, and ErrLocked if another process is using a directory.
+// Each directory must be empty or left over from an interrupted restore. A directory that was
+// restored completely, but never started, is accepted only if the same restore is unfinished in
+// another of the directories. ClaimForRestore returns ErrNotEmpty for any other contents, and
+// ErrLocked if another process is using a directory.
 func ClaimForRestore(dirs []string) (claims []*Claim, err error) {
 	defer func() {
 		if err != nil {
@@ -67,7 +71,8 @@ func claim(d Dir) (*Claim, error) {
 	if err := d.create(); err != nil {
 		return nil, err
 	}
-	// A directory that has none of Rowlock's names is refused before the lock and the tag are created in it.
+	// A directory that has none of Rowlock's names is refused before the lock and the tag are
+	// created in it.
 	if found, err := d.existingNames(); err == nil && len(found) == 0 {
 		if err := (&Claim{Dir: d}).inspect(); err != nil {
 			return nil, err
@@ -87,7 +92,8 @@ func claim(d Dir) (*Claim, error) {
 	return c, nil
 }
 
-// inspect sets c.unfinished or c.finished from the directory's contents. It returns ErrNotEmpty if a restore cannot have left them.
+// inspect sets c.unfinished or c.finished from the directory's contents. It returns ErrNotEmpty if
+// a restore cannot have left them.
 func (c *Claim) inspect() error {
 	mark, marked, err := Unfinished(string(c.Dir))
 	if err != nil {
@@ -135,7 +141,8 @@ func (c *Claim) CreateImage() (*os.File, error) {
 	return f, nil
 }
 
-// Begin durably marks the directory as being restored, and then removes the files of any earlier attempt.
+// Begin durably marks the directory as being restored, and then removes the files of any earlier
+// attempt.
 func (c *Claim) Begin(clusterID string) error {
 	b, err := json.Marshal(restoringFile{clusterID})
 	if err != nil {
@@ -155,8 +162,9 @@ func (c *Claim) Begin(clusterID string) error {
 	return disk.Sync(string(c.Dir))
 }
 
-// Fill durably moves a prepared state file into the directory and writes the member's identity. A backup does not say whether its
-// cluster required authentication, so Fill marks the directory as requiring it.
+// Fill durably moves a prepared state file into the directory and writes the member's identity. A
+// backup does not say whether its cluster required authentication, so Fill marks the directory as
+// requiring it.
 func (c *Claim) Fill(image string, id Identity) error {
 	if err := disk.Sync(image); err != nil {
 		return err
@@ -181,8 +189,8 @@ func (c *Claim) Finish() error {
 // Close removes temporary files and unlocks the directory.
 func (c *Claim) Close() error { return errors.Join(c.Dir.cleanIncoming(), c.lock.Close()) }
 
-// Unfinished reports whether dir has the marker of an interrupted restore, and returns the ID of the cluster that the restore was creating.
-// The ID is empty if the marker is damaged.
+// Unfinished reports whether dir has the marker of an interrupted restore, and returns the ID of
+// the cluster that the restore was creating. The ID is empty if the marker is damaged.
 func Unfinished(dir string) (clusterID string, marked bool, err error) {
 	b, err := os.ReadFile(Dir(dir).Restoring())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -194,7 +202,8 @@ func Unfinished(dir string) (clusterID string, marked bool, err error) {
 	return restoreCluster(b), true, nil // a damaged marker still counts
 }
 
-// restoreCluster returns the cluster ID in the marker of an unfinished restore, or "" if the text is not such a marker.
+// restoreCluster returns the cluster ID in the marker of an unfinished restore, or "" if the text
+// is not such a marker.
 func restoreCluster(marker []byte) string {
 	var f restoringFile
 	if json.Unmarshal(marker, &f) != nil {

@@ -282,8 +282,8 @@ func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, 
 				return nil, err
 			}
 		case !isBelowWatermark(next, queue, before+1):
-			// The end of a damaged chunk is unknown. No other chunk starts at or before the watermark, so
-			// this one may contain retained tasks. Keep it.
+			// The end of a damaged chunk is unknown. No other chunk starts at or before the
+			// watermark, so this one may contain retained tasks. Keep it.
 			return keys, nil
 		default:
 			// The damaged chunk is entirely below the watermark. Its index values remain, but readers
@@ -327,7 +327,8 @@ func (w *writer) trimIndex(chunk chunk) error {
 	return nil
 }
 
-// tombstonesBelow returns the keys of up to budget tombstones of a queue that are below the watermark.
+// tombstonesBelow returns the keys of up to budget tombstones of a queue that are below the
+// watermark.
 func (w *writer) tombstonesBelow(queue uint32, before uint64, budget int) [][]byte {
 	var keys [][]byte
 	start := historyKey(queue, 0)

@@ -9,16 +9,19 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// digest is an order-independent summary of a bucket: the number of records and the sum of their hashes.
+// digest is an order-independent summary of a bucket: the number of records and the sum of their
+// hashes.
 //
-// A record's own checksum cannot reveal that a record is missing, has reappeared after deletion, or is an older version. Every commit
-// therefore stores the digests of the changed buckets in the meta bucket, and opening the file compares them with the buckets' contents.
+// A record's own checksum cannot reveal that a record is missing, has reappeared after deletion, or
+// is an older version. Every commit therefore stores the digests of the changed buckets in the meta
+// bucket, and opening the file compares them with the buckets' contents.
 type digest struct {
 	count uint64
 	sum   uint64
 }
 
-// hashOf returns the contribution of one record to a digest. It hashes the key and the checksum at the start of the value.
+// hashOf returns the contribution of one record to a digest. It hashes the key and the checksum at
+// the start of the value.
 func hashOf(key, value []byte) uint64 {
 	var b [64]byte
 	return xxhash.Sum64(append(append(b[:0], key...), value[:min(crcSize, len(value))]...))
@@ -115,7 +118,8 @@ func newTable(tx *bbolt.Tx, name string) (*table, error) {
 // get is like Bucket.Get, but reuses a cursor.
 func (t *table) get(key []byte) []byte { return t.reader.get(key) }
 
-// put stores value under key. To keep the digest correct, old must be the current value as returned by get.
+// put stores value under key. To keep the digest correct, old must be the current value as returned
+// by get.
 func (t *table) put(key, old, value []byte) error {
 	t.cost.change(t.reader.bolt, t.name, key, value)
 	if old != nil {

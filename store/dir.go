@@ -228,8 +228,9 @@ func lockDir(dir Dir) (*dirLock, error) {
 func InUse(dir string) bool {
 	file, err := os.Open(Dir(dir).Lock())
 	if err != nil {
-		// Only a missing lock file shows that the directory is free. After any other error, such as a
-		// lack of file descriptors, report it as in use, so that the caller does not try to take it over.
+		// Only a missing lock file shows that the directory is free. After any other error, such as
+		// a lack of file descriptors, report it as in use, so that the caller does not try to take
+		// it over.
 		return !errors.Is(err, fs.ErrNotExist)
 	}
 

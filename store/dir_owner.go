@@ -15,8 +15,8 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// MarkOwned durably declares dir a data directory, whatever it contains. It is for a directory that the caller has just created, and fills
-// before it calls Open.
+// MarkOwned durably declares dir a data directory, whatever it contains. It is for a directory that
+// the caller has just created, and fills before it calls Open.
 func MarkOwned(dir string) error {
 	f, err := disk.OpenFile(Dir(dir).path(tagName), os.O_RDONLY|os.O_CREATE, 0o600)
 	if err != nil {
@@ -25,11 +25,11 @@ func MarkOwned(dir string) error {
 	return errors.Join(f.Close(), disk.Sync(dir))
 }
 
-// own makes d a data directory, unless it is one already. It returns ErrNotEmpty, and changes nothing, if one of Rowlock's names belongs to
-// another program.
+// own makes d a data directory, unless it is one already. It returns ErrNotEmpty, and changes
+// nothing, if one of Rowlock's names belongs to another program.
 //
-// Invariant: the tag is durable before any other name is created. It is empty, so it appears atomically, and whatever a killed first start
-// leaves behind is known to be Rowlock's.
+// Invariant: the tag is durable before any other name is created. It is empty, so it appears
+// atomically, and whatever a killed first start leaves behind is known to be Rowlock's.
 func (d Dir) own() error {
 	found, err := d.existingNames() // before the tag is read, because another process may be starting
 	if err != nil {
@@ -66,7 +66,8 @@ func (d Dir) existingNames() (found []string, err error) {
 	return append(found, asides...), err
 }
 
-// recognize reports whether Rowlock wrote a directory that has the found names but no tag, as versions before 0.6.0 did.
+// recognize reports whether Rowlock wrote a directory that has the found names but no tag, as
+// versions before 0.6.0 did.
 func (d Dir) recognize(found []string) (bool, error) {
 	_, identified, err := LoadIdentity(string(d))
 	if errors.Is(err, fs.ErrPermission) {
@@ -86,8 +87,9 @@ var (
 	leftoverPath = regexp.MustCompile(`^(\.|create\d+(/new\.db)?|image\d+)$`)
 )
 
-// hasOnlyLeftovers reports whether the found names are exactly what a first start or a restore leaves before it has written a state file:
-// the lock with a process ID, and Incoming with the unfinished state file. A lock alone could be any program's.
+// hasOnlyLeftovers reports whether the found names are exactly what a first start or a restore
+// leaves before it has written a state file: the lock with a process ID, and Incoming with the
+// unfinished state file. A lock alone could be any program's.
 func (d Dir) hasOnlyLeftovers(found []string) bool {
 	found = slices.DeleteFunc(slices.Clone(found), func(name string) bool { return name == restoringName+disk.New })
 	if !slices.Equal(found, []string{lockName, incomingName}) {

@@ -9,8 +9,9 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Epoch is the part of the log that one leader wrote, identified by its first command. Commands contain a timestamp and their proposer, so
-// no two are equal. If a copy of a data directory is run separately, it therefore starts an epoch that no other history has.
+// Epoch is the part of the log that one leader wrote, identified by its first command. Commands
+// contain a timestamp and their proposer, so no two are equal. If a copy of a data directory is run
+// separately, it therefore starts an epoch that no other history has.
 type Epoch struct {
 	Term  uint64
 	First uint64 // index of the first command, or 0 if the epochs up to and including Term are unknown
@@ -23,14 +24,17 @@ type EpochSum [16]byte
 // known reports whether the epoch's first command was recorded.
 func (e Epoch) known() bool { return e.First != 0 }
 
-// Epochs lists the epochs of a log in term order. It distinguishes histories that have the same indexes and terms, even after the entries
-// have been deleted. An Epochs value is never modified in place.
+// Epochs lists the epochs of a log in term order. It distinguishes histories that have the same
+// indexes and terms, even after the entries have been deleted. An Epochs value is never modified in
+// place.
 type Epochs []Epoch
 
-// maxEpochs is the maximum number of epochs kept in memory and in the state file. Each takes 32 bytes.
+// maxEpochs is the maximum number of epochs kept in memory and in the state file. Each takes 32
+// bytes.
 const maxEpochs = 512
 
-// Pass returns the epochs after the next command of the log. The first command of a term starts a new epoch.
+// Pass returns the epochs after the next command of the log. The first command of a term starts a
+// new epoch.
 func (e Epochs) Pass(index, term uint64, data []byte) Epochs {
 	if n := len(e); n > 0 && e[n-1].Term >= term {
 		return e
@@ -72,7 +76,8 @@ const (
 	Foreign
 )
 
-// Judge determines whether the entry with the given index and epoch belongs to the history e, which has been applied up to index applied.
+// Judge determines whether the entry with the given index and epoch belongs to the history e, which
+// has been applied up to index applied.
 func (e Epochs) Judge(index uint64, of Epoch, applied uint64) Kinship {
 	if !of.known() {
 		return Unknown
@@ -121,8 +126,8 @@ func putEpochs(meta *bbolt.Bucket, a *arena, e Epochs) error {
 	return meta.Put(keyEpochs, b)
 }
 
-// readEpochs reads the epochs up to position p. If p has a later term than the stored epochs, as when a version without epochs has applied
-// entries, it appends an unknown epoch.
+// readEpochs reads the epochs up to position p. If p has a later term than the stored epochs, as
+// when a version without epochs has applied entries, it appends an unknown epoch.
 func readEpochs(meta *bbolt.Bucket, p Position) (e Epochs, err error) {
 	if b := meta.Get(keyEpochs); b != nil {
 		v, err := unframe(bucketMeta, keyEpochs, b)

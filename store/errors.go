@@ -13,9 +13,11 @@ import (
 var (
 	// ErrLocked means that another process is using the data directory.
 	ErrLocked = nodeerror.ErrLocked
-	// ErrCorrupt means that data on disk differs from what was written. The error message gives the location.
+	// ErrCorrupt means that data on disk differs from what was written. The error message gives the
+	// location.
 	ErrCorrupt = pages.ErrCorrupt
-	// ErrNoSpace means that the disk is full. Nothing was changed, and the call can be retried when space is available.
+	// ErrNoSpace means that the disk is full. Nothing was changed, and the call can be retried when
+	// space is available.
 	ErrNoSpace = disk.ErrNoSpace
 	// ErrNotFound means that the requested payload, result or journal value does not exist.
 	ErrNotFound = errors.New("not found")
@@ -30,10 +32,11 @@ func corrupt(bucket string, key []byte, what string) error {
 	return fmt.Errorf("%w: bucket %s, key %x: %s", ErrCorrupt, bucket, key, what)
 }
 
-// guard calls fn, which accesses bbolt's pages, and converts a panic or memory fault into ErrCorrupt. Those occur when a page is damaged or
-// the mapped file has been truncated.
+// guard calls fn, which accesses bbolt's pages, and converts a panic or memory fault into
+// ErrCorrupt. Those occur when a page is damaged or the mapped file has been truncated.
 //
-// fn must run code from outside this package through callback, or a bug in that code would be reported as corruption.
+// fn must run code from outside this package through callback, or a bug in that code would be
+// reported as corruption.
 func guard(fn func() error) (err error) {
 	old := debug.SetPanicOnFault(true)
 	defer func() {
@@ -52,8 +55,8 @@ func guard(fn func() error) (err error) {
 // callbackPanic carries the value of a panic in the caller's code through guard.
 type callbackPanic struct{ value any }
 
-// callback runs the caller's code within guard, which then passes its panics on. A memory fault is still corruption, because that code reads
-// the mapped file.
+// callback runs the caller's code within guard, which then passes its panics on. A memory fault is
+// still corruption, because that code reads the mapped file.
 func callback(fn func() bool) bool {
 	defer func() {
 		switch r := recover().(type) {

@@ -8,7 +8,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// mark returns the queue's watermark as of the view's commit. The state machine's watermark may be higher.
+// mark returns the queue's watermark as of the view's commit. The state machine's watermark may be
+// higher.
 func (v *View) mark(queue uint32) (uint64, error) {
 	key := watermarkKey(queue)
 	b := v.tx.Bucket([]byte(bucketHistoryMark)).Get(key[:])
@@ -18,9 +19,9 @@ func (v *View) mark(queue uint32) (uint64, error) {
 	return decodeWatermark(key[:], b)
 }
 
-// Finished returns a task from the history, including its payload. It reports false if the task is absent or below the stored watermark,
-// even if its data is still on disk. The state machine's watermark may be higher, so the caller must also compare it with the task's
-// HistorySequence.
+// Finished returns a task from the history, including its payload. It reports false if the task is
+// absent or below the stored watermark, even if its data is still on disk. The state machine's
+// watermark may be higher, so the caller must also compare it with the task's HistorySequence.
 func (v *View) Finished(id task.ID) (task.Task, bool, error) {
 	found, err := v.storedByID(id)
 	if err != nil || len(found) == 0 {
@@ -30,14 +31,14 @@ func (v *View) Finished(id task.ID) (task.Task, bool, error) {
 	return t, err == nil, err
 }
 
-// FinishedFrom returns up to limit tasks of a queue's history, including their payloads, oldest first and starting at sequence. It
-// returns fewer once they take task.ReadBytes.
+// FinishedFrom returns up to limit tasks of a queue's history, including their payloads, oldest
+// first and starting at sequence. It returns fewer once they take task.ReadBytes.
 func (v *View) FinishedFrom(queue uint32, sequence uint64, limit int) ([]task.Task, error) {
 	return decodeStored(v.storedFrom(queue, sequence, &quota{limit, task.ReadBytes}))
 }
 
-// FinishedBefore returns up to limit tasks of a queue's history with sequence numbers in [from, before), including their payloads, newest
-// first. It returns fewer once they take task.ReadBytes.
+// FinishedBefore returns up to limit tasks of a queue's history with sequence numbers in [from,
+// before), including their payloads, newest first. It returns fewer once they take task.ReadBytes.
 func (v *View) FinishedBefore(queue uint32, before, from uint64, limit int) ([]task.Task, error) {
 	return decodeStored(v.storedBefore(queue, before, from, &quota{limit, task.ReadBytes}))
 }
@@ -149,7 +150,8 @@ func (v *View) storedBefore(queue uint32, before, from uint64, q *quota) (found 
 	return found, err
 }
 
-// stored is a copy of an encoded finished task. It owns its memory, so decoding it needs neither an open view nor guard.
+// stored is a copy of an encoded finished task. It owns its memory, so decoding it needs neither an
+// open view nor guard.
 type stored struct {
 	id              task.ID
 	queue           uint32
@@ -157,7 +159,8 @@ type stored struct {
 	record, payload []byte
 }
 
-// appendStored appends the task of c with the given sequence number to found, unless the task was deleted.
+// appendStored appends the task of c with the given sequence number to found, unless the task was
+// deleted.
 func (v *View) appendStored(found []stored, c chunk, sequence uint64) ([]stored, error) {
 	gone, err := v.deleted(c.queue, sequence)
 	if gone || err != nil {

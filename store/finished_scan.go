@@ -23,7 +23,8 @@ type Prefilter struct {
 	Payload Sieve
 }
 
-// Sieve reports whether a finished task is worth decoding. Its arguments are valid during the call only.
+// Sieve reports whether a finished task is worth decoding. Its arguments are valid during the call
+// only.
 type Sieve func(record, payload []byte) bool
 
 // Empty reports whether the prefilter rejects nothing.
@@ -55,7 +56,8 @@ func (v *View) Walk(p Pass, look func(*Encoded) (more bool, err error)) error {
 	})
 }
 
-// walkChunk calls look for the tasks of e.chunk that belong to the pass. It reports whether to continue.
+// walkChunk calls look for the tasks of e.chunk that belong to the pass. It reports whether to
+// continue.
 func (v *View) walkChunk(p *Pass, e *Encoded, look func(*Encoded) (bool, error)) (more bool, err error) {
 	from := max(p.From, e.chunk.first)
 	before := min(p.Before, e.chunk.last()+1)
@@ -202,13 +204,15 @@ func (v *View) SiftFinished(queue uint32, from, before uint64, passes Sieve) ([]
 	return tasks, err
 }
 
-// PassFinished calls look with the headline of each task of a queue's history with a sequence number in [from, before), until look returns
-// false. It visits the oldest task first, or the newest if backwards is true.
+// PassFinished calls look with the headline of each task of a queue's history with a sequence
+// number in [from, before), until look returns false. It visits the oldest task first, or the
+// newest if backwards is true.
 func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, look func(sequence uint64, h task.Headline) (more bool)) error {
 	return v.PassEncoded(queue, from, before, backwards, func(sequence uint64, t task.EncodedTask) bool { return look(sequence, t.Headline) })
 }
 
-// PassEncoded is like PassFinished, but also passes each task's stored bytes. The payload is neither verified nor read ahead.
+// PassEncoded is like PassFinished, but also passes each task's stored bytes. The payload is
+// neither verified nor read ahead.
 func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, look func(uint64, task.EncodedTask) bool) error {
 	pass := Pass{Queue: queue, From: from, Before: before, Backwards: backwards}
 	return v.Walk(pass, func(e *Encoded) (bool, error) {

@@ -10,7 +10,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // crcSize is the size of the checksum that precedes each value.
 const crcSize = 4
 
-// checksum returns the CRC-32C of key and value. Including the key detects a value that appears under the wrong key.
+// checksum returns the CRC-32C of key and value. Including the key detects a value that appears
+// under the wrong key.
 func checksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Update(0, castagnoli, key), castagnoli, value)
 }

@@ -9,19 +9,23 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// garbage lists keys that are in the state file but are not part of its state. It lets a checkpoint take several transactions, although
-// the state changes in only one of them:
+// garbage lists keys that are in the state file but are not part of its state. It lets a checkpoint
+// take several transactions, although the state changes in only one of them:
 //
-//  1. Earlier transactions write new keys, such as history chunks and payloads, and list them as garbage.
-//  2. The deciding transaction writes the rest and the position. It replaces the list with the keys that it is too large to delete.
+//  1. Earlier transactions write new keys, such as history chunks and payloads, and list them as
+//     garbage.
+//  2. The deciding transaction writes the rest and the position. It replaces the list with the keys
+//     that it is too large to delete.
 //  3. Later transactions delete those keys, and then the list.
 //
-// After a crash, deleting the listed keys leaves exactly the old or the new checkpoint. Loading and checking skip them.
+// After a crash, deleting the listed keys leaves exactly the old or the new checkpoint. Loading and
+// checking skip them.
 type garbage []bucketKey
 
 type bucketKey struct{ bucket, key string }
 
-// formatGarbage is the format of a file with a garbage list. Versions that would mistake the garbage for state refuse such a file.
+// formatGarbage is the format of a file with a garbage list. Versions that would mistake the
+// garbage for state refuse such a file.
 const formatGarbage = 2
 
 // keyGarbage is the key of the list in the meta bucket.
@@ -94,8 +98,9 @@ func garbageIn(tx *bbolt.Tx, bucket string) (func(key []byte) bool, error) {
 	return func(key []byte) bool { return keys[string(key)] }, err
 }
 
-// stage writes a key that the previous checkpoint does not have. If the transaction is then full, stage lists all staged keys as garbage,
-// commits, and begins another transaction. That invalidates the writer's tables and all values that were read from them.
+// stage writes a key that the previous checkpoint does not have. If the transaction is then full,
+// stage lists all staged keys as garbage, commits, and begins another transaction. That invalidates
+// the writer's tables and all values that were read from them.
 //
 // Invariant: a checkpoint makes all its calls of stage before any other change.
 func (w *writer) stage(t *table, key, value []byte) error {
@@ -122,10 +127,12 @@ func (w *writer) discard(t *table, key, old []byte) error {
 	return t.remove(key, old)
 }
 
-// sweepStep is the most keys that sweep deletes per transaction. Until the commit, cursors have to step over each emptied page.
+// sweepStep is the most keys that sweep deletes per transaction. Until the commit, cursors have to
+// step over each emptied page.
 const sweepStep = 1024
 
-// sweep deletes the file's garbage and then its list. It goes backwards, so that readers never see a gap between staged history chunks.
+// sweep deletes the file's garbage and then its list. It goes backwards, so that readers never see
+// a gap between staged history chunks.
 func (w *writer) sweep() error {
 	g, err := readGarbage(w.tx)
 	if err != nil || len(g) == 0 {
@@ -167,8 +174,8 @@ func (w *writer) next() error {
 	return w.begin(db)
 }
 
-// dropGarbage deletes the garbage from a salvaged file, so that a repair does not report it as lost data. If the list is damaged, the
-// repair's later steps quarantine the garbage instead.
+// dropGarbage deletes the garbage from a salvaged file, so that a repair does not report it as lost
+// data. If the list is damaged, the repair's later steps quarantine the garbage instead.
 func (r *repair) dropGarbage(tx *bbolt.Tx) error {
 	g, err := readGarbage(tx)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"os"
 )
 
-// Identity identifies the member that owns a data directory. A wiped directory gets a new incarnation, which makes it a new member.
+// Identity identifies the member that owns a data directory. A wiped directory gets a new
+// incarnation, which makes it a new member.
 type Identity struct {
 	NodeID      string `json:"node_id"`
 	Incarnation string `json:"incarnation"`
@@ -26,7 +27,8 @@ type identityFile struct {
 	Checksum string `json:"checksum,omitempty"` // absent in files from older versions
 }
 
-// checksum returns the checksum of id. Without it, a damaged ID would look like the valid identity of another member.
+// checksum returns the checksum of id. Without it, a damaged ID would look like the valid identity
+// of another member.
 func (id Identity) checksum() string {
 	text := fmt.Sprintf("%q %q %q %t", id.NodeID, id.Incarnation, id.ClusterID, id.Standby)
 	return fmt.Sprintf("%08x", checksum(nil, []byte(text)))
@@ -59,7 +61,8 @@ func LoadIdentity(dir string) (Identity, bool, error) {
 	return id, true, nil
 }
 
-// SaveIdentity durably writes the identity in dir. The caller must hold the directory's lock, for example through an open Store.
+// SaveIdentity durably writes the identity in dir. The caller must hold the directory's lock, for
+// example through an open Store.
 func SaveIdentity(dir string, id Identity) error {
 	b, err := encodeIdentity(id)
 	if err != nil {

@@ -19,7 +19,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// CreateImage creates an empty temporary file in the data directory, to hold an image. Open removes any such files that remain.
+// CreateImage creates an empty temporary file in the data directory, to hold an image. Open removes
+// any such files that remain.
 func (s *Store) CreateImage() (*os.File, error) {
 	f, err := disk.CreateTemp(s.dir.Incoming(), "image")
 	if err != nil {
@@ -28,7 +29,8 @@ func (s *Store) CreateImage() (*os.File, error) {
 	return f, nil
 }
 
-// PrepareImage verifies every page and checksum of a received image, syncs it, and returns its position. It does not modify the file.
+// PrepareImage verifies every page and checksum of a received image, syncs it, and returns its
+// position. It does not modify the file.
 func PrepareImage(path string) (Position, error) {
 	db, pos, err := openState(path, &bbolt.Options{ReadOnly: true, Timeout: boltOptions(0).Timeout})
 	if err != nil {
@@ -101,11 +103,13 @@ func verifyChunk(k, b []byte) error {
 	return nil
 }
 
-// Replace atomically replaces the state file with the prepared image at path. A crash leaves either the complete old state or the complete
-// new one. Open views of the old state remain valid, and keep its file open until they are closed.
+// Replace atomically replaces the state file with the prepared image at path. A crash leaves either
+// the complete old state or the complete new one. Open views of the old state remain valid, and
+// keep its file open until they are closed.
 //
-// An error before the rename leaves the store unchanged. If the directory cannot be synced after the rename, it is unknown which file would
-// survive a crash. All later commits then fail, and the process must exit.
+// An error before the rename leaves the store unchanged. If the directory cannot be synced after
+// the rename, it is unknown which file would survive a crash. All later commits then fail, and the
+// process must exit.
 func (s *Store) Replace(path string) error {
 	s.commit.Lock()
 	defer s.commit.Unlock()
@@ -148,8 +152,9 @@ func imageName(sum [sha256.Size]byte) string { return hex.EncodeToString(sum[:])
 
 var imageNames = regexp.MustCompile(`^[0-9a-f]{64}\.db$`)
 
-// ReceiveImage copies a state file with a known size and digest into a file from CreateImage, and syncs it. It removes the file after an
-// error. It returns ErrCorrupt if the size or digest does not match, and ErrNoSpace if the disk is full.
+// ReceiveImage copies a state file with a known size and digest into a file from CreateImage, and
+// syncs it. It removes the file after an error. It returns ErrCorrupt if the size or digest does
+// not match, and ErrNoSpace if the disk is full.
 func (s *Store) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader) (path string, err error) {
 	f, err := s.CreateImage()
 	if err != nil {
@@ -177,8 +182,8 @@ func (s *Store) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader)
 	return f.Name(), nil
 }
 
-// AdoptImage stages a file from CreateImage by moving it to Dir.Images, where it survives a restart. The file must already be synced and
-// have the digest sum.
+// AdoptImage stages a file from CreateImage by moving it to Dir.Images, where it survives a
+// restart. The file must already be synced and have the digest sum.
 func (s *Store) AdoptImage(sum [sha256.Size]byte, path string) error {
 	if err := disk.MkdirAll(s.dir.Images()); err != nil {
 		return fmt.Errorf("keep image: %w", disk.NoSpace(err))
@@ -199,7 +204,8 @@ func (s *Store) KeptImage(sum [sha256.Size]byte) (string, error) {
 	return path, err
 }
 
-// DropImages removes all staged images. The caller must ensure that no unapplied log entry refers to one.
+// DropImages removes all staged images. The caller must ensure that no unapplied log entry refers
+// to one.
 func (s *Store) DropImages() error {
 	removed, err := disk.RemoveNamed(s.dir.Images(), func(e fs.DirEntry) bool { return imageNames.MatchString(e.Name()) })
 	if err != nil && !errors.Is(err, syscall.ENOTDIR) {

@@ -10,18 +10,20 @@ import (
 
 // The history_id bucket is an index from task IDs to locations in the history.
 //
-// A run is the sequence of tasks that one checkpoint adds to the history of one queue. A group is a set of IDs that differ only in their
-// low ten bits. Each index value lists the tasks of one group in one run. IDs are assigned in order and tasks finish in roughly that order,
-// so even a large run needs few values.
+// A run is the sequence of tasks that one checkpoint adds to the history of one queue. A group is a
+// set of IDs that differ only in their low ten bits. Each index value lists the tasks of one group
+// in one run. IDs are assigned in order and tasks finish in roughly that order, so even a large run
+// needs few values.
 //
-// The key is the group, the queue number and the run's first sequence number. A task's distance is its sequence number minus the run's
-// first. The value is a checksum followed by:
+// The key is the group, the queue number and the run's first sequence number. A task's distance is
+// its sequence number minus the run's first. The value is a checksum followed by:
 //
 //	largest distance(4)
 //	for each task, by ascending ID: low bits of the ID(2), distance(4)
 //
-// Invariant: the chunk that holds the task at the largest distance records the same run and contains an ID of the group. Trimming that
-// chunk can therefore compute the key and delete the value.
+// Invariant: the chunk that holds the task at the largest distance records the same run and
+// contains an ID of the group. Trimming that chunk can therefore compute the key and delete the
+// value.
 const (
 	groupBits  = 10
 	indexHead  = crcSize + 4
@@ -53,8 +55,8 @@ func sortLocations(p []location) {
 	})
 }
 
-// latestLocations reduces sorted locations to the newest one for each task in a run. A task has several if it finished, was deleted and
-// imported, and finished again between two checkpoints.
+// latestLocations reduces sorted locations to the newest one for each task in a run. A task has
+// several if it finished, was deleted and imported, and finished again between two checkpoints.
 func latestLocations(p []location) []location {
 	return slices.CompactFunc(p, func(a, b location) bool { return a.id == b.id && sameIndexKey(a, b) })
 }

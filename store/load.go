@@ -8,8 +8,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Load builds the state machine from the state file. Payloads stay on disk and are verified when they are read. Load returns
-// task.ErrNewerLevel if the state has an unsupported feature level.
+// Load builds the state machine from the state file. Payloads stay on disk and are verified when
+// they are read. Load returns task.ErrNewerLevel if the state has an unsupported feature level.
 func (s *Store) Load() (*task.Machine, Position, error) {
 	v, err := s.View()
 	if err != nil {
@@ -23,8 +23,9 @@ func (s *Store) Load() (*task.Machine, Position, error) {
 	return m, v.position, nil
 }
 
-// Machine builds the state machine from the view. Payloads stay on disk and are verified when they are read. Machine returns
-// task.ErrNewerLevel if the state's feature level is higher than supported.
+// Machine builds the state machine from the view. Payloads stay on disk and are verified when they
+// are read. Machine returns task.ErrNewerLevel if the state's feature level is higher than
+// supported.
 func (v *View) Machine(supported uint32) (*task.Machine, error) {
 	l := task.NewLoader(supported)
 	if err := v.load(l); err != nil {
@@ -33,7 +34,8 @@ func (v *View) Machine(supported uint32) (*task.Machine, error) {
 	return l.Machine()
 }
 
-// loader receives the records of a state file. task.Loader implements it. The slices are valid only during each call.
+// loader receives the records of a state file. task.Loader implements it. The slices are valid only
+// during each call.
 type loader interface {
 	Record(k task.Kind, key, value []byte) error
 	Task(t *task.LoadedTask) error
@@ -60,12 +62,14 @@ func (v *View) load(l loader) error {
 }
 
 const (
-	// loadBatch is the number of tasks per decoded batch. loadAhead is the number of batches that can wait for the loader.
+	// loadBatch is the number of tasks per decoded batch. loadAhead is the number of batches that
+	// can wait for the loader.
 	loadBatch = 512
 	loadAhead = 4
 )
 
-// loadTasks passes the live tasks to l. A separate goroutine reads, verifies and decodes them ahead of the loader.
+// loadTasks passes the live tasks to l. A separate goroutine reads, verifies and decodes them ahead
+// of the loader.
 func (v *View) loadTasks(l loader) error {
 	decoded, spare := make(chan []task.LoadedTask, loadAhead), make(chan []task.LoadedTask, loadAhead+2)
 	for range cap(spare) {
@@ -122,8 +126,9 @@ func (v *View) decodeTasks(to chan<- []task.LoadedTask, spare <-chan []task.Load
 	return err
 }
 
-// each iterates over a bucket in key order, without its garbage. For each record it calls decode under guard, and then take outside guard,
-// so that a panic in the caller's code is not reported as corruption.
+// each iterates over a bucket in key order, without its garbage. For each record it calls decode
+// under guard, and then take outside guard, so that a panic in the caller's code is not reported as
+// corruption.
 func (v *View) each(bucket string, decode func(k, value []byte) error, take func() error) error {
 	var c *cursor
 	var k, value []byte

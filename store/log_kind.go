@@ -15,13 +15,15 @@ import (
 	"github.com/rowlock/rowlock/store/wal"
 )
 
-// LogKind selects where a log stores its entries. raft.db always holds the terms and votes, and records which kind the log is.
+// LogKind selects where a log stores its entries. raft.db always holds the terms and votes, and
+// records which kind the log is.
 type LogKind string
 
 const (
 	// LogBolt stores entries in raft.db. Each write takes two fsyncs and rewrites pages.
 	LogBolt LogKind = "bolt"
-	// LogWAL stores entries in append-only segments in the raft-log directory. Each write takes one fsync. See package wal.
+	// LogWAL stores entries in append-only segments in the raft-log directory. Each write takes one
+	// fsync. See package wal.
 	LogWAL LogKind = "wal"
 
 	// DefaultLogKind is the kind of a new log if Options.LogKind is empty.
@@ -39,8 +41,8 @@ func (l *LogStore) Kind() LogKind {
 	return LogBolt
 }
 
-// HasLog reports whether a data directory has a log. It returns ErrCorrupt if segments contain entries but raft.db, which holds the votes,
-// is missing.
+// HasLog reports whether a data directory has a log. It returns ErrCorrupt if segments contain
+// entries but raft.db, which holds the votes, is missing.
 func HasLog(dir string) (bool, error) {
 	d := Dir(dir)
 	there, err := exists(d.Log())
@@ -60,8 +62,8 @@ func HasLog(dir string) (bool, error) {
 	return false, err
 }
 
-// createLog creates an empty log unless one exists. It creates raft.db last, because that file makes the segments part of a log. Empty
-// segments left by a crash are replaced by the next call.
+// createLog creates an empty log unless one exists. It creates raft.db last, because that file
+// makes the segments part of a log. Empty segments left by a crash are replaced by the next call.
 func createLog(d Dir, kind LogKind) error {
 	there, err := HasLog(string(d))
 	if err != nil || there {
@@ -77,7 +79,8 @@ func createLog(d Dir, kind LogKind) error {
 	})
 }
 
-// buildLog creates a raft.db file of the given kind at path, without syncing it. If fill is not nil, it writes the contents.
+// buildLog creates a raft.db file of the given kind at path, without syncing it. If fill is not
+// nil, it writes the contents.
 func buildLog(path string, kind LogKind, fill func(*raftboltdb.BoltStore) error) error {
 	b, err := raftboltdb.New(raftboltdb.Options{Path: path, NoSync: true, BoltOptions: unsyncedOptions()})
 	if err != nil {
@@ -100,8 +103,9 @@ func buildLog(path string, kind LogKind, fill func(*raftboltdb.BoltStore) error)
 	return errors.Join(err, db.Close())
 }
 
-// placeSegments builds segments in tmp and moves them into the data directory once they are complete and durable. It replaces any existing
-// segments, so raft.db must not refer to them. fill may be nil.
+// placeSegments builds segments in tmp and moves them into the data directory once they are
+// complete and durable. It replaces any existing segments, so raft.db must not refer to them. fill
+// may be nil.
 func placeSegments(d Dir, tmp string, fill func(*wal.Log) error) error {
 	path := filepath.Join(tmp, filepath.Base(d.Segments()))
 	w, err := wal.Create(path)
@@ -120,11 +124,12 @@ func placeSegments(d Dir, tmp string, fill func(*wal.Log) error) error {
 	return wal.Move(path, d.Segments())
 }
 
-// convert closes l, converts the log to the kind in its options, and returns the reopened log. If the disk has no space for the copy, the
-// log keeps its current kind.
+// convert closes l, converts the log to the kind in its options, and returns the reopened log. If
+// the disk has no space for the copy, the log keeps its current kind.
 //
-// A crash leaves either the old log or the converted one. The rename of raft.db is the commit point: new segments are durable before it,
-// and old segments are removed only after it, by openLog.
+// A crash leaves either the old log or the converted one. The rename of raft.db is the commit
+// point: new segments are durable before it, and old segments are removed only after it, by
+// openLog.
 func (l *LogStore) convert() (*LogStore, error) {
 	o := l.options
 	from := l.Kind()

@@ -12,8 +12,9 @@ import (
 	"github.com/rowlock/rowlock/store/wal"
 )
 
-// bucketElsewhere is an empty bucket that marks a raft.db file whose entries are in segments. A version that does not support segments
-// would otherwise see an empty log. Such versions reject unknown buckets and print their names, so the name is a message to the operator.
+// bucketElsewhere is an empty bucket that marks a raft.db file whose entries are in segments. A
+// version that does not support segments would otherwise see an empty log. Such versions reject
+// unknown buckets and print their names, so the name is a message to the operator.
 const bucketElsewhere = "its entries are in the directory raft-log: start a newer version of rowlock"
 
 // openSegments opens the segments with open and loads the sizes of their entries.
@@ -43,7 +44,8 @@ func (l *LogStore) storeRecords(logs []*raft.Log) error {
 	return l.segments.Append(logs[0].Index, len(logs), func(i int, b []byte) []byte { return appendRecord(b, logs[i]) })
 }
 
-// deleteRecords deletes the entries in [from, to] from the segments. The range must be a prefix or suffix of the log.
+// deleteRecords deletes the entries in [from, to] from the segments. The range must be a prefix or
+// suffix of the log.
 func (l *LogStore) deleteRecords(from, to uint64) error {
 	first, last := l.segments.First(), l.segments.Last()
 	switch {
@@ -70,8 +72,9 @@ func (l *LogStore) getRecord(index uint64, log *raft.Log) error {
 	return decodeRecord(index, b, log)
 }
 
-// recordHead is the size of the fields that precede an entry's extensions and data in a segment: the term, the type, AppendedAt in seconds
-// and nanoseconds, and the size of the extensions. Integers are big-endian.
+// recordHead is the size of the fields that precede an entry's extensions and data in a segment:
+// the term, the type, AppendedAt in seconds and nanoseconds, and the size of the extensions.
+// Integers are big-endian.
 const recordHead = 8 + 1 + 8 + 4 + 4
 
 func appendRecord(b []byte, log *raft.Log) []byte {
@@ -101,7 +104,8 @@ func decodeRecord(index uint64, b []byte, log *raft.Log) error {
 	return nil
 }
 
-// Seal separates the log's current entries from later ones. Once they are deleted, Vacuum leaves none of their bytes in any file.
+// Seal separates the log's current entries from later ones. Once they are deleted, Vacuum leaves
+// none of their bytes in any file.
 func (l *LogStore) Seal() error {
 	if l.segments == nil { // a vacuum of raft.db copies only the remaining entries
 		return nil
@@ -109,7 +113,8 @@ func (l *LogStore) Seal() error {
 	return l.change("vacuum", l.segments.Seal)
 }
 
-// trimSegments implements Vacuum for LogWAL. Segments need no compaction, so it only removes the files that hold no entries.
+// trimSegments implements Vacuum for LogWAL. Segments need no compaction, so it only removes the
+// files that hold no entries.
 func (l *LogStore) trimSegments() (VacuumResult, error) {
 	start := l.options.Now()
 	before := int64(l.FileBytes())

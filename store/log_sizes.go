@@ -6,9 +6,11 @@ import (
 	"sync"
 )
 
-// logSizes tracks the size of the log as a running total per entry. It uses 8 bytes of memory per entry.
+// logSizes tracks the size of the log as a running total per entry. It uses 8 bytes of memory per
+// entry.
 //
-// Invariant: the entries are consecutive. Entry first starts at offset base, and entry first+i ends at ends[i].
+// Invariant: the entries are consecutive. Entry first starts at offset base, and entry first+i ends
+// at ends[i].
 type logSizes struct {
 	mu      sync.Mutex // guards the fields below
 	first   uint64
@@ -19,8 +21,8 @@ type logSizes struct {
 	pieces uint64 // number of pieces of the last entry that load has seen
 }
 
-// load adds a piece found in raft.db. Pieces must arrive in index order. It returns ErrCorrupt for a gap, but missing pieces at the end of
-// an entry are detected only when the entry is read.
+// load adds a piece found in raft.db. Pieces must arrive in index order. It returns ErrCorrupt for
+// a gap, but missing pieces at the end of an entry are detected only when the entry is read.
 func (s *logSizes) load(index, piece, size uint64) error {
 	next := s.first + uint64(len(s.ends))
 	switch {
@@ -36,7 +38,8 @@ func (s *logSizes) load(index, piece, size uint64) error {
 	return fmt.Errorf("%w: raft log: data is missing before piece %d of entry %d", ErrCorrupt, piece, index)
 }
 
-// set records the size of a written entry, and discards the sizes previously recorded at or after its index.
+// set records the size of a written entry, and discards the sizes previously recorded at or after
+// its index.
 func (s *logSizes) set(index, size uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -67,7 +70,8 @@ func (s *logSizes) end() uint64 {
 	return s.ends[len(s.ends)-1]
 }
 
-// delete removes the entries in [from, to]. The range must be a prefix or suffix of the log, which is all that Raft deletes.
+// delete removes the entries in [from, to]. The range must be a prefix or suffix of the log, which
+// is all that Raft deletes.
 func (s *logSizes) delete(from, to uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,7 +85,8 @@ func (s *logSizes) delete(from, to uint64) {
 		s.base = s.ends[n-1]
 		s.ends = s.ends[n:]
 		s.first = to + 1
-		// Copy only when most of the array is unused, because the log can have millions of entries and each call deletes few.
+		// Copy only when most of the array is unused, because the log can have millions of entries
+		// and each call deletes few.
 		s.dropped += int(n)
 		if s.dropped > len(s.ends) {
 			s.ends, s.dropped = append(make([]uint64, 0, len(s.ends)+1024), s.ends...), 0
@@ -98,7 +103,8 @@ func (l *LogStore) Bytes() uint64 {
 	return l.sizes.end() - l.sizes.base
 }
 
-// FileBytes returns the size of the log's files, including free space. Files that cannot be read count as 0.
+// FileBytes returns the size of the log's files, including free space. Files that cannot be read
+// count as 0.
 func (l *LogStore) FileBytes() uint64 {
 	n := uint64(fileSize(l.dir.Log()))
 	if l.segments != nil {
@@ -127,8 +133,9 @@ func (l *LogStore) Entries() int {
 	return len(l.sizes.ends)
 }
 
-// KeepFrom returns the first index of the longest suffix of the log that fits in the given number of bytes. Deleting the earlier entries
-// limits the log to that size. It returns the last index plus one if not even the last entry fits, and 0 if the log is empty.
+// KeepFrom returns the first index of the longest suffix of the log that fits in the given number
+// of bytes. Deleting the earlier entries limits the log to that size. It returns the last index
+// plus one if not even the last entry fits, and 0 if the log is empty.
 func (l *LogStore) KeepFrom(bytes uint64) uint64 {
 	s := &l.sizes
 	s.mu.Lock()

@@ -15,13 +15,14 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// Vacuum returns the log's unused space to the file system. With LogWAL, it removes the files that hold no entries. With LogBolt, it
-// replaces raft.db with a copy that has no free pages. Writes continue during the copy, and are blocked only while the last few entries are
-// copied.
+// Vacuum returns the log's unused space to the file system. With LogWAL, it removes the files that
+// hold no entries. With LogBolt, it replaces raft.db with a copy that has no free pages. Writes
+// continue during the copy, and are blocked only while the last few entries are copied.
 //
-// A crash leaves either the complete old file or the complete new one. After ErrNoSpace, ErrVacuumRuns, ErrVacuumBehind, ErrCorrupt,
-// ErrClosed or the context's error, the log is unchanged. Any other error may have left the disk in an unknown state. In that case all
-// later writes fail, and the process must exit.
+// A crash leaves either the complete old file or the complete new one. After ErrNoSpace,
+// ErrVacuumRuns, ErrVacuumBehind, ErrCorrupt, ErrClosed or the context's error, the log is
+// unchanged. Any other error may have left the disk in an unknown state. In that case all later
+// writes fail, and the process must exit.
 func (l *LogStore) Vacuum(ctx context.Context, o VacuumOptions) (VacuumResult, error) {
 	if !l.vacuumMu.TryLock() {
 		return VacuumResult{}, ErrVacuumRuns
@@ -56,9 +57,9 @@ func (l *LogStore) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResul
 
 // logVacuum holds the state of one vacuum of raft.db.
 //
-// Invariant: after discardStale, the copy's entries from first to last equal the log's, except for later changes. LogStore.rewound tracks
-// the entries that have since been overwritten or truncated. Entries that have since been deleted from the front of the log may still be in
-// the copy.
+// Invariant: after discardStale, the copy's entries from first to last equal the log's, except for
+// later changes. LogStore.rewound tracks the entries that have since been overwritten or truncated.
+// Entries that have since been deleted from the front of the log may still be in the copy.
 type logVacuum struct {
 	log         *LogStore
 	path        string // path of the copy
@@ -98,15 +99,16 @@ func (v *logVacuum) copy(ctx context.Context) (err error) {
 	return v.catchUp(ctx, func() error { return disk.NoSpace(v.fresh.Sync()) })
 }
 
-// logTail is the step size in bytes below which the copy has nearly caught up, so that the rest can be copied with writes blocked.
+// logTail is the step size in bytes below which the copy has nearly caught up, so that the rest can
+// be copied with writes blocked.
 const logTail = 256 << 10
 
-// logBehind is the multiple of the log's initial size that a vacuum copies before it gives up. Once it has copied more than the initial
-// size, it ignores the rate limit.
+// logBehind is the multiple of the log's initial size that a vacuum copies before it gives up. Once
+// it has copied more than the initial size, it ignores the rate limit.
 const logBehind = 16
 
-// catchUp copies entries in steps, calling durably after each, until two steps have been smaller than logTail. It returns ErrVacuumBehind
-// when it reaches the logBehind limit.
+// catchUp copies entries in steps, calling durably after each, until two steps have been smaller
+// than logTail. It returns ErrVacuumBehind when it reaches the logBehind limit.
 func (v *logVacuum) catchUp(ctx context.Context, durably func() error) error {
 	for small := 0; small < 2; {
 		if v.pace.copied > logBehind*(v.pace.total+vacuumStep) {
@@ -136,7 +138,8 @@ func (v *logVacuum) catchUp(ctx context.Context, durably func() error) error {
 	return nil
 }
 
-// discardStale removes the entries from the copy that the log has overwritten or deleted since the previous call.
+// discardStale removes the entries from the copy that the log has overwritten or deleted since the
+// previous call.
 func (v *logVacuum) discardStale() error {
 	v.log.writeMu.Lock()
 	rewound, failed := v.log.rewound, v.log.failed
@@ -220,8 +223,8 @@ func (v *logVacuum) step(get func(uint64, *raft.Log) error) (n int64, err error)
 	return n, nil
 }
 
-// finishCopy copies the remaining entries, terms and votes, and checks that the copy has the same range as the log. The caller must hold
-// the log's write lock.
+// finishCopy copies the remaining entries, terms and votes, and checks that the copy has the same
+// range as the log. The caller must hold the log's write lock.
 func (v *logVacuum) finishCopy() error {
 	if err := v.rewind(v.log.rewound); err != nil {
 		return err
@@ -241,8 +244,8 @@ func (v *logVacuum) finishCopy() error {
 	return disk.NoSpace(guard(func() error { return v.log.copyConf(v.fresh) }))
 }
 
-// swap verifies the copy, completes it with writes blocked, and renames it over raft.db. It reopens the copy with syncing enabled, so
-// everything is durable before the rename.
+// swap verifies the copy, completes it with writes blocked, and renames it over raft.db. It reopens
+// the copy with syncing enabled, so everything is durable before the rename.
 func (v *logVacuum) swap(ctx context.Context) (err error) {
 	l := v.log
 	if v.fresh, err = reopenLogFile(v.path, l.boltLogger.options(l.options.reserve())); err != nil {
@@ -277,15 +280,17 @@ func (v *logVacuum) swap(ctx context.Context) (err error) {
 	return nil
 }
 
-// maxConf is the size limit in bytes of a value in the conf bucket, where Raft stores terms and a candidate's address.
+// maxConf is the size limit in bytes of a value in the conf bucket, where Raft stores terms and a
+// candidate's address.
 const maxConf = 64 << 10
 
 // logWalk is a pages.Visitor that checks raft.db before raft-boltdb opens it:
-//   - It rejects unknown buckets and records the expected ones, so that the caller can reject a file that lacks one. raft-boltdb would
-//     silently recreate a missing bucket, and the member would forget its vote.
+//   - It rejects unknown buckets and records the expected ones, so that the caller can reject a
+//     file that lacks one. raft-boltdb would silently recreate a missing bucket, and the member
+//     would forget its vote.
 //   - It checks that the entries are consecutive.
-//   - It verifies the checksums of terms and votes, which cover their keys. A value with a damaged key would otherwise appear never to have
-//     been set.
+//   - It verifies the checksums of terms and votes, which cover their keys. A value with a damaged
+//     key would otherwise appear never to have been set.
 type logWalk struct {
 	sizes      *logSizes
 	keys       map[string]struct{} // receives the keys of the conf bucket

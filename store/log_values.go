@@ -19,8 +19,8 @@ func (l *LogStore) Set(key, value []byte) error { return l.SetAll(LogValue{key, 
 
 // SetAll writes values durably. A crash may leave any prefix of them.
 //
-// With the entries in segments, raft.db is only a few pages long, so SetAll replaces it with an updated copy. That takes two fsyncs in all,
-// whereas an update in place takes two for each value.
+// With the entries in segments, raft.db is only a few pages long, so SetAll replaces it with an
+// updated copy. That takes two fsyncs in all, whereas an update in place takes two for each value.
 func (l *LogStore) SetAll(values ...LogValue) error {
 	return l.change("set", func() error {
 		if l.segments == nil {
@@ -38,7 +38,8 @@ func (l *LogStore) SetAll(values ...LogValue) error {
 	})
 }
 
-// replaceFile renames a durable copy of raft.db with the given values over raft.db. The returned store does not sync its writes.
+// replaceFile renames a durable copy of raft.db with the given values over raft.db. The returned
+// store does not sync its writes.
 func (l *LogStore) replaceFile(values []LogValue) (*raftboltdb.BoltStore, error) {
 	data, err := os.ReadFile(l.dir.Log())
 	if err != nil {
@@ -91,9 +92,10 @@ func (l *LogStore) putValues(to *raftboltdb.BoltStore, values []LogValue) error 
 		l.conf[string(v.Key)] = struct{}{}
 		err := to.Set(v.Key, framed)
 		if err == nil && l.segments != nil && i == len(values)-1 {
-			// Repeat the last write, so that both of bbolt's meta pages include it. If the newer meta page is damaged, bbolt falls back to
-			// the older one, and a member that forgets its vote could vote twice in a term. With entries in segments, the next write to
-			// this file could be days away.
+			// Repeat the last write, so that both of bbolt's meta pages include it. If the newer
+			// meta page is damaged, bbolt falls back to the older one, and a member that forgets
+			// its vote could vote twice in a term. With entries in segments, the next write to this
+			// file could be days away.
 			err = to.Set(v.Key, framed)
 		}
 		if err != nil {
@@ -103,8 +105,8 @@ func (l *LogStore) putValues(to *raftboltdb.BoltStore, values []LogValue) error 
 	return nil
 }
 
-// Get reads a value. If the key was never set, it returns raft-boltdb's error unwrapped, because Raft recognizes that error by its text,
-// "not found".
+// Get reads a value. If the key was never set, it returns raft-boltdb's error unwrapped, because
+// Raft recognizes that error by its text, "not found".
 func (l *LogStore) Get(key []byte) (value []byte, err error) {
 	err = l.read(func(b *raftboltdb.BoltStore) (err error) { value, err = b.Get(key); return err })
 	if err != nil {

@@ -138,7 +138,8 @@ func (u *busyTimer) end(now time.Time) {
 	u.since = time.Time{}
 }
 
-// until returns the total duration at time now. It includes the current operation, so a hung write is visible before it ends.
+// until returns the total duration at time now. It includes the current operation, so a hung write
+// is visible before it ends.
 func (u *busyTimer) until(now time.Time) time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -14,8 +14,9 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// DefaultReserve is the default size in bytes of a file's memory mapping. When a file outgrows its mapping, bbolt remaps it, which waits
-// for all readers and blocks all writers. A large mapping uses only address space, not memory or disk.
+// DefaultReserve is the default size in bytes of a file's memory mapping. When a file outgrows its
+// mapping, bbolt remaps it, which waits for all readers and blocks all writers. A large mapping
+// uses only address space, not memory or disk.
 const DefaultReserve = 16 << 30
 
 // DefaultTransactionBytes is the default of Options.TransactionBytes.
@@ -31,16 +32,16 @@ type Options struct {
 	Registerer prometheus.Registerer
 	// Watchdog detects writes that hang. It may be nil.
 	Watchdog *disk.Watchdog
-	// Reserve is the initial size in bytes of the file's memory mapping. Zero means DefaultReserve. It is reduced if the process has an
-	// address space limit. The file can grow beyond it.
+	// Reserve is the initial size in bytes of the file's memory mapping. Zero means DefaultReserve.
+	// It is reduced if the process has an address space limit. The file can grow beyond it.
 	Reserve int
-	// TransactionBytes is the memory for payloads, results and journal values at which a write to the state file continues in another
-	// transaction. Zero means DefaultTransactionBytes.
+	// TransactionBytes is the memory for payloads, results and journal values at which a write to
+	// the state file continues in another transaction. Zero means DefaultTransactionBytes.
 	TransactionBytes int
 	// SupportedLevel is the highest feature level to accept. Zero means task.SupportedLevel.
 	SupportedLevel uint32
-	// LogKind selects where the log stores its entries. OpenLog converts a log of another kind. If LogKind is empty, an existing log keeps
-	// its kind and a new log uses DefaultLogKind.
+	// LogKind selects where the log stores its entries. OpenLog converts a log of another kind. If
+	// LogKind is empty, an existing log keeps its kind and a new log uses DefaultLogKind.
 	LogKind LogKind
 	// Now is the clock that times operations for the metrics. It is required.
 	Now func() time.Time
@@ -64,7 +65,8 @@ func (o Options) validate() error {
 
 func (o Options) transactionBytes() int { return cmp.Or(o.TransactionBytes, DefaultTransactionBytes) }
 
-// reserve returns the size of the memory mapping: the configured size, limited to an eighth of the process's address space limit.
+// reserve returns the size of the memory mapping: the configured size, limited to an eighth of the
+// process's address space limit.
 func (o Options) reserve() int {
 	n := o.Reserve
 	if n == 0 {

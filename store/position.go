@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Position identifies the last log entry that the state file includes. It also holds the membership configuration at that entry, in Raft's
-// encoding, and the index of the entry that set it.
+// Position identifies the last log entry that the state file includes. It also holds the membership
+// configuration at that entry, in Raft's encoding, and the index of the entry that set it.
 type Position struct {
 	Index              uint64
 	Term               uint64
@@ -69,7 +69,8 @@ func decodePosition(b []byte) (Position, error) {
 	}, nil
 }
 
-// readPosition checks that the file has the required buckets and a supported format, and returns its position.
+// readPosition checks that the file has the required buckets and a supported format, and returns
+// its position.
 func readPosition(tx *bbolt.Tx) (Position, error) {
 	for _, name := range append(baseBuckets(), bucketMeta) {
 		if tx.Bucket([]byte(name)) == nil {

@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// punchHole returns the bytes of file in [from, to) to the file system. It ignores errors, after which the space simply stays allocated.
+// punchHole returns the bytes of file in [from, to) to the file system. It ignores errors, after
+// which the space simply stays allocated.
 func punchHole(file *os.File, from, to int64) {
 	raw, err := file.SyscallConn()
 	if err != nil {

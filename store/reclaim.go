@@ -13,20 +13,23 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// ErrPinned means that Reclaim cannot run because an old view may still read freed pages. It can be retried after the view is closed.
+// ErrPinned means that Reclaim cannot run because an old view may still read freed pages. It can be
+// retried after the view is closed.
 var ErrPinned = errors.New("the state file's free pages are still being read: retry later")
 
 const (
-	// reclaimPages is the number of pages that Reclaim examines per step, with commits blocked. reclaimRest is the pause between steps.
+	// reclaimPages is the number of pages that Reclaim examines per step, with commits blocked.
+	// reclaimRest is the pause between steps.
 	reclaimPages = 4096
 	reclaimRest  = 5 * time.Millisecond
 	// reclaimTries is the number of times that Reclaim retries a step that failed with ErrPinned.
 	reclaimTries = 100
 )
 
-// Reclaim returns the disk blocks of the state file's free pages to the file system by punching holes, and returns the number of bytes
-// freed. Unlike Vacuum, it needs no free space and so works on a full disk, but it neither shortens nor defragments the file. It does
-// nothing if the file system cannot punch holes.
+// Reclaim returns the disk blocks of the state file's free pages to the file system by punching
+// holes, and returns the number of bytes freed. Unlike Vacuum, it needs no free space and so works
+// on a full disk, but it neither shortens nor defragments the file. It does nothing if the file
+// system cannot punch holes.
 //
 // A crash at any point is safe, because no committed state refers to a free page.
 func (s *Store) Reclaim(ctx context.Context) (int64, error) {
@@ -50,7 +53,8 @@ func (s *Store) Reclaim(ctx context.Context) (int64, error) {
 	return max(before-s.Allocated(), 0), nil
 }
 
-// Allocated returns the disk space that the state file occupies in bytes. It is less than the file's size if the file has holes.
+// Allocated returns the disk space that the state file occupies in bytes. It is less than the
+// file's size if the file has holes.
 func (s *Store) Allocated() int64 {
 	var info syscall.Stat_t
 	if err := syscall.Stat(s.dir.State(), &info); err != nil {
@@ -59,12 +63,13 @@ func (s *Store) Allocated() int64 {
 	return info.Blocks * 512
 }
 
-// reclaim punches holes for the free pages among reclaimPages pages, starting at page from. It returns the page at which to continue, or 0
-// at the end of the file.
+// reclaim punches holes for the free pages among reclaimPages pages, starting at page from. It
+// returns the page at which to continue, or 0 at the end of the file.
 //
-// bbolt also reports a page as free while it is pending, which means that a commit freed it but an open view may still read it. Punching
-// such a page would corrupt the view. reclaim therefore holds the commit lock, so that no more pages are freed, and begins a write
-// transaction, which releases the pending pages that no view needs. It proceeds only if no pending pages remain.
+// bbolt also reports a page as free while it is pending, which means that a commit freed it but an
+// open view may still read it. Punching such a page would corrupt the view. reclaim therefore holds
+// the commit lock, so that no more pages are freed, and begins a write transaction, which releases
+// the pending pages that no view needs. It proceeds only if no pending pages remain.
 func (s *Store) reclaim(from int) (next int, err error) {
 	s.commit.Lock()
 	defer s.commit.Unlock()
@@ -102,7 +107,8 @@ func (s *Store) reclaim(from int) (next int, err error) {
 	return next, err
 }
 
-// punchFreePages punches holes for the free pages among reclaimPages pages, starting at page from. Its result is that of reclaim.
+// punchFreePages punches holes for the free pages among reclaimPages pages, starting at page from.
+// Its result is that of reclaim.
 func punchFreePages(tx *bbolt.Tx, file *os.File, from int) (next int, err error) {
 	size := int64(tx.DB().Info().PageSize)
 	free := -1 // first page of the current run of free pages, or -1

@@ -36,15 +36,18 @@ type RepairReport struct {
 // ErrBeyondRepair means that the readable data does not form a valid state. Nothing was changed.
 var ErrBeyondRepair = errors.New("beyond repair: rebuild the member from others, or restore a backup")
 
-// Repair builds a valid state from the readable parts of a stopped member's files. It copies every record with a correct checksum, rebuilds
-// the history index, the digests and all counts, and drops data that depends on lost records. The dropped records and the original files
-// are kept in DIR/quarantine.
+// Repair builds a valid state from the readable parts of a stopped member's files. It copies every
+// record with a correct checksum, rebuilds the history index, the digests and all counts, and drops
+// data that depends on lost records. The dropped records and the original files are kept in
+// DIR/quarantine.
 //
-// The repaired state differs from that of the other members, so the member must not rejoin them. Repair marks the directory as diverged.
-// The caller must make it the only member of a new cluster and then call ClearDiverged. After a crash, each file is either the complete
-// original or its complete replacement.
+// The repaired state differs from that of the other members, so the member must not rejoin them.
+// Repair marks the directory as diverged. The caller must make it the only member of a new cluster
+// and then call ClearDiverged. After a crash, each file is either the complete original or its
+// complete replacement.
 //
-// Repair returns ErrLocked if the member is running. After ErrBeyondRepair or ErrNoSpace, nothing was changed.
+// Repair returns ErrLocked if the member is running. After ErrBeyondRepair or ErrNoSpace, nothing
+// was changed.
 func Repair(ctx context.Context, o Options) (_ *RepairReport, err error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -111,9 +114,9 @@ func (r *repair) run() error {
 	return r.replace(path, log)
 }
 
-// replace quarantines the original files and installs the repaired ones. log is empty if the log needs no repair. The files are not
-// replaced in one atomic step, so replace first marks the directory as diverged. A server then refuses to start from a mix of old and new
-// files.
+// replace quarantines the original files and installs the repaired ones. log is empty if the log
+// needs no repair. The files are not replaced in one atomic step, so replace first marks the
+// directory as diverged. A server then refuses to start from a mix of old and new files.
 func (r *repair) replace(state, log string) error {
 	if err := MarkDiverged(string(r.dir), "it was repaired, and isn't a cluster of its own yet: repeat 'rowlock check --repair'"); err != nil {
 		return err
@@ -173,7 +176,8 @@ func (r *repair) build(path string) (err error) {
 	return nil
 }
 
-// load loads the salvaged records into a state machine that repairs inconsistencies, and writes its corrections to the new file.
+// load loads the salvaged records into a state machine that repairs inconsistencies, and writes its
+// corrections to the new file.
 func (r *repair) load() error {
 	l := task.NewRepairer(cmp.Or(r.options.SupportedLevel, task.SupportedLevel))
 	tx, err := r.fresh.Begin(false)
@@ -193,7 +197,8 @@ func (r *repair) load() error {
 	return r.write(cp)
 }
 
-// write writes a checkpoint of corrected records. It does not update the digests, which are computed last.
+// write writes a checkpoint of corrected records. It does not update the digests, which are
+// computed last.
 func (r *repair) write(cp *task.Checkpoint) error {
 	return r.fresh.Update(func(tx *bbolt.Tx) error {
 		a := &arena{}
@@ -267,8 +272,9 @@ func (r *repair) digests() error {
 	})
 }
 
-// log checks the log. If it is damaged, log builds a replacement from the entries after the state file's position, up to the first
-// unreadable entry, and returns its path. If the log is intact, it returns "".
+// log checks the log. If it is damaged, log builds a replacement from the entries after the state
+// file's position, up to the first unreadable entry, and returns its path. If the log is intact, it
+// returns "".
 func (r *repair) log() (string, error) {
 	c := newCheck(r.ctx, CheckOptions{})
 	c.Position, c.Loaded = r.position, true
@@ -287,7 +293,8 @@ func (r *repair) log() (string, error) {
 	}
 	last, err := r.copyLog(b)
 	if err == nil {
-		// The votes are lost, so the member must not return to an earlier term. Record the highest term seen.
+		// The votes are lost, so the member must not return to an earlier term. Record the highest
+		// term seen.
 		fresh := &LogStore{options: r.options, bolt: b, conf: map[string]struct{}{}}
 		err = fresh.putValues(b, []LogValue{{keyTerm, binary.BigEndian.AppendUint64(nil, last)}})
 	}
@@ -300,8 +307,8 @@ func (r *repair) log() (string, error) {
 // keyTerm is the key under which Raft stores the current term.
 var keyTerm = []byte("CurrentTerm")
 
-// copyLog copies the entries after the state file's position, up to the first unreadable one. It returns the highest term of the position
-// and the copied entries.
+// copyLog copies the entries after the state file's position, up to the first unreadable one. It
+// returns the highest term of the position and the copied entries.
 func (r *repair) copyLog(to *raftboltdb.BoltStore) (term uint64, err error) {
 	term = r.position.Term
 	l, err := readLogFiles(r.dir)

@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// histories closes the gaps in each queue's history and rebuilds the index. Lost tasks are replaced by deleted placeholders, which readers
-// skip.
+// histories closes the gaps in each queue's history and rebuilds the index. Lost tasks are replaced
+// by deleted placeholders, which readers skip.
 func (r *repair) histories() error {
 	after := ""
 	known := map[uint32]task.HistoryRange{}
@@ -51,8 +51,8 @@ func (r *repair) histories() error {
 	return nil
 }
 
-// strayChunks returns the keys of chunks that belong to an unknown queue or extend past the end of their queue's history. This happens when
-// the queue's record is lost.
+// strayChunks returns the keys of chunks that belong to an unknown queue or extend past the end of
+// their queue's history. This happens when the queue's record is lost.
 func (r *repair) strayChunks(tx *bbolt.Tx, known map[uint32]task.HistoryRange) (keys [][]byte, err error) {
 	err = forEach(tx.Bucket([]byte(bucketHistory)), passRecords, func(k, v []byte) error {
 		c, err := decodeChunk(k, v)
@@ -131,8 +131,8 @@ func (h *historyRepair) tombstone(sequence uint64, id task.ID) error {
 	return h.tx.Bucket([]byte(bucketHistoryDeleted)).Put(key[:], frame(&h.arena, key[:], value[:]))
 }
 
-// chunk collects the locations of a chunk's tasks for the index. It deletes tasks with a damaged payload, and quarantines the original
-// chunk if there are any.
+// chunk collects the locations of a chunk's tasks for the index. It deletes tasks with a damaged
+// payload, and quarantines the original chunk if there are any.
 func (h *historyRepair) chunk(x chunk, k, v []byte) error {
 	if len(h.locations) > 0 && h.locations[0].run != x.run {
 		if err := h.index(); err != nil {

@@ -23,10 +23,11 @@ type RestoreOptions struct {
 	SupportedLevel uint32
 	// Hash is the state hash from the backup's manifest. If it is nil, the hash is not checked.
 	Hash *uint64
-	// Restoration returns the changes to apply to the backup's state, or an error to reject the backup. It must not modify m. It is
-	// required.
+	// Restoration returns the changes to apply to the backup's state, or an error to reject the
+	// backup. It must not modify m. It is required.
 	Restoration func(m *task.Machine, p Position) (task.Restoration, error)
-	// Place returns the log position of the restored state, given the backup's. If it is nil, the position is unchanged.
+	// Place returns the log position of the restored state, given the backup's. If it is nil, the
+	// position is unchanged.
 	Place func(p Position) Position
 }
 
@@ -46,11 +47,12 @@ type Restored struct {
 // ErrHash means that the hash of a backup's state differs from the hash in its manifest.
 var ErrHash = errors.New("the state does not match the backup's manifest")
 
-// PrepareRestore verifies and loads the state file at path, compares its hash with o.Hash, and starts a new timeline in it in one
-// transaction (see task.Machine.PrepareRestore). The file must not be in use by a Store, and must be discarded after an error.
+// PrepareRestore verifies and loads the state file at path, compares its hash with o.Hash, and
+// starts a new timeline in it in one transaction (see task.Machine.PrepareRestore). The file must
+// not be in use by a Store, and must be discarded after an error.
 //
-// PrepareRestore returns ErrCorrupt if the file is damaged, ErrHash if the hash differs, task.ErrNewerLevel if the feature level is
-// unsupported, and ErrNoSpace if the disk is full.
+// PrepareRestore returns ErrCorrupt if the file is damaged, ErrHash if the hash differs,
+// task.ErrNewerLevel if the feature level is unsupported, and ErrNoSpace if the disk is full.
 func PrepareRestore(path string, o RestoreOptions) (Restored, error) {
 	if o.Logger == nil || o.Now == nil || o.Restoration == nil {
 		return Restored{}, errors.New("store: restore without logger, clock or restoration")
@@ -101,17 +103,20 @@ func (s *Store) restore(o RestoreOptions) (Restored, error) {
 	return r, err
 }
 
-// captureAll is the number of tasks to capture per call. It is large because nothing else is waiting for the state machine.
+// captureAll is the number of tasks to capture per call. It is large because nothing else is
+// waiting for the state machine.
 const captureAll = 1 << 16
 
-// MoveImage sets the position of a prepared state file to p, the log entry at which a cluster installs it. kept holds the records that the
-// cluster preserves across the restore (see task.Machine.Kept); they replace the file's corresponding records. MoveImage uses one
-// transaction and is idempotent.
+// MoveImage sets the position of a prepared state file to p, the log entry at which a cluster
+// installs it. kept holds the records that the cluster preserves across the restore (see
+// task.Machine.Kept); they replace the file's corresponding records. MoveImage uses one transaction
+// and is idempotent.
 func MoveImage(path string, p Position, kept []task.Record) error {
 	return moveImage(path, p, func(w *writer) error { return w.keep(kept) })
 }
 
-// MergeImage is MoveImage for a cluster that adopts the file's tokens and audit log: it adds the records of task.Machine.KeptAfter.
+// MergeImage is MoveImage for a cluster that adopts the file's tokens and audit log: it adds the
+// records of task.Machine.KeptAfter.
 func MergeImage(path string, p Position, kept []task.Record) error {
 	return moveImage(path, p, func(w *writer) error { return w.writeRecords(kept) })
 }

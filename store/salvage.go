@@ -12,15 +12,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// salvager is a pages.Visitor that copies the intact records of a damaged state file. The file is read with package pages, because bbolt
-// does not validate the pages that it follows.
+// salvager is a pages.Visitor that copies the intact records of a damaged state file. The file is
+// read with package pages, because bbolt does not validate the pages that it follows.
 type salvager struct {
 	repair *repair
 	tx     *bbolt.Tx
 	bytes  int // bytes copied since the last commit
 }
 
-// salvage copies the readable records to the new file. The repair can succeed only if they include the position and the counters.
+// salvage copies the readable records to the new file. The repair can succeed only if they include
+// the position and the counters.
 func (r *repair) salvage() (err error) {
 	s := &salvager{repair: r}
 	if s.tx, err = r.fresh.Begin(true); err != nil {
@@ -86,8 +87,9 @@ func (s *salvager) Leaf(bucket string, key, value []byte, _ int) error {
 	return err
 }
 
-// verifyStandalone verifies a record without reading other records, and returns the ID of its task if known. Later steps match tasks with
-// the payload bucket and verify the payloads of finished tasks.
+// verifyStandalone verifies a record without reading other records, and returns the ID of its task
+// if known. Later steps match tasks with the payload bucket and verify the payloads of finished
+// tasks.
 func verifyStandalone(bucket string, k, v []byte) ([]task.ID, error) {
 	switch bucket {
 	case bucketTask:

@@ -12,7 +12,8 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// Hold locks a data directory until release is called. It returns ErrLocked if another process, such as a running member, holds the lock.
+// Hold locks a data directory until release is called. It returns ErrLocked if another process,
+// such as a running member, holds the lock.
 func Hold(dir string) (release func() error, err error) {
 	lock, err := lockDir(Dir(dir))
 	if err != nil {
@@ -21,17 +22,19 @@ func Hold(dir string) (release func() error, err error) {
 	return lock.Close, nil
 }
 
-// asideMark matches the divergence marker of an unfinished SetAside, and captures the name of the destination directory.
+// asideMark matches the divergence marker of an unfinished SetAside, and captures the name of the
+// destination directory.
 var asideMark = regexp.MustCompile(`^its files were being set aside in (aside-[0-9TZ.]+) when the process died: repeat 'rowlock cluster rebuild'$`)
 
-// SettingAside reports whether a SetAside of dir was interrupted. If so, the state file may already have been moved, and SetAside must be
-// repeated.
+// SettingAside reports whether a SetAside of dir was interrupted. If so, the state file may already
+// have been moved, and SetAside must be repeated.
 func SettingAside(dir string) (bool, error) {
 	aside, err := unfinishedAside(dir)
 	return aside != "", err
 }
 
-// unfinishedAside returns the destination directory of an interrupted SetAside, or "" if there is none.
+// unfinishedAside returns the destination directory of an interrupted SetAside, or "" if there is
+// none.
 func unfinishedAside(dir string) (string, error) {
 	text, marked, err := Divergence(dir)
 	if err != nil || !marked {
@@ -44,20 +47,22 @@ func unfinishedAside(dir string) (string, error) {
 	return filepath.Join(dir, m[1]), nil
 }
 
-// SetAside moves the state file and log of a stopped member into a new subdirectory of dir, and returns the subdirectory's path. It leaves
-// dir as an empty member with the identity id. The caller must hold the directory's lock.
+// SetAside moves the state file and log of a stopped member into a new subdirectory of dir, and
+// returns the subdirectory's path. It leaves dir as an empty member with the identity id. The
+// caller must hold the directory's lock.
 //
-// The files cannot be moved atomically, and a member must not start with only some of them. SetAside therefore marks dir as diverged before
-// the first move, and removes the marker last. After a crash, the server refuses the directory, which still has an identity, and another
-// call continues with the same subdirectory.
+// The files cannot be moved atomically, and a member must not start with only some of them.
+// SetAside therefore marks dir as diverged before the first move, and removes the marker last.
+// After a crash, the server refuses the directory, which still has an identity, and another call
+// continues with the same subdirectory.
 func SetAside(dir string, id Identity, now time.Time) (string, error) {
 	d := Dir(dir)
 	aside, err := beginAside(dir, now)
 	if err != nil {
 		return "", err
 	}
-	// Copy the identity instead of moving it, so that dir always has one. Keep the copy from an interrupted call, because that call may
-	// already have replaced the original.
+	// Copy the identity instead of moving it, so that dir always has one. Keep the copy from an
+	// interrupted call, because that call may already have replaced the original.
 	kept := filepath.Join(aside, filepath.Base(d.Identity()))
 	if _, err := os.Lstat(kept); errors.Is(err, fs.ErrNotExist) {
 		if err := copyDurably(d.Identity(), kept); err != nil {
@@ -82,8 +87,8 @@ func SetAside(dir string, id Identity, now time.Time) (string, error) {
 	return aside, disk.Sync(dir)
 }
 
-// beginAside creates the destination directory and marks dir as diverged. If an interrupted call has already done both, it returns that
-// call's destination.
+// beginAside creates the destination directory and marks dir as diverged. If an interrupted call
+// has already done both, it returns that call's destination.
 func beginAside(dir string, now time.Time) (string, error) {
 	aside, err := unfinishedAside(dir)
 	if err != nil || aside != "" {
@@ -93,7 +98,8 @@ func beginAside(dir string, now time.Time) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// Remove directories left by calls that crashed before writing the marker. Remove fails for directories that contain files.
+	// Remove directories left by calls that crashed before writing the marker. Remove fails for
+	// directories that contain files.
 	for _, name := range empty {
 		_ = os.Remove(Dir(dir).path(name))
 	}

@@ -12,11 +12,12 @@ import (
 	"github.com/rowlock/rowlock/store/writeback"
 )
 
-// Image is a temporary copy of the state file at one commit, for sending to another member or to a backup. Unlike an open View, it does not
-// keep the state file from reusing pages while a slow receiver reads.
+// Image is a temporary copy of the state file at one commit, for sending to another member or to a
+// backup. Unlike an open View, it does not keep the state file from reusing pages while a slow
+// receiver reads.
 //
-// Image is an io.ReadCloser that can be read only once. It frees the parts that have been read, so data that is still only in the page
-// cache is never written to disk.
+// Image is an io.ReadCloser that can be read only once. It frees the parts that have been read, so
+// data that is still only in the page cache is never written to disk.
 type Image struct {
 	file     *os.File
 	size     int64
@@ -28,16 +29,17 @@ type Image struct {
 const (
 	// releaseStep is the number of bytes of an image to read before freeing them.
 	releaseStep = 8 << 20
-	// writebackDelay is the time for which written data can be expected to stay only in memory. Linux starts writing it to disk after 30 s,
-	// all at once.
+	// writebackDelay is the time for which written data can be expected to stay only in memory.
+	// Linux starts writing it to disk after 30 s, all at once.
 	writebackDelay = 25 * time.Second
-	// spoolSpeed is the multiple of the pacer's rate at which an image is created. The state file cannot reuse free pages during the copy,
-	// and copying is cheaper than sending because it compresses nothing.
+	// spoolSpeed is the multiple of the pacer's rate at which an image is created. The state file
+	// cannot reuse free pages during the copy, and copying is cheaper than sending because it
+	// compresses nothing.
 	spoolSpeed = 8
 )
 
-// Image copies the state file at the last commit. The copy needs up to the state file's size in disk space until it is closed. Image
-// returns ErrNoSpace if that is not available.
+// Image copies the state file at the last commit. The copy needs up to the state file's size in
+// disk space until it is closed. Image returns ErrNoSpace if that is not available.
 func (s *Store) Image() (*Image, error) {
 	v, err := s.View()
 	if err != nil {
@@ -47,8 +49,8 @@ func (s *Store) Image() (*Image, error) {
 	return s.ImageOf(context.Background(), v, nil)
 }
 
-// ImageOf is like Image, but copies the state of v, which the caller must still close. p throttles the copy and may be nil. The copy stops
-// when ctx is done.
+// ImageOf is like Image, but copies the state of v, which the caller must still close. p throttles
+// the copy and may be nil. The copy stops when ctx is done.
 func (s *Store) ImageOf(ctx context.Context, v *View, p *disk.Pacer) (*Image, error) {
 	f, err := s.CreateImage()
 	if err != nil {
@@ -68,7 +70,8 @@ func (s *Store) ImageOf(ctx context.Context, v *View, p *disk.Pacer) (*Image, er
 	return &Image{file: f, size: n, position: v.Position()}, nil
 }
 
-// ImageFile is like ImageOf, but writes the copy to a file from CreateImage and returns its path. It removes the file after an error.
+// ImageFile is like ImageOf, but writes the copy to a file from CreateImage and returns its path.
+// It removes the file after an error.
 func (s *Store) ImageFile(ctx context.Context, v *View, p *disk.Pacer) (path string, err error) {
 	f, err := s.CreateImage()
 	if err != nil {
@@ -93,9 +96,11 @@ func copyView(ctx context.Context, file *os.File, v *View, p *disk.Pacer) (int64
 
 // spoolTo returns the writer for a copy of size bytes.
 //
-// The copy stays in the page cache if p is unlimited or admits it within writebackDelay, because a prompt reader frees it before it reaches
-// the disk. Any other copy is flushed gradually from its first byte. Reading begins only when the copy is complete, so a part that stayed in
-// the page cache could outlast the delay. The kernel would then write it in one burst, which stalls the log's fsyncs.
+// The copy stays in the page cache if p is unlimited or admits it within writebackDelay, because a
+// prompt reader frees it before it reaches the disk. Any other copy is flushed gradually from its
+// first byte. Reading begins only when the copy is complete, so a part that stayed in the page
+// cache could outlast the delay. The kernel would then write it in one burst, which stalls the
+// log's fsyncs.
 func spoolTo(file *os.File, size int64, p *disk.Pacer) io.Writer {
 	if size <= p.AtLeast(writebackDelay) {
 		return file

@@ -32,8 +32,9 @@ type Store struct {
 
 // Open locks the data directory and opens its state file, creating the file if necessary.
 //
-// Open returns ErrLocked if another process is using the directory, and ErrCorrupt if the state file is damaged. It returns ErrNotEmpty if
-// the directory is not a data directory yet, and contains a name that Rowlock uses.
+// Open returns ErrLocked if another process is using the directory, and ErrCorrupt if the state
+// file is damaged. It returns ErrNotEmpty if the directory is not a data directory yet, and
+// contains a name that Rowlock uses.
 func Open(o Options) (*Store, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -98,7 +99,8 @@ func (s *Store) openFile(path string) (*handle, Position, trims, error) {
 	}
 	var t trims
 	err = guard(func() error {
-		// Nothing is written, but bbolt updates its count of free pages only at the end of a write transaction.
+		// Nothing is written, but bbolt updates its count of free pages only at the end of a write
+		// transaction.
 		tx, err := db.Begin(true)
 		if err != nil {
 			return err
@@ -143,8 +145,8 @@ func (s *Store) use() (*handle, error) {
 	return s.handle, nil
 }
 
-// Close closes the state file and unlocks the data directory. It first waits for a running commit to finish, for a running vacuum to stop,
-// and for all views to be closed.
+// Close closes the state file and unlocks the data directory. It first waits for a running commit
+// to finish, for a running vacuum to stop, and for all views to be closed.
 func (s *Store) Close() error {
 	s.commit.Lock()
 	s.mu.Lock()

@@ -7,8 +7,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// inlinePayload is the size in bytes of the largest payload that is stored with its task's record. Larger payloads go in the payload
-// bucket, so that a change of the task's state does not rewrite them.
+// inlinePayload is the size in bytes of the largest payload that is stored with its task's record.
+// Larger payloads go in the payload bucket, so that a change of the task's state does not rewrite
+// them.
 const inlinePayload = task.InlinePayload
 
 // A value in the task bucket has this layout:
@@ -20,8 +21,9 @@ const inlinePayload = task.InlinePayload
 //	record
 //	payload         unless it is in the payload bucket
 //
-// The payload's checksum is computed once, when the payload is first stored, and is verified when the payload is read. When the payload
-// moves, the checksum is copied with it, so a damaged payload never gets a valid checksum.
+// The payload's checksum is computed once, when the payload is first stored, and is verified when
+// the payload is read. When the payload moves, the checksum is copied with it, so a damaged payload
+// never gets a valid checksum.
 const (
 	taskHeader = 16
 	payloadOut = 1 << 31
@@ -66,7 +68,8 @@ func decodeTaskValue(key, b []byte) (taskValue, error) {
 	return v, nil
 }
 
-// encodeTaskValue encodes a value from record and from the payload of v, whose checksum it copies unchanged.
+// encodeTaskValue encodes a value from record and from the payload of v, whose checksum it copies
+// unchanged.
 func encodeTaskValue(a *arena, key, record []byte, v taskValue) []byte {
 	b := a.make(taskHeader + len(record) + len(v.payload))
 	size := uint32(v.payloadLen)
@@ -90,10 +93,12 @@ func checkPayload(bucket string, key, payload []byte, crc uint32) error {
 	return nil
 }
 
-// maxPayload is the largest payload size that the format can represent. The API's limit is much lower.
+// maxPayload is the largest payload size that the format can represent. The API's limit is much
+// lower.
 const maxPayload = math.MaxInt32
 
-// taskKey returns the key of a task in the task and payload buckets. The payload's checksum also covers this key.
+// taskKey returns the key of a task in the task and payload buckets. The payload's checksum also
+// covers this key.
 func taskKey(id task.ID) [8]byte {
 	var k [8]byte
 	binary.BigEndian.PutUint64(k[:], uint64(id))

@@ -17,15 +17,16 @@ import (
 
 // VacuumOptions configures a vacuum.
 type VacuumOptions struct {
-	// BytesPerSecond limits the copy rate. Zero means DefaultVacuumRate. At any rate, the vacuum pauses after each step for at least as
-	// long as the step took.
+	// BytesPerSecond limits the copy rate. Zero means DefaultVacuumRate. At any rate, the vacuum
+	// pauses after each step for at least as long as the step took.
 	BytesPerSecond int64
-	// MinFree is the number of bytes that must remain free in addition to the copy. Zero means disk.DefaultMinFree or a twentieth of the
-	// file system, whichever is less.
+	// MinFree is the number of bytes that must remain free in addition to the copy. Zero means
+	// disk.DefaultMinFree or a twentieth of the file system, whichever is less.
 	MinFree uint64
 	// Progress is called at most five times per second. It may be nil.
 	Progress func(VacuumProgress)
-	// Erase makes the vacuum fail instead of keeping deleted data, such as a deleted task in a damaged chunk.
+	// Erase makes the vacuum fail instead of keeping deleted data, such as a deleted task in a
+	// damaged chunk.
 	Erase bool
 }
 
@@ -48,24 +49,27 @@ var (
 	ErrVacuumRuns = errors.New("a vacuum of this file is already running")
 	// ErrVacuumBehind means that the state changes faster than it can be copied. Nothing was changed.
 	ErrVacuumBehind = errors.New("the file changes faster than the vacuum can copy it: retry under lighter load, or at a higher rate")
-	// ErrVacuumReplaced means that the state file was replaced during the vacuum. The vacuum changed nothing.
+	// ErrVacuumReplaced means that the state file was replaced during the vacuum. The vacuum
+	// changed nothing.
 	ErrVacuumReplaced = errors.New("the file was replaced while it was vacuumed")
 )
 
-// A vacuum blocks commits for its final step once a catch-up round has copied at most vacuumTail keys. It gives up after vacuumRounds
-// rounds.
+// A vacuum blocks commits for its final step once a catch-up round has copied at most vacuumTail
+// keys. It gives up after vacuumRounds rounds.
 const (
 	vacuumTail   = 4096
 	vacuumRounds = 12
 )
 
-// Vacuum replaces the state file with a copy that has no free pages, and no data of the tasks that earlier commits have deleted or
-// trimmed. Commits continue during the copy and record the keys that they change. Those keys are copied again, the last of them with
-// commits blocked. Views of the old file remain valid.
+// Vacuum replaces the state file with a copy that has no free pages, and no data of the tasks that
+// earlier commits have deleted or trimmed. Commits continue during the copy and record the keys
+// that they change. Those keys are copied again, the last of them with commits blocked. Views of
+// the old file remain valid.
 //
-// A crash leaves either the complete old file or the complete new one. An error before the rename, such as ErrNoSpace, ErrVacuumRuns,
-// ErrVacuumBehind, ErrVacuumReplaced, ErrCorrupt or the context's error, leaves the state unchanged. If the state file cannot be written,
-// or the directory cannot be synced after the rename, all later commits fail, and the process must exit.
+// A crash leaves either the complete old file or the complete new one. An error before the rename,
+// such as ErrNoSpace, ErrVacuumRuns, ErrVacuumBehind, ErrVacuumReplaced, ErrCorrupt or the
+// context's error, leaves the state unchanged. If the state file cannot be written, or the
+// directory cannot be synced after the rename, all later commits fail, and the process must exit.
 func (s *Store) Vacuum(ctx context.Context, o VacuumOptions) (VacuumResult, error) {
 	if !s.vacuum.TryLock() {
 		return VacuumResult{}, ErrVacuumRuns
@@ -99,7 +103,8 @@ func (s *Store) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResult, 
 	return VacuumResult{Before: before, After: int64(s.Bytes()), Held: v.held}, nil
 }
 
-// checkSpaceForCopy returns ErrNoSpace unless dir has free space for a copy of live bytes, a margin of a quarter, and minFree.
+// checkSpaceForCopy returns ErrNoSpace unless dir has free space for a copy of live bytes, a margin
+// of a quarter, and minFree.
 func checkSpaceForCopy(dir string, live int64, minFree uint64) error {
 	free, total, err := disk.Space(dir)
 	if err != nil {
@@ -141,20 +146,22 @@ func (v *vacuum) run(ctx context.Context) error {
 	if err := v.swap(ctx); err != nil {
 		return err
 	}
-	// Retire the old file only after the locks are released, because closing it unmaps it and frees its pages.
+	// Retire the old file only after the locks are released, because closing it unmaps it and frees
+	// its pages.
 	v.from.retire()
 	v.shrink(ctx, old)
 	return nil
 }
 
-// shrinkStep is the number of bytes of the old file to free at a time. Freeing it all at once could delay other fsyncs.
+// shrinkStep is the number of bytes of the old file to free at a time. Freeing it all at once could
+// delay other fsyncs.
 const shrinkStep = 64 << 20
 
 // readerTimeout is how long shrink waits for the last view of the old file to be closed.
 const readerTimeout = time.Second
 
-// shrink truncates the unlinked old file in steps, once it has no readers. If shrink gives up, the remaining space is freed when the file
-// is last closed.
+// shrink truncates the unlinked old file in steps, once it has no readers. If shrink gives up, the
+// remaining space is freed when the file is last closed.
 func (v *vacuum) shrink(ctx context.Context, old *os.File) {
 	select {
 	case <-v.from.closed:
@@ -202,7 +209,8 @@ func (v *vacuum) end() {
 	s.changed = nil
 }
 
-// copy creates a durable copy of the state file as of one commit. Later changes are recorded in Store.changed.
+// copy creates a durable copy of the state file as of one commit. Later changes are recorded in
+// Store.changed.
 func (v *vacuum) copy(ctx context.Context) (err error) {
 	options := boltOptions(0)
 	options.PageSize = statePage
@@ -224,7 +232,8 @@ func (v *vacuum) copy(ctx context.Context) (err error) {
 	return v.drain(ctx, "", nil)
 }
 
-// catchUp copies the keys that changed during the copy and its verification, in rounds, until a round is small.
+// catchUp copies the keys that changed during the copy and its verification, in rounds, until a
+// round is small.
 func (v *vacuum) catchUp(ctx context.Context, copied *bbolt.DB) error {
 	for range vacuumRounds {
 		if err := ctx.Err(); err != nil {
@@ -243,7 +252,8 @@ func (v *vacuum) catchUp(ctx context.Context, copied *bbolt.DB) error {
 	return ErrVacuumBehind
 }
 
-// swap verifies the copy and lets it catch up. It then blocks commits, copies the last changes, and renames the copy over the state file.
+// swap verifies the copy and lets it catch up. It then blocks commits, copies the last changes, and
+// renames the copy over the state file.
 func (v *vacuum) swap(ctx context.Context) (err error) {
 	s := v.store
 	h, _, _, err := s.openFile(v.path)
@@ -311,8 +321,8 @@ func newPace(o VacuumOptions, total int64) *pace {
 	return p
 }
 
-// pause waits after a step that copied n bytes in the given time. It waits long enough to meet the rate limit, and at least as long as the
-// step took.
+// pause waits after a step that copied n bytes in the given time. It waits long enough to meet the
+// rate limit, and at least as long as the step took.
 func (p *pace) pause(ctx context.Context, n int64, took time.Duration) error {
 	p.copied += n
 	if p.step != nil {
@@ -333,7 +343,8 @@ func (p *pace) pause(ctx context.Context, n int64, took time.Duration) error {
 	}
 }
 
-// changedKeys is the set of keys that commits have written or deleted during a vacuum, which must copy them again.
+// changedKeys is the set of keys that commits have written or deleted during a vacuum, which must
+// copy them again.
 type changedKeys struct {
 	keys map[string]map[string]struct{} // by bucket
 	n    int
@@ -365,7 +376,8 @@ func (t *changedKeys) add(bucket string, key []byte) {
 	}
 }
 
-// sorted returns the keys of a bucket in order, up to and including last. If last is nil, it returns all of them.
+// sorted returns the keys of a bucket in order, up to and including last. If last is nil, it
+// returns all of them.
 func (t *changedKeys) sorted(bucket string, last []byte) [][]byte {
 	keys := make([][]byte, 0, len(t.keys[bucket]))
 	for k := range t.keys[bucket] {

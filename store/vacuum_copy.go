@@ -9,11 +9,12 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// vacuumStep is the number of bytes that a vacuum copies per transaction. It is small because each transaction is synced, which can delay a
-// write to the log.
+// vacuumStep is the number of bytes that a vacuum copies per transaction. It is small because each
+// transaction is synced, which can delay a write to the log.
 const vacuumStep = 1 << 20
 
-// copyFill returns the page fill factor for a bucket of the copy. Buckets whose keys do not ascend keep space for insertions.
+// copyFill returns the page fill factor for a bucket of the copy. Buckets whose keys do not ascend
+// keep space for insertions.
 func copyFill(bucket string) float64 {
 	switch bucket {
 	case bucketTask, bucketPayload, bucketHistory, bucketHistoryID:
@@ -22,8 +23,9 @@ func copyFill(bucket string) float64 {
 	return 0.8
 }
 
-// copyBucket copies a bucket in key order, in steps. Each step uses a new view and so may see a later commit. This is safe because commits
-// record the keys that they change, and those keys are copied again.
+// copyBucket copies a bucket in key order, in steps. Each step uses a new view and so may see a
+// later commit. This is safe because commits record the keys that they change, and those keys are
+// copied again.
 func (v *vacuum) copyBucket(ctx context.Context, bucket string) error {
 	var last []byte
 	for {
@@ -47,8 +49,8 @@ func (v *vacuum) copyBucket(ctx context.Context, bucket string) error {
 	}
 }
 
-// copyStep copies about vacuumStep bytes of records after the key last. It returns the last key copied, or nil if there was none, and the
-// number of bytes copied.
+// copyStep copies about vacuumStep bytes of records after the key last. It returns the last key
+// copied, or nil if there was none, and the number of bytes copied.
 func (v *vacuum) copyStep(bucket string, last []byte) (to []byte, n int64, err error) {
 	view, err := v.view()
 	if err != nil {
@@ -84,7 +86,8 @@ func (v *vacuum) copyStep(bucket string, last []byte) (to []byte, n int64, err e
 	return bytes.Clone(to), n, err
 }
 
-// view opens a view of the original file. It returns ErrVacuumReplaced if the store has switched to another file.
+// view opens a view of the original file. It returns ErrVacuumReplaced if the store has switched to
+// another file.
 func (v *vacuum) view() (*View, error) {
 	view, err := v.store.View()
 	if err == nil && view.handle != v.from {
@@ -102,15 +105,17 @@ func (v *vacuum) update(fn func(*bbolt.Tx) error) error {
 	return disk.NoSpace(v.fresh.Sync())
 }
 
-// shouldDrain reports whether the set of changed keys is large enough to be copied now, which limits its memory use.
+// shouldDrain reports whether the set of changed keys is large enough to be copied now, which
+// limits its memory use.
 func (v *vacuum) shouldDrain() bool {
 	v.store.commit.Lock()
 	defer v.store.commit.Unlock()
 	return v.store.changed.n > maxChangedKeys/16
 }
 
-// drain copies the changed keys again, up to the key last in the given bucket. It discards later keys, which the main pass has yet to copy.
-// If bucket is empty, it copies all changed keys and the meta bucket, after which the copy equals the file at one commit.
+// drain copies the changed keys again, up to the key last in the given bucket. It discards later
+// keys, which the main pass has yet to copy. If bucket is empty, it copies all changed keys and the
+// meta bucket, after which the copy equals the file at one commit.
 func (v *vacuum) drain(ctx context.Context, bucket string, last []byte) error {
 	keys, view, err := v.takeChanges()
 	if err != nil {
@@ -129,15 +134,16 @@ func (v *vacuum) drain(ctx context.Context, bucket string, last []byte) error {
 			return nil
 		}
 	}
-	// With a stored freelist, bbolt opens the copy without reading all its pages. The next commit drops the list again.
+	// With a stored freelist, bbolt opens the copy without reading all its pages. The next commit
+	// drops the list again.
 	v.fresh.NoFreelistSync = false
 	return guard(func() error {
 		return v.update(func(tx *bbolt.Tx) error { return copyMeta(view.tx, tx) })
 	})
 }
 
-// takeChanges returns and resets the set of changed keys, and opens a view. It does both under the commit lock, so the view includes
-// exactly the commits recorded so far.
+// takeChanges returns and resets the set of changed keys, and opens a view. It does both under the
+// commit lock, so the view includes exactly the commits recorded so far.
 func (v *vacuum) takeChanges() (*changedKeys, *View, error) {
 	v.store.commit.Lock()
 	defer v.store.commit.Unlock()
@@ -174,7 +180,8 @@ func (v *vacuum) redo(ctx context.Context, from *bbolt.Tx, bucket string, keys [
 	return nil
 }
 
-// redoSome copies the leading keys that fit in one transaction. It returns the other keys and the number of bytes copied.
+// redoSome copies the leading keys that fit in one transaction. It returns the other keys and the
+// number of bytes copied.
 func (v *vacuum) redoSome(from, to *bbolt.Tx, bucket string, keys [][]byte) (rest [][]byte, n int64, err error) {
 	old, err := bothBuckets(from, to, bucket)
 	if err != nil || old == nil {
@@ -201,7 +208,8 @@ func (v *vacuum) redoSome(from, to *bbolt.Tx, bucket string, keys [][]byte) (res
 	return nil, n, nil
 }
 
-// bothBuckets returns the named bucket of from, and creates it in to if necessary. It returns nil if from has no such bucket.
+// bothBuckets returns the named bucket of from, and creates it in to if necessary. It returns nil
+// if from has no such bucket.
 func bothBuckets(from, to *bbolt.Tx, bucket string) (*bbolt.Bucket, error) {
 	old := from.Bucket([]byte(bucket))
 	if old == nil {
@@ -223,8 +231,9 @@ func copyMeta(from, to *bbolt.Tx) error {
 	return from.Bucket([]byte(bucketMeta)).ForEach(b.Put)
 }
 
-// applyChanges durably updates a verified copy to the state of from, given the keys that differ. It compares the digests to confirm that
-// the two then have the same contents. The copy is not in use, so the update need not be atomic.
+// applyChanges durably updates a verified copy to the state of from, given the keys that differ. It
+// compares the digests to confirm that the two then have the same contents. The copy is not in use,
+// so the update need not be atomic.
 func (v *vacuum) applyChanges(from *bbolt.Tx, copied *bbolt.DB, keys *changedKeys) error {
 	w := &writer{scratch: &scratch{}, cost: txCost{limit: v.store.options.transactionBytes()}}
 	return w.run(copied, func() error {
@@ -262,7 +271,8 @@ func (w *writer) copyKeys(from *bbolt.Tx, bucket string, keys [][]byte) error {
 	return err
 }
 
-// copyKey puts a value, or deletes the key if value is nil. It commits the transaction if that is then full.
+// copyKey puts a value, or deletes the key if value is nil. It commits the transaction if that is
+// then full.
 func (w *writer) copyKey(bucket string, key, value []byte) error {
 	t, err := w.table(bucket)
 	if err != nil {

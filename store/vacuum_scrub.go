@@ -14,15 +14,17 @@ import (
 const (
 	// scrubChunks is the most chunks that a scrub examines per transaction.
 	scrubChunks = 1024
-	// scrubPinned is how many bytes of replaced pages open views may keep from reuse before a scrub checks the free space.
+	// scrubPinned is how many bytes of replaced pages open views may keep from reuse before a scrub
+	// checks the free space.
 	scrubPinned = 16 << 20
 )
 
-// scrub is the first phase of a vacuum. It removes the records and payloads of the finished tasks that readers skip: those that have a
-// tombstone or are below their queue's watermark.
+// scrub is the first phase of a vacuum. It removes the records and payloads of the finished tasks
+// that readers skip: those that have a tombstone or are below their queue's watermark.
 //
-// Invariant: a scrubbed task keeps its ID and its place in its chunk, and its tombstone stays. Reads, the index, the file format and the
-// state hash are therefore unchanged, and each member can scrub whenever it likes.
+// Invariant: a scrubbed task keeps its ID and its place in its chunk, and its tombstone stays.
+// Reads, the index, the file format and the state hash are therefore unchanged, and each member can
+// scrub whenever it likes.
 type scrub struct {
 	store   *Store
 	next    []byte // the scrub continues with the first chunk from this key on; nil at the end
@@ -111,8 +113,8 @@ func (x *scrub) write(w *writer) error {
 	return disk.NoSpace(w.tx.Commit())
 }
 
-// skipClean returns the key from which the scrub continues, given the key of the next chunk. It passes over the chunks that have nothing
-// to remove without reading them.
+// skipClean returns the key from which the scrub continues, given the key of the next chunk. It
+// passes over the chunks that have nothing to remove without reading them.
 func skipClean(v *View, history *cursor, next []byte) []byte {
 	if len(next) != 12 {
 		return next
@@ -135,7 +137,8 @@ func skipClean(v *View, history *cursor, next []byte) []byte {
 	return bytes.Clone(key)
 }
 
-// chunk returns the scrubbed value of the chunk that precedes x.next, or nil if there is nothing to remove.
+// chunk returns the scrubbed value of the chunk that precedes x.next, or nil if there is nothing to
+// remove.
 func (x *scrub) chunk(v *View, a *arena, key, value []byte) ([]byte, error) {
 	if len(key) != 12 {
 		return nil, nil

@@ -13,8 +13,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// View is a read-only snapshot of the state file at one commit. Close it promptly, because pages that later commits free cannot be reused
-// while it is open. A View is not safe for concurrent use.
+// View is a read-only snapshot of the state file at one commit. Close it promptly, because pages
+// that later commits free cannot be reused while it is open. A View is not safe for concurrent use.
 type View struct {
 	handle   *handle
 	tx       *bbolt.Tx
@@ -57,8 +57,8 @@ func (v *View) Close() {
 // Position returns the log position of the view.
 func (v *View) Position() Position { return v.position }
 
-// Payload returns a copy of a live task's payload. It returns ErrNotFound if there is no such live task, and ErrCorrupt if the task's
-// record or payload is damaged.
+// Payload returns a copy of a live task's payload. It returns ErrNotFound if there is no such live
+// task, and ErrCorrupt if the task's record or payload is damaged.
 func (v *View) Payload(id task.ID) (payload []byte, err error) {
 	err = guard(func() error {
 		payload, _, err = v.payload(id, maxPayload)
@@ -76,7 +76,8 @@ func (v *View) PayloadUpTo(id task.ID, limit int) (payload []byte, unread int, e
 	return payload, unread, err
 }
 
-// LeasedPayload is like PayloadUpTo for a leased task. A failure task that is not in the file yet has the payload of its dead letter.
+// LeasedPayload is like PayloadUpTo for a leased task. A failure task that is not in the file yet
+// has the payload of its dead letter.
 func (v *View) LeasedPayload(l *task.Leased, limit int) (payload []byte, unread int, err error) {
 	payload, unread, err = v.PayloadUpTo(l.ID, limit)
 	if errors.Is(err, ErrNotFound) && l.Failure != nil {
@@ -112,8 +113,8 @@ func (v *View) payload(id task.ID, limit int) (_ []byte, unread int, _ error) {
 	return append(make([]byte, 0, len(payload)), payload...), 0, nil
 }
 
-// record returns the stored value of a live task, or nil if there is none. It tries the next key before seeking, because consecutive
-// lookups are usually for adjacent tasks.
+// record returns the stored value of a live task, or nil if there is none. It tries the next key
+// before seeking, because consecutive lookups are usually for adjacent tasks.
 func (v *View) record(key []byte) []byte {
 	if v.live == nil {
 		v.live = v.tx.Bucket([]byte(bucketTask)).Cursor()
@@ -139,7 +140,8 @@ func (s *Store) Payload(id task.ID) ([]byte, error) {
 // Size returns the exact number of bytes that WriteTo writes.
 func (v *View) Size() int64 { return v.tx.Size() }
 
-// WriteTo writes a copy of the state file at the view's commit to w. It reads from the file, not from the memory mapping.
+// WriteTo writes a copy of the state file at the view's commit to w. It reads from the file, not
+// from the memory mapping.
 func (v *View) WriteTo(w io.Writer) (int64, error) {
 	n, err := v.tx.WriteTo(w)
 	if err != nil {
@@ -184,8 +186,8 @@ func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
 	})
 }
 
-// FillValues adds the values that a task lacks because it has finished since the view's commit; see task.Task.LacksValues. A damaged value
-// stays omitted, as it will be in the history.
+// FillValues adds the values that a task lacks because it has finished since the view's commit; see
+// task.Task.LacksValues. A damaged value stays omitted, as it will be in the history.
 func (v *View) FillValues(t *task.Task) error {
 	return guard(func() error {
 		t.FillValues(valueReader(func(key []byte) []byte { return v.framed(bucketOf(task.KindJournalValue), key) }, func(error) {}))
@@ -193,7 +195,8 @@ func (v *View) FillValues(t *task.Task) error {
 	})
 }
 
-// valueReader reads journal values through get, which returns a stored record or nil. It reports a missing or corrupt one to damaged.
+// valueReader reads journal values through get, which returns a stored record or nil. It reports a
+// missing or corrupt one to damaged.
 func valueReader(get func(key []byte) []byte, damaged func(error)) task.ValueReader {
 	return func(key []byte) []byte {
 		key = recordKey(task.KindJournalValue, key)
@@ -206,7 +209,8 @@ func valueReader(get func(key []byte) []byte, damaged func(error)) task.ValueRea
 	}
 }
 
-// ParentResult returns a copy of the result of a finished task that live tasks depend on; see task.ParentOutcome.ResultOnDisk.
+// ParentResult returns a copy of the result of a finished task that live tasks depend on; see
+// task.ParentOutcome.ResultOnDisk.
 //
 // It returns ErrNotFound if no live task depends on it, and ErrCorrupt if the record is damaged.
 func (v *View) ParentResult(id task.ID) (result []byte, err error) {

@@ -2,7 +2,8 @@ package task
 
 import "math/bits"
 
-// Activity has the totals that a member has counted since it started, and the current task counts. It is not part of the replicated state.
+// Activity has the totals that a member has counted since it started, and the current task counts.
+// It is not part of the replicated state.
 type Activity struct {
 	Enqueued, Completed, DeadLettered uint64 // tasks
 	Failed                            uint64 // attempts
@@ -67,7 +68,8 @@ type Durations [durationBuckets]uint64
 
 func (d *Durations) add(took Duration) { d[durationBucket(took)]++ }
 
-// durationBucket returns the bucket of a duration, which is determined by its highest set bit and the next two bits.
+// durationBucket returns the bucket of a duration, which is determined by its highest set bit and
+// the next two bits.
 func durationBucket(took Duration) int {
 	if took < durationSteps {
 		return int(max(took, 0))
@@ -100,7 +102,8 @@ func (d *Durations) Count() (n uint64) {
 	return n
 }
 
-// Percentile returns the given percentile with a relative error of at most one eighth, or 0 if the histogram is empty.
+// Percentile returns the given percentile with a relative error of at most one eighth, or 0 if the
+// histogram is empty.
 func (d *Durations) Percentile(percent uint64) Duration {
 	rank := (d.Count()*percent + 99) / 100
 	if rank == 0 {
@@ -160,8 +163,8 @@ func (t *Timing) Add(other *Timing) {
 	t.Sum += other.Sum
 }
 
-// Since returns the difference between t and an earlier copy of it. If t has a lower total than the copy, t is treated as having restarted
-// at zero.
+// Since returns the difference between t and an earlier copy of it. If t has a lower total than the
+// copy, t is treated as having restarted at zero.
 func (t *Timing) Since(before *Timing) Timing {
 	if t.Count() < before.Count() {
 		return *t
@@ -192,8 +195,9 @@ type QueueMeter struct {
 type QueueTotals struct {
 	Enqueued, Completed, Failures uint64 // since the queue was created
 
-	// Waited is the time from ready to leased, and Ran is the duration of attempts, regardless of outcome. Both cover the entries that this
-	// member has applied since it started, and are not part of the replicated state.
+	// Waited is the time from ready to leased, and Ran is the duration of attempts, regardless of
+	// outcome. Both cover the entries that this member has applied since it started, and are not
+	// part of the replicated state.
 	Waited, Ran Timing
 }
 
@@ -207,8 +211,8 @@ func (q *queue) timed() *timings {
 	return q.timings
 }
 
-// MeterQueues appends the metrics of up to limit queues to the slice to, starting at the queue number from. It also returns the number from
-// which to continue, or 0 if no queues remain.
+// MeterQueues appends the metrics of up to limit queues to the slice to, starting at the queue
+// number from. It also returns the number from which to continue, or 0 if no queues remain.
 func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueMeter, uint32) {
 	for n := max(from, 1); int(n) < len(m.queues); n++ {
 		if limit == 0 {
@@ -232,8 +236,8 @@ func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueM
 	return to, 0
 }
 
-// Add adds to t the increase of each counter between two readings. A counter that has decreased, as after a restore, is treated as having
-// restarted at zero.
+// Add adds to t the increase of each counter between two readings. A counter that has decreased, as
+// after a restore, is treated as having restarted at zero.
 func (t *QueueTotals) Add(now, before *QueueTotals) {
 	grown := func(now, before uint64) uint64 {
 		if now < before {

@@ -8,9 +8,10 @@ import (
 
 // alarm is a deadline other than a live task's timer.
 //
-// Alarms are lazy: an alarm may fire before the record's current deadline, in which case the alarm is set again. Members can therefore have
-// different alarms, for example after a restart. To keep the members' states equal, the work that a Tick does within its budget must depend
-// only on the records' own deadlines, never on the alarms.
+// Alarms are lazy: an alarm may fire before the record's current deadline, in which case the alarm
+// is set again. Members can therefore have different alarms, for example after a restart. To keep
+// the members' states equal, the work that a Tick does within its budget must depend only on the
+// records' own deadlines, never on the alarms.
 type alarm struct {
 	at   Time
 	kind alarmKind
@@ -40,15 +41,15 @@ func (a *alarm) before(b *alarm) bool {
 // alarms is a heap with the earliest alarm first.
 type alarms = heap[alarm, *alarm]
 
-// firedEarly reports whether an alarm that was set for the time at precedes its record's current deadline. From LevelFeatures on, such an
-// alarm counts as early even if both times have passed. The caller then sets a new alarm, so that records are always handled in deadline
-// order.
+// firedEarly reports whether an alarm that was set for the time at precedes its record's current
+// deadline. From LevelFeatures on, such an alarm counts as early even if both times have passed.
+// The caller then sets a new alarm, so that records are always handled in deadline order.
 func (m *Machine) firedEarly(at, deadline Time) bool {
 	return deadline > m.now || m.level >= LevelFeatures && deadline > at
 }
 
-// stepAlarms handles due alarms until the budget is used up. Only an alarm that has an effect counts against the budget, not one that is
-// obsolete or set again. Retention alarms never count.
+// stepAlarms handles due alarms until the budget is used up. Only an alarm that has an effect
+// counts against the budget, not one that is obsolete or set again. Retention alarms never count.
 func (m *Machine) stepAlarms() {
 	for m.budget > 0 && len(m.alarms) > 0 && m.alarms[0].at <= m.now {
 		v := m.alarms.pop()
@@ -80,8 +81,9 @@ func (m *Machine) stepAlarms() {
 // minPrunedAlarms is the number of alarms below which pruning isn't worthwhile.
 const minPrunedAlarms = 64
 
-// pruneAlarms removes obsolete alarms whenever the heap has grown by half. Otherwise the alarms of evicted records would take memory
-// until their deadlines, days later. An obsolete alarm has no effect, so members may prune at different times.
+// pruneAlarms removes obsolete alarms whenever the heap has grown by half. Otherwise the alarms of
+// evicted records would take memory until their deadlines, days later. An obsolete alarm has no
+// effect, so members may prune at different times.
 func (m *Machine) pruneAlarms() {
 	m.alarmsKept = min(m.alarmsKept, len(m.alarms))
 	before := len(m.alarms)

@@ -21,8 +21,8 @@ func (f ref) split() (class int, chunk, item uint32) {
 	return int(f>>(refChunkBits+refItemBits)) - 1, uint32(f >> refItemBits), uint32(f) & (1<<refItemBits - 1)
 }
 
-// arena stores many small byte strings in a few large blocks, grouped by size class, so that the garbage collector sees only the blocks.
-// Empty blocks are freed.
+// arena stores many small byte strings in a few large blocks, grouped by size class, so that the
+// garbage collector sees only the blocks. Empty blocks are freed.
 type arena struct {
 	classes [arenaClasses]arenaClass
 }
@@ -144,8 +144,9 @@ func (a *arena) release(f ref) {
 	}
 }
 
-// drop frees the block of an empty chunk. The caller ensures that the class has another partial chunk, so that repeatedly storing and
-// releasing a single item does not allocate a block each time.
+// drop frees the block of an empty chunk. The caller ensures that the class has another partial
+// chunk, so that repeatedly storing and releasing a single item does not allocate a block each
+// time.
 func (c *arenaClass) drop(k uint32) {
 	if c.chunks[k].partial {
 		for i, p := range c.partial {

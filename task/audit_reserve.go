@@ -8,20 +8,25 @@ import (
 	"slices"
 )
 
-// The audit log is a chain without gaps, whose oldest records are dropped at its limits. One team's many changes could thus evict the
-// records of all other teams. To prevent that, a record moves to the reserve instead if its team has at most half of the log. A full
-// reserve drops the oldest records of the team that has the largest part of it.
+// The audit log is a chain without gaps, whose oldest records are dropped at its limits. One team's
+// many changes could thus evict the records of all other teams. To prevent that, a record moves to
+// the reserve instead if its team has at most half of the log. A full reserve drops the oldest
+// records of the team that has the largest part of it.
 //
-// The reserve has gaps, so the hash chain cannot verify it. Each change to the reserve therefore adds a seal to the chain: an ordinary
-// record that has a digest of the reserve. A gap that the seal does not account for is tampering.
+// The reserve has gaps, so the hash chain cannot verify it. Each change to the reserve therefore
+// adds a seal to the chain: an ordinary record that has a digest of the reserve. A gap that the
+// seal does not account for is tampering.
 //
-// Invariant: if the reserve is not empty, the newest seal describes it and names the first record of the chain.
+// Invariant: if the reserve is not empty, the newest seal describes it and names the first record
+// of the chain.
 
 const (
-	// sealShare is the fraction of the log that is freed for each seal, which spreads the cost of a seal over many records.
+	// sealShare is the fraction of the log that is freed for each seal, which spreads the cost of a
+	// seal over many records.
 	sealShare = 64
 	sealBytes = 512 // exceeds the size of a seal
-	// sealDelay is how long expired records stay in the reserve, so that their expiry adds at most one seal a day.
+	// sealDelay is how long expired records stay in the reserve, so that their expiry adds at most
+	// one seal a day.
 	sealDelay = 24 * 3600 * second
 
 	sealAction = "trim audit log"
@@ -56,11 +61,12 @@ type keptEntry struct {
 	unsaved  bool
 }
 
-// cost returns a record's size, or the size that corresponds to one record of the count limit if that is larger.
+// cost returns a record's size, or the size that corresponds to one record of the count limit if
+// that is larger.
 func (e *auditEntry) cost() int { return max(len(e.value), maxAuditBytes/maxAudits) }
 
-// expireAudit drops the expired records. If that adds a seal, the log may exceed its count and size limits until the next record is added,
-// because no timer enforces them.
+// expireAudit drops the expired records. If that adds a seal, the log may exceed its count and size
+// limits until the next record is added, because no timer enforces them.
 func (m *Machine) expireAudit() {
 	if m.level < levelTeams {
 		m.trimAudit(m.bounds.audits, m.bounds.auditBytes)
@@ -92,7 +98,8 @@ func (m *Machine) trimAudit(count, bytes int) {
 	})
 }
 
-// dropAudits removes the oldest records from the chain while they have expired or it exceeds a limit, and reports whether it did exceed one.
+// dropAudits removes the oldest records from the chain while they have expired or it exceeds a
+// limit, and reports whether it did exceed one.
 func (m *Machine) dropAudits(count, bytes int) (full bool) {
 	a := &m.audit
 	for len(a.entries) > 1 {
@@ -126,7 +133,8 @@ func (a *audit) keep(e auditEntry, sequence uint64, unsaved bool) {
 // keptUntil returns when the reserve must next be trimmed for age. It must not be empty.
 func (a *audit) keptUntil() Time { return after(a.kept[0].at, auditRetention+sealDelay) }
 
-// trimReserve drops the expired records of the reserve, and then the oldest ones of the largest holders until it is within its limits.
+// trimReserve drops the expired records of the reserve, and then the oldest ones of the largest
+// holders until it is within its limits.
 func (m *Machine) trimReserve() {
 	a := &m.audit
 	type holder struct {
@@ -170,8 +178,8 @@ func (m *Machine) trimReserve() {
 	a.kept = slices.DeleteFunc(a.kept, func(e keptEntry) bool { return e.value == nil })
 }
 
-// KeptAudit returns up to limit records of the reserve with sequences greater than after, oldest first. They are older than the records
-// that Audit returns.
+// KeptAudit returns up to limit records of the reserve with sequences greater than after, oldest
+// first. They are older than the records that Audit returns.
 func (m *Machine) KeptAudit(after uint64, limit int) []AuditRecord {
 	from, found := m.audit.findKept(after)
 	rest := m.audit.kept[from+b2i(found):]
@@ -205,7 +213,8 @@ func readKept(entries []keptEntry) (found []AuditRecord) {
 	return found
 }
 
-// appendKept appends the records of the reserve. Unless all is set, it appends only the unsaved records, and marks them as saved.
+// appendKept appends the records of the reserve. Unless all is set, it appends only the unsaved
+// records, and marks them as saved.
 func (a *audit) appendKept(out []Record, all bool) []Record {
 	for i := range a.kept {
 		if e := &a.kept[i]; all || e.unsaved {

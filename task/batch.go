@@ -8,12 +8,13 @@ import (
 const (
 	// maxBatches limits live and finished batches together below LevelEviction.
 	maxBatches = 100_000
-	// MaxBatchCallbackBytes limits the encoded callbacks of one batch. The limit is small because the callbacks are rewritten whenever the
-	// batch's counts change.
+	// MaxBatchCallbackBytes limits the encoded callbacks of one batch. The limit is small because
+	// the callbacks are rewritten whenever the batch's counts change.
 	MaxBatchCallbackBytes = 64 << 10
 	// maxCallbackBytes limits the encoded callbacks of all batches below LevelEviction.
 	maxCallbackBytes = 256 << 20
-	// BatchTTL is how long a batch is kept after it is closed, all its tasks have ended and its callbacks are done.
+	// BatchTTL is how long a batch is kept after it is closed, all its tasks have ended and its
+	// callbacks are done.
 	BatchTTL Duration = 24 * 3600 * second
 )
 
@@ -187,12 +188,14 @@ func (c *CreateBatch) apply(m *Machine) Result {
 	return Result{Items: []Item{{ID: b.id}}}
 }
 
-// validCallback reports whether t can be a callback: it has no dependencies, is not a retry of another task and belongs to no batch.
+// validCallback reports whether t can be a callback: it has no dependencies, is not a retry of
+// another task and belongs to no batch.
 func (t *NewTask) validCallback() bool {
 	return t.Batch == 0 && len(t.DependsOn) == 0 && len(t.ParentsDone) == 0 && t.RetryOf == 0
 }
 
-// admitToBatch returns OK if t has no batch or may be added to it, and otherwise the reason for the refusal.
+// admitToBatch returns OK if t has no batch or may be added to it, and otherwise the reason for the
+// refusal.
 func (m *Machine) admitToBatch(t *NewTask) Code {
 	if t.Batch == 0 {
 		return OK
@@ -246,8 +249,8 @@ func (m *Machine) dropBatch(b *batch) {
 	m.releaseResults(b)
 }
 
-// removalTime returns when the batch is to be dropped, or 0 if that is not yet known. A batch is kept while a callback is being retried or
-// a callback task is live.
+// removalTime returns when the batch is to be dropped, or 0 if that is not yet known. A batch is
+// kept while a callback is being retried or a callback task is live.
 func (b *batch) removalTime() Time {
 	if b.ended == 0 {
 		return 0
@@ -274,8 +277,9 @@ func (m *Machine) armBatchRemoval(b *batch) {
 	}
 }
 
-// batchAlarm drops a batch whose removal time has come, and reports whether it did. It ignores an alarm for an outdated removal time, as
-// when a retried dead letter has reopened the batch. The current removal time has its own alarm.
+// batchAlarm drops a batch whose removal time has come, and reports whether it did. It ignores an
+// alarm for an outdated removal time, as when a retried dead letter has reopened the batch. The
+// current removal time has its own alarm.
 func (m *Machine) batchAlarm(id ID, firedAt Time) bool {
 	b := m.batches.byID[id]
 	if b == nil || b.removalTime() != firedAt {
@@ -285,8 +289,8 @@ func (m *Machine) batchAlarm(id ID, firedAt Time) bool {
 	return true
 }
 
-// expiresAt returns when the idle timeout closes the batch if no task is added. It returns 0 if the batch is closed or has waiting or
-// running tasks.
+// expiresAt returns when the idle timeout closes the batch if no task is added. It returns 0 if the
+// batch is closed or has waiting or running tasks.
 func (b *batch) expiresAt() Time {
 	if b.closed != 0 || b.counts.Unfinished() > 0 {
 		return 0
@@ -294,8 +298,9 @@ func (b *batch) expiresAt() Time {
 	return after(b.active, b.idle)
 }
 
-// armBatchIdle sets the idle alarm of a batch that can expire, unless one is already set. An existing alarm fires early and is then set
-// again, so a batch has at most one idle alarm, however often it becomes idle.
+// armBatchIdle sets the idle alarm of a batch that can expire, unless one is already set. An
+// existing alarm fires early and is then set again, so a batch has at most one idle alarm, however
+// often it becomes idle.
 func (m *Machine) armBatchIdle(b *batch) {
 	if at := b.expiresAt(); at != 0 && !b.idleArmed {
 		b.idleArmed = true
@@ -303,8 +308,9 @@ func (m *Machine) armBatchIdle(b *batch) {
 	}
 }
 
-// batchIdleAlarm closes a batch that has been idle for too long, and reports whether it did. The client never confirmed that all tasks were
-// added, so the batch cannot count as successful: on_complete is enqueued, but on_success is not.
+// batchIdleAlarm closes a batch that has been idle for too long, and reports whether it did. The
+// client never confirmed that all tasks were added, so the batch cannot count as successful:
+// on_complete is enqueued, but on_success is not.
 func (m *Machine) batchIdleAlarm(id ID, firedAt Time) bool {
 	b := m.batches.byID[id]
 	if b == nil {
@@ -327,8 +333,8 @@ func (*CancelBatch) creates() creation { return creation{} }
 func (*CancelBatch) needs(*needWalk)   {}
 func (*CancelBatch) defersChanges()    {}
 
-// apply closes a batch and starts cancelling its unfinished tasks, which later Ticks carry out. Items[0].Other is the number of those
-// tasks.
+// apply closes a batch and starts cancelling its unfinished tasks, which later Ticks carry out.
+// Items[0].Other is the number of those tasks.
 func (c *CancelBatch) apply(m *Machine) Result {
 	b := m.batches.byID[c.ID]
 	if b == nil {
@@ -347,7 +353,8 @@ func (c *CancelBatch) apply(m *Machine) Result {
 	return Result{Items: []Item{{ID: b.id, Other: n}}}
 }
 
-// stepBatchCancel continues cancelling the oldest batch, and reports whether that cancellation is complete.
+// stepBatchCancel continues cancelling the oldest batch, and reports whether that cancellation is
+// complete.
 func (m *Machine) stepBatchCancel() bool {
 	b := m.batches.byID[m.batches.cancelling[0]]
 	scan, planned := m.bounds.scan, 0
@@ -382,7 +389,8 @@ func (m *Machine) stepBatchCancel() bool {
 	return finished
 }
 
-// batchOf returns the task's own batch, or 0. The batch is the first cold field, so the others need not be decoded.
+// batchOf returns the task's own batch, or 0. The batch is the first cold field, so the others need
+// not be decoded.
 func (m *Machine) batchOf(r *record) ID {
 	if r.flags&flagBatch == 0 {
 		return 0
@@ -420,8 +428,8 @@ func (m *Machine) countBatches() map[ID]Counts {
 	return counted
 }
 
-// countInBatches updates the counts of a task's batches for a transition. It must be called before the record is discarded. For a new task,
-// from is None.
+// countInBatches updates the counts of a task's batches for a transition. It must be called before
+// the record is discarded. For a new task, from is None.
 func (m *Machine) countInBatches(r *record, from, to State) {
 	if b := m.batches.byID[m.batchOf(r)]; b != nil { // a dead letter can outlive its batch
 		m.countInBatch(b, from, to)
@@ -449,8 +457,8 @@ func (m *Machine) countInBatch(b *batch, from, to State) {
 	m.armBatchIdle(b)
 }
 
-// updateBatchEnd updates whether a batch has ended, and marks the callbacks that are due as a result. Retrying a dead letter reopens the
-// batch, but does not repeat callbacks.
+// updateBatchEnd updates whether a batch has ended, and marks the callbacks that are due as a
+// result. Retrying a dead letter reopens the batch, but does not repeat callbacks.
 func (m *Machine) updateBatchEnd(b *batch) {
 	if b.closed == 0 || b.counts.Unfinished() > 0 {
 		b.ended = 0
@@ -473,16 +481,17 @@ func (m *Machine) updateBatchEnd(b *batch) {
 // maxJoined is how many batches may count a task besides its own.
 const maxJoined = 1000
 
-// mayJoinBatch reports whether the holder of a unique key has joined fewer than maxJoined batches. It also returns true if mode would not
-// return the holder in place of the new task.
+// mayJoinBatch reports whether the holder of a unique key has joined fewer than maxJoined batches.
+// It also returns true if mode would not return the holder in place of the new task.
 func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
 	s := m.index.get(m.unique[key].holder)
 	return s == 0 || mode != UniqueReturn && mode != UniqueDebounce || m.tasks.at(s).flags&flagJoined == 0 || len(m.coldOf(m.tasks.at(s)).joined) < maxJoined
 }
 
-// joinBatch adds the existing task that a unique key returned to the batch of the requested task, so that the batch waits for the work
-// regardless of who enqueued it first. Cancelling the batch does not cancel the existing task. A finished task is not added, because there
-// is nothing to wait for.
+// joinBatch adds the existing task that a unique key returned to the batch of the requested task,
+// so that the batch waits for the work regardless of who enqueued it first. Cancelling the batch
+// does not cancel the existing task. A finished task is not added, because there is nothing to wait
+// for.
 func (m *Machine) joinBatch(batch ID, resp Item) Item {
 	s := m.index.get(resp.ID)
 	if batch == 0 || resp.Code != Existing || s == 0 || m.level < levelDuplicateJoinsBatch {

@@ -14,7 +14,8 @@ const (
 	CallbackNone CallbackState = iota
 	// CallbackWaiting means that the callback's condition has not been met yet.
 	CallbackWaiting
-	// CallbackDue means that the callback will be enqueued at the end of this command or by a following Tick.
+	// CallbackDue means that the callback will be enqueued at the end of this command or by a
+	// following Tick.
 	CallbackDue
 	// CallbackDone means that the callback was enqueued or permanently refused.
 	CallbackDone
@@ -42,17 +43,19 @@ type callback struct {
 }
 
 const (
-	// maxCallbacks limits the callbacks that are enqueued at the end of one command. Ticks enqueue the rest.
+	// maxCallbacks limits the callbacks that are enqueued at the end of one command. Ticks enqueue
+	// the rest.
 	maxCallbacks = 256
-	// A refused callback is retried with a delay that doubles from callbackBackoff up to maxCallbackBackoff.
+	// A refused callback is retried with a delay that doubles from callbackBackoff up to
+	// maxCallbackBackoff.
 	callbackBackoff    = second
 	maxCallbackBackoff = 60 * second
 	// CallbackTTL is how long a refused callback is retried, unless a quota delays it.
 	CallbackTTL Duration = 7 * 24 * 3600 * second
 )
 
-// makeDue marks a waiting callback as due. stepCallbacks enqueues the callback later, because makeDue runs in the middle of another task's
-// transition.
+// makeDue marks a waiting callback as due. stepCallbacks enqueues the callback later, because
+// makeDue runs in the middle of another task's transition.
 func (m *Machine) makeDue(b *batch, k CallbackKind) {
 	if b.callbacks[k].state == CallbackWaiting {
 		b.callbacks[k].state = CallbackDue
@@ -60,10 +63,11 @@ func (m *Machine) makeDue(b *batch, k CallbackKind) {
 	}
 }
 
-// stepCallbacks enqueues up to limit callbacks, within the budget. Refused callbacks whose queue now has space come first, and then due
-// callbacks, oldest batch first.
+// stepCallbacks enqueues up to limit callbacks, within the budget. Refused callbacks whose queue
+// now has space come first, and then due callbacks, oldest batch first.
 //
-// Invariant: a callback is enqueued or refused in the entry that makes it due, or by the following Ticks. It is enqueued at most once.
+// Invariant: a callback is enqueued or refused in the entry that makes it due, or by the following
+// Ticks. It is enqueued at most once.
 func (m *Machine) stepCallbacks(limit int) {
 	if m.isClusterSuspended() {
 		return
@@ -80,7 +84,8 @@ func (m *Machine) stepCallbacks(limit int) {
 	}
 }
 
-// nextDue returns the first due callback, and removes its batch from the due list if the batch has no other due callback.
+// nextDue returns the first due callback, and removes its batch from the due list if the batch has
+// no other due callback.
 func (m *Machine) nextDue() (*batch, CallbackKind, bool) {
 	if len(m.batches.due) == 0 {
 		return nil, 0, false
@@ -108,7 +113,8 @@ func (b *batch) firstDue() (first CallbackKind, more bool) {
 	return first, more
 }
 
-// enqueueCallback enqueues a callback. If the enqueue is refused, it records the reason and schedules a retry.
+// enqueueCallback enqueues a callback. If the enqueue is refused, it records the reason and
+// schedules a retry.
 func (m *Machine) enqueueCallback(b *batch, k CallbackKind) {
 	c := &b.callbacks[k]
 	m.touchBatch(b)
@@ -130,8 +136,9 @@ func (m *Machine) enqueueCallback(b *batch, k CallbackKind) {
 	m.finishBatch(b)
 }
 
-// scheduleCallbackRetry schedules the next attempt of a callback that was just refused. There is no retry for an invalid callback, for the
-// code Existing, where the callback's unique mode lets the existing task take its place, or after CallbackTTL, unless a quota delays it.
+// scheduleCallbackRetry schedules the next attempt of a callback that was just refused. There is no
+// retry for an invalid callback, for the code Existing, where the callback's unique mode lets the
+// existing task take its place, or after CallbackTTL, unless a quota delays it.
 func (m *Machine) scheduleCallbackRetry(b *batch, c *callback) {
 	if c.tries == 0 {
 		c.since = m.now
@@ -151,7 +158,8 @@ func (m *Machine) armCallbackRetry(b *batch, c *callback) {
 	m.alarms.push(alarm{at: c.next, kind: alarmCallback, id: uint64(b.id)})
 }
 
-// callbackAlarm marks the batch's callbacks whose retry time has come as due, and reports whether there were any.
+// callbackAlarm marks the batch's callbacks whose retry time has come as due, and reports whether
+// there were any.
 func (m *Machine) callbackAlarm(id ID, firedAt Time) bool {
 	b := m.batches.byID[id]
 	if b == nil {
@@ -191,8 +199,8 @@ func (w *waiter) before(o *waiter) bool {
 	return cmp.Or(cmp.Compare(w.batch, o.batch), cmp.Compare(w.kind, o.kind)) < 0
 }
 
-// waiters holds the callbacks that wait for space in one queue. An entry becomes stale if the callback's timed retry comes first. Stale
-// entries are removed when they reach the front.
+// waiters holds the callbacks that wait for space in one queue. An entry becomes stale if the
+// callback's timed retry comes first. Stale entries are removed when they reach the front.
 type waiters = heap[waiter, *waiter]
 
 // waitsForSpace reports whether a callback should be retried as soon as its queue can accept it.
@@ -202,9 +210,11 @@ func (c *callback) waitsForSpace() bool {
 
 // addWaiter adds a refused callback to the waiters of its queue.
 //
-// Invariant: if a queue can accept its first waiter, the queue is in batches.queuesWithSpace, and the waiter is enqueued by the command
-// that freed the space or by the following commands. Queues outside that list therefore need no checks, and a queue without waiters adds no
-// cost to its tasks. The waiters are derived from the replicated state, so a restarted member enqueues them in the same order.
+// Invariant: if a queue can accept its first waiter, the queue is in batches.queuesWithSpace, and
+// the waiter is enqueued by the command that freed the space or by the following commands. Queues
+// outside that list therefore need no checks, and a queue without waiters adds no cost to its
+// tasks. The waiters are derived from the replicated state, so a restarted member enqueues them in
+// the same order.
 func (m *Machine) addWaiter(b *batch, k CallbackKind) {
 	c := &b.callbacks[k]
 	if !c.waitsForSpace() || c.listed {
@@ -221,8 +231,8 @@ func (m *Machine) addWaiter(b *batch, k CallbackKind) {
 	q.waitingCallbacks.push(waiter{b.id, k})
 }
 
-// recheckWaiters makes stepCallbacks check whether a queue can accept its first waiter. It must accompany every change that can free space
-// in the queue or give it a different first waiter.
+// recheckWaiters makes stepCallbacks check whether a queue can accept its first waiter. It must
+// accompany every change that can free space in the queue or give it a different first waiter.
 func (m *Machine) recheckWaiters(q *queue) {
 	if len(q.waitingCallbacks) > 0 && !q.mayHaveSpace {
 		m.listForRecheck(q)
@@ -236,7 +246,8 @@ func (m *Machine) listForRecheck(q *queue) {
 	*list = slices.Insert(*list, i, q.number)
 }
 
-// waiterLeft is called when a callback stops waiting for space, which may give its queue a different first waiter.
+// waiterLeft is called when a callback stops waiting for space, which may give its queue a
+// different first waiter.
 func (m *Machine) waiterLeft(c *callback) {
 	if c.listed {
 		m.recheckWaiters(m.queues[c.queue])
@@ -248,8 +259,8 @@ func (m *Machine) stillWaits(w waiter) bool {
 	return b != nil && b.callbacks[w.kind].waitsForSpace()
 }
 
-// firstWaiter returns a queue's first waiter, or a nil batch if the queue has no waiter, and reports whether the queue can accept that
-// waiter. It removes stale entries.
+// firstWaiter returns a queue's first waiter, or a nil batch if the queue has no waiter, and
+// reports whether the queue can accept that waiter. It removes stale entries.
 func (m *Machine) firstWaiter(q *queue) (*batch, CallbackKind, bool) {
 	for len(q.waitingCallbacks) > 0 {
 		w := q.waitingCallbacks[0]
@@ -265,7 +276,8 @@ func (m *Machine) firstWaiter(q *queue) (*batch, CallbackKind, bool) {
 	return nil, 0, false
 }
 
-// nextWaiter removes and returns the first waiter that its queue can accept, trying the oldest queue first.
+// nextWaiter removes and returns the first waiter that its queue can accept, trying the oldest
+// queue first.
 func (m *Machine) nextWaiter() (*batch, CallbackKind, bool) {
 	bs := &m.batches
 	for len(bs.queuesWithSpace) > 0 {
@@ -295,8 +307,8 @@ func (m *Machine) resumeWaiters() {
 	}
 }
 
-// KeepCallback copies CallbackOf and Callback from a finished task to t, which repeats it, if the cluster's level allows that. The
-// batch does not wait for t, and may already have been removed.
+// KeepCallback copies CallbackOf and Callback from a finished task to t, which repeats it, if the
+// cluster's level allows that. The batch does not wait for t, and may already have been removed.
 func (t *NewTask) KeepCallback(of *Task, level uint32) {
 	if level >= levelCallbackCopies {
 		t.callbackOf, t.callback = of.CallbackOf, of.Callback

@@ -6,14 +6,16 @@ import (
 	"slices"
 )
 
-// Limits on how far unfinished batches can extend a queue's retention. Beyond either limit, the oldest history is dropped regardless.
+// Limits on how far unfinished batches can extend a queue's retention. Beyond either limit, the
+// oldest history is dropped regardless.
 const (
 	MaxResultHoldAge   Duration = 14 * 24 * 3600 * second
 	MaxResultHoldBytes          = 1 << 30
 )
 
-// resultHold marks the first finished member of a batch in one queue's history. Until the batch has finished, the history is kept from that
-// member onward. A history can only be trimmed at its old end, so the hold also keeps later tasks that are not members.
+// resultHold marks the first finished member of a batch in one queue's history. Until the batch has
+// finished, the history is kept from that member onward. A history can only be trimmed at its old
+// end, so the hold also keeps later tasks that are not members.
 type resultHold struct {
 	queue    uint32
 	sequence uint64
@@ -30,7 +32,8 @@ func (h *history) oldestIsHeld() bool {
 	return len(h.holds) > 0 && h.holds[0].sequence < h.first+h.blocks[0].count
 }
 
-// holdResult keeps the result of a task that is entering the history, for every batch that counts the task.
+// holdResult keeps the result of a task that is entering the history, for every batch that counts
+// the task.
 func (m *Machine) holdResult(r *record, q *queue) {
 	if r.flags&(flagBatch|flagJoined) == 0 || m.level < levelBatchResults {
 		return
@@ -59,7 +62,8 @@ func (m *Machine) holdHistory(id ID, q *queue) {
 	m.touchBatch(b)
 }
 
-// releaseResults releases a batch's holds, so that the results of its members are subject to the normal retention of their queues again.
+// releaseResults releases a batch's holds, so that the results of its members are subject to the
+// normal retention of their queues again.
 func (m *Machine) releaseResults(b *batch) {
 	for _, h := range b.holds {
 		if q := m.queues[h.queue]; h.place != 0 && q != m.tombstone {
@@ -70,13 +74,15 @@ func (m *Machine) releaseResults(b *batch) {
 	}
 }
 
-// resultsDropped reports whether a member of a batch has left the history through retention or the deletion of its queue.
+// resultsDropped reports whether a member of a batch has left the history through retention or the
+// deletion of its queue.
 func (m *Machine) resultsDropped(b *batch) bool {
 	return slices.ContainsFunc(b.holds, func(h *resultHold) bool { return h.sequence < m.queues[h.queue].history.first })
 }
 
-// awaitCallback keeps a batch unfinished while the task of a callback is live. That task may be an existing task that stands in for the
-// callback because of its unique key. It may also be a dead letter, which can be retried.
+// awaitCallback keeps a batch unfinished while the task of a callback is live. That task may be an
+// existing task that stands in for the callback because of its unique key. It may also be a dead
+// letter, which can be retried.
 func (m *Machine) awaitCallback(b *batch, c *callback) {
 	if m.level >= levelBatchResults && c.code.Err() == nil && m.index.get(c.task) != 0 {
 		c.live = true
@@ -106,8 +112,8 @@ func (m *Machine) callbackFinished(task ID) {
 	}
 }
 
-// isFinished reports whether nothing can happen to a batch any more: it has ended, its callbacks have finished, and it has no dead
-// letter whose retry would reopen it.
+// isFinished reports whether nothing can happen to a batch any more: it has ended, its callbacks
+// have finished, and it has no dead letter whose retry would reopen it.
 func (b *batch) isFinished() bool { return b.removalTime() != 0 && b.counts.DeadLetter == 0 }
 
 // finishBatch releases a batch's results and makes it evictable, if it has finished.
@@ -146,7 +152,8 @@ func (l *Loader) linkBatches() error {
 	return nil
 }
 
-// dropBrokenLinks removes a loaded batch's references to missing queues and tasks, and reports whether it had any.
+// dropBrokenLinks removes a loaded batch's references to missing queues and tasks, and reports
+// whether it had any.
 func (m *Machine) dropBrokenLinks(b *batch) bool {
 	before := b.size()
 	b.holds = slices.DeleteFunc(b.holds, func(h *resultHold) bool { return int(h.queue) >= len(m.queues) })

@@ -17,7 +17,8 @@ type Batch struct {
 	Expired   bool                         // closed by the idle timeout
 	Callbacks [callbackKinds]BatchCallback // by CallbackKind
 
-	// ResultsDropped reports that some finished members have left the history, through retention or the deletion of their queue.
+	// ResultsDropped reports that some finished members have left the history, through retention or
+	// the deletion of their queue.
 	ResultsDropped bool
 }
 

@@ -21,11 +21,13 @@ func (p Problem) String() string {
 	return p.Part + ": " + p.Text
 }
 
-// Check recomputes the data that the machine maintains incrementally, and returns up to limit discrepancies. An empty result means that all
-// invariants hold. It covers indexes, counts, dispatch order, leases, timers, dependencies, keys, batches, workflows, operations, recorded
+// Check recomputes the data that the machine maintains incrementally, and returns up to limit
+// discrepancies. An empty result means that all invariants hold. It covers indexes, counts,
+// dispatch order, leases, timers, dependencies, keys, batches, workflows, operations, recorded
 // responses and the state hash.
 //
-// Check takes time proportional to the state and needs the write lock, so a running member should check a copy.
+// Check takes time proportional to the state and needs the write lock, so a running member should
+// check a copy.
 func (m *Machine) Check(limit int) []Problem {
 	c := checker{m: m, limit: limit}
 	for i := range recordKinds {
@@ -339,8 +341,8 @@ func (c *checker) producers() {
 	}
 }
 
-// firstAlarms returns the time of each record's earliest alarm of the given kind. The callback returns the key of the record that an alarm
-// belongs to.
+// firstAlarms returns the time of each record's earliest alarm of the given kind. The callback
+// returns the key of the record that an alarm belongs to.
 func firstAlarms[K comparable](m *Machine, kind alarmKind, about func(*alarm) K) map[K]Time {
 	first := map[K]Time{}
 	for i := range m.alarms {

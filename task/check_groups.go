@@ -302,7 +302,8 @@ func (c *checker) evictionQueue(part string, q *evictionQueue, want map[uint64]e
 	c.expect(part, 0, "the size of evictable records", int64(q.bytes), int64(bytes))
 }
 
-// resultHolds checks that exactly the unfinished batches hold history, and that each batch is registered with its live callback tasks.
+// resultHolds checks that exactly the unfinished batches hold history, and that each batch is
+// registered with its live callback tasks.
 func (c *checker) resultHolds() {
 	m := c.m
 	held := map[*queue]int64{}

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// leases checks that each running task is in its session's list, oldest lease first, and checks the sessions' counts.
+// leases checks that each running task is in its session's list, oldest lease first, and checks the
+// sessions' counts.
 func (c *checker) leases() {
 	m := c.m
 	listed := int64(0)
@@ -208,7 +209,8 @@ func (c *checker) sticky() {
 	}
 }
 
-// lists checks that the ID lists are sorted, and that the lists of pending work refer to existing records.
+// lists checks that the ID lists are sorted, and that the lists of pending work refer to existing
+// records.
 func (c *checker) lists() {
 	m := c.m
 	batch := func(id ID) bool { return m.batches.byID[id] != nil }
@@ -226,7 +228,8 @@ func (c *checker) lists() {
 	c.windows()
 }
 
-// list checks that ids are in ascending order. If the function there is not nil, list also calls it to check that each ID exists.
+// list checks that ids are in ascending order. If the function there is not nil, list also calls it
+// to check that each ID exists.
 func (c *checker) list(part, what string, ids []ID, there func(ID) bool) {
 	for i, id := range ids {
 		if i > 0 && ids[i-1] >= id {

@@ -2,8 +2,8 @@ package task
 
 import "cmp"
 
-// lanes checks the tree of pending tasks. Each task must be in the correct lane and in order, and each node's position and count must match
-// its children.
+// lanes checks the tree of pending tasks. Each task must be in the correct lane and in order, and
+// each node's position and count must match its children.
 func (c *checker) lanes() {
 	m := c.m
 	nodes, pending := 1, int64(0)

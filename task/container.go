@@ -49,13 +49,15 @@ func (h heap[T, P]) rebuild() {
 	}
 }
 
-// heapOrder orders the items of an indexed heap and records their positions, so that any item can be moved or removed.
+// heapOrder orders the items of an indexed heap and records their positions, so that any item can
+// be moved or removed.
 type heapOrder[T any] interface {
 	less(a, b T) bool
 	setPosition(v T, place int) // from 1; 0 when v leaves the heap
 }
 
-// indexedArity is the number of children per item of an indexed heap. Four keep siblings in one cache line.
+// indexedArity is the number of children per item of an indexed heap. Four keep siblings in one
+// cache line.
 const indexedArity = 4
 
 // indexed is a heap whose items record their positions.
@@ -132,7 +134,8 @@ const (
 	seriesChunk = 1 << seriesBits
 )
 
-// series is a chunked list that grows at the end and shrinks at both ends, without ever moving its items.
+// series is a chunked list that grows at the end and shrinks at both ends, without ever moving its
+// items.
 type series[T any] struct {
 	chunks [][]T
 	offset int // items shifted out of the first chunk
@@ -180,8 +183,8 @@ func (l *series[T]) shift() {
 	}
 }
 
-// numbered stores values by number. The numbers of dropped values are reused, so a value can have different numbers on different members.
-// Number 0 is reserved and holds the zero value.
+// numbered stores values by number. The numbers of dropped values are reused, so a value can have
+// different numbers on different members. Number 0 is reserved and holds the zero value.
 type numbered[T any] struct {
 	all    series[T]
 	free   series[uint32]
@@ -225,8 +228,8 @@ func (n *numbered[T]) top() int { return n.all.len() }
 // live returns the number of stored values.
 func (n *numbered[T]) live() int { return n.all.len() - 1 - n.free.len() }
 
-// interner assigns numbers to values that many tasks share, such as kind names, and counts their references. The zero value has the number
-// 0.
+// interner assigns numbers to values that many tasks share, such as kind names, and counts their
+// references. The zero value has the number 0.
 type interner[T comparable] struct {
 	held    numbered[held[T]]
 	numbers map[T]uint32
@@ -239,7 +242,8 @@ type held[T any] struct {
 	refs  uint32
 }
 
-// newInterner returns an empty interner. clone must return a copy that shares no memory with its argument.
+// newInterner returns an empty interner. clone must return a copy that shares no memory with its
+// argument.
 func newInterner[T comparable](clone func(T) T) interner[T] {
 	n := interner[T]{held: newNumbered[held[T]](), numbers: map[T]uint32{}, clone: clone}
 	var zero T
@@ -282,7 +286,8 @@ func (n *interner[T]) release(i uint32) {
 	}
 }
 
-// slot is the position of a value in a pool, or 0 for none. Slots differ between members, so no result or decision may depend on them.
+// slot is the position of a value in a pool, or 0 for none. Slots differ between members, so no
+// result or decision may depend on them.
 type slot = uint32
 
 // pooled is the constraint on the values of a pool. link returns the field that chains free slots.
@@ -296,7 +301,8 @@ const (
 	poolChunk = 1 << poolBits
 )
 
-// pool stores pointer-free values in chunks that never move, so that the garbage collector need not scan millions of values.
+// pool stores pointer-free values in chunks that never move, so that the garbage collector need not
+// scan millions of values.
 type pool[T any, P pooled[T]] struct {
 	chunks [][]T
 	free   slot // head of the free list

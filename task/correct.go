@@ -1,9 +1,11 @@
 package task
 
-// Correct changes a live task that is not running: Items[0] = {ID, Code, State}. A refused correction leaves the task unchanged.
+// Correct changes a live task that is not running: Items[0] = {ID, Code, State}. A refused
+// correction leaves the task unchanged.
 //
-// The task is changed in place and keeps its ID, so its dependencies, workflow, batch, keys, schedule and waiters still refer to it. If
-// Queue names a different queue, the task is moved as by Move.
+// The task is changed in place and keeps its ID, so its dependencies, workflow, batch, keys,
+// schedule and waiters still refer to it. If Queue names a different queue, the task is moved as by
+// Move.
 type Correct struct {
 	ID         ID
 	Queue      string // empty keeps the queue
@@ -12,7 +14,8 @@ type Correct struct {
 	Payload    []byte
 	SetTimeout bool
 	Timeout    Duration // 0 means the queue's default
-	// Retry also retries a scheduled task or a dead letter. Without it, the task keeps its state and its run time.
+	// Retry also retries a scheduled task or a dead letter. Without it, the task keeps its state
+	// and its run time.
 	Retry bool
 	// KeepDependencies refuses a task that has Machine.FailedParents, with the code DependencyFailed.
 	KeepDependencies bool
@@ -75,7 +78,8 @@ func (c *Correct) apply(m *Machine) Result {
 	})
 }
 
-// admitCorrection returns the queue in which the corrected task will run, or the reason why that queue refuses it.
+// admitCorrection returns the queue in which the corrected task will run, or the reason why that
+// queue refuses it.
 func (m *Machine) admitCorrection(r *record, c *Correct) (*queue, Code) {
 	cold := m.coldOf(r)
 	home := first(cold.origin, m.queueOf(r).name)
@@ -125,8 +129,9 @@ func (m *Machine) applyCorrection(s slot, r *record, q *queue, c *Correct) {
 	}
 }
 
-// setPriority changes the priority of a task that is not running. A pending task goes to the back of its new priority, unless it has a
-// singleton key. Such a task keeps its order, which decides its turn among the ordered tasks of that key.
+// setPriority changes the priority of a task that is not running. A pending task goes to the back
+// of its new priority, unless it has a singleton key. Such a task keeps its order, which decides
+// its turn among the ordered tasks of that key.
 func (m *Machine) setPriority(s slot, r *record, priority uint8) {
 	if r.state == Pending {
 		m.unlink(r)

@@ -23,8 +23,9 @@ func (m *Machine) changeQueue(r *record, q *queue) {
 	}
 }
 
-// moveToDeadLetterQueue moves a new dead letter to q's dead letter queue, if q has one. The task is moved only once, even if that queue has
-// a dead letter queue of its own. The task's unique key has already been released, and the key's window continues in q.
+// moveToDeadLetterQueue moves a new dead letter to q's dead letter queue, if q has one. The task is
+// moved only once, even if that queue has a dead letter queue of its own. The task's unique key has
+// already been released, and the key's window continues in q.
 func (m *Machine) moveToDeadLetterQueue(r *record, q *queue) {
 	name := q.settings.DeadLetterQueue
 	if name == "" || name == q.name {
@@ -36,7 +37,8 @@ func (m *Machine) moveToDeadLetterQueue(r *record, q *queue) {
 	m.changeQueue(r, m.queueNames[name])
 }
 
-// returnToOrigin moves a retried dead letter back to the queue in which it died, and reports whether it moved. The caller must store c.
+// returnToOrigin moves a retried dead letter back to the queue in which it died, and reports
+// whether it moved. The caller must store c.
 func (m *Machine) returnToOrigin(r *record, c *cold) bool {
 	if c.origin == "" {
 		return false
@@ -50,7 +52,8 @@ func (m *Machine) returnToOrigin(r *record, c *cold) bool {
 	return true
 }
 
-// clearOrigin makes a dead letter stay in its current queue when it is retried. An explicit move overrides the origin.
+// clearOrigin makes a dead letter stay in its current queue when it is retried. An explicit move
+// overrides the origin.
 func (m *Machine) clearOrigin(r *record) {
 	if r.state != DeadLetter || r.cold == 0 {
 		return

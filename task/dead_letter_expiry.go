@@ -1,17 +1,19 @@
 package task
 
-// deadLetterExpiry deletes the dead letters that have outlived their queue's DeadLetterRetention. It makes passes over the live tasks,
-// which costs a dead letter no memory and lets a new setting apply to the existing ones.
+// deadLetterExpiry deletes the dead letters that have outlived their queue's DeadLetterRetention.
+// It makes passes over the live tasks, which costs a dead letter no memory and lets a new setting
+// apply to the existing ones.
 type deadLetterExpiry struct {
 	due    Time // when the next pass starts, or 0 if none is needed
 	cursor ID   // the task at which the current pass continues, or 0 between passes
 }
 
-// expirySlack returns how long a dead letter may outlive its retention, so that one pass deletes many.
+// expirySlack returns how long a dead letter may outlive its retention, so that one pass deletes
+// many.
 func expirySlack(retention Duration) Duration { return max(retention/100, second) }
 
-// expiresAt returns when a dead letter's retention ends, or 0 if it is kept. Members of workflows and batches are kept, because deleting
-// them would change the outcome of their group.
+// expiresAt returns when a dead letter's retention ends, or 0 if it is kept. Members of workflows
+// and batches are kept, because deleting them would change the outcome of their group.
 func (m *Machine) expiresAt(r *record) Time {
 	retention := m.queueOf(r).settings.DeadLetterRetention
 	if retention == 0 || r.flags&(flagWorkflow|flagBatch|flagJoined) != 0 {
@@ -20,7 +22,8 @@ func (m *Machine) expiresAt(r *record) Time {
 	return after(m.tasks.extra(r).at, retention)
 }
 
-// isStillNeeded reports whether another task depends on an expired dead letter: a retry of a live parent also retries its dead children.
+// isStillNeeded reports whether another task depends on an expired dead letter: a retry of a live
+// parent also retries its dead children.
 func (m *Machine) isStillNeeded(r *record) bool {
 	return r.flags&flagChild != 0 && m.index.get(m.spawnerOf(r)) != 0
 }

@@ -66,7 +66,8 @@ func (t *NewTask) parentCancelled(id ID) bool {
 	return slices.ContainsFunc(t.Ended, func(o ParentOutcome) bool { return o.ID == id && o.State == Cancelled })
 }
 
-// parentOutcome returns the outcome that the proposer found for a finished parent. A parent that is not in Ended has completed.
+// parentOutcome returns the outcome that the proposer found for a finished parent. A parent that is
+// not in Ended has completed.
 func (t *NewTask) parentOutcome(id ID) ParentOutcome {
 	for _, o := range t.Ended {
 		if o.ID == id && o.State.Finished() {
@@ -116,14 +117,16 @@ func (m *Machine) stopWaiting(parent ID) {
 	}
 }
 
-// parentEnded schedules the notification of a parent's children. ok reports whether the parent completed.
+// parentEnded schedules the notification of a parent's children. ok reports whether the parent
+// completed.
 func (m *Machine) parentEnded(id ID, ok bool) {
 	if m.blockedOn[id] != nil {
 		m.cascades = append(m.cascades, cascade{id, ok, m.nextID})
 	}
 }
 
-// cascadeNotNeeded makes the next Tick cancel a new task that requires the failure of a parent that has already completed.
+// cascadeNotNeeded makes the next Tick cancel a new task that requires the failure of a parent that
+// has already completed.
 func (m *Machine) cascadeNotNeeded(parent ID) {
 	if n := len(m.cascades); n > 0 && m.cascades[n-1].parent == parent && m.cascades[n-1].ok {
 		m.cascades[n-1].below = m.nextID
@@ -132,7 +135,8 @@ func (m *Machine) cascadeNotNeeded(parent ID) {
 	m.cascades = append(m.cascades, cascade{parent, true, m.nextID})
 }
 
-// stepCascades notifies children, oldest cascade first, until the budget is used up. A child that ends as a result appends its own cascade.
+// stepCascades notifies children, oldest cascade first, until the budget is used up. A child that
+// ends as a result appends its own cascade.
 func (m *Machine) stepCascades() {
 	for len(m.cascades) > 0 {
 		c := m.cascades[0]
@@ -144,7 +148,8 @@ func (m *Machine) stepCascades() {
 				later++
 				continue
 			}
-			// Stale entries of f.children vanish at a restart, so they must not affect where the Tick stops, or members would diverge.
+			// Stale entries of f.children vanish at a restart, so they must not affect where the
+			// Tick stops, or members would diverge.
 			if m.budget == 0 && (waiting || m.level < LevelFeatures) {
 				return
 			}
@@ -163,8 +168,8 @@ func (m *Machine) waitsFor(r *record, parent ID) bool {
 	return r.state == Blocked && slices.Contains(m.coldOf(r).waits, parent)
 }
 
-// retriedParents returns the parents that a retried dead letter must wait for: those that are live and not dead letters, typically because
-// they were retried too. The other parents are ignored.
+// retriedParents returns the parents that a retried dead letter must wait for: those that are live
+// and not dead letters, typically because they were retried too. The other parents are ignored.
 func (m *Machine) retriedParents(c *cold) (waits []ID) {
 	for _, e := range c.parents {
 		if s := m.index.get(e.Parent); s != 0 && m.tasks.at(s).state != DeadLetter {
@@ -225,7 +230,8 @@ type EdgeWhen uint8
 const (
 	// OnSuccess lets the child run when the parent has completed.
 	OnSuccess EdgeWhen = iota
-	// OnFailure lets the child run when the parent is dead-lettered, cancelled or deleted. If the parent completes, the child is cancelled.
+	// OnFailure lets the child run when the parent is dead-lettered, cancelled or deleted. If the
+	// parent completes, the child is cancelled.
 	OnFailure
 	// OnAny lets the child run when the parent has ended, with any outcome.
 	OnAny
@@ -251,7 +257,8 @@ func (w EdgeWhen) possible(completed bool) bool {
 // Edge is a dependency of a task on another.
 type Edge struct {
 	Parent ID
-	// Member identifies the parent by its position in the same graph, starting at 1. It replaces Parent, whose ID is not yet known.
+	// Member identifies the parent by its position in the same graph, starting at 1. It replaces
+	// Parent, whose ID is not yet known.
 	Member uint32
 	When   EdgeWhen
 }
@@ -279,7 +286,8 @@ func (p ParentFailure) String() string {
 	return "invalid"
 }
 
-// ParentOutcome is the final or current state of a task's parent. State is None if the parent was deleted.
+// ParentOutcome is the final or current state of a task's parent. State is None if the parent was
+// deleted.
 type ParentOutcome struct {
 	ID     ID
 	Ref    string // its name in its workflow
@@ -287,7 +295,8 @@ type ParentOutcome struct {
 	Result []byte
 	// Omitted means that the result was left out because the parents' results together are too large.
 	Omitted bool
-	// ResultOnDisk means that Result is nil and must be read from the state file. It is never part of a command.
+	// ResultOnDisk means that Result is nil and must be read from the state file. It is never part
+	// of a command.
 	ResultOnDisk bool
 }
 

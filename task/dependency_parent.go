@@ -6,11 +6,13 @@ import (
 	"strings"
 )
 
-// parent is a task that live tasks depend on. Its outcome is kept for those tasks independently of history retention.
+// parent is a task that live tasks depend on. Its outcome is kept for those tasks independently of
+// history retention.
 //
-// Invariant: children counts the live tasks that have an edge to the parent, and the parent exists exactly while that count is positive.
-// The outcome of an ended parent is stored in the state file, and the count is derived from the tasks. Results in memory count as cached
-// payloads, and are limited by maxCachedResults.
+// Invariant: children counts the live tasks that have an edge to the parent, and the parent exists
+// exactly while that count is positive. The outcome of an ended parent is stored in the state file,
+// and the count is derived from the tasks. Results in memory count as cached payloads, and are
+// limited by maxCachedResults.
 type parent struct {
 	children uint32
 	ended    bool
@@ -50,7 +52,8 @@ func (m *Machine) addParentRefs(r *record, edges []Edge) {
 	}
 }
 
-// addNewParentRefs is addParentRefs for a new task. It also stores the outcomes that t carries for parents that have left memory.
+// addNewParentRefs is addParentRefs for a new task. It also stores the outcomes that t carries for
+// parents that have left memory.
 func (m *Machine) addNewParentRefs(r *record, t *NewTask, edges []Edge) {
 	m.addParentRefs(r, edges)
 	for _, e := range edges {
@@ -63,7 +66,8 @@ func (m *Machine) addNewParentRefs(r *record, t *NewTask, edges []Edge) {
 	}
 }
 
-// releaseParentRefs unregisters a task that is leaving memory, and drops the parents that have no other children.
+// releaseParentRefs unregisters a task that is leaving memory, and drops the parents that have no
+// other children.
 func (m *Machine) releaseParentRefs(r *record) {
 	for _, e := range m.coldOf(r).parents {
 		p := m.parents.byID[e.Parent]
@@ -127,8 +131,8 @@ func (m *Machine) outcomeOf(id ID, p *parent) ParentOutcome {
 	return o
 }
 
-// Parents returns the final or current states of a live task's parents, in the order of its dependencies. It includes up to 256 KiB of
-// results in total.
+// Parents returns the final or current states of a live task's parents, in the order of its
+// dependencies. It includes up to 256 KiB of results in total.
 func (m *Machine) Parents(id ID) []ParentOutcome {
 	s := m.index.get(id)
 	if s == 0 {
@@ -204,7 +208,8 @@ func (m *Machine) readParent(id ID, b []byte) error {
 	return nil
 }
 
-// checkParents reports whether every loaded parent has a child, and is either live or has a stored outcome.
+// checkParents reports whether every loaded parent has a child, and is either live or has a stored
+// outcome.
 func (m *Machine) checkParents() bool {
 	for id, p := range m.parents.byID {
 		if p.children == 0 || p.ended == (m.index.get(id) != 0) {
@@ -214,8 +219,9 @@ func (m *Machine) checkParents() bool {
 	return true
 }
 
-// maxCachedResults is how many bytes of parents' results stay in memory after they are written to the state file. Completions
-// can't be refused, so without this bound a backlog of workflows would grow by up to 1 MiB per completed task.
+// maxCachedResults is how many bytes of parents' results stay in memory after they are written to
+// the state file. Completions can't be refused, so without this bound a backlog of workflows would
+// grow by up to 1 MiB per completed task.
 const maxCachedResults = 4 << 20
 
 // resultOnDisk reports whether only the state file has the result.
@@ -234,7 +240,8 @@ func (m *Machine) releaseResult(p *parent) {
 
 // evictResult frees a result that the state file has, if too many result bytes are cached.
 //
-// Invariant: the record of an evicted result is never encoded again, because an outcome does not change until it is deleted.
+// Invariant: the record of an evicted result is never encoded again, because an outcome does not
+// change until it is deleted.
 func (m *Machine) evictResult(key []byte) {
 	if m.parents.cached <= maxCachedResults {
 		return
@@ -248,7 +255,8 @@ func (m *Machine) evictResult(key []byte) {
 	}
 }
 
-// evictResults calls evictResult for the parents in a committed checkpoint, newest first, because their children are leased last.
+// evictResults calls evictResult for the parents in a committed checkpoint, newest first, because
+// their children are leased last.
 func (m *Machine) evictResults(committed []Record) {
 	for i := len(committed) - 1; i >= 0 && m.parents.cached > maxCachedResults; i-- {
 		if r := &committed[i]; r.Kind == KindParent && r.Value != nil {

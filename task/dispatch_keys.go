@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// dispatchKeys are the attributes of a task that affect dispatch, besides its queue, kind and priority.
+// dispatchKeys are the attributes of a task that affect dispatch, besides its queue, kind and
+// priority.
 type dispatchKeys struct {
 	fairKey   string
 	singleton string
@@ -18,8 +19,8 @@ func (f *dispatchKeys) isZero() bool {
 	return f.fairKey == "" && f.singleton == "" && f.sticky == "" && len(f.require) == 0
 }
 
-// needsOwnLane reports whether the keys separate a task from the lane of tasks without keys. A sticky key does not: it only determines the
-// session for which the task is reserved.
+// needsOwnLane reports whether the keys separate a task from the lane of tasks without keys. A
+// sticky key does not: it only determines the session for which the task is reserved.
 func (f *dispatchKeys) needsOwnLane() bool {
 	return f.fairKey != "" || f.singleton != "" || len(f.require) > 0
 }
@@ -32,8 +33,8 @@ func (f *dispatchKeys) append(b []byte) []byte {
 	return appendLabels(b, f.require)
 }
 
-// dispatchKeysOf returns the dispatch keys in a task's cold fields. Below LevelFeatures there are none, and a fair key is only
-// informational.
+// dispatchKeysOf returns the dispatch keys in a task's cold fields. Below LevelFeatures there are
+// none, and a fair key is only informational.
 func (m *Machine) dispatchKeysOf(c *cold) dispatchKeys {
 	if m.level < LevelFeatures {
 		return dispatchKeys{}
@@ -59,8 +60,8 @@ type internedKeys struct {
 	refs uint32
 	// requirement is the interned number of the required labels, or 0 if there are none.
 	requirement uint32
-	// keyHint and lane cache the fair key and lane of the last task with these keys, or are 0. They may be stale, and must be validated
-	// before use.
+	// keyHint and lane cache the fair key and lane of the last task with these keys, or are 0. They
+	// may be stale, and must be validated before use.
 	keyHint, lane uint32
 }
 
@@ -111,7 +112,8 @@ func (t *dispatchKeyTable) release(n uint32, requirements *interner[string]) {
 	t.drop(n)
 }
 
-// satisfies reports whether the session has all required labels, and meets the requirement namedKind if there is one.
+// satisfies reports whether the session has all required labels, and meets the requirement
+// namedKind if there is one.
 func (s *session) satisfies(require []Label) bool {
 	if len(require) > 0 && require[0] == namedKind && len(s.kinds) == 0 {
 		return false
@@ -119,7 +121,8 @@ func (s *session) satisfies(require []Label) bool {
 	return matchesLabels(s.labels, s.pool, require)
 }
 
-// Satisfies reports whether the session's worker has all required labels. The worker's pool counts as the label "pool".
+// Satisfies reports whether the session's worker has all required labels. The worker's pool counts
+// as the label "pool".
 func (s *Session) Satisfies(require []Label) bool { return matchesLabels(s.Labels, s.Pool, require) }
 
 func matchesLabels(labels []Label, pool string, require []Label) bool {
@@ -137,7 +140,8 @@ func matchesLabels(labels []Label, pool string, require []Label) bool {
 // poolLabel is the implicit label whose value is a worker's pool.
 const poolLabel = "pool"
 
-// enableFairKeys makes the fair keys of existing tasks affect dispatch. It runs when the cluster reaches LevelFeatures.
+// enableFairKeys makes the fair keys of existing tasks affect dispatch. It runs when the cluster
+// reaches LevelFeatures.
 func (m *Machine) enableFairKeys() {
 	var pending []slot
 	m.index.after(0, func(s slot) bool {

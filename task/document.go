@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// DocumentSpace is a category of documents. Its numbers are part of the on-disk formats. Documents in spaces that only a newer version knows are
-// preserved.
+// DocumentSpace is a category of documents. Its numbers are part of the on-disk formats. Documents
+// in spaces that only a newer version knows are preserved.
 type DocumentSpace uint8
 
 // The spaces.
@@ -44,8 +44,10 @@ const (
 	NoRevision uint64 = math.MaxUint64
 )
 
-// PutDocument creates or replaces a document: Items[0] = {Code, Other: its revision}. The error codes are:
-//   - DocumentChanged if the condition If fails. Other is the current revision, or 0 if the document does not exist.
+// PutDocument creates or replaces a document: Items[0] = {Code, Other: its revision}. The error
+// codes are:
+//   - DocumentChanged if the condition If fails. Other is the current revision, or 0 if the
+//     document does not exist.
 //   - DocumentsFull if the document is too large or would exceed the limits on all documents.
 //   - Invalid unless Space is set and Name has 1 to 256 bytes of UTF-8 without control characters.
 type PutDocument struct {
@@ -55,8 +57,8 @@ type PutDocument struct {
 	If    uint64 // the required revision, AnyRevision or NoRevision
 }
 
-// DeleteDocument removes a document: Items[0] = {Code}. The code is DocumentChanged if the condition If fails. An unconditional deletion of
-// a missing document succeeds.
+// DeleteDocument removes a document: Items[0] = {Code}. The code is DocumentChanged if the
+// condition If fails. An unconditional deletion of a missing document succeeds.
 type DeleteDocument struct {
 	Space DocumentSpace
 	Name  string
@@ -133,8 +135,9 @@ func (m *Machine) Documents(space DocumentSpace, after string, limit int) []Docu
 	return found
 }
 
-// DocumentsRevision returns a value that changes whenever a document in the space changes, including through a restore. It is meant for
-// invalidating local caches, and may differ between members.
+// DocumentsRevision returns a value that changes whenever a document in the space changes,
+// including through a restore. It is meant for invalidating local caches, and may differ between
+// members.
 func (m *Machine) DocumentsRevision(space DocumentSpace) uint64 {
 	if s := m.documents.spaces[space]; s != nil {
 		return max(s.changed, m.documents.loaded)
@@ -142,8 +145,8 @@ func (m *Machine) DocumentsRevision(space DocumentSpace) uint64 {
 	return m.documents.loaded
 }
 
-// nextRevision assigns a revision. Revisions share the fencing token counter, because a restore advances that counter past every value that
-// may have been issued.
+// nextRevision assigns a revision. Revisions share the fencing token counter, because a restore
+// advances that counter past every value that may have been issued.
 func (m *Machine) nextRevision() uint64 {
 	m.lastToken++
 	return m.lastToken
@@ -208,7 +211,8 @@ func (c *DeleteDocument) apply(m *Machine) Result {
 	return Result{Items: []Item{{}}}
 }
 
-// is reports whether d, which is nil for a missing document, satisfies revision, the If condition of a command.
+// is reports whether d, which is nil for a missing document, satisfies revision, the If condition
+// of a command.
 func (d *document) is(revision uint64) bool {
 	switch {
 	case revision == AnyRevision:

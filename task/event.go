@@ -12,14 +12,15 @@ type EventKind uint8
 
 // The kinds of events.
 const (
-	// EventState is a state transition. From and To may be equal, as when a scheduled task is rescheduled. From is None for a new task, and
-	// To is None for a deleted task.
+	// EventState is a state transition. From and To may be equal, as when a scheduled task is
+	// rescheduled. From is None for a new task, and To is None for a deleted task.
 	EventState EventKind = iota
 	// EventMoved means that the task moved to another queue without changing state.
 	EventMoved
 	// EventProgress is a progress report from the task's worker.
 	EventProgress
-	// EventCheckpoint means that the task's worker has saved a checkpoint in its journal. It requires LevelCheckpointEvents.
+	// EventCheckpoint means that the task's worker has saved a checkpoint in its journal. It
+	// requires LevelCheckpointEvents.
 	EventCheckpoint
 )
 
@@ -39,8 +40,9 @@ type Event struct {
 	Percent   uint8 // of EventProgress
 }
 
-// eventRecord is an event as stored in the ring: 48 bytes without pointers. Its queue and kind numbers stay valid because queue numbers are
-// never reused, and the record holds a reference to its kind in the interner.
+// eventRecord is an event as stored in the ring: 48 bytes without pointers. Its queue and kind
+// numbers stay valid because queue numbers are never reused, and the record holds a reference to
+// its kind in the interner.
 type eventRecord struct {
 	index     uint64
 	at        Time
@@ -58,8 +60,9 @@ type eventRecord struct {
 
 func (e *eventRecord) position() Position { return Position{Index: e.index, Ordinal: e.ordinal} }
 
-// eventLog is a ring buffer of the newest events. It is not part of the replicated state: each member chooses the buffer's size, and after
-// a restart the buffer starts with the events of the replayed entries. An event at a given position is the same on every member.
+// eventLog is a ring buffer of the newest events. It is not part of the replicated state: each
+// member chooses the buffer's size, and after a restart the buffer starts with the events of the
+// replayed entries. An event at a given position is the same on every member.
 type eventLog struct {
 	ring          []eventRecord     // its length is a power of two
 	total         uint64            // events so far; the newest is at total-1
@@ -75,8 +78,9 @@ type eventLog struct {
 	tally    *tallier // nil until KeepEvents
 }
 
-// KeepEvents allocates a buffer for the newest events. Its capacity is number, rounded up to a power of two. If number is 0, no events are
-// kept. since is the index of the last entry that the state includes. Call KeepEvents once, before Apply.
+// KeepEvents allocates a buffer for the newest events. Its capacity is number, rounded up to a
+// power of two. If number is 0, no events are kept. since is the index of the last entry that the
+// state includes. Call KeepEvents once, before Apply.
 func (m *Machine) KeepEvents(number int, since uint64) {
 	m.events = eventLog{since: since, index: since, firstMark: m.lastMark, tally: &tallier{Tally: Tally{Since: since, SinceTime: m.now}}}
 	if number > 0 {
@@ -84,12 +88,12 @@ func (m *Machine) KeepEvents(number int, since uint64) {
 	}
 }
 
-// BeginEntry sets the log index of the entry that is applied next, for the positions of its events and audit records. It must be called
-// before each Apply, or the members' states diverge.
+// BeginEntry sets the log index of the entry that is applied next, for the positions of its events
+// and audit records. It must be called before each Apply, or the members' states diverge.
 func (m *Machine) BeginEntry(index uint64) { m.events.index, m.events.ordinal = index, 0 }
 
-// EventsSince returns the index of the entry after which this machine has seen all events. The value changes when a snapshot replaces the
-// machine.
+// EventsSince returns the index of the entry after which this machine has seen all events. The
+// value changes when a snapshot replaces the machine.
 func (m *Machine) EventsSince() uint64 { return m.events.since }
 
 // OldestEvents returns the oldest position from which Events can read without a gap.
@@ -154,7 +158,8 @@ func (m *Machine) emitCheckpoint(r *record) {
 	}
 }
 
-// nextEvent allocates the next event and fills in the task's fields. It returns nil if no events are kept.
+// nextEvent allocates the next event and fills in the task's fields. It returns nil if no events
+// are kept.
 func (m *Machine) nextEvent(r *record, x *extra) *eventRecord {
 	l := &m.events
 	m.markNextEvent()
@@ -187,7 +192,8 @@ func (l *eventLog) oldestPosition() Position {
 	if n := uint64(len(l.ring)); n > 0 && l.total > n {
 		return l.ring[l.total&(n-1)].position() // events before the oldest one were overwritten
 	}
-	// The entries between the last event and a restart, such as those of earlier restarts, have no events to miss.
+	// The entries between the last event and a restart, such as those of earlier restarts, have no
+	// events to miss.
 	if p := l.firstMark; p.Index != 0 && p.Index <= l.since {
 		return Position{Index: p.Index, Ordinal: p.Ordinal}
 	}
@@ -238,11 +244,13 @@ func (f *EventFilter) Matches(e *Event) bool {
 	return listed || f.IDs == nil
 }
 
-// ErrPositionLost means that this member no longer has, or never had, some of the events after a position.
+// ErrPositionLost means that this member no longer has, or never had, some of the events after a
+// position.
 var ErrPositionLost = errors.New("the events after this position are no longer available")
 
-// Events returns up to limit events after a position that match the filter, examining at most scan events. It also returns the position
-// from which to continue, which is the end of the last entry if there are no more events. It returns ErrPositionLost if events are missing.
+// Events returns up to limit events after a position that match the filter, examining at most scan
+// events. It also returns the position from which to continue, which is the end of the last entry
+// if there are no more events. It returns ErrPositionLost if events are missing.
 func (m *Machine) Events(f *EventFilter, after Position, limit, scan int) ([]Event, Position, error) {
 	var out []Event
 	next, err := m.ScanEvents(after, func(e *Event) bool {
@@ -258,8 +266,9 @@ func (m *Machine) Events(f *EventFilter, after Position, limit, scan int) ([]Eve
 	return out, next, err
 }
 
-// ScanEvents passes the events after a position to accept, until accept returns false. The event is valid only during that call. The
-// results are those of Events; the position precedes the event that was not accepted.
+// ScanEvents passes the events after a position to accept, until accept returns false. The event is
+// valid only during that call. The results are those of Events; the position precedes the event
+// that was not accepted.
 func (m *Machine) ScanEvents(after Position, accept func(*Event) bool) (Position, error) {
 	l := &m.events
 	end := EndOf(l.index)

@@ -1,16 +1,19 @@
 package task
 
 const (
-	// MaxFinished is the number of finished workflows that are kept, and likewise of finished batches.
+	// MaxFinished is the number of finished workflows that are kept, and likewise of finished
+	// batches.
 	MaxFinished = 100_000
-	// MaxFinishedBytes limits the estimated memory of finished workflows, and likewise of finished batches.
+	// MaxFinishedBytes limits the estimated memory of finished workflows, and likewise of finished
+	// batches.
 	MaxFinishedBytes = 128 << 20
-	// minRetryWindow is how long EvictFinished spares producers and request IDs, so that retries in progress are still deduplicated.
+	// minRetryWindow is how long EvictFinished spares producers and request IDs, so that retries in
+	// progress are still deduplicated.
 	minRetryWindow = 5 * 60 * second
 )
 
-// Estimated memory of one record, including its index entries and alarms. Eviction depends on these values, so changing one
-// requires a feature level.
+// Estimated memory of one record, including its index entries and alarms. Eviction depends on these
+// values, so changing one requires a feature level.
 const (
 	workflowBaseSize = 384
 	batchBaseSize    = 768
@@ -41,7 +44,8 @@ func (byAge) setPosition(e *evictable, place int) { e.place = place }
 
 // evictionQueue orders the records of one kind that may be evicted, oldest first.
 //
-// Invariant: the order depends only on stored fields, so a restarted member evicts the same records as the others.
+// Invariant: the order depends only on stored fields, so a restarted member evicts the same records
+// as the others.
 type evictionQueue struct {
 	heap  indexed[*evictable, byAge]
 	bytes int
@@ -82,8 +86,8 @@ func (q *evictionQueue) exceeds(b *bounds) bool {
 	return len(q.heap) > b.finished || q.bytes > b.finishedBytes
 }
 
-// evictExcess enforces the limits on finished workflows and batches. It runs between commands, when no transition in progress refers to
-// those records.
+// evictExcess enforces the limits on finished workflows and batches. It runs between commands, when
+// no transition in progress refers to those records.
 func (m *Machine) evictExcess() {
 	if m.level < LevelEviction {
 		return
@@ -108,15 +112,17 @@ func (m *Machine) evictRequest() {
 	m.requests.dropOldest()
 }
 
-// EvictFinished frees memory that only describes past work. The leader proposes it when a member is short of memory.
+// EvictFinished frees memory that only describes past work. The leader proposes it when a member is
+// short of memory.
 //
-// It evicts the oldest finished workflows, finished batches, producers and request IDs until each of the four kinds takes no more than
-// KeepBytes. Producers and request IDs that were used in the last five minutes are kept. One command evicts at most 4,096 records;
-// CanEvict reports whether another is needed.
+// It evicts the oldest finished workflows, finished batches, producers and request IDs until each
+// of the four kinds takes no more than KeepBytes. Producers and request IDs that were used in the
+// last five minutes are kept. One command evicts at most 4,096 records; CanEvict reports whether
+// another is needed.
 type EvictFinished struct {
 	KeepBytes uint64
-	// MaxRequestBytes limits the memory of request IDs regardless of their age, because leases and cancellations add request IDs and are
-	// never refused. 0 is unlimited.
+	// MaxRequestBytes limits the memory of request IDs regardless of their age, because leases and
+	// cancellations add request IDs and are never refused. 0 is unlimited.
 	MaxRequestBytes uint64
 }
 
@@ -151,7 +157,8 @@ func (m *Machine) CanEvict(c *EvictFinished, now Time) bool {
 	return m.nextEviction(c, max(now, m.now)) != nil
 }
 
-// nextEviction returns the function that evicts the next record, or nil if there is none. The least valuable kinds come first.
+// nextEviction returns the function that evicts the next record, or nil if there is none. The least
+// valuable kinds come first.
 func (m *Machine) nextEviction(c *EvictFinished, now Time) func(*Machine) {
 	keepBytes, requestBytes := c.KeepBytes, uint64(m.requests.bytes)
 	switch {
@@ -169,8 +176,8 @@ func (m *Machine) nextEviction(c *EvictFinished, now Time) func(*Machine) {
 	return nil
 }
 
-// GroupBytes estimates the memory of workflow and batch records, without their tasks. EvictFinished can free the memory of the finished
-// records.
+// GroupBytes estimates the memory of workflow and batch records, without their tasks. EvictFinished
+// can free the memory of the finished records.
 func (m *Machine) GroupBytes() (live, finished int) {
 	finished = m.workflows.finished.bytes + m.batches.finished.bytes
 	return m.workflows.size + m.batches.size - finished, finished
@@ -180,13 +187,15 @@ func (m *Machine) GroupBytes() (live, finished int) {
 type Usage struct {
 	Name      string // stable and in snake case, because it is used as a metric label
 	Used, Max uint64
-	// Evicts is true if the oldest record is evicted at the limit, and false if new records are refused.
+	// Evicts is true if the oldest record is evicted at the limit, and false if new records are
+	// refused.
 	Evicts bool
 	// Oldest is the time of the record that would be evicted next; 0 if there is none.
 	Oldest Time
 }
 
-// Usage reports the cluster-wide limits that apply at the current feature level. It takes constant time.
+// Usage reports the cluster-wide limits that apply at the current feature level. It takes constant
+// time.
 func (m *Machine) Usage() []Usage {
 	refuses := func(name string, used, limit int) Usage {
 		return Usage{Name: name, Used: uint64(used), Max: uint64(limit)}

@@ -1,14 +1,16 @@
 package task
 
-// failureStreak holds a queue's failed attempts since its last success. A success is a completed task, or a task of the streak that
-// recovers and then suspends. It requires LevelFailureStreaks.
+// failureStreak holds a queue's failed attempts since its last success. A success is a completed
+// task, or a task of the streak that recovers and then suspends. It requires LevelFailureStreaks.
 //
-// Each task of the streak has a streakRef. A dead letter keeps it when it moves to a dead letter queue. A success changes the streak's
-// number, which invalidates all references at once.
+// Each task of the streak has a streakRef. A dead letter keeps it when it moves to a dead letter
+// queue. A success changes the streak's number, which invalidates all references at once.
 //
-// A straggler is a task that was already failing before the last success. One alone says nothing about its queue, so it is not a streak.
+// A straggler is a task that was already failing before the last success. One alone says nothing
+// about its queue, so it is not a streak.
 //
-// Invariant: tasks is the number of live tasks that refer to this number. If it is 0, the other fields describe tasks that are gone.
+// Invariant: tasks is the number of live tasks that refer to this number. If it is 0, the other
+// fields describe tasks that are gone.
 type failureStreak struct {
 	number   uint64
 	failures uint64
@@ -69,8 +71,8 @@ func (m *Machine) streakOfTask(r *record) *failureStreak {
 	return m.streakOf(m.coldOf(r).streak)
 }
 
-// extendStreak counts a failed attempt, unless the task belongs to a schedule's run, which has its own health. The caller must have added
-// an error to c, and must store c.
+// extendStreak counts a failed attempt, unless the task belongs to a schedule's run, which has its
+// own health. The caller must have added an error to c, and must store c.
 func (m *Machine) extendStreak(r *record, c *cold) {
 	if m.level < LevelFailureStreaks || c.tick.isRun() {
 		return
@@ -81,7 +83,8 @@ func (m *Machine) extendStreak(r *record, c *cold) {
 	if m.level >= levelMixedStreaks && c.streak.queue == q.number {
 		ref.straggler = c.streak.straggler || c.streak.number < f.number
 	}
-	// A lone straggler may have failed for hours, which must not make the first failure of a new task look like an outage.
+	// A lone straggler may have failed for hours, which must not make the first failure of a new
+	// task look like an outage.
 	if f.tasks == 0 || f.isLoneStraggler() && !ref.straggler {
 		f.failures = 0
 		f.since = m.now
@@ -110,7 +113,8 @@ func (m *Machine) noteCompletion(r *record, q *queue) {
 	}
 }
 
-// noteRecovery ends the streak of a task that suspends while none of its steps waits for a retry. The task may not complete for weeks.
+// noteRecovery ends the streak of a task that suspends while none of its steps waits for a retry.
+// The task may not complete for weeks.
 func (m *Machine) noteRecovery(s slot, r *record) {
 	if r.flags&flagErrors == 0 || m.coldOf(r).streak.queue == 0 || len(m.activeRetries(r)) > 0 {
 		return
@@ -141,7 +145,8 @@ func (m *Machine) clearStreakRef(r *record) {
 	m.setCold(r, c)
 }
 
-// loadStreakRef counts a loaded task in its streak. It returns false if the queue's record knows no such streak.
+// loadStreakRef counts a loaded task in its streak. It returns false if the queue's record knows no
+// such streak.
 func (m *Machine) loadStreakRef(ref streakRef) bool {
 	if int(ref.queue) >= len(m.queues) {
 		return false
@@ -175,10 +180,11 @@ func (f *failureStreak) read(r *reader) {
 	}
 }
 
-// FailureStreak describes a queue's failed attempts since its last success. They include timeouts, the failures of steps and
-// quarantines, but neither the runs of schedules nor failures for which the handler has asked for a delay. From feature level 11,
-// they include backfills, a run does not count as a success either, and a single task that was failing before the last success
-// does not count as a streak.
+// FailureStreak describes a queue's failed attempts since its last success. They include timeouts,
+// the failures of steps and quarantines, but neither the runs of schedules nor failures for which
+// the handler has asked for a delay. From feature level 11, they include backfills, a run does not
+// count as a success either, and a single task that was failing before the last success does not
+// count as a streak.
 type FailureStreak struct {
 	Failures uint64 // 0 if there is none, or if all their tasks are gone
 	Tasks    uint64 // the live tasks that have had these failures
@@ -186,7 +192,8 @@ type FailureStreak struct {
 	Last     ID     // the task that failed last, or 0 if it is gone
 }
 
-// FailureStreak returns a queue's failures since its last success. It returns false if the feature level does not record them.
+// FailureStreak returns a queue's failures since its last success. It returns false if the feature
+// level does not record them.
 func (m *Machine) FailureStreak(queue string) (found FailureStreak, known bool) {
 	if q, ok := m.queueNames[queue]; ok && q.streak.tasks > 0 && !q.streak.isLoneStraggler() {
 		found = FailureStreak{Failures: q.streak.failures, Tasks: q.streak.tasks, Since: q.streak.since}

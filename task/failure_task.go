@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// A task with a FailureHandler creates a failure task in the transition that makes it a dead letter, so there is exactly one for each
-// such transition. From then on the two are independent.
+// A task with a FailureHandler creates a failure task in the transition that makes it a dead
+// letter, so there is exactly one for each such transition. From then on the two are independent.
 //
-// Apply cannot read a payload that has been evicted. The failure task then has no payload of its own until the next checkpoint, which
-// copies it within the state file; see TaskChange.PayloadFrom.
+// Apply cannot read a payload that has been evicted. The failure task then has no payload of its
+// own until the next checkpoint, which copies it within the state file; see TaskChange.PayloadFrom.
 
 // FailureHandler describes the failure task of a task. The zero value means that there is none.
 type FailureHandler struct {
@@ -25,7 +25,8 @@ type FailedTask struct {
 	Queue  string // in which it failed
 	Reason Reason
 	Error  string
-	// WaitingForQueue is the handler's queue, as long as the failure task is blocked because that queue has no room.
+	// WaitingForQueue is the handler's queue, as long as the failure task is blocked because that
+	// queue has no room.
 	WaitingForQueue string
 }
 
@@ -86,7 +87,8 @@ func (f *FailedTask) clone() *FailedTask {
 	}
 }
 
-// copied returns a copy of f without WaitingForQueue, for a task that is enqueued or imported and so is already in its queue.
+// copied returns a copy of f without WaitingForQueue, for a task that is enqueued or imported and
+// so is already in its queue.
 func (f *FailedTask) copied() *FailedTask {
 	f = f.clone()
 	if f != nil {
@@ -95,7 +97,8 @@ func (f *FailedTask) copied() *FailedTask {
 	return f
 }
 
-// awaitedQueue returns the handler's queue if a failure task is blocked until that queue has room, or "" otherwise.
+// awaitedQueue returns the handler's queue if a failure task is blocked until that queue has room,
+// or "" otherwise.
 func (c *cold) awaitedQueue() string {
 	if c.failure == nil {
 		return ""
@@ -103,7 +106,8 @@ func (c *cold) awaitedQueue() string {
 	return c.failure.WaitingForQueue
 }
 
-// HandlerQueue returns the queue that the failure handler of a live task names, or for which a blocked failure task waits, or "".
+// HandlerQueue returns the queue that the failure handler of a live task names, or for which a
+// blocked failure task waits, or "".
 func (m *Machine) HandlerQueue(id ID) string {
 	s := m.index.get(id)
 	if s == 0 {
@@ -113,13 +117,15 @@ func (m *Machine) HandlerQueue(id ID) string {
 	return first(c.handler.Queue, c.awaitedQueue())
 }
 
-// namedKind is the first requirement of every failure task. A session meets it by listing its kinds. No real label has an empty key.
+// namedKind is the first requirement of every failure task. A session meets it by listing its
+// kinds. No real label has an empty key.
 var namedKind = Label{}
 
-// createFailureTask creates the failure task of a task that has just become a dead letter in the queue from, if it has a handler.
+// createFailureTask creates the failure task of a task that has just become a dead letter in the
+// queue from, if it has a handler.
 //
-// If the handler's queue has no room, the failure task is blocked in from. It takes the place of the dead letter there, so it exceeds no
-// limit of either queue.
+// If the handler's queue has no room, the failure task is blocked in from. It takes the place of
+// the dead letter there, so it exceeds no limit of either queue.
 func (m *Machine) createFailureTask(dead *record, from *queue) {
 	of := m.coldOf(dead)
 	if of.handler.Kind == "" {
@@ -167,15 +173,16 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 	m.roomWaiters.add(name, r.id)
 }
 
-// applyHandlerLimits gives a failure task the limits of its queue, except the TTL: an outage that made the dead letter expire must not also
-// discard the report.
+// applyHandlerLimits gives a failure task the limits of its queue, except the TTL: an outage that
+// made the dead letter expire must not also discard the report.
 func (m *Machine) applyHandlerLimits(r *record, s *shape, q *queue) {
 	settings := q.settings
 	settings.TTL, s.timeout = 0, 0
 	m.applyLimits(r, s, &NewTask{}, &settings)
 }
 
-// hasRoom reports whether the named queue, which need not exist, accepts a task with the payload of r.
+// hasRoom reports whether the named queue, which need not exist, accepts a task with the payload of
+// r.
 func (m *Machine) hasRoom(name string, r *record) bool {
 	if q := m.queueNames[name]; q != nil {
 		return q == m.queueOf(r) && r.state == Blocked || q.mode != QueueDraining && q.admits(int(r.payloadLen), nil)
@@ -183,8 +190,9 @@ func (m *Machine) hasRoom(name string, r *record) bool {
 	return m.admitsQueue(name, nil) && m.canAddQueues(1, func(string) bool { return false })
 }
 
-// roomWaiters lists the blocked failure tasks by the queue that they wait for, sorted by its name. It is derived from the tasks. The entry
-// of a task that has been cancelled or deleted is removed when it reaches the front.
+// roomWaiters lists the blocked failure tasks by the queue that they wait for, sorted by its name.
+// It is derived from the tasks. The entry of a task that has been cancelled or deleted is removed
+// when it reaches the front.
 type roomWaiters []queueWaiters
 
 type queueWaiters struct {
@@ -218,7 +226,8 @@ func (m *Machine) frontOf(w *queueWaiters) slot {
 	return 0
 }
 
-// isAwaited reports whether a failure task waits for room in the named queue. It drops obsolete entries, in which members may differ.
+// isAwaited reports whether a failure task waits for room in the named queue. It drops obsolete
+// entries, in which members may differ.
 func (m *Machine) isAwaited(queue string) bool {
 	i, found := m.roomWaiters.find(queue)
 	if !found {
@@ -241,8 +250,8 @@ func (m *Machine) mayAdmitWaiters() bool {
 	})
 }
 
-// stepRoomWaiters moves up to limit blocked failure tasks to their queues, oldest first and within the budget. It runs after each command,
-// so that producers cannot take the room first.
+// stepRoomWaiters moves up to limit blocked failure tasks to their queues, oldest first and within
+// the budget. It runs after each command, so that producers cannot take the room first.
 func (m *Machine) stepRoomWaiters(limit int) {
 	if len(m.roomWaiters) == 0 || m.isClusterSuspended() {
 		return

@@ -6,17 +6,21 @@ import (
 	"strings"
 )
 
-// fairKey is the state of one fair key in a queue. The tasks without a key share one fairKey, to which the per-key limits do not apply.
+// fairKey is the state of one fair key in a queue. The tasks without a key share one fairKey, to
+// which the per-key limits do not apply.
 //
-// Keys take turns by weighted round robin. A key moves to the end of the round when it gets its first pending task, and again after as many
-// leases as its weight. The turn of a queue's only key with pending tasks does not change.
+// Keys take turns by weighted round robin. A key moves to the end of the round when it gets its
+// first pending task, and again after as many leases as its weight. The turn of a queue's only key
+// with pending tasks does not change.
 //
 // Invariants:
-//   - pending and running are the numbers of the key's tasks in those states. running is not maintained for the empty key.
+//   - pending and running are the numbers of the key's tasks in those states. running is not
+//     maintained for the empty key.
 //   - turn and used are 0 if the key has no pending tasks.
-//   - closed is true if and only if a limit throttles the key at the current state time, or its breaker has paused it.
-//   - activeWeight is the key's weight while it is active in a queue that shares time; see fair_time.go. Otherwise activeWeight, load,
-//     reading and floorSeen are 0.
+//   - closed is true if and only if a limit throttles the key at the current state time, or its
+//     breaker has paused it.
+//   - activeWeight is the key's weight while it is active in a queue that shares time; see
+//     fair_time.go. Otherwise activeWeight, load, reading and floorSeen are 0.
 type fairKey struct {
 	number       uint32
 	load         uint32 // running tasks per unit of weight
@@ -57,15 +61,17 @@ type fairKeyTable struct {
 	byKey    map[queueKey]uint32
 	byStored map[uniqueKey]uint32
 	hashes   hashSum
-	// controlled counts the keys that have a hold or their own limits, whose footprints include the key's.
+	// controlled counts the keys that have a hold or their own limits, whose footprints include the
+	// key's.
 	controlled int
 }
 
 // keySizes is the number of size classes of fair keys.
 const keySizes = 33
 
-// size returns the key's size class, which grows by one whenever its pending tasks double. Listing the keys by class finds the busiest
-// ones without examining the rest, and a key rarely changes its class.
+// size returns the key's size class, which grows by one whenever its pending tasks double. Listing
+// the keys by class finds the busiest ones without examining the rest, and a key rarely changes its
+// class.
 func (t *fairKey) size() int { return bits.Len32(t.pending) }
 
 func newFairKeyTable() fairKeyTable {
@@ -158,7 +164,8 @@ func (m *Machine) fairKeyOf(q *queue, f *internedKeys) *fairKey {
 	return t
 }
 
-// dropFairKeyIfUnused removes a named key that has no pending or running tasks, no hold, no open breaker and no stored state.
+// dropFairKeyIfUnused removes a named key that has no pending or running tasks, no hold, no open
+// breaker and no stored state.
 func (m *Machine) dropFairKeyIfUnused(t *fairKey) {
 	unused := t.at.key != "" && t.pending == 0 && t.running == 0 && !t.held && !t.isStored()
 	if unused && m.queues[t.at.queue].openBreaker(BreakerKey, t.at.key) == nil {
@@ -175,7 +182,8 @@ func (m *Machine) dropFairKey(t *fairKey) {
 	ts.drop(t.number)
 }
 
-// isStored reports whether the key has state that cannot be derived from its tasks, and therefore needs a record.
+// isStored reports whether the key has state that cannot be derived from its tasks, and therefore
+// needs a record.
 func (t *fairKey) isStored() bool {
 	return t.turn != 0 || t.used != 0 || t.limit != 0 || t.own != nil || t.activeWeight != 0
 }
@@ -227,7 +235,8 @@ func (m *Machine) removePending(q *queue, t *fairKey) {
 	m.dropFairKeyIfUnused(t)
 }
 
-// chargeLease counts a lease against the key's turn and against the rate limits. It is called before the task is unlinked.
+// chargeLease counts a lease against the key's turn and against the rate limits. It is called
+// before the task is unlinked.
 func (m *Machine) chargeLease(q *queue, t *fairKey, rec *record) {
 	m.applyFloor(q, t)
 	if q.activeKeys > 1 {

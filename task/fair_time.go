@@ -1,32 +1,35 @@
 package task
 
-// With FairnessTime, a free slot goes to the fair key with the best standing: the lowest load, and then the lowest reading. Turns only
-// break ties. ADR 10 gives the reasons.
+// With FairnessTime, a free slot goes to the fair key with the best standing: the lowest load, and
+// then the lowest reading. Turns only break ties. ADR 10 gives the reasons.
 //
-// A key is active while it has a running task, or a pending task while the key is neither held nor throttled. Each active key
-// has a reading on its queue's fairClock. It starts at the clock, and advances by the time of each lease, divided by the key's weight.
+// A key is active while it has a running task, or a pending task while the key is neither held nor
+// throttled. Each active key has a reading on its queue's fairClock. It starts at the clock, and
+// advances by the time of each lease, divided by the key's weight.
 //
 // An active key may be unable to run, as behind a retry, a held kind or a higher priority. It falls
 // behind the clock meanwhile, and would later shut out the other keys until it had caught up. The
 // clock's floor prevents that; see applyFloor.
 
 const (
-	// maxLead is how far a charge may leave a key's reading from the clock. It bounds how long a key pays for a very long task, and how
-	// much credit it saves while it needs less than its share.
+	// maxLead is how far a charge may leave a key's reading from the clock. It bounds how long a
+	// key pays for a very long task, and how much credit it saves while it needs less than its
+	// share.
 	maxLead = 60 * second
-	// minSlotTime is the least that a lease costs. It advances a key of the highest weight, 1,000, by one microsecond, so that no key stays
-	// first while the state time does not advance.
+	// minSlotTime is the least that a lease costs. It advances a key of the highest weight, 1,000,
+	// by one microsecond, so that no key stays first while the state time does not advance.
 	minSlotTime = second / 1000
 )
 
-// reading is a position on a fairClock, in microseconds of slot time per unit of weight. It may wrap around, so only the difference
-// between two readings is meaningful.
+// reading is a position on a fairClock, in microseconds of slot time per unit of weight. It may
+// wrap around, so only the difference between two readings is meaningful.
 type reading int64
 
 // since returns how far r is ahead of o.
 func (r reading) since(o reading) Duration { return Duration(r - o) }
 
-// fairClock is the reading that each active key of a queue would have if the keys had shared the slot time exactly.
+// fairClock is the reading that each active key of a queue would have if the keys had shared the
+// slot time exactly.
 //
 // Invariant: weight is the sum of the fair keys' activeWeight.
 type fairClock struct {
@@ -67,7 +70,8 @@ func (c *fairClock) read(r *reader) {
 	c.rest = r.int()
 }
 
-// SharesTime reports whether the fair keys share the workers' time. Under a rate, starts are what is scarce, so the keys take turns.
+// SharesTime reports whether the fair keys share the workers' time. Under a rate, starts are what
+// is scarce, so the keys take turns.
 func (s *QueueSettings) SharesTime() bool {
 	return s.Fairness == FairnessTime && s.Rate.IsZero()
 }
@@ -88,8 +92,8 @@ func (t *fairKey) isActive(q *queue) bool {
 	return mayStart || t.slots(q) > 0
 }
 
-// currentLoad returns the value that fairKey.load must have. It is rounded down, because otherwise an idle key would always beat one with
-// a running task, whatever their weights.
+// currentLoad returns the value that fairKey.load must have. It is rounded down, because otherwise
+// an idle key would always beat one with a running task, whatever their weights.
 func (t *fairKey) currentLoad(q *queue) uint32 {
 	if t.activeWeight == 0 {
 		return 0
@@ -97,7 +101,8 @@ func (t *fairKey) currentLoad(q *queue) uint32 {
 	return t.slots(q) / uint32(t.activeWeight)
 }
 
-// updateStanding must follow every change to a key's weight, its running tasks or whether it is active.
+// updateStanding must follow every change to a key's weight, its running tasks or whether it is
+// active.
 func (m *Machine) updateStanding(q *queue, t *fairKey) {
 	changed := m.setStanding(q, t)
 	if changed {
@@ -167,10 +172,12 @@ func (m *Machine) noteFloor(r *record) {
 	m.touchFairKey(t)
 }
 
-// chargeSlotTime charges the lease of a running task to its fair key. The caller must then vacate the slot, which updates the standing.
+// chargeSlotTime charges the lease of a running task to its fair key. The caller must then vacate
+// the slot, which updates the standing.
 //
-// The clock advances only by what the key is charged. If it also advanced by the time beyond maxLead, it would leave the waiting keys
-// behind, and a new key would have to wait until all of them had caught up.
+// The clock advances only by what the key is charged. If it also advanced by the time beyond
+// maxLead, it would leave the waiting keys behind, and a new key would have to wait until all of
+// them had caught up.
 func (m *Machine) chargeSlotTime(r *record) {
 	q := m.queueOf(r)
 	if !q.settings.SharesTime() {

@@ -1,9 +1,11 @@
 package task
 
-// Footprint estimates the heap that the state needs, in bytes. It is computed from counters, so it falls as soon as tasks finish and is
-// about the same on every member. It never affects the result of Apply.
+// Footprint estimates the heap that the state needs, in bytes. It is computed from counters, so it
+// falls as soon as tasks finish and is about the same on every member. It never affects the result
+// of Apply.
 //
-// It excludes memory that has a bound of its own: cached payloads and results, events, unwritten changes, documents and audit records.
+// It excludes memory that has a bound of its own: cached payloads and results, events, unwritten
+// changes, documents and audit records.
 type Footprint struct {
 	Tasks      uint64 // live tasks, with their labels, errors, dispatch keys and dependencies
 	UniqueKeys uint64 // including windows that outlive their tasks
@@ -33,10 +35,11 @@ func (f *Footprint) add(g Footprint) {
 	f.Finished += g.Finished
 }
 
-// Heap bytes per item, including its share of maps and indexes. TestFootprintTracksHeap compares them with the real heap.
+// Heap bytes per item, including its share of maps and indexes. TestFootprintTracksHeap compares
+// them with the real heap.
 const (
-	// taskFootprint includes the extra record and the timer that a task gets when it runs. They are counted in advance because a lease
-	// cannot be refused.
+	// taskFootprint includes the extra record and the timer that a task gets when it runs. They are
+	// counted in advance because a lease cannot be refused.
 	taskFootprint         = 168
 	shapeFootprint        = 88
 	kindFootprint         = 192
@@ -46,7 +49,8 @@ const (
 	singletonFootprint    = 176
 	nodeFootprint         = 96
 	stageFootprint        = 768
-	// laneFootprint is reserved per set of dispatch keys, for the structures that a delayed or blocked task needs when it becomes pending.
+	// laneFootprint is reserved per set of dispatch keys, for the structures that a delayed or
+	// blocked task needs when it becomes pending.
 	laneFootprint            = fairKeyFootprint + 2*nodeFootprint
 	stickyFootprint          = 96
 	parentFootprint          = 96
@@ -76,7 +80,8 @@ func (m *Machine) MemoryFootprint() Footprint {
 	return f
 }
 
-// liveTaskFootprint estimates the memory of the live tasks and their indexes, including the fair keys that have no controls.
+// liveTaskFootprint estimates the memory of the live tasks and their indexes, including the fair
+// keys that have no controls.
 func liveTaskFootprint(m *Machine) int {
 	keys := max(m.fairKeys.live()-m.fairKeys.controlled, 0)
 	dispatch := keys*fairKeyFootprint + m.singletons.live()*singletonFootprint + m.tree.live()*nodeFootprint
@@ -88,13 +93,15 @@ func liveTaskFootprint(m *Machine) int {
 		len(m.blockedOn)*blockedChildrenFootprint
 }
 
-// groupFootprint splits the memory of the workflows or batches into that of the live and the finished ones.
+// groupFootprint splits the memory of the workflows or batches into that of the live and the
+// finished ones.
 func groupFootprint(all, finished int) Footprint {
 	return Footprint{Groups: uint64(all - finished), Finished: uint64(finished)}
 }
 
-// LargestQueue returns the queue whose live tasks, including dead letters, need the most memory, and an estimate of that memory
-// with their keys, but without their dependencies. The name is empty if there are no live tasks.
+// LargestQueue returns the queue whose live tasks, including dead letters, need the most memory,
+// and an estimate of that memory with their keys, but without their dependencies. The name is empty
+// if there are no live tasks.
 func (m *Machine) LargestQueue() (name string, bytes uint64) {
 	for q := range m.allQueues() {
 		n := (q.quotaTasks()+q.live[DeadLetter])*taskFootprint + uint64(m.tasks.cold.byQueue.of(q.number)+m.tasks.shared.of(q.number))
@@ -113,10 +120,12 @@ func (m *Machine) JournalFootprint(id ID) int {
 	return 0
 }
 
-// NewTaskFootprint is reserved for a new task in addition to its encoded size. It covers a task with a fair key of its own.
+// NewTaskFootprint is reserved for a new task in addition to its encoded size. It covers a task
+// with a fair key of its own.
 const NewTaskFootprint = 1024
 
-// TickFootprint estimates the memory that one tick of a schedule allocates, including payloads. It returns 0 for an unknown schedule.
+// TickFootprint estimates the memory that one tick of a schedule allocates, including payloads. It
+// returns 0 for an unknown schedule.
 func (m *Machine) TickFootprint(schedule string) uint64 {
 	s := m.schedules.byName[schedule]
 	if s == nil {
@@ -125,18 +134,20 @@ func (m *Machine) TickFootprint(schedule string) uint64 {
 	return uint64(len(s.template) + max(s.groupSize, 1)*NewTaskFootprint)
 }
 
-// footprint estimates the memory of the interned keys in bytes. It counts h.key twice, because the embedded dispatchKeys hold separate
-// copies of its parts.
+// footprint estimates the memory of the interned keys in bytes. It counts h.key twice, because the
+// embedded dispatchKeys hold separate copies of its parts.
 func (h *internedKeys) footprint() int {
 	return dispatchKeysFootprint + 2*len(h.key) + len(h.require)*labelFootprint
 }
 
-// footprint estimates the memory of a shape with its dispatch keys, as if no other shape had them. The text of the keys is not included.
+// footprint estimates the memory of a shape with its dispatch keys, as if no other shape had them.
+// The text of the keys is not included.
 func (s *shape) footprint() int {
 	return shapeFootprint + b2i(s.keys != 0)*(dispatchKeysFootprint+laneFootprint)
 }
 
-// footprint estimates the session's memory in bytes. It depends only on fields that do not change while the session is open.
+// footprint estimates the session's memory in bytes. It depends only on fields that do not change
+// while the session is open.
 func (s *session) footprint() int {
 	n := sessionFootprint + len(s.worker) + len(s.pool)
 	for i := range s.queues {

@@ -18,11 +18,13 @@ func (c *Checksum) apply(m *Machine) Result {
 	return Result{}
 }
 
-// Hash returns the state hash, which is equal on members that have applied the same entries. It covers the live tasks, queues, sessions,
-// schedules, documents, audit log, counters and history watermarks. It needs the write lock.
+// Hash returns the state hash, which is equal on members that have applied the same entries. It
+// covers the live tasks, queues, sessions, schedules, documents, audit log, counters and history
+// watermarks. It needs the write lock.
 //
-// Its cost grows with the number of queues and sessions, and with the changes since the last checkpoint. If Hash is called regularly,
-// hashAhead has already hashed all but the most recent changes.
+// Its cost grows with the number of queues and sessions, and with the changes since the last
+// checkpoint. If Hash is called regularly, hashAhead has already hashed all but the most recent
+// changes.
 func (m *Machine) Hash() uint64 {
 	var sum uint64
 	for i := range recordKinds {
@@ -80,14 +82,15 @@ func hashProducers(m *Machine) (sum uint64) {
 }
 
 const (
-	// maxStale limits how many changed records of each kind are left for Hash, which blocks other users of the machine while it runs.
+	// maxStale limits how many changed records of each kind are left for Hash, which blocks other
+	// users of the machine while it runs.
 	maxStale = 4096
 	// hashAheadWindow is how long after a call to Hash tasks are hashed in advance of the next call.
 	hashAheadWindow = 60 * second
 )
 
-// hashAhead hashes the oldest changes until at most maxStale of each kind remain. It runs after every entry, so its work is proportional to
-// that entry's changes.
+// hashAhead hashes the oldest changes until at most maxStale of each kind remain. It runs after
+// every entry, so its work is proportional to that entry's changes.
 func (m *Machine) hashAhead() {
 	for i := range recordKinds {
 		if hashes := recordKinds[i].hashes; hashes != nil {
@@ -101,8 +104,8 @@ func (m *Machine) hashAhead() {
 	}
 }
 
-// hashTasks hashes the tasks that changed since the last Freeze. It leaves the newest keep entries of dirty.tasks unhashed, and likewise
-// those of dirty.changedAgain.
+// hashTasks hashes the tasks that changed since the last Freeze. It leaves the newest keep entries
+// of dirty.tasks unhashed, and likewise those of dirty.changedAgain.
 func (m *Machine) hashTasks(keep int) {
 	d := &m.dirty
 	for ; len(d.tasks)-d.hashedCount > keep; d.hashedCount++ {
@@ -146,7 +149,8 @@ type hashPart struct {
 
 func (p *hashPart) part() *hashPart { return p }
 
-// hashSum is the sum of the hashes of all records of one kind. Updating it takes time proportional to the number of changed records.
+// hashSum is the sum of the hashes of all records of one kind. Updating it takes time proportional
+// to the number of changed records.
 type hashSum struct {
 	sum   uint64
 	stale series[hashed] // in the order in which they changed
@@ -189,5 +193,6 @@ func (s *hashSum) rehashOldest(m *Machine) {
 	p.hash = h
 }
 
-// hashOf returns a record's contribution to the state hash. Contributions are summed, so their order does not matter.
+// hashOf returns a record's contribution to the state hash. Contributions are summed, so their
+// order does not matter.
 func hashOf(id uint64, encoded []byte) uint64 { return mix(xxhash.Sum64(encoded) ^ mix(id)) }

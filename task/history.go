@@ -29,9 +29,9 @@ type history struct {
 	blocks  []historyBlock // oldest first; new tasks join the last one, the open block
 	trimmed bool           // the watermark moved since the last Freeze
 
-	// alarmAt is the time of the alarm that will next enforce the retention, or 0 if there is none. It
-	// is at or before the oldest block's deadline. Obsolete alarms of the queue may still be pending;
-	// handleRetentionAlarm recognizes the current one by this time.
+	// alarmAt is the time of the alarm that will next enforce the retention, or 0 if there is none.
+	// It is at or before the oldest block's deadline. Obsolete alarms of the queue may still be
+	// pending; handleRetentionAlarm recognizes the current one by this time.
 	alarmAt Time
 
 	// erasedRanges has the sequences of the most recently deleted tasks, so that a repeated

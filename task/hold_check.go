@@ -2,7 +2,8 @@ package task
 
 import "maps"
 
-// holds checks the marks that holds leave in the ready tree, and the counts of held tasks and of controls.
+// holds checks the marks that holds leave in the ready tree, and the counts of held tasks and of
+// controls.
 func (c *checker) holds() {
 	m := c.m
 	heldTasks, withKey := map[*queue]int64{}, map[*queue]int64{}

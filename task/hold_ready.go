@@ -76,8 +76,9 @@ func (t *tree) countInShare(q *queue, key *fairKey, share *node, change int) {
 	}
 }
 
-// waitForHold ends the lease of a task whose handler has held its key, without counting the attempt. The task waits in its lane, so that it
-// keeps its place and starts when the hold is lifted.
+// waitForHold ends the lease of a task whose handler has held its key, without counting the
+// attempt. The task waits in its lane, so that it keeps its place and starts when the hold is
+// lifted.
 func (m *Machine) waitForHold(s slot, r *record) {
 	m.leave(s, r)
 	m.clearLostLeases(r)
@@ -86,8 +87,9 @@ func (m *Machine) waitForHold(s slot, r *record) {
 	m.transit(s, r, Pending)
 }
 
-// placeReturned puts a task whose lease did not count as an attempt at the front. A worker often has several tasks of a key when the key is
-// held. They return in the order of their IDs, whatever the order of their outcomes.
+// placeReturned puts a task whose lease did not count as an attempt at the front. A worker often
+// has several tasks of a key when the key is held. They return in the order of their IDs, whatever
+// the order of their outcomes.
 func (m *Machine) placeReturned(r *record) {
 	if m.queueOf(r).holds.get(HoldTarget{HoldKey, m.keysOf(r).fairKey}) == nil {
 		m.placeFirst(r)

@@ -22,8 +22,8 @@ func (t HoldTarget) append(b []byte) []byte {
 	return appendBytes(b, t.Name)
 }
 
-// holdTarget decodes a target. It rejects an unknown scope, and a name if the scope is HoldQueue, which would
-// let one queue have several holds on all its tasks.
+// holdTarget decodes a target. It rejects an unknown scope, and a name if the scope is HoldQueue,
+// which would let one queue have several holds on all its tasks.
 func (r *reader) holdTarget() HoldTarget {
 	target := HoldTarget{
 		Scope: HoldScope(r.byteMax(byte(HoldQueue))),

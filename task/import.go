@@ -5,21 +5,23 @@ import "slices"
 // MaxImportTasks is how many tasks one ImportTasks command may have.
 const MaxImportTasks = 1000
 
-// importSlack is how far an imported ID may exceed the first ID of a restore at the current time. It allows for about an hour of clock
-// skew.
+// importSlack is how far an imported ID may exceed the first ID of a restore at the current time.
+// It allows for about an hour of clock skew.
 const importSlack ID = 1 << 32
 
 // ImportedTask is a task to import under its own ID, together with its state and attempt history.
 type ImportedTask struct {
 	ID ID
-	// NewTask holds the task's options. Its limits are already resolved, and UniqueWindow counts from EnqueuedAt. Batch, Delay, TTL, Ref,
-	// DependsOn and UniqueMode are ignored.
+	// NewTask holds the task's options. Its limits are already resolved, and UniqueWindow counts
+	// from EnqueuedAt. Batch, Delay, TTL, Ref, DependsOn and UniqueMode are ignored.
 	//
-	// Edges and Ended describe the parents. For a blocked task they are resolved as in an enqueue, except that the state None in Ended
-	// means that the proposer did not find the parent. Any other task waits for no parent, and keeps only the edges to parents that are
-	// live or in Ended.
+	// Edges and Ended describe the parents. For a blocked task they are resolved as in an enqueue,
+	// except that the state None in Ended means that the proposer did not find the parent. Any
+	// other task waits for no parent, and keeps only the edges to parents that are live or in
+	// Ended.
 	//
-	// A pending child in Steps has a Deadline if the proposer did not find it. Otherwise the child was live.
+	// A pending child in Steps has a Deadline if the proposer did not find it. Otherwise the child
+	// was live.
 	NewTask
 	State      State  // Scheduled, Blocked, Pending or DeadLetter
 	Reason     Reason // of a dead letter
@@ -31,33 +33,39 @@ type ImportedTask struct {
 	Deaths     uint8
 	Errors     []AttemptError // oldest first
 	Origin     string         // queue in which a dead letter died, if it is not Queue
-	// Found is the result of the proposer's lookup of ID: None if there was no task, a finished state for a task in the history, or the
-	// state of a live task.
+	// Found is the result of the proposer's lookup of ID: None if there was no task, a finished
+	// state for a task in the history, or the state of a live task.
 	Found State
-	// Started means that the task is running, snoozed or suspended, which Attempt does not count. It requires levelCarriedKeys.
+	// Started means that the task is running, snoozed or suspended, which Attempt does not count.
+	// It requires levelCarriedKeys.
 	Started bool
-	// GiveUpAt is when the GiveUpAfter period ends. If it is 0, the period starts again. It requires levelGiveUp.
+	// GiveUpAt is when the GiveUpAfter period ends. If it is 0, the period starts again. It
+	// requires levelGiveUp.
 	GiveUpAt Time
 }
 
-// ImportTasks imports tasks: Items[i] = {ID, Code, State}. TaskExists means that a task with the ID exists, in State, and was not replaced.
-// With UniqueTaken, Other is the holder of the key. ResolveAgain refuses the whole command without changes, because the proposer's lookups
-// may be outdated.
+// ImportTasks imports tasks: Items[i] = {ID, Code, State}. TaskExists means that a task with the ID
+// exists, in State, and was not replaced. With UniqueTaken, Other is the holder of the key.
+// ResolveAgain refuses the whole command without changes, because the proposer's lookups may be
+// outdated.
 type ImportTasks struct {
 	Tasks []ImportedTask
-	// Replace lets a task replace a live task with the same ID, unless that task is running or has dependents.
+	// Replace lets a task replace a live task with the same ID, unless that task is running or has
+	// dependents.
 	Replace bool
 	// Next and Imports are the values of ImportMark when the proposer searched the history.
 	Next    ID
 	Imports uint64
 }
 
-// imports counts the commands that imported at least one task. The count helps detect stale lookups. A task that the proposer did not find
-// can have appeared since the lookup in only two ways: through an import, or as a new task with an ID at or above the nextID at the time of
-// the lookup.
+// imports counts the commands that imported at least one task. The count helps detect stale
+// lookups. A task that the proposer did not find can have appeared since the lookup in only two
+// ways: through an import, or as a new task with an ID at or above the nextID at the time of the
+// lookup.
 type imports struct{ count uint64 }
 
-// ImportMark returns the values for ImportTasks.Next and Imports. The proposer reads them when it looks up the tasks.
+// ImportMark returns the values for ImportTasks.Next and Imports. The proposer reads them when it
+// looks up the tasks.
 func (m *Machine) ImportMark() (next ID, imports uint64) { return m.nextID, m.imports.count }
 
 func (*ImportTasks) opcode() opcode    { return opImportTasks }
@@ -105,7 +113,8 @@ func (c *ImportTasks) apply(m *Machine) Result {
 	return Result{Items: items}
 }
 
-// CheckImport returns the result that ImportTasks would have for each task on its own. It changes nothing.
+// CheckImport returns the result that ImportTasks would have for each task on its own. It changes
+// nothing.
 func (m *Machine) CheckImport(c *ImportTasks) []Item {
 	items := make([]Item, len(c.Tasks))
 	for i := range c.Tasks {
@@ -114,7 +123,8 @@ func (m *Machine) CheckImport(c *ImportTasks) []Item {
 	return items
 }
 
-// isStale reports whether a task that the proposer did not find in the history may have entered the history since the lookup.
+// isStale reports whether a task that the proposer did not find in the history may have entered the
+// history since the lookup.
 func (m *Machine) isStale(c *ImportTasks) bool {
 	before := make(map[ID]struct{}, len(c.Tasks))
 	for i := range c.Tasks {
@@ -133,7 +143,8 @@ func (m *Machine) isStale(c *ImportTasks) bool {
 	return false
 }
 
-// stillAbsent reports whether a task that the proposer did not find, and that is not live, cannot have been created and finished since.
+// stillAbsent reports whether a task that the proposer did not find, and that is not live, cannot
+// have been created and finished since.
 func (m *Machine) stillAbsent(c *ImportTasks, id ID) bool {
 	return c.Imports == m.imports.count && (id < c.Next || id >= m.nextID)
 }
@@ -221,7 +232,8 @@ func (m *Machine) createImported(t *ImportedTask, deps *resolvedParents, carries
 	return r.state
 }
 
-// clearParentOutcome discards the stored outcome of an imported task that has dependents, because the task is now a live parent again.
+// clearParentOutcome discards the stored outcome of an imported task that has dependents, because
+// the task is now a live parent again.
 func (m *Machine) clearParentOutcome(id ID) {
 	p := m.parents.byID[id]
 	if p == nil || !p.ended {
@@ -256,8 +268,8 @@ func (m *Machine) setImportedState(s slot, r *record, t *ImportedTask, blocked b
 	m.toScheduled(s, r, at)
 }
 
-// cold returns the cold fields of an imported task. The task does not rejoin its workflow, batch or schedule, which have already counted
-// the task as ended.
+// cold returns the cold fields of an imported task. The task does not rejoin its workflow, batch or
+// schedule, which have already counted the task as ended.
 func (t *ImportedTask) cold(m *Machine, deps *resolvedParents) cold {
 	n := t.NewTask
 	n.Batch = 0
@@ -286,7 +298,8 @@ func notLater(t, now Time) Time {
 // minImport is the smallest encoding of an ImportedTask.
 const minImport = minNewTask + 12
 
-// Each tag in the tail of an ImportTasks is followed by the index of a task, and then by the field's value unless that is a boolean.
+// Each tag in the tail of an ImportTasks is followed by the index of a task, and then by the
+// field's value unless that is a boolean.
 const (
 	tagStarted = iota + 1
 	tagGiveUpAt
@@ -399,13 +412,15 @@ func (i *imports) hash(m *Machine) uint64 {
 	return hashOf(uint64(KindImport)<<56, m.scratch)
 }
 
-// Different clusters assign the same IDs, so an imported task's ID may be taken. The task is then imported under an alternative ID, or
-// place. Places are derived from the original ID, so that a repeated import finds the task again. They are above the IDs that count
-// from 1, and below those that follow the clock (see idsPerSecond).
+// Different clusters assign the same IDs, so an imported task's ID may be taken. The task is then
+// imported under an alternative ID, or place. Places are derived from the original ID, so that a
+// repeated import finds the task again. They are above the IDs that count from 1, and below those
+// that follow the clock (see idsPerSecond).
 const (
 	placesBegin ID = 1 << 49
 	placesEnd   ID = 1 << 50
-	// The low placeBits bits of an ID are preserved, because the index is most compact for consecutive IDs.
+	// The low placeBits bits of an ID are preserved, because the index is most compact for
+	// consecutive IDs.
 	placeBits = 20
 )
 
@@ -437,8 +452,9 @@ func (id ID) MayBe(other ID) bool {
 // HasPlaces reports whether any task may have been imported under an alternative ID.
 func (m *Machine) HasPlaces() bool { return m.nextID >= placesEnd }
 
-// Reserve returns a command that advances the ID counter past the given tasks and their pending children, so that no new task takes one of
-// their IDs. It returns nil if the counter is already past them.
+// Reserve returns a command that advances the ID counter past the given tasks and their pending
+// children, so that no new task takes one of their IDs. It returns nil if the counter is already
+// past them.
 func (m *Machine) Reserve(tasks []ImportedTask) *AdvanceCounters {
 	var highest ID
 	reserve := func(id ID) {

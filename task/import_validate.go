@@ -3,8 +3,8 @@ package task
 // queueAdmission reports whether n more queues can be created without evicting one that is spared.
 type queueAdmission func(n int, spared func(name string) bool) bool
 
-// validateImport decides whether a task can be imported, and returns its dependencies. It changes nothing itself, but the function admit
-// may evict idle queues.
+// validateImport decides whether a task can be imported, and returns its dependencies. It changes
+// nothing itself, but the function admit may evict idle queues.
 func (m *Machine) validateImport(c *ImportTasks, t *ImportedTask, admit queueAdmission) (Item, resolvedParents) {
 	item := Item{ID: t.ID}
 	s := m.index.get(t.ID)
@@ -53,8 +53,8 @@ func (m *Machine) admitID(id ID) Code {
 	return OK
 }
 
-// IsAhead reports whether an ID is too high to import only because of the time. Either the cluster that assigned it had a clock that was
-// ahead, or this one has applied no entry for a while.
+// IsAhead reports whether an ID is too high to import only because of the time. Either the cluster
+// that assigned it had a clock that was ahead, or this one has applied no entry for a while.
 func (m *Machine) IsAhead(id ID) bool { return id != 0 && id < 1<<52 && m.admitID(id) != OK }
 
 // admitImport validates the task's own fields and checks that its queues can accept it.
@@ -102,7 +102,8 @@ func importable(s State) bool {
 	return s == Scheduled || s == Blocked || s == Pending || s == DeadLetter
 }
 
-// admitKey checks that an imported task's unique key is available, and otherwise returns the key's holder. A dead letter needs no key.
+// admitKey checks that an imported task's unique key is available, and otherwise returns the key's
+// holder. A dead letter needs no key.
 func (m *Machine) admitKey(t *ImportedTask) (holder uint64, code Code) {
 	q := m.queueNames[t.Queue]
 	if t.UniqueKey == "" || t.State == DeadLetter || q == nil {
@@ -154,8 +155,8 @@ func (l *resolvedParents) whenOf(parent ID) EdgeWhen {
 	return edgeWhenCount
 }
 
-// hasPendingCascade reports whether a pending cascade for an earlier end of parent covers t's ID. That cascade would wrongly notify t,
-// which is meant to wait for the parent's next run.
+// hasPendingCascade reports whether a pending cascade for an earlier end of parent covers t's ID.
+// That cascade would wrongly notify t, which is meant to wait for the parent's next run.
 func (m *Machine) hasPendingCascade(t *ImportedTask, parent ID) bool {
 	for _, c := range m.cascades {
 		if c.parent == parent && t.ID < c.below {

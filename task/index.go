@@ -9,9 +9,10 @@ const (
 	blockPages = 1024
 )
 
-// index maps task IDs to slots and iterates over tasks in ID order. IDs are assigned sequentially, so it is a sorted list of pages of 16
-// consecutive IDs, which takes about five bytes per task where IDs are dense. Pages are grouped into blocks, so that a change moves the
-// pages of at most one block, however many tasks there are.
+// index maps task IDs to slots and iterates over tasks in ID order. IDs are assigned sequentially,
+// so it is a sorted list of pages of 16 consecutive IDs, which takes about five bytes per task
+// where IDs are dense. Pages are grouped into blocks, so that a change moves the pages of at most
+// one block, however many tasks there are.
 type index struct {
 	firsts []uint64 // the first base of each block, ascending
 	blocks []*indexBlock
@@ -29,8 +30,8 @@ type indexPage struct {
 	used  uint32
 }
 
-// seek locates the first page at or after base. It returns the block's index, the page's index in that block, and whether the page for base
-// exists. The page's index may equal the block's length.
+// seek locates the first page at or after base. It returns the block's index, the page's index in
+// that block, and whether the page for base exists. The page's index may equal the block's length.
 func (x *index) seek(base uint64) (b, i int, there bool) {
 	n := len(x.blocks)
 	if n == 0 || base < x.firsts[0] {
@@ -48,7 +49,8 @@ func (x *index) seek(base uint64) (b, i int, there bool) {
 	return b, i, there
 }
 
-// seek is index.seek within one block. Pages are usually contiguous, so it tries the offset from each end before a binary search.
+// seek is index.seek within one block. Pages are usually contiguous, so it tries the offset from
+// each end before a binary search.
 func (k *indexBlock) seek(base uint64) (int, bool) {
 	n := len(k.bases)
 	if base > k.bases[n-1] {
@@ -85,7 +87,8 @@ func (x *index) put(id ID, s slot) {
 	k.pages[i].used++
 }
 
-// insert adds an empty page at the position that seek returned, and returns the page's final position.
+// insert adds an empty page at the position that seek returned, and returns the page's final
+// position.
 func (x *index) insert(b, i int, base uint64) (int, int) {
 	switch {
 	case len(x.blocks) == 0:
@@ -107,7 +110,8 @@ func (x *index) insert(b, i int, base uint64) (int, int) {
 	return b, i
 }
 
-// relieve frees space in a full block by dropping its empty pages or, if there are none, by splitting it.
+// relieve frees space in a full block by dropping its empty pages or, if there are none, by
+// splitting it.
 func (x *index) relieve(b int) {
 	k, end := x.blocks[b], blockPages
 	if k.empty == 0 {
@@ -118,7 +122,8 @@ func (x *index) relieve(b int) {
 	x.firsts[b] = x.blocks[b].bases[0]
 }
 
-// insertBlock inserts a block at index b. If the block is empty, the caller sets firsts[b] when it adds a page.
+// insertBlock inserts a block at index b. If the block is empty, the caller sets firsts[b] when it
+// adds a page.
 func (x *index) insertBlock(b int, k *indexBlock) {
 	first := uint64(0)
 	if len(k.bases) > 0 {
@@ -142,7 +147,8 @@ func newIndexBlock(bases []uint64, pages []indexPage) *indexBlock {
 	return k
 }
 
-// spareEmpty is how many empty pages the last block may keep without compaction. New IDs constantly create and empty pages there.
+// spareEmpty is how many empty pages the last block may keep without compaction. New IDs constantly
+// create and empty pages there.
 const spareEmpty = 64
 
 func (x *index) remove(id ID) {
@@ -178,13 +184,15 @@ func (x *index) compact(b int) {
 	x.blocks[b], x.firsts[b] = k, k.bases[0]
 }
 
-// after calls fn for every task with an ID greater than id, in ascending order, until fn returns false.
+// after calls fn for every task with an ID greater than id, in ascending order, until fn returns
+// false.
 func (x *index) after(id ID, fn func(slot) bool) {
 	x.between(id, 0, false, func(_ ID, s slot) bool { return fn(s) })
 }
 
-// between calls fn for every task with an ID strictly between above and below, in ascending or descending order, until fn returns false. If
-// below is 0, there is no upper bound. It reports whether it visited the whole range.
+// between calls fn for every task with an ID strictly between above and below, in ascending or
+// descending order, until fn returns false. If below is 0, there is no upper bound. It reports
+// whether it visited the whole range.
 func (x *index) between(above, below ID, backwards bool, fn func(ID, slot) bool) bool {
 	first, last := uint64(above)+1, uint64(below)-1 // below == 0 wraps to the largest ID
 	if above == ^ID(0) || len(x.blocks) == 0 {

@@ -1,11 +1,14 @@
 package task
 
-// When a worker crashes, the crash counts against every task that it held, because the cluster cannot tell which one caused it. Tasks that
-// were involved in crashes are therefore separated before they reach their limits: a session never holds an isolated task beside another
-// task that has had a worker death or has lost a lease. All other tasks run side by side, so one killed worker slows nothing down.
+// When a worker crashes, the crash counts against every task that it held, because the cluster
+// cannot tell which one caused it. Tasks that were involved in crashes are therefore separated
+// before they reach their limits: a session never holds an isolated task beside another task that
+// has had a worker death or has lost a lease. All other tasks run side by side, so one killed
+// worker slows nothing down.
 
-// risk classifies a task by its worker deaths and lost leases. Pending tasks are grouped by risk, so dispatch passes over any number of
-// them at no cost. A task's risk does not depend on the feature level, so nothing is regrouped when the level rises.
+// risk classifies a task by its worker deaths and lost leases. Pending tasks are grouped by risk,
+// so dispatch passes over any number of them at no cost. A task's risk does not depend on the
+// feature level, so nothing is regrouped when the level rises.
 type risk uint8
 
 const (
@@ -38,7 +41,8 @@ func (s *slab) riskOf(r *record) risk {
 	return riskNone
 }
 
-// conflicts returns the risks of the tasks that may not share a session with a task of risk k. The relation is symmetric.
+// conflicts returns the risks of the tasks that may not share a session with a task of risk k. The
+// relation is symmetric.
 func (m *Machine) conflicts(k risk) risks {
 	switch {
 	case k == riskNone:
@@ -64,7 +68,8 @@ func (m *Machine) admitted(s *session) risks {
 	return set
 }
 
-// announceUnisolated announces the queues with pending tasks that levelIsolation lets run side by side.
+// announceUnisolated announces the queues with pending tasks that levelIsolation lets run side by
+// side.
 func (m *Machine) announceUnisolated() {
 	for q := range m.allQueues() {
 		for _, class := range q.classes {
@@ -75,14 +80,16 @@ func (m *Machine) announceUnisolated() {
 	}
 }
 
-// KeptApart reports whether a session holds a task that the given pending task may not share a worker with.
+// KeptApart reports whether a session holds a task that the given pending task may not share a
+// worker with.
 func (m *Machine) KeptApart(id ID, session uint64) bool {
 	i := m.index.get(id)
 	s, ok := m.sessions.get(session)
 	return i != 0 && ok && !m.admitted(s).has(m.tasks.riskOf(m.tasks.at(i)))
 }
 
-// Quarantine describes a task that became a dead letter because it reached its limit on worker deaths or lost leases.
+// Quarantine describes a task that became a dead letter because it reached its limit on worker
+// deaths or lost leases.
 type Quarantine struct {
 	ID           ID
 	Queue        string // where it ran
@@ -91,7 +98,8 @@ type Quarantine struct {
 	LostLeases   uint16
 }
 
-// quarantine makes a task a dead letter with the reason ReasonPoison. The task must not be in a list; see leave.
+// quarantine makes a task a dead letter with the reason ReasonPoison. The task must not be in a
+// list; see leave.
 func (m *Machine) quarantine(s slot, r *record, worker string) {
 	x := m.tasks.extend(r)
 	x.at, x.reason = m.now, ReasonPoison

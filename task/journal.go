@@ -98,9 +98,10 @@ const (
 	journalValueBytes = 12
 	// journalWrittenAt is a Time: when a worker last added or changed an entry.
 	journalWrittenAt = 16
-	// journalWriterStart is a Time: the start of the last lease that added or changed an entry without
-	// JournalWrite.ConfirmsFailures. Such a worker does not say which failed entries its handler has
-	// acted on, so failures that ended by this time count as acted on; see journal.unhandled.
+	// journalWriterStart is a Time: the start of the last lease that added or changed an entry
+	// without JournalWrite.ConfirmsFailures. Such a worker does not say which failed entries its
+	// handler has acted on, so failures that ended by this time count as acted on; see
+	// journal.unhandled.
 	journalWriterStart = 24
 	// journalFurthest is a uint32: the number at which the handler last reached a new entry or saved
 	// a checkpoint.
@@ -209,8 +210,8 @@ const (
 	// entryRef is a uint64: the deadline of a sleep or signal, the ID of a child, the revision of a
 	// checkpoint, or the failureRef of a failed step.
 	entryRef = 24
-	// entryValueLen is a uint32: the size of the value. The value of a failed entry is the error text,
-	// followed by its detail.
+	// entryValueLen is a uint32: the size of the value. The value of a failed entry is the error
+	// text, followed by its detail.
 	entryValueLen = 32
 
 	entryValueSum = 36 // uint32: the CRC-32C of the value

@@ -100,8 +100,8 @@ func (m *Machine) recordStepAttempt(slot slot, rec *record, write *JournalWrite)
 	m.noteReached(rec, write.Name)
 	m.updateSummary(slot, rec, rec.state)
 
-	// Count the failure for the worker's session, for any bulk operation that is trying this task as a
-	// canary, for the queue, and in the activity history.
+	// Count the failure for the worker's session, for any bulk operation that is trying this task
+	// as a canary, for the queue, and in the activity history.
 	m.countFailure(rec)
 	m.failCanary(rec, canaryAttemptFailed)
 	m.countQueueFailure(rec)

@@ -2,11 +2,12 @@ package task
 
 import "slices"
 
-// CompleteStep records a result in place of a step's failure, so that the task continues without running the step: Items[0] = {ID, Code,
-// State}. It requires LevelStepRepairs.
+// CompleteStep records a result in place of a step's failure, so that the task continues without
+// running the step: Items[0] = {ID, Code, State}. It requires LevelStepRepairs.
 //
-// The step must wait for its retry, or have a final failure that the handler has not acted on. A running task is refused, because its
-// worker may be running the step. A dead letter is retried, unless another step could still be completed, which the retry would run.
+// The step must wait for its retry, or have a final failure that the handler has not acted on. A
+// running task is refused, because its worker may be running the step. A dead letter is retried,
+// unless another step could still be completed, which the retry would run.
 type CompleteStep struct {
 	ID     ID
 	Name   string
@@ -63,7 +64,8 @@ func (c *CompleteStep) apply(m *Machine) Result {
 	})
 }
 
-// admitResult returns the numbers of the entries that a supplied result replaces, or the reason for refusing it.
+// admitResult returns the numbers of the entries that a supplied result replaces, or the reason for
+// refusing it.
 func (m *Machine) admitResult(j journal, c *CompleteStep) (replaced []uint32, code Code) {
 	_, step := j.findByName(EntryStep, c.Name)
 	switch {
@@ -87,8 +89,9 @@ func (m *Machine) admitResult(j journal, c *CompleteStep) (replaced []uint32, co
 	return replaced, OK
 }
 
-// completable returns the sorted numbers of the failed steps on whose failures no recorded work can depend. A worker confirms a failure
-// written with JournalWrite.Run before it continues. For any other final failure, only the absence of later entries proves that.
+// completable returns the sorted numbers of the failed steps on whose failures no recorded work can
+// depend. A worker confirms a failure written with JournalWrite.Run before it continues. For any
+// other final failure, only the absence of later entries proves that.
 func (j journal) completable() []uint32 {
 	retrying, numbers := j.stepNamesWithBackoff(), j.unmarkedFailures()
 	for _, r := range j.stepRetries() {
@@ -100,7 +103,8 @@ func (j journal) completable() []uint32 {
 	}))
 }
 
-// supplyResult changes the journal as the step's success would: the result gets a new number, and keeps the failure's position.
+// supplyResult changes the journal as the step's success would: the result gets a new number, and
+// keeps the failure's position.
 func (m *Machine) supplyResult(r *record, c *CompleteStep, replaced []uint32) {
 	_, failure := m.journalOf(r).findByName(EntryStep, c.Name)
 	position := failure.position()

@@ -7,16 +7,19 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// A journal's version describes its contents, so that a worker with a copy reads only what has changed. It is a list of blocks of
-// consecutive entries, each with the number of its last entry and a hash of its encoding. A version needs no state, so it stays correct
-// after any change to the journal, including a repair or a restore.
+// A journal's version describes its contents, so that a worker with a copy reads only what has
+// changed. It is a list of blocks of consecutive entries, each with the number of its last entry
+// and a hash of its encoding. A version needs no state, so it stays correct after any change to the
+// journal, including a repair or a restore.
 //
-// Changes are mostly near the end, so the last block has one entry, and each block is twice as long as the next.
+// Changes are mostly near the end, so the last block has one entry, and each block is twice as long
+// as the next.
 
 const (
 	versionBlockBytes = 12 // the uint32 number and the uint64 hash
 	maxVersionBlocks  = 32
-	// maxResentJournal is the size up to which sending a journal with each lease is cheaper than another request.
+	// maxResentJournal is the size up to which sending a journal with each lease is cheaper than
+	// another request.
 	maxResentJournal = 16 << 10
 )
 
@@ -30,8 +33,8 @@ type JournalChanges struct {
 	Unchanged []NumberRange // in ascending order; the page omits these entries
 }
 
-// JournalChanges is like Journal, but omits entries that are the same as in the version since. It omits none for an empty or malformed
-// version.
+// JournalChanges is like Journal, but omits entries that are the same as in the version since. It
+// omits none for an empty or malformed version.
 func (m *Machine) JournalChanges(id ID, since []byte, after uint32, budget int) JournalChanges {
 	s := m.index.get(id)
 	if s == 0 {
@@ -50,9 +53,10 @@ func (m *Machine) JournalChanges(id ID, since []byte, after uint32, budget int) 
 	return out
 }
 
-// leasePageBytes returns how much of the journal comes with a lease. Workers that confirm failures also cache journals, so their leases
-// omit a large journal, and they read only its changes. Other workers always get a full page, because they may not expect a small journal
-// to have further pages.
+// leasePageBytes returns how much of the journal comes with a lease. Workers that confirm failures
+// also cache journals, so their leases omit a large journal, and they read only its changes. Other
+// workers always get a full page, because they may not expect a small journal to have further
+// pages.
 func (j journal) leasePageBytes() int {
 	if j.time(journalWrittenAt) != 0 && j.time(journalWriterStart) == 0 && j.summary().Bytes > maxResentJournal {
 		return 0

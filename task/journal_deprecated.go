@@ -2,7 +2,8 @@ package task
 
 import "slices"
 
-// ReplayedFailures returns the names of the failed steps and children of a live task that a retry may replay instead of running them again.
+// ReplayedFailures returns the names of the failed steps and children of a live task that a retry
+// may replay instead of running them again.
 //
 // Deprecated: Use StandingFailures.
 func (m *Machine) ReplayedFailures(id ID) (names []string) {
@@ -15,7 +16,8 @@ func (m *Machine) ReplayedFailures(id ID) (names []string) {
 	return names
 }
 
-// RemovedBy returns the entries of a live task that a Rewind to a name would remove, by position and without values.
+// RemovedBy returns the entries of a live task that a Rewind to a name would remove, by position
+// and without values.
 //
 // Deprecated: Use RepeatedBy.
 func (m *Machine) RemovedBy(id ID, name string) []JournalEntry {
@@ -30,8 +32,8 @@ func (t *Task) RemovedBy(name string) []JournalEntry {
 	return plan.Removed
 }
 
-// StepsBefore returns the initial journal for a new task that repeats the finished task t from the named entry. It returns false if there
-// is no such entry.
+// StepsBefore returns the initial journal for a new task that repeats the finished task t from the
+// named entry. It returns false if there is no such entry.
 //
 // Deprecated: Use Rerun.
 func (t *Task) StepsBefore(name string) (steps []JournalEntry, found bool) {

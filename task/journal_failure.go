@@ -2,15 +2,17 @@ package task
 
 import "slices"
 
-// A failed or timed-out entry either stands, or is provisional, in which case a retry may undo it. A worker that sets ConfirmsFailures
-// marks each failure explicitly. For any other worker, a failure stands once the worker has written to the journal under a lease that began
-// after the failure (journalWriterStart).
+// A failed or timed-out entry either stands, or is provisional, in which case a retry may undo it.
+// A worker that sets ConfirmsFailures marks each failure explicitly. For any other worker, a
+// failure stands once the worker has written to the journal under a lease that began after the
+// failure (journalWriterStart).
 
 // entryMark says what is known about an entry besides its state. It is stored in the entry's flags.
 type entryMark uint8
 
 const (
-	// unmarked: a failure is provisional if it is a child's or a timeout. For a step, see journal.unmarkedFailures.
+	// unmarked: a failure is provisional if it is a child's or a timeout. For a step, see
+	// journal.unmarkedFailures.
 	unmarked entryMark = iota
 	// markConfirmed: work depends on the entry's outcome.
 	markConfirmed
@@ -36,8 +38,9 @@ const (
 	ReopenNever Reopen = iota
 	ReopenByRetry
 	ReopenByOperator
-	// ReopenAlways reopens the step at once, so that every later attempt runs it, unless an operator supplies its result first. Workers use
-	// it for a value that cannot be stored. It requires Run and levelStepValues.
+	// ReopenAlways reopens the step at once, so that every later attempt runs it, unless an
+	// operator supplies its result first. Workers use it for a value that cannot be stored. It
+	// requires Run and levelStepValues.
 	ReopenAlways
 )
 
@@ -63,8 +66,9 @@ func (w *JournalWrite) failureMark() entryMark {
 	return unmarked
 }
 
-// unhandled reports whether no entry can depend on the outcome of e. That is the case if e is not confirmed, and ended after
-// journalWriterStart, so that no worker can have acted on it without confirming it.
+// unhandled reports whether no entry can depend on the outcome of e. That is the case if e is not
+// confirmed, and ended after journalWriterStart, so that no worker can have acted on it without
+// confirming it.
 func (j journal) unhandled(e entry) bool {
 	return e.ended() > j.time(journalWriterStart) && e.mark() != markConfirmed
 }
@@ -73,8 +77,8 @@ func (j journal) provisional(e entry) bool {
 	return e.failed() && j.unhandled(e) && (e.kind() != EntryStep || e.mark() != unmarked)
 }
 
-// toConfirm returns the entries that a write confirms, or false if a repair has undone one of the failures. Unknown numbers are ignored,
-// because an earlier try of the write may have removed them.
+// toConfirm returns the entries that a write confirms, or false if a repair has undone one of the
+// failures. Unknown numbers are ignored, because an earlier try of the write may have removed them.
 func (j journal) toConfirm(numbers []uint32) (entries []entry, ok bool) {
 	if len(numbers) == 0 {
 		return nil, true
@@ -92,8 +96,8 @@ func (j journal) toConfirm(numbers []uint32) (entries []entry, ok bool) {
 	return entries, true
 }
 
-// confirmStepFailures makes the provisional failures of steps stand when a lease ends without an outcome. The attempt may have acted on
-// them without recording that work.
+// confirmStepFailures makes the provisional failures of steps stand when a lease ends without an
+// outcome. The attempt may have acted on them without recording that work.
 func (m *Machine) confirmStepFailures(s slot, r *record) {
 	if m.level < LevelStepRules {
 		return
@@ -106,9 +110,10 @@ func (m *Machine) confirmStepFailures(s slot, r *record) {
 	}
 }
 
-// reopenSteps reopens the provisional failures of steps whose marks are at most limit. The next attempt then decides whether each of these
-// steps runs again. If the only provisional failure is also the last entry, nothing can depend on it, so it is removed instead. With
-// several failures, the last one is kept, because it may be the compensation of an earlier one.
+// reopenSteps reopens the provisional failures of steps whose marks are at most limit. The next
+// attempt then decides whether each of these steps runs again. If the only provisional failure is
+// also the last entry, nothing can depend on it, so it is removed instead. With several failures,
+// the last one is kept, because it may be the compensation of an earlier one.
 func (m *Machine) reopenSteps(s slot, r *record, limit entryMark) {
 	if m.level < LevelStepRules {
 		return
@@ -141,9 +146,10 @@ func (m *Machine) reopenSteps(s slot, r *record, limit entryMark) {
 	}
 }
 
-// undoChildFailure makes the failed entry at an offset pending again. If the running attempt has seen the failure, the entry is flagged
-// entryReopened until that lease ends. A worker that confirms failures then learns of the change at its next confirmation. A write by any
-// other worker restores the failure.
+// undoChildFailure makes the failed entry at an offset pending again. If the running attempt has
+// seen the failure, the entry is flagged entryReopened until that lease ends. A worker that
+// confirms failures then learns of the change at its next confirmation. A write by any other worker
+// restores the failure.
 func (m *Machine) undoChildFailure(s slot, r *record, j journal, offset int) journal {
 	m.touch(s, r)
 	e := j.at(offset)
@@ -161,7 +167,8 @@ func (m *Machine) undoChildFailure(s slot, r *record, j journal, offset int) jou
 
 const undoneChild = "the task failed, and was retried after its parent had acted on the failure"
 
-// settleUndone ends the effect of undoChildFailure on the current lease. With restore, the failures stand after all.
+// settleUndone ends the effect of undoChildFailure on the current lease. With restore, the failures
+// stand after all.
 func (m *Machine) settleUndone(r *record, restore bool) {
 	st := m.stepStateOf(r)
 	if !st.childFailureUndone {
@@ -183,8 +190,8 @@ func (m *Machine) settleUndone(r *record, restore bool) {
 	}
 }
 
-// childRetried is called when a child that is a dead letter is retried. If its failure is provisional in the parent's journal, the entry
-// becomes pending again.
+// childRetried is called when a child that is a dead letter is retried. If its failure is
+// provisional in the parent's journal, the entry becomes pending again.
 func (m *Machine) childRetried(child *record) {
 	s := m.index.get(m.spawnerOf(child))
 	if s == 0 || m.level < LevelStepRules {
@@ -206,7 +213,8 @@ type StandingFailure struct {
 	Undecided bool
 }
 
-// StandingFailures returns up to limit failures of a live task that a retry does not simply undo, the most recent first, and their number.
+// StandingFailures returns up to limit failures of a live task that a retry does not simply undo,
+// the most recent first, and their number.
 func (m *Machine) StandingFailures(id ID, limit int) (failures []StandingFailure, total int) {
 	s := m.index.get(id)
 	if s == 0 {
@@ -229,8 +237,9 @@ func (m *Machine) StandingFailures(id ID, limit int) (failures []StandingFailure
 	return failures, len(found)
 }
 
-// reachedAfter returns the first entry that began after a failure. A step that was already running belongs to another branch, unless the
-// worker does not confirm failures: it may record a failure together with the next step.
+// reachedAfter returns the first entry that began after a failure. A step that was already running
+// belongs to another branch, unless the worker does not confirm failures: it may record a failure
+// together with the next step.
 func (j journal) reachedAfter(failure entry) JournalEntry {
 	for _, e := range j.all() {
 		follows := e.started() >= failure.ended() || e.kind() == EntryStep && failure.mark() == unmarked
@@ -241,8 +250,9 @@ func (j journal) reachedAfter(failure entry) JournalEntry {
 	return JournalEntry{}
 }
 
-// RetryProspects returns, without values, the entries because of which the retry of a dead letter may end differently. These are the
-// failures that the retry may undo, and the children that have completed after since.
+// RetryProspects returns, without values, the entries because of which the retry of a dead letter
+// may end differently. These are the failures that the retry may undo, and the children that have
+// completed after since.
 func (m *Machine) RetryProspects(id ID, since Time) []JournalEntry {
 	s := m.index.get(id)
 	if s == 0 {

@@ -5,14 +5,16 @@ import (
 	"slices"
 )
 
-// The history keeps some of a journal's external values, which become inline values of the history record: those of checkpoints and, if the
-// task finishes in a queue with KeepStepValues, the others too. Apply cannot read a value that is only in the state file, so such a value
-// stays external until the record is written there.
+// The history keeps some of a journal's external values, which become inline values of the history
+// record: those of checkpoints and, if the task finishes in a queue with KeepStepValues, the others
+// too. Apply cannot read a value that is only in the state file, so such a value stays external
+// until the record is written there.
 //
-// Invariant: the set of kept values, and the size that is charged to the history, do not depend on which values are in memory.
+// Invariant: the set of kept values, and the size that is charged to the history, do not depend on
+// which values are in memory.
 
-// Limits on the values of a finished task, as they are stored, which includes the overhead of encryption. Apply depends on them, so
-// changing one requires a feature level.
+// Limits on the values of a finished task, as they are stored, which includes the overhead of
+// encryption. Apply depends on them, so changing one requires a feature level.
 const (
 	// maxKeptCheckpoint is the size of a checkpoint that is kept without KeepStepValues.
 	maxKeptCheckpoint = 128 << 10
@@ -39,8 +41,8 @@ func (e entry) keepRank() keepRank {
 	return rankOther
 }
 
-// keptValues returns the sorted numbers of the entries whose external values the history keeps. Within a rank, smaller values come first,
-// so that large states do not displace a status.
+// keptValues returns the sorted numbers of the entries whose external values the history keeps.
+// Within a rank, smaller values come first, so that large states do not displace a status.
 func (j journal) keptValues(keepSteps bool) (numbers []uint32) {
 	var candidates []entry
 	for _, e := range j.all() {
@@ -61,7 +63,8 @@ func (j journal) keptValues(keepSteps bool) (numbers []uint32) {
 	return numbers
 }
 
-// stepValueBytes returns an upper bound on the values that KeepStepValues adds to the history if the task finishes now.
+// stepValueBytes returns an upper bound on the values that KeepStepValues adds to the history if
+// the task finishes now.
 func (m *Machine) stepValueBytes(r *record) int {
 	if !m.queueOf(r).settings.KeepStepValues {
 		return 0
@@ -69,15 +72,16 @@ func (m *Machine) stepValueBytes(r *record) int {
 	return min(int(m.journalOf(r).get(journalValueBytes)), maxKeptValues)
 }
 
-// missingValues describes the values that a history record lacks, because they are only in the state file.
+// missingValues describes the values that a history record lacks, because they are only in the
+// state file.
 type missingValues struct {
 	journalAt int      // the offset of the journal, which ends the record
 	numbers   []uint32 // sorted
 	bytes     int
 }
 
-// appendInlined appends a copy of j in which the entries with the sorted numbers have their values inline. An entry stays external, and is
-// returned in missing, if value does not return its value.
+// appendInlined appends a copy of j in which the entries with the sorted numbers have their values
+// inline. An entry stays external, and is returned in missing, if value does not return its value.
 func (j journal) appendInlined(b []byte, numbers []uint32, value func(entry) []byte) (_ []byte, missing missingValues) {
 	missing.journalAt = len(b)
 	b = append(b, j[:journalHeader]...)
@@ -98,8 +102,8 @@ func (j journal) appendInlined(b []byte, numbers []uint32, value func(entry) []b
 	return b, missing
 }
 
-// keepValues adds the cached values that a finishing task keeps to its history record, and returns the record and what it still lacks, or
-// nil.
+// keepValues adds the cached values that a finishing task keeps to its history record, and returns
+// the record and what it still lacks, or nil.
 func (m *Machine) keepValues(record []byte, r *record) ([]byte, *missingValues) {
 	if r.flags&flagJournal == 0 || m.level < levelKeptCheckpoints {
 		return record, nil
@@ -119,8 +123,8 @@ func (m *Machine) keepValues(record []byte, r *record) ([]byte, *missingValues) 
 	return record, &missing
 }
 
-// ValueReader returns the record of KindJournalValue that has a key, or nil if it is missing or damaged. The finished task then omits that
-// value.
+// ValueReader returns the record of KindJournalValue that has a key, or nil if it is missing or
+// damaged. The finished task then omits that value.
 type ValueReader func(key []byte) (record []byte)
 
 func (read ValueReader) of(id ID) func(entry) []byte {
@@ -141,7 +145,8 @@ func (f *Finished) recordBytes() int {
 // LacksValues reports whether the record must be completed by StoredRecord.
 func (f *Finished) LacksValues() bool { return f.missing != nil }
 
-// StoredRecord returns the record to write to the history. It must be called before the checkpoint's records delete the task's values.
+// StoredRecord returns the record to write to the history. It must be called before the
+// checkpoint's records delete the task's values.
 func (f *Finished) StoredRecord(read ValueReader) []byte {
 	if f.missing == nil {
 		return f.Record
@@ -151,8 +156,8 @@ func (f *Finished) StoredRecord(read ValueReader) []byte {
 	return b
 }
 
-// LacksValues reports whether t has just finished, and some of the values that it keeps are only in the state file. ReadJournal omits
-// those values until FillValues is called.
+// LacksValues reports whether t has just finished, and some of the values that it keeps are only in
+// the state file. ReadJournal omits those values until FillValues is called.
 func (t *Task) LacksValues() bool { return t.missing != nil }
 
 // FillValues adds the values that t lacks.

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// validSteps reports whether a new task's initial journal is within the limits, and has each name and child once.
+// validSteps reports whether a new task's initial journal is within the limits, and has each name
+// and child once.
 func (t *NewTask) validSteps(b *bounds) bool {
 	if t.Inherits != nil && !t.Inherits.valid() {
 		return false
@@ -89,8 +90,9 @@ func (e *JournalEntry) restoreMark(adopted entry) {
 	}
 }
 
-// adoptSteps gives a task that is being created its parent and its initial journal. The entries keep their numbers if the numbers ascend,
-// because entry positions are compared with entry numbers.
+// adoptSteps gives a task that is being created its parent and its initial journal. The entries
+// keep their numbers if the numbers ascend, because entry positions are compared with entry
+// numbers.
 func (m *Machine) adoptSteps(r *record, t *NewTask) {
 	if t.SpawnedBy != 0 {
 		r.flags |= flagChild
@@ -136,8 +138,9 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 	j.set(journalLastNumber, max(j.get(journalLastNumber), furthest))
 }
 
-// LimitTo removes what a cluster at a lower feature level cannot store and does not need: it decides by time which failures stand, and its
-// workers derive keys from the task's ID. A task with other data of LevelStepRules still requires that level.
+// LimitTo removes what a cluster at a lower feature level cannot store and does not need: it
+// decides by time which failures stand, and its workers derive keys from the task's ID. A task with
+// other data of LevelStepRules still requires that level.
 func (t *NewTask) LimitTo(level uint32) {
 	if level >= LevelStepRepairs {
 		return
@@ -167,16 +170,18 @@ func (t *NewTask) LimitTo(level uint32) {
 	}
 }
 
-// An import may bring a parent and its children in any order and in separate commands, while workers already run the tasks that have
-// arrived. The import of the parent or the child, whichever comes second, restores the link between them. The proposer looks up children
-// that finished before their parent arrived.
+// An import may bring a parent and its children in any order and in separate commands, while
+// workers already run the tasks that have arrived. The import of the parent or the child, whichever
+// comes second, restores the link between them. The proposer looks up children that finished before
+// their parent arrived.
 
 // ChildImportWait is how long an imported parent waits for a child to be imported too.
 const ChildImportWait = 3600 * second
 
 const neverImported = "the task was not imported with its parent, and its outcome is unknown"
 
-// childrenAreStale reports whether a pending child may have finished since the proposer looked for it.
+// childrenAreStale reports whether a pending child may have finished since the proposer looked for
+// it.
 func (m *Machine) childrenAreStale(c *ImportTasks, t *ImportedTask) bool {
 	for i := range t.Steps {
 		if e := &t.Steps[i]; e.IsPendingChild() && m.index.get(e.Child) == 0 && (e.Deadline <= 0 || !m.stillAbsent(c, e.Child)) {
@@ -186,8 +191,9 @@ func (m *Machine) childrenAreStale(c *ImportTasks, t *ImportedTask) bool {
 	return false
 }
 
-// rejoinChildren links an imported task with the children that were imported before it, and sets a deadline for the import of its other
-// pending children. The task's journal must have the entries of steps, in the same order.
+// rejoinChildren links an imported task with the children that were imported before it, and sets a
+// deadline for the import of its other pending children. The task's journal must have the entries
+// of steps, in the same order.
 func (m *Machine) rejoinChildren(s slot, r *record, steps []JournalEntry) {
 	j, offset := m.journalOf(r), journalHeader
 	for i := range steps {
@@ -202,8 +208,8 @@ func (m *Machine) rejoinChildren(s slot, r *record, steps []JournalEntry) {
 	}
 }
 
-// followMovedParent updates a child that names its parent by the parent's original ID, because the child was imported before the parent got
-// a new ID.
+// followMovedParent updates a child that names its parent by the parent's original ID, because the
+// child was imported before the parent got a new ID.
 func (m *Machine) followMovedParent(s slot, parent *record, e *JournalEntry) {
 	child := m.tasks.at(s)
 	c := m.coldOf(child)
@@ -230,7 +236,8 @@ func (m *Machine) rejoinParent(child *record) {
 	}
 }
 
-// rejoin reconciles a child entry with a child that was imported separately from its parent, and returns the parent's journal.
+// rejoin reconciles a child entry with a child that was imported separately from its parent, and
+// returns the parent's journal.
 func (m *Machine) rejoin(s slot, parent *record, j journal, offset int) journal {
 	e := j.at(offset)
 	switch child := m.liveChild(parent, e); {
@@ -263,19 +270,20 @@ func (m *Machine) HasChild(parent, child ID) bool {
 	return s != 0 && child != 0 && m.journalOf(m.tasks.at(s)).ofChild(child) != 0
 }
 
-// A child reports only to a live parent. The following methods derive the entry of a child whose parent had finished, or had not been
-// imported yet, from the child itself.
+// A child reports only to a live parent. The following methods derive the entry of a child whose
+// parent had finished, or had not been imported yet, from the child itself.
 
 // IsPendingChild reports whether the entry is a child whose outcome is not recorded.
 func (e *JournalEntry) IsPendingChild() bool {
 	return e.Kind == EntryChild && e.State == EntryPending && e.Child != 0
 }
 
-// IsChildOf reports whether t was spawned by the task parent, to which an import may have given a new ID.
+// IsChildOf reports whether t was spawned by the task parent, to which an import may have given a
+// new ID.
 func (t *Task) IsChildOf(parent ID) bool { return t.SpawnedBy != 0 && t.SpawnedBy.MayBe(parent) }
 
-// Follow gives a pending entry the outcome of its child, if the child has one. A result of more than maxBytes is omitted, and an error is
-// truncated.
+// Follow gives a pending entry the outcome of its child, if the child has one. A result of more
+// than maxBytes is omitted, and an error is truncated.
 func (e *JournalEntry) Follow(child *Task, maxBytes int) {
 	e.Deadline = 0
 	switch child.State {
@@ -294,7 +302,8 @@ func (e *JournalEntry) Follow(child *Task, maxBytes int) {
 // Lose ends a pending entry whose child is not known any more.
 func (e *JournalEntry) Lose(at Time) { e.end(EntryFailed, at, []byte(lostChild)) }
 
-// FollowInHistory updates a pending child in the journal of a finished task. child is the task with the entry's ID, or the zero value.
+// FollowInHistory updates a pending child in the journal of a finished task. child is the task with
+// the entry's ID, or the zero value.
 func (e *JournalEntry) FollowInHistory(parent, child *Task) {
 	switch {
 	case child.IsChildOf(parent.ID):

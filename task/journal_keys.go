@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// A step's idempotency key is PREFIX/NAME, or PREFIX.ITERATION/NAME. Workers build it, and this file keeps its parts.
+// A step's idempotency key is PREFIX/NAME, or PREFIX.ITERATION/NAME. Workers build it, and this
+// file keeps its parts.
 
 // Limits that Apply depends on.
 const (
@@ -77,7 +78,8 @@ func (t iterationTable) of(name string) (iteration uint32) {
 	return iteration
 }
 
-// advanced returns a copy in which prefix has the highest iteration, so that it also overrides longer and shorter prefixes.
+// advanced returns a copy in which prefix has the highest iteration, so that it also overrides
+// longer and shorter prefixes.
 func (t iterationTable) advanced(prefix string) iterationTable {
 	var list []Iteration
 	var highest uint32
@@ -91,8 +93,9 @@ func (t iterationTable) advanced(prefix string) iterationTable {
 	return newIterationTable(list[max(0, len(list)-MaxIterations):])
 }
 
-// forgetsPrefix reports whether the entries that w forgets belong to an iteration of w.ForgetPrefix. An empty prefix looks the same as a
-// missing one. It therefore counts as a prefix only in a checkpoint from a worker that follows the rules of LevelStepRules.
+// forgetsPrefix reports whether the entries that w forgets belong to an iteration of
+// w.ForgetPrefix. An empty prefix looks the same as a missing one. It therefore counts as a prefix
+// only in a checkpoint from a worker that follows the rules of LevelStepRules.
 func (w *JournalWrite) forgetsPrefix() bool {
 	return w.ForgetPrefix != "" || w.ConfirmsFailures && w.Kind == EntryCheckpoint && len(w.Forget) > 0
 }
@@ -103,7 +106,8 @@ func (m *Machine) nextIteration(r *record, prefix string) {
 	m.setStepState(r, &st)
 }
 
-// ReplacedChild is a child whose entry a repair has removed. The child that the handler spawns in its place gets its key prefix.
+// ReplacedChild is a child whose entry a repair has removed. The child that the handler spawns in
+// its place gets its key prefix.
 type ReplacedChild struct {
 	Digest    uint64 // of the entry's name and iteration
 	KeyPrefix string
@@ -151,7 +155,8 @@ func (st *stepState) childDigest(name string) uint64 {
 	return digestOf(b)
 }
 
-// replace remembers the children among removed entries. If a name has been replaced before, the key prefix of its first child is kept.
+// replace remembers the children among removed entries. If a name has been replaced before, the key
+// prefix of its first child is kept.
 func (st *stepState) replace(removed []JournalEntry) {
 	list, known := st.replaced.list(), map[uint64]bool{}
 	for _, c := range list {

@@ -7,13 +7,15 @@ import (
 	"strconv"
 )
 
-// A mailbox consists of the message entries with its name, and of any signal with that name that arrived before its wait. A signal entry
-// receives the oldest of them. A message's value stays under the entry number with which it arrived (its origin), because Apply cannot move
-// a value that is only on disk.
+// A mailbox consists of the message entries with its name, and of any signal with that name that
+// arrived before its wait. A signal entry receives the oldest of them. A message's value stays
+// under the entry number with which it arrived (its origin), because Apply cannot move a value that
+// is only on disk.
 //
 // Invariant: no mailbox has both a message and a signal entry that can still receive one.
 
-// MaxMessages is the number of unreceived messages of a task, and the number of message IDs that it remembers.
+// MaxMessages is the number of unreceived messages of a task, and the number of message IDs that it
+// remembers.
 const MaxMessages = 1000
 
 // Offsets in the envelope, which is the extension of a message or signal entry.
@@ -103,7 +105,8 @@ func (j journal) unreceived() (n uint32) {
 	return n
 }
 
-// awaitedMailboxes returns the sorted names of the signals and mailboxes that a suspended task waits for.
+// awaitedMailboxes returns the sorted names of the signals and mailboxes that a suspended task
+// waits for.
 func (j journal) awaitedMailboxes() (names []string) {
 	for e := range j.watched() {
 		if e.kind() == EntrySignal {
@@ -145,8 +148,8 @@ func (j journal) openMailbox(name string, now Time) (v mailboxView) {
 	return v
 }
 
-// carrying returns a copy of e with the message that the entry from holds. e is either the signal entry that receives the message, or a new
-// message entry that returns it to its mailbox.
+// carrying returns a copy of e with the message that the entry from holds. e is either the signal
+// entry that receives the message, or a new message entry that returns it to its mailbox.
 func (e entry) carrying(from entry) entry {
 	mailbox := ""
 	if e.hasMailbox() {
@@ -161,8 +164,8 @@ func (e entry) carrying(from entry) entry {
 	return append(out, from.inlineValue()...)
 }
 
-// match gives the messages of a mailbox to the entries that wait for them, and reports whether it changed the journal. The caller calls
-// resumeIfReady afterwards.
+// match gives the messages of a mailbox to the entries that wait for them, and reports whether it
+// changed the journal. The caller calls resumeIfReady afterwards.
 func (m *Machine) match(s slot, r *record, mailbox string) (changed bool) {
 	for {
 		j := m.journalOf(r)
@@ -204,9 +207,10 @@ func (m *Machine) newReturns(r *record) returns {
 	return returns{m: m, r: r, usage: m.journalOf(r).usage()}
 }
 
-// take cancels the signal entry at an offset, and collects its message. Returning the message needs a new entry, so take does nothing if
-// the journal lacks room for that entry and for the largest race, which the caller may still add. If removed is set, the signal entry is
-// about to be removed, which makes enough room.
+// take cancels the signal entry at an offset, and collects its message. Returning the message needs
+// a new entry, so take does nothing if the journal lacks room for that entry and for the largest
+// race, which the caller may still add. If removed is set, the signal entry is about to be removed,
+// which makes enough room.
 func (t *returns) take(j journal, offset int, removed bool) journal {
 	e := j.at(offset)
 	message := newEntry(EntryMessage, string(e.mailbox()), 0, e.ended(), 0).carrying(e)
@@ -257,8 +261,9 @@ func (t *returns) deliver(s slot) {
 const neverReceived = "the handler completed without receiving any of the messages for which it was started: " +
 	"check the names of its mailboxes, and see 'rowlock task steps'"
 
-// keepForMessages is called when a handler completes. If a message that was sent with Start is unreceived, it runs the task again with
-// an empty journal and returns true. A run that received none of the messages for which it began would repeat forever, so it fails instead.
+// keepForMessages is called when a handler completes. If a message that was sent with Start is
+// unreceived, it runs the task again with an empty journal and returns true. A run that received
+// none of the messages for which it began would repeat forever, so it fails instead.
 func (m *Machine) keepForMessages(s slot, r *record) bool {
 	m.returnUntold(s, r)
 	st := m.stepStateOf(r)
@@ -293,7 +298,8 @@ func (m *Machine) keepForMessages(s slot, r *record) bool {
 	return true
 }
 
-// returnUntold returns messages to their mailboxes if pending entries received them during the attempt, but the worker never saw them.
+// returnUntold returns messages to their mailboxes if pending entries received them during the
+// attempt, but the worker never saw them.
 func (m *Machine) returnUntold(s slot, r *record) {
 	j, returns := m.journalOf(r), m.newReturns(r)
 	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {

@@ -30,7 +30,8 @@ func (l nameList) decode() (names []string, ok bool) {
 
 func (o Outcome) missesSteps() bool { return len(o.MissedSteps) > 0 }
 
-// appendMissedSteps ends the encoding of a Finish. It adds nothing unless an outcome has missed steps.
+// appendMissedSteps ends the encoding of a Finish. It adds nothing unless an outcome has missed
+// steps.
 func (c *Finish) appendMissedSteps(b []byte) []byte {
 	if !slices.ContainsFunc(c.Outcomes, Outcome.missesSteps) {
 		return b
@@ -54,7 +55,8 @@ func (c *Finish) readMissedSteps(r *reader) {
 	}
 }
 
-// noteMissedSteps replaces a task's missed steps by those of a completion or suspension. It ignores names that the journal does not have.
+// noteMissedSteps replaces a task's missed steps by those of a completion or suspension. It ignores
+// names that the journal does not have.
 func (m *Machine) noteMissedSteps(s slot, r *record, o *Outcome) {
 	if r.flags&flagJournal == 0 || m.level < LevelStepRepairs || o.Kind != OutcomeComplete && o.Kind != OutcomeSuspend {
 		return
@@ -67,8 +69,8 @@ func (m *Machine) noteMissedSteps(s slot, r *record, o *Outcome) {
 	}
 }
 
-// noteReached removes a step from a task's missed steps, so that its new failure counts before the handler next suspends. The caller must
-// have called touch.
+// noteReached removes a step from a task's missed steps, so that its new failure counts before the
+// handler next suspends. The caller must have called touch.
 func (m *Machine) noteReached(r *record, step string) {
 	st := m.stepStateOf(r)
 	names, _ := st.missed.decode()

@@ -11,8 +11,9 @@ import (
 
 // A race entry's extension lists its candidates, and its ref is 1 if it keeps the losers.
 //
-// Invariant: a race is decided before any later event changes one of its candidates. A deadline may be noticed late, so the decision
-// compares the times at which the candidates ended, not the order in which that was applied.
+// Invariant: a race is decided before any later event changes one of its candidates. A deadline may
+// be noticed late, so the decision compares the times at which the candidates ended, not the order
+// in which that was applied.
 
 // maxRaceBytes is the size of the largest extension of a race.
 const maxRaceBytes = 4 * MaxJournalEntries
@@ -51,7 +52,8 @@ func (j journal) admitsRace(candidates []uint32) bool {
 	return open && found == len(numbers)
 }
 
-// withCandidates yields the pending entries that selects accepts, and then the other pending candidates of the races among them.
+// withCandidates yields the pending entries that selects accepts, and then the other pending
+// candidates of the races among them.
 func (j journal) withCandidates(selects func(entry) bool) iter.Seq[entry] {
 	return func(yield func(entry) bool) {
 		var candidates []uint32
@@ -97,7 +99,8 @@ type contest struct {
 
 const undecided = math.MaxInt64
 
-// contests returns the pending races in the order in which they can be decided, or nil if none can be.
+// contests returns the pending races in the order in which they can be decided, or nil if none can
+// be.
 func (j journal) contests(now Time) (races []contest, field map[uint32]*contender) {
 	for _, e := range j.all() {
 		if e.isOpenRace() {
@@ -148,8 +151,9 @@ func (e entry) endBy(now Time) Time {
 	return 0
 }
 
-// winner returns the candidate that ended first, or nil. Unless the losers are kept, a signal that was accepted before the race began beats
-// a timer, because nothing would read the signal afterwards.
+// winner returns the candidate that ended first, or nil. Unless the losers are kept, a signal that
+// was accepted before the race began beats a timer, because nothing would read the signal
+// afterwards.
 func (c *contest) winner() (winner *contender) {
 	var signal *contender
 	for _, k := range c.field {
@@ -209,7 +213,8 @@ func winnerValue(e entry) []byte {
 	return append(b, `"}`...)
 }
 
-// decideRaces ends the races that have a winner or can have none. The caller calls resumeIfReady afterwards.
+// decideRaces ends the races that have a winner or can have none. The caller calls resumeIfReady
+// afterwards.
 func (m *Machine) decideRaces(s slot, r *record) {
 	j := m.journalOf(r)
 	races, field := j.contests(m.now)

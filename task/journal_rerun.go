@@ -14,9 +14,11 @@ type Rerun struct {
 	Inherits *Inheritance
 }
 
-// Rerun plans the repetition of a task from DecodeFinished. If c names an entry, the new journal is what that Rewind would leave, and Rerun
-// returns false if there is no such entry. Otherwise a completed task starts from the beginning, and a cancelled task continues where it
-// was cancelled. If the new task must finish or repeat a compensation, it inherits the graceful cancellation, without a deadline.
+// Rerun plans the repetition of a task from DecodeFinished. If c names an entry, the new journal is
+// what that Rewind would leave, and Rerun returns false if there is no such entry. Otherwise a
+// completed task starts from the beginning, and a cancelled task continues where it was cancelled.
+// If the new task must finish or repeat a compensation, it inherits the graceful cancellation,
+// without a deadline.
 func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
 	j, st := t.journal, decodeStepState(t.steps)
 	removed, from := []uint32(nil), uint32(math.MaxUint32)
@@ -55,8 +57,9 @@ func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
 	return plan, true
 }
 
-// continuedCancellation returns the cancellation that a rerun takes over, if any. Without it, the handler would continue the work that
-// its compensation has undone. name is the entry to repeat, or "", and removed includes that entry.
+// continuedCancellation returns the cancellation that a rerun takes over, if any. Without it, the
+// handler would continue the work that its compensation has undone. name is the entry to repeat, or
+// "", and removed includes that entry.
 func (t *Task) continuedCancellation(name string, removed []JournalEntry) Cancellation {
 	c := Cancellation{Reason: t.Cancellation.Reason, Delivered: t.Cancellation.Delivered}
 	precedes := func(e JournalEntry) bool { return e.Name == name && e.Position < c.Delivered }
@@ -66,9 +69,10 @@ func (t *Task) continuedCancellation(name string, removed []JournalEntry) Cancel
 	return c
 }
 
-// undoneWithCancellation returns the sorted numbers of the entries that a rerun of a cancelled task must repeat: interrupted entries,
-// cancelled children, and their pending races. If from is not 0, the rerun continues the cancellation, so only the children with at least
-// that number and their races are repeated.
+// undoneWithCancellation returns the sorted numbers of the entries that a rerun of a cancelled task
+// must repeat: interrupted entries, cancelled children, and their pending races. If from is not 0,
+// the rerun continues the cancellation, so only the children with at least that number and their
+// races are repeated.
 func (j journal) undoneWithCancellation(from uint32) []uint32 {
 	ended := j.numbers(func(e entry) bool {
 		cancelledChild := e.kind() == EntryChild && (e.state() == EntryPending || j.provisional(e) && e.mark() == unmarked)
@@ -79,8 +83,8 @@ func (j journal) undoneWithCancellation(from uint32) []uint32 {
 	}))
 }
 
-// Compensation returns the name of the first step or child that a task from DecodeFinished recorded after its graceful cancellation was
-// delivered, or "".
+// Compensation returns the name of the first step or child that a task from DecodeFinished recorded
+// after its graceful cancellation was delivered, or "".
 func (t *Task) Compensation() string {
 	for _, e := range t.journal.all() {
 		works := (e.kind() == EntryStep || e.kind() == EntryChild) && e.mark() != markInterrupted
@@ -91,7 +95,8 @@ func (t *Task) Compensation() string {
 	return ""
 }
 
-// FailedChild returns the entry of the failed child that c repeats alone, if a task from DecodeFinished has one.
+// FailedChild returns the entry of the failed child that c repeats alone, if a task from
+// DecodeFinished has one.
 func (t *Task) FailedChild(c *Rewind) (JournalEntry, bool) {
 	if e := t.journal.failedChild(c); e != nil {
 		return t.journal.view(e), true

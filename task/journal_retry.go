@@ -8,8 +8,9 @@ import (
 	"github.com/rowlock/rowlock/internal/base/protocol"
 )
 
-// unmarkedFailures returns the sorted numbers of the failed steps that an operator's retry repeats although their worker did not say so:
-// those that are not waiting for a retry, and after which the handler has not continued.
+// unmarkedFailures returns the sorted numbers of the failed steps that an operator's retry repeats
+// although their worker did not say so: those that are not waiting for a retry, and after which the
+// handler has not continued.
 func (j journal) unmarkedFailures() (numbers []uint32) {
 	retrying := j.stepNamesWithBackoff()
 	for _, e := range j.all() {
@@ -21,8 +22,9 @@ func (j journal) unmarkedFailures() (numbers []uint32) {
 	return numbers
 }
 
-// reopenFailures resets the provisional failures in the journal of a dead letter that is being retried. Failed steps will run again, and
-// the task will wait again for signals that timed out and for failed children. Children that are dead letters are retried too.
+// reopenFailures resets the provisional failures in the journal of a dead letter that is being
+// retried. Failed steps will run again, and the task will wait again for signals that timed out and
+// for failed children. Children that are dead letters are retried too.
 func (m *Machine) reopenFailures(s slot, r *record) {
 	j := m.journalOf(r)
 	if j == nil {
@@ -93,8 +95,8 @@ func (c *Rewind) apply(m *Machine) Result {
 	})
 }
 
-// removeForRepair removes the entries with the sorted numbers and cancels their children. The handler will reach the other signals from a
-// position on again.
+// removeForRepair removes the entries with the sorted numbers and cancels their children. The
+// handler will reach the other signals from a position on again.
 func (m *Machine) removeForRepair(r *record, removed []uint32, from uint32) {
 	if m.level >= LevelStepRules {
 		st, entries := m.stepStateOf(r), m.journalOf(r).views(removed)
@@ -134,8 +136,8 @@ func (m *Machine) FailedChild(c *Rewind) ID {
 	return 0
 }
 
-// repeatChild makes the failure that c repeats alone follow its child, and returns the entry's number. It returns 0 if there is no such
-// failure, or if the child must be spawned again.
+// repeatChild makes the failure that c repeats alone follow its child, and returns the entry's
+// number. It returns 0 if there is no such failure, or if the child must be spawned again.
 func (m *Machine) repeatChild(s slot, r *record, c *Rewind) (kept uint32) {
 	j := m.journalOf(r)
 	e := j.failedChild(c)
@@ -158,8 +160,9 @@ func (m *Machine) repeatChild(s slot, r *record, c *Rewind) (kept uint32) {
 	return kept
 }
 
-// repeated returns the sorted numbers of the entries that c repeats, or nil if no entry has its name. from is the position from which the
-// handler starts again. A race that is repeated takes its cancelled losers along, and a candidate takes its pending races along.
+// repeated returns the sorted numbers of the entries that c repeats, or nil if no entry has its
+// name. from is the position from which the handler starts again. A race that is repeated takes its
+// cancelled losers along, and a candidate takes its pending races along.
 func (j journal) repeated(c *Rewind) (removed []uint32, from uint32) {
 	removed, from = j.rewound(c.Name, c.Only)
 	var losers, races []uint32
@@ -195,7 +198,8 @@ func union(a, b []uint32) []uint32 {
 	return slices.Compact(all)
 }
 
-// lastReached returns the entry's position or, for a checkpoint, the position at which its value was last saved.
+// lastReached returns the entry's position or, for a checkpoint, the position at which its value
+// was last saved.
 func (e entry) lastReached() uint32 {
 	if e.kind() == EntryCheckpoint {
 		return e.number()
@@ -203,12 +207,15 @@ func (e entry) lastReached() uint32 {
 	return e.position()
 }
 
-// rewound returns the sorted numbers of the entries that a rewind to name removes, or nil if no entry has that name. from is the position
-// at which the rewind starts. With only, or for a signal that the handler has not reached, no later entry is removed.
+// rewound returns the sorted numbers of the entries that a rewind to name removes, or nil if no
+// entry has that name. from is the position at which the rewind starts. With only, or for a signal
+// that the handler has not reached, no later entry is removed.
 //
-// A later signal that has arrived is kept, because its sender received an acknowledgement and will not resend it. If the step that recorded
-// the winner of a race (steps.First) is removed, so are the entries that the race cancelled. A cancelled entry counts as ready, and would
-// otherwise win the repeated race. No step has cancelled the candidates of race entries or interrupted entries, which need LevelStepRules.
+// A later signal that has arrived is kept, because its sender received an acknowledgement and will
+// not resend it. If the step that recorded the winner of a race (steps.First) is removed, so are
+// the entries that the race cancelled. A cancelled entry counts as ready, and would otherwise win
+// the repeated race. No step has cancelled the candidates of race entries or interrupted entries,
+// which need LevelStepRules.
 func (j journal) rewound(name string, only bool) (removed []uint32, from uint32) {
 	found := false
 	from = math.MaxUint32
@@ -264,7 +271,8 @@ func (j journal) views(numbers []uint32) (entries []JournalEntry) {
 	return entries
 }
 
-// RepeatedBy returns the entries of a live task that a Rewind would repeat, by position and without values.
+// RepeatedBy returns the entries of a live task that a Rewind would repeat, by position and without
+// values.
 func (m *Machine) RepeatedBy(c *Rewind) []JournalEntry {
 	s := m.index.get(c.ID)
 	if s == 0 {

@@ -2,7 +2,8 @@ package task
 
 import "math"
 
-// recipient returns the ID of the task that a signal is addressed to, or 0 if no task holds or keeps its unique key.
+// recipient returns the ID of the task that a signal is addressed to, or 0 if no task holds or
+// keeps its unique key.
 func (m *Machine) recipient(c *Signal) ID {
 	q := m.queueNames[c.Queue]
 	if c.ID != 0 || q == nil {
@@ -31,8 +32,9 @@ func (m *Machine) KeyHolder(queue, key string) ID {
 	return m.recipient(&Signal{Queue: queue, UniqueKey: key})
 }
 
-// keepKey lets a task that is becoming a dead letter continue to receive the messages for its unique key, if it has a journal. A message
-// would otherwise start a second task without the first one's state. An enqueue may still take the key.
+// keepKey lets a task that is becoming a dead letter continue to receive the messages for its
+// unique key, if it has a journal. A message would otherwise start a second task without the first
+// one's state. An enqueue may still take the key.
 func (m *Machine) keepKey(r *record) {
 	if m.level < LevelRun || r.flags&flagHoldsUnique == 0 || r.flags&flagJournal == 0 {
 		return
@@ -173,8 +175,8 @@ func (m *Machine) post(s slot, r *record, c *Signal, v mailboxView) Code {
 	return OK
 }
 
-// mailboxAdmits reports whether a message may wait in the journal. Messages leave room for the handler's own writes, without which it could
-// not receive them.
+// mailboxAdmits reports whether a message may wait in the journal. Messages leave room for the
+// handler's own writes, without which it could not receive them.
 func (m *Machine) mailboxAdmits(u journalUsage, v mailboxView, c *Signal) bool {
 	b := &m.bounds
 	u.entries += max(b.journalEntries/16, 1)
@@ -184,7 +186,8 @@ func (m *Machine) mailboxAdmits(u journalUsage, v mailboxView, c *Signal) bool {
 		u.fitsSizes(b, entryHeader+len(c.Name)+extensionSize(envelopeMailbox), len(c.Payload))
 }
 
-// Received reports whether a task from DecodeFinished received a signal or message, so that sending it again is a duplicate.
+// Received reports whether a task from DecodeFinished received a signal or message, so that sending
+// it again is a duplicate.
 func (t *Task) Received(c *Signal) bool {
 	if c.MessageID == "" {
 		return !c.isMessage() && t.HasSignal(c.Name)

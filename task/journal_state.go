@@ -61,10 +61,10 @@ type stepState struct {
 	// finished task has it.
 	compensated bool
 
-	// A task whose handler completes without receiving all its messages can be run again for them; see
-	// Machine.keepForMessages. messagesAtStart is the number of messages that were waiting when the
-	// current run began, or 0 if the run was not started for messages. lastMessageAtStart is the
-	// highest entry.origin, or order of arrival, among those messages.
+	// A task whose handler completes without receiving all its messages can be run again for them;
+	// see Machine.keepForMessages. messagesAtStart is the number of messages that were waiting when
+	// the current run began, or 0 if the run was not started for messages. lastMessageAtStart is
+	// the highest entry.origin, or order of arrival, among those messages.
 	//
 	// If all those messages are still waiting when the handler completes, the task would run again
 	// forever, so it fails instead.

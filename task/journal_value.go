@@ -38,11 +38,11 @@ func JournalValueKey(id ID, number uint32) []byte {
 // ValueKey returns the key of the record of KindJournalValue that has the entry's value.
 func (e *JournalEntry) ValueKey(id ID) []byte { return JournalValueKey(id, first(e.origin, e.Number)) }
 
-// cachedValue is a journal value in the arena. Cached values count as cached payloads. The state hash covers them through their entries'
-// checksums.
+// cachedValue is a journal value in the arena. Cached values count as cached payloads. The state
+// hash covers them through their entries' checksums.
 //
-// Invariant: a value is cached until the state file has it. A record that is marked as changed but has no cached value has therefore been
-// deleted.
+// Invariant: a value is cached until the state file has it. A record that is marked as changed but
+// has no cached value has therefore been deleted.
 type cachedValue struct {
 	ref    ref
 	length int
@@ -109,18 +109,20 @@ func (m *Machine) evictValues(committed []Record, budget int) {
 	}
 }
 
-// dormantAfter is the shortest wait for which a suspended task's payload and values are not worth caching.
+// dormantAfter is the shortest wait for which a suspended task's payload and values are not worth
+// caching.
 const dormantAfter = 60 * second
 
-// isDormant reports whether a task sleeps or waits for a signal, and is not due soon. A parent is not dormant, because its children
-// are being worked on.
+// isDormant reports whether a task sleeps or waits for a signal, and is not due soon. A parent is
+// not dormant, because its children are being worked on.
 func (m *Machine) isDormant(r *record) bool {
 	x := m.tasks.extra(r)
 	return (x.reason == ReasonSleeping || x.reason == ReasonWaitingForSignal) && (x.at == 0 || x.at-m.now >= dormantAfter)
 }
 
-// evictDormant frees the payload and values of a task in the committed checkpoint. A task that has changed since that checkpoint is left to
-// the next checkpoint, because the task may have values that the state file lacks.
+// evictDormant frees the payload and values of a task in the committed checkpoint. A task that has
+// changed since that checkpoint is left to the next checkpoint, because the task may have values
+// that the state file lacks.
 func (m *Machine) evictDormant(id ID) {
 	s := m.index.get(id)
 	if s == 0 || m.tasks.at(s).gen == m.dirty.gen {
@@ -134,7 +136,8 @@ func (m *Machine) evictDormant(id ID) {
 	}
 }
 
-// SetValue fills in a value that is on disk from its record of KindJournalValue. It fails if the record holds another value.
+// SetValue fills in a value that is on disk from its record of KindJournalValue. It fails if the
+// record holds another value.
 func (e *JournalEntry) SetValue(record []byte) error {
 	if len(record) != 1+int(e.ValueLen) || record[0] != recordVersion || crc32.Checksum(record[1:], castagnoli) != e.sum {
 		return errCorrupt
@@ -158,7 +161,8 @@ func (l *Loader) value(key, record []byte) error {
 	return nil
 }
 
-// claimValues matches the entries of a journal with the loaded values, and returns the numbers of the entries whose values are missing.
+// claimValues matches the entries of a journal with the loaded values, and returns the numbers of
+// the entries whose values are missing.
 func (l *Loader) claimValues(id ID, j journal) (missing []uint32) {
 	for _, e := range j.all() {
 		if !e.has(entryExternal) {
@@ -174,8 +178,9 @@ func (l *Loader) claimValues(id ID, j journal) (missing []uint32) {
 	return missing
 }
 
-// linkValues checks a loaded task's journal against the loaded values. A repair removes the entries whose values are lost, so that their
-// steps run again. It keeps child entries, because the children's results are also in the history.
+// linkValues checks a loaded task's journal against the loaded values. A repair removes the entries
+// whose values are lost, so that their steps run again. It keeps child entries, because the
+// children's results are also in the history.
 func (l *Loader) linkValues(r *record) (changed bool, err error) {
 	m := l.m
 	missing := l.claimValues(r.id, m.journalOf(r))
@@ -206,7 +211,8 @@ type lostStep struct {
 	name string
 }
 
-// stopForLostStep makes a task a dead letter, so that an operator decides whether its step runs again.
+// stopForLostStep makes a task a dead letter, so that an operator decides whether its step runs
+// again.
 func (m *Machine) stopForLostStep(lost lostStep) {
 	s := m.index.get(lost.task)
 	if s == 0 {
@@ -226,7 +232,8 @@ func (m *Machine) stopForLostStep(lost lostStep) {
 	}
 }
 
-// dropUnusedValues returns an error for a value that no journal refers to. A repairing loader drops such values instead.
+// dropUnusedValues returns an error for a value that no journal refers to. A repairing loader drops
+// such values instead.
 func (l *Loader) dropUnusedValues() error {
 	for _, v := range l.values {
 		if v.used {

@@ -6,7 +6,8 @@ import (
 )
 
 const (
-	// JournalPageBytes is the size of the first page of a journal, which comes with a lease or a task.
+	// JournalPageBytes is the size of the first page of a journal, which comes with a lease or a
+	// task.
 	JournalPageBytes = 256 << 10
 	// entryOverhead approximates the size of an entry in a response, without its name and value.
 	entryOverhead  = 96
@@ -108,12 +109,14 @@ func (j journal) summary() JournalPage {
 	return JournalPage{Total: total, More: true, Bytes: len(j) + int(j.get(journalValueBytes)) + int(total)*entryOverhead}
 }
 
-// page copies the entries whose numbers are greater than after, as many as fit in budget bytes. It calls fill to add each entry's value.
+// page copies the entries whose numbers are greater than after, as many as fit in budget bytes. It
+// calls fill to add each entry's value.
 func (j journal) page(after uint32, budget int, fill func(*JournalEntry, entry)) JournalPage {
 	return j.pageWithout(func(entry) bool { return false }, after, budget, fill)
 }
 
-// pageWithout is like page, but omits the entries for which skip returns true. It calls skip by ascending number.
+// pageWithout is like page, but omits the entries for which skip returns true. It calls skip by
+// ascending number.
 func (j journal) pageWithout(skip func(entry) bool, after uint32, budget int, fill func(*JournalEntry, entry)) JournalPage {
 	p := j.summary()
 	p.More = false
@@ -181,7 +184,8 @@ func (m *Machine) copyValue(out *JournalEntry, id ID, e entry) {
 	}
 }
 
-// fill sets e.Value to a copy of value. If value is empty and the stored entry's value is external, it sets e.OnDisk instead.
+// fill sets e.Value to a copy of value. If value is empty and the stored entry's value is external,
+// it sets e.OnDisk instead.
 func (e *JournalEntry) fill(stored entry, value []byte) {
 	if len(value) > 0 {
 		e.Value = slices.Clone(value)
@@ -190,8 +194,8 @@ func (e *JournalEntry) fill(stored entry, value []byte) {
 	}
 }
 
-// Journal returns a live task's entries whose numbers are greater than after, as many as fit in budget bytes. It returns false if the task
-// is not live.
+// Journal returns a live task's entries whose numbers are greater than after, as many as fit in
+// budget bytes. It returns false if the task is not live.
 func (m *Machine) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
 	s := m.index.get(id)
 	if s == 0 {
@@ -200,8 +204,8 @@ func (m *Machine) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
 	return m.journalPage(m.tasks.at(s), after, budget), true
 }
 
-// NamedEntry returns an entry of a live task's journal. Its kind is NoEntry if there is no such entry. It returns false if the task is not
-// live.
+// NamedEntry returns an entry of a live task's journal. Its kind is NoEntry if there is no such
+// entry. It returns false if the task is not live.
 func (m *Machine) NamedEntry(id ID, kind EntryKind, name string) (out JournalEntry, live bool) {
 	s := m.index.get(id)
 	if s == 0 {
@@ -228,7 +232,8 @@ func (p *JournalPage) addState(st stepState, after uint32) {
 	}
 }
 
-// workerPage is journalPage without the messages, which a worker gets only by receiving them, and without the entries that skip accepts.
+// workerPage is journalPage without the messages, which a worker gets only by receiving them, and
+// without the entries that skip accepts.
 func (m *Machine) workerPage(r *record, skip func(entry) bool, after uint32, budget int) JournalPage {
 	j := m.journalOf(r)
 	hidden := func(e entry) bool { return e.kind() == EntryMessage || skip(e) }
@@ -243,7 +248,8 @@ func (m *Machine) workerPage(r *record, skip func(entry) bool, after uint32, bud
 	return p
 }
 
-// Awaited returns up to limit of the entries that a suspended task waits for, how many there are, and whether one is enough to resume it.
+// Awaited returns up to limit of the entries that a suspended task waits for, how many there are,
+// and whether one is enough to resume it.
 func (m *Machine) Awaited(id ID, limit int) (entries []JournalEntry, total int, first bool) {
 	s := m.index.get(id)
 	if s == 0 {
@@ -271,8 +277,8 @@ func (m *Machine) AwaitsSignal(c *Signal) bool {
 	return m.journalOf(m.tasks.at(s)).openMailbox(c.Name, 0).receiver != 0
 }
 
-// UnexpectedSignals returns the names of up to limit signals that a live task has received since it last started, and that it was not
-// waiting for.
+// UnexpectedSignals returns the names of up to limit signals that a live task has received since it
+// last started, and that it was not waiting for.
 func (m *Machine) UnexpectedSignals(id ID, limit int) (names []string) {
 	s := m.index.get(id)
 	if s == 0 {

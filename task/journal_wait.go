@@ -4,8 +4,9 @@ import "slices"
 
 // A suspended task is Scheduled or Blocked, and its reason says what it waits for.
 //
-// Invariant: exactly the pending entries that the task waits for are flagged entryAwaited, journalRemaining is between 1 and the number of
-// those entries, and the task's timer is the earliest of their deadlines and those of their races' candidates.
+// Invariant: exactly the pending entries that the task waits for are flagged entryAwaited,
+// journalRemaining is between 1 and the number of those entries, and the task's timer is the
+// earliest of their deadlines and those of their races' candidates.
 
 // Suspended reports whether the reason is that of a task that waits for journal entries.
 func (r Reason) Suspended() bool {
@@ -14,7 +15,8 @@ func (r Reason) Suspended() bool {
 
 func (m *Machine) isSuspended(r *record) bool { return m.tasks.extra(r).reason.Suspended() }
 
-// suspendTask ends a task's lease without counting the attempt, and suspends the task until the entries that the outcome awaits are ready.
+// suspendTask ends a task's lease without counting the attempt, and suspends the task until the
+// entries that the outcome awaits are ready.
 func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 	m.touch(s, r)
 	m.expireEntries(s, r)
@@ -58,7 +60,8 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 	}
 }
 
-// interruptWait delivers a requested cancellation to the entries that a task is about to wait for, and reports whether it did.
+// interruptWait delivers a requested cancellation to the entries that a task is about to wait for,
+// and reports whether it did.
 func (m *Machine) interruptWait(s slot, r *record, sorted []uint32) bool {
 	numbers := m.toInterrupt(r, sorted)
 	if len(numbers) > 0 {
@@ -67,7 +70,8 @@ func (m *Machine) interruptWait(s slot, r *record, sorted []uint32) bool {
 	return len(numbers) > 0
 }
 
-// toInterrupt returns the entries that get a requested cancellation if the task waits for those with the sorted numbers.
+// toInterrupt returns the entries that get a requested cancellation if the task waits for those
+// with the sorted numbers.
 func (m *Machine) toInterrupt(r *record, sorted []uint32) []uint32 {
 	if !m.stepStateOf(r).cancel.awaitsDelivery() {
 		return nil
@@ -75,7 +79,8 @@ func (m *Machine) toInterrupt(r *record, sorted []uint32) []uint32 {
 	return m.journalOf(r).interruptibleOf(sorted)
 }
 
-// interruptibleOf is interruptible for the entries with the sorted numbers, or for all, and for the candidates of their races.
+// interruptibleOf is interruptible for the entries with the sorted numbers, or for all, and for the
+// candidates of their races.
 func (j journal) interruptibleOf(sorted []uint32) (numbers []uint32) {
 	for e := range j.withCandidates(func(e entry) bool { return len(sorted) == 0 || containsSorted(sorted, e.number()) }) {
 		numbers = append(numbers, e.number())
@@ -83,7 +88,8 @@ func (j journal) interruptibleOf(sorted []uint32) (numbers []uint32) {
 	return j.filterInterruptible(numbers)
 }
 
-// InterruptsWait reports whether a task would get a requested cancellation if it waited for the given entries.
+// InterruptsWait reports whether a task would get a requested cancellation if it waited for the
+// given entries.
 func (m *Machine) InterruptsWait(id ID, await []uint32) bool {
 	s := m.index.get(id)
 	return s != 0 && len(m.toInterrupt(m.tasks.at(s), slices.Sorted(slices.Values(await)))) > 0
@@ -105,7 +111,8 @@ func (j journal) waitsFor() (why Reason, at Time) {
 	return why, at
 }
 
-// endSuspension clears a task's awaited flags and its reason. It is called when a suspended task leaves its state.
+// endSuspension clears a task's awaited flags and its reason. It is called when a suspended task
+// leaves its state.
 func (m *Machine) endSuspension(r *record) {
 	j := m.journalOf(r)
 	for _, e := range j.all() {
@@ -133,7 +140,8 @@ func (m *Machine) finishEntry(s slot, r *record, j journal, offset int, state En
 	return j
 }
 
-// countEnd updates the number of remaining entries for an entry that is about to end, and reports whether that end is progress.
+// countEnd updates the number of remaining entries for an entry that is about to end, and reports
+// whether that end is progress.
 func (j journal) countEnd(r *record, e entry, state EntryState) (progress bool) {
 	if e.has(entryAwaited) && j.get(journalRemaining) > 0 {
 		j.add(journalRemaining, -1)
@@ -146,8 +154,8 @@ func (e entry) isProgress(state EntryState) bool {
 	return state == EntryDone && !e.isBackoff()
 }
 
-// finishEntries passes each pending entry to outcome, and ends the entry with the returned state and error text, unless that state is
-// EntryPending. It then decides the races that this affects.
+// finishEntries passes each pending entry to outcome, and ends the entry with the returned state
+// and error text, unless that state is EntryPending. It then decides the races that this affects.
 func (m *Machine) finishEntries(s slot, r *record, outcome func(entry) (EntryState, string)) {
 	j := m.journalOf(r)
 	changed := false
@@ -165,8 +173,8 @@ func (m *Machine) finishEntries(s slot, r *record, outcome func(entry) (EntrySta
 	}
 }
 
-// expireEntries decides races, and ends the entries whose deadlines have passed. Only watched entries have a timer, so the others are
-// checked whenever their state matters.
+// expireEntries decides races, and ends the entries whose deadlines have passed. Only watched
+// entries have a timer, so the others are checked whenever their state matters.
 func (m *Machine) expireEntries(s slot, r *record) {
 	due, racing := false, false
 	for _, e := range m.journalOf(r).all() {
@@ -205,7 +213,8 @@ func (m *Machine) isWaitOver(r *record) bool {
 	return m.isSuspended(r) && m.journalOf(r).get(journalRemaining) == 0
 }
 
-// resumeAnswered is resumeIfReady after a signal or the end of a child. timedOut means that a deadline had already ended the wait.
+// resumeAnswered is resumeIfReady after a signal or the end of a child. timedOut means that a
+// deadline had already ended the wait.
 func (m *Machine) resumeAnswered(s slot, r *record, timedOut bool) {
 	if m.isWaitOver(r) && !timedOut {
 		m.toBegun(s, r)
@@ -214,7 +223,8 @@ func (m *Machine) resumeAnswered(s slot, r *record, timedOut bool) {
 	m.resumeIfReady(s, r)
 }
 
-// resumeIfReady makes a suspended task pending if enough entries have finished, and otherwise updates its reason and timer.
+// resumeIfReady makes a suspended task pending if enough entries have finished, and otherwise
+// updates its reason and timer.
 func (m *Machine) resumeIfReady(s slot, r *record) {
 	switch {
 	case m.isWaitOver(r):
@@ -227,8 +237,8 @@ func (m *Machine) resumeIfReady(s slot, r *record) {
 	}
 }
 
-// rescheduleSleep moves the end of the sleeps that a suspended task waits for. A task that waits for no sleep is refused, unless c.KeepTime
-// is set.
+// rescheduleSleep moves the end of the sleeps that a suspended task waits for. A task that waits
+// for no sleep is refused, unless c.KeepTime is set.
 func (m *Machine) rescheduleSleep(s slot, r *record, c *Reschedule) Code {
 	var sleeps []entry
 	for e := range m.journalOf(r).watched() {

@@ -245,8 +245,8 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 
 	m.updateExistingEntries(slot, rec, change)
 	if change.changesValue {
-		// A worker that does not list its confirmations may have based this write on a child's failure
-		// that was undone during its lease. That failure must then stand after all.
+		// A worker that does not list its confirmations may have based this write on a child's
+		// failure that was undone during its lease. That failure must then stand after all.
 		if !change.ConfirmsFailures {
 			m.settleUndone(rec, true /* restore */)
 		}

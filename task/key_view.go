@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// HoldOn returns the hold that covers a pending, scheduled or blocked task. If several do, it returns the one that ends last.
+// HoldOn returns the hold that covers a pending, scheduled or blocked task. If several do, it
+// returns the one that ends last.
 func (m *Machine) HoldOn(id ID) (last ActiveHold, held bool) {
 	s := m.index.get(id)
 	if s == 0 || !waits(m.tasks.at(s).state) {
@@ -121,9 +122,10 @@ func (m *Machine) LimitedKeys(queue, from string, limit int) (list []FairKey) {
 // maxKeysSeen limits how many keys of one size class BusiestKeys examines.
 const maxKeysSeen = 16_384
 
-// BusiestKeys returns up to limit keys of a queue that have tasks or controls, by descending number of pending tasks and then by name. If
-// from is not nil, the list starts at its position. approximate reports that some keys were skipped, none of which has twice as many
-// pending tasks as the last one in the list.
+// BusiestKeys returns up to limit keys of a queue that have tasks or controls, by descending number
+// of pending tasks and then by name. If from is not nil, the list starts at its position.
+// approximate reports that some keys were skipped, none of which has twice as many pending tasks as
+// the last one in the list.
 func (m *Machine) BusiestKeys(queue string, from *FairKey, limit int) (list []FairKey, approximate bool) {
 	q := m.queueNames[queue]
 	if q == nil {

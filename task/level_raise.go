@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// ErrNewerLevel refuses a state or entry that requires a feature level that this version does not support.
+// ErrNewerLevel refuses a state or entry that requires a feature level that this version does not
+// support.
 var ErrNewerLevel = errors.New("written by a newer version")
 
 // FeatureLevel returns the cluster's feature level, which all members support. It never decreases.

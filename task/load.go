@@ -387,7 +387,8 @@ func (l *Loader) linkInOrder() {
 		m.sessions.link(&m.tasks, running.slot, rec)
 		m.queueOf(rec).running.add(&m.tasks, running.slot)
 		m.occupy(rec)
-		// Create the record of the task's fair key, even for the empty key, so that BusiestKeys finds it.
+		// Create the record of the task's fair key, even for the empty key, so that BusiestKeys
+		// finds it.
 		m.fairKeyOf(m.queueOf(rec), m.keysOf(rec))
 	}
 }

@@ -1,8 +1,9 @@
 package task
 
-// NoteArchived records that the log is archived up to Index, so that members need not retain those entries for archiving, and a new leader
-// continues from there. The leader proposes the command periodically, not after every archive write. It does so even while the cluster is
-// idle, which advances the state time so that the archive covers the idle period.
+// NoteArchived records that the log is archived up to Index, so that members need not retain those
+// entries for archiving, and a new leader continues from there. The leader proposes the command
+// periodically, not after every archive write. It does so even while the cluster is idle, which
+// advances the state time so that the archive covers the idle period.
 type NoteArchived struct {
 	Index uint64 // last archived entry
 }
@@ -13,7 +14,8 @@ type Archived struct {
 	At    Time   // when it was recorded
 }
 
-// archivedID is the key of the single KindArchived record, and its ID in the state hash. It is larger than any task ID.
+// archivedID is the key of the single KindArchived record, and its ID in the state hash. It is
+// larger than any task ID.
 const archivedID = 1<<64 - 1
 
 // Archived returns how far the log has been archived.
@@ -25,8 +27,8 @@ func (*NoteArchived) creates() creation           { return creation{} }
 func (*NoteArchived) needs(*needWalk)             {}
 func (*NoteArchived) isPredictable(*Machine) bool { return true }
 
-// apply records the archive's progress. It refuses an index below the recorded one, because a former leader's command may arrive
-// after the new leader's.
+// apply records the archive's progress. It refuses an index below the recorded one, because a
+// former leader's command may arrive after the new leader's.
 func (c *NoteArchived) apply(m *Machine) Result {
 	if c.Index == 0 || c.Index < m.archived.Index {
 		return Result{Code: Invalid}

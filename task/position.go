@@ -7,11 +7,13 @@ import (
 	"strings"
 )
 
-// Position is a point in the event stream, just after the event that it identifies. Index is the log entry, and Ordinal is the event's
-// number within that entry, starting at 0. All members apply the same entries, so positions are the same on all of them.
+// Position is a point in the event stream, just after the event that it identifies. Index is the
+// log entry, and Ordinal is the event's number within that entry, starting at 0. All members apply
+// the same entries, so positions are the same on all of them.
 //
-// Another cluster, a restored one or a copy has other events at the same indexes. Mark tells such histories apart: it is the state time of
-// the last event up to the position. It is 0 before the cluster reached levelMarks, and until Machine.Marked has set it.
+// Another cluster, a restored one or a copy has other events at the same indexes. Mark tells such
+// histories apart: it is the state time of the last event up to the position. It is 0 before the
+// cluster reached levelMarks, and until Machine.Marked has set it.
 type Position struct {
 	Index   uint64
 	Ordinal uint32
@@ -35,8 +37,8 @@ func (p Position) Before(o Position) bool {
 	return p.Index < o.Index || p.Index == o.Index && p.Ordinal < o.Ordinal
 }
 
-// String returns the text that ParsePosition reads: "17" is the end of entry 17, and "17.3" is after its fourth event. A mark follows a
-// dash, as in "17.3-hpqx2ozy8w".
+// String returns the text that ParsePosition reads: "17" is the end of entry 17, and "17.3" is
+// after its fourth event. A mark follows a dash, as in "17.3-hpqx2ozy8w".
 func (p Position) String() string {
 	text := strconv.FormatUint(p.Index, 10)
 	if p.Ordinal != entryEnd {
@@ -77,7 +79,8 @@ func ParsePosition(s string) (Position, error) {
 	return p, nil
 }
 
-// Marked returns p with the mark that it has in this cluster's history. p must not be before OldestEvents, or after the applied entries.
+// Marked returns p with the mark that it has in this cluster's history. p must not be before
+// OldestEvents, or after the applied entries.
 func (m *Machine) Marked(p Position) Position {
 	l := &m.events
 	switch {
@@ -96,8 +99,8 @@ func (m *Machine) Marked(p Position) Position {
 
 func markOf(t Time) Time { return max(t, 1) }
 
-// markNextEvent gives a new mark to the positions from the next event on. It is called for each event, and when the level reaches
-// levelMarks, so that a cluster without events has a mark too.
+// markNextEvent gives a new mark to the positions from the next event on. It is called for each
+// event, and when the level reaches levelMarks, so that a cluster without events has a mark too.
 func (m *Machine) markNextEvent() {
 	if m.level < levelMarks {
 		return
@@ -109,7 +112,8 @@ func (m *Machine) markNextEvent() {
 	}
 }
 
-// markRestore gives a restored state a new mark. The index at which the state will be installed is not known yet.
+// markRestore gives a restored state a new mark. The index at which the state will be installed is
+// not known yet.
 func (m *Machine) markRestore() {
 	if m.level >= levelMarks {
 		m.lastMark = Position{Mark: markOf(m.now)}

@@ -9,15 +9,16 @@ import (
 const (
 	// ProducerTTL is how long a producer is remembered after its last request.
 	ProducerTTL = 3600 * second
-	// maxResponses limits the sequences for which a producer keeps responses. The lowest are dropped first.
+	// maxResponses limits the sequences for which a producer keeps responses. The lowest are
+	// dropped first.
 	maxResponses = 1024
 	// maxResponseBytes limits the total size of a producer's responses.
 	maxResponseBytes = 1 << 20
 )
 
-// producer is a client whose requests are applied at most once (Ongaro, "Consensus: Bridging Theory and Practice", 6.3). It keeps the
-// responses to requests that the client may still retry. Memory grows with the number of producers and their requests in flight, not with
-// tasks.
+// producer is a client whose requests are applied at most once (Ongaro, "Consensus: Bridging Theory
+// and Practice", 6.3). It keeps the responses to requests that the client may still retry. Memory
+// grows with the number of producers and their requests in flight, not with tasks.
 type producer struct {
 	id        uint64
 	name      string
@@ -59,7 +60,8 @@ func (c *OpenProducer) apply(m *Machine) Result {
 	return Result{Items: []Item{{ID: ID(p.id)}}}
 }
 
-// touchProducer records that a producer was used. It must follow any change of the responses that the producer keeps.
+// touchProducer records that a producer was used. It must follow any change of the responses that
+// the producer keeps.
 func (m *Machine) touchProducer(p *producer) {
 	p.lastUsed = m.now
 	m.producersByUse.put(&p.eviction, p.id, p.lastUsed, p.size())
@@ -72,7 +74,8 @@ func (m *Machine) touchProducer(p *producer) {
 	}
 }
 
-// replay returns the recorded response to c, or SequenceForgotten if the response was dropped. It returns false for a new request.
+// replay returns the recorded response to c, or SequenceForgotten if the response was dropped. It
+// returns false for a new request.
 func (p *producer) replay(c *Enqueue) (Result, bool) {
 	p.raiseFloor(c.AckedBelow)
 	if c.Sequence < p.floor {
@@ -136,8 +139,8 @@ func (m *Machine) dropProducer(p *producer) {
 	m.dirty.markID(KindProducer, p.id)
 }
 
-// appendItems encodes the items of a recorded response. A run of consecutive IDs, which is the usual result of an enqueue, takes a few
-// bytes regardless of its length.
+// appendItems encodes the items of a recorded response. A run of consecutive IDs, which is the
+// usual result of an enqueue, takes a few bytes regardless of its length.
 func appendItems(b []byte, items []Item) []byte {
 	b = appendUint(b, uint64(len(items)))
 	for i := 0; i < len(items); {

@@ -1,7 +1,7 @@
 package task
 
-// producerOwners orders the producers of each owner by last use. To keep enqueues fast, an entry is brought up to date only when it is about
-// to be evicted.
+// producerOwners orders the producers of each owner by last use. To keep enqueues fast, an entry is
+// brought up to date only when it is about to be evicted.
 type producerOwners map[string]*evictionQueue
 
 // put adds a producer, or updates its time. It must be called if the time has decreased.
@@ -32,7 +32,8 @@ func (m *Machine) claimProducer(p *producer, owner string) bool {
 	return p.claim(owner)
 }
 
-// surplusProducer returns the producer to evict for a new one. It is the least recently used producer of the owner with the most producers.
+// surplusProducer returns the producer to evict for a new one. It is the least recently used
+// producer of the owner with the most producers.
 func (m *Machine) surplusProducer() *producer {
 	oldest := m.producers[m.producersByUse.oldest().id]
 	if m.level < levelTeams {

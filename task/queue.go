@@ -316,8 +316,8 @@ func (m *Machine) scanForPurge(queue *queue) (targets []slot, finished bool) {
 		scansLeft--
 		queue.purgeCursor = rec.id
 
-		// A task can have entered the queue after the purge began and still have an old ID, for example
-		// if it was retried or moved. From levelAtomicSweeps, isPurged spares such a task.
+		// A task can have entered the queue after the purge began and still have an old ID, for
+		// example if it was retried or moved. From levelAtomicSweeps, isPurged spares such a task.
 		waitsInQueue := m.queueOf(rec) == queue && waits(rec.state)
 		if waitsInQueue && (m.level < levelAtomicSweeps || m.isPurged(queue, rec)) {
 			targets = append(targets, slot)
@@ -414,7 +414,8 @@ func (m *Machine) dropQueue(queue *queue) {
 		m.dropFairKey(key)
 	}
 
-	// Remove the queue from the counters, indexes and quotas, and leave the tombstone under its number.
+	// Remove the queue from the counters, indexes and quotas, and leave the tombstone under its
+	// number.
 	m.countSettings(queue, -1)
 	m.touchQueue(queue)
 	delete(m.queueNames, queue.name)

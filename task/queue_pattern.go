@@ -18,7 +18,8 @@ func MatchAnyQueue(patterns []string, queue string) bool {
 	return false
 }
 
-// MatchQueue reports whether a queue name matches a name or pattern. Each '*' matches zero or more characters.
+// MatchQueue reports whether a queue name matches a name or pattern. Each '*' matches zero or more
+// characters.
 func MatchQueue(pattern, queue string) bool {
 	first, rest, found := strings.Cut(pattern, "*")
 	if !found {
@@ -49,7 +50,8 @@ func PatternsOverlap(a, b string) bool {
 		(strings.HasSuffix(tailA, tailB) || strings.HasSuffix(tailB, tailA))
 }
 
-// pattern is a queue pattern that sessions serve, with the set of matching queues. New queues are added to the set as they are created.
+// pattern is a queue pattern that sessions serve, with the set of matching queues. New queues are
+// added to the set as they are created.
 type pattern struct {
 	text     string
 	sessions int
@@ -84,7 +86,8 @@ func (p *patterns) acquire(s *session, queues []*queue) {
 	}
 }
 
-// release detaches an ending session from its patterns, and drops the patterns that no other session serves.
+// release detaches an ending session from its patterns, and drops the patterns that no other
+// session serves.
 func (p *patterns) release(s *session) {
 	for i := range s.queues {
 		if x := s.queues[i].pattern; x != nil {
@@ -116,7 +119,8 @@ func (x *pattern) join(q *queue) {
 	}
 }
 
-// PendingIn reports whether the named queue, or any queue that matches the pattern, has pending tasks and is not paused.
+// PendingIn reports whether the named queue, or any queue that matches the pattern, has pending
+// tasks and is not paused.
 func (m *Machine) PendingIn(name string) bool {
 	if q, ok := m.queueNames[name]; ok {
 		return q.mode != QueuePaused && q.live[Pending] > 0
@@ -133,14 +137,15 @@ func (m *Machine) PendingIn(name string) bool {
 	return false
 }
 
-// eachPending calls fn for the queues that s.queues[i] serves, until fn returns false. For a pattern, it visits only queues with pending
-// tasks, in order of creation, starting after the queue that was served last and wrapping around.
+// eachPending calls fn for the queues that s.queues[i] serves, until fn returns false. For a
+// pattern, it visits only queues with pending tasks, in order of creation, starting after the queue
+// that was served last and wrapping around.
 func (m *Machine) eachPending(s *session, i int, fn func(q *queue) bool) {
 	m.eachOf(m.patterns.pending, s, i, fn)
 }
 
-// eachOf is like eachPending, but restricts a pattern's queues to the given set instead of the queues with pending tasks. fn may remove the
-// current queue from the set.
+// eachOf is like eachPending, but restricts a pattern's queues to the given set instead of the
+// queues with pending tasks. fn may remove the current queue from the set.
 func (m *Machine) eachOf(some numberSet, s *session, i int, fn func(q *queue) bool) {
 	sq := &s.queues[i]
 	if sq.pattern == nil {
@@ -162,8 +167,8 @@ func (m *Machine) eachOf(some numberSet, s *session, i int, fn func(q *queue) bo
 	}
 }
 
-// entry returns the index in s.queues through which the session serves q, or -1. An exact name takes precedence over patterns, and a longer
-// pattern over a shorter one.
+// entry returns the index in s.queues through which the session serves q, or -1. An exact name
+// takes precedence over patterns, and a longer pattern over a shorter one.
 func (s *session) entry(q *queue) int {
 	found := -1
 	for i := range s.queues {

@@ -7,10 +7,12 @@ import (
 	"strings"
 )
 
-// A quota limits all queues that match a pattern. It is stored as a document in SpaceQuota that is named by the pattern.
+// A quota limits all queues that match a pattern. It is stored as a document in SpaceQuota that is
+// named by the pattern.
 //
-// Apply enforces the limits on queues and history, which are exact and the same on every member. The leader enforces the others before it
-// proposes a command, as it does for the memory budget; see QuotaNeeds.
+// Apply enforces the limits on queues and history, which are exact and the same on every member.
+// The leader enforces the others before it proposes a command, as it does for the memory budget;
+// see QuotaNeeds.
 
 // MaxQuotas is the number of quotas that the API accepts.
 const MaxQuotas = 1000
@@ -27,11 +29,13 @@ type QuotaLimits struct {
 
 // QuotaUse is what the queues of a quota use.
 type QuotaUse struct {
-	// MemoryBytes is their part of the Footprint, without records of finished work, which are evicted when memory is short.
+	// MemoryBytes is their part of the Footprint, without records of finished work, which are
+	// evicted when memory is short.
 	MemoryBytes uint64
 	// SessionBytes is the part of MemoryBytes that worker sessions use.
 	SessionBytes uint64
-	// PayloadBytes is the size of the payloads and journal values of live tasks, including dead letters. They are kept on disk.
+	// PayloadBytes is the size of the payloads and journal values of live tasks, including dead
+	// letters. They are kept on disk.
 	PayloadBytes uint64
 	HistoryBytes uint64
 	Queues       uint64
@@ -68,16 +72,19 @@ type Quota struct {
 	Use       QuotaUse
 	Revision  uint64
 	ChangedAt Time
-	// ManagedBy names the tool that maintains the quota, if any. It has no effect on the state machine.
+	// ManagedBy names the tool that maintains the quota, if any. It has no effect on the state
+	// machine.
 	ManagedBy string
 	// OfQueue is always false. It remains for compatibility.
 	OfQueue bool
 }
 
-// quotas holds the quotas. Each queue also lists those that match it, so that no pattern is matched per task.
+// quotas holds the quotas. Each queue also lists those that match it, so that no pattern is matched
+// per task.
 type quotas struct {
 	sorted []*Quota // by pattern
-	// detail holds the error details of the current entry, by the revision of their quota; see LimitErrorDetail.
+	// detail holds the error details of the current entry, by the revision of their quota; see
+	// LimitErrorDetail.
 	detail map[uint64]ErrorDetail
 }
 
@@ -132,7 +139,8 @@ func (x *quotas) matching(name string) (found []*Quota) {
 	return found
 }
 
-// quotasOf is like quotas.matching, but takes constant time for an existing queue. The result must not be modified.
+// quotasOf is like quotas.matching, but takes constant time for an existing queue. The result must
+// not be modified.
 func (m *Machine) quotasOf(name string) []*Quota {
 	if q := m.queueNames[name]; q != nil {
 		return q.quotas
@@ -149,7 +157,8 @@ func (m *Machine) Quotas() []Quota { return copyQuotas(m.quotas.sorted) }
 // QuotasOf returns copies of the quotas that cover a queue, which need not exist, ordered by pattern.
 func (m *Machine) QuotasOf(queue string) []Quota { return copyQuotas(m.quotasOf(queue)) }
 
-// QuotasBeyond yields the quotas that use at least the given percentage of their memory. They must not be modified.
+// QuotasBeyond yields the quotas that use at least the given percentage of their memory. They must
+// not be modified.
 func (m *Machine) QuotasBeyond(percent uint64) iter.Seq[*Quota] {
 	return func(yield func(*Quota) bool) {
 		for _, quota := range m.quotas.sorted {
@@ -240,7 +249,8 @@ func (m *Machine) removeQuota(i int) {
 	}
 }
 
-// withQuota returns a sorted list with one more quota. Lists may be shared, so they are never changed in place.
+// withQuota returns a sorted list with one more quota. Lists may be shared, so they are never
+// changed in place.
 func withQuota(list []*Quota, quota *Quota) []*Quota {
 	i, _ := (&quotas{sorted: list}).find(quota.Pattern)
 	return slices.Insert(slices.Clip(list), i, quota)
@@ -253,7 +263,8 @@ func withoutQuota(list []*Quota, quota *Quota) []*Quota {
 	return list
 }
 
-// exactUse is the part of a queue's use on which Apply depends. It is always up to date, unlike the part that the meter maintains.
+// exactUse is the part of a queue's use on which Apply depends. It is always up to date, unlike the
+// part that the meter maintains.
 func (q *queue) exactUse() QuotaUse { return QuotaUse{Queues: 1, HistoryBytes: q.history.bytes} }
 
 func addUse(list []*Quota, use QuotaUse) {
@@ -265,7 +276,8 @@ func addUse(list []*Quota, use QuotaUse) {
 // newQueues counts the queues that one command is going to create, by quota.
 type newQueues map[*Quota]uint64
 
-// admitsQueue reports whether the quotas allow a queue to be created after those in planned, and adds it to them. planned may be nil.
+// admitsQueue reports whether the quotas allow a queue to be created after those in planned, and
+// adds it to them. planned may be nil.
 func (m *Machine) admitsQueue(name string, planned newQueues) bool {
 	for _, quota := range m.quotas.matching(name) {
 		if limit := quota.Limits.Queues; limit != 0 && quota.Use.Queues+planned[quota] >= limit {
@@ -278,10 +290,12 @@ func (m *Machine) admitsQueue(name string, planned newQueues) bool {
 	return true
 }
 
-// trimHistory drops the oldest blocks of history in a quota's queues if they exceed its limit. It spares the newest block of current, which
-// may be nil, so that a task that has just finished can be read.
+// trimHistory drops the oldest blocks of history in a quota's queues if they exceed its limit. It
+// spares the newest block of current, which may be nil, so that a task that has just finished can
+// be read.
 //
-// Finding the oldest block takes time proportional to the number of queues. It therefore frees one part in blockParts more than necessary.
+// Finding the oldest block takes time proportional to the number of queues. It therefore frees one
+// part in blockParts more than necessary.
 func (m *Machine) trimHistory(quota *Quota, current *queue) {
 	limit := quota.Limits.HistoryBytes
 	if limit == 0 || quota.Use.HistoryBytes <= limit || m.isClusterSuspended() {
@@ -312,7 +326,8 @@ func (b *oldestBlock) before(o *oldestBlock) bool {
 	return cmp.Or(cmp.Compare(b.queue.history.blocks[0].last, o.queue.history.blocks[0].last), cmp.Compare(b.queue.number, o.queue.number)) < 0
 }
 
-// blockBytes returns the size at which a block of the queue's history is full. Blocks are dropped whole, so a small quota needs small ones.
+// blockBytes returns the size at which a block of the queue's history is full. Blocks are dropped
+// whole, so a small quota needs small ones.
 func (q *queue) blockBytes() uint64 {
 	size := uint64(maxBlockBytes)
 	for _, quota := range q.quotas {

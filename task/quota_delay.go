@@ -9,11 +9,13 @@ const (
 	NotDelayed FollowUpDelay = iota
 	// FollowUpWaits means that the client was told to retry a follow-up, and has added none since.
 	FollowUpWaits
-	// FollowUpRefused means that a follow-up is left to the next attempt. It lasts until the attempt ends.
+	// FollowUpRefused means that a follow-up is left to the next attempt. It lasts until the
+	// attempt ends.
 	FollowUpRefused
 )
 
-// NoteDelay records the delay of a running attempt. If a delayed attempt fails or times out, the task is snoozed instead.
+// NoteDelay records the delay of a running attempt. If a delayed attempt fails or times out, the
+// task is snoozed instead.
 type NoteDelay struct {
 	Lease LeaseRef
 	Delay FollowUpDelay
@@ -80,7 +82,8 @@ func (m *Machine) DelayOf(lease LeaseRef) (delay FollowUpDelay, held bool) {
 	return delay, true
 }
 
-// quotaSnooze returns how long a running task is snoozed if its attempt fails, or 0 if the failure counts.
+// quotaSnooze returns how long a running task is snoozed if its attempt fails, or 0 if the failure
+// counts.
 func (m *Machine) quotaSnooze(r *record) Duration {
 	if delay, _ := m.DelayOf(LeaseRef{ID: r.id, Token: m.tasks.extra(r).token}); delay == NotDelayed {
 		return 0

@@ -61,7 +61,8 @@ type QuotaError struct {
 	Pattern string
 	OfQueue bool // see Quota
 	Limit   QuotaLimit
-	// Used and Max are the use and the limit; Max is 0 if it is unlimited. For LimitRate, Used is how many tasks the quota is ahead of Rate.
+	// Used and Max are the use and the limit; Max is 0 if it is unlimited. For LimitRate, Used is
+	// how many tasks the quota is ahead of Rate.
 	Used, Max uint64
 	// Asked is what the request and others in progress would add.
 	Asked uint64

@@ -6,10 +6,12 @@ import (
 	"strings"
 )
 
-// meter attributes memory and payloads to queues, and through them to quotas. Like the Footprint, its figures never affect the result of
-// Apply. It notes which records an entry changes, and measures them again when the entry ends.
+// meter attributes memory and payloads to queues, and through them to quotas. Like the Footprint,
+// its figures never affect the result of Apply. It notes which records an entry changes, and
+// measures them again when the entry ends.
 //
-// Invariant: between entries, the metered part of a quota's use is the sum of its accounts and of the items that name one of its accounts.
+// Invariant: between entries, the metered part of a quota's use is the sum of its accounts and of
+// the items that name one of its accounts.
 type meter struct {
 	mode   meterMode
 	wanted meterMode // takes effect when the entry ends
@@ -37,8 +39,9 @@ const (
 	meterAll                // a quota exists
 )
 
-// account holds the use of a queue name or pattern. It outlives its queue, so that deleting the queue frees none of the quota that its dead
-// letters in another queue or its unique windows still use.
+// account holds the use of a queue name or pattern. It outlives its queue, so that deleting the
+// queue frees none of the quota that its dead letters in another queue or its unique windows still
+// use.
 type account struct {
 	name     string
 	quotas   []*Quota
@@ -57,7 +60,8 @@ type charge struct {
 const (
 	// deadCharge marks the charge of a dead letter, whose journal is not counted separately.
 	deadCharge = 1 << 31
-	// outsideCharge marks the charge of a task that was added from outside its quota; see MarkOutside.
+	// outsideCharge marks the charge of a task that was added from outside its quota; see
+	// MarkOutside.
 	outsideCharge = 1 << 30
 )
 
@@ -92,7 +96,8 @@ type itemKey struct {
 	id   uint64
 }
 
-// item is a record that can involve several queues. It counts once toward each quota that covers one of them.
+// item is a record that can involve several queues. It counts once toward each quota that covers
+// one of them.
 type item struct {
 	accounts []uint32
 	use      QuotaUse
@@ -113,7 +118,8 @@ func (t *meter) footprint() int {
 // Metered reports whether a quota may refuse work.
 func (m *Machine) Metered() bool { return m.meter.mode == meterAll }
 
-// resetMeter stops metering for quotas. It keeps the queues of unique windows, which cannot be found again.
+// resetMeter stops metering for quotas. It keeps the queues of unique windows, which cannot be
+// found again.
 func (m *Machine) resetMeter() {
 	old := m.meter
 	m.meter = newMeter()
@@ -144,7 +150,8 @@ func (t *meter) noteItem(kind Kind, id uint64) {
 	}
 }
 
-// settleMeter measures the records that have changed, or all records if the meter has to cover more than before.
+// settleMeter measures the records that have changed, or all records if the meter has to cover more
+// than before.
 func (m *Machine) settleMeter() {
 	t := &m.meter
 	if t.wanted > t.mode && m.level >= LevelQuotas {
@@ -230,8 +237,9 @@ func (t *meter) removeQuota(quota *Quota) {
 	}
 }
 
-// measureTask returns the queue to which a task is charged, and its charge without the account. A dead letter is charged to the queue in
-// which it died, so that a shared dead letter queue is no way around a quota.
+// measureTask returns the queue to which a task is charged, and its charge without the account. A
+// dead letter is charged to the queue in which it died, so that a shared dead letter queue is no
+// way around a quota.
 func (m *Machine) measureTask(r *record) (queue string, c charge) {
 	queue = m.queueOf(r).name
 	memory := taskFootprint + chargeFootprint

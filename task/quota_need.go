@@ -170,7 +170,8 @@ type needWalk struct {
 	m     *Machine
 	visit func(*QuotaNeed)
 
-	// The tasks of a command are usually alike, so needOfTask caches what it found for the previous one.
+	// The tasks of a command are usually alike, so needOfTask caches what it found for the previous
+	// one.
 	queue    string    // the name of that task's queue
 	quotas   []*Quota  // the quotas of that queue
 	shape    [4]string // that task's kind, fair key, singleton key and sticky key

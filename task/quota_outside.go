@@ -2,10 +2,12 @@ package task
 
 import "slices"
 
-// Follow-ups and children may exceed a quota even if the task that adds them is outside it. Otherwise, two full quotas that feed each other
-// would never drain. Such a task is marked, and does not count when the leader decides whether the quota's schedules must wait.
+// Follow-ups and children may exceed a quota even if the task that adds them is outside it.
+// Otherwise, two full quotas that feed each other would never drain. Such a task is marked, and
+// does not count when the leader decides whether the quota's schedules must wait.
 
-// MarkOutside marks the tasks of an admitted need if one of its quotas does not cover the task that adds them.
+// MarkOutside marks the tasks of an admitted need if one of its quotas does not cover the task that
+// adds them.
 func (m *Machine) MarkOutside(d *QuotaNeed) {
 	if d.Parent == 0 || m.level < levelOutsideTasks {
 		return
@@ -34,8 +36,9 @@ func (m *Machine) isOutside(r *record) bool {
 	return len(rd.b) > 0 && rd.b[0] == coldOutside
 }
 
-// UsedForTicks returns the part of a limit on memory or payloads that can make a schedule wait. It leaves out the marked tasks. It also
-// leaves out unique windows, workflows, batches and queues, which those tasks can create and which have no mark.
+// UsedForTicks returns the part of a limit on memory or payloads that can make a schedule wait. It
+// leaves out the marked tasks. It also leaves out unique windows, workflows, batches and queues,
+// which those tasks can create and which have no mark.
 func (e *QuotaError) UsedForTicks() uint64 {
 	other := e.parts[partOutsidePayloads]
 	if e.Limit == LimitMemory {

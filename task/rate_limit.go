@@ -5,20 +5,24 @@ import (
 	"math"
 )
 
-// bucket is a token bucket stored as one number, the theoretical arrival time of the generic cell rate algorithm (ITU-T I.371). It is the
-// time at which the bucket will be full again, or 0 if it is full.
+// bucket is a token bucket stored as one number, the theoretical arrival time of the generic cell
+// rate algorithm (ITU-T I.371). It is the time at which the bucket will be full again, or 0 if it
+// is full.
 type bucket Time
 
-// take pays for the start of a task. The task needs only one token to start, so a higher cost can leave a debt that delays later tasks.
+// take pays for the start of a task. The task needs only one token to start, so a higher cost can
+// leave a debt that delays later tasks.
 func (b *bucket) take(r Rate, cost uint32, now Time) {
 	*b = bucket(after(max(Time(*b), now), r.timeFor(cost)))
 }
 
-// refund returns what take has taken. A bucket that it fills is reset by arm, so refunds never exceed the burst.
+// refund returns what take has taken. A bucket that it fills is reset by arm, so refunds never
+// exceed the burst.
 func (b *bucket) refund(r Rate, cost uint32) { *b -= bucket(r.timeFor(cost)) }
 
-// timeFor returns how long the rate takes to allow the given number of starts, which must be positive. It multiplies first, because
-// multiplying a rounded interval would also multiply its error.
+// timeFor returns how long the rate takes to allow the given number of starts, which must be
+// positive. It multiplies first, because multiplying a rounded interval would also multiply its
+// error.
 func (r Rate) timeFor(starts uint32) Duration {
 	period := min(r.Per, math.MaxInt64/Duration(starts))
 	return max(Duration(starts)*period/Duration(max(r.Tasks, 1)), 1)
@@ -30,12 +34,13 @@ func (m *Machine) costOf(rec *record) uint32 {
 	return max(cost, 1)
 }
 
-// forgivesDebt reports whether a command that sets limits must clamp a bucket. Only a change of the bucket's own rate does, or setting any
-// other limit would erase the debt of an expensive task.
+// forgivesDebt reports whether a command that sets limits must clamp a bucket. Only a change of the
+// bucket's own rate does, or setting any other limit would erase the debt of an expensive task.
 func (m *Machine) forgivesDebt(before, now Rate) bool { return before != now || m.level < levelCost }
 
-// clamp limits the bucket's debt to that of an empty bucket under the new rate r, and reports whether the bucket changed. Without the
-// limit, a queue whose rate rises from one task per hour to one per second could still wait an hour.
+// clamp limits the bucket's debt to that of an empty bucket under the new rate r, and reports
+// whether the bucket changed. Without the limit, a queue whose rate rises from one task per hour to
+// one per second could still wait an hour.
 func (b *bucket) clamp(r Rate, now Time) bool {
 	if empty := after(now, r.burstAllowance()+r.interval()); !r.IsZero() && Time(*b) > empty {
 		*b = bucket(empty)
@@ -50,8 +55,8 @@ func (b bucket) allows(r Rate, now Time) bool { return r.IsZero() || b.opensAt(r
 // opensAt returns when the next task may start.
 func (b bucket) opensAt(r Rate) Time { return Time(b) - r.burstAllowance() }
 
-// due returns when the bucket must next be checked. For a closed bucket, that is when it allows the next task. For an open bucket, it is
-// when the bucket is full.
+// due returns when the bucket must next be checked. For a closed bucket, that is when it allows the
+// next task. For an open bucket, it is when the bucket is full.
 func (b bucket) due(r Rate, closed bool) Time {
 	if closed && !r.IsZero() {
 		return b.opensAt(r)
@@ -79,8 +84,8 @@ func nextWake(m *Machine) (Time, bool) {
 	return m.wakes[0].at, true
 }
 
-// stepWakes checks the buckets that are due. It runs before an entry's commands, so that throttling depends only on the state and the time,
-// and not on when a bucket was last checked.
+// stepWakes checks the buckets that are due. It runs before an entry's commands, so that throttling
+// depends only on the state and the time, and not on when a bucket was last checked.
 func (m *Machine) stepWakes() {
 	for len(m.wakes) > 0 && m.wakes[0].at <= m.now {
 		w := m.wakes.pop()
@@ -113,7 +118,8 @@ type limiter struct {
 	wakeAt Time // time of its valid entry in wakes, or 0
 }
 
-// postpone handles a wake that has fired. If the bucket is now due at a later time, it schedules a new wake and returns true.
+// postpone handles a wake that has fired. If the bucket is now due at a later time, it schedules a
+// new wake and returns true.
 func (l *limiter) postpone(m *Machine, w wake, r Rate, closed bool) bool {
 	l.wakeAt = 0
 	w.at = l.limit.due(r, closed)
@@ -125,8 +131,8 @@ func (l *limiter) postpone(m *Machine, w wake, r Rate, closed bool) bool {
 	return true
 }
 
-// arm resets a bucket that has become full, and reports whether it did. If the bucket is not full, arm ensures that a wake is scheduled no
-// later than the bucket is due.
+// arm resets a bucket that has become full, and reports whether it did. If the bucket is not full,
+// arm ensures that a wake is scheduled no later than the bucket is due.
 func (l *limiter) arm(m *Machine, w wake, r Rate) (full bool) {
 	if l.limit == 0 {
 		return false

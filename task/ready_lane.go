@@ -5,13 +5,15 @@ const priorities = 10
 
 // link inserts a task into its lane.
 //
-// Invariant: the orders of a lane's tasks ascend. Insertion takes constant time because a new order is below or above all earlier ones, and
-// a state file's tasks are linked by ascending order. There are two exceptions. setPriority inserts between two tasks in the
-// lane of a singleton key. A task with a heldOrder or an undone lease is inserted among the other returned tasks at the front, which are
-// about as few as the workers hold at once.
+// Invariant: the orders of a lane's tasks ascend. Insertion takes constant time because a new order
+// is below or above all earlier ones, and a state file's tasks are linked by ascending order. There
+// are two exceptions. setPriority inserts between two tasks in the lane of a singleton key. A task
+// with a heldOrder or an undone lease is inserted among the other returned tasks at the front,
+// which are about as few as the workers hold at once.
 func (m *Machine) link(s slot, r *record) { m.linkFor(s, r, m.reserve(r)) }
 
-// linkFor inserts a task into a lane that is reserved for session, or into an unreserved lane if session is 0.
+// linkFor inserts a task into a lane that is reserved for session, or into an unreserved lane if
+// session is 0.
 func (m *Machine) linkFor(s slot, r *record, session uint64) {
 	q := m.queueOf(r)
 	f := m.keysOf(r)
@@ -53,8 +55,9 @@ func (m *Machine) enterLane(s slot, r *record, n uint32) {
 	m.updateNode(n, was)
 }
 
-// successor returns the lane's first task with a higher order than the given one, which must lie between the orders of the lane's head and
-// tail. It searches from both ends. A worker returns its tasks in order, so it skips to the last insertion if it can.
+// successor returns the lane's first task with a higher order than the given one, which must lie
+// between the orders of the lane's head and tail. It searches from both ends. A worker returns its
+// tasks in order, so it skips to the last insertion if it can.
 func (m *Machine) successor(lane uint32, order int64) slot {
 	l := m.tree.at(lane)
 	from := l.head
@@ -143,7 +146,8 @@ func (m *Machine) laneFor(q *queue, t *fairKey, g *singleton, session uint64, r 
 	return lane
 }
 
-// isLaneFor validates a cached lane number for a task without a singleton key. The node may have been reused since it was cached.
+// isLaneFor validates a cached lane number for a task without a singleton key. The node may have
+// been reused since it was cached.
 func (m *Machine) isLaneFor(lane uint32, q *queue, t *fairKey, session uint64, r *record) bool {
 	l := m.tree.at(lane)
 	share := m.tree.at(l.parent)
@@ -188,8 +192,9 @@ func (m *Machine) dropLane(q *queue, lane uint32) {
 	tr.release(class)
 }
 
-// updateNode updates the heap positions and counts of node i and its ancestors, after the node's tasks or eligibility changed. The second
-// argument is the number of tasks that the parent counted for this node before the change.
+// updateNode updates the heap positions and counts of node i and its ancestors, after the node's
+// tasks or eligibility changed. The second argument is the number of tasks that the parent counted
+// for this node before the change.
 func (m *Machine) updateNode(i uint32, was uint32) {
 	tr := &m.tree
 	for {
@@ -209,7 +214,8 @@ func (m *Machine) updateNode(i uint32, was uint32) {
 	}
 }
 
-// refresh recomputes a node's sort key from its first child or task, and reports whether the node is open.
+// refresh recomputes a node's sort key from its first child or task, and reports whether the node
+// is open.
 func (m *Machine) refresh(n *node) bool {
 	switch {
 	case n.children == nil:

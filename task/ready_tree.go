@@ -2,17 +2,20 @@ package task
 
 import "slices"
 
-// node is a node in the tree of a queue's pending tasks. The tree has three levels below the queue's stages:
-//   - A class holds the tasks of one stage with the same kind, priority and risk. Classes are in the heaps of their stage.
+// node is a node in the tree of a queue's pending tasks. The tree has three levels below the
+// queue's stages:
+//   - A class holds the tasks of one stage with the same kind, priority and risk. Classes are in
+//     the heaps of their stage.
 //   - A share holds the tasks of one class with the same fair key.
 //   - A lane is a list of the tasks of one share with the same singleton key, in ready order.
 //
-// A node is open if a task below it may be leased. Open nodes are in their parent's heap, in the order of tree.less.
-// A lane whose singleton key is taken, a share whose fair key is throttled or held, and a class whose kind is held or paused are in no heap, so they
-// add no cost to dispatch.
+// A node is open if a task below it may be leased. Open nodes are in their parent's heap, in the
+// order of tree.less. A lane whose singleton key is taken, a share whose fair key is throttled or
+// held, and a class whose kind is held or paused are in no heap, so they add no cost to dispatch.
 //
-// Invariant: an open share or class has the order of its first child. A share has the load, reading and turn of its fair key, and a class
-// those of its first child. These fields are undefined for a node without open children.
+// Invariant: an open share or class has the order of its first child. A share has the load, reading
+// and turn of its fair key, and a class those of its first child. These fields are undefined for a
+// node without open children.
 type node struct {
 	reading reading
 	turn    int64
@@ -109,7 +112,8 @@ func (t *tree) addChild(parent, child uint32) {
 	k.byKey[t.at(child).key] = child
 }
 
-// removeChild unregisters a child, which must not be open, and returns the number of remaining children.
+// removeChild unregisters a child, which must not be open, and returns the number of remaining
+// children.
 func (t *tree) removeChild(parent, child uint32) int {
 	k := t.at(parent).children
 	k.n--
@@ -129,7 +133,8 @@ func (t *tree) first(i uint32) uint32 {
 	return i
 }
 
-// less reports whether node a is served before node b. Loads and readings are 0 unless the queue shares time.
+// less reports whether node a is served before node b. Loads and readings are 0 unless the queue
+// shares time.
 func (t *tree) less(a, b uint32) bool {
 	x, y := t.at(a), t.at(b)
 	if x.load != y.load {
@@ -178,7 +183,8 @@ func (t *tree) removeFromList(list *[]uint32, i uint32) {
 	*list = (*list)[:last]
 }
 
-// contribution returns how many of a node's tasks its parent counts: all if the node is open, and otherwise none.
+// contribution returns how many of a node's tasks its parent counts: all if the node is open, and
+// otherwise none.
 func (t *tree) contribution(i uint32) uint32 {
 	if n := t.at(i); n.place != 0 {
 		return n.count
@@ -186,7 +192,8 @@ func (t *tree) contribution(i uint32) uint32 {
 	return 0
 }
 
-// countAppended adds a task that was appended to a nonempty lane to the counts of the lane's ancestors. No heap position changes.
+// countAppended adds a task that was appended to a nonempty lane to the counts of the lane's
+// ancestors. No heap position changes.
 func (t *tree) countAppended(i uint32, stages []*stage) {
 	for {
 		n := t.at(i)
@@ -216,7 +223,8 @@ func (t *tree) each(parent uint32, fn func(child uint32) bool) {
 	}
 }
 
-// stage holds the open classes of a queue whose tasks have the same stageKey. A worker's eligibility is checked once for the whole stage.
+// stage holds the open classes of a queue whose tasks have the same stageKey. A worker's
+// eligibility is checked once for the whole stage.
 type stage struct {
 	number   uint32
 	key      stageKey
@@ -275,7 +283,8 @@ func (m *Machine) stageFor(q *queue, key stageKey, require []Label) *stage {
 	return m.newStage(q, key, require)
 }
 
-// leaveStage counts the removal of a class, and drops the stage if it has no more classes. The default stage is never dropped.
+// leaveStage counts the removal of a class, and drops the stage if it has no more classes. The
+// default stage is never dropped.
 func (m *Machine) leaveStage(q *queue, s *stage) {
 	s.classes--
 	if s.classes > 0 || s.key == (stageKey{}) {
@@ -302,7 +311,8 @@ func (s *stage) arrange(t *tree, class uint32, open bool) {
 	}
 }
 
-// mayTake reports whether a session may lease the tasks of a stage. A reservation for a session that has ended or is draining is ignored.
+// mayTake reports whether a session may lease the tasks of a stage. A reservation for a session
+// that has ended or is draining is ignored.
 func (m *Machine) mayTake(s *session, st *stage) bool {
 	if st.key.session != 0 && st.key.session != s.id {
 		if o, open := m.sessions.get(st.key.session); open && (!o.draining || m.level < levelStickyRelease) {

@@ -2,10 +2,12 @@ package task
 
 // Place is the position of a pending task in its queue.
 type Place struct {
-	// Ahead is the number of pending tasks with the same fair key that will be leased first, because they have a higher priority, are
-	// older or have begun. It is capped at the requested bound.
+	// Ahead is the number of pending tasks with the same fair key that will be leased first,
+	// because they have a higher priority, are older or have begun. It is capped at the requested
+	// bound.
 	Ahead int
-	// Keys is the number of fair keys with pending tasks in the queue. Tasks without a key count as one key.
+	// Keys is the number of fair keys with pending tasks in the queue. Tasks without a key count as
+	// one key.
 	Keys int
 }
 
@@ -29,8 +31,9 @@ func (m *Machine) Position(id ID, bound int) (Place, bool) {
 	return p, true
 }
 
-// agesInKey returns a function that gives the age with which a task of a fair key competes with other priorities. As in bestLane, a begun
-// task is at least as old as the tasks that it has overtaken.
+// agesInKey returns a function that gives the age with which a task of a fair key competes with
+// other priorities. As in bestLane, a begun task is at least as old as the tasks that it has
+// overtaken.
 func (m *Machine) agesInKey(q *queue, t *fairKey) func(*record) Duration {
 	var overtaken [priorities]Duration
 	for _, share := range t.shares {
@@ -71,20 +74,24 @@ func (m *Machine) aheadInLane(q *queue, lane uint32, r *record, age func(*record
 	return n
 }
 
-// Hold lists the conditions that prevent a pending task from being leased, other than an ActiveHold or an OpenBreaker.
+// Hold lists the conditions that prevent a pending task from being leased, other than an ActiveHold
+// or an OpenBreaker.
 type Hold struct {
 	Suspended bool // the cluster is suspended
 	Paused    bool
-	// Running is the number of running tasks in the queue if that has reached MaxRunning, and otherwise 0.
+	// Running is the number of running tasks in the queue if that has reached MaxRunning, and
+	// otherwise 0.
 	Running uint64
 	// RateUntil is when the queue's rate allows the next start, or 0 if it does now.
 	RateUntil Time
 	// KeyRunning and KeyRateUntil are Running and RateUntil for the task's fair key.
 	KeyRunning   uint32
 	KeyRateUntil Time
-	// KeyLimits are the limits that apply to the task's fair key: its own, or else the queue's. They are set if one is reached.
+	// KeyLimits are the limits that apply to the task's fair key: its own, or else the queue's.
+	// They are set if one is reached.
 	KeyLimits KeyLimits
-	// Singleton is the task that holds the singleton key, or 0. The holder is running, or is an ordered task between attempts.
+	// Singleton is the task that holds the singleton key, or 0. The holder is running, or is an
+	// ordered task between attempts.
 	Singleton ID
 	// Earlier is a pending task that must run first because the singleton key is ordered, or 0.
 	Earlier ID
@@ -93,7 +100,8 @@ type Hold struct {
 	ReservedUntil Time
 }
 
-// Hold returns the conditions that hold back a pending task. It returns the zero value for any other task.
+// Hold returns the conditions that hold back a pending task. It returns the zero value for any
+// other task.
 func (m *Machine) Hold(id ID) (h Hold) {
 	s := m.index.get(id)
 	if s == 0 || m.tasks.at(s).state != Pending {
@@ -164,8 +172,9 @@ func (m *Machine) singletonHolder(g *singleton) ID {
 // Demand is the amount of work that a queue has for workers.
 type Demand struct {
 	Running uint64 // leased tasks
-	// Runnable is the number of tasks that could start now, given enough workers. It excludes tasks that are held back by the queue's mode,
-	// a hold, a limit or a singleton key, and tasks that require other labels. The tasks of an open breaker count as one.
+	// Runnable is the number of tasks that could start now, given enough workers. It excludes tasks
+	// that are held back by the queue's mode, a hold, a limit or a singleton key, and tasks that
+	// require other labels. The tasks of an open breaker count as one.
 	Runnable uint64
 }
 
@@ -187,7 +196,8 @@ func (m *Machine) Demand(queue string, labels []Label, pool string) (d Demand) {
 	return d
 }
 
-// capPerSecond caps n at the number of tasks that the rate allows per second, but at least 1. It ignores the current state of the bucket.
+// capPerSecond caps n at the number of tasks that the rate allows per second, but at least 1. It
+// ignores the current state of the bucket.
 func (r Rate) capPerSecond(n uint64) uint64 {
 	if r.IsZero() {
 		return n
@@ -195,7 +205,8 @@ func (r Rate) capPerSecond(n uint64) uint64 {
 	return min(n, uint64(max(1, second/r.interval())))
 }
 
-// runnable counts the pending tasks that holds, keys and labels allow to start. It examines at most maxLanesSeen lanes.
+// runnable counts the pending tasks that holds, keys and labels allow to start. It examines at most
+// maxLanesSeen lanes.
 func (m *Machine) runnable(q *queue, labels []Label, pool string) (n uint64) {
 	singletons := map[*singleton]bool{}
 	perKey := map[uint32]uint64{} // by fair key number
@@ -227,8 +238,8 @@ func (m *Machine) runnable(q *queue, labels []Label, pool string) (n uint64) {
 	return n
 }
 
-// eachUnheldLane calls fn for up to maxLanesSeen lanes that no hold covers, in the classes that suits accepts. It visits the open shares
-// first, so that many held keys cannot hide the others.
+// eachUnheldLane calls fn for up to maxLanesSeen lanes that no hold covers, in the classes that
+// suits accepts. It visits the open shares first, so that many held keys cannot hide the others.
 func (m *Machine) eachUnheldLane(q *queue, suits func(class *node) bool, fn func(lane *node)) {
 	left := maxLanesSeen * b2i(!q.held)
 	visit := func(lane uint32) bool {

@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// repair collects the changes of a repairing Loader. Instead of refusing a damaged state, such a loader drops invalid records and fixes the
-// references to them. These changes do not come from the log, so a repaired member must not share a cluster with other members.
+// repair collects the changes of a repairing Loader. Instead of refusing a damaged state, such a
+// loader drops invalid records and fixes the references to them. These changes do not come from the
+// log, so a repaired member must not share a cluster with other members.
 type repair struct {
 	notes   []string
 	dropped []Record        // records to delete from the state file
@@ -29,7 +30,8 @@ func (d *repair) note(format string, args ...any) {
 	d.notes = append(d.notes, fmt.Sprintf(format, args...))
 }
 
-// Repaired returns descriptions of the repairs and the checkpoint that writes them, which may have no changes. Call it after Machine.
+// Repaired returns descriptions of the repairs and the checkpoint that writes them, which may have
+// no changes. Call it after Machine.
 func (l *Loader) Repaired() (notes []string, cp *Checkpoint) {
 	m, d := l.m, l.repair
 	m.Freeze()
@@ -56,7 +58,8 @@ func (d *repair) drop(k Kind, key []byte, err error) {
 	d.note("dropped: %v", err)
 }
 
-// queuesUpTo creates placeholders for lost queues up to the given number, so that their tasks can be loaded.
+// queuesUpTo creates placeholders for lost queues up to the given number, so that their tasks can
+// be loaded.
 func (l *Loader) queuesUpTo(number uint64) {
 	m := l.m
 	for uint64(len(m.queues)) <= number && len(m.queueNames) < maxQueues {
@@ -235,8 +238,8 @@ func (l *Loader) repairQueues() {
 	}
 }
 
-// finish marks the repaired records as changed, and fixes the journals and fair keys that refer to lost tasks. It runs after the loader has
-// cleared the marks left by loading.
+// finish marks the repaired records as changed, and fixes the journals and fair keys that refer to
+// lost tasks. It runs after the loader has cleared the marks left by loading.
 func (d *repair) finish(m *Machine) {
 	for _, r := range d.records {
 		m.dirty.markID(r.Kind, binary.BigEndian.Uint64(r.Key))

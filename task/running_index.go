@@ -2,7 +2,8 @@ package task
 
 import "slices"
 
-// runningIndex lists the running tasks of a queue, in no particular order. It is not part of the replicated state.
+// runningIndex lists the running tasks of a queue, in no particular order. It is not part of the
+// replicated state.
 //
 // Invariant: extra.running is a running task's position in the list of its queue.
 type runningIndex []slot
@@ -25,14 +26,16 @@ func (x *runningIndex) remove(tasks *slab, r *record) {
 	}
 }
 
-// QuietTasks describes the running tasks of a queue that show no progress. It is the zero value if there are none.
+// QuietTasks describes the running tasks of a queue that show no progress. It is the zero value if
+// there are none.
 type QuietTasks struct {
 	ID    ID   // the task that started, reported progress or wrote to its journal last
 	Since Time // when it did
 }
 
-// QuietTasks reports whether all running tasks of a queue have no timeout, and have not started, reported progress or written to their
-// journals after the given time. It stops at the first task that has, so it costs little in a queue that works.
+// QuietTasks reports whether all running tasks of a queue have no timeout, and have not started,
+// reported progress or written to their journals after the given time. It stops at the first task
+// that has, so it costs little in a queue that works.
 func (m *Machine) QuietTasks(queue string, after Time) (found QuietTasks) {
 	q, ok := m.queueNames[queue]
 	if !ok {

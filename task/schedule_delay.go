@@ -1,10 +1,13 @@
 package task
 
-// A quota delays a tick by giving it a later due time. The ticks behind it are not stored: they follow from the schedule's expression.
-// If the schedule is paused meanwhile, a gap records the period whose ticks must not fire. Its field first is the time of the pause, and
-// last is the first tick after the resume, or 0 if there is none. During the pause, last holds the delayed tick instead.
+// A quota delays a tick by giving it a later due time. The ticks behind it are not stored: they
+// follow from the schedule's expression. If the schedule is paused meanwhile, a gap records the
+// period whose ticks must not fire. Its field first is the time of the pause, and last is the first
+// tick after the resume, or 0 if there is none. During the pause, last holds the delayed tick
+// instead.
 
-// pauseTicks clears a schedule's next tick. It keeps the ticks that a quota has delayed for resumeTicks.
+// pauseTicks clears a schedule's next tick. It keeps the ticks that a quota has delayed for
+// resumeTicks.
 func (m *Machine) pauseTicks(s *schedule) {
 	delayed := s.next <= m.now && s.due > s.next+s.spec.Jitter || len(s.pauseGaps) > 0
 	switch {
@@ -27,8 +30,8 @@ func (m *Machine) resumeTicks(s *schedule, next, due Time) {
 	m.schedules.setNextTick(s, next, due)
 }
 
-// skipGaps moves a schedule's next tick past the pauses that it has reached. It makes the new tick due slightly late, so that the
-// leader treats it as delayed too.
+// skipGaps moves a schedule's next tick past the pauses that it has reached. It makes the new tick
+// due slightly late, so that the leader treats it as delayed too.
 func (m *Machine) skipGaps(s *schedule) {
 	for ; len(s.pauseGaps) > 0 && (s.next == 0 || s.next > s.pauseGaps[0].first); s.pauseGaps = s.pauseGaps[1:] {
 		if end := s.pauseGaps[0].last; end == 0 {
@@ -39,7 +42,8 @@ func (m *Machine) skipGaps(s *schedule) {
 	}
 }
 
-// RunsBlockTick reports whether the unfinished runs of a schedule would keep a tick from creating its task.
+// RunsBlockTick reports whether the unfinished runs of a schedule would keep a tick from creating
+// its task.
 func (m *Machine) RunsBlockTick(name string) bool {
 	s := m.schedules.byName[name]
 	if s == nil || s.policy.Overlap >= OverlapTerminate {

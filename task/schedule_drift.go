@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// Storing a schedule does not change the runs that it has already created. This file compares their tasks with the current definition.
+// Storing a schedule does not change the runs that it has already created. This file compares their
+// tasks with the current definition.
 
 // payloadDigest stands for a payload in comparisons, because a task's payload may be on disk.
 type payloadDigest struct{ length, sum uint32 }
@@ -43,7 +44,8 @@ type taskForm struct {
 	payload          payloadDigest
 }
 
-// FirstDrift returns the first of some live tasks of a run that s would not create now. s may be a definition that is not stored.
+// FirstDrift returns the first of some live tasks of a run that s would not create now. s may be a
+// definition that is not stored.
 func (m *Machine) FirstDrift(s *Schedule, run *Run, ids []ID) (Drift, bool) {
 	tick := tickRef{schedule: s.Name, nominal: run.Nominal}
 	var current map[taskForm]bool // built on demand, because that expands every template
@@ -75,7 +77,8 @@ func (m *Machine) FirstDrift(s *Schedule, run *Run, ids []ID) (Drift, bool) {
 	return Drift{}, false
 }
 
-// driftFrom compares a task with its template, which may be nil. The result has no ID, and is zero if they match.
+// driftFrom compares a task with its template, which may be nil. The result has no ID, and is zero
+// if they match.
 func (s *Schedule) driftFrom(template *NewTask, tick tickRef, form taskForm) (drift Drift) {
 	if template == nil {
 		return Drift{Removed: true}
@@ -88,7 +91,8 @@ func (s *Schedule) driftFrom(template *NewTask, tick tickRef, form taskForm) (dr
 	return drift
 }
 
-// formsAt returns the forms of all tasks of a tick. They are a set, so that the order of a batch's tasks does not matter.
+// formsAt returns the forms of all tasks of a tick. They are a set, so that the order of a batch's
+// tasks does not matter.
 func (s *Schedule) formsAt(tick tickRef) map[taskForm]bool {
 	templates := []NewTask{s.Template}
 	if s.Group != nil {
@@ -125,8 +129,8 @@ func (m *Machine) wasAddedToBatch(r *record, run *Run) bool {
 	return batch != nil && r.enqueued > batch.created
 }
 
-// templateFor returns the template that corresponds to a task of a run, or nil. The tasks of a workflow correspond by ref, and those of a
-// batch by position, if their number is the same.
+// templateFor returns the template that corresponds to a task of a run, or nil. The tasks of a
+// workflow correspond by ref, and those of a batch by position, if their number is the same.
 func (m *Machine) templateFor(s *Schedule, run *Run, r *record) *NewTask {
 	if s.Group == nil && run.Group == NoGroup {
 		return &s.Template

@@ -14,7 +14,8 @@ type occurrence struct {
 	due     Time
 	origin  TickOrigin
 	offset  ZoneOffset
-	// replaces is set if the tick has cancelled outdated runs. Such a tick is never queued, so the field is not stored.
+	// replaces is set if the tick has cancelled outdated runs. Such a tick is never queued, so the
+	// field is not stored.
 	replaces bool
 }
 
@@ -34,7 +35,8 @@ func (c *FireSchedules) needs(w *needWalk) {
 	}
 }
 
-// apply processes ticks. Each is processed at most once, because only a schedule's next tick is accepted.
+// apply processes ticks. Each is processed at most once, because only a schedule's next tick is
+// accepted.
 func (c *FireSchedules) apply(m *Machine) Result {
 	items := make([]Item, len(c.Ticks))
 	for i := range c.Ticks {
@@ -77,7 +79,8 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 		return Item{}
 	}
 	if t.OverQuota && m.level >= LevelQuotaDelays {
-		// Several tries per interval let the schedule catch up. The leader applies the misfire policy to the original due time.
+		// Several tries per interval let the schedule catch up. The leader applies the misfire
+		// policy to the original due time.
 		m.schedules.setNextTick(s, o.nominal, m.now+min(max(t.Next-t.Nominal, second)/4, 5*second))
 		return Item{Code: QuotaExceeded}
 	}
@@ -90,8 +93,8 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 	return m.applyOverlapPolicy(s, o)
 }
 
-// fireCost returns the maximum number of transitions of one tick: its new tasks, the tasks that they replace through unique keys, and the
-// tasks that the overlap policy cancels or makes pending.
+// fireCost returns the maximum number of transitions of one tick: its new tasks, the tasks that
+// they replace through unique keys, and the tasks that the overlap policy cancels or makes pending.
 func (m *Machine) fireCost(s *schedule) int {
 	switch {
 	case s.policy.Overlap >= OverlapTerminate:
@@ -193,8 +196,8 @@ func (s *schedule) oldest() ID {
 	return s.live[0]
 }
 
-// makeTask creates a tick's task or group, or records why it was refused. Backfilled tasks are not tracked, so they neither block later
-// ticks nor are cancelled by them.
+// makeTask creates a tick's task or group, or records why it was refused. Backfilled tasks are not
+// tracked, so they neither block later ticks nor are cancelled by them.
 func (m *Machine) makeTask(s *schedule, o occurrence) Item {
 	follow := o.origin != FromBackfill
 	if follow && len(s.live) >= MaxScheduleLive {
@@ -334,7 +337,8 @@ func (e ScheduleEnd) String() string {
 	return "invalid"
 }
 
-// scheduleProgress counts a schedule's progress toward MaxRuns and MaxFailures. A counter is maintained only if its limit is set.
+// scheduleProgress counts a schedule's progress toward MaxRuns and MaxFailures. A counter is
+// maintained only if its limit is set.
 //
 // Invariant: an ended schedule has no next tick, and no queued tick except a manual trigger.
 type scheduleProgress struct {
@@ -394,9 +398,10 @@ func (m *Machine) endSchedule(s *schedule, why ScheduleEnd) {
 	m.touchSchedule(s)
 }
 
-// resolveDueTick is called before a schedule's next tick is replaced. If the old tick's nominal time has passed, only jitter or a late
-// leader has delayed that tick. The old tick then fires now, or the ledger records why it did not. next is the first tick of the new
-// definition. If next is no later than the old tick, next takes the old tick's place and resolveDueTick does nothing.
+// resolveDueTick is called before a schedule's next tick is replaced. If the old tick's nominal
+// time has passed, only jitter or a late leader has delayed that tick. The old tick then fires now,
+// or the ledger records why it did not. next is the first tick of the new definition. If next is no
+// later than the old tick, next takes the old tick's place and resolveDueTick does nothing.
 func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
 	if m.level < levelDueTickSurvivesUpdate || s.next == 0 || s.next > m.now || next != 0 && next <= s.next {
 		return
@@ -418,8 +423,8 @@ func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
 // reachedLimit reports whether n has reached bound, where 0 is unlimited.
 func reachedLimit(n, bound uint32) bool { return bound != 0 && n >= bound }
 
-// These are the placeholders of a template. They are replaced byte for byte wherever they occur, and nothing else in the template is
-// interpreted.
+// These are the placeholders of a template. They are replaced byte for byte wherever they occur,
+// and nothing else in the template is interpreted.
 const (
 	// PlaceholderTime becomes the nominal time in RFC 3339, UTC: 2026-03-29T01:00:00Z.
 	PlaceholderTime = "{{nominal_time}}"
@@ -427,19 +432,20 @@ const (
 	PlaceholderUnix = "{{nominal_unix}}"
 	// PlaceholderSchedule becomes the schedule's name.
 	PlaceholderSchedule = "{{schedule}}"
-	// PlaceholderDate becomes the date of the nominal time in the schedule's time zone: 2026-03-29. It requires SchedulePolicy.ExpandAll.
+	// PlaceholderDate becomes the date of the nominal time in the schedule's time zone: 2026-03-29.
+	// It requires SchedulePolicy.ExpandAll.
 	PlaceholderDate = "{{nominal_date}}"
 )
 
-// ZoneOffset is a time zone's offset from UTC at a nominal time, in seconds. Time zone data can differ between members, so commands carry
-// it. It is 0 below LevelScheduleCalendar.
+// ZoneOffset is a time zone's offset from UTC at a nominal time, in seconds. Time zone data can
+// differ between members, so commands carry it. It is 0 below LevelScheduleCalendar.
 type ZoneOffset int32
 
 // maxZoneOffset bounds a ZoneOffset in both directions.
 const maxZoneOffset = 24 * 60 * 60
 
-// ExpandPayload replaces the placeholders in the payload of a schedule that does not set SchedulePolicy.ExpandAll. The result may be the
-// template itself.
+// ExpandPayload replaces the placeholders in the payload of a schedule that does not set
+// SchedulePolicy.ExpandAll. The result may be the template itself.
 func ExpandPayload(template []byte, schedule string, nominal Time) []byte {
 	return expandBytes(template, placeholderValues(schedule, nominal))
 }

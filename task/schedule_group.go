@@ -94,8 +94,8 @@ func (g *TaskGroup) valid() bool {
 	return size <= MaxBatchCallbackBytes && (size == 0 || g.Kind == BatchGroup)
 }
 
-// isTemplate reports whether t can be enqueued repeatedly: its payload is within the limit, and it has no absolute run time, RetryOf,
-// DependsOn or ParentsDone.
+// isTemplate reports whether t can be enqueued repeatedly: its payload is within the limit, and it
+// has no absolute run time, RetryOf, DependsOn or ParentsDone.
 func (t *NewTask) isTemplate() bool {
 	return len(t.Payload) <= maxPayload && t.RunAt == 0 && t.RetryOf == 0 && len(t.DependsOn) == 0 && len(t.ParentsDone) == 0
 }
@@ -127,7 +127,8 @@ func (s *schedule) groupAt(o occurrence) *TaskGroup {
 
 // makeGroup creates a tick's workflow or batch, either completely or not at all.
 //
-// Invariant: the IDs of the tasks are consecutive. They start at the workflow's ID, or immediately after the batch's.
+// Invariant: the IDs of the tasks are consecutive. They start at the workflow's ID, or immediately
+// after the batch's.
 func (m *Machine) makeGroup(s *schedule, o occurrence) Item {
 	g := s.groupAt(o)
 	if o.origin != FromBackfill && len(s.live) > 0 && m.countLive(s)+len(g.Tasks) > MaxScheduleGroupLive {
@@ -169,7 +170,8 @@ func refusalOf(r Result) Item {
 	return Item{ID: r.Items[0].ID, Code: r.Code}
 }
 
-// wouldAcceptGroup reports whether a tick's workflow or batch would be accepted if the schedule's tasks had ended.
+// wouldAcceptGroup reports whether a tick's workflow or batch would be accepted if the schedule's
+// tasks had ended.
 func (m *Machine) wouldAcceptGroup(s *schedule, o occurrence) bool {
 	check := newGraphCheck()
 	check.endingSchedule = s
@@ -211,8 +213,9 @@ func (m *Machine) countLive(s *schedule) (n int) {
 	return n
 }
 
-// liveTasks returns the schedule's unfinished tasks. The tasks of a workflow or batch are in descending order, so that cancelling them in
-// this order never starts or dead-letters a task because its parent was cancelled first.
+// liveTasks returns the schedule's unfinished tasks. The tasks of a workflow or batch are in
+// descending order, so that cancelling them in this order never starts or dead-letters a task
+// because its parent was cancelled first.
 func (m *Machine) liveTasks(s *schedule) (tasks []slot) {
 	for _, id := range s.live {
 		if m.groupOf(id) == NoGroup {
@@ -232,7 +235,8 @@ func (m *Machine) liveTasks(s *schedule) (tasks []slot) {
 	return tasks
 }
 
-// runOf returns the index in s.live of a task or of its workflow or batch, and whether the schedule tracks it.
+// runOf returns the index in s.live of a task or of its workflow or batch, and whether the schedule
+// tracks it.
 func (m *Machine) runOf(s *schedule, r *record) (at int, follows bool) {
 	id, _ := m.membership(r)
 	if id == 0 {
@@ -255,7 +259,8 @@ func (m *Machine) isLive(s *schedule, id ID) bool {
 	return follows
 }
 
-// endOf reports whether the run id has ended, and in which state, after one of its tasks entered state to.
+// endOf reports whether the run id has ended, and in which state, after one of its tasks entered
+// state to.
 func (m *Machine) endOf(id ID, to State) (as State, ended bool) {
 	counts, cancelled := Counts{}, false
 	switch m.groupOf(id) {
@@ -279,7 +284,8 @@ func (m *Machine) endOf(id ID, to State) (as State, ended bool) {
 	return Completed, true
 }
 
-// isRun reports whether id is valid in schedule.live: an unfinished workflow, batch or task created by a schedule.
+// isRun reports whether id is valid in schedule.live: an unfinished workflow, batch or task created
+// by a schedule.
 func (m *Machine) isRun(id ID) bool {
 	if m.groupOf(id) != NoGroup {
 		_, ended := m.endOf(id, None)
@@ -289,7 +295,8 @@ func (m *Machine) isRun(id ID) bool {
 	return i != 0 && m.tasks.at(i).flags&flagFromSchedule != 0 && m.tasks.at(i).state != DeadLetter
 }
 
-// supersede cancels a task in favor of a later tick of its schedule, and marks its workflow or batch as cancelled.
+// supersede cancels a task in favor of a later tick of its schedule, and marks its workflow or
+// batch as cancelled.
 func (m *Machine) supersede(i slot, r *record) {
 	s := m.schedules.byName[m.coldOf(r).tick.schedule]
 	if at, follows := m.runOf(s, r); follows {

@@ -7,7 +7,8 @@ type LedgerOutcome uint8
 const (
 	// TickFired means that the tick created its task.
 	TickFired LedgerOutcome = iota
-	// TickSkipped means that the overlap policy or the queue refused the tick. The entry's code gives the reason.
+	// TickSkipped means that the overlap policy or the queue refused the tick. The entry's code
+	// gives the reason.
 	TickSkipped
 	// TickMissed means that the tick was too late.
 	TickMissed

@@ -2,10 +2,11 @@ package task
 
 import "slices"
 
-// After a deploy, a run may have a kind or payload that no worker can run any more. Under OverlapSkip it would stop its schedule, so the
-// next tick replaces it.
+// After a deploy, a run may have a kind or payload that no worker can run any more. Under
+// OverlapSkip it would stop its schedule, so the next tick replaces it.
 //
-// Invariant: a tick replaces either all unfinished runs or none, and none of them is running. Two runs therefore never overlap.
+// Invariant: a tick replaces either all unfinished runs or none, and none of them is running. Two
+// runs therefore never overlap.
 
 // replacement decides whether a tick replaces the unfinished runs of its schedule.
 type replacement struct {
@@ -13,7 +14,8 @@ type replacement struct {
 	s *schedule
 }
 
-// applies reports whether the tick o replaces the runs. A tick whose task would be refused replaces nothing.
+// applies reports whether the tick o replaces the runs. A tick whose task would be refused replaces
+// nothing.
 func (p replacement) applies(o occurrence) bool {
 	m, s := p.m, p.s
 	keeps := func(id ID) bool { return p.keeps(id, o.origin) }
@@ -35,8 +37,8 @@ func (p replacement) keeps(id ID, origin TickOrigin) bool {
 	if !p.isOutdated(r, &current) {
 		return true
 	}
-	// The handler may have come back since the run last tried it. An operator who triggers the schedule can retry or cancel the run
-	// instead.
+	// The handler may have come back since the run last tried it. An operator who triggers the
+	// schedule can retry or cancel the run instead.
 	operatorDecides := origin == FromTrigger && m.level >= levelTriggerKeepsRun
 	if m.coldOf(r).unreached.Since != 0 && !operatorDecides {
 		return false
@@ -44,8 +46,8 @@ func (p replacement) keeps(id ID, origin TickOrigin) bool {
 	if served, taken := m.sessions.serve(m.queueOf(r).name, m.kindOf(r)); !served || taken {
 		return true
 	}
-	// The run's workers may only be restarting, while another program serves the queue. So a run that has started is replaced only if a
-	// worker takes the schedule's current kind.
+	// The run's workers may only be restarting, while another program serves the queue. So a run
+	// that has started is replaced only if a worker takes the schedule's current kind.
 	_, deployed := m.sessions.serve(current.Queue, current.Kind)
 	return m.tasks.extra(r).token != 0 && !deployed
 }
@@ -58,7 +60,8 @@ func (p replacement) currentTask() NewTask {
 	return p.s.unexpandedTask()
 }
 
-// isOutdated reports whether a run's kind or payload differs from what the template would give its tick now.
+// isOutdated reports whether a run's kind or payload differs from what the template would give its
+// tick now.
 func (p replacement) isOutdated(r *record, template *NewTask) bool {
 	if p.s.groupSize > 0 || p.m.kindOf(r) != template.Kind {
 		return true
@@ -67,7 +70,8 @@ func (p replacement) isOutdated(r *record, template *NewTask) bool {
 	return !slices.Contains(p.s.policy.payloadDigests(template, tick), r.payloadDigest())
 }
 
-// serve reports whether a session serves a queue, and whether one of those takes a kind. Draining sessions count.
+// serve reports whether a session serves a queue, and whether one of those takes a kind. Draining
+// sessions count.
 func (t *sessionTable) serve(queue, kind string) (served, taken bool) {
 	for _, s := range t.all {
 		if s != nil && slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.name == queue || q.isPattern && MatchQueue(q.name, queue) }) {
@@ -80,8 +84,8 @@ func (t *sessionTable) serve(queue, kind string) (served, taken bool) {
 	return served, false
 }
 
-// forgetUnreached is called for a lease whose session ends. The lease may have reached its handler, so a run's earlier Unreached must not
-// get it replaced.
+// forgetUnreached is called for a lease whose session ends. The lease may have reached its handler,
+// so a run's earlier Unreached must not get it replaced.
 func (m *Machine) forgetUnreached(s slot, r *record) {
 	if m.level >= levelTickReplacesOutdated && r.flags&flagFromSchedule != 0 {
 		m.noteUnreached(s, r, &Outcome{Kind: OutcomeRelease})

@@ -2,8 +2,9 @@ package task
 
 import "slices"
 
-// reapplyOverlapPolicy applies the current overlap policy to the queued tick. If the policy lets tasks overlap or no earlier task remains,
-// it does nothing, because a Tick fires the queued tick. It never fires a tick that is held by a pause.
+// reapplyOverlapPolicy applies the current overlap policy to the queued tick. If the policy lets
+// tasks overlap or no earlier task remains, it does nothing, because a Tick fires the queued tick.
+// It never fires a tick that is held by a pause.
 //
 // Invariant: under OverlapSkip, no queued tick waits for a task.
 func (m *Machine) reapplyOverlapPolicy(s *schedule) {
@@ -55,8 +56,9 @@ func (m *Machine) stopLive(s *schedule) {
 	}
 }
 
-// fireAndReplaceWaiting implements OverlapReplaceWaiting. The tick's task is created first, so a tick that is refused cancels nothing. A
-// task has started if it is running, has used an attempt or has recorded work. Workflows and batches are never replaced.
+// fireAndReplaceWaiting implements OverlapReplaceWaiting. The tick's task is created first, so a
+// tick that is refused cancels nothing. A task has started if it is running, has used an attempt or
+// has recorded work. Workflows and batches are never replaced.
 func (m *Machine) fireAndReplaceWaiting(s *schedule, o occurrence) Item {
 	item := m.makeTask(s, o)
 	if item.Code != OK {
@@ -82,8 +84,8 @@ func (m *Machine) skipQueued(s *schedule) {
 	}
 }
 
-// wouldAccept reports whether a tick's task would be accepted if the schedule's tasks had ended. A false result implies that the tick's
-// task is also refused in the current state.
+// wouldAccept reports whether a tick's task would be accepted if the schedule's tasks had ended. A
+// false result implies that the tick's task is also refused in the current state.
 func (m *Machine) wouldAccept(s *schedule, o occurrence) bool {
 	if s.groupSize > 0 {
 		return m.wouldAcceptGroup(s, o)
@@ -128,11 +130,13 @@ func (m *Machine) wouldAccept(s *schedule, o occurrence) bool {
 	return q.admitsAfterFreeing(gone, len(t.Payload))
 }
 
-// cancelThenFire implements OverlapCancel. It cancels the schedule's waiting tasks, asks the workers of its running tasks to stop, and
-// queues the tick until those tasks have ended. The tick replaces any tick that is already queued.
+// cancelThenFire implements OverlapCancel. It cancels the schedule's waiting tasks, asks the
+// workers of its running tasks to stop, and queues the tick until those tasks have ended. The tick
+// replaces any tick that is already queued.
 //
-// Invariant: a task that is asked to stop keeps its lease until its worker reports an outcome or the lease ends otherwise. The tick's task
-// therefore never runs concurrently with the tasks of earlier ticks.
+// Invariant: a task that is asked to stop keeps its lease until its worker reports an outcome or
+// the lease ends otherwise. The tick's task therefore never runs concurrently with the tasks of
+// earlier ticks.
 func (m *Machine) cancelThenFire(s *schedule, o occurrence) Item {
 	m.stopLive(s)
 	m.skipQueued(s)
@@ -144,8 +148,9 @@ func (m *Machine) cancelThenFire(s *schedule, o occurrence) Item {
 	return Item{}
 }
 
-// isStopping reports whether a running task has been asked to stop because a tick is queued after it. This is derived from the schedule, so
-// the request lapses when the overlap policy changes or the schedule is deleted.
+// isStopping reports whether a running task has been asked to stop because a tick is queued after
+// it. This is derived from the schedule, so the request lapses when the overlap policy changes or
+// the schedule is deleted.
 func (m *Machine) isStopping(r *record) bool {
 	if r.flags&flagFromSchedule == 0 || r.state != Running {
 		return false
@@ -158,8 +163,9 @@ func (m *Machine) isStopping(r *record) bool {
 	return followed
 }
 
-// cancelIfStopping is called when an attempt ends without success. It cancels the task if it was asked to stop, its batch or workflow is
-// being cancelled, or a graceful cancellation finds no step to compensate. It reports whether it did.
+// cancelIfStopping is called when an attempt ends without success. It cancels the task if it was
+// asked to stop, its batch or workflow is being cancelled, or a graceful cancellation finds no step
+// to compensate. It reports whether it did.
 func (m *Machine) cancelIfStopping(s slot, r *record) bool {
 	switch {
 	case m.isStopping(r):

@@ -1,15 +1,19 @@
 package task
 
-// A run that waits in its backoff holds back the ticks of OverlapSkip and OverlapQueueOne, for up to an hour after the cause of its failure
-// is gone. So a tick that such a run holds back ends the backoff, if the run is a single task and nobody has chosen its retry policy.
+// A run that waits in its backoff holds back the ticks of OverlapSkip and OverlapQueueOne, for up
+// to an hour after the cause of its failure is gone. So a tick that such a run holds back ends the
+// backoff, if the run is a single task and nobody has chosen its retry policy.
 //
-// Invariant: a task with the built-in attempt limit has at most defaultMaxAttempts attempts left, because each added attempt follows a
-// failure, and the added attempts are removed when its failures are reset.
+// Invariant: a task with the built-in attempt limit has at most defaultMaxAttempts attempts left,
+// because each added attempt follows a failure, and the added attempts are removed when its
+// failures are reset.
 
-// longestRetrying is the longest total of the built-in backoffs: twelve that double from a second, and twelve of the maximum.
+// longestRetrying is the longest total of the built-in backoffs: twelve that double from a second,
+// and twelve of the maximum.
 const longestRetrying = (1<<12-1)*defaultBackoffInitial + (defaultMaxAttempts-13)*defaultBackoffMaximum
 
-// noteBackoff records that a task waits after a failure. minDelay is the wait that its handler has asked for.
+// noteBackoff records that a task waits after a failure. minDelay is the wait that its handler has
+// asked for.
 func (m *Machine) noteBackoff(r *record, minDelay Duration) {
 	m.noteDelayStart(r)
 	if m.level >= levelTickEndsBackoff && r.flags&flagFromSchedule != 0 && minDelay <= 0 &&
@@ -38,17 +42,19 @@ func (m *Machine) endBackoffs(s *schedule) {
 			continue
 		}
 		m.toPending(i, r)
-		// Add an attempt until two times have reached longestRetrying: the task's age, and the added attempts multiplied by the time since
-		// the last one started. The age alone is not enough, because it includes waiting for a worker and running.
+		// Add an attempt until two times have reached longestRetrying: the task's age, and the
+		// added attempts multiplied by the time since the last one started. The age alone is not
+		// enough, because it includes waiting for a worker and running.
 		if m.now-r.enqueued < longestRetrying || added == 0 || m.now-x.started < longestRetrying/Duration(added) {
 			m.tasks.reshape(r, func(s *shape) { s.maxAttempts = increment(s.maxAttempts, m.level) })
 		}
 	}
 }
 
-// addedAttempts returns how many attempts ticks have added to a task's limit. It returns false unless the task is a single task of a
-// schedule, and has the built-in limit. A task does not record where its limit came from, so its schedule and queue must set none now, and
-// the limit must be one that could have grown from the default.
+// addedAttempts returns how many attempts ticks have added to a task's limit. It returns false
+// unless the task is a single task of a schedule, and has the built-in limit. A task does not
+// record where its limit came from, so its schedule and queue must set none now, and the limit must
+// be one that could have grown from the default.
 func (m *Machine) addedAttempts(r *record) (added uint16, builtIn bool) {
 	limit := m.tasks.shape(r).maxAttempts
 	if r.flags&(flagFromSchedule|flagWorkflow|flagBatch) != flagFromSchedule ||
@@ -63,7 +69,8 @@ func (m *Machine) addedAttempts(r *record) (added uint16, builtIn bool) {
 	return limit - defaultMaxAttempts, true
 }
 
-// resetFailures restarts a task's count of failures, and removes the attempts that ticks have added. The task must have been touched.
+// resetFailures restarts a task's count of failures, and removes the attempts that ticks have
+// added. The task must have been touched.
 func (m *Machine) resetFailures(r *record) {
 	if added, _ := m.addedAttempts(r); added > 0 && m.level >= levelTickEndsBackoff {
 		m.tasks.reshape(r, func(s *shape) { s.maxAttempts -= added })

@@ -370,7 +370,8 @@ type RunTasks struct {
 
 	// Retries lists every task that is being retried.
 	Retries []RunRetry
-	// LastFailure is the latest time at which a task in Retries failed or a task became a dead letter.
+	// LastFailure is the latest time at which a task in Retries failed or a task became a dead
+	// letter.
 	LastFailure Time
 
 	// DeadLetters lists every dead letter.

@@ -2,9 +2,10 @@ package task
 
 import "slices"
 
-// Below LevelScheduleHealth, a task that is added to a scheduled batch has no tick. If it ends last, the schedule keeps tracking the batch,
-// even after the batch has been removed. Such a run is stale: it blocks later ticks until the feature level rises. Below levelGrownRuns,
-// the same happens if the last task had joined the batch by its unique key.
+// Below LevelScheduleHealth, a task that is added to a scheduled batch has no tick. If it ends
+// last, the schedule keeps tracking the batch, even after the batch has been removed. Such a run is
+// stale: it blocks later ticks until the feature level rises. Below levelGrownRuns, the same
+// happens if the last task had joined the batch by its unique key.
 
 // mayTrack reports whether id is valid in schedule.live.
 func (m *Machine) mayTrack(id ID) bool {
@@ -24,15 +25,16 @@ func (m *Machine) endStaleRuns() {
 	}
 }
 
-// leaveBatchRun is called when a task of b that has no tick ends. It may have been added before the feature level rose. b may be nil.
+// leaveBatchRun is called when a task of b that has no tick ends. It may have been added before the
+// feature level rose. b may be nil.
 func (m *Machine) leaveBatchRun(b *batch) {
 	if b != nil && b.closed == b.created && b.counts.Unfinished() == 0 { // a schedule closes its batch when it creates it
 		m.endStaleRuns()
 	}
 }
 
-// leaveOtherRuns is leaveBatchRun for the batches that leaveSchedule overlooks: those that a task has joined by its unique key, and
-// the batch of a workflow's task.
+// leaveOtherRuns is leaveBatchRun for the batches that leaveSchedule overlooks: those that a task
+// has joined by its unique key, and the batch of a workflow's task.
 func (m *Machine) leaveOtherRuns(r *record) {
 	if r.flags&(flagJoined|flagWorkflow) == 0 || m.level < levelGrownRuns {
 		return

@@ -26,7 +26,8 @@ type Schedule struct {
 	Ended      ScheduleEnd
 	CreatedAt  Time
 	UpdatedAt  Time // time of the last PutSchedule
-	// LedgerFirst and LedgerNext are the sequences of the oldest retained ledger entry and of the next entry.
+	// LedgerFirst and LedgerNext are the sequences of the oldest retained ledger entry and of the
+	// next entry.
 	LedgerFirst, LedgerNext uint64
 }
 
@@ -67,7 +68,8 @@ type DueSchedule struct {
 	Spec         ScheduleSpec
 	Policy       SchedulePolicy
 	Nominal, Due Time
-	// PausedAt is when the schedule was paused after a quota had delayed this tick, or 0. The ticks of that pause must not fire.
+	// PausedAt is when the schedule was paused after a quota had delayed this tick, or 0. The ticks
+	// of that pause must not fire.
 	PausedAt Time
 }
 
@@ -108,7 +110,8 @@ func (m *Machine) Schedule(name string) (Schedule, bool) {
 	return m.scheduleView(s), true
 }
 
-// Schedules returns up to limit schedules whose names start with prefix and sort after the given name, in order.
+// Schedules returns up to limit schedules whose names start with prefix and sort after the given
+// name, in order.
 func (m *Machine) Schedules(prefix, after string, limit int) []Schedule {
 	i, found := m.schedules.search(max(prefix, after))
 	if found && m.schedules.sorted[i].name == after {
@@ -124,7 +127,8 @@ func (m *Machine) Schedules(prefix, after string, limit int) []Schedule {
 // ScheduleCount returns the number of schedules.
 func (m *Machine) ScheduleCount() int { return len(m.schedules.sorted) }
 
-// NextSchedule returns when the earliest schedule tick is due. It returns false if there is none or the cluster is suspended.
+// NextSchedule returns when the earliest schedule tick is due. It returns false if there is none or
+// the cluster is suspended.
 func (m *Machine) NextSchedule() (Time, bool) {
 	if len(m.schedules.due) == 0 || m.isClusterSuspended() || m.RewindingTime() {
 		return 0, false
@@ -168,8 +172,9 @@ func (m *Machine) DueSchedules(now Time, limit int) []DueSchedule {
 	return out
 }
 
-// ScheduleLedger returns up to limit ledger entries with sequences less than before, newest first. If before is 0, it starts at the newest.
-// To continue, pass the sequence of the last entry returned.
+// ScheduleLedger returns up to limit ledger entries with sequences less than before, newest first.
+// If before is 0, it starts at the newest. To continue, pass the sequence of the last entry
+// returned.
 func (m *Machine) ScheduleLedger(name string, before uint64, limit int) ([]LedgerEntry, bool) {
 	s, ok := m.schedules.byName[name]
 	if !ok {

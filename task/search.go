@@ -24,8 +24,8 @@ const (
 	FullChance               // all tasks match
 )
 
-// Poll holds the Chance of an expression for each Sort that existed when the poll was created. It can be evaluated without the machine's
-// lock.
+// Poll holds the Chance of an expression for each Sort that existed when the poll was created. It
+// can be evaluated without the machine's lock.
 type Poll struct {
 	sorts  []pollEntry
 	keys   []cohortKey // by cohort
@@ -34,7 +34,8 @@ type Poll struct {
 	reused uint64 // the kinds' reuse counter when the poll was created
 }
 
-// isValid reports whether the poll still applies to m. It becomes invalid when a kind's number is reused or a restore replaces the machine.
+// isValid reports whether the poll still applies to m. It becomes invalid when a kind's number is
+// reused or a restore replaces the machine.
 func (p *Poll) isValid(m *Machine) bool {
 	return p.kinds == &m.kinds && p.reused == m.kinds.held.reused
 }
@@ -48,7 +49,8 @@ type pollEntry struct {
 // maxSorts is the number of cohorts above which no poll is made, and each task is evaluated instead.
 const maxSorts = 10_000
 
-// Poll returns an unevaluated poll of the Sorts that a filter selects, or nil if there are too many cohorts.
+// Poll returns an unevaluated poll of the Sorts that a filter selects, or nil if there are too many
+// cohorts.
 func (m *Machine) Poll(f *ListFilter) *Poll {
 	c := &m.summaryIndex
 	if c.cohorts.top() > maxSorts {
@@ -79,7 +81,8 @@ func (p *Poll) Ask(chance func(s *Sort) Chance) {
 	}
 }
 
-// Total returns the number of polled tasks and how many of them match. known is false if that requires evaluating individual tasks.
+// Total returns the number of polled tasks and how many of them match. known is false if that
+// requires evaluating individual tasks.
 func (p *Poll) Total() (all, match uint64, known bool) {
 	for i := range p.sorts {
 		s := &p.sorts[i]
@@ -94,8 +97,8 @@ func (p *Poll) Total() (all, match uint64, known bool) {
 	return all, match, true
 }
 
-// Search holds the parameters and counters of a search of the live tasks. The search uses the summary index to read only the records that
-// may match, and copies none.
+// Search holds the parameters and counters of a search of the live tasks. The search uses the
+// summary index to read only the records that may match, and copies none.
 type Search struct {
 	ListFilter // Limit is ignored; the callback of Machine.Search decides when to stop
 
@@ -118,8 +121,8 @@ func (s *Search) chance(n int, key cohortKey, st State) Chance {
 // skipsPerVisit is how many tasks can be skipped in the time that examining one takes.
 const skipsPerVisit = 32
 
-// Search calls look for each task that may match, in ascending or descending ID order, until look returns false. It returns the cursor from
-// which to continue, or 0 if no tasks remain.
+// Search calls look for each task that may match, in ascending or descending ID order, until look
+// returns false. It returns the cursor from which to continue, or 0 if no tasks remain.
 func (m *Machine) Search(s *Search, look func(t *Sight) (more bool)) (cursor ID) {
 	sight := Sight{m: m}
 	return m.search(s, func(r *record) bool {
@@ -196,8 +199,8 @@ func statesOf(list []State) uint16 {
 	return states(list...)
 }
 
-// selectLazily is selectCohorts without the pass over all cohorts. With very many cohorts, that pass takes longer than a typical search,
-// which encounters few of them.
+// selectLazily is selectCohorts without the pass over all cohorts. With very many cohorts, that
+// pass takes longer than a typical search, which encounters few of them.
 func (m *Machine) selectLazily(s *Search) (ch selection) {
 	only, states := m.queueNames[s.Queue], statesOf(s.States)
 	if only == nil && s.Queue != "" {
@@ -278,7 +281,8 @@ type taskIterator struct {
 	visit     func(s slot, chance Chance)
 }
 
-// advance moves to the next task, and visits it if it is selected. It returns false when the iteration must stop.
+// advance moves to the next task, and visits it if it is selected. It returns false when the
+// iteration must stop.
 func (t *taskIterator) advance(id ID, s slot) bool {
 	if t.remaining == 0 || t.steps >= t.maxSteps {
 		return false
@@ -299,8 +303,9 @@ func (t *taskIterator) advance(id ID, s slot) bool {
 	return true
 }
 
-// run iterates over the filter's ID range in the filter's direction, and reports whether no selected task remains. If the filter selects
-// only running tasks, and their number is within the scan limit, run reads the sessions' leases instead of the index.
+// run iterates over the filter's ID range in the filter's direction, and reports whether no
+// selected task remains. If the filter selects only running tasks, and their number is within the
+// scan limit, run reads the sessions' leases instead of the index.
 func (t *taskIterator) run(f *ListFilter) (end bool) {
 	m := t.m
 	if f.Backwards && f.Below == 0 {
@@ -322,8 +327,8 @@ func (t *taskIterator) run(f *ListFilter) (end bool) {
 	return m.index.between(f.After, f.Below, f.Backwards, t.advance) || t.remaining == 0
 }
 
-// Sight is a view of a live task during a search. It and all data that it refers to are valid only until the search moves to the next task.
-// Use Copy or a Portion to keep a task.
+// Sight is a view of a live task during a search. It and all data that it refers to are valid only
+// until the search moves to the next task. Use Copy or a Portion to keep a task.
 type Sight struct {
 	Task // initially only the fields of the task's record
 
@@ -419,10 +424,12 @@ func (t *Sight) FillPayload() {
 	}
 }
 
-// Copy returns a copy of the task as Machine.Task does. It includes the payload only if payload is true.
+// Copy returns a copy of the task as Machine.Task does. It includes the payload only if payload is
+// true.
 func (t *Sight) Copy(payload bool) Task { return t.m.listed(t.r, &ListFilter{OmitPayload: !payload}) }
 
-// Portion holds copies of tasks from a search, for evaluations that are too slow to run under the machine's lock.
+// Portion holds copies of tasks from a search, for evaluations that are too slow to run under the
+// machine's lock.
 type Portion struct {
 	sights []Sight
 	bytes  []byte // current buffer for the tasks' cold fields and payloads
@@ -439,10 +446,12 @@ func (p *Portion) Reset() {
 // Len returns the number of tasks.
 func (p *Portion) Len() int { return len(p.sights) }
 
-// Size returns the total bytes of the copied cold fields and payloads, including the payloads that are still to be read from disk.
+// Size returns the total bytes of the copied cold fields and payloads, including the payloads that
+// are still to be read from disk.
 func (p *Portion) Size() int { return p.size }
 
-// Add copies the search's current task into the portion. It includes the payload only if payload is true.
+// Add copies the search's current task into the portion. It includes the payload only if payload is
+// true.
 func (p *Portion) Add(t *Sight, payload bool) {
 	n := len(p.sights)
 	p.sights = slices.Grow(p.sights, 1)[:n+1]
@@ -457,7 +466,8 @@ func (p *Portion) Add(t *Sight, payload bool) {
 	}
 }
 
-// keep copies b into the buffer. When the buffer is full, it starts a new one, so that earlier copies stay valid.
+// keep copies b into the buffer. When the buffer is full, it starts a new one, so that earlier
+// copies stay valid.
 func (p *Portion) keep(b []byte) []byte {
 	if len(b) == 0 {
 		return nil

@@ -2,7 +2,8 @@ package task
 
 import "slices"
 
-// fewKinds is the most kinds that a session can name below levelManyKinds. A longer list is too slow to search, so it also gets a set.
+// fewKinds is the most kinds that a session can name below levelManyKinds. A longer list is too
+// slow to search, so it also gets a set.
 const fewKinds = 100
 
 // indexKinds derives kindSet from kinds.

@@ -2,8 +2,8 @@ package task
 
 import "slices"
 
-// SessionOutcomes counts the attempts that a session has ended. It is not part of the replicated state: each member counts the entries
-// that it applies, and starts again when it loads its state.
+// SessionOutcomes counts the attempts that a session has ended. It is not part of the replicated
+// state: each member counts the entries that it applies, and starts again when it loads its state.
 type SessionOutcomes struct {
 	Since             Time // when counting began
 	Completed, Failed uint64
@@ -44,7 +44,8 @@ func (m *Machine) SessionFailedAt(id uint64) Time {
 	return s.failedAt
 }
 
-// rememberSession keeps a closing session if it had failures, so that they can be traced to its labels after a deployment is rolled back.
+// rememberSession keeps a closing session if it had failures, so that they can be traced to its
+// labels after a deployment is rolled back.
 func (m *Machine) rememberSession(s *session) {
 	if s.outcomes.Failed == 0 {
 		return
@@ -64,5 +65,6 @@ func (m *Machine) SessionOutcomes(id uint64) SessionOutcomes {
 	return s.outcomes
 }
 
-// ClosedSessions returns the most recently closed sessions that had failures. Like SessionOutcomes, they are not replicated.
+// ClosedSessions returns the most recently closed sessions that had failures. Like SessionOutcomes,
+// they are not replicated.
 func (m *Machine) ClosedSessions() []ClosedSession { return slices.Clone(m.sessions.closed) }

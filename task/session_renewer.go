@@ -5,8 +5,9 @@ import "strings"
 // maxRenewer is the limit on RecordRenewer.Renewer, in bytes.
 const maxRenewer = 1 << 10
 
-// RecordRenewer stores which credential last renewed a session, so that any later leader can end the session early if that credential is
-// revoked. The code is UnknownSession if the session has ended.
+// RecordRenewer stores which credential last renewed a session, so that any later leader can end
+// the session early if that credential is revoked. The code is UnknownSession if the session has
+// ended.
 type RecordRenewer struct {
 	Session uint64
 	Renewer string // opaque to the machine, and not secret; empty if the credential cannot be revoked

@@ -14,7 +14,8 @@ type Session struct {
 	Kinds    []string
 	Labels   []Label
 	OpenedAt Time
-	// SilentSince is when the worker became silent according to the log, or 0 if no silence is recorded.
+	// SilentSince is when the worker became silent according to the log, or 0 if no silence is
+	// recorded.
 	SilentSince Time
 	Draining    bool     // it receives no new leases
 	TTL         Duration // see OpenSession
@@ -35,7 +36,8 @@ type LeaseRef struct {
 	Token uint64
 }
 
-// LeaseDigest returns a lease's contribution to the digest in heartbeats: the 64-bit MurmurHash3 finalizer of its token.
+// LeaseDigest returns a lease's contribution to the digest in heartbeats: the 64-bit MurmurHash3
+// finalizer of its token.
 func LeaseDigest(token uint64) uint64 {
 	x := token
 	x ^= x >> 33
@@ -104,8 +106,9 @@ func (m *Machine) SessionHeld(id uint64) (n int, digest uint64, ok bool) {
 // enoughPending is the count at which PendingFor stops examining the queues of a pattern.
 const enoughPending = 1024
 
-// PendingFor returns the number of pending tasks that are eligible for a session, or 0 for an unknown session. If the session serves a
-// pattern, a result of enoughPending or more is a lower bound.
+// PendingFor returns the number of pending tasks that are eligible for a session, or 0 for an
+// unknown session. If the session serves a pattern, a result of enoughPending or more is a lower
+// bound.
 func (m *Machine) PendingFor(session uint64) uint64 {
 	s, ok := m.sessions.get(session)
 	if !ok {
@@ -114,7 +117,8 @@ func (m *Machine) PendingFor(session uint64) uint64 {
 	return m.pendingFor(s, enoughPending)
 }
 
-// HasBacklog reports whether any pending task suits a session, including tasks that a limit or pause holds back.
+// HasBacklog reports whether any pending task suits a session, including tasks that a limit or
+// pause holds back.
 func (m *Machine) HasBacklog(session uint64) bool {
 	s, ok := m.sessions.get(session)
 	if !ok {
@@ -133,11 +137,12 @@ func (m *Machine) HasBacklog(session uint64) bool {
 	return found
 }
 
-// maxUnblockedScan limits how many tasks HasUnblocked examines. Beyond it, the result is true until Ticks have reduced the backlog.
+// maxUnblockedScan limits how many tasks HasUnblocked examines. Beyond it, the result is true until
+// Ticks have reduced the backlog.
 const maxUnblockedScan = 10_000
 
-// HasUnblocked reports whether a task that suits the session is blocked on a parent that has already ended. The next Tick resolves that
-// dependency, which may make the task pending.
+// HasUnblocked reports whether a task that suits the session is blocked on a parent that has
+// already ended. The next Tick resolves that dependency, which may make the task pending.
 func (m *Machine) HasUnblocked(session uint64) bool {
 	s, ok := m.sessions.get(session)
 	if !ok {
@@ -164,5 +169,6 @@ func (m *Machine) HasUnblocked(session uint64) bool {
 	return false
 }
 
-// SessionAssigned reports whether id has already been assigned or skipped, so that no future session can have it.
+// SessionAssigned reports whether id has already been assigned or skipped, so that no future
+// session can have it.
 func (m *Machine) SessionAssigned(id uint64) bool { return id <= m.lastSession }

@@ -5,11 +5,13 @@ import (
 	"strings"
 )
 
-// Team identifies callers that count as one user of a shared pool. It is a list of queue names and patterns, separated by commas. The empty
-// team stands for all callers of a cluster without access control.
+// Team identifies callers that count as one user of a shared pool. It is a list of queue names and
+// patterns, separated by commas. The empty team stands for all callers of a cluster without access
+// control.
 type Team string
 
-// TeamOf returns the team for a set of names and patterns. It ignores their order, and any name or pattern that another pattern covers.
+// TeamOf returns the team for a set of names and patterns. It ignores their order, and any name or
+// pattern that another pattern covers.
 func TeamOf(patterns ...string) Team {
 	all := slices.Compact(slices.Sorted(slices.Values(patterns)))
 	wild := slices.DeleteFunc(slices.Clone(all), func(p string) bool { return !IsPattern(p) })
@@ -32,17 +34,19 @@ func (t Team) Covers(queue string) bool {
 // Reserve returns how far a shared pool may grow beyond its limit, for teams that hold little of it.
 func Reserve(limit int) int { return limit / 2 }
 
-// MayTake is the admission rule of all shared pools. It reports whether a team that holds held units may take more while total are in use.
+// MayTake is the admission rule of all shared pools. It reports whether a team that holds held
+// units may take more while total are in use.
 //
-// Any team can fill a pool up to its limit. Beyond the limit, a team must hold less than what remains of the reserve. The team that filled
-// the pool is therefore refused, and every further team leaves at least half of the remainder to the next. This is the dynamic threshold of
+// Any team can fill a pool up to its limit. Beyond the limit, a team must hold less than what
+// remains of the reserve. The team that filled the pool is therefore refused, and every further
+// team leaves at least half of the remainder to the next. This is the dynamic threshold of
 // Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches".
 func MayTake(held, total, limit int) bool {
 	return total < limit || held < limit+Reserve(limit)-total
 }
 
-// Teams maps queues to teams, for resources that have no known caller. It is immutable. The nil Teams attributes all queues to the empty
-// team.
+// Teams maps queues to teams, for resources that have no known caller. It is immutable. The nil
+// Teams attributes all queues to the empty team.
 type Teams struct {
 	byPrefix map[string][]string // the patterns, by the text before their first '*'
 	lengths  []int               // of the prefixes, longest first
@@ -105,8 +109,9 @@ func (m *Machine) admitsOperation(team Team) bool {
 	return MayTake(held, total, MaxOperations)
 }
 
-// AdmitsSession reports whether a team may open another session, given a limit on Footprint.Sessions. A session counts for the teams that
-// cover its first queue. If the limit is reached, the call takes time in proportion to the number of sessions.
+// AdmitsSession reports whether a team may open another session, given a limit on
+// Footprint.Sessions. A session counts for the teams that cover its first queue. If the limit is
+// reached, the call takes time in proportion to the number of sessions.
 func (m *Machine) AdmitsSession(team Team, limit uint64) bool {
 	total := m.MemoryFootprint().Sessions
 	if total < limit || team == "" {

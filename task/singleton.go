@@ -7,12 +7,13 @@ import (
 
 // singleton is the state of one singleton key in a queue. Only one task with the key runs at a time.
 //
-// An ordered task holds the key from its first lease until it ends, even while it backs off or is pending again. While the holder is
-// pending, it has a lane of its own. If there is no holder and an ordered task is pending, the oldest pending task runs next, regardless of
-// its kind or priority.
+// An ordered task holds the key from its first lease until it ends, even while it backs off or is
+// pending again. While the holder is pending, it has a lane of its own. If there is no holder and
+// an ordered task is pending, the oldest pending task runs next, regardless of its kind or
+// priority.
 //
-// Invariant: running is the number of leased tasks with the key. The singleton exists while it has a pending task, a running task or a
-// holder.
+// Invariant: running is the number of leased tasks with the key. The singleton exists while it has
+// a pending task, a running task or a holder.
 type singleton struct {
 	number  uint32
 	at      queueKey
@@ -67,7 +68,8 @@ func (g *singleton) admits(lane *node) bool {
 	return g.ordered == 0 || readyOrder(lane.order) == g.next
 }
 
-// singletonFor returns a queue's singleton key, creating it if necessary. It returns nil for the empty key.
+// singletonFor returns a queue's singleton key, creating it if necessary. It returns nil for the
+// empty key.
 func (m *Machine) singletonFor(q *queue, key string) *singleton {
 	if key == "" {
 		return nil
@@ -91,7 +93,8 @@ func (m *Machine) dropSingleton(g *singleton) {
 	t.drop(g.number)
 }
 
-// occupySingleton adds change, which is +1 or -1, to the key's running tasks, and opens or closes its lanes.
+// occupySingleton adds change, which is +1 or -1, to the key's running tasks, and opens or closes
+// its lanes.
 func (m *Machine) occupySingleton(g *singleton, change int) {
 	taken := g.running > 0
 	g.running = uint32(int(g.running) + change)
@@ -113,7 +116,8 @@ func (m *Machine) updateLanes(g *singleton) {
 	}
 }
 
-// keepOrder updates which task of an ordered key is next, after r has entered (+1) or left (-1) one of the key's lanes.
+// keepOrder updates which task of an ordered key is next, after r has entered (+1) or left (-1) one
+// of the key's lanes.
 func (m *Machine) keepOrder(g *singleton, r *record, change int) {
 	if g == nil || g.ordered == 0 && r.flags&flagOrdered == 0 {
 		return
@@ -136,8 +140,9 @@ func (m *Machine) keepOrder(g *singleton, r *record, change int) {
 	}
 }
 
-// releaseSingleton releases the singleton key of a task that ends or leaves its queue. It announces the queue if another task may now run,
-// which is also possible when a pending task of an ordered key leaves its lane.
+// releaseSingleton releases the singleton key of a task that ends or leaves its queue. It announces
+// the queue if another task may now run, which is also possible when a pending task of an ordered
+// key leaves its lane.
 func (m *Machine) releaseSingleton(r *record, to State) {
 	n, known := m.singletons.byKey[queueKey{m.tasks.shape(r).queue, m.keysOf(r).singleton}]
 	if !known || to == Running || to == Pending {

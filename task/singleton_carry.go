@@ -1,11 +1,13 @@
 package task
 
-// The holder of an ordered key carries the key to the queue that it is moved or imported to, unless the key is in use there. Otherwise the
-// tasks that arrive with it would overtake it while it waits for a retry.
+// The holder of an ordered key carries the key to the queue that it is moved or imported to, unless
+// the key is in use there. Otherwise the tasks that arrive with it would overtake it while it waits
+// for a retry.
 //
 // A command finds its carriers before it changes anything, so a holder need not be listed first.
 
-// mayCarry reports whether a key is free in q for the task id. An import may replace the key's holder.
+// mayCarry reports whether a key is free in q for the task id. An import may replace the key's
+// holder.
 func (m *Machine) mayCarry(id ID, q *queue, key string) bool {
 	if m.level < levelCarriedKeys {
 		return false
@@ -33,7 +35,8 @@ func (m *Machine) movedCarriers(ids []ID, q *queue) map[ID]bool {
 	return carriers
 }
 
-// importedCarriers reports for each task whether it would carry a key. A blocked task never does, because its parent may need the key.
+// importedCarriers reports for each task whether it would carry a key. A blocked task never does,
+// because its parent may need the key.
 func (m *Machine) importedCarriers(tasks []ImportedTask) []bool {
 	carriers := make([]bool, len(tasks))
 	for i := range tasks {
@@ -44,7 +47,8 @@ func (m *Machine) importedCarriers(tasks []ImportedTask) []bool {
 	return carriers
 }
 
-// holdCarriedKey makes a carrier the holder of its key, unless another one has arrived first. The task must not be in a lane.
+// holdCarriedKey makes a carrier the holder of its key, unless another one has arrived first. The
+// task must not be in a lane.
 func (m *Machine) holdCarriedKey(r *record) {
 	g := m.singletonFor(m.queueOf(r), m.keysOf(r).singleton)
 	if g.holder != 0 {

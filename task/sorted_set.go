@@ -8,7 +8,8 @@ import (
 // sortedChunk is the most items in a chunk of a sorted set. It bounds the items that a change moves.
 const sortedChunk = 256
 
-// comparer is the constraint on the items of a sorted set. compare orders an item's key against another key.
+// comparer is the constraint on the items of a sorted set. compare orders an item's key against
+// another key.
 type comparer[K any] interface{ compare(key K) int }
 
 // sortedSet holds items with distinct keys, in ascending order. The zero value is empty.

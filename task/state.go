@@ -48,9 +48,11 @@ const (
 	ReasonFailed
 	// ReasonExhausted means that max_attempts attempts have failed.
 	ReasonExhausted
-	// ReasonExpired means that the task's TTL elapsed before it started, or its GiveUpAfter period before it finished.
+	// ReasonExpired means that the task's TTL elapsed before it started, or its GiveUpAfter period
+	// before it finished.
 	ReasonExpired
-	// ReasonPoison means that max_worker_deaths workers died while running it, or that it reached MaxLostLeases.
+	// ReasonPoison means that max_worker_deaths workers died while running it, or that it reached
+	// MaxLostLeases.
 	ReasonPoison
 	// ReasonDependency means that a task it depended on didn't complete.
 	ReasonDependency
@@ -58,19 +60,24 @@ const (
 	ReasonCancelled
 	// ReasonReplaced means that a newer task with the same unique key replaced the task.
 	ReasonReplaced
-	// ReasonSuperseded means that a later tick of the task's schedule cancelled it under the overlap policy.
+	// ReasonSuperseded means that a later tick of the task's schedule cancelled it under the
+	// overlap policy.
 	ReasonSuperseded
 	// ReasonNotNeeded means that the task required the failure of a parent that completed.
 	ReasonNotNeeded
-	// ReasonParentCancelled means that the task is a child that was cancelled with or by the task that spawned it.
+	// ReasonParentCancelled means that the task is a child that was cancelled with or by the task
+	// that spawned it.
 	ReasonParentCancelled
 	// ReasonSleeping means that the task is suspended and waits only for timers.
 	ReasonSleeping
-	// ReasonWaitingForSignal means that the task is suspended and waits for a signal, and possibly for timers and children.
+	// ReasonWaitingForSignal means that the task is suspended and waits for a signal, and possibly
+	// for timers and children.
 	ReasonWaitingForSignal
-	// ReasonWaitingForChildren means that the task is suspended and waits for children, and possibly for timers.
+	// ReasonWaitingForChildren means that the task is suspended and waits for children, and
+	// possibly for timers.
 	ReasonWaitingForChildren
-	// ReasonGraceExpired means that the task did not end before the deadline of its graceful cancellation.
+	// ReasonGraceExpired means that the task did not end before the deadline of its graceful
+	// cancellation.
 	ReasonGraceExpired
 
 	reasonCount
@@ -121,10 +128,12 @@ const (
 	UniqueReject UniqueMode = iota
 	// UniqueReturn returns the existing task.
 	UniqueReturn
-	// UniqueReplace cancels the existing task and accepts the new one. If the existing task is in progress, the new one is refused.
+	// UniqueReplace cancels the existing task and accepts the new one. If the existing task is in
+	// progress, the new one is refused.
 	UniqueReplace
-	// UniqueDebounce gives the existing task the new payload and labels, and postpones it. If the existing task is in progress or of
-	// another kind, the new task is accepted and takes over the key.
+	// UniqueDebounce gives the existing task the new payload and labels, and postpones it. If the
+	// existing task is in progress or of another kind, the new task is accepted and takes over the
+	// key.
 	UniqueDebounce
 
 	uniqueModeCount

@@ -77,7 +77,8 @@ func (m *Machine) dropSticky(key uniqueKey) {
 	}
 }
 
-// dropAllSticky removes the sticky keys of a session that is ending or draining, so that no more tasks are reserved for it.
+// dropAllSticky removes the sticky keys of a session that is ending or draining, so that no more
+// tasks are reserved for it.
 func (m *Machine) dropAllSticky(s *session) {
 	for _, k := range s.stickyUses {
 		if m.sticky.byKey[k.key] == (stickyKey{s.id, k.token}) {
@@ -87,7 +88,8 @@ func (m *Machine) dropAllSticky(s *session) {
 	s.stickyUses = nil
 }
 
-// reserve returns the session for which a newly pending task is reserved, or 0. It stores the end of the reservation in the task.
+// reserve returns the session for which a newly pending task is reserved, or 0. It stores the end
+// of the reservation in the task.
 func (m *Machine) reserve(r *record) uint64 {
 	f := m.keysOf(r)
 	if f.sticky == "" {
@@ -106,7 +108,8 @@ func (m *Machine) reserve(r *record) uint64 {
 	return e.session
 }
 
-// announceReserved announces the queues with tasks reserved for s, because other sessions may now lease those tasks.
+// announceReserved announces the queues with tasks reserved for s, because other sessions may now
+// lease those tasks.
 func (m *Machine) announceReserved(s *session) {
 	if m.level < levelStickyRelease {
 		return

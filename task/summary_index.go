@@ -1,8 +1,8 @@
 package task
 
-// summaryIndex records each live task's queue, kind, state, priority and whether it has failed, in four bytes per task, and counts the
-// tasks with each combination. Queries over many tasks use it instead of the records, which are twenty times as large and rarely in the CPU
-// cache.
+// summaryIndex records each live task's queue, kind, state, priority and whether it has failed, in
+// four bytes per task, and counts the tasks with each combination. Queries over many tasks use it
+// instead of the records, which are twenty times as large and rarely in the CPU cache.
 //
 // The index is not part of the replicated state. Each member rebuilds it on loading.
 type summaryIndex struct {
@@ -43,7 +43,8 @@ const (
 	summaryBits  = 12
 	summaryChunk = 1 << summaryBits
 
-	// fewCohorts is the number of cohorts below which empty ones are kept, because they are likely to be needed again.
+	// fewCohorts is the number of cohorts below which empty ones are kept, because they are likely
+	// to be needed again.
 	fewCohorts = 1024
 	// reclaimChecks is how many cohorts are checked for reclamation whenever one is added.
 	reclaimChecks = 4
@@ -55,7 +56,8 @@ func newSummaryIndex() summaryIndex {
 
 func (c *summaryIndex) at(s slot) mark { return c.marks[s>>summaryBits][s&(summaryChunk-1)] }
 
-// updateSummary records a task's cohort and its new state, to. It must be called whenever the cohort or the state changes.
+// updateSummary records a task's cohort and its new state, to. It must be called whenever the
+// cohort or the state changes.
 func (m *Machine) updateSummary(s slot, r *record, to State) {
 	c := &m.summaryIndex
 	for int(s>>summaryBits) >= len(c.marks) {
@@ -96,8 +98,8 @@ func (c *summaryIndex) cohort(key cohortKey) uint32 {
 	return n
 }
 
-// reclaimCohorts examines a few cohorts and frees the empty ones. Each call continues where the last one stopped, so that no command has to
-// scan millions of cohorts.
+// reclaimCohorts examines a few cohorts and frees the empty ones. Each call continues where the
+// last one stopped, so that no command has to scan millions of cohorts.
 func (c *summaryIndex) reclaimCohorts() {
 	c.last = 0
 	for range reclaimChecks {
@@ -124,7 +126,8 @@ func (l Label) bits() labelBits {
 	return 1<<(h>>27) | 1<<(h>>22&31) | 1<<(h>>17&31)
 }
 
-// setLabels stores the label bits of a task that enters a slot, or whose labels a debounce has replaced.
+// setLabels stores the label bits of a task that enters a slot, or whose labels a debounce has
+// replaced.
 func (c *summaryIndex) setLabels(s slot, bits labelBits) {
 	chunk := &c.labels[s>>summaryBits]
 	if *chunk == nil {

@@ -1,22 +1,24 @@
 package task
 
-// TallyStep is the length of the steps in which events are counted. Steps are aligned to multiples of it in state time, so members that
-// apply the same entries count the same events in each step.
+// TallyStep is the length of the steps in which events are counted. Steps are aligned to multiples
+// of it in state time, so members that apply the same entries count the same events in each step.
 const TallyStep Duration = 10_000_000
 
 const (
-	// A step has separate counts for up to maxTallyKinds pairs of queue and kind. Further kinds share one count per queue. Beyond
-	// maxTallyQueues such counts, further queues share a single count. Both limits have a reserve for other teams.
+	// A step has separate counts for up to maxTallyKinds pairs of queue and kind. Further kinds
+	// share one count per queue. Beyond maxTallyQueues such counts, further queues share a single
+	// count. Both limits have a reserve for other teams.
 	maxTallyKinds, maxTallyQueues = 1024, 3072
-	// maxTallyCounts bounds the counts that wait for TakeTally. Once this number is reached, all waiting counts are discarded when the next
-	// step begins.
+	// maxTallyCounts bounds the counts that wait for TakeTally. Once this number is reached, all
+	// waiting counts are discarded when the next step begins.
 	maxTallyCounts = 8192
 )
 
-// Tally has the events that a member applied since the previous TakeTally. It is not part of the replicated state.
+// Tally has the events that a member applied since the previous TakeTally. It is not part of the
+// replicated state.
 type Tally struct {
-	// Since is the index of an entry, and SinceTime is the state time at that entry. Together, this tally and the earlier tallies of this
-	// machine include every event after that entry.
+	// Since is the index of an entry, and SinceTime is the state time at that entry. Together, this
+	// tally and the earlier tallies of this machine include every event after that entry.
 	Since     uint64
 	SinceTime Time
 	// Index is the last entry that was applied, and Now is the state time.
@@ -67,7 +69,8 @@ func (p *tallyPool) take(team Team, limit int) bool {
 	return true
 }
 
-// ShareTally sets the teams between which the counts of a step are shared. It may run whenever TakeTally may.
+// ShareTally sets the teams between which the counts of a step are shared. It may run whenever
+// TakeTally may.
 func (m *Machine) ShareTally(teams *Teams) {
 	if t := m.events.tally; t != nil {
 		t.teams = teams
@@ -86,8 +89,8 @@ type tallyKey struct{ queue, kind uint32 }
 // otherKind is the kind in the key of a count that combines kinds.
 const otherKind = ^uint32(0)
 
-// TakeTally returns the counts and resets them. Counting begins with KeepEvents. TakeTally may run concurrently with other reads of the
-// machine, but not with Apply or with itself.
+// TakeTally returns the counts and resets them. Counting begins with KeepEvents. TakeTally may run
+// concurrently with other reads of the machine, but not with Apply or with itself.
 func (m *Machine) TakeTally() Tally {
 	t := m.events.tally
 	if t == nil {

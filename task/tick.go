@@ -77,8 +77,8 @@ func (m *Machine) fireTimer(slot slot, rec *record) {
 
 	switch {
 	case swept:
-		// A purge or a cancellation of a workflow or batch was still in progress and covered the task,
-		// so sweep has deleted or cancelled it.
+		// A purge or a cancellation of a workflow or batch was still in progress and covered the
+		// task, so sweep has deleted or cancelled it.
 	case waits(rec.state) && m.hasGivenUp(rec):
 		m.expireTask(slot, rec)
 	case extra.reason.Suspended():
@@ -88,8 +88,8 @@ func (m *Machine) fireTimer(slot slot, rec *record) {
 	case rec.state == Running:
 		m.timedOut(slot, rec)
 	case hasTTL && wasLeased && m.level >= levelTTLEndsAtLease:
-		// From levelTTLEndsAtLease on, the first lease clears a task's TTL. This task was leased before
-		// the cluster reached that level, so its TTL is cleared here instead of expiring it.
+		// From levelTTLEndsAtLease on, the first lease clears a task's TTL. This task was leased
+		// before the cluster reached that level, so its TTL is cleared here instead of expiring it.
 		m.touch(slot, rec)
 		m.tasks.extend(rec).expires = 0
 		m.timers.set(slot, m.deadline(rec))

@@ -254,8 +254,8 @@ type rewinder struct {
 	// other kind shares its phase.
 	step func(m *Machine, c *StepRewindTime) bool
 
-	// listKeys lists the records to correct. The cursor is only a key, so the kinds that share a phase
-	// must not have a key in common.
+	// listKeys lists the records to correct. The cursor is only a key, so the kinds that share a
+	// phase must not have a key in common.
 	listKeys func(m *Machine) []uniqueKey
 
 	// correctRecord corrects the record with one of those keys.

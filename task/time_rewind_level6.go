@@ -1,6 +1,7 @@
 package task
 
-// This file is frozen. It applies rewinds below LevelJumps as 0.4.0 did, for old logs and mixed clusters.
+// This file is frozen. It applies rewinds below LevelJumps as 0.4.0 did, for old logs and mixed
+// clusters.
 
 // moveDeadlinesLevel6 moves the deadlines of a task that were computed from the wrong time.
 func (s shift) moveDeadlinesLevel6(r *record, x *extra, j journal) {
@@ -32,8 +33,9 @@ func (s shift) moveDeadlinesLevel6(r *record, x *extra, j journal) {
 
 // movesRunTime reports whether the run time of a waiting task is a delay from the wrong time.
 //
-// Without a recorded basis, it relies on precision. The state time has microseconds, and people and programs mostly choose round values.
-// A delay therefore gives a round distance from the enqueue, and an absolute time is round itself.
+// Without a recorded basis, it relies on precision. The state time has microseconds, and people and
+// programs mostly choose round values. A delay therefore gives a round distance from the enqueue,
+// and an absolute time is round itself.
 func (s shift) movesRunTime(r *record, x *extra) bool {
 	switch {
 	case x.basis != basisNone:

@@ -2,8 +2,9 @@ package task
 
 import "slices"
 
-// This file has the rewinders of the records other than tasks, schedules, holds and breakers. A corrected record gets a new alarm for its earlier
-// deadline. The old alarm stays and has no effect, because it fires later.
+// This file has the rewinders of the records other than tasks, schedules, holds and breakers. A
+// corrected record gets a new alarm for its earlier deadline. The old alarm stays and has no
+// effect, because it fires later.
 
 func (m *Machine) queueKeys() (keys []uniqueKey) {
 	for q := range m.allQueues() {
@@ -26,8 +27,8 @@ func (m *Machine) rewindQueue(key uniqueKey) {
 	}
 }
 
-// rewindHistory corrects the times of a history's blocks. Finished tasks are never rewritten, so it also stores the correction for readers
-// to apply; see CorrectFinished.
+// rewindHistory corrects the times of a history's blocks. Finished tasks are never rewritten, so it
+// also stores the correction for readers to apply; see CorrectFinished.
 func (m *Machine) rewindHistory(h *history) {
 	w := &m.timeRewind
 	m.budget -= len(h.blocks) / 64
@@ -69,7 +70,8 @@ func (m *Machine) rewindFairKey(key uniqueKey) {
 	m.dropFairKeyIfUnused(t)
 }
 
-// endedWindows lists the unique windows that have outlived their tasks. The other windows are corrected with their tasks.
+// endedWindows lists the unique windows that have outlived their tasks. The other windows are
+// corrected with their tasks.
 func (m *Machine) endedWindows() (keys []uniqueKey) {
 	for key, e := range m.unique {
 		if !m.hasKey(e.holder, key) {
@@ -105,8 +107,8 @@ func (m *Machine) rewindProducer(p *producer) {
 	m.alarms.push(alarm{at: after(p.lastUsed, ProducerTTL), kind: alarmProducer, id: p.id})
 }
 
-// rewindRequests corrects the times of request IDs within the budget, keeping them in order. It reports whether it has reached the last
-// one.
+// rewindRequests corrects the times of request IDs within the budget, keeping them in order. It
+// reports whether it has reached the last one.
 func (m *Machine) rewindRequests() bool {
 	w, l := &m.timeRewind, &m.requests
 	sequence := max(keyNumber(w.cursor)+1, l.first)

@@ -2,13 +2,14 @@ package task
 
 import "encoding/binary"
 
-// runBasis records how a task's run time was specified. A rewind keeps an absolute run time, and moves a delay together with the event from
-// which it was counted. The numbers are part of the state file's format.
+// runBasis records how a task's run time was specified. A rewind keeps an absolute run time, and
+// moves a delay together with the event from which it was counted. The numbers are part of the
+// state file's format.
 type runBasis uint8
 
 const (
-	// basisNone means that no basis was recorded. That applies to every run time below LevelRewindTime, and to a backoff or snooze below
-	// LevelJumps.
+	// basisNone means that no basis was recorded. That applies to every run time below
+	// LevelRewindTime, and to a backoff or snooze below LevelJumps.
 	basisNone runBasis = iota
 	basisAbsolute
 	basisEnqueue // a delay from the task's enqueue
@@ -17,11 +18,12 @@ const (
 	basisBackoff // like basisReady, for the built-in backoff of a schedule's task; see schedule_retry.go
 )
 
-// basisShift is the position of the basis in the byte of a task's record that also has holdsUnique and holdsSingleton.
+// basisShift is the position of the basis in the byte of a task's record that also has holdsUnique
+// and holdsSingleton.
 const basisShift = 2
 
-// noteBasis records how a task's run time was specified. If delay is positive, the basis is the argument delayed. Otherwise it is
-// basisAbsolute.
+// noteBasis records how a task's run time was specified. If delay is positive, the basis is the
+// argument delayed. Otherwise it is basisAbsolute.
 func (m *Machine) noteBasis(r *record, delay Duration, delayed runBasis) {
 	if m.level < LevelRewindTime {
 		return
@@ -43,10 +45,12 @@ func (m *Machine) noteDelayStart(r *record) {
 	}
 }
 
-// rewindBytes makes large records cost more of a rewind's budget: a record costs one unit, plus one for each rewindBytes of its data.
+// rewindBytes makes large records cost more of a rewind's budget: a record costs one unit, plus one
+// for each rewindBytes of its data.
 const rewindBytes = 1 << 10
 
-// rewindTasks corrects live tasks in ID order within the budget, and reports whether it has reached the last one.
+// rewindTasks corrects live tasks in ID order within the budget, and reports whether it has reached
+// the last one.
 func (m *Machine) rewindTasks() bool {
 	w := &m.timeRewind
 	return m.index.between(ID(keyNumber(w.cursor)), 0, false, func(id ID, s slot) bool {
@@ -61,8 +65,8 @@ func (m *Machine) rewindTasks() bool {
 	})
 }
 
-// rewindTask corrects one live task. It moves the deadlines, corrects the times of past events, and then sets the task's timer,
-// cancellation alarm and unique window from the new times.
+// rewindTask corrects one live task. It moves the deadlines, corrects the times of past events, and
+// then sets the task's timer, cancellation alarm and unique window from the new times.
 func (m *Machine) rewindTask(s slot, r *record) {
 	w := m.timeRewind.shift
 	enqueued := w.past(r.enqueued)
@@ -113,8 +117,9 @@ func (m *Machine) rewindTask(s slot, r *record) {
 	}
 }
 
-// moveDeadlines moves each deadline of a task back by as much as the event from which it was counted. For example, an attempt's timeout
-// moves with the attempt's start. A deadline stays if it is absolute or its start is unknown.
+// moveDeadlines moves each deadline of a task back by as much as the event from which it was
+// counted. For example, an attempt's timeout moves with the attempt's start. A deadline stays if it
+// is absolute or its start is unknown.
 func (s shift) moveDeadlines(r *record, x *extra, j journal) {
 	if s.floor == 0 {
 		s.moveDeadlinesLevel6(r, x, j)
@@ -125,7 +130,8 @@ func (s shift) moveDeadlines(r *record, x *extra, j journal) {
 			e.setRef(uint64(s.counted(e.deadline(), e.started())))
 		}
 	}
-	// start is the event from which the run time and the time to live were counted, or 0 if they must not move.
+	// start is the event from which the run time and the time to live were counted, or 0 if they
+	// must not move.
 	start, waits := r.enqueued, x.at != 0 && (r.state == Scheduled || r.state == Blocked)
 	if x.basis == basisAbsolute || waits && x.basis == basisNone {
 		start = 0
@@ -150,7 +156,8 @@ func (e entry) endsAfterDuration() bool {
 	return e.state() == EntryPending && e.kind() != EntryChild && e.deadline() != 0 && e.mark() != markAbsolute
 }
 
-// visitEvents replaces the time of each recorded event with the result of fn. The journal is changed in place.
+// visitEvents replaces the time of each recorded event with the result of fn. The journal is
+// changed in place.
 func (c *cold) visitEvents(fn func(Time) Time) {
 	c.progress.At = fn(c.progress.At)
 	for i := range c.errors {

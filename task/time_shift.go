@@ -1,13 +1,15 @@
 package task
 
-// shift corrects the times that were recorded while the state time was ahead of the real time. A correction must never make a time earlier
-// than it really was, or tasks would run early. The lead grows only at a jump, so times since the latest jump were ahead by at least
-// shift.by, and move back by that much. Earlier times are only known to precede the jump, so they are capped at shift.floor.
+// shift corrects the times that were recorded while the state time was ahead of the real time. A
+// correction must never make a time earlier than it really was, or tasks would run early. The lead
+// grows only at a jump, so times since the latest jump were ahead by at least shift.by, and move
+// back by that much. Earlier times are only known to precede the jump, so they are capped at
+// shift.floor.
 type shift struct {
 	to Time     // the real time when the rewind began
 	by Duration // how far the state time was ahead
-	// floor is the latest jump's corrected time. Without a recorded jump, it equals shift.to. Below LevelJumps it is 0, and only times
-	// after shift.to are corrected.
+	// floor is the latest jump's corrected time. Without a recorded jump, it equals shift.to. Below
+	// LevelJumps it is 0, and only times after shift.to are corrected.
 	floor Time
 }
 
@@ -22,12 +24,14 @@ func (s shift) past(t Time) Time {
 	return min(s.deadline(t), s.to)
 }
 
-// counted corrects a deadline that was counted from start, or from an unknown later time. It keeps the deadline if either is 0.
+// counted corrects a deadline that was counted from start, or from an unknown later time. It keeps
+// the deadline if either is 0.
 func (s shift) counted(deadline, start Time) Time {
 	return shift{by: start - s.past(start)}.deadline(deadline)
 }
 
-// deadline moves a deadline so that its remaining duration is unchanged. It keeps 0, which means none.
+// deadline moves a deadline so that its remaining duration is unchanged. It keeps 0, which means
+// none.
 func (s shift) deadline(t Time) Time {
 	if t <= 0 {
 		return t
@@ -35,8 +39,8 @@ func (s shift) deadline(t Time) Time {
 	return max(t-s.by, 1)
 }
 
-// ordered returns a correction that keeps the order of one record's events, and reports whether it must be applied. visit must call its
-// argument with the time of each event.
+// ordered returns a correction that keeps the order of one record's events, and reports whether it
+// must be applied. visit must call its argument with the time of each event.
 func (s shift) ordered(visit func(func(Time) Time)) (c correction, needed bool) {
 	if s.floor != 0 {
 		return correction{s.by, s.floor}, true
@@ -72,8 +76,8 @@ type correction struct {
 
 func (c correction) apply(t Time) Time { return min(t, max(t-c.by, c.floor)) }
 
-// historyCorrection applies to the finished tasks of a queue with sequences less than below. Their records are never rewritten, so
-// readers apply it.
+// historyCorrection applies to the finished tasks of a queue with sequences less than below. Their
+// records are never rewritten, so readers apply it.
 type historyCorrection struct {
 	correction
 	below uint64
@@ -101,7 +105,8 @@ func (h *history) readCorrection(r *reader) {
 	}
 }
 
-// HistoryNeedsCorrection reports whether a queue's history has records whose times CorrectFinished changes.
+// HistoryNeedsCorrection reports whether a queue's history has records whose times CorrectFinished
+// changes.
 func (m *Machine) HistoryNeedsCorrection(queue uint32) bool {
 	if queue == 0 || int(queue) >= len(m.queues) {
 		return false

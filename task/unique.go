@@ -7,13 +7,14 @@ import (
 	"strings"
 )
 
-// uniqueKey is the first half of the SHA-256 of a queue number and a user's key. The hash makes deliberate collisions impractical, and the
-// type contains no pointer.
+// uniqueKey is the first half of the SHA-256 of a queue number and a user's key. The hash makes
+// deliberate collisions impractical, and the type contains no pointer.
 type uniqueKey [16]byte
 
 // uniqueEntry records the holder of a unique key.
 //
-// Invariant: the entry exists while its holder is live with flagHoldsUnique, which a dead letter never has, and at least until its window ends.
+// Invariant: the entry exists while its holder is live with flagHoldsUnique, which a dead letter
+// never has, and at least until its window ends.
 type uniqueEntry struct {
 	holder ID
 	until  Time // end of its window, or 0
@@ -26,8 +27,9 @@ func makeUniqueKey(queue uint32, key string) uniqueKey {
 	return uniqueKey(sum[:16])
 }
 
-// claim decides whether a new task may take a key, without changing anything. If free is false, resp is the response for the new task.
-// Otherwise victim is the task that must first give up the key, or 0.
+// claim decides whether a new task may take a key, without changing anything. If free is false,
+// resp is the response for the new task. Otherwise victim is the task that must first give up the
+// key, or 0.
 func (m *Machine) claim(key uniqueKey, mode UniqueMode) (resp Item, victim slot, free bool) {
 	e, taken := m.unique[key]
 	if !taken {
@@ -36,14 +38,15 @@ func (m *Machine) claim(key uniqueKey, mode UniqueMode) (resp Item, victim slot,
 	return m.claimOf(e, !m.hasKey(e.holder, key), mode)
 }
 
-// isRerun reports whether t is a retry of the ended task whose window still holds the key. An explicit retry may take the key despite the
-// window.
+// isRerun reports whether t is a retry of the ended task whose window still holds the key. An
+// explicit retry may take the key despite the window.
 func (m *Machine) isRerun(key uniqueKey, t *NewTask) bool {
 	e, taken := m.unique[key]
 	return taken && t.RetryOf == e.holder && !m.hasKey(e.holder, key) && m.level >= levelRetryInUniqueWindow
 }
 
-// claimOf is like claim, for a key with the entry e. ended reports whether the key's holder has ended.
+// claimOf is like claim, for a key with the entry e. ended reports whether the key's holder has
+// ended.
 func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (resp Item, victim slot, free bool) {
 	if ended && e.until <= m.now {
 		return Item{}, 0, true
@@ -67,7 +70,8 @@ func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (resp Item
 	return Item{ID: e.holder, Code: UniqueTaken}, 0, false
 }
 
-// KeyWindow returns the holder of a unique key and the end of the key's window. Both are 0 unless a window is open.
+// KeyWindow returns the holder of a unique key and the end of the key's window. Both are 0 unless a
+// window is open.
 func (m *Machine) KeyWindow(queue, key string) (holder ID, until Time) {
 	if q := m.queueNames[queue]; q != nil {
 		if e := m.unique[makeUniqueKey(q.number, key)]; e.until > m.now {
@@ -101,8 +105,8 @@ func (m *Machine) takeKey(q *queue, key uniqueKey, id ID, window Duration) {
 	}
 }
 
-// protectUniqueWindows prevents the eviction of any queue until all existing unique windows have ended. Keys are hashed, so the queue of a
-// window is unknown.
+// protectUniqueWindows prevents the eviction of any queue until all existing unique windows have
+// ended. Keys are hashed, so the queue of a window is unknown.
 func (m *Machine) protectUniqueWindows() {
 	last := Time(0)
 	for _, e := range m.unique {
@@ -117,7 +121,8 @@ func (m *Machine) protectUniqueWindows() {
 	}
 }
 
-// releaseUnique releases the key of a task that has ended. The key's entry remains until the key's window ends.
+// releaseUnique releases the key of a task that has ended. The key's entry remains until the key's
+// window ends.
 func (m *Machine) releaseUnique(r *record) {
 	if r.flags&flagHoldsUnique == 0 {
 		return
@@ -134,7 +139,8 @@ func (m *Machine) releaseUnique(r *record) {
 	}
 }
 
-// retakeUnique gives a retried dead letter its key again if the key is available. Otherwise the task runs without it.
+// retakeUnique gives a retried dead letter its key again if the key is available. Otherwise the
+// task runs without it.
 func (m *Machine) retakeUnique(r *record, c *cold) {
 	if c.uniqueKey == "" {
 		return
@@ -148,7 +154,8 @@ func (m *Machine) retakeUnique(r *record, c *cold) {
 	m.takeKey(m.queueOf(r), key, r.id, c.windowEnd(r.enqueued)-m.now)
 }
 
-// windowEnd returns the time until which a task's key stays taken even if the task ends, or 0 if it has no window.
+// windowEnd returns the time until which a task's key stays taken even if the task ends, or 0 if it
+// has no window.
 func (c *cold) windowEnd(enqueued Time) Time {
 	if c.uniqueWindow <= 0 {
 		return 0
@@ -156,8 +163,9 @@ func (c *cold) windowEnd(enqueued Time) Time {
 	return after(enqueued, c.uniqueWindow)
 }
 
-// hasKey reports whether the task is live and holds the key. Comparing the key matters: a dead letter that was moved and retried holds its
-// key in the new queue, while its window may continue in the old queue.
+// hasKey reports whether the task is live and holds the key. Comparing the key matters: a dead
+// letter that was moved and retried holds its key in the new queue, while its window may continue
+// in the old queue.
 func (m *Machine) hasKey(id ID, key uniqueKey) bool {
 	s := m.index.get(id)
 	if s == 0 {
@@ -167,7 +175,8 @@ func (m *Machine) hasKey(id ID, key uniqueKey) bool {
 	return r.flags&flagHoldsUnique != 0 && makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey) == key
 }
 
-// windowEnded drops the entry of a key whose window and holder have both ended, and reports whether it did.
+// windowEnded drops the entry of a key whose window and holder have both ended, and reports whether
+// it did.
 func (m *Machine) windowEnded(key uniqueKey, firedAt Time) bool {
 	e, ok := m.unique[key]
 	if !ok || m.firedEarly(firedAt, e.until) || m.hasKey(e.holder, key) {
@@ -183,8 +192,8 @@ func (m *Machine) isOtherKind(r *record, t *NewTask) bool {
 	return m.level >= levelPayloadKeepsMeaning && m.kindOf(r) != t.Kind
 }
 
-// isBeyondTemplate reports whether r would pass the payload of a scoped template to a queue that the template does not name. Its author
-// was authorized only for the queues that it names.
+// isBeyondTemplate reports whether r would pass the payload of a scoped template to a queue that
+// the template does not name. Its author was authorized only for the queues that it names.
 func (m *Machine) isBeyondTemplate(r *record, t *NewTask) bool {
 	if !t.Scoped {
 		return false
@@ -193,7 +202,8 @@ func (m *Machine) isBeyondTemplate(r *record, t *NewTask) bool {
 	return queue != t.Queue && queue != t.OnFailure.Queue
 }
 
-// yieldsKey reports whether r, the live holder of a key, continues unchanged and without the key when t is enqueued with it.
+// yieldsKey reports whether r, the live holder of a key, continues unchanged and without the key
+// when t is enqueued with it.
 func (m *Machine) yieldsKey(r *record, t *NewTask) bool {
 	return t.UniqueMode == UniqueDebounce && (m.isInProgress(r) || m.isOtherKind(r, t) || m.isBeyondTemplate(r, t))
 }
@@ -219,8 +229,9 @@ func (m *Machine) debouncedHolder(key uniqueKey, t *NewTask) ID {
 	return e.holder
 }
 
-// debounce gives the waiting holder of a key the payload, labels and cost of t, postpones it and restarts its GiveUpAfter period. The
-// holder's other options are unchanged. It returns false if the key has no holder or the holder yields it.
+// debounce gives the waiting holder of a key the payload, labels and cost of t, postpones it and
+// restarts its GiveUpAfter period. The holder's other options are unchanged. It returns false if
+// the key has no holder or the holder yields it.
 func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	holder := m.debouncedHolder(key, t)
 	if holder == 0 {
@@ -244,7 +255,8 @@ func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	return Item{ID: r.id, Code: Existing, State: r.state}, true
 }
 
-// typesLabel is the prefix of the labels in which the TypeScript SDK describes a payload. They would misdescribe the next payload.
+// typesLabel is the prefix of the labels in which the TypeScript SDK describes a payload. They
+// would misdescribe the next payload.
 const typesLabel = "rowlock.types"
 
 // debouncedLabels returns a task's labels after a debounce with the given labels.
@@ -258,8 +270,9 @@ func (m *Machine) debouncedLabels(old, given []Label) []Label {
 	return slices.DeleteFunc(slices.Clone(old), func(l Label) bool { return strings.HasPrefix(l.Key, typesLabel) })
 }
 
-// postpone moves a debounced task to the run time of t, but no later than t.MaxWait after the task's own enqueue, and no earlier than the
-// end of its backoff. A pending task that has reached MaxWait keeps its position, because continuous debouncing would otherwise starve it.
+// postpone moves a debounced task to the run time of t, but no later than t.MaxWait after the
+// task's own enqueue, and no earlier than the end of its backoff. A pending task that has reached
+// MaxWait keeps its position, because continuous debouncing would otherwise starve it.
 func (m *Machine) postpone(s slot, r *record, t *NewTask) {
 	at := t.runAt(m.now)
 	x := m.tasks.extra(r)

@@ -1,10 +1,13 @@
 package task
 
-// unreachedIndex finds the tasks of a queue that cannot reach their handler. It is not part of the replicated state.
+// unreachedIndex finds the tasks of a queue that cannot reach their handler. It is not part of the
+// replicated state.
 type unreachedIndex struct {
-	// since has Unreached.Since of each task that has one, except dead letters. Each member rebuilds it on loading.
+	// since has Unreached.Since of each task that has one, except dead letters. Each member
+	// rebuilds it on loading.
 	since map[slot]Time
-	// reached is the highest token of a lease that is known to have reached its handler, or 0 if this member has applied none.
+	// reached is the highest token of a lease that is known to have reached its handler, or 0 if
+	// this member has applied none.
 	reached uint64
 }
 
@@ -31,22 +34,27 @@ func (m *Machine) indexedSince(r *record) Time {
 	return m.coldOf(r).unreached.Since
 }
 
-// UnreachedGrace is how long tasks may fail to reach their handler in a working system, for example while the handler restarts.
+// UnreachedGrace is how long tasks may fail to reach their handler in a working system, for example
+// while the handler restarts.
 const UnreachedGrace = 60 * second
 
-// UnreachedTasks describes the tasks of a queue that cannot reach their handler. It is the zero value if there are none.
+// UnreachedTasks describes the tasks of a queue that cannot reach their handler. It is the zero
+// value if there are none.
 type UnreachedTasks struct {
 	ID       ID   // the task that has failed to reach it for the longest time
 	Since    Time // its Unreached.Since
 	OldestAt Time // the earliest enqueue time among the tasks
 }
 
-// UnreachedTasks returns the tasks of a queue that cannot reach their handler, except those that are held. It examines at most
-// maxLanesSeen tasks; beyond that, the result describes an arbitrary sample. now may be later than the time of the last entry.
+// UnreachedTasks returns the tasks of a queue that cannot reach their handler, except those that
+// are held. It examines at most maxLanesSeen tasks; beyond that, the result describes an arbitrary
+// sample. now may be later than the time of the last entry.
 //
-// A task keeps its Unreached until its next outcome, which may come long after the handler has recovered. So a pending task does not count
-// once a later lease has reached the handler, or while the queue runs tasks and no delivery has failed within UnreachedGrace. A running
-// task counts only at the start of its attempt, so that a retry does not interrupt an outage that has already outlasted UnreachedGrace.
+// A task keeps its Unreached until its next outcome, which may come long after the handler has
+// recovered. So a pending task does not count once a later lease has reached the handler, or while
+// the queue runs tasks and no delivery has failed within UnreachedGrace. A running task counts only
+// at the start of its attempt, so that a retry does not interrupt an outage that has already
+// outlasted UnreachedGrace.
 func (m *Machine) UnreachedTasks(queue string, now Time) (found UnreachedTasks) {
 	q, ok := m.queueNames[queue]
 	if !ok {

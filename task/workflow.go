@@ -17,7 +17,8 @@ const (
 
 // workflow is the record of a set of tasks that were enqueued together.
 //
-// Invariant: it exists while any of its tasks is live, and its counts match their states. The tasks' IDs are consecutive.
+// Invariant: it exists while any of its tasks is live, and its counts match their states. The
+// tasks' IDs are consecutive.
 type workflow struct {
 	id      ID // the ID of its first task
 	name    string
@@ -26,8 +27,8 @@ type workflow struct {
 	created Time
 	counts  Counts
 	ended   Time // when its last task left memory, or 0
-	// cancelled is set once the workflow is cancelled. Tasks with IDs below cursor have yet to be cancelled. cursor is 0 if no cancellation
-	// is in progress.
+	// cancelled is set once the workflow is cancelled. Tasks with IDs below cursor have yet to be
+	// cancelled. cursor is 0 if no cancellation is in progress.
 	cancelled bool
 	cursor    ID
 
@@ -62,7 +63,8 @@ func (t *workflows) add(w *workflow) {
 // size estimates the record's memory in bytes.
 func (w *workflow) size() int { return workflowBaseSize + len(w.name) + namesSize(w.queues) }
 
-// workflowsFull reports whether a new workflow must be refused. From LevelEviction on, only memory limits live workflows.
+// workflowsFull reports whether a new workflow must be refused. From LevelEviction on, only memory
+// limits live workflows.
 func (m *Machine) workflowsFull() bool {
 	return m.level < LevelEviction && len(m.workflows.byID) >= maxWorkflows
 }
@@ -74,7 +76,8 @@ func (m *Machine) touchWorkflow(w *workflow) {
 	m.meter.noteItem(KindWorkflow, uint64(w.id))
 }
 
-// membership returns a task's workflow and its name there, or 0 if it is in no workflow. The name aliases the arena.
+// membership returns a task's workflow and its name there, or 0 if it is in no workflow. The name
+// aliases the arena.
 func (m *Machine) membership(r *record) (ID, string) {
 	if r.flags&flagWorkflow == 0 {
 		return 0, ""
@@ -146,8 +149,9 @@ func (c *CancelWorkflow) apply(m *Machine) Result {
 	return Result{Items: []Item{{ID: w.id, Other: open}}}
 }
 
-// stepWorkflowCancel continues cancelling the oldest workflow, and reports whether that cancellation is complete. It cancels the last task
-// first, so that no task starts or dies because its parent was cancelled before it.
+// stepWorkflowCancel continues cancelling the oldest workflow, and reports whether that
+// cancellation is complete. It cancels the last task first, so that no task starts or dies because
+// its parent was cancelled before it.
 func (m *Machine) stepWorkflowCancel() bool {
 	w := m.workflows.byID[m.workflows.cancelling[0]]
 	for w.cursor > w.id {
@@ -234,7 +238,8 @@ func (m *Machine) readWorkflow(id ID, b []byte) error {
 	return nil
 }
 
-// enroll counts a loaded task in its workflow. It returns false if the workflow is missing or does not include the task.
+// enroll counts a loaded task in its workflow. It returns false if the workflow is missing or does
+// not include the task.
 func (m *Machine) enroll(r *record, c *cold) bool {
 	if c.workflow == 0 {
 		return true
@@ -291,8 +296,8 @@ func (m *Machine) Workflow(id ID) (Workflow, bool) {
 	return w.view(), true
 }
 
-// WorkflowQueues returns the sorted names of the queues in which a workflow's tasks were created. It returns nil for an unknown
-// workflow and for one that was created before feature level 5.
+// WorkflowQueues returns the sorted names of the queues in which a workflow's tasks were created.
+// It returns nil for an unknown workflow and for one that was created before feature level 5.
 func (m *Machine) WorkflowQueues(id ID) []string {
 	if w := m.workflows.byID[id]; w != nil {
 		return slices.Clone(w.queues)
@@ -300,7 +305,8 @@ func (m *Machine) WorkflowQueues(id ID) []string {
 	return nil
 }
 
-// Workflows returns up to limit workflows with IDs less than below, newest first. If below is 0, it starts at the newest.
+// Workflows returns up to limit workflows with IDs less than below, newest first. If below is 0, it
+// starts at the newest.
 func (m *Machine) Workflows(below ID, limit int) []Workflow {
 	order := m.workflows.order
 	i := len(order)

@@ -20,12 +20,13 @@ import (
 //go:embed dist
 var dist embed.FS
 
-// policy is the Content-Security-Policy. It allows only this server's files and no inline scripts or styles, so that stored text can never
-// run as a script.
+// policy is the Content-Security-Policy. It allows only this server's files and no inline scripts
+// or styles, so that stored text can never run as a script.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'none'; base-uri 'none'; frame-ancestors 'none'"
 
-// file is an embedded file. Its tag and compressed form are computed on first use, so that servers start sooner.
+// file is an embedded file. Its tag and compressed form are computed on first use, so that servers
+// start sooner.
 type file struct {
 	content    []byte
 	compressed func() []byte
@@ -66,7 +67,8 @@ func Handler() (http.Handler, error) {
 	return handler(files), nil
 }
 
-// contentTypes maps file extensions to content types. The machine's own MIME table may have types for which browsers refuse to run a script.
+// contentTypes maps file extensions to content types. The machine's own MIME table may have types
+// for which browsers refuse to run a script.
 var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".js":   "text/javascript; charset=utf-8",
@@ -85,8 +87,8 @@ func compress(content []byte) []byte {
 
 type prefixKey struct{}
 
-// WithPrefix makes the page load its files from an absolute path prefix. It is for a request whose address does not end in a slash, where
-// the page's relative links would miss the last segment.
+// WithPrefix makes the page load its files from an absolute path prefix. It is for a request whose
+// address does not end in a slash, where the page's relative links would miss the last segment.
 func WithPrefix(ctx context.Context, prefix string) context.Context {
 	return context.WithValue(ctx, prefixKey{}, prefix)
 }

@@ -9,11 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clock is a monotonic clock that keeps running while the machine is suspended. The servers' time also keeps running, so a lease that
-// expired during the suspension must be treated as expired on wake-up. Its times are meaningful only relative to each other.
+// clock is a monotonic clock that keeps running while the machine is suspended. The servers' time
+// also keeps running, so a lease that expired during the suspension must be treated as expired on
+// wake-up. Its times are meaningful only relative to each other.
 type clock struct{}
 
-// now reads the clock. On these systems, Go's own monotonic clock stops while the machine is suspended (golang/go#24595).
+// now reads the clock. On these systems, Go's own monotonic clock stops while the machine is
+// suspended (golang/go#24595).
 func (*clock) now() time.Time {
 	id := int32(unix.CLOCK_MONOTONIC) // on Darwin, this clock includes suspended time
 	if runtime.GOOS == "linux" {

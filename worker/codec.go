@@ -12,19 +12,23 @@ import (
 	"github.com/rowlock/rowlock/internal/base/largevalue"
 )
 
-// coder applies the client's codec outside all handlers and middleware, so that they see only decoded payloads and results.
+// coder applies the client's codec outside all handlers and middleware, so that they see only
+// decoded payloads and results.
 type coder struct {
 	client.Codec
 	refusePlain bool
-	// failureKinds are the kinds of the failure handlers. Only they may receive a payload that was encoded for another kind.
+	// failureKinds are the kinds of the failure handlers. Only they may receive a payload that was
+	// encoded for another kind.
 	failureKinds map[string]bool
 }
 
-// ErrPlain is the error for an unencrypted task on a worker that requires encryption; see Config.RefusePlain.
+// ErrPlain is the error for an unencrypted task on a worker that requires encryption; see
+// Config.RefusePlain.
 var ErrPlain = errors.New("this worker takes encrypted tasks only")
 
-// EncodesResult reports whether the client's codec encodes the task's result, for example to encrypt it. Errors are never encoded, so a
-// handler should then keep the contents of the payload and result out of them.
+// EncodesResult reports whether the client's codec encodes the task's result, for example to
+// encrypt it. Errors are never encoded, so a handler should then keep the contents of the payload
+// and result out of them.
 func (t *RawTask) EncodesResult() bool {
 	if t.encode == nil {
 		return false
@@ -82,20 +86,21 @@ func (c coder) plain(ctx context.Context, subject string, data []byte) ([]byte, 
 	return plain, err
 }
 
-// A task that this worker cannot decode is snoozed for as long as its age, within these bounds. A new key that reaches some workers late
-// therefore delays tasks only briefly, and tasks whose key is lost cause little load.
+// A task that this worker cannot decode is snoozed for as long as its age, within these bounds. A
+// new key that reaches some workers late therefore delays tasks only briefly, and tasks whose key
+// is lost cause little load.
 const (
 	firstKeyWait = 10 * time.Second
 	maxKeyWait   = 5 * time.Minute
 )
 
-// progressDelay is how long the servers may take to record a task's progress, which they do once a second while it runs. Holding an
-// undecodable task for this long also prevents a worker without the keys from going through a long queue faster than the workers that have
-// them.
+// progressDelay is how long the servers may take to record a task's progress, which they do once a
+// second while it runs. Holding an undecodable task for this long also prevents a worker without
+// the keys from going through a long queue faster than the workers that have them.
 const progressDelay = 2 * time.Second
 
-// outcome classifies the error of decoding a task's payload or journal. If another worker, or this one later, may be able to decode it,
-// the task is snoozed.
+// outcome classifies the error of decoding a task's payload or journal. If another worker, or this
+// one later, may be able to decode it, the task is snoozed.
 func (c coder) outcome(ctx context.Context, t *RawTask, err error) error {
 	var missing *keyring.MissingKeyError
 	switch {
@@ -114,7 +119,8 @@ func (c coder) outcome(ctx context.Context, t *RawTask, err error) error {
 	return err
 }
 
-// wait holds an undecodable task until its progress message is recorded, and then returns an error that snoozes it.
+// wait holds an undecodable task until its progress message is recorded, and then returns an error
+// that snoozes it.
 func (c coder) wait(ctx context.Context, t *RawTask, why error) error {
 	t.Unreached("a worker cannot decode the task")
 	hold := progressDelay

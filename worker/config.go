@@ -23,12 +23,15 @@ const (
 
 // Config configures a Worker.
 type Config struct {
-	// Queues maps queue names to weights, 1 to 1,000. Queues are served in proportion to their weights. The default is {"default": 1}.
+	// Queues maps queue names to weights, 1 to 1,000. Queues are served in proportion to their
+	// weights. The default is {"default": 1}.
 	//
-	// A name can be a pattern such as "tenant-*", which also matches queues created later. Matching queues take turns and share the
-	// pattern's weight. An exact name takes precedence, followed by the longest pattern.
+	// A name can be a pattern such as "tenant-*", which also matches queues created later. Matching
+	// queues take turns and share the pattern's weight. An exact name takes precedence, followed by
+	// the longest pattern.
 	Queues map[string]int
-	// MaxRunning limits this worker's concurrent tasks for each queue that matches a name or pattern in Queues. Other queues are unlimited.
+	// MaxRunning limits this worker's concurrent tasks for each queue that matches a name or
+	// pattern in Queues. Other queues are unlimited.
 	MaxRunning map[string]int
 	// Concurrency is the number of concurrent handlers, 1 to 4,096. The default is 16.
 	Concurrency int
@@ -37,30 +40,35 @@ type Config struct {
 	// Pool and Labels are shown to operators, and tasks can require them.
 	Pool   string
 	Labels map[string]string
-	// Prefetch is the number of tasks to lease in addition to the running ones. Prefetch plus Concurrency must not exceed 4,096. If nil, the
-	// worker prefetches about 20 ms of work while handlers average under 5 ms, and returns tasks that wait behind about 50 ms of work. With
-	// a number, a task is returned after a second, or a tenth of its timeout if that is less.
+	// Prefetch is the number of tasks to lease in addition to the running ones. Prefetch plus
+	// Concurrency must not exceed 4,096. If nil, the worker prefetches about 20 ms of work while
+	// handlers average under 5 ms, and returns tasks that wait behind about 50 ms of work. With a
+	// number, a task is returned after a second, or a tenth of its timeout if that is less.
 	Prefetch *int
-	// GracePeriod is how long running handlers may continue when the Worker stops. The default is 20 s, and a negative value allows no
-	// time.
+	// GracePeriod is how long running handlers may continue when the Worker stops. The default is
+	// 20 s, and a negative value allows no time.
 	GracePeriod time.Duration
-	// UntilEmpty stops the Worker when it is idle and no task that it could run is pending. It does not wait for delayed tasks, retries, or
-	// tasks that other workers are running.
+	// UntilEmpty stops the Worker when it is idle and no task that it could run is pending. It does
+	// not wait for delayed tasks, retries, or tasks that other workers are running.
 	UntilEmpty bool
-	// MaxTasks stops the Worker after it has run this many tasks, with any outcome. Zero is unlimited.
+	// MaxTasks stops the Worker after it has run this many tasks, with any outcome. Zero is
+	// unlimited.
 	MaxTasks int
-	// RefusePlain dead-letters tasks whose payload or parent result was not encoded by the client's codec, and so came from a sender
-	// without the keys. Empty data is accepted.
+	// RefusePlain dead-letters tasks whose payload or parent result was not encoded by the client's
+	// codec, and so came from a sender without the keys. Empty data is accepted.
 	RefusePlain bool
-	// StepAsRun gives the deprecated steps.Step and steps.Do, and 'rowlock step run', the rules of steps.Run.
+	// StepAsRun gives the deprecated steps.Step and steps.Do, and 'rowlock step run', the rules of
+	// steps.Run.
 	StepAsRun bool
-	// NoOutput disables sending Task.Output and Task.Logger output, and the text of steps.Stream, to the servers.
+	// NoOutput disables sending Task.Output and Task.Logger output, and the text of steps.Stream,
+	// to the servers.
 	NoOutput bool
-	// Logger receives messages about lost connections and leases, failed tasks and rejected outcomes, as well as what handlers write to
-	// Task.Logger. The default is slog.Default(); use slog.New(slog.DiscardHandler) to disable logging.
+	// Logger receives messages about lost connections and leases, failed tasks and rejected
+	// outcomes, as well as what handlers write to Task.Logger. The default is slog.Default(); use
+	// slog.New(slog.DiscardHandler) to disable logging.
 	Logger *slog.Logger
-	// Clock measures when the worker's session expires. It must never go back. The default keeps running while the machine is suspended.
-	// In a testing/synctest bubble, set it to time.Now.
+	// Clock measures when the worker's session expires. It must never go back. The default keeps
+	// running while the machine is suspended. In a testing/synctest bubble, set it to time.Now.
 	Clock func() time.Time
 
 	stuckAfter time.Duration // the time after its timeout at which a handler is stuck; stopTime if zero

@@ -5,10 +5,11 @@ import (
 	"time"
 )
 
-// A crash counts as a worker death only for tasks that the leader knows have started. A handler therefore waits until the leader has
-// confirmed its start, by responding to a heartbeat in the same message. Only the first delivery of a kind that is known to be quick
-// skips that round trip, unless the task allows only one death. If such a task crashes the worker, it is redelivered, and its next crashes
-// count.
+// A crash counts as a worker death only for tasks that the leader knows have started. A handler
+// therefore waits until the leader has confirmed its start, by responding to a heartbeat in the
+// same message. Only the first delivery of a kind that is known to be quick skips that round trip,
+// unless the task allows only one death. If such a task crashes the worker, it is redelivered, and
+// its next crashes count.
 
 // maxQuickKinds limits the number of kinds that a worker remembers as quick.
 const maxQuickKinds = 1024
@@ -56,7 +57,8 @@ func (lt *leaseTable) needsBeat() bool {
 	return len(lt.confirm.unsent) > 0
 }
 
-// confirmWith records the sequence number of the heartbeat that is sent with the message that was just filled.
+// confirmWith records the sequence number of the heartbeat that is sent with the message that was
+// just filled.
 func (lt *leaseTable) confirmWith(sequence uint64) {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()

@@ -10,20 +10,23 @@ import (
 	"github.com/rowlock/rowlock/client/keyring"
 )
 
-// cutMark matches the suffix of a truncated result. The mark is part of the result's bytes, so that users, programs and dependent tasks of
-// any version can detect the truncation. A truncated JSON result is no longer valid JSON.
+// cutMark matches the suffix of a truncated result. The mark is part of the result's bytes, so that
+// users, programs and dependent tasks of any version can detect the truncation. A truncated JSON
+// result is no longer valid JSON.
 var cutMark = regexp.MustCompile(`\n\[cut: the first \d+ of (\d+|more) bytes\]$`)
 
 // markBytes is an upper bound on the length of the mark.
 const markBytes = 100
 
-// SetCutResult stores the beginning of a result that exceeds ResultLimit, and marks it as truncated. total is the original size, or 0 or
-// less if it is unknown. Servers below feature level 5 get the first MaxResultBytes.
+// SetCutResult stores the beginning of a result that exceeds ResultLimit, and marks it as
+// truncated. total is the original size, or 0 or less if it is unknown. Servers below feature level
+// 5 get the first MaxResultBytes.
 func (t *RawTask) SetCutResult(beginning []byte, total int64) {
 	t.keepWithFallback(t.cutResult(beginning, total, ResultLimit), beginning, total)
 }
 
-// SetResultOrCut stores a result whole if the servers accept it, and otherwise truncates it as SetCutResult does.
+// SetResultOrCut stores a result whole if the servers accept it, and otherwise truncates it as
+// SetCutResult does.
 func (t *RawTask) SetResultOrCut(result []byte) {
 	total := int64(len(result))
 	t.keepWithFallback(bytes.Clone(result), result, total)
@@ -43,7 +46,8 @@ func (t *RawTask) keepWithFallback(result, beginning []byte, total int64) {
 	t.result, t.shortResult = long, t.result
 }
 
-// cutResult returns the beginning of a result followed by the mark. The encoded form fits within limit bytes.
+// cutResult returns the beginning of a result followed by the mark. The encoded form fits within
+// limit bytes.
 func (t *RawTask) cutResult(beginning []byte, total int64, limit int) []byte {
 	room := limit - markBytes
 	if t.encode != nil {
@@ -65,7 +69,8 @@ func (t *RawTask) cutResult(beginning []byte, total int64, limit int) []byte {
 	return fmt.Appendf(bytes.Clone(kept), "\n[cut: the first %d of %s bytes]", len(kept), of)
 }
 
-// ResultCut reports whether the parent's result was truncated because a program or webhook returned more than the servers store.
+// ResultCut reports whether the parent's result was truncated because a program or webhook returned
+// more than the servers store.
 func (p Parent) ResultCut() bool {
 	return len(p.Result) > MaxResultBytes-2*markBytes && cutMark.Match(p.Result[len(p.Result)-markBytes:])
 }

@@ -9,16 +9,18 @@ import (
 )
 
 const (
-	// stopTime is how long handlers have to return after their contexts were cancelled at the end of the grace period.
+	// stopTime is how long handlers have to return after their contexts were cancelled at the end
+	// of the grace period.
 	stopTime = 5 * time.Second
-	// ackTime is how long a stopping worker waits for its outcomes to be acknowledged. leaveTime is how long it waits for the stream to end
-	// after its goodbye message.
+	// ackTime is how long a stopping worker waits for its outcomes to be acknowledged. leaveTime is
+	// how long it waits for the stream to end after its goodbye message.
 	ackTime   = 5 * time.Second
 	leaveTime = 2 * time.Second
 )
 
-// drain shuts down gracefully. It stops accepting tasks, releases prefetched tasks and lets the handlers finish within the grace period. It
-// then releases the remaining tasks and waits until all outcomes are durable.
+// drain shuts down gracefully. It stops accepting tasks, releases prefetched tasks and lets the
+// handlers finish within the grace period. It then releases the remaining tasks and waits until all
+// outcomes are durable.
 func (w *Worker) drain() error {
 	lt := w.table
 	lt.drain()
@@ -60,7 +62,8 @@ func (lt *leaseTable) cancelAll(cause error) int {
 	return lt.counts.busy
 }
 
-// abandon releases the tasks whose handlers have not returned, and returns the number of those handlers.
+// abandon releases the tasks whose handlers have not returned, and returns the number of those
+// handlers.
 func (lt *leaseTable) abandon() int {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
@@ -82,7 +85,8 @@ func (lt *leaseTable) markDisconnected() {
 	lt.change.Broadcast()
 }
 
-// await waits for at most limit until reached returns true, and returns its last result. reached is called with mu held.
+// await waits for at most limit until reached returns true, and returns its last result. reached is
+// called with mu held.
 func (lt *leaseTable) await(limit time.Duration, reached func() bool) bool {
 	passed := false
 	timer := time.AfterFunc(max(limit, 0), func() {
@@ -109,11 +113,12 @@ func (lt *leaseTable) close() bool {
 	return lt.counts.busy+lt.stats.Stuck == 0
 }
 
-// ErrDrained is returned by Run when an operator has drained the Worker and all its tasks are done. Restarting the worker immediately would
-// undo the drain.
+// ErrDrained is returned by Run when an operator has drained the Worker and all its tasks are done.
+// Restarting the worker immediately would undo the drain.
 var ErrDrained = errors.New("worker: drained by an operator")
 
-// onDrain records that an operator has drained the worker. The servers repeat the request on every new stream.
+// onDrain records that an operator has drained the worker. The servers repeat the request on every
+// new stream.
 func (w *Worker) onDrain() { w.drainOnce.Do(func() { close(w.drained) }) }
 
 func (w *Worker) isDrained() bool {
@@ -125,8 +130,9 @@ func (w *Worker) isDrained() bool {
 	}
 }
 
-// finishWhenDrained waits until an operator drains the worker or the worker's own stop condition is met. It then stops accepting tasks, and
-// calls stop when all handlers have returned. It returns early if ctx is done.
+// finishWhenDrained waits until an operator drains the worker or the worker's own stop condition is
+// met. It then stops accepting tasks, and calls stop when all handlers have returned. It returns
+// early if ctx is done.
 func (w *Worker) finishWhenDrained(ctx context.Context, stop func()) {
 	why := "drained by an operator"
 	select {

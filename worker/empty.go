@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// An idle worker polls until its queues are empty, because tasks may be in transit to it or held back by a limit or a pause. The interval
-// doubles within these bounds.
+// An idle worker polls until its queues are empty, because tasks may be in transit to it or held
+// back by a limit or a pause. The interval doubles within these bounds.
 const (
 	firstEmptyPause = 20 * time.Millisecond
 	maxEmptyPause   = time.Second
@@ -43,7 +43,8 @@ func (w *Worker) finishWhenEmpty(ctx context.Context) {
 // errNoBacklog means that the server is too old to report whether the worker has a backlog.
 var errNoBacklog = errors.New("the server runs an older version that does not report it")
 
-// isEmpty asks the servers whether the worker has no pending or running tasks. A task that is in transit to the worker counts as running.
+// isEmpty asks the servers whether the worker has no pending or running tasks. A task that is in
+// transit to the worker counts as running.
 func (w *Worker) isEmpty(ctx context.Context) (bool, error) {
 	if w.table.awaitsPostponed() {
 		return false, nil

@@ -19,18 +19,19 @@ type HandlerFunc func(ctx context.Context, t *RawTask) error
 // Middleware wraps handlers. To receive their panics as errors, see Recover.
 type Middleware func(next HandlerFunc) HandlerFunc
 
-// AnyKind is the kind to pass to HandleFunc to register a fallback for all kinds without their own handler.
+// AnyKind is the kind to pass to HandleFunc to register a fallback for all kinds without their own
+// handler.
 const AnyKind = ""
 
-// Handle registers the handler for the kind of A, a struct type whose Kind method has a value receiver. It panics if the kind already has a
-// handler, and must not be called after Run.
+// Handle registers the handler for the kind of A, a struct type whose Kind method has a value
+// receiver. It panics if the kind already has a handler, and must not be called after Run.
 func Handle[A client.Args](w *Worker, handler func(ctx context.Context, t *Task[A]) error) {
 	var a A
 	w.HandleFunc(a.Kind(), Typed(handler))
 }
 
-// Typed converts a handler with typed arguments to a HandlerFunc. A payload that cannot be decoded is a permanent failure. An empty payload
-// leaves the arguments zero.
+// Typed converts a handler with typed arguments to a HandlerFunc. A payload that cannot be decoded
+// is a permanent failure. An empty payload leaves the arguments zero.
 func Typed[A client.Args](handler func(ctx context.Context, t *Task[A]) error) HandlerFunc {
 	return func(ctx context.Context, raw *RawTask) error {
 		t := &Task[A]{RawTask: raw}
@@ -43,8 +44,8 @@ func Typed[A client.Args](handler func(ctx context.Context, t *Task[A]) error) H
 	}
 }
 
-// HandleFunc registers the handler for a kind or for AnyKind. It panics if the kind already has a handler, and must not be called after
-// Run.
+// HandleFunc registers the handler for a kind or for AnyKind. It panics if the kind already has a
+// handler, and must not be called after Run.
 func (w *Worker) HandleFunc(kind string, handler HandlerFunc) {
 	if _, ok := w.handlers[kind]; ok {
 		panic(fmt.Sprintf("worker: kind %q already has a handler", kind))
@@ -52,7 +53,8 @@ func (w *Worker) HandleFunc(kind string, handler HandlerFunc) {
 	w.handlers[kind] = handler
 }
 
-// check returns an error if there are no handlers, or if a kind is not valid UTF-8 and so cannot be sent.
+// check returns an error if there are no handlers, or if a kind is not valid UTF-8 and so cannot be
+// sent.
 func (h handlers) check() error {
 	if len(h) == 0 {
 		return errors.New("worker: no handlers")
@@ -71,7 +73,8 @@ func (w *Worker) Use(middleware ...Middleware) { w.middleware = append(w.middlew
 // handlers maps kinds to their handlers.
 type handlers map[string]HandlerFunc
 
-// kinds returns the kinds that the servers may send. It returns nil, meaning all kinds, if there is a fallback handler.
+// kinds returns the kinds that the servers may send. It returns nil, meaning all kinds, if there is
+// a fallback handler.
 func (h handlers) kinds() []string {
 	if _, ok := h[AnyKind]; ok {
 		return nil
@@ -102,8 +105,8 @@ func (h handlers) wrap(middleware []Middleware) handlers {
 	return wrapped
 }
 
-// Try runs a handler as a Worker does, and returns the outcome. progress, if not nil, receives the calls to Task.Progress. Package
-// workertest is built on it.
+// Try runs a handler as a Worker does, and returns the outcome. progress, if not nil, receives the
+// calls to Task.Progress. Package workertest is built on it.
 func Try(ctx context.Context, handler HandlerFunc, t *RawTask, progress func(percent int, message string)) Outcome {
 	if progress != nil {
 		t.sink = progressFunc(progress)

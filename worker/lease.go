@@ -34,7 +34,8 @@ type lease struct {
 	state    leaseState
 	received time.Time
 
-	// handlerTime is the total time for which the worker's handlers had run when the task was received.
+	// handlerTime is the total time for which the worker's handlers had run when the task was
+	// received.
 	handlerTime time.Duration
 	began       time.Time // when the handler was allowed to start, or zero
 

@@ -152,8 +152,8 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 		lt.digest ^= leaseDigest(task.GetToken())
 
 		if reissued {
-			// A refusal names only the token, so it may be meant for the earlier lease's outcome. Setting
-			// mustNotReplace keeps such a refusal from failing this task.
+			// A refusal names only the token, so it may be meant for the earlier lease's outcome.
+			// Setting mustNotReplace keeps such a refusal from failing this task.
 			lease.mustNotReplace = true
 			lt.queueOutcome(lease, Outcome{Kind: Released})
 			lt.wakeSender()

@@ -5,8 +5,8 @@ import (
 	"log/slog"
 )
 
-// recoveringHandler wraps the program's log handler and recovers from its panics. The worker logs from its own goroutines, where a panic
-// would terminate the process.
+// recoveringHandler wraps the program's log handler and recovers from its panics. The worker logs
+// from its own goroutines, where a panic would terminate the process.
 type recoveringHandler struct{ slog.Handler }
 
 // Enabled returns false if the wrapped handler panics.

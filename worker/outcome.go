@@ -11,22 +11,25 @@ import (
 
 // Causes for the cancellation of a handler's context, as returned by context.Cause.
 var (
-	// ErrLeaseLost means that another worker may be running the task: the servers revoked the lease, or were unreachable for the session
-	// TTL.
+	// ErrLeaseLost means that another worker may be running the task: the servers revoked the
+	// lease, or were unreachable for the session TTL.
 	ErrLeaseLost = journal.ErrLeaseLost
 	// ErrCancelled means that the task was cancelled.
 	ErrCancelled = errors.New("worker: the task was cancelled")
-	// ErrTimeout means that the attempt exceeded the task's timeout, which is the context's deadline. It matches context.DeadlineExceeded.
+	// ErrTimeout means that the attempt exceeded the task's timeout, which is the context's
+	// deadline. It matches context.DeadlineExceeded.
 	ErrTimeout = journal.ErrTimeout
-	// ErrSuperseded means that the next tick of the task's schedule is waiting for the handler to stop, under the overlap policy cancel.
-	// The lease lasts until the handler returns. The task completes if it returns nil, and is cancelled otherwise.
+	// ErrSuperseded means that the next tick of the task's schedule is waiting for the handler to
+	// stop, under the overlap policy cancel. The lease lasts until the handler returns. The task
+	// completes if it returns nil, and is cancelled otherwise.
 	ErrSuperseded = errors.New("worker: the next tick of the schedule waits")
-	// ErrShutdown means that the worker is stopping and the grace period has expired. Unless the handler completes the task, it is released
-	// without counting an attempt.
+	// ErrShutdown means that the worker is stopping and the grace period has expired. Unless the
+	// handler completes the task, it is released without counting an attempt.
 	ErrShutdown = errors.New("worker: the worker is stopping")
 )
 
-// Permanent wraps an error that must not be retried, so that the task is dead-lettered. It returns nil if err is nil.
+// Permanent wraps an error that must not be retried, so that the task is dead-lettered. It returns
+// nil if err is nil.
 func Permanent(err error) error {
 	if err == nil {
 		return nil
@@ -42,7 +45,8 @@ func (e *permanentError) Unwrap() error { return e.err }
 // maxDelay is the longest delay that the servers accept.
 const maxDelay = 100 * 365 * 24 * time.Hour
 
-// Snooze returns an error that makes the task run again after d, without counting an attempt. d is capped at 100 years.
+// Snooze returns an error that makes the task run again after d, without counting an attempt. d is
+// capped at 100 years.
 func Snooze(d time.Duration) error { return &snoozeError{delay: min(max(d, 0), maxDelay)} }
 
 type snoozeError struct {
@@ -58,8 +62,8 @@ func (e *snoozeError) Error() string { return fmt.Sprintf("snoozed for %v", e.de
 // Transient keeps the replay of a step from snoozing the task again.
 func (*snoozeError) Transient() {}
 
-// RetryAfter wraps an error so that the task waits at least d before its next attempt, even if its backoff is shorter. It returns nil if
-// err is nil.
+// RetryAfter wraps an error so that the task waits at least d before its next attempt, even if its
+// backoff is shorter. It returns nil if err is nil.
 func RetryAfter(err error, d time.Duration) error {
 	if err == nil {
 		return nil
@@ -80,7 +84,8 @@ type OutcomeKind uint8
 
 // The outcomes.
 const (
-	// Completed means that the handler returned nil, or steps.ErrTaskCancelled after a graceful cancellation.
+	// Completed means that the handler returned nil, or steps.ErrTaskCancelled after a graceful
+	// cancellation.
 	Completed OutcomeKind = iota
 	// Failed means that the task is retried if it has attempts left.
 	Failed
@@ -90,7 +95,8 @@ const (
 	Snoozed
 	// Released means that the task is requeued immediately, without counting an attempt.
 	Released
-	// Suspended means that the task waits for a sleep, signal or child, without counting an attempt. See package steps.
+	// Suspended means that the task waits for a sleep, signal or child, without counting an
+	// attempt. See package steps.
 	Suspended
 )
 
@@ -110,7 +116,8 @@ type Outcome struct {
 	HoldReason string
 }
 
-// OutcomeOf converts a handler's return value to an Outcome, for use in middleware. ctx is the handler's context.
+// OutcomeOf converts a handler's return value to an Outcome, for use in middleware. ctx is the
+// handler's context.
 func OutcomeOf(ctx context.Context, t *RawTask, err error) Outcome {
 	v := t.journal.Verdict(err)
 	switch {

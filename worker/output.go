@@ -13,20 +13,23 @@ import (
 )
 
 const (
-	// An attempt may write burstOutput bytes at once. After that, steadyOutput bytes per second are kept.
+	// An attempt may write burstOutput bytes at once. After that, steadyOutput bytes per second are
+	// kept.
 	burstOutput  = 1 << 20
 	steadyOutput = 16 << 10
-	// Each attempt buffers the remainder of its burst, but at least its latest lastOutput bytes. allOutput limits the buffers of all
-	// concurrent attempts together. When a buffer is full, new output replaces the oldest.
+	// Each attempt buffers the remainder of its burst, but at least its latest lastOutput bytes.
+	// allOutput limits the buffers of all concurrent attempts together. When a buffer is full, new
+	// output replaces the oldest.
 	lastOutput = 64 << 10
 	allOutput  = 32 << 20
-	// chunkOutput is the maximum size of a chunk. The servers accept twice as much, to allow for encryption overhead.
+	// chunkOutput is the maximum size of a chunk. The servers accept twice as much, to allow for
+	// encryption overhead.
 	chunkOutput = 64 << 10
 )
 
-// Output returns a writer for the attempt's log output, which 'rowlock task logs' shows during and after the attempt. Writes never block or
-// fail, and are safe for concurrent use. After the first 1 MiB of an attempt, 16 KiB per second is kept, with a note of how much was
-// dropped.
+// Output returns a writer for the attempt's log output, which 'rowlock task logs' shows during and
+// after the attempt. Writes never block or fail, and are safe for concurrent use. After the first 1
+// MiB of an attempt, 16 KiB per second is kept, with a note of how much was dropped.
 func (t *RawTask) Output() io.Writer {
 	if t.output == nil {
 		return io.Discard
@@ -37,8 +40,8 @@ func (t *RawTask) Output() io.Writer {
 // SetOutput redirects Output and Logger to w, for tests and middleware.
 func (t *RawTask) SetOutput(w io.Writer) { t.output = w }
 
-// Logger returns a logger that writes text lines to Output and to the worker's log. For other formats or levels, create your own, as in
-// slog.New(slog.NewJSONHandler(t.Output(), nil)).
+// Logger returns a logger that writes text lines to Output and to the worker's log. For other
+// formats or levels, create your own, as in slog.New(slog.NewJSONHandler(t.Output(), nil)).
 func (t *RawTask) Logger() *slog.Logger {
 	handlers := []slog.Handler{slog.NewTextHandler(t.Output(), nil)}
 	if t.log != nil {
@@ -100,7 +103,8 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// cut drops the first n buffered bytes, and the rest of that line if it is short. The caller holds mu.
+// cut drops the first n buffered bytes, and the rest of that line if it is short. The caller holds
+// mu.
 func (o *output) cut(n int) {
 	const short = 1 << 10
 	if i := bytes.IndexByte(o.waiting[n:min(len(o.waiting), n+short)], '\n'); i >= 0 {
@@ -122,8 +126,9 @@ func (o *output) end() {
 	}
 }
 
-// take returns the chunks to send now. If the attempt has exceeded its rate limit, take keeps the newest output buffered and sets again, so
-// that the caller retries later. The final output of an ended attempt is always sent.
+// take returns the chunks to send now. If the attempt has exceeded its rate limit, take keeps the
+// newest output buffered and sets again, so that the caller retries later. The final output of an
+// ended attempt is always sent.
 func (o *output) take(now time.Time) (chunks []*rowlockv1.OutputChunk, again bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -158,7 +163,8 @@ func (o *output) lose(bytes uint64) {
 	o.dropped += bytes
 }
 
-// attachOutput connects a task's Output to the servers and its Logger to the worker's log. Call done when the handler has returned.
+// attachOutput connects a task's Output to the servers and its Logger to the worker's log. Call
+// done when the handler has returned.
 func (w *Worker) attachOutput(l *lease) (done func()) {
 	l.task.log = w.config.Logger
 	if w.outputSender == nil {

@@ -14,23 +14,28 @@ import (
 )
 
 const (
-	// gatherOutput is how long output is collected before it is sent. It is short enough for live viewing and long enough to save calls.
+	// gatherOutput is how long output is collected before it is sent. It is short enough for live
+	// viewing and long enough to save calls.
 	gatherOutput = 200 * time.Millisecond
 	// hurriedOutput replaces gatherOutput when an attempt has ended.
 	hurriedOutput = 10 * time.Millisecond
-	// outputBatchBytes is the approximate size of one call. It is small, so that heartbeats on the same connection are not delayed.
+	// outputBatchBytes is the approximate size of one call. It is small, so that heartbeats on the
+	// same connection are not delayed.
 	outputBatchBytes  = 256 << 10
 	outputBatchChunks = 500
 	// outputSendTimeout limits one call. outputRetryWindow is how long undelivered output is retried.
 	outputSendTimeout = 5 * time.Second
 	outputRetryWindow = time.Minute
-	// disabledTime is how long sending is suspended if the servers do not store output, for example because they are too old.
+	// disabledTime is how long sending is suspended if the servers do not store output, for example
+	// because they are too old.
 	disabledTime = time.Minute
-	// maxPendingOutputs limits the number of attempts whose output is buffered while no server responds.
+	// maxPendingOutputs limits the number of attempts whose output is buffered while no server
+	// responds.
 	maxPendingOutputs = 10_000
 )
 
-// outputSender sends the output of all attempts, one call at a time. Slow or unreachable servers never block a handler.
+// outputSender sends the output of all attempts, one call at a time. Slow or unreachable servers
+// never block a handler.
 type outputSender struct {
 	service rowlockv1.OutputServiceClient
 	logger  *slog.Logger
@@ -63,7 +68,8 @@ func newOutputSender(config Config, service rowlockv1.OutputServiceClient) *outp
 	}
 }
 
-// signal notifies the receiver of c without blocking. If the receiver is not waiting, c's buffer keeps the notification.
+// signal notifies the receiver of c without blocking. If the receiver is not waiting, c's buffer
+// keeps the notification.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -8,21 +8,25 @@ import (
 const (
 	// minProbeGap is the least time between a probe that is still running and the next one.
 	minProbeGap = time.Second
-	// postponeMargin is how long after the end of a postponement the servers are assumed to have made the task pending.
+	// postponeMargin is how long after the end of a postponement the servers are assumed to have
+	// made the task pending.
 	postponeMargin = 2 * time.Second
 )
 
-// PauseWorker stops the worker from leasing tasks, because something that all of them need is failing. Running tasks continue, and
-// prefetched tasks are released. After d, the worker runs one task as a probe, and another at the same interval, until a handler calls
-// ResumeWorker. Calling PauseWorker again restarts the wait. The reason is shown with the worker and in the explanations of waiting tasks.
+// PauseWorker stops the worker from leasing tasks, because something that all of them need is
+// failing. Running tasks continue, and prefetched tasks are released. After d, the worker runs one
+// task as a probe, and another at the same interval, until a handler calls ResumeWorker. Calling
+// PauseWorker again restarts the wait. The reason is shown with the worker and in the explanations
+// of waiting tasks.
 //
 // It has no effect on a task that is not run by a Worker.
 func (t *RawTask) PauseWorker(reason string, d time.Duration) {
 	t.pauseWorker(pauseCause{reason: reason}, d)
 }
 
-// ThrottleWorker is like PauseWorker, for a limit that all tasks share, such as an endpoint that responds with 429. Nothing is failing, so
-// a schedule whose run waits for the worker stays healthy until its deadline.
+// ThrottleWorker is like PauseWorker, for a limit that all tasks share, such as an endpoint that
+// responds with 429. Nothing is failing, so a schedule whose run waits for the worker stays healthy
+// until its deadline.
 func (t *RawTask) ThrottleWorker(reason string, d time.Duration) {
 	t.pauseWorker(pauseCause{reason: reason, byLimit: true}, d)
 }
@@ -53,9 +57,9 @@ func (t *RawTask) Postpone(d time.Duration) error {
 	return Snooze(d)
 }
 
-// Unreached declares that the task could not be passed on to the code that does its work, such as an HTTP endpoint that is down. Call it
-// before you return Snooze or Postpone. The health of a schedule then counts the run as not started, and shows the reason, which must
-// contain no secret.
+// Unreached declares that the task could not be passed on to the code that does its work, such as
+// an HTTP endpoint that is down. Call it before you return Snooze or Postpone. The health of a
+// schedule then counts the run as not started, and shows the reason, which must contain no secret.
 //
 // It has no effect on a task that is not run by a Worker.
 func (t *RawTask) Unreached(reason string) {
@@ -130,8 +134,9 @@ func (lt *leaseTable) probeAfter(d time.Duration) {
 	lt.pause.timer = time.AfterFunc(d, lt.wakeSender)
 }
 
-// releaseIfPaused releases a task that must not start, and reports whether it did. If the task is a probe, the next one is scheduled at
-// once, so that a slow probe does not prolong the pause. The caller holds mu.
+// releaseIfPaused releases a task that must not start, and reports whether it did. If the task is a
+// probe, the next one is scheduled at once, so that a slow probe does not prolong the pause. The
+// caller holds mu.
 func (lt *leaseTable) releaseIfPaused(l *lease) bool {
 	if lt.pause.reason == "" {
 		return false

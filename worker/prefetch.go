@@ -8,19 +8,22 @@ import (
 const (
 	// maxHeld is the servers' limit on a worker's leases, both running and prefetched.
 	maxHeld = 4096
-	// A worker prefetches as many tasks as finished in the last prefetchWindow of handler time per slot, which covers a round trip and a
-	// commit. It prefetches none if they averaged quickTask or more.
+	// A worker prefetches as many tasks as finished in the last prefetchWindow of handler time per
+	// slot, which covers a round trip and a commit. It prefetches none if they averaged quickTask
+	// or more.
 	prefetchWindow = 20 * time.Millisecond
 	quickTask      = 5 * time.Millisecond
-	// A prefetched task is returned once it has waited behind maxBehind of handler time per slot, or for maxWait on the clock.
+	// A prefetched task is returned once it has waited behind maxBehind of handler time per slot,
+	// or for maxWait on the clock.
 	maxBehind = 50 * time.Millisecond
 	maxWait   = time.Second
 	// minReview is the least time until the prefetched tasks are checked again.
 	minReview = 2 * time.Millisecond
 )
 
-// pace measures handlers to decide how many tasks to prefetch, and how long they may wait. sdk/conformance/prefetch.json tests the rule in
-// all SDKs. The rule counts handler time, because a slow network is no reason to return tasks.
+// pace measures handlers to decide how many tasks to prefetch, and how long they may wait.
+// sdk/conformance/prefetch.json tests the rule in all SDKs. The rule counts handler time, because a
+// slow network is no reason to return tasks.
 type pace struct {
 	slots int
 	fixed *int // Config.Prefetch
@@ -67,7 +70,8 @@ func (p *pace) prefetch() int {
 	return int(min(p.recent, float64(maxHeld-p.slots)))
 }
 
-// steadyPrefetch is like prefetch, but ignores small changes, so that the worker does not send a new capacity with every message.
+// steadyPrefetch is like prefetch, but ignores small changes, so that the worker does not send a
+// new capacity with every message.
 func (p *pace) steadyPrefetch() int {
 	target := p.prefetch()
 	margin := p.declared / 4
@@ -97,17 +101,20 @@ func (lt *leaseTable) startTiming(l *lease) {
 	lt.pace.start(l.began)
 }
 
-// stopTiming is called when a lease gives up its slot, even if its start was never confirmed. The caller holds mu.
+// stopTiming is called when a lease gives up its slot, even if its start was never confirmed. The
+// caller holds mu.
 func (lt *leaseTable) stopTiming(l *lease, took time.Duration) {
 	if !l.began.IsZero() {
 		lt.pace.finish(l.began, took)
 	}
 }
 
-// hasFreeSlot reports whether one more task could start beside the running and queued ones. The caller holds mu.
+// hasFreeSlot reports whether one more task could start beside the running and queued ones. The
+// caller holds mu.
 func (lt *leaseTable) hasFreeSlot() bool { return lt.counts.busy+lt.queue.len() < lt.pace.slots }
 
-// enqueue makes a lease wait for a handler, and schedules its review if none is free. The caller holds mu.
+// enqueue makes a lease wait for a handler, and schedules its review if none is free. The caller
+// holds mu.
 func (lt *leaseTable) enqueue(l *lease, now time.Time) {
 	if !lt.hasFreeSlot() {
 		wait := max(lt.pace.patience(l, now), minReview)
@@ -119,8 +126,9 @@ func (lt *leaseTable) enqueue(l *lease, now time.Time) {
 	lt.queue.push(l)
 }
 
-// returnOverdue returns the prefetched tasks that have waited too long, so that they can run elsewhere. Later tasks go with them if that
-// keeps their order. The message that returns them also lowers the capacity.
+// returnOverdue returns the prefetched tasks that have waited too long, so that they can run
+// elsewhere. Later tasks go with them if that keeps their order. The message that returns them also
+// lowers the capacity.
 func (lt *leaseTable) returnOverdue(now time.Time) {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()

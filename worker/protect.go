@@ -7,11 +7,12 @@ import (
 	"reflect"
 )
 
-// This file isolates the worker from the program's code. A panic in a handler, in its middleware or in the methods of the error that it
-// returns fails only that attempt. The error's methods are called only under that protection; the rest of the worker sees a plain copy of
-// its text.
+// This file isolates the worker from the program's code. A panic in a handler, in its middleware or
+// in the methods of the error that it returns fails only that attempt. The error's methods are
+// called only under that protection; the rest of the worker sees a plain copy of its text.
 
-// try runs a handler and returns its outcome. Outcome.Err is still the handler's own error; see detached.
+// try runs a handler and returns its outcome. Outcome.Err is still the handler's own error; see
+// detached.
 func try(ctx context.Context, handler HandlerFunc, t *RawTask) Outcome {
 	err := protect(ctx, handler, t)
 	if err == nil {
@@ -36,7 +37,8 @@ func readable(err error) (safe error) {
 	return err
 }
 
-// detached returns the outcome with Err replaced by its text, so that using it cannot run the program's code.
+// detached returns the outcome with Err replaced by its text, so that using it cannot run the
+// program's code.
 func (o Outcome) detached() Outcome {
 	if o.Err != nil {
 		o.Err = statusError(textOf(o.Err))
@@ -47,8 +49,9 @@ func (o Outcome) detached() Outcome {
 // errExited is the error of a handler that called runtime.Goexit.
 var errExited = errors.New("worker: the handler called runtime.Goexit")
 
-// Recover is a Middleware that converts a panic to a *PanicError. Pass it to Use last, so that other middleware receives a handler's panic
-// as an error. Without it, the panic unwinds the middleware, and then fails the attempt in the same way.
+// Recover is a Middleware that converts a panic to a *PanicError. Pass it to Use last, so that
+// other middleware receives a handler's panic as an error. Without it, the panic unwinds the
+// middleware, and then fails the attempt in the same way.
 func Recover(next HandlerFunc) HandlerFunc {
 	return func(ctx context.Context, t *RawTask) error { return protect(ctx, next, t) }
 }
@@ -66,7 +69,8 @@ func protect(ctx context.Context, handler HandlerFunc, t *RawTask) (err error) {
 	return err
 }
 
-// classify converts a handler's error to an outcome. An error whose methods panic is an ordinary failure.
+// classify converts a handler's error to an outcome. An error whose methods panic is an ordinary
+// failure.
 func classify(ctx context.Context, t *RawTask, err error) (o Outcome) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -92,7 +96,8 @@ func (e *unreadableError) Error() string {
 // maxWrapped is the maximum number of errors that one error may wrap.
 const maxWrapped = 10_000
 
-// endless reports whether an error wraps too many others, for example in a cycle. errors.As would never return for a cycle.
+// endless reports whether an error wraps too many others, for example in a cycle. errors.As would
+// never return for a cycle.
 func endless(err error) bool {
 	open := []error{err}
 	for n := 0; len(open) > 0; n++ {
@@ -137,8 +142,8 @@ func (e *PanicError) Error() string {
 	return fmt.Sprintf("panic: %s\n\n%s", formatValue(e.Value), truncateAtRune(string(e.Stack), stackHead))
 }
 
-// formatValue formats an arbitrary value. If the value is cyclic or very large, formatting it could crash the process, so only its type is
-// shown.
+// formatValue formats an arbitrary value. If the value is cyclic or very large, formatting it could
+// crash the process, so only its type is shown.
 func formatValue(v any) (text string) {
 	defer func() {
 		if recover() != nil {

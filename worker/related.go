@@ -10,16 +10,21 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Related describes the schedule, parents and batch of a task, and the dead letter that a failure task reports.
+// Related describes the schedule, parents and batch of a task, and the dead letter that a failure
+// task reports.
 type Related struct {
-	// Schedule is the schedule that enqueued the task, and NominalAt is the nominal time of the tick. Both are zero for other tasks.
+	// Schedule is the schedule that enqueued the task, and NominalAt is the nominal time of the
+	// tick. Both are zero for other tasks.
 	Schedule  string
 	NominalAt time.Time
-	// Parents are the tasks that this one depends on, in the order of its dependencies, with their results.
+	// Parents are the tasks that this one depends on, in the order of its dependencies, with their
+	// results.
 	Parents []Parent
-	// BatchID is the task's batch. The handler can add tasks with client.InBatch and its own context, even after the batch is closed.
+	// BatchID is the task's batch. The handler can add tasks with client.InBatch and its own
+	// context, even after the batch is closed.
 	BatchID string
-	// CallbackOf is the batch that enqueued this callback task, and Callback is on_success, on_death or on_complete.
+	// CallbackOf is the batch that enqueued this callback task, and Callback is on_success,
+	// on_death or on_complete.
 	CallbackOf string
 	Callback   string
 	// Failure is nil unless the task is a failure task; see HandleFailure.
@@ -44,16 +49,17 @@ func relatedOf(p *rowlockv1.Related) Related {
 type Parent struct {
 	ID  string `json:"task_id"`
 	Ref string `json:"ref,omitempty"` // its name in the graph
-	// State is completed, cancelled or dead_letter, or "" if the parent was deleted. A manually retried task does not wait for its parents,
-	// so it may see any state.
+	// State is completed, cancelled or dead_letter, or "" if the parent was deleted. A manually
+	// retried task does not wait for its parents, so it may see any state.
 	State  client.State `json:"state"`
 	Result []byte       `json:"result,omitempty"`
-	// ResultOmitted reports that the parent has a result that did not fit in the lease, and that the worker could not fetch from the
-	// history. Result is then empty, and Decode fails.
+	// ResultOmitted reports that the parent has a result that did not fit in the lease, and that
+	// the worker could not fetch from the history. Result is then empty, and Decode fails.
 	ResultOmitted bool `json:"result_omitted,omitempty"`
 }
 
-// Decode decodes the parent's result as client.TaskInfo.DecodeResult does. It returns a Permanent error if the result is omitted.
+// Decode decodes the parent's result as client.TaskInfo.DecodeResult does. It returns a Permanent
+// error if the result is omitted.
 func (p Parent) Decode(result any) error {
 	if p.ResultOmitted {
 		return Permanent(fmt.Errorf("the result of task %s did not fit in the lease and could not be fetched: "+
@@ -76,8 +82,9 @@ func (t *RawTask) Parent(ref string) (Parent, bool) {
 	return Parent{}, false
 }
 
-// fetchParents is a Middleware that reads the results that the lease omits from the history, as they are stored. A result that is gone or
-// forbidden stays omitted, because the handler may not need it.
+// fetchParents is a Middleware that reads the results that the lease omits from the history, as
+// they are stored. A result that is gone or forbidden stays omitted, because the handler may not
+// need it.
 func (w *Worker) fetchParents(next HandlerFunc) HandlerFunc {
 	return func(ctx context.Context, t *RawTask) error {
 		var missing []string

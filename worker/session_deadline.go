@@ -8,9 +8,10 @@ import (
 
 // sessionDeadline schedules heartbeats and tracks when the worker's session expires.
 //
-// A handler must be cancelled before the servers can lease its task to another worker. The deadline is therefore measured from when the
-// last acknowledged heartbeat was sent. The leader measures from when it received that heartbeat, so the worker's deadline is the earlier
-// one, however long the response took. All times come from now.
+// A handler must be cancelled before the servers can lease its task to another worker. The deadline
+// is therefore measured from when the last acknowledged heartbeat was sent. The leader measures
+// from when it received that heartbeat, so the worker's deadline is the earlier one, however long
+// the response took. All times come from now.
 type sessionDeadline struct {
 	now func() time.Time // Config.Clock
 
@@ -61,8 +62,8 @@ func (h *sessionDeadline) due(now time.Time) (sequence uint64, list, due bool) {
 	return h.sequence, list, true
 }
 
-// extra records a heartbeat outside the schedule and returns its sequence number. Extra heartbeats can be frequent, so they never cause the
-// list of leases to be sent.
+// extra records a heartbeat outside the schedule and returns its sequence number. Extra heartbeats
+// can be frequent, so they never cause the list of leases to be sent.
 func (h *sessionDeadline) extra(now time.Time) uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -78,8 +79,9 @@ func (h *sessionDeadline) received(now time.Time) {
 	h.receivedAt = now
 }
 
-// overdue reports whether a heartbeat has been unacknowledged for so long that the worker should try another server. A server that still
-// sends other messages is only busy, and gets twice as long.
+// overdue reports whether a heartbeat has been unacknowledged for so long that the worker should
+// try another server. A server that still sends other messages is only busy, and gets twice as
+// long.
 func (h *sessionDeadline) overdue(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -90,7 +92,8 @@ func (h *sessionDeadline) overdue(now time.Time) bool {
 	return since > 2*limit || since > limit && now.Sub(h.receivedAt) > limit
 }
 
-// interval returns the time between heartbeats. At least three must fit into the TTL. ttl is set once there is a session.
+// interval returns the time between heartbeats. At least three must fit into the TTL. ttl is set
+// once there is a session.
 func (h *sessionDeadline) interval() time.Duration { return h.ttl / 4 }
 
 // step returns how often to check whether a heartbeat is due.
@@ -144,11 +147,12 @@ func (h *sessionDeadline) expired(now time.Time) bool {
 	return true
 }
 
-// checkInterval is how often the lease table is checked for tasks that have waited too long and for outcomes to resend.
+// checkInterval is how often the lease table is checked for tasks that have waited too long and for
+// outcomes to resend.
 const checkInterval = 500 * time.Millisecond
 
-// watch wakes the sender for heartbeats, and cancels the stream if they are not acknowledged. The sender cannot detect that itself, because
-// it may be blocked in Send.
+// watch wakes the sender for heartbeats, and cancels the stream if they are not acknowledged. The
+// sender cannot detect that itself, because it may be blocked in Send.
 func (k *link) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 	ticker := time.NewTicker(k.deadline.step())
 	defer ticker.Stop()
@@ -175,8 +179,8 @@ func (w *Worker) checkLeases() time.Time {
 	return now
 }
 
-// monitorSession enforces the session deadline, whether or not the worker is connected. It also releases prefetched tasks that have waited
-// too long because all handlers are busy.
+// monitorSession enforces the session deadline, whether or not the worker is connected. It also
+// releases prefetched tasks that have waited too long because all handlers are busy.
 func (w *Worker) monitorSession(ctx context.Context) {
 	timer := time.NewTimer(checkInterval)
 	defer timer.Stop()

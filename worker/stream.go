@@ -17,12 +17,14 @@ const (
 	// streamBytes limits the text of one run of a step, and allStreamBytes that of all running steps.
 	streamBytes    = 1 << 20
 	allStreamBytes = 32 << 20
-	// streamInterval is the pause after sending, in which more text gathers. streamRetry replaces it after an error.
+	// streamInterval is the pause after sending, in which more text gathers. streamRetry replaces
+	// it after an error.
 	streamInterval = 100 * time.Millisecond
 	streamRetry    = 500 * time.Millisecond
 )
 
-// streamSender sends the text that steps stream, one request at a time. Slow or unreachable servers never block a step.
+// streamSender sends the text that steps stream, one request at a time. Slow or unreachable servers
+// never block a step.
 type streamSender struct {
 	service  rowlockv1.StepServiceClient
 	logger   *slog.Logger
@@ -34,7 +36,8 @@ type streamSender struct {
 	held    int // bytes of text in all streams
 }
 
-// stream is the text of one run of a step. It keeps what it has sent, because a new leader asks for it again.
+// stream is the text of one run of a step. It keeps what it has sent, because a new leader asks for
+// it again.
 type stream struct {
 	sender *streamSender
 	task   *rowlockv1.LeasedTask
@@ -56,7 +59,8 @@ func (m *streamSender) OpenStream(t *rowlockv1.LeasedTask, run journal.StepRun) 
 	return &stream{sender: m, task: t, run: run, stopped: m.disabled || t.GetFeatureLevel() < protocol.LevelStreams}
 }
 
-// Write always accepts all of p. Once it has had to drop text, it drops all that follows, so that readers never see a gap.
+// Write always accepts all of p. Once it has had to drop text, it drops all that follows, so that
+// readers never see a gap.
 func (s *stream) Write(p []byte) (int, error) {
 	m := s.sender
 	m.mu.Lock()
@@ -79,7 +83,8 @@ func (s *stream) Close() error {
 	return nil
 }
 
-// discard frees the text and stops the stream. The caller holds the sender's mutex, as for the methods below.
+// discard frees the text and stops the stream. The caller holds the sender's mutex, as for the
+// methods below.
 func (s *stream) discard() {
 	s.sender.held -= len(s.text)
 	s.text = nil
@@ -172,7 +177,8 @@ func (m *streamSender) sendPending(ctx context.Context) bool {
 	return ok
 }
 
-// fill adds the unsent chunks of the first streams to a request. It returns the source of each write, and the streams that did not fit.
+// fill adds the unsent chunks of the first streams to a request. It returns the source of each
+// write, and the streams that did not fit.
 func (m *streamSender) fill(req *rowlockv1.WriteStreamRequest, streams []*stream) (from, rest []*stream) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,19 +11,22 @@ import (
 )
 
 const (
-	// minStuckLimit is the minimum number of stuck handlers at which a worker stops. The limit is the concurrency if that is higher.
+	// minStuckLimit is the minimum number of stuck handlers at which a worker stops. The limit is
+	// the concurrency if that is higher.
 	minStuckLimit = 16
-	// If a task's previous attempt is still running on this worker, the task is snoozed for the time that passed between the two leases,
-	// clamped to these bounds.
+	// If a task's previous attempt is still running on this worker, the task is snoozed for the
+	// time that passed between the two leases, clamped to these bounds.
 	minOverlapSnooze = time.Second
 	maxOverlapSnooze = time.Minute
 )
 
-// ErrStuck reports handlers that are still running 5 s after their timeout. Go cannot kill them, so restart the process. Healthy returns
-// it while there are any, and Run returns it when there are as many as the concurrency, or 16 if that is more.
+// ErrStuck reports handlers that are still running 5 s after their timeout. Go cannot kill them, so
+// restart the process. Healthy returns it while there are any, and Run returns it when there are as
+// many as the concurrency, or 16 if that is more.
 var ErrStuck = errors.New("worker: handlers ignore their timeout")
 
-// Healthy returns an error that wraps ErrStuck while any handler is stuck, and nil otherwise. Use it in a liveness probe.
+// Healthy returns an error that wraps ErrStuck while any handler is stuck, and nil otherwise. Use
+// it in a liveness probe.
 func (w *Worker) Healthy() error {
 	if n := w.Stats().Stuck; n > 0 {
 		return fmt.Errorf("%w: %d still running", ErrStuck, n)
@@ -31,8 +34,8 @@ func (w *Worker) Healthy() error {
 	return nil
 }
 
-// enforceTimeout cancels a handler at its timeout, in case the servers are unreachable. If the handler still does not return, it is marked
-// as stuck.
+// enforceTimeout cancels a handler at its timeout, in case the servers are unreachable. If the
+// handler still does not return, it is marked as stuck.
 func (w *Worker) enforceTimeout(ctx context.Context, l *lease) (_ context.Context, stop func()) {
 	timeout := l.task.Timeout
 	ctx, cancel := journal.WithDeadline(ctx, time.Now().Add(timeout))
@@ -43,7 +46,8 @@ func (w *Worker) enforceTimeout(ctx context.Context, l *lease) (_ context.Contex
 	}
 }
 
-// markStuck gives the slot of a handler that ignores its timeout to a new goroutine, or stops the worker if too many are stuck.
+// markStuck gives the slot of a handler that ignores its timeout to a new goroutine, or stops the
+// worker if too many are stuck.
 func (lt *leaseTable) markStuck(l *lease) {
 	lt.mu.Lock()
 	defer lt.unlock()
@@ -80,7 +84,8 @@ func (lt *leaseTable) unstick(l *lease) {
 	})
 }
 
-// snoozeIfRunning postpones a task whose previous attempt is still running here, and reports whether it did. The caller holds mu.
+// snoozeIfRunning postpones a task whose previous attempt is still running here, and reports
+// whether it did. The caller holds mu.
 func (lt *leaseTable) snoozeIfRunning(l *lease) bool {
 	previous := lt.running[l.given.GetId()]
 	if previous == nil {

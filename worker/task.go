@@ -19,14 +19,15 @@ import (
 const (
 	// ResultLimit is the size limit of an encoded result.
 	ResultLimit = 1 << 20
-	// MaxResultBytes is the size that servers of every version accept. If an older server refuses a larger result, the task fails
-	// permanently.
+	// MaxResultBytes is the size that servers of every version accept. If an older server refuses a
+	// larger result, the task fails permanently.
 	MaxResultBytes   = 64 << 10
 	maxErrorBytes    = 4 << 10
 	maxProgressBytes = 1 << 10
 )
 
-// ErrResultTooLarge is returned for a result that exceeds ResultLimit after the client's codec has encoded it.
+// ErrResultTooLarge is returned for a result that exceeds ResultLimit after the client's codec has
+// encoded it.
 var ErrResultTooLarge = errors.New("worker: the result is too large")
 
 // RawTask is the task passed to a handler. It must not be used after the handler returns.
@@ -51,7 +52,8 @@ type RawTask struct {
 	Related
 
 	journal *journal.Journal // nil if the handler cannot use steps
-	// shortResult is the encoded result cut to MaxResultBytes, for servers that refuse the whole. It is nil if the result must not be cut.
+	// shortResult is the encoded result cut to MaxResultBytes, for servers that refuse the whole.
+	// It is nil if the result must not be cut.
 	shortResult []byte
 
 	result    []byte
@@ -73,12 +75,14 @@ type Task[A client.Args] struct {
 	Args A
 }
 
-// Fence returns the fencing token, which is larger for each later lease of the task. A store that rejects tokens smaller than the largest
-// that it has seen is protected from a handler that has unknowingly lost its lease.
+// Fence returns the fencing token, which is larger for each later lease of the task. A store that
+// rejects tokens smaller than the largest that it has seen is protected from a handler that has
+// unknowingly lost its lease.
 func (t *RawTask) Fence() uint64 { return t.Token }
 
-// IsLastAttempt reports whether the task gets no retry if this attempt fails now. Worker deaths and lost leases use no attempt. A durable
-// step that succeeds restarts the count, so call it after the handler has failed. A Permanent error is final in any attempt.
+// IsLastAttempt reports whether the task gets no retry if this attempt fails now. Worker deaths and
+// lost leases use no attempt. A durable step that succeeds restarts the count, so call it after the
+// handler has failed. A Permanent error is final in any attempt.
 //
 // Below feature level 10 it is an estimate, which can be wrong for a task that uses durable steps.
 func (t *RawTask) IsLastAttempt() bool {
@@ -88,11 +92,13 @@ func (t *RawTask) IsLastAttempt() bool {
 	return t.journal.IsLastAttempt(t.journal.Task())
 }
 
-// SetResult sets the result to store if the task completes. A []byte or client.Bytes is stored unchanged, and any other value as JSON. The
-// bytes are copied, so the caller can reuse the buffer. Read them with client.Result[client.Bytes].
+// SetResult sets the result to store if the task completes. A []byte or client.Bytes is stored
+// unchanged, and any other value as JSON. The bytes are copied, so the caller can reuse the buffer.
+// Read them with client.Result[client.Bytes].
 //
-// The error for a result that is too large or has no JSON form is Permanent, because a retry would only repeat the finished work. An error
-// of the client's codec, such as an unreachable key service, is Permanent only if the codec made it so.
+// The error for a result that is too large or has no JSON form is Permanent, because a retry would
+// only repeat the finished work. An error of the client's codec, such as an unreachable key
+// service, is Permanent only if the codec made it so.
 func (t *RawTask) SetResult(value any) error {
 	switch v := value.(type) {
 	case []byte:
@@ -127,8 +133,9 @@ func (t *RawTask) keep(result []byte) (err error) {
 	return nil
 }
 
-// Progress reports the task's progress, from 0 to 100 percent, with a message of up to 1 KiB. It does not block, and rapid calls may be
-// coalesced into the last one. It is safe for concurrent use.
+// Progress reports the task's progress, from 0 to 100 percent, with a message of up to 1 KiB. It
+// does not block, and rapid calls may be coalesced into the last one. It is safe for concurrent
+// use.
 func (t *RawTask) Progress(percent int, message string) {
 	if t.sink != nil {
 		t.sink.reportProgress(min(max(percent, 0), 100), clip(message, maxProgressBytes))

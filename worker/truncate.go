@@ -5,8 +5,9 @@ import (
 	"unicode/utf8"
 )
 
-// clip truncates s to at most n bytes at a character boundary, and replaces invalid UTF-8, which protobuf cannot encode. A truncated result
-// is a copy, so it does not keep the original string in memory.
+// clip truncates s to at most n bytes at a character boundary, and replaces invalid UTF-8, which
+// protobuf cannot encode. A truncated result is a copy, so it does not keep the original string in
+// memory.
 func clip(s string, n int) string {
 	if len(s) > n {
 		s = strings.Clone(truncateAtRune(s, n))
@@ -14,7 +15,8 @@ func clip(s string, n int) string {
 	return truncateAtRune(strings.ToValidUTF8(s, "\uFFFD"), n)
 }
 
-// truncateAtRune returns the longest prefix of s that has at most n bytes and does not split a character.
+// truncateAtRune returns the longest prefix of s that has at most n bytes and does not split a
+// character.
 func truncateAtRune(s string, n int) string {
 	if len(s) <= n {
 		return s

@@ -16,9 +16,11 @@ import (
 // module is the path of the module that contains the server.
 const module = "github.com/rowlock/rowlock"
 
-// Build compiles the server version that the current directory's Go module requires, and returns the path of the binary in dir.
+// Build compiles the server version that the current directory's Go module requires, and returns
+// the path of the binary in dir.
 //
-// The build runs in the server's own module, because a client program's go.sum lacks the server's dependencies.
+// The build runs in the server's own module, because a client program's go.sum lacks the server's
+// dependencies.
 func Build(dir string) (string, error) {
 	source, err := sourceDir()
 	if err != nil {
@@ -39,8 +41,8 @@ func build(source, dir string, environment ...string) (string, error) {
 	return binary, nil
 }
 
-// buildCached builds the server in the user's cache directory, so that later test runs need not link it again. It falls back to the
-// directory temporary if there is no cache.
+// buildCached builds the server in the user's cache directory, so that later test runs need not
+// link it again. It falls back to the directory temporary if there is no cache.
 func buildCached(temporary string) (string, error) {
 	source, err := sourceDir()
 	if err != nil {
@@ -50,7 +52,8 @@ func buildCached(temporary string) (string, error) {
 	if err != nil {
 		return build(source, temporary)
 	}
-	// Link on the same file system, so that the new binary replaces the old one atomically. Other tests may be starting it.
+	// Link on the same file system, so that the new binary replaces the old one atomically. Other
+	// tests may be starting it.
 	binary, err := build(source, dir, "GOTMPDIR="+dir)
 	if err == nil {
 		now := time.Now()
@@ -62,7 +65,8 @@ func buildCached(temporary string) (string, error) {
 // cacheLifetime is how long an unused server binary stays in the cache.
 const cacheLifetime = 30 * 24 * time.Hour
 
-// cacheDir creates the cache directory for a source directory's server, and removes expired binaries of other sources.
+// cacheDir creates the cache directory for a source directory's server, and removes expired
+// binaries of other sources.
 func cacheDir(source string) (string, error) {
 	if runtime.GOOS == "windows" { // Windows cannot replace a running binary
 		return "", errors.ErrUnsupported
@@ -85,7 +89,8 @@ func cacheDir(source string) (string, error) {
 	return dir, nil
 }
 
-// sourceDir returns the module's directory. It downloads the module if only a vendored subset is present.
+// sourceDir returns the module's directory. It downloads the module if only a vendored subset is
+// present.
 func sourceDir() (string, error) {
 	list := []string{"list", "-mod=readonly", "-m", "-f", "{{.Dir}}", module}
 	dir, err := run("", nil, list...)

@@ -9,7 +9,8 @@
 //	task := clienttest.RequireEnqueued[SendEmail](t, m, client.Queue("mail"))
 //	// task.Args.To is ada@example.com
 //
-// Shared is a real server for packages whose tests also run workers. It is built on first use, unless ROWLOCK_BINARY names a binary:
+// Shared is a real server for packages whose tests also run workers. It is built on first use,
+// unless ROWLOCK_BINARY names a binary:
 //
 //	var server clienttest.Shared
 //

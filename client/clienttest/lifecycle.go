@@ -15,7 +15,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// The methods in this file apply the servers' rules for tasks that have not started. Their callers hold mu.
+// The methods in this file apply the servers' rules for tasks that have not started. Their callers
+// hold mu.
 
 func (k *storedTask) ended() bool {
 	return k.task.GetState() == rowlockv1.Task_cancelled || k.task.GetState() == rowlockv1.Task_dead_letter
@@ -43,7 +44,8 @@ func (s *store) holder(t *rowlockv1.NewTask) *storedTask {
 	return k
 }
 
-// admit returns the reason to refuse t, or else the holder of its unique key if that task keeps the key.
+// admit returns the reason to refuse t, or else the holder of its unique key if that task keeps the
+// key.
 func (s *store) admit(t *rowlockv1.NewTask) (holder *storedTask, refusal *rowlockv1.EnqueueResult) {
 	if b := s.batches[t.GetBatchId()]; t.GetBatchId() != "" {
 		if b == nil {
@@ -159,8 +161,8 @@ func (s *store) create(t *rowlockv1.NewTask, workflow string) *rowlockv1.Task {
 	return out
 }
 
-// parents reports whether t waits for a parent, and whether one that must succeed has failed. A parent that is not stored counts as
-// unfinished, so that a test can make up its ID.
+// parents reports whether t waits for a parent, and whether one that must succeed has failed. A
+// parent that is not stored counts as unfinished, so that a test can make up its ID.
 func (s *store) parents(t *rowlockv1.NewTask, workflow string) (waits, failed bool) {
 	all := slices.Clone(t.GetDependencies())
 	for _, id := range t.GetDependsOn() {

@@ -19,9 +19,11 @@ type TB interface {
 	Context() context.Context
 }
 
-// Memory is an in-memory server that records enqueued tasks, graphs, batches and signals for a test to inspect. It does not run them. It
-// validates them as the servers do, and honors unique keys, delays, times to live, dependencies and request IDs, but not quotas or queue
-// settings. Other requests and fields return an error that names them; use Start to test them against a real server.
+// Memory is an in-memory server that records enqueued tasks, graphs, batches and signals for a test
+// to inspect. It does not run them. It validates them as the servers do, and honors unique keys,
+// delays, times to live, dependencies and request IDs, but not quotas or queue settings. Other
+// requests and fields return an error that names them; use Start to test them against a real
+// server.
 type Memory struct {
 	tb       TB
 	listener *bufconn.Listener
@@ -60,7 +62,8 @@ func NewMemory(tb TB) *Memory {
 // Client returns the client to pass to the code under test.
 func (m *Memory) Client() *client.Client { return m.client }
 
-// Connect returns an additional client, for example with the program's middleware or codec. It is closed when the test ends.
+// Connect returns an additional client, for example with the program's middleware or codec. It is
+// closed when the test ends.
 func (m *Memory) Connect(config client.Config) *client.Client {
 	m.tb.Helper()
 	config.Addrs = []string{"memory"}

@@ -20,7 +20,8 @@ type Task[A client.Args] struct {
 	Args A
 }
 
-// Enqueued returns, in order, the enqueued tasks of A's kind that have all the given options. Cancelled tasks are excluded.
+// Enqueued returns, in order, the enqueued tasks of A's kind that have all the given options.
+// Cancelled tasks are excluded.
 func Enqueued[A client.Args](tb TB, m *Memory, options ...client.Option) []Task[A] {
 	tb.Helper()
 	kind, want := kindOf[A](), &rowlockv1.NewTask{}
@@ -41,7 +42,8 @@ func Enqueued[A client.Args](tb TB, m *Memory, options ...client.Option) []Task[
 	return found
 }
 
-// RequireEnqueued returns the enqueued task of A's kind that has all the given options. It fails the test unless there is exactly one.
+// RequireEnqueued returns the enqueued task of A's kind that has all the given options. It fails
+// the test unless there is exactly one.
 func RequireEnqueued[A client.Args](tb TB, m *Memory, options ...client.Option) Task[A] {
 	tb.Helper()
 	found := Enqueued[A](tb, m, options...)
@@ -92,7 +94,8 @@ func kindOf[A client.Args]() string {
 	return a.Kind()
 }
 
-// has reports whether task has every field that is set in want. For maps such as labels, only the keys in want are compared.
+// has reports whether task has every field that is set in want. For maps such as labels, only the
+// keys in want are compared.
 func has(task, want *rowlockv1.NewTask) bool {
 	same := true
 	want.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {

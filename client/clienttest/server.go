@@ -29,8 +29,9 @@ type Server struct {
 	drained chan struct{} // closed when the log has been read to the end
 }
 
-// Start runs binary, which may be a name in PATH, and waits until it is ready. args are passed to 'rowlock dev'. Except on Windows, the
-// server also stops when this process ends, even after a panic or a kill.
+// Start runs binary, which may be a name in PATH, and waits until it is ready. args are passed to
+// 'rowlock dev'. Except on Windows, the server also stops when this process ends, even after a
+// panic or a kill.
 func Start(binary string, args ...string) (*Server, error) {
 	args = append([]string{
 		"dev", "--api-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--log-format", "json",
@@ -67,8 +68,9 @@ func Start(binary string, args ...string) (*Server, error) {
 	return s, nil
 }
 
-// stopOnExit terminates another process when this one ends, unless release is called first. A panic or a test timeout runs no cleanup, so
-// a shell waits for the end of a pipe that only this process holds.
+// stopOnExit terminates another process when this one ends, unless release is called first. A panic
+// or a test timeout runs no cleanup, so a shell waits for the end of a pipe that only this process
+// holds.
 func stopOnExit(pid int) (release func()) {
 	watchdog := exec.Command("/bin/sh", "-c", fmt.Sprintf("read -r line; kill %d", pid))
 	if _, err := watchdog.StdinPipe(); err != nil || watchdog.Start() != nil {
@@ -80,7 +82,8 @@ func stopOnExit(pid int) (release func()) {
 	}
 }
 
-// read waits for the log line that reports readiness. It then discards the rest of the log, because a full pipe would block the server.
+// read waits for the log line that reports readiness. It then discards the rest of the log, because
+// a full pipe would block the server.
 func (s *Server) read(log io.ReadCloser, ready chan<- error) {
 	defer log.Close()
 	var tail bytes.Buffer

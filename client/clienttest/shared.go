@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// BinaryVariable is the environment variable that names a server binary to use instead of building one.
+// BinaryVariable is the environment variable that names a server binary to use instead of building
+// one.
 const BinaryVariable = "ROWLOCK_BINARY"
 
 // Shared is a server that the tests of a package share. It is built and started on first use:

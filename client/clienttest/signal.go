@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// RequireSignal returns the JSON payload of a signal that was sent to a task, and fails the test if there is none.
+// RequireSignal returns the JSON payload of a signal that was sent to a task, and fails the test if
+// there is none.
 func RequireSignal[T any](tb TB, m *Memory, taskID, name string) (payload T) {
 	tb.Helper()
 	steps, err := m.sent(tb.Context(), taskID)
@@ -51,7 +52,8 @@ func Messages[T any](tb TB, m *Memory, taskID, mailbox string) (payloads []T) {
 	return payloads
 }
 
-// sent returns the signals and messages of a task with all payloads, which Client.Steps may omit once the task has finished.
+// sent returns the signals and messages of a task with all payloads, which Client.Steps may omit
+// once the task has finished.
 func (m *Memory) sent(ctx context.Context, taskID string) ([]client.Step, error) {
 	steps, err := m.client.Steps(ctx, taskID)
 	m.store.mu.Lock()
@@ -84,7 +86,8 @@ func (s stepService) SignalTask(_ context.Context, req *rowlockv1.SignalTaskRequ
 	})
 }
 
-// recipient returns the task that a signal is for, and whether it had to be started. The caller holds mu.
+// recipient returns the task that a signal is for, and whether it had to be started. The caller
+// holds mu.
 func (s *store) recipient(req *rowlockv1.SignalTaskRequest) (k *storedTask, started bool, err error) {
 	k = s.find(req.GetTaskId())
 	if req.GetTaskId() == "" {

@@ -73,7 +73,8 @@ func (s *store) request(id string) *rowlockv1.NewTask {
 	return nil
 }
 
-// find returns the task with the given ID, or nil. The caller must hold mu for this and the following methods of store.
+// find returns the task with the given ID, or nil. The caller must hold mu for this and the
+// following methods of store.
 func (s *store) find(id string) *storedTask {
 	i := slices.IndexFunc(s.tasks, func(k *storedTask) bool { return k.task.GetId() == id })
 	if i < 0 {
@@ -102,7 +103,8 @@ func (s *store) lock() {
 	s.refresh()
 }
 
-// once calls answer, or returns the stored response if a request with the same name has already succeeded.
+// once calls answer, or returns the stored response if a request with the same name has already
+// succeeded.
 func once[A proto.Message](s *store, name string, answer func() (A, error)) (A, error) {
 	s.lock()
 	defer s.mu.Unlock()

@@ -33,8 +33,8 @@ func NewKey(now time.Time) *Key {
 	return keyOf(secret, now.UTC().Truncate(time.Second))
 }
 
-// keyOf returns the key for a secret. The ID is derived from the secret, so different keys have different IDs and a mistyped secret is
-// detected.
+// keyOf returns the key for a secret. The ID is derived from the secret, so different keys have
+// different IDs and a mistyped secret is detected.
 func keyOf(secret [chacha20poly1305.KeySize]byte, created time.Time) *Key {
 	k := &Key{created: created, secret: secret}
 	name := hmac.New(sha256.New, secret[:])
@@ -59,7 +59,8 @@ func (k *Key) String() string { return k.ID() }
 // GoString does the same for %#v.
 func (k *Key) GoString() string { return k.ID() }
 
-// secretPrefix precedes each secret in a key file, so that people and secret scanners can recognize it.
+// secretPrefix precedes each secret in a key file, so that people and secret scanners can recognize
+// it.
 const secretPrefix = "rowlock-payload-key-"
 
 // head is the comment at the top of a key file.

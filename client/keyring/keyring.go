@@ -16,7 +16,8 @@ const (
 	missReloadInterval = time.Second
 )
 
-// Keyring holds the keys from a key file. It is safe for concurrent use. The zero value has no keys and encrypts nothing.
+// Keyring holds the keys from a key file. It is safe for concurrent use. The zero value has no keys
+// and encrypts nothing.
 type Keyring struct {
 	path string // empty if the keys are never reloaded
 	now  func() time.Time
@@ -27,8 +28,8 @@ type Keyring struct {
 	read time.Time
 }
 
-// Open reads a key file. The Keyring reloads the file within 10 s of a change, and when a key is missing. If a reload fails, it keeps the
-// previous keys.
+// Open reads a key file. The Keyring reloads the file within 10 s of a change, and when a key is
+// missing. If a reload fails, it keeps the previous keys.
 func Open(path string) (*Keyring, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -75,7 +76,8 @@ func (k *Keyring) first() *Key {
 	return k.keys[0]
 }
 
-// find returns the key with the given ID, reloading the file if necessary. It returns nil if the key is still missing.
+// find returns the key with the given ID, reloading the file if necessary. It returns nil if the
+// key is still missing.
 func (k *Keyring) find(id string) *Key {
 	if key := k.lookUp(id); key != nil {
 		return key

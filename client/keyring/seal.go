@@ -23,13 +23,16 @@ const (
 	Overhead = headerBytes + chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead
 )
 
-// ErrAltered means that the data failed authentication: it was modified, or was encrypted for a different subject.
+// ErrAltered means that the data failed authentication: it was modified, or was encrypted for a
+// different subject.
 var ErrAltered = errors.New("cannot decrypt: the data was modified, or belongs to another task or kind")
 
-// ErrFormat means that data was encrypted by a later version of this package, or refers to a value that is stored elsewhere.
+// ErrFormat means that data was encrypted by a later version of this package, or refers to a value
+// that is stored elsewhere.
 var ErrFormat = errors.New("it was encrypted by a later version: update this program")
 
-// referenceError is the ErrFormat of a value that is stored elsewhere, which no update makes readable.
+// referenceError is the ErrFormat of a value that is stored elsewhere, which no update makes
+// readable.
 type referenceError struct{}
 
 func (referenceError) Error() string   { return largevalue.ErrNoCodec.Error() }

@@ -33,7 +33,8 @@ import (
 // Default is the table that 'rowlock outbox' relays by default.
 const Default Table = "rowlock_outbox"
 
-// Table is the name of an outbox table in PostgreSQL, optionally with its schema, as in "shop.outbox".
+// Table is the name of an outbox table in PostgreSQL, optionally with its schema, as in
+// "shop.outbox".
 type Table string
 
 // AnyTable is a [Table] or a [SQLiteTable].

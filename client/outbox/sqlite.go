@@ -31,7 +31,8 @@ func (t SQLiteTable) insert() string {
 	return "INSERT INTO " + t.Quoted() + " (task) SELECT value FROM json_each(?) WHERE type = 'object'" // no tasks are null, not []
 }
 
-// Schema returns the SQL statement that creates the table if it does not exist. Times are in Unix seconds.
+// Schema returns the SQL statement that creates the table if it does not exist. Times are in Unix
+// seconds.
 func (t SQLiteTable) Schema() string {
 	return "CREATE TABLE IF NOT EXISTS " + t.Quoted() + ` (
   position INTEGER PRIMARY KEY,

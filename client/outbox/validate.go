@@ -16,8 +16,9 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// This file repeats the servers' rules for a new task, because their code would link the state machine and CEL into every producer.
-// sdk/conformance/new-tasks.json keeps the servers and all SDKs in agreement.
+// This file repeats the servers' rules for a new task, because their code would link the state
+// machine and CEL into every producer. sdk/conformance/new-tasks.json keeps the servers and all
+// SDKs in agreement.
 
 const maxSeconds = 100 * 365 * 24 * 3600
 

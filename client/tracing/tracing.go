@@ -1,5 +1,6 @@
-// Package tracing creates OpenTelemetry spans for enqueued tasks. Package worker/tracing continues the traces in workers. It is a separate
-// package so that programs that do not use OpenTelemetry do not link it.
+// Package tracing creates OpenTelemetry spans for enqueued tasks. Package worker/tracing continues
+// the traces in workers. It is a separate package so that programs that do not use OpenTelemetry do
+// not link it.
 //
 //	c, err := client.New(client.Config{Middleware: []client.Middleware{tracing.Middleware(nil)}})
 //
@@ -25,8 +26,8 @@ import (
 // scope names this library in traces.
 const scope = "github.com/rowlock/rowlock/client/tracing"
 
-// Middleware creates a span for each Enqueue, EnqueueMany and graph, and propagates its context to the tasks. If provider is nil, the
-// global provider is used.
+// Middleware creates a span for each Enqueue, EnqueueMany and graph, and propagates its context to
+// the tasks. If provider is nil, the global provider is used.
 func Middleware(provider trace.TracerProvider) client.Middleware {
 	if provider == nil {
 		provider = otel.GetTracerProvider()
@@ -58,8 +59,8 @@ func Middleware(provider trace.TracerProvider) client.Middleware {
 	}
 }
 
-// Context returns an option that propagates the trace in ctx as W3C trace context. Use it for tasks that do not pass through the
-// middleware, such as batch callbacks.
+// Context returns an option that propagates the trace in ctx as W3C trace context. Use it for tasks
+// that do not pass through the middleware, such as batch callbacks.
 func Context(ctx context.Context) client.Option {
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)

@@ -71,8 +71,8 @@ address, TLS files and token file are read only from the command line.`,
 	return cmd
 }
 
-// benchFlags are the flags of one benchmark run. None of them is a setting, because ROWLOCK_ADDR or ROWLOCK_DATA_DIR could otherwise direct
-// the load at a production cluster or its data directory.
+// benchFlags are the flags of one benchmark run. None of them is a setting, because ROWLOCK_ADDR or
+// ROWLOCK_DATA_DIR could otherwise direct the load at a production cluster or its data directory.
 type benchFlags struct {
 	load    loadgen.Config
 	mode    string
@@ -136,7 +136,8 @@ func (b *benchFlags) server(cmd *cobra.Command, p *cli.Program, mode loadgen.Mod
 	return loadgen.StartNode(cmd.Context(), node)
 }
 
-// addBenchCredentials creates credentials for a server and its clients in the server's data directory, and configures both to use them.
+// addBenchCredentials creates credentials for a server and its clients in the server's data
+// directory, and configures both to use them.
 func addBenchCredentials(p *cli.Program, node *loadgen.NodeConfig) error {
 	authority, ca, err := cert.NewAuthority("rowlock bench", time.Now(), benchCredentialLifetime)
 	if err != nil {

@@ -11,11 +11,13 @@ import (
 	"unsafe"
 )
 
-// clockOffsetVariable names the environment variable with the path of a file that holds a duration, such as -720h. The duration is added to
-// the wall clock of a test binary. Replacing the file steps the clock of the running process, as NTP or an operator would.
+// clockOffsetVariable names the environment variable with the path of a file that holds a duration,
+// such as -720h. The duration is added to the wall clock of a test binary. Replacing the file steps
+// the clock of the running process, as NTP or an operator would.
 const clockOffsetVariable = "ROWLOCK_TEST_CLOCK_OFFSET_FILE"
 
-// clockOffset returns the offset, which a goroutine keeps up to date so that reading the clock stays cheap.
+// clockOffset returns the offset, which a goroutine keeps up to date so that reading the clock
+// stays cheap.
 var clockOffset = sync.OnceValue(func() *atomic.Int64 {
 	var offset atomic.Int64
 	path, ok := os.LookupEnv(clockOffsetVariable)
@@ -44,8 +46,8 @@ func readOffset(path string) time.Duration {
 	return offset
 }
 
-// withClockOffset shifts the wall clock reading of now. Like a real step of the clock, and unlike Time.Add, it leaves the monotonic reading
-// unchanged. Package time has no function for that.
+// withClockOffset shifts the wall clock reading of now. Like a real step of the clock, and unlike
+// Time.Add, it leaves the monotonic reading unchanged. Package time has no function for that.
 func withClockOffset(now time.Time) time.Time {
 	type readings struct {
 		_         uint64

@@ -12,13 +12,15 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// completionTimeout limits how long shell completion waits for the servers. It is short because the user is waiting.
+// completionTimeout limits how long shell completion waits for the servers. It is short because the
+// user is waiting.
 const completionTimeout = time.Second
 
 // nameLister fetches completion candidates from the servers.
 type nameLister func(ctx context.Context, c *cli.Connection) ([]string, error)
 
-// registerCompletions sets up shell completion of arguments and flag values, from names that the servers list and from fixed sets.
+// registerCompletions sets up shell completion of arguments and flag values, from names that the
+// servers list and from fixed sets.
 func registerCompletions(p *cli.Program, root *cobra.Command) {
 	words := map[string]nameLister{"QUEUE": queueNames, "SESSION|WORKER": workerNames}
 	flags := map[string]nameLister{"queue": queueNames, "queues": queueNames, "dead-letter-queue": queueNames, "worker": workerNames}
@@ -81,7 +83,8 @@ func must(err error) {
 	}
 }
 
-// completeFromServer returns the names from the servers that start with typed. If the request fails, it returns no candidates.
+// completeFromServer returns the names from the servers that start with typed. If the request
+// fails, it returns no candidates.
 func completeFromServer(p *cli.Program, cmd *cobra.Command, names nameLister, typed string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
@@ -97,7 +100,8 @@ func completeFromServer(p *cli.Program, cmd *cobra.Command, names nameLister, ty
 	return matchPrefix(known, typed), cobra.ShellCompDirectiveNoFileComp
 }
 
-// matchPrefix returns the names that start with typed. If typed is a comma-separated list, it completes the last item.
+// matchPrefix returns the names that start with typed. If typed is a comma-separated list, it
+// completes the last item.
 func matchPrefix(names []string, typed string) []string {
 	before, last := "", typed
 	if i := strings.LastIndexByte(typed, ','); i >= 0 {

@@ -52,7 +52,8 @@ The exit code is 1 if any finding is rated bad. Warnings do not affect it.`,
 	return cmd
 }
 
-// printFindings prints the findings, followed in table output by the suggested fixes. It returns an error if any finding is bad.
+// printFindings prints the findings, followed in table output by the suggested fixes. It returns an
+// error if any finding is bad.
 func printFindings(p *cli.Program, out *cli.Output, d *doctor.Doctor) error {
 	if err := out.Print(d.Findings, func(t *render.Table) {
 		t.Head("grade", "check", "subject", "found")
@@ -93,7 +94,8 @@ func printFixes(w io.Writer, findings []doctor.Finding) {
 	}
 }
 
-// displayName returns the name to show for a check or subject. JSON and YAML output keep "group" instead of "cluster", for compatibility.
+// displayName returns the name to show for a check or subject. JSON and YAML output keep "group"
+// instead of "cluster", for compatibility.
 func displayName(word string) string {
 	if word == "group" {
 		return "cluster"

@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// defaultSearchPaths are the usual locations of service environments, shell profiles and shell histories, where tokens may have leaked.
+// defaultSearchPaths are the usual locations of service environments, shell profiles and shell
+// histories, where tokens may have leaked.
 var defaultSearchPaths = []string{
 	"/etc/rowlock", "/etc/default/rowlock*", "/etc/sysconfig/rowlock*", "/etc/environment", "/etc/profile.d", "/etc/systemd/system/rowlock*",
 	"~/.profile", "~/.bashrc", "~/.bash_profile", "~/.zshrc", "~/.bash_history", "~/.zsh_history",

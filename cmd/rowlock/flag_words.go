@@ -14,9 +14,10 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// fieldFlags maps API field names, without the prefixes in fieldPrefixes, to the flags that set them. Names in capitals are positional
-// arguments. If a field has several candidates, flagForField prefers a flag that was set, and then the first that the command has.
-// The fields of tasks and queue settings are listed only if their flag has another name; see flagsOf.
+// fieldFlags maps API field names, without the prefixes in fieldPrefixes, to the flags that set
+// them. Names in capitals are positional arguments. If a field has several candidates, flagForField
+// prefers a flag that was set, and then the first that the command has. The fields of tasks and
+// queue settings are listed only if their flag has another name; see flagsOf.
 var fieldFlags = map[string][]string{
 	// Tasks and queues.
 	"queue": {"queue", "QUEUE"}, "payload_json": {"payload"}, "run_at": {"at"}, "labels": {"label"},
@@ -44,7 +45,8 @@ var fieldFlags = map[string][]string{
 // whenAny is the API's notation, in error messages, for a dependency that accepts any outcome.
 const whenAny = "(when: any)"
 
-// fieldPrefixes are the names of enclosing messages, which are removed from a field path before it is looked up.
+// fieldPrefixes are the names of enclosing messages, which are removed from a field path before it
+// is looked up.
 var fieldPrefixes = []string{"tasks.", "task.", "spec.", "settings.", "selection.", "start.", "target.", "keys."}
 
 var (
@@ -52,8 +54,8 @@ var (
 	fieldIndex = regexp.MustCompile(`\[\d+\]`)
 )
 
-// inFlags replaces API field names in an error with the corresponding flags of cmd. It keeps the field names if the input came from
-// --from-file, because task files use the same names.
+// inFlags replaces API field names in an error with the corresponding flags of cmd. It keeps the
+// field names if the input came from --from-file, because task files use the same names.
 func inFlags(cmd *cobra.Command, err error) error {
 	var usage *cli.UsageError
 	if err == nil || cmd == nil || errors.As(err, &usage) {
@@ -72,8 +74,9 @@ func inFlags(cmd *cobra.Command, err error) error {
 	return cli.Exitf(code, "%s", replaceFieldNames(cmd, text))
 }
 
-// replaceFieldNames replaces field names in text with flags. A name that could be an ordinary word, such as "queue", is replaced only at
-// the start of the text. Quoted text is user input and is left unchanged.
+// replaceFieldNames replaces field names in text with flags. A name that could be an ordinary word,
+// such as "queue", is replaced only at the start of the text. Quoted text is user input and is left
+// unchanged.
 func replaceFieldNames(cmd *cobra.Command, text string) string {
 	if flag, rest, ok := strings.Cut(text, ": "); ok && strings.HasSuffix(flag, "where") { // Filters have their own field names.
 		return replaceFieldNames(cmd, flag) + ": " + rest
@@ -134,8 +137,8 @@ func flagForField(cmd *cobra.Command, field string) string {
 	return found
 }
 
-// flagsOf returns the candidates for a field. By default, a field of a task or of queue settings has the flag of the same name, with
-// hyphens and without the suffix "_seconds".
+// flagsOf returns the candidates for a field. By default, a field of a task or of queue settings
+// has the flag of the same name, with hyphens and without the suffix "_seconds".
 func flagsOf(field string) []string {
 	first, _, _ := strings.Cut(field, ".")
 	if fieldFlags[field] != nil || view.Field(first, &rowlockv1.NewTask{}, &rowlockv1.QueueSettings{}) == nil {

@@ -15,13 +15,14 @@ import (
 )
 
 func main() {
-	// The protobuf codec only uses the process-wide pool, which must be set before any goroutine uses gRPC.
+	// The protobuf codec only uses the process-wide pool, which must be set before any goroutine
+	// uses gRPC.
 	experimental.SetDefaultBufferPool(grpcBuffers())
 	os.Exit(Main(untilSignal(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Environ()))
 }
 
-// Main runs one command and returns the exit code. When ctx is cancelled, a server or worker shuts down gracefully, and any other command
-// is aborted.
+// Main runs one command and returns the exit code. When ctx is cancelled, a server or worker shuts
+// down gracefully, and any other command is aborted.
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env []string) int {
 	stdout, stderr = render.NewGuard(stdout), render.NewGuard(stderr)
 	p := &cli.Program{Stdin: stdin, Stdout: stdout, Stderr: stderr, Env: env, Now: wallClock, Version: version().Version}

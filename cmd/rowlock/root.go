@@ -91,7 +91,8 @@ Manual: ` + manual.Index,
 			root.AddCommand(cmd)
 		}
 	}
-	// Create cobra's built-in commands now, so that the code below configures them like the other commands.
+	// Create cobra's built-in commands now, so that the code below configures them like the other
+	// commands.
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	configureHelp(p, root)
@@ -106,8 +107,8 @@ Manual: ` + manual.Index,
 	return root
 }
 
-// requireSubcommand makes a command group report a missing or unknown subcommand with a one-line usage error. The root command prints its
-// help if the subcommand is missing.
+// requireSubcommand makes a command group report a missing or unknown subcommand with a one-line
+// usage error. The root command prints its help if the subcommand is missing.
 func requireSubcommand(cmd *cobra.Command) {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -127,8 +128,8 @@ func requireSubcommand(cmd *cobra.Command) {
 	}
 }
 
-// nestedCommands returns the quoted paths of up to three commands with the given name that are two levels below cmd. For example, it
-// suggests 'rowlock task list' for 'rowlock list'.
+// nestedCommands returns the quoted paths of up to three commands with the given name that are two
+// levels below cmd. For example, it suggests 'rowlock task list' for 'rowlock list'.
 func nestedCommands(cmd *cobra.Command, name string) (paths []string) {
 	for _, sub := range cmd.Commands() {
 		for _, leaf := range sub.Commands() {
@@ -143,7 +144,8 @@ func nestedCommands(cmd *cobra.Command, name string) (paths []string) {
 	return paths[:min(len(paths), 3)]
 }
 
-// synonyms maps command names from other programs to Rowlock's names. The first name that exists is suggested.
+// synonyms maps command names from other programs to Rowlock's names. The first name that exists is
+// suggested.
 var synonyms = map[string][]string{
 	"ls": {"list"}, "show": {"get"}, "describe": {"get"}, "info": {"get"}, "status": {"get"},
 	"rm": {"delete", "remove", "purge"}, "remove": {"delete", "purge"}, "del": {"delete", "purge"},
@@ -173,20 +175,21 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	return cli.Usagef("%s; '%s --help' lists the commands", what, cmd.CommandPath())
 }
 
-// mayBeEmpty lists the non-setting flags for which an empty value is meaningful: no dead-letter queue, the first page of a list, or no
-// trace context.
+// mayBeEmpty lists the non-setting flags for which an empty value is meaningful: no dead-letter
+// queue, the first page of a list, or no trace context.
 //
-// Any other empty value probably comes from an unset shell variable, and would silently select a default such as "all" or "now". For
-// example, 'stuck reset --queue "$Q"' would reset the tasks of all queues, and 'task reschedule --at "$T"' would run the task at once.
+// Any other empty value probably comes from an unset shell variable, and would silently select a
+// default such as "all" or "now". For example, 'stuck reset --queue "$Q"' would reset the tasks of
+// all queues, and 'task reschedule --at "$T"' would run the task at once.
 var mayBeEmpty = []string{"after", "cursor", "dead-letter-queue", "trace-context", "why"}
 
-// neverEmpty lists the settings for which an empty value is dangerous. For example, 'backup verify --verify-key "$KEY"' would accept an
-// unsigned backup, and 'enqueue --payload-keys "$KEYS"' would send plain text. Other settings may be set to "" to override the environment
-// or the config file.
+// neverEmpty lists the settings for which an empty value is dangerous. For example, 'backup verify
+// --verify-key "$KEY"' would accept an unsigned backup, and 'enqueue --payload-keys "$KEYS"' would
+// send plain text. Other settings may be set to "" to override the environment or the config file.
 var neverEmpty = []string{"from", "identity", "payload-keys", "recipient", "recipients-file", "sign-key", "verify-key"}
 
-// rejectEmptyFlags rejects empty values on the command line, as described at mayBeEmpty and neverEmpty. An empty environment variable is
-// treated as unset instead.
+// rejectEmptyFlags rejects empty values on the command line, as described at mayBeEmpty and
+// neverEmpty. An empty environment variable is treated as unset instead.
 func rejectEmptyFlags(flags *pflag.FlagSet) (err error) {
 	flags.VisitAll(func(flag *pflag.Flag) {
 		empty := flag.Value.String() == "" || flag.Value.String() == "[]"
@@ -230,8 +233,8 @@ func flagError(cmd *cobra.Command, err error) error {
 	return cli.Usagef("%s", err)
 }
 
-// flagSynonyms maps flag names from other programs to suggestions. Each suggestion starts with a Rowlock flag name, and the first one that
-// the command has is used.
+// flagSynonyms maps flag names from other programs to suggestions. Each suggestion starts with a
+// Rowlock flag name, and the first one that the command has is used.
 var flagSynonyms = map[string][]string{
 	"payload-file": {"payload @FILE"}, "data": {"payload"}, "data-file": {"payload @FILE"}, "body": {"payload"}, "args": {"payload"}, "json": {"payload", "output json"},
 	"retries": {"max-attempts"}, "max-retries": {"max-attempts"}, "retry": {"max-attempts"}, "timezone": {"zone"}, "tz": {"zone"},
@@ -239,8 +242,8 @@ var flagSynonyms = map[string][]string{
 	"interval": {"every"}, "schedule": {"cron"}, "file": {"from-file", "from"}, "command": {"exec"}, "cmd": {"exec"}, "url": {"http"},
 }
 
-// suggestFlag returns the flag or argument of cmd that corresponds to name, which is a flag of another program or an API field. It returns
-// "" if there is none.
+// suggestFlag returns the flag or argument of cmd that corresponds to name, which is a flag of
+// another program or an API field. It returns "" if there is none.
 func suggestFlag(cmd *cobra.Command, name string) string {
 	for _, typed := range flagSynonyms[name] {
 		if flag := cmd.Flags().Lookup(strings.Fields(typed)[0]); flag != nil && !flag.Hidden {

@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// signalCopyWindow is how long a repeated signal counts as a copy. A wrapper such as npm or timeout forwards a signal that its whole process
-// group has already received.
+// signalCopyWindow is how long a repeated signal counts as a copy. A wrapper such as npm or timeout
+// forwards a signal that its whole process group has already received.
 const signalCopyWindow = time.Second
 
-// untilSignal returns a context that the first SIGINT or SIGTERM cancels. Default handling then resumes, so that a second signal ends the
-// process at once, unless it is a copy of the first.
+// untilSignal returns a context that the first SIGINT or SIGTERM cancels. Default handling then
+// resumes, so that a second signal ends the process at once, unless it is a copy of the first.
 func untilSignal() context.Context {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	catch := func(sig os.Signal) {

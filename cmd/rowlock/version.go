@@ -14,15 +14,18 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// sourceVersion is the version of this source tree. 'make version' copies it to the SDKs, the chart and the release configuration.
+// sourceVersion is the version of this source tree. 'make version' copies it to the SDKs, the chart
+// and the release configuration.
 //
 //go:embed VERSION
 var sourceVersion string
 
-// buildVersion replaces sourceVersion if the linker sets it, as in 'make build VERSION=1.2.3-patched'.
+// buildVersion replaces sourceVersion if the linker sets it, as in 'make build
+// VERSION=1.2.3-patched'.
 var buildVersion string
 
-// buildCommit is set by the linker (-X main.buildCommit=…) for builds in which the go command embeds no VCS information.
+// buildCommit is set by the linker (-X main.buildCommit=…) for builds in which the go command
+// embeds no VCS information.
 var buildCommit string
 
 const unknown = "unknown"
@@ -71,7 +74,8 @@ func version() versionInfo {
 	return v
 }
 
-// record copies the VCS information that the go command embedded. Its commit takes precedence over buildCommit.
+// record copies the VCS information that the go command embedded. Its commit takes precedence over
+// buildCommit.
 func (v *versionInfo) record(build *debug.BuildInfo) {
 	for _, setting := range build.Settings {
 		switch setting.Key {

@@ -1,4 +1,5 @@
-// Licences prints the licences of everything that the rowlock binary includes, on any supported platform.
+// Licences prints the licences of everything that the rowlock binary includes, on any supported
+// platform.
 package main
 
 import (
@@ -21,7 +22,8 @@ The source code of each module is at the address that is its name, under the tag
   go mod download NAME@VERSION
 `
 
-// platforms lists the operating systems in .goreleaser.yaml. The set of included modules does not depend on the architecture.
+// platforms lists the operating systems in .goreleaser.yaml. The set of included modules does not
+// depend on the architecture.
 var platforms = []string{"linux", "darwin"}
 
 // licence matches the names of licence and notice files.
@@ -90,7 +92,8 @@ func licences(ctx context.Context, program string) ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// writeDashboard adds the licences of the npm packages in the embedded dashboard, which its build has collected.
+// writeDashboard adds the licences of the npm packages in the embedded dashboard, which its build
+// has collected.
 func writeDashboard(ctx context.Context, text *bytes.Buffer) error {
 	dir, err := runGo(ctx, platforms[0], "list", "-f", "{{.Dir}}", "github.com/rowlock/rowlock/web")
 	if err != nil {
@@ -117,7 +120,8 @@ func runGo(ctx context.Context, system string, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// write appends the licence files in the module's root, in its included packages, and in the directories between them.
+// write appends the licence files in the module's root, in its included packages, and in the
+// directories between them.
 func (m *module) write(text *bytes.Buffer) error {
 	places := map[string]bool{m.dir: true}
 	for _, dir := range m.packages {

@@ -1,5 +1,6 @@
-// Packages wraps rowlock binaries in wheels and npm packages, and prints their checksums in the format of sha256sum. It runs at the root
-// of the repository, after 'make licences'. The same binaries give the same packages.
+// Packages wraps rowlock binaries in wheels and npm packages, and prints their checksums in the
+// format of sha256sum. It runs at the root of the repository, after 'make licences'. The same
+// binaries give the same packages.
 //
 // Usage: packages DIRECTORY BINARY…
 package main
@@ -29,7 +30,8 @@ type platform struct {
 	os, cpu   string
 }
 
-// platforms has the targets of .goreleaser.yaml. The Linux binaries are static, so one wheel serves both glibc and musl. Go needs macOS 12.
+// platforms has the targets of .goreleaser.yaml. The Linux binaries are static, so one wheel serves
+// both glibc and musl. Go needs macOS 12.
 var platforms = map[string]platform{
 	"darwin_amd64": {[]string{"macosx_12_0_x86_64"}, "darwin", "x64"},
 	"darwin_arm64": {[]string{"macosx_12_0_arm64"}, "darwin", "arm64"},

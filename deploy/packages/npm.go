@@ -14,11 +14,13 @@ import (
 //go:embed launcher.cjs
 var launcher []byte
 
-// npmName returns the name of a platform's package within the scope @rowlock. The launcher derives the same name.
+// npmName returns the name of a platform's package within the scope @rowlock. The launcher derives
+// the same name.
 func (p platform) npmName() string { return "server-" + p.os + "-" + p.cpu }
 
-// npmLauncher returns @rowlock/server, which provides the command. It has the package of each binary as an optional dependency, of which
-// npm installs the one that matches the machine. It names no platform that was not built, because npm would ask the registry for it.
+// npmLauncher returns @rowlock/server, which provides the command. It has the package of each
+// binary as an optional dependency, of which npm installs the one that matches the machine. It
+// names no platform that was not built, because npm would ask the registry for it.
 func (r release) npmLauncher(binaries []binary) (file, error) {
 	optional := map[string]string{}
 	for _, b := range binaries {

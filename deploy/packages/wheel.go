@@ -9,8 +9,9 @@ import (
 	"strings"
 )
 
-// wheel returns the Python package rowlock-server. The binary is its script, so installers put it on the PATH and no interpreter stands
-// between it and its signals. See https://packaging.python.org/specifications/binary-distribution-format/.
+// wheel returns the Python package rowlock-server. The binary is its script, so installers put it
+// on the PATH and no interpreter stands between it and its signals. See
+// https://packaging.python.org/specifications/binary-distribution-format/.
 func (r release) wheel(b binary) (file, error) {
 	name := "rowlock_server-" + r.version
 	info := name + ".dist-info/"

@@ -35,8 +35,9 @@ func bytesValue(field protoreflect.FieldDescriptor, v []byte) (none protoreflect
 	return none, valueError(v, errBase64.Error())
 }
 
-// base64Of decodes strict base64, which has one alphabet, complete padding or none, zero trailing bits, and optional line breaks. A lenient
-// decoder would turn many plain words into unrelated bytes.
+// base64Of decodes strict base64, which has one alphabet, complete padding or none, zero trailing
+// bits, and optional line breaks. A lenient decoder would turn many plain words into unrelated
+// bytes.
 func base64Of(text string) ([]byte, error) {
 	encoding := standardEncodings
 	if strings.IndexByte(text, '-') >= 0 || strings.IndexByte(text, '_') >= 0 {

@@ -121,8 +121,8 @@ func unquote(quoted []byte) (string, error) {
 	return text, json.Unmarshal(quoted, &text)
 }
 
-// loneSurrogate returns the index of the first escape that is an unpaired UTF-16 surrogate, or -1. encoding/json would silently replace it
-// with U+FFFD.
+// loneSurrogate returns the index of the first escape that is an unpaired UTF-16 surrogate, or -1.
+// encoding/json would silently replace it with U+FFFD.
 func loneSurrogate(s string) int {
 	for i := 0; i < len(s); i++ {
 		if s[i] != '\\' {

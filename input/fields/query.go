@@ -13,11 +13,13 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// queryOffset matches a UTC offset whose plus sign was decoded as a space because the query was not escaped.
+// queryOffset matches a UTC offset whose plus sign was decoded as a space because the query was not
+// escaped.
 var queryOffset = regexp.MustCompile(`(:\d\d(?:\.\d+)?) (\d\d:?\d\d)$`)
 
-// Query converts a query parameter to the syntax that protobuf parses. It returns several values for a comma-separated list. For a field
-// such as payload_json, it returns the value of its [BytesFor] field.
+// Query converts a query parameter to the syntax that protobuf parses. It returns several values
+// for a comma-separated list. For a field such as payload_json, it returns the value of its
+// [BytesFor] field.
 func Query(field protoreflect.FieldDescriptor, text string) ([]string, error) {
 	if BytesFor(field) != nil {
 		return []string{base64.StdEncoding.EncodeToString([]byte(text))}, input.CheckJSON([]byte(text))

@@ -72,7 +72,8 @@ type UnknownError struct {
 	Meant string
 	// Advice, if a caller sets it, replaces Where and Meant in the message.
 	Advice string
-	// Known has the names that the object accepts, separated by spaces. It is not part of the message.
+	// Known has the names that the object accepts, separated by spaces. It is not part of the
+	// message.
 	Known string
 }
 

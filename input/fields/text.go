@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// OddText returns the path of a string in m that is not valid UTF-8, or "" if there is none. Protobuf refuses to marshal such a string, but
-// its error does not identify the value.
+// OddText returns the path of a string in m that is not valid UTF-8, or "" if there is none.
+// Protobuf refuses to marshal such a string, but its error does not identify the value.
 func OddText(m proto.Message) string { return invalidUTF8Path(m.ProtoReflect()) }
 
 func invalidUTF8Path(m protoreflect.Message) (path string) {
@@ -37,7 +37,8 @@ func invalidUTF8Path(m protoreflect.Message) (path string) {
 	return path
 }
 
-// invalidUTF8Value returns the path of an invalid string in the value v, whose own path is at. It returns "" if there is none.
+// invalidUTF8Value returns the path of an invalid string in the value v, whose own path is at. It
+// returns "" if there is none.
 func invalidUTF8Value(f protoreflect.FieldDescriptor, v protoreflect.Value, at string) string {
 	switch f.Kind() {
 	case protoreflect.StringKind:

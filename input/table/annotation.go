@@ -17,7 +17,8 @@ var (
 	noUnit = regexp.MustCompile(`^(?i)([-–—]*|\[.*\]|\(.*\)|units?:?|einheit(en)?:?|text|string)$`)
 	// number matches a number in any locale.
 	number = regexp.MustCompile(`^[-+]?[.,]?\d[\d\s.,']*([eE][-+]?\d+)?$`)
-	// note matches a cell that looks like prose: it starts with #, or has a word followed by more text.
+	// note matches a cell that looks like prose: it starts with #, or has a word followed by more
+	// text.
 	note = regexp.MustCompile(`^#|\pL{2}:? +\S`)
 )
 
@@ -31,7 +32,8 @@ func (r record) isTotals() bool {
 // isNote reports whether a record has only a first cell, which contains a comment or several words.
 func (r record) isNote() bool { return r.extent() == 1 && note.MatchString(input.Trim(r.cells[0])) }
 
-// startsWithUnits reports whether the first row has text above columns of numbers, and no other values.
+// startsWithUnits reports whether the first row has text above columns of numbers, and no other
+// values.
 func startsWithUnits(rows []record) bool {
 	if len(rows) < 2 {
 		return false

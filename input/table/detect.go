@@ -85,7 +85,8 @@ func (l layout) tabs() int {
 	return 0
 }
 
-// try evaluates one delimiter on the sample, starting at line first. If fixed is set, the header is on that line.
+// try evaluates one delimiter on the sample, starting at line first. If fixed is set, the header is
+// on that line.
 func try(sample []byte, delimiter byte, first int, fixed bool) layout {
 	l := layout{delimiter: delimiter, headerLine: first}
 	s := newScanner(bufio.NewReader(bytes.NewReader(sample)), delimiter)
@@ -123,8 +124,8 @@ func try(sample []byte, delimiter byte, first int, fixed bool) layout {
 	return l
 }
 
-// findHeader returns the index of the header record. It skips any title above the table. Title rows are narrower than the table, and are
-// recognized in two ways:
+// findHeader returns the index of the header record. It skips any title above the table. Title rows
+// are narrower than the table, and are recognized in two ways:
 //   - Leading rows that have a single value or start with # are part of the title.
 //   - A narrow row that is followed by an empty row is part of the title, as are all rows above it.
 func findHeader(records []record) int {
@@ -144,8 +145,8 @@ func findHeader(records []record) int {
 	return start
 }
 
-// usualWidth returns the number of columns in the table. It takes the records with the most common number of cells, and returns the width
-// of the widest one, not counting trailing blank cells.
+// usualWidth returns the number of columns in the table. It takes the records with the most common
+// number of cells, and returns the width of the widest one, not counting trailing blank cells.
 func usualWidth(records []record) int {
 	count, extent := map[int]int{}, map[int]int{}
 	usual := 0

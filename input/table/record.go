@@ -147,7 +147,8 @@ func (s *scanner) readCell(afterDelimiter bool) (more bool, err error) {
 	for {
 		c, err := s.readByte()
 
-		// This loop runs for every byte, so the cheap comparison with nil guards the slower errors.Is.
+		// This loop runs for every byte, so the cheap comparison with nil guards the slower
+		// errors.Is.
 		if err != nil {
 			if errors.Is(err, io.EOF) {
 				return false, nil // the last line needs no line end

@@ -1,9 +1,11 @@
-// Package table reads CSV and TSV files as spreadsheets save them. It detects the delimiter and the header, skips titles and empty rows,
-// and returns every value as text, so leading zeros and long numbers survive.
+// Package table reads CSV and TSV files as spreadsheets save them. It detects the delimiter and the
+// header, skips titles and empty rows, and returns every value as text, so leading zeros and long
+// numbers survive.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 //
-// A file whose layout is ambiguous is rejected with an error that names the line; Options resolve the ambiguity.
+// A file whose layout is ambiguous is rejected with an error that names the line; Options resolve
+// the ambiguity.
 package table
 
 import (
@@ -37,10 +39,11 @@ var (
 
 // Options override detection. The zero value detects everything.
 type Options struct {
-	// Delimiter is an ASCII character. The default is that of a "sep=" line, or whichever of tab, semicolon, comma and '|' fits the file.
+	// Delimiter is an ASCII character. The default is that of a "sep=" line, or whichever of tab,
+	// semicolon, comma and '|' fits the file.
 	Delimiter byte
-	// HeaderLine is the line with the column names, from 1. Earlier lines are skipped. Setting it also accepts a header that looks
-	// like data, and rows that look like units, totals or notes.
+	// HeaderLine is the line with the column names, from 1. Earlier lines are skipped. Setting it
+	// also accepts a header that looks like data, and rows that look like units, totals or notes.
 	HeaderLine int
 	// Encoding applies to a file without a byte order mark. The default is UTF-8.
 	Encoding encoding.Encoding
@@ -63,8 +66,8 @@ type Reader struct {
 	last    record // the last row that Read returned
 }
 
-// NewReader reads up to the end of the header. It returns io.EOF if the file has no content. Problems with the file's content are
-// *input.LineError.
+// NewReader reads up to the end of the header. It returns io.EOF if the file has no content.
+// Problems with the file's content are *input.LineError.
 func NewReader(r io.Reader, options Options) (*Reader, error) {
 	if options.Encoding != nil {
 		r = transform.NewReader(r, unicode.BOMOverride(options.Encoding.NewDecoder()))
@@ -119,8 +122,9 @@ func (t *Reader) readNames() error {
 	return nil
 }
 
-// Read returns the next row, with one value for each of Columns, and the line on which it starts. It skips empty rows and repetitions of
-// the header, as in concatenated files. After the last row, it returns io.EOF.
+// Read returns the next row, with one value for each of Columns, and the line on which it starts.
+// It skips empty rows and repetitions of the header, as in concatenated files. After the last row,
+// it returns io.EOF.
 func (t *Reader) Read() (line int, values []string, err error) {
 	for {
 		row, err := t.records.next()

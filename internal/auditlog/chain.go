@@ -64,7 +64,8 @@ func (c *Chain) Add(list ...render.AuditRecord) error {
 	return nil
 }
 
-// AddFile verifies the records of a file. It skips a record that repeats the previous one, as where two files overlap.
+// AddFile verifies the records of a file. It skips a record that repeats the previous one, as where
+// two files overlap.
 func (c *Chain) AddFile(name string) error {
 	f, err := os.Open(name)
 	if err != nil {
@@ -88,8 +89,8 @@ func (c *Chain) AddFile(name string) error {
 	return lines.Err()
 }
 
-// End verifies the kept records against their seal. Without any, it requires a seal to agree only if Begin was called, because a server's
-// audit file has the seals but not the kept records.
+// End verifies the kept records against their seal. Without any, it requires a seal to agree only
+// if Begin was called, because a server's audit file has the seals but not the kept records.
 func (c *Chain) End() error {
 	switch {
 	case c.Kept() == 0 && (!c.known || c.seal.Count == 0):
@@ -106,5 +107,6 @@ func (c *Chain) End() error {
 // Kept returns the number of records that precede the chain.
 func (c *Chain) Kept() uint64 { return uint64(len(c.kept) / sha256.Size) }
 
-// Verified returns the sequence number of the first record of the chain and the number of its records.
+// Verified returns the sequence number of the first record of the chain and the number of its
+// records.
 func (c *Chain) Verified() (first, count uint64) { return c.first, uint64(c.count) }

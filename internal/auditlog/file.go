@@ -22,12 +22,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// File is a server's own copy of the audit log, as JSON lines. It is written asynchronously from the replicated state, so requests never
-// wait for it. Records that were missed because of a full disk or a restart are written later, provided that the cluster still retains
-// them.
+// File is a server's own copy of the audit log, as JSON lines. It is written asynchronously from
+// the replicated state, so requests never wait for it. Records that were missed because of a full
+// disk or a restart are written later, provided that the cluster still retains them.
 //
-// Another program may rotate the file at any time, also while the server is stopped. Each Write first checks that Path is still the open
-// file, so no signal is needed. A hidden file beside it, the bookmark, holds the last record written, after which an empty file continues.
+// Another program may rotate the file at any time, also while the server is stopped. Each Write
+// first checks that Path is still the open file, so no signal is needed. A hidden file beside it,
+// the bookmark, holds the last record written, after which an empty file continues.
 type File struct {
 	Path string
 	Size int64 // the size in bytes at which the file is rotated to PATH.1, PATH.1 to PATH.2, and so on
@@ -130,8 +131,9 @@ func (f *File) Write() (err error) {
 	}
 }
 
-// next returns some of the records that follow the last one written. continues is false if that one is not in the member's history, because
-// the file belongs to another cluster or predates a restore.
+// next returns some of the records that follow the last one written. continues is false if that one
+// is not in the member's history, because the file belongs to another cluster or predates a
+// restore.
 func (f *File) next() (part []task.AuditRecord, continues bool) {
 	last := f.last.Sequence
 	var newest []task.AuditRecord
@@ -182,7 +184,8 @@ func (f *File) bookmark() string {
 	return filepath.Join(filepath.Dir(f.Path), "."+filepath.Base(f.Path)+".last")
 }
 
-// writeBookmark records the last record written. A failure does not stop the audit file, whose directory may be read-only.
+// writeBookmark records the last record written. A failure does not stop the audit file, whose
+// directory may be read-only.
 func (f *File) writeBookmark() {
 	if f.last.Hash == f.bookmarked {
 		return
@@ -198,8 +201,9 @@ func (f *File) writeBookmark() {
 	f.bookmarked, f.bookmarkFailed = f.last.Hash, err != nil
 }
 
-// lastRotated returns the last record of the rotated files. They may have any name or be compressed, so it relies on the bookmark. PATH.1
-// is ahead of that if the server crashed between the two writes, or if a version without bookmarks wrote it.
+// lastRotated returns the last record of the rotated files. They may have any name or be
+// compressed, so it relies on the bookmark. PATH.1 is ahead of that if the server crashed between
+// the two writes, or if a version without bookmarks wrote it.
 func (f *File) lastRotated() (render.AuditRecord, error) {
 	marked, _ := lastOf(f.bookmark()) // without a bookmark, records are repeated but not lost
 	rotated, err := lastOf(f.Path + ".1")
@@ -209,7 +213,8 @@ func (f *File) lastRotated() (render.AuditRecord, error) {
 	return marked, nil
 }
 
-// lastOf returns the last record of a rotated file, or the zero record if the file is missing or empty.
+// lastOf returns the last record of a rotated file, or the zero record if the file is missing or
+// empty.
 func lastOf(path string) (render.AuditRecord, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {

@@ -21,7 +21,8 @@ const (
 	Removed  = "removed"  // absent from the second backup, including its history
 )
 
-// Difference describes the changes from one backup to another. It covers the tasks that are live in at least one of them.
+// Difference describes the changes from one backup to another. It covers the tasks that are live in
+// at least one of them.
 type Difference struct {
 	Tasks     []TaskCount
 	Examples  []TaskChange // the first changed tasks, up to the limit
@@ -43,7 +44,8 @@ type TaskChange struct {
 	ID            task.ID
 	Queue, Change string
 	From, To      task.State
-	// Was and Is are the task, including its payload, in the first and second backup. Each is nil if the task is absent from that backup.
+	// Was and Is are the task, including its payload, in the first and second backup. Each is nil
+	// if the task is absent from that backup.
 	Was, Is *task.Task
 }
 
@@ -53,8 +55,8 @@ type Change struct {
 	Fields       []string
 }
 
-// Diff compares two states. It iterates over both in ID order, so its memory use does not depend on the number of tasks. The result
-// includes both versions of up to limit changed tasks.
+// Diff compares two states. It iterates over both in ID order, so its memory use does not depend on
+// the number of tasks. The result includes both versions of up to limit changed tasks.
 func Diff(ctx context.Context, a, b *extract.Source, limit int) (Difference, error) {
 	d := &differ{limit: limit, counts: map[TaskCount]uint64{}, second: b}
 	nextA, stopA := iter.Pull2(live(ctx, a))
@@ -129,7 +131,8 @@ func (d *differ) record(c TaskChange) {
 	}
 }
 
-// recordDeparted records whether a task that is live only in the first state has finished or was removed.
+// recordDeparted records whether a task that is live only in the first state has finished or was
+// removed.
 func (d *differ) recordDeparted(ctx context.Context, was *task.Task) error {
 	gone, err := d.second.Tasks(ctx, extract.Selection{IDs: []task.ID{was.ID}}, func(is *task.Task) error {
 		d.record(TaskChange{ID: was.ID, Queue: was.Queue, Change: Finished, From: was.State, To: is.State, Was: was, Is: is})

@@ -1,3 +1,3 @@
-// Package backup saves, verifies and prunes the backups at a destination. Package archive defines the container format, package bucket
-// stores it, and the members provide the contents.
+// Package backup saves, verifies and prunes the backups at a destination. Package archive defines
+// the container format, package bucket stores it, and the members provide the contents.
 package backup

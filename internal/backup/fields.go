@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// Field is a field that differs between two values. Name is its JSON name. From and To are encoded as JSON, and are empty if the field is
-// absent.
+// Field is a field that differs between two values. Name is its JSON name. From and To are encoded
+// as JSON, and are empty if the field is absent.
 type Field struct{ Name, From, To string }
 
 // String formats the difference as one line.
@@ -17,8 +17,8 @@ func (f Field) String() string {
 	return fmt.Sprintf("%s: %s -> %s", f.Name, cmp.Or(f.From, "none"), cmp.Or(f.To, "none"))
 }
 
-// Fields returns the fields that differ between the JSON encodings of a and b, sorted by name. The names of nested fields are joined with
-// dots.
+// Fields returns the fields that differ between the JSON encodings of a and b, sorted by name. The
+// names of nested fields are joined with dots.
 func Fields(a, b any) ([]Field, error) {
 	was, err := flat(a)
 	if err != nil {

@@ -21,8 +21,8 @@ var ErrNone = errors.New("no such backup")
 // Opener is Open of store/bucket, which this package must not link.
 type Opener func(ctx context.Context, address string) (bucket.Bucket, error)
 
-// Target opens the destination that an address refers to. If the address ends in archive.Suffix and is not a directory, it names a single
-// object, and Target also returns that name.
+// Target opens the destination that an address refers to. If the address ends in archive.Suffix and
+// is not a directory, it names a single object, and Target also returns that name.
 func Target(ctx context.Context, open Opener, address string) (to bucket.Bucket, name string, err error) {
 	if !strings.HasSuffix(strings.SplitN(address, "?", 2)[0], archive.Suffix) {
 		to, err = open(ctx, address)
@@ -51,9 +51,11 @@ type Opened struct {
 	Bucket bucket.Bucket
 	Name   string
 	Size   int64
-	// Clusters lists the clusters that have full backups at the destination. It is set only if the latest backup was requested.
+	// Clusters lists the clusters that have full backups at the destination. It is set only if the
+	// latest backup was requested.
 	Clusters []string
-	// Skipped describes the later backups that could not be opened. It is set only if the latest backup was requested.
+	// Skipped describes the later backups that could not be opened. It is set only if the latest
+	// backup was requested.
 	Skipped error
 	*archive.Reader
 	object bucket.Object
@@ -62,7 +64,8 @@ type Opened struct {
 // Close releases the underlying object.
 func (o *Opened) Close() error { return o.object.Close() }
 
-// checkIdentities returns archive.ErrKey if the keys with which o was opened have identities, and none of them decrypts it.
+// checkIdentities returns archive.ErrKey if the keys with which o was opened have identities, and
+// none of them decrypts it.
 func (o *Opened) checkIdentities(keys archive.Keys) error {
 	if len(keys.Identities) == 0 {
 		return nil
@@ -70,12 +73,12 @@ func (o *Opened) checkIdentities(keys archive.Keys) error {
 	return o.CheckKey()
 }
 
-// Find opens one backup. from is the address of either an object or a destination. At a destination, which selects the backup by object
-// name, by index, or as Latest, the newest full backup that can be opened. If cluster is not empty, only that cluster's backups are
-// considered.
+// Find opens one backup. from is the address of either an object or a destination. At a
+// destination, which selects the backup by object name, by index, or as Latest, the newest full
+// backup that can be opened. If cluster is not empty, only that cluster's backups are considered.
 //
-// Find returns ErrNone if no backup matches, bucket.ErrMissing if the destination does not exist, and the errors of archive.Open if no
-// matching backup is usable.
+// Find returns ErrNone if no backup matches, bucket.ErrMissing if the destination does not exist,
+// and the errors of archive.Open if no matching backup is usable.
 func Find(ctx context.Context, open Opener, from, which, cluster string, keys archive.Keys) (*Opened, error) {
 	b, name, err := Target(ctx, open, from)
 	if err != nil {
@@ -137,8 +140,9 @@ func OpenAt(ctx context.Context, b bucket.Bucket, name string, keys archive.Keys
 	return &Opened{Bucket: b, Name: name, Size: object.Size(), Reader: r, object: object}, nil
 }
 
-// latest opens the newest good full backup or, if none is good, the newest one that can be opened. Backups of one cluster are compared by
-// log position, and backups of different clusters by creation time.
+// latest opens the newest good full backup or, if none is good, the newest one that can be opened.
+// Backups of one cluster are compared by log position, and backups of different clusters by
+// creation time.
 func latest(ctx context.Context, b bucket.Bucket, objects []bucket.Info, keys archive.Keys) (*Opened, error) {
 	list, err := entries(ctx, b, objects, keys)
 	if err != nil {

@@ -19,7 +19,8 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// Unknown is the kind of an entry that cannot be inspected, such as an unreadable directory that may contain archives.
+// Unknown is the kind of an entry that cannot be inspected, such as an unreadable directory that
+// may contain archives.
 const Unknown = "unknown"
 
 // Entry is an archive at a destination.
@@ -38,11 +39,13 @@ type Entry struct {
 	Err      error            // the reason that a full backup is unusable
 	Verified time.Time        // the time of the last recorded successful test restore
 
-	// keyErr is set if identities were given and cannot decrypt a full backup. It is still a valid backup for the holder of its key.
+	// keyErr is set if identities were given and cannot decrypt a full backup. It is still a valid
+	// backup for the holder of its key.
 	keyErr error
 }
 
-// unverifiable returns the reason why a full backup cannot be verified with the keys that it was listed with, or nil.
+// unverifiable returns the reason why a full backup cannot be verified with the keys that it was
+// listed with, or nil.
 func (e *Entry) unverifiable() error {
 	if e.Kind != archive.Full || errors.Is(e.Err, ErrNone) { // ErrNone means that it no longer exists
 		return nil
@@ -61,12 +64,14 @@ func sameKeys(a, b *Entry) bool {
 	return a.Signer == b.Signer && x.Encryption == y.Encryption && x.RecipientsSHA256 == y.RecipientsSHA256
 }
 
-// Good reports whether the entry is a full backup that can be opened and whose state the members agreed on.
+// Good reports whether the entry is a full backup that can be opened and whose state the members
+// agreed on.
 func (e *Entry) Good() bool {
 	return e.Kind == archive.Full && e.Err == nil && e.Manifest.Agreed != nil
 }
 
-// At returns the time at which the backup was taken or, if that is unknown, the object's modification time.
+// At returns the time at which the backup was taken or, if that is unknown, the object's
+// modification time.
 func (e *Entry) At() time.Time {
 	if e.Manifest.Created.IsZero() {
 		return e.Modified
@@ -77,14 +82,15 @@ func (e *Entry) At() time.Time {
 // manifestReaders is the number of manifests that are read concurrently.
 const manifestReaders = 8
 
-// inOrder orders a cluster's archives by timeline and last log index. Unlike timestamps, this order is correct even if a member's clock was
-// wrong.
+// inOrder orders a cluster's archives by timeline and last log index. Unlike timestamps, this order
+// is correct even if a member's clock was wrong.
 func inOrder(a, b *Entry) int {
 	return cmp.Or(cmp.Compare(a.Timeline, b.Timeline), cmp.Compare(a.Index, b.Index))
 }
 
-// List returns the archives of a cluster at a destination, or those of all clusters if cluster is empty. They are sorted by cluster, kind,
-// timeline and index. List reads the manifest of each full backup.
+// List returns the archives of a cluster at a destination, or those of all clusters if cluster is
+// empty. They are sorted by cluster, kind, timeline and index. List reads the manifest of each full
+// backup.
 func List(ctx context.Context, b bucket.Bucket, cluster string, keys archive.Keys) ([]Entry, error) {
 	objects, err := b.List(ctx, prefixOf(cluster))
 	if err != nil {
@@ -149,7 +155,8 @@ func (e *Entry) fill(n archive.Name) {
 	e.Index = n.Index
 }
 
-// read reads the manifest. A problem with the archive itself is stored in e.Err. The returned error is a failure to access the destination.
+// read reads the manifest. A problem with the archive itself is stored in e.Err. The returned error
+// is a failure to access the destination.
 func (e *Entry) read(ctx context.Context, b bucket.Bucket, keys archive.Keys) error {
 	o, err := OpenAt(ctx, b, e.Name, keys)
 	switch {
@@ -171,7 +178,8 @@ func (e *Entry) read(ctx context.Context, b bucket.Bucket, keys archive.Keys) er
 	return nil
 }
 
-// Refused reports whether err concerns a single archive, as opposed to access to the whole destination.
+// Refused reports whether err concerns a single archive, as opposed to access to the whole
+// destination.
 func Refused(err error) bool {
 	return logarchive.Unusable(err) || errors.Is(err, archive.ErrKey)
 }
@@ -190,9 +198,10 @@ const (
 	maxMark = 4 << 10
 )
 
-// verified returns the time of the backup's last successful test restore, according to its mark o. It returns the zero time if the mark
-// belongs to a different backup with the same name. The digest in the mark decides this, because copying a destination changes modification
-// times. An unreadable mark is accepted if it is not older than the backup.
+// verified returns the time of the backup's last successful test restore, according to its mark o.
+// It returns the zero time if the mark belongs to a different backup with the same name. The digest
+// in the mark decides this, because copying a destination changes modification times. An unreadable
+// mark is accepted if it is not older than the backup.
 func (e *Entry) verified(ctx context.Context, b bucket.Bucket, o bucket.Info) time.Time {
 	var m mark
 	text, err := readUpTo(ctx, b, o.Name, maxMark)
@@ -233,7 +242,8 @@ func markName(name string) string {
 	return cluster + markDir + strings.TrimSuffix(path.Base(name), archive.Suffix) + markSuffix
 }
 
-// markOf returns the name of the full backup to which a mark belongs. It returns false if name is not a mark's name.
+// markOf returns the name of the full backup to which a mark belongs. It returns false if name is
+// not a mark's name.
 func markOf(name string) (string, bool) {
 	cluster, base, ok := strings.Cut(name, markDir)
 	if !ok || !strings.HasSuffix(base, markSuffix) {
@@ -242,9 +252,9 @@ func markOf(name string) (string, bool) {
 	return path.Join(cluster, archive.Full, strings.TrimSuffix(base, markSuffix)+archive.Suffix), true
 }
 
-// Unmark deletes the record of a backup's last successful test restore if err, the result of a later one, shows that the backup is unusable.
-// Pruning then does not rely on the backup, and the leader tests it again if it is the newest. Credentials that cannot delete overwrite
-// the record.
+// Unmark deletes the record of a backup's last successful test restore if err, the result of a
+// later one, shows that the backup is unusable. Pruning then does not rely on the backup, and the
+// leader tests it again if it is the newest. Credentials that cannot delete overwrite the record.
 func Unmark(ctx context.Context, b bucket.Bucket, name string, m archive.Manifest, err error) error {
 	if m.Name().String() != name || !errors.Is(err, archive.ErrDamaged) && !errors.Is(err, ErrUnsound) {
 		return nil

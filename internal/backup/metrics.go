@@ -16,15 +16,15 @@ const (
 	stepPrune     = "prune"
 )
 
-// metrics are the backup schedule's metrics. Except for the failure counter, they are exported only while this member is the leader,
-// because only the leader keeps them current.
+// metrics are the backup schedule's metrics. Except for the failure counter, they are exported only
+// while this member is the leader, because only the leader keeps them current.
 type metrics struct {
 	failures *prometheus.CounterVec
 
 	success, verified, logVerified, since, foreignDesc, trialRestores, unverifiableDesc, size, duration *prometheus.Desc
 
-	// archivesLog is set if the log is archived at the same destination, and restores if backups are test-restored. Register sets both
-	// once.
+	// archivesLog is set if the log is archived at the same destination, and restores if backups
+	// are test-restored. Register sets both once.
 	archivesLog, restores bool
 
 	mu           sync.Mutex // guards the rest
@@ -39,7 +39,8 @@ type metrics struct {
 	bytes           int64
 	took            time.Duration // the duration of the last backup that this member saved
 
-	// inherited is what the previous leader knew as last. It is exported until this leader has read the destination.
+	// inherited is what the previous leader knew as last. It is exported until this leader has read
+	// the destination.
 	inherited time.Time
 
 	checked, unused bool     // see Status

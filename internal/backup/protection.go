@@ -18,10 +18,12 @@ import (
 // ErrWeaker means that a writer lacks a kind of key that the destination records.
 var ErrWeaker = errors.New("the destination requires more protection")
 
-// Protection is a destination's record of the public keys that protect one cluster's archives. Anyone who can write to the destination can
-// change the record, so only a command that has no keys of its own takes keys from it.
+// Protection is a destination's record of the public keys that protect one cluster's archives.
+// Anyone who can write to the destination can change the record, so only a command that has no keys
+// of its own takes keys from it.
 //
-// Only servers write the record, even if they have no keys. A manual backup therefore changes nothing for other writers.
+// Only servers write the record, even if they have no keys. A manual backup therefore changes
+// nothing for other writers.
 type Protection struct {
 	Recipients []string          `json:"recipients,omitempty"`
 	Signer     ed25519.PublicKey `json:"signer,omitempty"`
@@ -36,7 +38,8 @@ const maxProtection = 1 << 20
 
 func protectionName(cluster string) string { return cluster + "/keys.json" }
 
-// ProtectionOf returns the public keys of the options. For each kind of key, the first options that have one apply.
+// ProtectionOf returns the public keys of the options. For each kind of key, the first options that
+// have one apply.
 func ProtectionOf(options ...archive.Options) (p Protection) {
 	for _, o := range slices.Backward(options) {
 		if o.Signer != nil {
@@ -52,8 +55,8 @@ func ProtectionOf(options ...archive.Options) (p Protection) {
 // serverFlags maps the results of lacks to the flags of a server.
 var serverFlags = map[string]string{"sign-key": "--backup-sign-key", "recipients-file": "--backup-recipients-file"}
 
-// Admit returns ErrWeaker if a server with the keys p must not write to b. Otherwise, if record is set, p replaces the record. A record that
-// cannot be read or written only causes a warning.
+// Admit returns ErrWeaker if a server with the keys p must not write to b. Otherwise, if record is
+// set, p replaces the record. A record that cannot be read or written only causes a warning.
 func (p Protection) Admit(ctx context.Context, b bucket.Bucket, cluster string, record bool, warn func(error)) error {
 	recorded, err := readProtection(ctx, b, cluster, warn)
 	if err != nil {
@@ -70,8 +73,9 @@ func (p Protection) Admit(ctx context.Context, b bucket.Bucket, cluster string, 
 	return nil
 }
 
-// Protect returns ErrWeaker if a command with the options o must not write to b. If o has no keys, it receives the recorded recipients, and
-// a warning names them. If the record is damaged, its keys are unknown, so o must have both recipients and a signer.
+// Protect returns ErrWeaker if a command with the options o must not write to b. If o has no keys,
+// it receives the recorded recipients, and a warning names them. If the record is damaged, its keys
+// are unknown, so o must have both recipients and a signer.
 func Protect(ctx context.Context, b bucket.Bucket, cluster string, o *archive.Options, warn func(error)) error {
 	recorded, err := readProtection(ctx, b, cluster, warn)
 	if err != nil || recorded == nil {
@@ -95,8 +99,9 @@ func Protect(ctx context.Context, b bucket.Bucket, cluster string, o *archive.Op
 // ErrOtherKeys means that a backup would replace one that has other keys.
 var ErrOtherKeys = errors.New("a backup of the same state exists with other keys")
 
-// CheckReplacement returns ErrOtherKeys if a command's backup would replace one whose owner could then no longer decrypt or verify it. A
-// backup is named after its log index, which an idle cluster does not advance. The servers' recorded keys may replace any backup.
+// CheckReplacement returns ErrOtherKeys if a command's backup would replace one whose owner could
+// then no longer decrypt or verify it. A backup is named after its log index, which an idle cluster
+// does not advance. The servers' recorded keys may replace any backup.
 func CheckReplacement(ctx context.Context, b bucket.Bucket, name archive.Name, o archive.Options) error {
 	old := Entry{Name: name.String()}
 	if err := old.read(ctx, b, archive.Keys{}); err != nil || old.Err != nil {
@@ -120,7 +125,8 @@ func (p Protection) equal(recorded *Protection) bool {
 	return recorded != nil && slices.Equal(p.Recipients, recorded.Recipients) && p.Signer.Equal(recorded.Signer)
 }
 
-// lacks returns the flag for a kind of key that only recorded has, or "" if there is none. recorded may be nil.
+// lacks returns the flag for a kind of key that only recorded has, or "" if there is none. recorded
+// may be nil.
 func (p Protection) lacks(recorded *Protection) string {
 	switch {
 	case recorded == nil:
@@ -132,8 +138,9 @@ func (p Protection) lacks(recorded *Protection) string {
 	return ""
 }
 
-// readProtection returns a cluster's record, or nil if there is none. A record that is damaged, or that the credentials cannot read, counts
-// as one without keys, so that one file cannot stop a server's backups.
+// readProtection returns a cluster's record, or nil if there is none. A record that is damaged, or
+// that the credentials cannot read, counts as one without keys, so that one file cannot stop a
+// server's backups.
 func readProtection(ctx context.Context, b bucket.Bucket, cluster string, warn func(error)) (*Protection, error) {
 	var p Protection
 	text, err := readUpTo(ctx, b, protectionName(cluster), maxProtection)

@@ -14,18 +14,21 @@ import (
 
 // Policy specifies which archives are kept.
 //
-// Last keeps that many of the newest full backups, regardless of their age. Hourly, Daily, Weekly and Monthly keep the last full backup in
-// each of that many of the most recent periods that have a backup. Periods are in UTC.
+// Last keeps that many of the newest full backups, regardless of their age. Hourly, Daily, Weekly
+// and Monthly keep the last full backup in each of that many of the most recent periods that have a
+// backup. Periods are in UTC.
 //
-// Moments is the length of the recovery window. If the log is archived at the same destination, every point in the window remains
-// restorable, whichever full backups the other fields keep.
+// Moments is the length of the recovery window. If the log is archived at the same destination,
+// every point in the window remains restorable, whichever full backups the other fields keep.
 type Policy struct {
 	Last, Hourly, Daily, Weekly, Monthly int
 
 	Moments time.Duration
-	// Bounded removes the log archives that precede the recovery window, even if an older full backup is kept.
+	// Bounded removes the log archives that precede the recovery window, even if an older full
+	// backup is kept.
 	Bounded bool
-	// Unencrypted keeps the newest unencrypted backup. It protects a caller that may have no key for the newer ones.
+	// Unencrypted keeps the newest unencrypted backup. It protects a caller that may have no key
+	// for the newer ones.
 	Unencrypted bool
 }
 
@@ -39,16 +42,18 @@ type Decision struct {
 	Why    string // the reason for keeping or removing it
 }
 
-// Plan decides which archives to remove, separately for each cluster. Archives are ordered by timeline and log index, because clocks may
-// have been wrong. Regardless of the policy, Plan keeps:
+// Plan decides which archives to remove, separately for each cluster. Archives are ordered by
+// timeline and log index, because clocks may have been wrong. Regardless of the policy, Plan keeps:
 //
 //   - each cluster's newest good full backup, and its newest backup that passed a test restore;
 //   - all archives of a cluster that has no good full backup;
 //   - full backups that cannot be verified, and the log from each to the next backup that can;
 //   - what the policy would keep if those backups could be verified;
 //   - all archives of a cluster that has an unreadable directory, whose contents may depend on them;
-//   - log archives with entries after the oldest retained full backup, including those of later timelines;
-//   - the full backups from which such log archives start, for example after a gap, a restore or a change of keys.
+//   - log archives with entries after the oldest retained full backup, including those of later
+//     timelines;
+//   - the full backups from which such log archives start, for example after a gap, a restore or a
+//     change of keys.
 func Plan(list []Entry, p Policy) []Decision {
 	var out []Decision
 	for len(list) > 0 {
@@ -109,7 +114,8 @@ func planCluster(list []Entry, p Policy) []Decision {
 	return out
 }
 
-// keepBy sets Why on the backups that the policy keeps. In each period it keeps the last good backup, or the last backup if none is good.
+// keepBy sets Why on the backups that the policy keeps. In each period it keeps the last good
+// backup, or the last backup if none is good.
 func keepBy(fulls []*Decision, p Policy) {
 	for i, d := range fulls {
 		if i < p.Last {
@@ -144,8 +150,9 @@ func keepBy(fulls []*Decision, p Policy) {
 	}
 }
 
-// Remove deletes the archives that the plan marks for removal. It deletes log archives and verification marks before their full backups, so
-// that an interruption leaves nothing that depends on a deleted object. It returns the number of deleted archives even if it fails.
+// Remove deletes the archives that the plan marks for removal. It deletes log archives and
+// verification marks before their full backups, so that an interruption leaves nothing that depends
+// on a deleted object. It returns the number of deleted archives even if it fails.
 func Remove(ctx context.Context, b bucket.Bucket, plan []Decision) (removed int, err error) {
 	for _, kind := range []string{archive.Log, archive.Full} {
 		for i := range plan {

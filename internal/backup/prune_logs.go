@@ -14,11 +14,12 @@ type timelineArchives struct {
 	logs  []*Decision
 }
 
-// keepLogs decides which log archives to keep, after the policy has selected the full backups. It also keeps the full backups from which
-// the retained logs start.
+// keepLogs decides which log archives to keep, after the policy has selected the full backups. It
+// also keeps the full backups from which the retained logs start.
 //
-// Invariant: every point after the oldest retained full backup that was restorable before pruning remains restorable. If the policy is
-// Bounded, this holds for every point in the recovery window instead.
+// Invariant: every point after the oldest retained full backup that was restorable before pruning
+// remains restorable. If the policy is Bounded, this holds for every point in the recovery window
+// instead.
 func keepLogs(all []Decision, p Policy) {
 	oldest := oldestKept(all)
 	base := windowBase(all, p.Moments)
@@ -60,7 +61,8 @@ func keepLogs(all []Decision, p Policy) {
 	}
 }
 
-// oldestKept returns the retained, readable full backup with the earliest log position. The caller guarantees that there is one.
+// oldestKept returns the retained, readable full backup with the earliest log position. The caller
+// guarantees that there is one.
 func oldestKept(all []Decision) (oldest *Decision) {
 	for i := range all {
 		d := &all[i]
@@ -71,12 +73,14 @@ func oldestKept(all []Decision) (oldest *Decision) {
 	return oldest
 }
 
-// maxArchiveGap caps the time that windowBase counts between two consecutive archives. The log is archived at least once a day, so a longer
-// gap may come from a clock jump or a copied destination. The cap prevents such a gap from making recent archives look old.
+// maxArchiveGap caps the time that windowBase counts between two consecutive archives. The log is
+// archived at least once a day, so a longer gap may come from a clock jump or a copied destination.
+// The cap prevents such a gap from making recent archives look old.
 const maxArchiveGap = 25 * time.Hour
 
-// windowBase returns the full backup from which a recovery window of the given length starts. It returns nil if there is no window, no log
-// archive or no readable full backup. A backup's age is the sum of the gaps between the modification times of the archives that follow it.
+// windowBase returns the full backup from which a recovery window of the given length starts. It
+// returns nil if there is no window, no log archive or no readable full backup. A backup's age is
+// the sum of the gaps between the modification times of the archives that follow it.
 func windowBase(all []Decision, length time.Duration) (base *Decision) {
 	list := make([]*Decision, 0, len(all))
 	logs := false
@@ -107,8 +111,9 @@ func windowBase(all []Decision, length time.Duration) (base *Decision) {
 	return cmp.Or(unagreed, base)
 }
 
-// keepBases keeps a full backup if log archives follow it that no other retained backup reaches. Without the backup, those archives could
-// not be restored. A backup with other keys does not count as reaching them, because those keys may be lost.
+// keepBases keeps a full backup if log archives follow it that no other retained backup reaches.
+// Without the backup, those archives could not be restored. A backup with other keys does not count
+// as reaching them, because those keys may be lost.
 func (l *timelineArchives) keepBases() {
 	slices.SortFunc(l.fulls, func(a, b *Decision) int { return inOrder(a.Entry, b.Entry) })
 	slices.SortFunc(l.logs, func(a, b *Decision) int { return cmp.Compare(a.First, b.First) })

@@ -14,8 +14,9 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// planCautiously plans one cluster's archives. A backup that cannot be verified may be lost, but it may also have other keys or return from
-// cold storage, so an archive is removed only if it is unnecessary in both cases.
+// planCautiously plans one cluster's archives. A backup that cannot be verified may be lost, but it
+// may also have other keys or return from cold storage, so an archive is removed only if it is
+// unnecessary in both cases.
 func planCautiously(list []Entry, p Policy) []Decision {
 	plan, recovered := planCluster(list, p), slices.Clone(list)
 	for i := range recovered {
@@ -31,7 +32,8 @@ func planCautiously(list []Entry, p Policy) []Decision {
 	return plan
 }
 
-// keepLogsOfUnverifiable keeps the log from each backup that cannot be verified to the next backup of its timeline that can.
+// keepLogsOfUnverifiable keeps the log from each backup that cannot be verified to the next backup
+// of its timeline that can.
 func keepLogsOfUnverifiable(all []Decision) {
 	for _, f := range all {
 		if f.unverifiable() == nil {
@@ -54,9 +56,10 @@ func keepLogsOfUnverifiable(all []Decision) {
 // maxProbes limits the log archives that PlanAt reads.
 const maxProbes = 4096
 
-// PlanAt is like Plan, but first checks the archives that would replace the removed ones: that the full backups are intact, and that the log
-// archives are readable. It sets Err on those that are not and on the backups that the identities cannot decrypt, and plans without them.
-// keys must be those with which the archives were listed. pace throttles the reads, and may be nil.
+// PlanAt is like Plan, but first checks the archives that would replace the removed ones: that the
+// full backups are intact, and that the log archives are readable. It sets Err on those that are
+// not and on the backups that the identities cannot decrypt, and plans without them. keys must be
+// those with which the archives were listed. pace throttles the reads, and may be nil.
 func PlanAt(ctx context.Context, b bucket.Bucket, list []Entry, keys archive.Keys, p Policy, pace *disk.Pacer) ([]Decision, error) {
 	for i := range list {
 		list[i].Err = cmp.Or(list[i].Err, list[i].keyErr)
@@ -67,7 +70,8 @@ func PlanAt(ctx context.Context, b bucket.Bucket, list []Entry, keys archive.Key
 	return planWithReadableLogs(ctx, b, list, keys, p)
 }
 
-// planWithReadableLogs sets Err on the unreadable log archives that would replace a removed full backup, and then keeps that backup.
+// planWithReadableLogs sets Err on the unreadable log archives that would replace a removed full
+// backup, and then keeps that backup.
 func planWithReadableLogs(ctx context.Context, b bucket.Bucket, list []Entry, keys archive.Keys, p Policy) ([]Decision, error) {
 	logs := replacingLogs(Plan(list, p))
 	var readers errgroup.Group
@@ -93,8 +97,9 @@ func planWithReadableLogs(ctx context.Context, b bucket.Bucket, list []Entry, ke
 	return Plan(list, p), nil
 }
 
-// checkReplacingFulls reads the backups that replacingFulls selects, and sets Err on those that are damaged. A past test restore does not
-// show that a backup is still intact. Damage changes the plan, and with it the backups to check.
+// checkReplacingFulls reads the backups that replacingFulls selects, and sets Err on those that are
+// damaged. A past test restore does not show that a backup is still intact. Damage changes the
+// plan, and with it the backups to check.
 func checkReplacingFulls(ctx context.Context, b bucket.Bucket, list []Entry, p Policy, pace *disk.Pacer) error {
 	checked := map[*Entry]bool{}
 	for {
@@ -112,8 +117,9 @@ func checkReplacingFulls(ctx context.Context, b bucket.Bucket, list []Entry, p P
 	}
 }
 
-// replacingFulls returns the retained full backups that take the place of removed archives: the first one at or after a removed archive,
-// and the last one before a removed backup. The result may have duplicates.
+// replacingFulls returns the retained full backups that take the place of removed archives: the
+// first one at or after a removed archive, and the last one before a removed backup. The result may
+// have duplicates.
 func replacingFulls(plan []Decision) (fulls []*Entry) {
 	retained := map[string][]*Entry{}
 	for _, d := range plan { // sorted by log position
@@ -136,7 +142,8 @@ func replacingFulls(plan []Decision) (fulls []*Entry) {
 	return fulls
 }
 
-// replacingLogs returns the retained log archives that lie between a removed full backup and the retained one before it.
+// replacingLogs returns the retained log archives that lie between a removed full backup and the
+// retained one before it.
 func replacingLogs(plan []Decision) (logs []*Entry) {
 	var fulls []*Decision
 	for i := range plan { // sorted by log position

@@ -14,8 +14,9 @@ import (
 // ErrNeeded means that a cluster's archives must not all be removed.
 var ErrNeeded = errors.New("the backups may still be needed")
 
-// PlanRetirement plans the removal of all archives of the cluster retired, which the cluster current has replaced. It returns ErrNeeded
-// unless current is another cluster, and has an intact backup at b that the keys accept. It returns ErrNone if retired has no archives.
+// PlanRetirement plans the removal of all archives of the cluster retired, which the cluster
+// current has replaced. It returns ErrNeeded unless current is another cluster, and has an intact
+// backup at b that the keys accept. It returns ErrNone if retired has no archives.
 func PlanRetirement(ctx context.Context, b bucket.Bucket, retired, current string, keys archive.Keys) (plan []Decision, err error) {
 	if retired == current {
 		return nil, fmt.Errorf("%w: %s is the running cluster", ErrNeeded, retired)
@@ -47,8 +48,9 @@ func PlanRetirement(ctx context.Context, b bucket.Bucket, retired, current strin
 	return nil, fmt.Errorf("%w: the running cluster %s has no valid backup at %s: save one first", ErrNeeded, current, b)
 }
 
-// Retire carries out a plan of PlanRetirement, and also deletes the cluster's marks and recorded keys. It deletes those first, so that an
-// interrupted removal can be planned again. Its results are those of Remove.
+// Retire carries out a plan of PlanRetirement, and also deletes the cluster's marks and recorded
+// keys. It deletes those first, so that an interrupted removal can be planned again. Its results
+// are those of Remove.
 func Retire(ctx context.Context, b bucket.Bucket, plan []Decision) (removed int, err error) {
 	cluster := plan[0].ClusterID
 	objects, err := b.List(ctx, prefixOf(cluster))

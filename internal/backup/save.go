@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// saveAttempts is the maximum number of attempts if the sending member becomes unavailable. Each attempt starts from the beginning,
-	// possibly on another member.
+	// saveAttempts is the maximum number of attempts if the sending member becomes unavailable.
+	// Each attempt starts from the beginning, possibly on another member.
 	saveAttempts = 5
 	savePause    = time.Second
 )
@@ -29,14 +29,15 @@ type SaveOptions struct {
 	// Name is the object name. The default is the archive.Name derived from the manifest.
 	Name    string
 	Archive archive.Options
-	// Protect may change Archive or refuse the backup, once its cluster and index are known. It may be nil.
+	// Protect may change Archive or refuse the backup, once its cluster and index are known. It may
+	// be nil.
 	Protect func(name archive.Name, o *archive.Options) error
 	Now     func() time.Time
-	// BytesPerSecond limits the rate at which the state is read. It must be at least disk.MinBackupRate, or 0 to apply only the member's
-	// own limit.
+	// BytesPerSecond limits the rate at which the state is read. It must be at least
+	// disk.MinBackupRate, or 0 to apply only the member's own limit.
 	BytesPerSecond int64
-	// Progress is called with the number of bytes of the state that have been read. The count restarts at 0 with each attempt. It may be
-	// nil.
+	// Progress is called with the number of bytes of the state that have been read. The count
+	// restarts at 0 with each attempt. It may be nil.
 	Progress func(done, total int64)
 	// Retrying is called with the error of each attempt that will be retried. It may be nil.
 	Retrying func(err error)
@@ -52,12 +53,12 @@ type Saved struct {
 	Reason string
 }
 
-// ErrNotAgreed means that the members did not agree on the state of a backup. Save returns it instead of overwriting an existing backup
-// with such a backup.
+// ErrNotAgreed means that the members did not agree on the state of a backup. Save returns it
+// instead of overwriting an existing backup with such a backup.
 var ErrNotAgreed = errors.New("the members do not agree on the state")
 
-// Save takes a backup and writes it to the destination. If the members do not agree on the state, the backup is still saved and
-// Saved.Reason is set. The caller decides whether that is acceptable.
+// Save takes a backup and writes it to the destination. If the members do not agree on the state,
+// the backup is still saved and Saved.Reason is set. The caller decides whether that is acceptable.
 func Save(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions) (Saved, error) {
 	for attempt := 1; ; attempt++ {
 		s, err := saveOnce(ctx, from, to, o)
@@ -79,7 +80,8 @@ func Save(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions) (Sa
 	}
 }
 
-// isTransient reports whether err means that the member became unavailable, for example because it stopped or lost its network.
+// isTransient reports whether err means that the member became unavailable, for example because it
+// stopped or lost its network.
 func isTransient(err error) bool {
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrUnknownOutcome) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		status.Code(err) == codes.Unavailable
@@ -113,7 +115,8 @@ func saveOnce(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions)
 	return s, nil
 }
 
-// write streams the state into an archive, waits for the members to compare their hashes, and finishes the archive with its manifest.
+// write streams the state into an archive, waits for the members to compare their hashes, and
+// finishes the archive with its manifest.
 func (s *Saved) write(ctx context.Context, w io.Writer, state *State, to bucket.Bucket, o SaveOptions) error {
 	a, err := archive.Create(w, o.Archive)
 	if err != nil {
@@ -160,7 +163,8 @@ func (s *Saved) write(ctx context.Context, w io.Writer, state *State, to bucket.
 	return err
 }
 
-// refuseOverwrite returns ErrNotAgreed if the object exists, so that a backup on which the members did not agree never replaces another.
+// refuseOverwrite returns ErrNotAgreed if the object exists, so that a backup on which the members
+// did not agree never replaces another.
 func refuseOverwrite(ctx context.Context, to bucket.Bucket, name, reason string) error {
 	there, err := to.Open(ctx, name)
 	if errors.Is(err, bucket.ErrNotFound) {

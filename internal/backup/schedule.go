@@ -272,8 +272,8 @@ func (s *Schedule) runCycle(ctx context.Context, now time.Time) (step string, er
 		s.logCheckDue = !done
 		s.logCheckAt = s.nextLogCheck(now)
 		if err != nil {
-			// An error with done set is final: the log cannot be restored, so this cycle must keep the
-			// old backups. After any other error, pruning waits for the retry.
+			// An error with done set is final: the log cannot be restored, so this cycle must keep
+			// the old backups. After any other error, pruning waits for the retry.
 			s.pruneDue = s.pruneDue && !done
 			return stepVerifyLog, err
 		}

@@ -14,16 +14,18 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
-// firstLogPause and logPause bound the delay between checks of whether the log has been archived up to the last full backup. Within these
-// bounds, the delay equals the backup's age. firstLogPause is the default archive interval. Pruning waits for the check.
+// firstLogPause and logPause bound the delay between checks of whether the log has been archived up
+// to the last full backup. Within these bounds, the delay equals the backup's age. firstLogPause is
+// the default archive interval. Pruning waits for the check.
 const firstLogPause, logPause = 5 * time.Second, 30 * time.Second
 
 func (s *Schedule) nextLogCheck(now time.Time) time.Time {
 	return now.Add(min(max(now.Sub(s.verifiedManifest.Created), firstLogPause), logPause))
 }
 
-// verifyLog replays the archived log from the previous full backup through the newest one. If done is true, the result is final, and an
-// error means that the log cannot be restored with the available archives and keys. Otherwise the caller should try again later.
+// verifyLog replays the archived log from the previous full backup through the newest one. If done
+// is true, the result is final, and an error means that the log cannot be restored with the
+// available archives and keys. Otherwise the caller should try again later.
 //
 // The log after the newest full backup is verified together with the next backup.
 func (s *Schedule) verifyLog(ctx context.Context) (done bool, err error) {
@@ -57,8 +59,8 @@ func (s *Schedule) verifyLog(ctx context.Context) (done bool, err error) {
 	return true, MarkLog(ctx, s.To, t, s.Now())
 }
 
-// previousBackup returns the name of the last readable full backup with this member's keys before the saved one or, if there is none, of
-// the saved one.
+// previousBackup returns the name of the last readable full backup with this member's keys before
+// the saved one or, if there is none, of the saved one.
 func (s *Schedule) previousBackup(ctx context.Context, line *logarchive.Line) string {
 	for _, f := range slices.Backward(line.Fulls) {
 		if f.Index >= s.verifiedManifest.Index {
@@ -92,7 +94,8 @@ func MarkLog(ctx context.Context, b bucket.Bucket, t *Timeline, now time.Time) e
 	return writeJSON(ctx, b, logMarkName(t.ClusterID, t.Name), logMark{Timeline: t.Name, From: last.From, To: last.To, Verified: now.UTC()})
 }
 
-// readLogMark returns the time up to which a timeline's last test replay succeeded, or the zero time if no record can be read.
+// readLogMark returns the time up to which a timeline's last test replay succeeded, or the zero
+// time if no record can be read.
 func readLogMark(ctx context.Context, b bucket.Bucket, cluster, timeline string) (time.Time, error) {
 	text, err := readUpTo(ctx, b, logMarkName(cluster, timeline), maxMark)
 	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrUnreadable) {

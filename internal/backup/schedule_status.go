@@ -15,7 +15,8 @@ type Failure struct {
 	Step  string    `json:"step"`
 	Error string    `json:"error"`
 	Since time.Time `json:"since"` // when the series of failures began
-	// Last is when the newest valid backup was taken. A later leader may be unable to read the destination.
+	// Last is when the newest valid backup was taken. A later leader may be unable to read the
+	// destination.
 	Last time.Time `json:"last,omitzero"`
 }
 
@@ -39,7 +40,8 @@ type FailureStore interface {
 
 // Status is the state of a Schedule.
 type Status struct {
-	// Listed is set once this leader has read the destination, and Checked once it has also done the work that was due.
+	// Listed is set once this leader has read the destination, and Checked once it has also done
+	// the work that was due.
 	Listed, Checked bool
 	// Unused is set while backups are deferred because the cluster has nothing to back up.
 	Unused                       bool
@@ -96,8 +98,9 @@ func (s *Schedule) noteSuccess(ctx context.Context, step string) {
 	}
 }
 
-// notePass records that all work that was due has succeeded. The log's verification and pruning are due only after a backup, so their
-// failures last until then, unless the configuration no longer has those steps.
+// notePass records that all work that was due has succeeded. The log's verification and pruning are
+// due only after a backup, so their failures last until then, unless the configuration no longer
+// has those steps.
 func (s *Schedule) notePass(ctx context.Context) {
 	f := s.Status().Failure
 	if lasts := f.Step == stepVerifyLog && s.Log || f.Step == stepPrune && !s.Policy.IsZero(); !lasts {

@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// Seal describes how an archive is encrypted and signed. It is only for display, because it may come from a manifest whose signer was
-// rejected.
+// Seal describes how an archive is encrypted and signed. It is only for display, because it may
+// come from a manifest whose signer was rejected.
 type Seal struct {
 	Known     bool // the manifest could be read
 	Encrypted bool
@@ -19,7 +19,8 @@ type Seal struct {
 	Err       error  // the reason that the archive is unusable
 }
 
-// Seals returns the seal of each entry. It reads the manifests that List omits: those of log archives, and those that the keys reject.
+// Seals returns the seal of each entry. It reads the manifests that List omits: those of log
+// archives, and those that the keys reject.
 func Seals(ctx context.Context, b bucket.Bucket, list []*Entry, keys archive.Keys) ([]Seal, error) {
 	keys.Identities = nil // manifests are not encrypted
 	seals := make([]Seal, len(list))

@@ -18,8 +18,8 @@ type State struct {
 	Manifest archive.Manifest // complete except for Agreed, Created and Body
 	Size     int64            // the number of bytes that Reader returns
 	io.Reader
-	// Verdict reports whether the members agree on the state. If they do not, it returns nil and the reason. Call it after reading the
-	// whole state.
+	// Verdict reports whether the members agree on the state. If they do not, it returns nil and
+	// the reason. Call it after reading the whole state.
 	Verdict func(ctx context.Context) (*archive.Agreed, string, error)
 	Close   func()
 }
@@ -27,7 +27,8 @@ type State struct {
 // Source returns the current state. Each call returns a new copy.
 type Source func(ctx context.Context) (*State, error)
 
-// FromNode returns a Source for the member in this process. timeout limits the wait for the members to agree on the state.
+// FromNode returns a Source for the member in this process. timeout limits the wait for the members
+// to agree on the state.
 func FromNode(n *raftfsm.Node, version string, timeout time.Duration) Source {
 	return func(ctx context.Context) (*State, error) {
 		b, err := n.Backup(ctx)

@@ -18,22 +18,25 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Replay is a range of a timeline that a test replay covered: from a full backup to the end of the log, or to the point at which the replay
-// could not continue. Every point in the range can be restored.
+// Replay is a range of a timeline that a test replay covered: from a full backup to the end of the
+// log, or to the point at which the replay could not continue. Every point in the range can be
+// restored.
 type Replay struct {
 	Full     logarchive.Full // the backup from which the replay started
 	From, To logarchive.Point
 	Entries  uint64 // the number of entries applied
 	Fulls    int    // the number of later full backups whose state hash matched the replayed state
-	// Compared is the last index at which the replayed state is known to equal that of a majority of the members. It is 0 if the log has no
-	// such record.
+	// Compared is the last index at which the replayed state is known to equal that of a majority
+	// of the members. It is 0 if the log has no such record.
 	Compared uint64
 	Hash     string // the state hash at To; empty if the entry after To could not be applied
 	// LiveTasks is the number of live tasks at To.
 	LiveTasks uint64
-	// Missing is the number of unavailable entries between the previous range and this one. No point in that gap can be restored.
+	// Missing is the number of unavailable entries between the previous range and this one. No
+	// point in that gap can be restored.
 	Missing uint64
-	// Problem describes what is wrong with the full backup or with the log after To. It is nil if the log ends at To.
+	// Problem describes what is wrong with the full backup or with the log after To. It is nil if
+	// the log ends at To.
 	Problem error
 }
 
@@ -43,7 +46,8 @@ type Timeline struct {
 	Replays         []Replay // at least one, ordered by index
 }
 
-// Err returns nil if every point after the first full backup can be restored. Otherwise it returns the problems, wrapped in ErrUnsound.
+// Err returns nil if every point after the first full backup can be restored. Otherwise it returns
+// the problems, wrapped in ErrUnsound.
 func (t *Timeline) Err() error {
 	var errs []error
 	for _, r := range t.Replays {
@@ -72,8 +76,8 @@ func (t *Timeline) End() (logarchive.Point, bool) {
 
 // LogOptions configures VerifyLog.
 type LogOptions struct {
-	// ClusterID is required if the destination has archives of several clusters. Timeline is 16 hexadecimal digits, and defaults to the
-	// newest timeline.
+	// ClusterID is required if the destination has archives of several clusters. Timeline is 16
+	// hexadecimal digits, and defaults to the newest timeline.
 	ClusterID, Timeline string
 	// From is the object name of the full backup to start from. It defaults to the timeline's oldest.
 	From string
@@ -82,19 +86,20 @@ type LogOptions struct {
 	Dir string
 	// Pace throttles the replay when it runs on a serving member. It may be nil.
 	Pace *disk.Pacer
-	// Unpacking is called with the number of bytes of a full backup that have been read. Replaying is called with the index of the applied
-	// entry and the last index to apply. Both may be nil.
+	// Unpacking is called with the number of bytes of a full backup that have been read. Replaying
+	// is called with the index of the applied entry and the last index to apply. Both may be nil.
 	Unpacking func(done, total int64)
 	Replaying func(index, last uint64)
 }
 
-// VerifyLog checks that every point of a timeline can be restored. It restores a full backup in a temporary directory and applies the
-// following log to its end. It reads and verifies every archive, compares the replayed state with the hashes in the log and in later full
-// backups, and finally checks all invariants. If the replay cannot continue, it restarts from the next full backup. Problems with the
-// archives are reported in the Timeline, not in the error.
+// VerifyLog checks that every point of a timeline can be restored. It restores a full backup in a
+// temporary directory and applies the following log to its end. It reads and verifies every
+// archive, compares the replayed state with the hashes in the log and in later full backups, and
+// finally checks all invariants. If the replay cannot continue, it restarts from the next full
+// backup. Problems with the archives are reported in the Timeline, not in the error.
 //
-// VerifyLog returns ErrNone or logarchive.ErrNotCovered if the requested full backup does not exist. Other errors are local failures or
-// failures to access the destination.
+// VerifyLog returns ErrNone or logarchive.ErrNotCovered if the requested full backup does not
+// exist. Other errors are local failures or failures to access the destination.
 func VerifyLog(ctx context.Context, b bucket.Bucket, o LogOptions) (*Timeline, error) {
 	lines, err := logarchive.Request{ClusterID: o.ClusterID, Timeline: o.Timeline}.Lines(ctx, b)
 	if err != nil {
@@ -202,7 +207,8 @@ func replay(ctx context.Context, b bucket.Bucket, line *logarchive.Line, at int,
 	return r, unlessArchiveFault(err)
 }
 
-// unlessArchiveFault returns nil if err is caused by the archives themselves. It returns other errors, such as a missing key, unchanged.
+// unlessArchiveFault returns nil if err is caused by the archives themselves. It returns other
+// errors, such as a missing key, unchanged.
 func unlessArchiveFault(err error) error {
 	if Refused(err) && !errors.Is(err, archive.ErrKey) {
 		return nil

@@ -19,13 +19,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ErrUnsound means that an archive cannot be restored, or that its contents do not match its manifest.
+// ErrUnsound means that an archive cannot be restored, or that its contents do not match its
+// manifest.
 var ErrUnsound = errors.New("the backup cannot be restored")
 
 // VerifyOptions configures Verify.
 type VerifyOptions struct {
-	// Dir is the parent of the test restore's temporary directory, and needs as much free space as the state. The default is the system's
-	// directory for temporary files.
+	// Dir is the parent of the test restore's temporary directory, and needs as much free space as
+	// the state. The default is the system's directory for temporary files.
 	Dir string
 	Now func() time.Time
 	// Progress is called with the number of bytes of the state that have been read. It may be nil.
@@ -34,10 +35,12 @@ type VerifyOptions struct {
 	Pace *disk.Pacer
 }
 
-// Verify test-restores a full backup in a temporary directory. It checks the archive's digests and the state file's checksums, loads the
-// state, checks its invariants and hash, and starts a new timeline. The restored state is never served, and is removed afterwards.
+// Verify test-restores a full backup in a temporary directory. It checks the archive's digests and
+// the state file's checksums, loads the state, checks its invariants and hash, and starts a new
+// timeline. The restored state is never served, and is removed afterwards.
 //
-// ErrUnsound and the errors of package archive mean that the backup is unusable. Other errors are local failures.
+// ErrUnsound and the errors of package archive mean that the backup is unusable. Other errors are
+// local failures.
 func Verify(ctx context.Context, from *archive.Reader, o VerifyOptions) error {
 	m := from.Manifest()
 	if m.Kind != archive.Full {
@@ -82,8 +85,9 @@ func Verify(ctx context.Context, from *archive.Reader, o VerifyOptions) error {
 	return nil
 }
 
-// VerifyStored reads a backup back from the destination and checks it against the manifest m with which it was written. This shows that the
-// upload is intact, and needs no key. pace throttles the read.
+// VerifyStored reads a backup back from the destination and checks it against the manifest m with
+// which it was written. This shows that the upload is intact, and needs no key. pace throttles the
+// read.
 func VerifyStored(ctx context.Context, b bucket.Bucket, name string, m archive.Manifest, pace *disk.Pacer) error {
 	o, err := OpenAt(ctx, b, name, archive.Keys{})
 	if err != nil {

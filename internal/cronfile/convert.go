@@ -23,7 +23,8 @@ type Schedule struct {
 	// ImportPrefix makes 'schedule apply' treat the schedule as an import.
 	ImportPrefix string `json:"import_prefix"`
 
-	// seed, if any, replaces the name in choosing random times. Those of a crontab entry stay as earlier versions chose them.
+	// seed, if any, replaces the name in choosing random times. Those of a crontab entry stay as
+	// earlier versions chose them.
 	seed string
 	// qualifier, if any, distinguishes schedules of the same name.
 	qualifier string

@@ -168,7 +168,8 @@ func (c *Converter) addCronJob(o *object) error {
 	return c.add(where, cron.Kubernetes, s)
 }
 
-// convertPod converts the pod's first container, and returns the names of the settings that it could not convert.
+// convertPod converts the pod's first container, and returns the names of the settings that it
+// could not convert.
 func convertPod(pod *podSpec) (out Container, dropped []string) {
 	dropped = droppedFields(pod.Other)
 	if len(pod.Containers) == 0 {

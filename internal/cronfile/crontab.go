@@ -18,7 +18,8 @@ type Command struct {
 	// Command is a /bin/sh script. It includes the crontab's variables, shell and standard input.
 	Command string `json:"command"`
 	User    string `json:"user,omitempty"`
-	// Dir is the crontab's HOME, in which cron starts the command. The default is the user's home directory.
+	// Dir is the crontab's HOME, in which cron starts the command. The default is the user's home
+	// directory.
 	Dir string `json:"dir,omitempty"`
 	// Once tells the worker that the task is not started again if the worker is lost.
 	Once bool `json:"once,omitempty"`

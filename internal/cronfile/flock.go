@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// flock describes a command's use of flock(1). If the lock is taken, flock -n exits with 1, which cron ignores but which fails a run.
+// flock describes a command's use of flock(1). If the lock is taken, flock -n exits with 1, which
+// cron ignores but which fails a run.
 type flock struct {
 	file     string
 	shared   bool // -s
@@ -21,7 +22,8 @@ type flock struct {
 // failsOnConflict reports whether the run fails if the lock is taken.
 func (f flock) failsOnConflict() bool { return (f.nonblock || f.timeout) && !f.succeeds }
 
-// skipsOverlaps reports whether the job does nothing while its previous run is unfinished, as under the overlap policy skip.
+// skipsOverlaps reports whether the job does nothing while its previous run is unfinished, as under
+// the overlap policy skip.
 func (f flock) skipsOverlaps() bool { return f.nonblock && f.guards && !f.shared }
 
 var (
@@ -56,7 +58,8 @@ func flockOf(command string) flock {
 	return flock{}
 }
 
-// flockOptions has the short forms of the long options that matter. flock accepts any unambiguous prefix of a long option.
+// flockOptions has the short forms of the long options that matter. flock accepts any unambiguous
+// prefix of a long option.
 var flockOptions = []struct {
 	long  string
 	short byte

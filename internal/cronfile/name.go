@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// maxName is the maximum length of a description. It is short enough for a prefix and suffixes to be added.
+// maxName is the maximum length of a description. It is short enough for a prefix and suffixes to
+// be added.
 const maxName = 60
 
 var (
@@ -29,13 +30,14 @@ var (
 	}
 	// noise matches comments and redirections.
 	noise = regexp.MustCompile(`(^|\s)#.*|(\s\d|&)?[<>]+&?\s*[^\s;|&]+`)
-	// plainArgument matches an argument that may appear in a name. Names are not encrypted, so it excludes most keys and passwords.
+	// plainArgument matches an argument that may appear in a name. Names are not encrypted, so it
+	// excludes most keys and passwords.
 	plainArgument = regexp.MustCompile(`^[a-z]{1,16}([-_:.][a-z]{1,16})*\d{0,2}$`)
 	bareProgram   = regexp.MustCompile(`^(\./)?[a-z]+(-[a-z]+)*$`)
 )
 
-// nameOf returns the name of an entry: a description and, unless that is the whole entry, a hash. The name depends on neither the entry's
-// times nor the other lines.
+// nameOf returns the name of an entry: a description and, unless that is the whole entry, a hash.
+// The name depends on neither the entry's times nor the other lines.
 func nameOf(user, command, stdin string) string {
 	text := strings.Join(strings.Fields(command), " ")
 	name := describe(text)
@@ -60,8 +62,8 @@ func describe(command string) string {
 	return "job"
 }
 
-// simpleCommands splits a command into the words of its parts, without quotes, comments and redirections. It also splits quoted text, so
-// that it finds the parts of a script in sh -c.
+// simpleCommands splits a command into the words of its parts, without quotes, comments and
+// redirections. It also splits quoted text, so that it finds the parts of a script in sh -c.
 func simpleCommands(command string) (parts [][]string) {
 	for _, part := range commandEnd.Split(noise.ReplaceAllString(command, " "), -1) {
 		parts = append(parts, strings.Fields(strings.NewReplacer(`"`, "", "'", "").Replace(strings.Trim(part, " \t(){}"))))
@@ -89,7 +91,8 @@ func skipLaunchers(words []string) []string {
 	return nil
 }
 
-// arguments returns up to three subcommands, or last elements of paths and URLs. It omits options and their values.
+// arguments returns up to three subcommands, or last elements of paths and URLs. It omits options
+// and their values.
 func arguments(words []string) (kept []string) {
 	for i, word := range words {
 		if word[0] == '-' || len(kept) == 3 {
@@ -117,8 +120,9 @@ func stem(word string) string {
 
 func slug(text string) string { return strings.Trim(notInName.ReplaceAllString(text, "-"), "-_") }
 
-// positionalName returns the name that versions up to 0.3 gave a command, before they numbered equal names by position. It must not
-// change, because it identifies the schedules of those versions.
+// positionalName returns the name that versions up to 0.3 gave a command, before they numbered
+// equal names by position. It must not change, because it identifies the schedules of those
+// versions.
 func positionalName(command string) string {
 	for _, part := range commandEnd.Split(command, -1) {
 		words := strings.Fields(strings.Trim(part, " \t(){}"))
@@ -139,8 +143,8 @@ func positionalName(command string) string {
 	return "job"
 }
 
-// numberingOrder returns the indexes of the schedules in the order in which equal names are numbered. For crontab entries, it does not
-// depend on their position.
+// numberingOrder returns the indexes of the schedules in the order in which equal names are
+// numbered. For crontab entries, it does not depend on their position.
 func numberingOrder(schedules []Schedule) []int {
 	order := make([]int, len(schedules))
 	keys := make([]string, len(schedules))
@@ -154,7 +158,8 @@ func numberingOrder(schedules []Schedule) []int {
 	return order
 }
 
-// key identifies a crontab entry by its user, command and standard input. Spacing, variables and the shell are not part of it.
+// key identifies a crontab entry by its user, command and standard input. Spacing, variables and
+// the shell are not part of it.
 func (c Command) key() string {
 	command, stdin := unwrap(c.Command)
 	return c.User + "\x00" + strings.Join(strings.Fields(command), " ") + "\x00" + stdin
@@ -162,7 +167,8 @@ func (c Command) key() string {
 
 var nameSuffix = regexp.MustCompile(`^(-[0-9a-f]{6})?(-\d+)?$`)
 
-// hasName reports whether some version's import gives this name to the command. Versions up to 0.4 left no other record of an import.
+// hasName reports whether some version's import gives this name to the command. Versions up to 0.4
+// left no other record of an import.
 func (c Command) hasName(name string) bool {
 	command, _ := unwrap(c.Command)
 	for _, base := range []string{describe(command), positionalName(command), describe(c.Command), positionalName(c.Command)} {

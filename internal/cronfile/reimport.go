@@ -27,14 +27,18 @@ type Entry struct {
 type Plan struct {
 	// Stored returns the schedules that have a prefix, with their payloads if NeedsPayload is true.
 	Stored func(prefix string) ([]*rowlockv1.Schedule, error)
-	// FromCrontab is set if the entries did not pass through a file, in which their policies could have been edited.
+	// FromCrontab is set if the entries did not pass through a file, in which their policies could
+	// have been edited.
 	FromCrontab bool
 
-	// Removed lists the schedules whose commands are gone, and Unreadable those whose commands are unknown. Match sets both.
+	// Removed lists the schedules whose commands are gone, and Unreadable those whose commands are
+	// unknown. Match sets both.
 	Removed, Unreadable []string
-	// Expiring lists the schedules that keep the time to live that version 0.5 gave to every crontab entry. Match sets it.
+	// Expiring lists the schedules that keep the time to live that version 0.5 gave to every
+	// crontab entry. Match sets it.
 	Expiring []string
-	// Overlapping lists the schedules that keep an overlap policy under which their flock fails a run. Match sets it.
+	// Overlapping lists the schedules that keep an overlap policy under which their flock fails a
+	// run. Match sets it.
 	Overlapping []string
 }
 
@@ -48,7 +52,8 @@ func NeedsPayload(t *rowlockv1.NewTask) bool {
 	return t.GetKind() == exec.CrontabKind || sourceLabel(t) != ""
 }
 
-// source is where imported schedules come from. An entry updates the schedule of its own source that has its key, and no other.
+// source is where imported schedules come from. An entry updates the schedule of its own source
+// that has its key, and no other.
 type source struct {
 	prefix, queue string
 	label         string // empty in a file that version 0.4 converted
@@ -122,8 +127,9 @@ func (p *Plan) Match(entries []Entry) error {
 	return nil
 }
 
-// update pairs entries with the source's schedules. Where a key repeats, the least changed entries choose first. It returns the entries
-// that remain and, if there is a crontab among the entries, the commands that remain.
+// update pairs entries with the source's schedules. Where a key repeats, the least changed entries
+// choose first. It returns the entries that remain and, if there is a crontab among the entries,
+// the commands that remain.
 func (p *Plan) update(from source, entries []Entry, stored []*rowlockv1.Schedule) (added []Entry, left []*rowlockv1.Schedule) {
 	free := map[string][]*rowlockv1.Schedule{}
 	for _, s := range stored {
@@ -156,7 +162,8 @@ func (p *Plan) update(from source, entries []Entry, stored []*rowlockv1.Schedule
 // maxChanges is the largest result of changes for a possible pair.
 const maxChanges = 7
 
-// changes ranks how much an entry differs from a schedule. Each difference outweighs all those before it.
+// changes ranks how much an entry differs from a schedule. Each difference outweighs all those
+// before it.
 func changes(e Entry, s *rowlockv1.Schedule) (rank int) {
 	before, wasCommand := crontabCommand(s.GetTask())
 	after, isCommand := crontabCommand(e.GetTask())
@@ -177,8 +184,9 @@ func changes(e Entry, s *rowlockv1.Schedule) (rank int) {
 // repeatSuffix matches the number of a repeated entry. It is shorter than a hash.
 var repeatSuffix = regexp.MustCompile(`-\d{1,5}$`)
 
-// nameNew gives new entries unused names. It refuses one whose name or command another source has under this prefix: replacing that
-// schedule would lose a job, and adding a second could run it twice.
+// nameNew gives new entries unused names. It refuses one whose name or command another source has
+// under this prefix: replacing that schedule would lose a job, and adding a second could run it
+// twice.
 func (from source) nameNew(added []Entry, stored []*rowlockv1.Schedule, taken map[string]bool) error {
 	foreign := map[string]*rowlockv1.Schedule{}
 	for _, s := range stored {
@@ -212,7 +220,8 @@ func (from source) nameNew(added []Entry, stored []*rowlockv1.Schedule, taken ma
 	return nil
 }
 
-// earlierTTL is the time to live, in seconds, that limits the late runs of a crontab entry below task.LevelReplaceWaiting.
+// earlierTTL is the time to live, in seconds, that limits the late runs of a crontab entry below
+// task.LevelReplaceWaiting.
 const earlierTTL = 60
 
 // NeedsLevel reports whether e is a converted entry that requires task.LevelReplaceWaiting.
@@ -255,7 +264,8 @@ func (p *Plan) keepSettings(e Entry, stored *rowlockv1.Schedule) {
 	e.MaxRuns, e.MaxFailures = cmp.Or(e.MaxRuns, stored.GetMaxRuns()), cmp.Or(e.MaxFailures, stored.GetMaxFailures())
 }
 
-// noteOutdated lists an updated crontab entry if it keeps a setting that a new import would not choose.
+// noteOutdated lists an updated crontab entry if it keeps a setting that a new import would not
+// choose.
 func (p *Plan) noteOutdated(e Entry, stored *rowlockv1.Schedule) {
 	payload, ok := crontabCommand(e.GetTask())
 	if !ok {

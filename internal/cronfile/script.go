@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// cutStdin applies cron's rule for percent signs: the first ends the command, and later ones are line breaks of its standard input.
+// cutStdin applies cron's rule for percent signs: the first ends the command, and later ones are
+// line breaks of its standard input.
 func cutStdin(text string) (command, stdin string) {
 	lines := strings.NewReplacer(`\\`, `\\`, `\%`, "%", "%", "\n").Replace(text)
 	command, stdin, _ = strings.Cut(lines, "\n")

@@ -17,7 +17,8 @@ var (
 	usualAccounts = []string{"root", "www-data", "nobody", "postgres", "apache", "ubuntu", "ec2-user"}
 )
 
-// firstWord returns the first word of a command if it has the form of a user's name and a command can follow it, or else "".
+// firstWord returns the first word of a command if it has the form of a user's name and a command
+// can follow it, or else "".
 func firstWord(command string) (word, rest string) {
 	words, rest := cutWords(command, 1)
 	if rest == "" || !userName.MatchString(words[0]) || strings.ContainsAny(rest[:1], "-<>|&;#%") {
@@ -26,8 +27,8 @@ func firstWord(command string) (word, rest string) {
 	return words[0], rest
 }
 
-// NamesUsers reports whether a crontab has a column of users. It recognizes the usual system accounts, and the column's heading if every
-// entry fits it.
+// NamesUsers reports whether a crontab has a column of users. It recognizes the usual system
+// accounts, and the column's heading if every entry fits it.
 func NamesUsers(text []byte) bool {
 	lines := strings.ReplaceAll(string(text), "\r", "\n")
 	headed := userHeading.MatchString(lines)
@@ -46,7 +47,8 @@ func NamesUsers(text []byte) bool {
 	return headed
 }
 
-// possibleUser returns the first word of a command if it is more likely a user than a program, or else "".
+// possibleUser returns the first word of a command if it is more likely a user than a program, or
+// else "".
 func possibleUser(command string) string {
 	word, rest := firstWord(command)
 	if word == "" || launcher.MatchString(word) || runner.MatchString(word) || slices.Contains(setup, word) {

@@ -8,10 +8,12 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// maxVerifiedAge is the age at which the last verified backup is reported. It allows one daily backup to fail, plus a margin.
+// maxVerifiedAge is the age at which the last verified backup is reported. It allows one daily
+// backup to fail, plus a margin.
 const maxVerifiedAge = 50 * time.Hour
 
-// maxGauge returns the highest value of a gauge among the members. known is false if no member exports it.
+// maxGauge returns the highest value of a gauge among the members. known is false if no member
+// exports it.
 func (d *Doctor) maxGauge(name string) (value float64, known bool) {
 	for _, m := range d.members {
 		if v, ok := m.metrics.gauge(name); ok {
@@ -21,7 +23,8 @@ func (d *Doctor) maxGauge(name string) (value float64, known bool) {
 	return value, known
 }
 
-// checkVerification checks that a recent backup has passed a test restore, and that the recent archived log has been verified.
+// checkVerification checks that a recent backup has passed a test restore, and that the recent
+// archived log has been verified.
 func (d *Doctor) checkVerification() {
 	verified, known := d.maxGauge("rowlock_backup_last_verified_timestamp_seconds")
 	restores, reported := d.maxGauge("rowlock_backup_trial_restores")
@@ -43,7 +46,8 @@ func (d *Doctor) checkVerification() {
 	}
 }
 
-// checkUnverifiable reports the backups that the servers cannot use. They are missing from the recovery window, and are never pruned.
+// checkUnverifiable reports the backups that the servers cannot use. They are missing from the
+// recovery window, and are never pruned.
 func (d *Doctor) checkUnverifiable() {
 	if n, _ := d.maxGauge("rowlock_backup_unverifiable"); n > 0 {
 		d.add(Warning, "backup", "unverifiable", "the leader's log names them: keep their keys, and delete them when you no longer need them",
@@ -61,8 +65,9 @@ func (d *Doctor) since(unix float64) time.Duration {
 	return max(0, d.Now().Sub(time.Unix(int64(unix), 0)))
 }
 
-// backups reports the leader's verdict. Without one, because the leader runs an earlier version, it uses the members' metrics
-// to check the age of the last valid backup and the lag of the log archive.
+// backups reports the leader's verdict. Without one, because the leader runs an earlier version, it
+// uses the members' metrics to check the age of the last valid backup and the lag of the log
+// archive.
 func (d *Doctor) backups() {
 	last, known := d.maxGauge("rowlock_backup_last_success_timestamp_seconds")
 	lag, _ := d.maxGauge("rowlock_archive_lag_seconds")

@@ -6,10 +6,12 @@ import (
 	"time"
 )
 
-// leadAlarm is how far the cluster's time may be ahead of the clocks. A smaller lead corrects itself within minutes.
+// leadAlarm is how far the cluster's time may be ahead of the clocks. A smaller lead corrects
+// itself within minutes.
 const leadAlarm = time.Minute
 
-// checkAgreedTime reports a member whose clock the other voters contradict, and a cluster whose time is ahead of the clocks.
+// checkAgreedTime reports a member whose clock the other voters contradict, and a cluster whose
+// time is ahead of the clocks.
 func (d *Doctor) checkAgreedTime(m *member) {
 	id, c := m.status.GetNodeId(), m.status.GetCondition().GetClock()
 	switch {
@@ -25,7 +27,8 @@ func (d *Doctor) checkAgreedTime(m *member) {
 	}
 }
 
-// otherProblems returns the reasons why a member is degraded, without those that checkAgreedTime reports.
+// otherProblems returns the reasons why a member is degraded, without those that checkAgreedTime
+// reports.
 func otherProblems(m *member) string {
 	c := m.status.GetCondition().GetClock()
 	return strings.Join(slices.DeleteFunc(strings.Split(m.status.GetDegraded(), "; "), func(p string) bool {

@@ -44,8 +44,8 @@ func (d *Doctor) findMembers(ctx context.Context) {
 	}
 	list, err := d.listSettledMembers(ctx, contact.addr)
 	if refused, ok := errors.AsType[*requestError](err); ok && refused.denied {
-		// The token may not list members, which is typical when the doctor runs in a worker's pod. That
-		// says nothing about the cluster's health.
+		// The token may not list members, which is typical when the doctor runs in a worker's pod.
+		// That says nothing about the cluster's health.
 		fix := "retry with a viewer token: --token-file"
 		d.add(Unknown, "group", "members", fix, "this token cannot list the members: %s", err)
 		return

@@ -16,7 +16,8 @@ const maxLeaderSilence = 2 * time.Second
 // fixEnlargeDisk is the advice for a full disk, whatever the cause.
 const fixEnlargeDisk = "enlarge the volume or remove other files from it: tasks are accepted again as soon as space is available"
 
-// checkDiskFull reports whether a member lacks disk space for new tasks. If so, it adds a finding that explains how to free space.
+// checkDiskFull reports whether a member lacks disk space for new tasks. If so, it adds a finding
+// that explains how to free space.
 func (d *Doctor) checkDiskFull(ctx context.Context, conn *grpc.ClientConn, m *member) bool {
 	c := m.status.GetCondition()
 	m.diskFull = c.GetFull()
@@ -54,7 +55,8 @@ func mebibytes(n uint64) string {
 	return fmt.Sprintf("%.0f MiB", float64(n)/(1<<20))
 }
 
-// diagnoseUnhealthy adds a finding for a member that responds, but that the leader reports as unhealthy.
+// diagnoseUnhealthy adds a finding for a member that responds, but that the leader reports as
+// unhealthy.
 func (d *Doctor) diagnoseUnhealthy(m *rowlockv1.MemberState) {
 	id, c := m.GetMember().GetId(), m.GetCondition()
 	const again = "wait while its applied index rises in rowlock cluster members. Otherwise restart it, check its log and disk, " +

@@ -9,12 +9,14 @@ import (
 // maxWalked limits the number of files that are examined in a directory walk.
 const maxWalked = 10_000
 
-// Exposed returns path if all local users can read or modify it or, for a directory, the first such file in it. It returns "" if there is
-// none or path does not exist. Group access is allowed, because that is how a service reads a key that it does not own.
+// Exposed returns path if all local users can read or modify it or, for a directory, the first such
+// file in it. It returns "" if there is none or path does not exist. Group access is allowed,
+// because that is how a service reads a key that it does not own.
 func Exposed(path string) string { return exposed(path, false) }
 
-// ExposedInPod is Exposed for a Kubernetes volume. It ignores the mode of the directory itself: many provisioners set 0777, the pod cannot
-// change it, and access from the node depends on parent directories that the pod cannot see.
+// ExposedInPod is Exposed for a Kubernetes volume. It ignores the mode of the directory itself:
+// many provisioners set 0777, the pod cannot change it, and access from the node depends on parent
+// directories that the pod cannot see.
 func ExposedInPod(path string) string { return exposed(path, true) }
 
 func exposed(path string, volume bool) string {

@@ -60,8 +60,8 @@ func (d *Doctor) checkWorkload(ctx context.Context) {
 	}
 	for _, check := range checks {
 		// err still holds the previous check's error. If that check timed out or found the leader
-		// unavailable, this check would wait for the same leader, so it is skipped and reports the same
-		// error.
+		// unavailable, this check would wait for the same leader, so it is skipped and reports the
+		// same error.
 		code := status.Code(err)
 		leaderUnresponsive := code == codes.DeadlineExceeded || code == codes.Unavailable
 		if !leaderUnresponsive {

@@ -13,10 +13,12 @@ import (
 // maxSearched is the number of bytes of each file that are searched for secrets.
 const maxSearched = 1 << 20
 
-// secretPattern matches access tokens, payload keys and age identities. Its only group captures the ID of a token.
+// secretPattern matches access tokens, payload keys and age identities. Its only group captures the
+// ID of a token.
 var secretPattern = regexp.MustCompile(`rowlock_([a-z2-7]{10})_[a-z2-7]{52}|rowlock-payload-key-[A-Za-z0-9_-]{43}|AGE-SECRET-KEY-1[0-9A-Z]{58}`)
 
-// leaks searches the world-readable files in d.Search, such as service settings and shell profiles, for tokens and keys.
+// leaks searches the world-readable files in d.Search, such as service settings and shell profiles,
+// for tokens and keys.
 func (d *Doctor) leaks() {
 	searched, before := 0, len(d.Findings)
 	for _, pattern := range d.Search {

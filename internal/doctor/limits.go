@@ -18,7 +18,8 @@ const nearLimit = 0.8
 // limitAdvice describes one value of the "limit" label of the rowlock_limit_ metrics.
 type limitAdvice struct {
 	unit, fix string
-	// minWindow applies to limits that evict. Reaching one is normal, unless the records that are kept cover less time than this.
+	// minWindow applies to limits that evict. Reaching one is normal, unless the records that are
+	// kept cover less time than this.
 	minWindow time.Duration
 }
 

@@ -43,7 +43,8 @@ func (d *Doctor) dataDir() {
 	d.fsync(dir, "takes %s", took)
 }
 
-// timeFsync returns the mean duration of a 4 KiB write and fsync, measured with a temporary file in dir.
+// timeFsync returns the mean duration of a 4 KiB write and fsync, measured with a temporary file in
+// dir.
 func timeFsync(dir string) (took time.Duration, err error) {
 	f, err := disk.CreateTemp(dir, ".doctor-")
 	if err != nil {
@@ -64,8 +65,8 @@ func timeFsync(dir string) (took time.Duration, err error) {
 	return took / fsyncSamples, nil
 }
 
-// permissions checks that other users cannot read the data directory, and that user owns all files in it. Root examines the
-// directory on behalf of its owner.
+// permissions checks that other users cannot read the data directory, and that user owns all files
+// in it. Root examines the directory on behalf of its owner.
 func (d *Doctor) permissions(dir string, user int) {
 	open, foreign := "", ""
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -124,8 +125,8 @@ func (d *Doctor) files() {
 	}
 }
 
-// isMountedSecret reports whether a file looks like a secret that Kubernetes mounted. Such a file belongs to another user and is readable
-// by its group.
+// isMountedSecret reports whether a file looks like a secret that Kubernetes mounted. Such a file
+// belongs to another user and is readable by its group.
 func isMountedSecret(info fs.FileInfo) bool {
 	owner, ok := info.Sys().(*syscall.Stat_t)
 	return ok && int(owner.Uid) != os.Geteuid() && info.Mode().Perm()&0o077 == 0o040

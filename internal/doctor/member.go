@@ -185,7 +185,8 @@ func (d *Doctor) measureRoundTrip(
 	client := rowlockv1.NewClusterServiceClient(conn)
 	for calls := 0; needsAnotherRoundTrip(calls, best); calls++ {
 		// A member waits up to LeaderPatience for a leader before it refuses a token. The timeout
-		// allows for that, so that an invalid token is not mistaken for a member that does not respond.
+		// allows for that, so that an invalid token is not mistaken for a member that does not
+		// respond.
 		bounded, cancel := context.WithTimeout(ctx, d.timeout()+members.LeaderPatience)
 		sent := d.Now()
 		resp, err := client.GetStatus(bounded, &rowlockv1.GetStatusRequest{})

@@ -23,7 +23,8 @@ func (d *Doctor) reportsMemory(degraded string) bool {
 	return !d.ClientOnly && degraded == raftfsm.ErrNoMemory.Error()
 }
 
-// memory compares the backlog with the member's budget. The largest queue comes from the metrics, if the caller may read them.
+// memory compares the backlog with the member's budget. The largest queue comes from the metrics,
+// if the caller may read them.
 func (d *Doctor) memory(m *member) {
 	id, s := m.status.GetNodeId(), m.status.GetCondition().GetMemory()
 	used, budget := s.GetUsedBytes(), s.GetClusterBudgetBytes()

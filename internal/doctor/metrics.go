@@ -20,11 +20,13 @@ import (
 const (
 	// maxMetrics is the maximum number of bytes read from a member's metrics endpoint.
 	maxMetrics = 64 << 20
-	// slowFsync and worstFsync are the thresholds for the mean duration of a log write, including fsync.
+	// slowFsync and worstFsync are the thresholds for the mean duration of a log write, including
+	// fsync.
 	slowFsync, worstFsync = 20 * time.Millisecond, 100 * time.Millisecond
 	// fullWarning and fullBad are the thresholds for the used fraction of a disk.
 	fullWarning, fullBad = 0.85, 0.95
-	// maxBackupAge is the age at which the last valid backup is reported. It is one day plus a margin.
+	// maxBackupAge is the age at which the last valid backup is reported. It is one day plus a
+	// margin.
 	maxBackupAge = 26 * time.Hour
 	// maxArchiveLag is how long an applied entry may wait to be archived.
 	maxArchiveLag = 5 * time.Minute
@@ -46,7 +48,8 @@ func (m metrics) gauge(name string) (float64, bool) {
 	return x.GetGauge().GetValue(), true
 }
 
-// mean returns the mean of the histogram series with the given label value. It returns false if there are no samples.
+// mean returns the mean of the histogram series with the given label value. It returns false if
+// there are no samples.
 func (m metrics) mean(name, label, value string) (time.Duration, bool) {
 	for _, x := range m[name].GetMetric() {
 		for _, l := range x.GetLabel() {
@@ -59,7 +62,8 @@ func (m metrics) mean(name, label, value string) (time.Duration, bool) {
 	return 0, false
 }
 
-// checkMetrics fetches a member's metrics, and checks its disk usage, fsync latency and state consistency.
+// checkMetrics fetches a member's metrics, and checks its disk usage, fsync latency and state
+// consistency.
 func (d *Doctor) checkMetrics(ctx context.Context, m *member) {
 	id, addr := m.status.GetNodeId(), dialableAddr(m.status.GetHttpAddress(), m.addr)
 	if addr == "" {

@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// quotas checks the quotas that the caller can see. It uses the API, because a team's token cannot read the metrics.
+// quotas checks the quotas that the caller can see. It uses the API, because a team's token cannot
+// read the metrics.
 func (d *Doctor) quotas(ctx context.Context, conn *grpc.ClientConn) error {
 	var budget uint64
 	for _, m := range d.members {
@@ -30,7 +31,8 @@ func (d *Doctor) quotas(ctx context.Context, conn *grpc.ClientConn) error {
 	}
 }
 
-// quota reports the limits of a quota that are nearly reached, and a memory limit that is too large to protect the other queues.
+// quota reports the limits of a quota that are nearly reached, and a memory limit that is too large
+// to protect the other queues.
 func (d *Doctor) quota(q *rowlockv1.Quota, budget uint64) {
 	use, limits := q.GetUse(), q.GetLimits()
 	for _, l := range []struct {

@@ -19,8 +19,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// ExamineSecurity checks for unintended access. It probes the members without a token, reads the security settings that they report to
-// admins, and searches local files for secrets. Call it once.
+// ExamineSecurity checks for unintended access. It probes the members without a token, reads the
+// security settings that they report to admins, and searches local files for secrets. Call it once.
 func (d *Doctor) ExamineSecurity(ctx context.Context) {
 	d.resolvedHosts, d.examinedAddrs = map[string]bool{}, map[string]bool{}
 	d.settings = map[string]memberSettings{}
@@ -39,8 +39,8 @@ func (d *Doctor) ExamineSecurity(ctx context.Context) {
 	d.leaks()
 }
 
-// probeMembers probes all members that it can discover, and returns their API addresses. It keeps only the findings about certificates and
-// about problems that prevent the security checks.
+// probeMembers probes all members that it can discover, and returns their API addresses. It keeps
+// only the findings about certificates and about problems that prevent the security checks.
 func (d *Doctor) probeMembers(ctx context.Context) []string {
 	before := d.Findings
 	d.Findings = nil
@@ -60,7 +60,8 @@ func (d *Doctor) probeMembers(ctx context.Context) []string {
 	return slices.Compact(addrs)
 }
 
-// probeOtherMembers probes the members that the leader lists and that are not in d.Addrs, and returns their API addresses.
+// probeOtherMembers probes the members that the leader lists and that are not in d.Addrs, and
+// returns their API addresses.
 func (d *Doctor) probeOtherMembers(ctx context.Context) (addrs []string) {
 	fix := "list all members in --addr"
 	if d.wasDenied() {
@@ -85,8 +86,9 @@ func (d *Doctor) probeOtherMembers(ctx context.Context) (addrs []string) {
 	return addrs
 }
 
-// probeMember records how a member responds to requests without a token. It then examines the member with the caller's credentials, unless
-// the member requires TLS and the caller has not configured it.
+// probeMember records how a member responds to requests without a token. It then examines the
+// member with the caller's credentials, unless the member requires TLS and the caller has not
+// configured it.
 func (d *Doctor) probeMember(ctx context.Context, addr string) {
 	var probe authProbe
 	var overPlain, overTLS *rowlockv1.GetSecurityResponse
@@ -130,8 +132,9 @@ func authOf(own *rowlockv1.GetSecurityResponse) authResult {
 	return authRequired
 }
 
-// probeAuth requests a member's settings without a token over the given transport, and also returns them if the member reveals them. The
-// probe must be a request that each member serves itself: the response to a forwarded one would show only the leader's settings.
+// probeAuth requests a member's settings without a token over the given transport, and also returns
+// them if the member reveals them. The probe must be a request that each member serves itself: the
+// response to a forwarded one would show only the leader's settings.
 func (d *Doctor) probeAuth(ctx context.Context, addr string, transport credentials.TransportCredentials) (authResult, *rowlockv1.GetSecurityResponse) {
 	conn, err := grpc.NewClient(unixsocket.Target(addr), grpc.WithTransportCredentials(transport))
 	if err != nil {
@@ -150,8 +153,9 @@ func (d *Doctor) probeAuth(ctx context.Context, addr string, transport credentia
 	return authNoResponse, nil
 }
 
-// anonymousTLS returns TLS credentials without a client certificate. If the caller has not configured TLS, they skip verification of the
-// server, which is safe because the probe sends no secrets.
+// anonymousTLS returns TLS credentials without a client certificate. If the caller has not
+// configured TLS, they skip verification of the server, which is safe because the probe sends no
+// secrets.
 func (d *Doctor) anonymousTLS() credentials.TransportCredentials {
 	if d.TLS != nil {
 		config := d.TLS.Clone()
@@ -161,8 +165,8 @@ func (d *Doctor) anonymousTLS() credentials.TransportCredentials {
 	return credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true})
 }
 
-// checkProtection checks a member's encryption, access control and settings. It reports whether the member has tokens enabled, even if they
-// are still optional.
+// checkProtection checks a member's encryption, access control and settings. It reports whether the
+// member has tokens enabled, even if they are still optional.
 func (d *Doctor) checkProtection(ctx context.Context, addr string) bool {
 	if unixsocket.Is(addr) {
 		d.add(Unknown, "settings", addr, "if the server has an API port, specify it with --addr", "only the server's user can open the socket, "+
@@ -303,7 +307,8 @@ func (d *Doctor) checkSettings(subject string, own *rowlockv1.GetSecurityRespons
 // maxCertificateLifetime is the longest recommended validity period. Certificates cannot be revoked.
 const maxCertificateLifetime = 400 * 24 * time.Hour
 
-// checkCertificateLifetimes reports the certificates, other than CAs, that are valid for longer than maxCertificateLifetime.
+// checkCertificateLifetimes reports the certificates, other than CAs, that are valid for longer
+// than maxCertificateLifetime.
 func (d *Doctor) checkCertificateLifetimes() {
 	for _, s := range d.certificates {
 		if life := s.cert.NotAfter.Sub(s.cert.NotBefore); life > maxCertificateLifetime && !s.cert.IsCA {

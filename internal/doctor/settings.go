@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// memberSettings holds the settings that a member reports or, if own is nil, why they are unknown and how to fix that.
+// memberSettings holds the settings that a member reports or, if own is nil, why they are unknown
+// and how to fix that.
 type memberSettings struct {
 	own      *rowlockv1.GetSecurityResponse
 	why, fix string
@@ -57,8 +58,8 @@ func (d *Doctor) settingsAt(addr string) memberSettings {
 	return memberSettings{why: "it does not report its status", fix: fixSettingsPort}
 }
 
-// sharedSetting is a setting that should be the same on all members. The weakest member determines who has access, and only the leader
-// writes backups and archives.
+// sharedSetting is a setting that should be the same on all members. The weakest member determines
+// who has access, and only the leader writes backups and archives.
 type sharedSetting struct {
 	name  string
 	fix   string
@@ -101,7 +102,8 @@ func copySetting(kind string) func(*rowlockv1.GetSecurityResponse) string {
 	}
 }
 
-// compareSettings reports the settings in which the members differ. That is only a warning, because they differ during every rollout.
+// compareSettings reports the settings in which the members differ. That is only a warning, because
+// they differ during every rollout.
 func (d *Doctor) compareSettings() {
 	known := map[string]*rowlockv1.GetSecurityResponse{} // by node ID
 	for _, s := range d.settings {
@@ -132,7 +134,8 @@ func (d *Doctor) compareSettings() {
 	}
 }
 
-// wasDenied reports whether a member rejected the doctor's token, or refused to show its settings with it.
+// wasDenied reports whether a member rejected the doctor's token, or refused to show its settings
+// with it.
 func (d *Doctor) wasDenied() bool {
 	return len(d.tokenRefusedAt) > 0 || slices.Contains(slices.Collect(maps.Values(d.settings)), settingsDenied())
 }

@@ -16,13 +16,15 @@ import (
 
 const (
 	day = 24 * time.Hour
-	// maxBroadTokenLifetime is the longest recommended lifetime of a token that can modify all queues.
+	// maxBroadTokenLifetime is the longest recommended lifetime of a token that can modify all
+	// queues.
 	maxBroadTokenLifetime = 90 * day
 	// tokenNotice is how long before and after its expiry a token is reported.
 	tokenNotice = 14 * day
 	// maxTokenAge is the age at which a token should be rotated.
 	maxTokenAge = 365 * day
-	// A token is reported as unused after maxTokenIdle without use, or after unusedTokenGrace if it has never been used.
+	// A token is reported as unused after maxTokenIdle without use, or after unusedTokenGrace if it
+	// has never been used.
 	maxTokenIdle, unusedTokenGrace = 90 * day, 7 * day
 )
 
@@ -43,8 +45,8 @@ func (d *Doctor) tokens(ctx context.Context) {
 	}
 }
 
-// tokenExpiry reports the names whose newest token or OIDC grant is about to expire, or has just expired, and those that were
-// created without authentication.
+// tokenExpiry reports the names whose newest token or OIDC grant is about to expire, or has just
+// expired, and those that were created without authentication.
 func (d *Doctor) tokenExpiry(ctx context.Context, _ *grpc.ClientConn) error {
 	if d.ClientOnly {
 		return nil
@@ -156,7 +158,8 @@ func lifetime(life time.Duration) string {
 	return formatSpan(life)
 }
 
-// broadRoles returns the comma-separated roles with which the grants can modify all queues, or "" if there are none.
+// broadRoles returns the comma-separated roles with which the grants can modify all queues, or ""
+// if there are none.
 func broadRoles(grants []*rowlockv1.Grant) string {
 	var roles []string
 	for _, g := range grants {

@@ -25,7 +25,8 @@ const fixPort = "use the address of an API port (default 7300); with TLS, specif
 
 const fixUnverifiedToken = "run the doctor with the bootstrap token in --token-file, which members accept without a leader"
 
-// diagnoseRequestError adds a finding for a failed API request. Either the token was rejected, or addr is not a working API port.
+// diagnoseRequestError adds a finding for a failed API request. Either the token was rejected, or
+// addr is not a working API port.
 func (d *Doctor) diagnoseRequestError(ctx context.Context, addr string, err error) {
 	s := status.Convert(err)
 	denied := s.Code() == codes.Unauthenticated || s.Code() == codes.PermissionDenied
@@ -47,7 +48,8 @@ func (d *Doctor) diagnoseRequestError(ctx context.Context, addr string, err erro
 	}
 }
 
-// diagnoseWrongPort tries to identify the service at an address where the API does not respond. It is often a member's HTTP or Raft port.
+// diagnoseWrongPort tries to identify the service at an address where the API does not respond. It
+// is often a member's HTTP or Raft port.
 func (d *Doctor) diagnoseWrongPort(ctx context.Context, addr, message string) {
 	var member struct {
 		ID string `json:"node_id"`
@@ -78,8 +80,9 @@ func (d *Doctor) servesProbes(ctx context.Context, addr string) bool {
 	return code == http.StatusOK
 }
 
-// diagnoseByHandshake identifies a TLS port that does not respond to this client's requests, and reports whether it added a finding. A
-// member's ports differ in the protocols that they negotiate: the API offers only HTTP/2, and the Raft port none.
+// diagnoseByHandshake identifies a TLS port that does not respond to this client's requests, and
+// reports whether it added a finding. A member's ports differ in the protocols that they negotiate:
+// the API offers only HTTP/2, and the Raft port none.
 func (d *Doctor) diagnoseByHandshake(ctx context.Context, addr string) bool {
 	state, ok := d.handshake(ctx, addr, "h2")
 	if !ok {
@@ -100,7 +103,8 @@ func (d *Doctor) diagnoseByHandshake(ctx context.Context, addr string) bool {
 	return len(d.Findings) > before
 }
 
-// handshake offers one protocol to a TLS server. It does not verify the server, which is safe because it sends nothing else.
+// handshake offers one protocol to a TLS server. It does not verify the server, which is safe
+// because it sends nothing else.
 func (d *Doctor) handshake(ctx context.Context, addr, protocol string) (state tls.ConnectionState, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
@@ -135,7 +139,8 @@ func (d *Doctor) apiAddressFix(ctx context.Context, addr, id string) string {
 	return fmt.Sprintf("use its API port (default 7300): --addr %s", net.JoinHostPort(host, "7300"))
 }
 
-// get sends an HTTP GET request and returns the status code and the body. The code is 0 if the request failed.
+// get sends an HTTP GET request and returns the status code and the body. The code is 0 if the
+// request failed.
 func (d *Doctor) get(ctx context.Context, addr, path string) (code int, text string) {
 	c, scheme := d.httpClient()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+addr+path, nil)

@@ -11,8 +11,8 @@ import (
 // version is written by 'make version'.
 const version = "0.11.0"
 
-// Config has the fields of the root package's Config, which documents them. That package converts its type to this one, so the compiler
-// reports any difference.
+// Config has the fields of the root package's Config, which documents them. That package converts
+// its type to this one, so the compiler reports any difference.
 type Config struct {
 	Dir             string
 	Join            bool

@@ -6,10 +6,12 @@ import (
 	"strings"
 )
 
-// The server's packages name the flags of 'rowlock server' in their messages. An embedded server has no flags, so fieldNames rewrites
-// the text wherever it leaves the server: in the errors of Open and Close, in the API's errors, and in the log.
+// The server's packages name the flags of 'rowlock server' in their messages. An embedded server
+// has no flags, so fieldNames rewrites the text wherever it leaves the server: in the errors of
+// Open and Close, in the API's errors, and in the log.
 
-// flagPhrases maps the phrases that name a flag to their replacements. The first match applies. TestMessagesNameNoFlags keeps it complete.
+// flagPhrases maps the phrases that name a flag to their replacements. The first match applies.
+// TestMessagesNameNoFlags keeps it complete.
 var flagPhrases = strings.NewReplacer(
 	"--memory-limit", "Config.MemoryLimit",
 	"--max-feature-level", "Config.MaxFeatureLevel",

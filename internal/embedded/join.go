@@ -24,14 +24,16 @@ import (
 )
 
 const (
-	// probeTimeout bounds one request for the host's status, so that Open notices if the directory becomes free.
+	// probeTimeout bounds one request for the host's status, so that Open notices if the directory
+	// becomes free.
 	probeTimeout = 2 * time.Second
 	// dialRetry is the interval at which a joined process looks for the next host's socket.
 	dialRetry = 10 * time.Millisecond
 )
 
-// join makes one attempt to start a server, or else to join the one that runs in the directory. It returns ErrLocked if the directory is
-// in use by a process that does not serve, for example because it is still starting.
+// join makes one attempt to start a server, or else to join the one that runs in the directory. It
+// returns ErrLocked if the directory is in use by a process that does not serve, for example
+// because it is still starting.
 func join(ctx context.Context, c settings) (_ *Server, err error) {
 	for _, path := range []*string{&c.Dir, &c.BackupDir, &c.CredentialsDir} { // the working directory may change before a takeover
 		if *path != "" && !strings.Contains(*path, "://") {
@@ -63,17 +65,20 @@ func join(ctx context.Context, c settings) (_ *Server, err error) {
 
 // joiner uses the server of another process, and takes over when that process releases the directory.
 //
-// The directory's lock decides which process hosts the server, so there are never two. To its client, a takeover is a restart of one server:
-// the client reconnects and retries with the same request IDs, and its workers resume their sessions.
+// The directory's lock decides which process hosts the server, so there are never two. To its
+// client, a takeover is a restart of one server: the client reconnects and retries with the same
+// request IDs, and its workers resume their sessions.
 type joiner struct {
 	config settings
-	// switching is held during a takeover and during a dial. The client therefore never reaches its own server through the socket, where its
-	// sessions would not be known to end with this process.
+	// switching is held during a takeover and during a dial. The client therefore never reaches its
+	// own server through the socket, where its sessions would not be known to end with this
+	// process.
 	switching chan struct{}
 	member    atomic.Pointer[server.Server] // nil until this process has taken over
 }
 
-// hostLevel returns the feature level of the server in the directory, or an error unless that server accepts tasks.
+// hostLevel returns the feature level of the server in the directory, or an error unless that
+// server accepts tasks.
 func (j *joiner) hostLevel(ctx context.Context) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -118,7 +123,8 @@ func (j *joiner) begin() (*Server, error) {
 	return s, nil
 }
 
-// awaitTakeover returns the server that this process has started. It returns neither a server nor an error if ctx is done first.
+// awaitTakeover returns the server that this process has started. It returns neither a server nor
+// an error if ctx is done first.
 func (j *joiner) awaitTakeover(ctx context.Context) (*Server, error) {
 	tick := time.NewTicker(lockRetry)
 	defer tick.Stop()
@@ -154,7 +160,8 @@ func (j *joiner) takeOver(ctx context.Context) (*Server, error) {
 	return hosted, err
 }
 
-// dial connects to the current host. It waits for the next one itself, because gRPC's backoff would prolong the takeover.
+// dial connects to the current host. It waits for the next one itself, because gRPC's backoff would
+// prolong the takeover.
 func (j *joiner) dial(ctx context.Context) (net.Conn, error) {
 	for {
 		conn, err := j.dialOnce(ctx)
@@ -182,8 +189,8 @@ func (j *joiner) dialOnce(ctx context.Context) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "unix", store.Dir(j.config.Dir).Socket())
 }
 
-// GetRequestMetadata implements gRPC's credentials.PerRPCCredentials. The socket needs no token, and grants the identity of the
-// host's token.
+// GetRequestMetadata implements gRPC's credentials.PerRPCCredentials. The socket needs no token,
+// and grants the identity of the host's token.
 func (j *joiner) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	if member := j.member.Load(); member != nil && member.Token() != "" {
 		return map[string]string{"authorization": "Bearer " + member.Token()}, nil
@@ -194,7 +201,8 @@ func (j *joiner) GetRequestMetadata(context.Context, ...string) (map[string]stri
 // RequireTransportSecurity implements gRPC's credentials.PerRPCCredentials.
 func (*joiner) RequireTransportSecurity() bool { return false }
 
-// dashboard returns a handler that forwards requests to the host, until this process takes over. It refuses them once running is done.
+// dashboard returns a handler that forwards requests to the host, until this process takes over. It
+// refuses them once running is done.
 func (j *joiner) dashboard(running context.Context, prefix string) http.Handler {
 	forward := server.ForwardDashboard(running, store.Dir(j.config.Dir), prefix, j.config.newLogger())
 	own := sync.OnceValue(func() http.Handler { return j.member.Load().Handler(prefix) })

@@ -22,13 +22,15 @@ import (
 )
 
 const (
-	// asynqChunk is the number of tasks read from Redis at a time. asynqBytes limits the total payload size of one request.
+	// asynqChunk is the number of tasks read from Redis at a time. asynqBytes limits the total
+	// payload size of one request.
 	asynqChunk = 500
 	asynqBytes = 3 << 20
 )
 
-// asynqParked is the run time with which an archived task is first enqueued. The task needs an ID from the servers before it can be
-// replaced with a dead letter, and must not run in between. A task that is still scheduled for this time was left by an interrupted import.
+// asynqParked is the run time with which an archived task is first enqueued. The task needs an ID
+// from the servers before it can be replaced with a dead letter, and must not run in between. A
+// task that is still scheduled for this time was left by an interrupted import.
 var asynqParked = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // Asynq imports tasks from asynq.
@@ -152,8 +154,8 @@ func (m *Asynq) refuse(t asynq.Task, why string) {
 	}
 }
 
-// uniqueKey returns the key that prevents a repeated import from enqueueing a task twice. A task that reuses the ID of an imported task is
-// a different task, so its key includes the reuse count.
+// uniqueKey returns the key that prevents a repeated import from enqueueing a task twice. A task
+// that reuses the ID of an imported task is a different task, so its key includes the reuse count.
 func uniqueKey(t asynq.Task) string {
 	if t.Before > 0 {
 		return fmt.Sprintf("asynq#%d/%s/%s", t.Before, t.Queue, t.ID)
@@ -191,12 +193,14 @@ func (m *Asynq) convert(t asynq.Task) (*rowlockv1.NewTask, error) {
 	if err := taskfile.Check(next); err != nil {
 		return nil, err
 	}
-	// Validate the task now, because a task that the servers would reject must not be taken from Redis.
+	// Validate the task now, because a task that the servers would reject must not be taken from
+	// Redis.
 	return next, message.Limits{}.WithDefaults().NewTask(&task.NewTask{}, next)
 }
 
-// send enqueues tasks, and converts the archived ones to dead letters. The servers reject a whole request if one task is invalid, which
-// encryption can cause even after validation. In that case send splits the batch recursively, so that the valid tasks are still imported.
+// send enqueues tasks, and converts the archived ones to dead letters. The servers reject a whole
+// request if one task is invalid, which encryption can cause even after validation. In that case
+// send splits the batch recursively, so that the valid tasks are still imported.
 func (m *Asynq) send(ctx context.Context, batch []asynqTask) error {
 	if len(batch) == 0 {
 		return nil

@@ -1,4 +1,5 @@
-// Package importer migrates tasks from asynq and from the result of a PostgreSQL query. Repeating an import creates no duplicates.
+// Package importer migrates tasks from asynq and from the result of a PostgreSQL query. Repeating
+// an import creates no duplicates.
 package importer
 
 import (
@@ -19,8 +20,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// uniqueWindowSeconds is the unique window of an imported task. Within it, a repeated import does not duplicate the task, even if the task
-// has finished.
+// uniqueWindowSeconds is the unique window of an imported task. Within it, a repeated import does
+// not duplicate the task, even if the task has finished.
 const uniqueWindowSeconds = 30 * 24 * 3600
 
 // queryPrefix and querySuffix wrap the user's query, so that each row is returned as JSON.
@@ -51,7 +52,8 @@ func (s *Postgres) Tasks(ctx context.Context, db *pgconn.PgConn) (*taskfile.File
 	return file, err
 }
 
-// Position returns the line of the user's query at which an error occurred, as a suffix for the message, or "" if it is unknown.
+// Position returns the line of the user's query at which an error occurred, as a suffix for the
+// message, or "" if it is unknown.
 func (s *Postgres) Position(e *pgconn.PgError) string {
 	at := int(e.Position) - 1 - len(queryPrefix)
 	runes := []rune(s.Query)
@@ -95,8 +97,8 @@ func (s *Postgres) copy(ctx context.Context, db *pgconn.PgConn, w io.Writer) err
 	return watchdog.Explain(err)
 }
 
-// rowToLine converts a row to a line of a task file. It drops null columns, requires a unique key, and sets defaults for the unique mode
-// and window that make the import repeatable.
+// rowToLine converts a row to a line of a task file. It drops null columns, requires a unique key,
+// and sets defaults for the unique mode and window that make the import repeatable.
 func rowToLine(object []byte) ([]byte, error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(object, &fields); err != nil {

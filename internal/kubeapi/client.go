@@ -49,7 +49,8 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("the API server returned %d: %s", e.Code, e.Message)
 }
 
-// Do sends in as JSON, unless it is nil, and decodes the response into out. A PATCH is a JSON merge patch.
+// Do sends in as JSON, unless it is nil, and decodes the response into out. A PATCH is a JSON merge
+// patch.
 func (c *Client) Do(ctx context.Context, method, path string, in, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()

@@ -40,7 +40,8 @@ func (s Secrets) Get(ctx context.Context, name string) (*Secret, error) {
 	return secret, err
 }
 
-// Put creates a Secret, or patches it if it has a resource version. It fails if another writer has created or changed the Secret.
+// Put creates a Secret, or patches it if it has a resource version. It fails if another writer has
+// created or changed the Secret.
 func (s Secrets) Put(ctx context.Context, secret *Secret) error {
 	if secret.Metadata.ResourceVersion == "" {
 		return s.Client.Do(ctx, http.MethodPost, s.path(), secret, secret)

@@ -69,8 +69,9 @@ func (b *bench) backlog(ctx context.Context) error {
 	return nil
 }
 
-// steadyRate runs a worker, replaces each task that it completes, and returns the lifecycles per second. The backlog stays constant,
-// because there are enough producers to keep up with any worker.
+// steadyRate runs a worker, replaces each task that it completes, and returns the lifecycles per
+// second. The backlog stays constant, because there are enough producers to keep up with any
+// worker.
 func (b *bench) steadyRate(ctx context.Context, phase string) (float64, error) {
 	before, err := b.completed(ctx)
 	if err != nil {
@@ -123,10 +124,12 @@ func (p *producers) replace(ctx context.Context, wanted, done <-chan struct{}) e
 	}
 }
 
-// checkpointTimeout limits the wait for a checkpoint. The server's own ticks add entries, so the checkpoint may never catch up completely.
+// checkpointTimeout limits the wait for a checkpoint. The server's own ticks add entries, so the
+// checkpoint may never catch up completely.
 const checkpointTimeout = 5 * time.Second
 
-// awaitCheckpoint waits until the server has checkpointed all applied entries, or for at most checkpointTimeout.
+// awaitCheckpoint waits until the server has checkpointed all applied entries, or for at most
+// checkpointTimeout.
 func (b *bench) awaitCheckpoint(ctx context.Context) error {
 	end := time.Now().Add(checkpointTimeout)
 	_, err := watch(ctx, func(ctx context.Context) (uint64, error) {

@@ -15,7 +15,8 @@ import (
 // removalTime bounds the removal of a queue, which can hold millions of tasks.
 const removalTime = 5 * time.Minute
 
-// checkRemoval fails before any task is enqueued if the tasks could not be removed afterwards. The queue does not exist yet.
+// checkRemoval fails before any task is enqueued if the tasks could not be removed afterwards. The
+// queue does not exist yet.
 func (b *bench) checkRemoval(ctx context.Context) error {
 	if _, err := b.client.Queues().Purge(ctx, b.queue); err != nil && !errors.Is(err, client.ErrNotFound) {
 		return fmt.Errorf("the benchmark must be able to purge its queue %s: %w", b.queue, err)
@@ -23,7 +24,8 @@ func (b *bench) checkRemoval(ctx context.Context) error {
 	return nil
 }
 
-// removeQueue purges the queue and deletes it. A purge is asynchronous, and misses tasks whose requests are still in flight.
+// removeQueue purges the queue and deletes it. A purge is asynchronous, and misses tasks whose
+// requests are still in flight.
 func (b *bench) removeQueue(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, removalTime)
 	defer cancel()

@@ -40,7 +40,8 @@ func Modes() []Mode {
 // Config selects a benchmark and its load.
 type Config struct {
 	Mode Mode `json:"mode"`
-	// Tasks is the number of tasks to enqueue or drain. Zero selects the mode's default; modes that produce tasks then run for Duration.
+	// Tasks is the number of tasks to enqueue or drain. Zero selects the mode's default; modes that
+	// produce tasks then run for Duration.
 	Tasks int `json:"tasks,omitempty"`
 	// PayloadBytes is the payload size of each task. It must be at least 8.
 	PayloadBytes int `json:"payload_bytes"`

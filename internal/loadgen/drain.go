@@ -35,7 +35,8 @@ func (b *bench) drain(ctx context.Context) error {
 	return err
 }
 
-// whileBusy drops the samples that were taken after the backlog ran out, because they would understate the rate. It keeps at least three.
+// whileBusy drops the samples that were taken after the backlog ran out, because they would
+// understate the rate. It keeps at least three.
 func whileBusy(samples []sample, tasks uint64) []sample {
 	for len(samples) > 3 && samples[len(samples)-1].count >= tasks {
 		samples = samples[:len(samples)-1]

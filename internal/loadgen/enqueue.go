@@ -14,7 +14,8 @@ func (b *bench) enqueue(ctx context.Context) (err error) {
 	return err
 }
 
-// enqueueSingle measures concurrent callers that each enqueue one task at a time, like the handlers of a web server.
+// enqueueSingle measures concurrent callers that each enqueue one task at a time, like the handlers
+// of a web server.
 func (b *bench) enqueueSingle(ctx context.Context) (err error) {
 	b.report.EnqueueSinglePerS, err = b.produce(ctx, or(b.Producers, singleProducers), 1)
 	return err

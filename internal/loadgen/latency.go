@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// latencyWarmUp is the number of initial tasks that are not measured, because they wait for connections to be established.
+	// latencyWarmUp is the number of initial tasks that are not measured, because they wait for
+	// connections to be established.
 	latencyWarmUp = 50
 	// settle is how long to wait for the last tasks to reach the handler.
 	settle = 10 * time.Second
@@ -26,8 +27,9 @@ type trip struct {
 	started time.Time // when the handler started
 }
 
-// latency measures the time from Enqueue to the handler at a steady rate. Each task is sent on schedule, whether or not earlier tasks have
-// been acknowledged, so a stall in the server does not postpone later sends.
+// latency measures the time from Enqueue to the handler at a steady rate. Each task is sent on
+// schedule, whether or not earlier tasks have been acknowledged, so a stall in the server does not
+// postpone later sends.
 func (b *bench) latency(ctx context.Context) error {
 	trips := make([]trip, or(b.Tasks, int(b.Duration.Seconds()*b.Rate))+latencyWarmUp)
 	if err := b.runTrips(ctx, trips); err != nil {
@@ -46,7 +48,8 @@ func tripTimes(trips []trip) (pickup, ack *Percentiles) {
 	return PercentilesOf(pickups), PercentilesOf(acks)
 }
 
-// runTrips runs a worker and enqueues one task per trip. A task's sequence number is the index of its trip.
+// runTrips runs a worker and enqueues one task per trip. A task's sequence number is the index of
+// its trip.
 func (b *bench) runTrips(ctx context.Context, trips []trip, options ...client.Option) error {
 	tasks := len(trips)
 	var arrived sync.WaitGroup

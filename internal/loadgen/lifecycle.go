@@ -9,7 +9,8 @@ import (
 
 const lifecycleProducers = 32
 
-// lifecycle measures throughput while tasks are concurrently enqueued one at a time, run and completed.
+// lifecycle measures throughput while tasks are concurrently enqueued one at a time, run and
+// completed.
 func (b *bench) lifecycle(ctx context.Context) error {
 	p := &producers{bench: b, limit: int64(b.Tasks), batch: 1}
 	spent := b.meter(ctx)

@@ -88,13 +88,14 @@ func (n *Node) start(ctx context.Context) error {
 	}
 }
 
-// environment returns this process's environment without the ROWLOCK_ variables, which are meant for other servers.
+// environment returns this process's environment without the ROWLOCK_ variables, which are meant
+// for other servers.
 func environment() []string {
 	return slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "ROWLOCK_") })
 }
 
-// follow reads the server's log to the end, sends the API address on ready when the server is ready, and then waits for the process to
-// exit.
+// follow reads the server's log to the end, sends the API address on ready when the server is
+// ready, and then waits for the process to exit.
 func (n *Node) follow(log io.Reader, ready chan<- string) {
 	defer close(n.exited)
 	lines := bufio.NewReader(log)
@@ -174,7 +175,8 @@ func (n *Node) CPU() (time.Duration, bool) {
 	return used, err == nil
 }
 
-// Allocations implements Server. It reads the metrics endpoint, and so fails if the endpoint requires authentication.
+// Allocations implements Server. It reads the metrics endpoint, and so fails if the endpoint
+// requires authentication.
 func (n *Node) Allocations(ctx context.Context) (float64, bool) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/metrics", nil)
 	if err != nil {

@@ -45,7 +45,8 @@ func ProcessCPU(pid int) (time.Duration, error) {
 	return time.Duration(stat.CPUTime() * float64(time.Second)), nil
 }
 
-// DiskBytes returns the disk space that a file occupies, which is less than its length if it is sparse.
+// DiskBytes returns the disk space that a file occupies, which is less than its length if it is
+// sparse.
 func DiskBytes(info fs.FileInfo) uint64 {
 	const block = 512 // unit of st_blocks
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok {

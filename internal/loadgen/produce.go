@@ -15,7 +15,8 @@ type producers struct {
 	bench *bench
 	// limit is the total number of tasks to enqueue. Zero means no limit.
 	limit int64
-	// batch is the number of tasks per call. If it is 1, producers call Enqueue instead of EnqueueMany.
+	// batch is the number of tasks per call. If it is 1, producers call Enqueue instead of
+	// EnqueueMany.
 	batch int
 	// first is the sequence number of the first task.
 	first uint64
@@ -84,8 +85,8 @@ func (b *bench) args(sequence uint64) client.Args {
 	return client.Raw(kind, payload(b.PayloadBytes, sequence))
 }
 
-// produce runs producers for the duration, or until they have enqueued the configured number of tasks, and returns their
-// rate.
+// produce runs producers for the duration, or until they have enqueued the configured number of
+// tasks, and returns their rate.
 func (b *bench) produce(ctx context.Context, n, batch int) (float64, error) {
 	p := &producers{bench: b, limit: int64(b.Tasks), batch: batch}
 	spent := b.meter(ctx)

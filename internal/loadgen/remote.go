@@ -16,7 +16,8 @@ func (r Remote) Client() client.Config { return client.Config(r) }
 // Memory implements Server. It is unknown for a remote server.
 func (r Remote) Memory() (Memory, bool) { return Memory{}, false }
 
-// Allocations implements Server. It reports none, because a remote server also allocates for other work.
+// Allocations implements Server. It reports none, because a remote server also allocates for other
+// work.
 func (r Remote) Allocations(context.Context) (float64, bool) { return 0, false }
 
 // CPU implements Server. It is unknown for a remote server.

@@ -58,7 +58,8 @@ type BacklogReport struct {
 	// The time from process start to readiness, and the memory use at that point.
 	RestartSeconds           float64 `json:"restart_seconds,omitempty"`
 	RSSAnonAfterRestartBytes uint64  `json:"rss_anon_after_restart_bytes,omitempty"`
-	// Lifecycles per second with FewPending and with Pending tasks in the backlog. Each rate is measured over OperationsEach lifecycles.
+	// Lifecycles per second with FewPending and with Pending tasks in the backlog. Each rate is
+	// measured over OperationsEach lifecycles.
 	FewPending     int     `json:"few_pending"`
 	FewPerS        float64 `json:"few_per_s"`
 	ManyPerS       float64 `json:"many_per_s"`
@@ -66,7 +67,8 @@ type BacklogReport struct {
 	OperationsEach int     `json:"operations_each"`
 }
 
-// TailSamples is the minimum number of samples for a published 99th percentile. With a few hundred, a single stall decides it.
+// TailSamples is the minimum number of samples for a published 99th percentile. With a few hundred,
+// a single stall decides it.
 const TailSamples = 3000
 
 // Percentiles summarizes durations in milliseconds.

@@ -35,7 +35,8 @@ func Run(ctx context.Context, config Config) (*Report, error) {
 type bench struct {
 	Config
 	server Server
-	// clients are shared by the producers. The first is also stored in client, and makes all other calls.
+	// clients are shared by the producers. The first is also stored in client, and makes all other
+	// calls.
 	clients []*client.Client
 	client  *client.Client
 	queue   string
@@ -86,7 +87,8 @@ func runMode(ctx context.Context, config Config, mode Mode, report *Report) (err
 	return nil
 }
 
-// meter starts measuring the server's CPU time and allocations. The returned function records their cost per task in the report.
+// meter starts measuring the server's CPU time and allocations. The returned function records their
+// cost per task in the report.
 func (b *bench) meter(ctx context.Context) func(tasks uint64) {
 	allocated, counted := b.server.Allocations(ctx)
 	before, ok := b.server.CPU()

@@ -15,12 +15,13 @@ type Server interface {
 	Memory() (m Memory, ok bool)
 	// CPU returns the processor time that the process has used. ok is false if it is unknown.
 	CPU() (used time.Duration, ok bool)
-	// Allocations returns the number of heap objects that the process has allocated. ok is false if it is unknown.
+	// Allocations returns the number of heap objects that the process has allocated. ok is false if
+	// it is unknown.
 	Allocations(ctx context.Context) (count float64, ok bool)
 	// DataBytes returns the size of the data directory, or 0 if it is unknown.
 	DataBytes() uint64
-	// Restart stops the server gracefully, starts it again and returns the startup time. It returns ErrNotOurs if the benchmark did not
-	// start the server.
+	// Restart stops the server gracefully, starts it again and returns the startup time. It returns
+	// ErrNotOurs if the benchmark did not start the server.
 	Restart(ctx context.Context) (time.Duration, error)
 	// Close stops the server if the benchmark started it.
 	Close() error

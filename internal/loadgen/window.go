@@ -46,8 +46,8 @@ func watch(ctx context.Context, count func(context.Context) (uint64, error), don
 	}
 }
 
-// timeIsUp returns a function that takes each sample of a run, and reports whether the run is over. A run continues after end while its
-// samples give no rate, as happens when the machine stalls.
+// timeIsUp returns a function that takes each sample of a run, and reports whether the run is over.
+// A run continues after end while its samples give no rate, as happens when the machine stalls.
 func timeIsUp(end time.Time) func(sample) bool {
 	var samples []sample
 	return func(s sample) bool {

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// Turn rotates path to path.1, path.1 to path.2 and so on, keeping at most keep old files. The writer must then open a new file.
+// Turn rotates path to path.1, path.1 to path.2 and so on, keeping at most keep old files. The
+// writer must then open a new file.
 func Turn(path string, keep int) error {
 	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) { // already rotated; shifting again would drop an old file
 		return nil
@@ -30,8 +31,9 @@ func Turn(path string, keep int) error {
 	return nil
 }
 
-// Disturbed reports whether another program, such as logrotate, has renamed, removed or truncated the file that was opened at path and has
-// been written up to size. The writer must then open path again.
+// Disturbed reports whether another program, such as logrotate, has renamed, removed or truncated
+// the file that was opened at path and has been written up to size. The writer must then open path
+// again.
 func Disturbed(file *os.File, path string, size int64) bool {
 	opened, err := file.Stat()
 	if err != nil {
@@ -44,7 +46,8 @@ func Disturbed(file *os.File, path string, size int64) bool {
 	return !os.SameFile(opened, named) || named.Mode().IsRegular() && named.Size() < size
 }
 
-// File is a log file that rotates itself, and follows a rotation by another program. A single write is never split across files.
+// File is a log file that rotates itself, and follows a rotation by another program. A single write
+// is never split across files.
 type File struct {
 	Path string
 	Size int64         // the size in bytes at which the file is rotated
@@ -85,8 +88,8 @@ func (f *File) open() error {
 	if f.size == 0 {
 		return nil
 	}
-	// An earlier process started this file. Estimate its start as the last write to the previous file or, if there is none, as its own last
-	// write.
+	// An earlier process started this file. Estimate its start as the last write to the previous
+	// file or, if there is none, as its own last write.
 	f.begun = info.ModTime()
 	if before, err := os.Stat(f.Path + ".1"); err == nil {
 		f.begun = before.ModTime()
@@ -94,7 +97,8 @@ func (f *File) open() error {
 	return nil
 }
 
-// Write appends p, first rotating the file if it is too large or too old. If rotation fails, it continues to append to the old file.
+// Write appends p, first rotating the file if it is too large or too old. If rotation fails, it
+// continues to append to the old file.
 func (f *File) Write(p []byte) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

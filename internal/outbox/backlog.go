@@ -25,10 +25,12 @@ type version struct {
 	inDoubt bool    // it has a sent_at: it may have been enqueued, and must be sent again before the servers forget its request ID
 }
 
-// key is the hash of a queue's singleton key or unique key. A collision only orders two rows that need no order.
+// key is the hash of a queue's singleton key or unique key. A collision only orders two rows that
+// need no order.
 type key uint64
 
-// entry is what a relay remembers of one version of a row. If the row changes, a new entry replaces it.
+// entry is what a relay remembers of one version of a row. If the row changes, a new entry replaces
+// it.
 type entry struct {
 	position int64
 	id       string
@@ -43,10 +45,12 @@ type entry struct {
 	gone   bool // it has left the backlog; lanes and timers drop it when they reach it
 }
 
-// backlog holds the rows that a relay knows, arranged so that no operation visits rows other than those it concerns. It does no I/O.
+// backlog holds the rows that a relay knows, arranged so that no operation visits rows other than
+// those it concerns. It does no I/O.
 //
-// A row is a head if it is awake and the first of each of its keys. Invariant: every head is among the candidates or queued in its lane,
-// except between nextBatch and the call of reconsider for that batch.
+// A row is a head if it is awake and the first of each of its keys. Invariant: every head is among
+// the candidates or queued in its lane, except between nextBatch and the call of reconsider for
+// that batch.
 type backlog struct {
 	rows       list
 	rejected   list // the rows with an error
@@ -57,7 +61,8 @@ type backlog struct {
 	once       bool     // each row is tried at most once, so none wakes up and no lane is limited
 }
 
-// put adds a row of the given queue, in place of any entry with its position. The row sleeps for the given time.
+// put adds a row of the given queue, in place of any entry with its position. The row sleeps for
+// the given time.
 func (b *backlog) put(e *entry, queue string, sleep time.Duration, now time.Time) {
 	e.seen = now
 	if b.byKey == nil {
@@ -92,7 +97,8 @@ func (b *backlog) put(e *entry, queue string, sleep time.Duration, now time.Time
 	}
 }
 
-// laneFor returns a lane, and creates it if necessary. Oversized rows have just been refused, so their lane starts with a probe.
+// laneFor returns a lane, and creates it if necessary. Oversized rows have just been refused, so
+// their lane starts with a probe.
 func (b *backlog) laneFor(name laneName) *lane {
 	if b.lanes[name] == nil {
 		b.lanes[name] = &lane{laneName: name, window: maxBatchRows}
@@ -163,7 +169,8 @@ func (b *backlog) queueHeads(now time.Time) {
 	b.candidates = nil
 }
 
-// hasFullBatch reports whether the rows without an error can fill the next batch, so that there is no need to read further.
+// hasFullBatch reports whether the rows without an error can fill the next batch, so that there is
+// no need to read further.
 func (b *backlog) hasFullBatch(now time.Time) bool {
 	b.queueHeads(now)
 	rows := 0

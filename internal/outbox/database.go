@@ -11,12 +11,14 @@ import (
 type Database interface {
 	// Connect opens a connection if the database needs one and has none.
 	Connect(context.Context) error
-	// Query runs one statement, in the transaction if one is open, and returns its rows as text. NULL is empty.
+	// Query runs one statement, in the transaction if one is open, and returns its rows as text.
+	// NULL is empty.
 	Query(ctx context.Context, sql string, args ...string) ([][]string, error)
 	// Begin opens a transaction, which outlives the context.
 	Begin(context.Context) error
 	Commit(context.Context) error
-	// Release rolls back the transaction and gives up the connection, even if the context is cancelled.
+	// Release rolls back the transaction and gives up the connection, even if the context is
+	// cancelled.
 	Release(context.Context)
 }
 
@@ -50,8 +52,9 @@ func (o *Relay) withTimeout(ctx context.Context, request func(context.Context) e
 	return err
 }
 
-// checkClaim fails if the relay has been silent for too long. Another relay may then have enqueued the rows, and after a long pause the
-// cluster no longer remembers those requests. The wall clock is checked too, because the monotonic clock stops while a machine is suspended.
+// checkClaim fails if the relay has been silent for too long. Another relay may then have enqueued
+// the rows, and after a long pause the cluster no longer remembers those requests. The wall clock
+// is checked too, because the monotonic clock stops while a machine is suspended.
 func (o *Relay) checkClaim() error {
 	renewed := *o.renewedAt.Load()
 	if max(time.Since(renewed), time.Since(renewed.Round(0))) > 2*o.Timeout { // a statement, and the idle time after it

@@ -16,10 +16,11 @@ type gap struct {
 
 // gaps holds the positions that a transaction in PostgreSQL may still commit.
 //
-// An INSERT locks the table before it takes a position, and keeps the lock until its transaction has ended. A census is a read of
-// pg_locks that lists the transactions with such a lock. So the transaction that took a position in a gap is listed by the gap's census, or
-// has ended before it. Once a census lists none of them, the gap is read for the last time. A long transaction that has written to the
-// table keeps all later gaps open, at the cost of one index lookup each.
+// An INSERT locks the table before it takes a position, and keeps the lock until its transaction
+// has ended. A census is a read of pg_locks that lists the transactions with such a lock. So the
+// transaction that took a position in a gap is listed by the gap's census, or has ended before it.
+// Once a census lists none of them, the gap is read for the last time. A long transaction that has
+// written to the table keeps all later gaps open, at the cost of one index lookup each.
 type gaps struct {
 	open     []gap          // in order of position
 	writers  map[string]int // the transactions of the last census, with the number of the first census that listed them
@@ -44,7 +45,8 @@ func (g *gaps) find(position int64) (int, bool) {
 	return slices.BinarySearchFunc(g.open, position, func(g gap, p int64) int { return cmp.Compare(g.last, p) })
 }
 
-// count records a census. A prepared transaction has no name, so it may be any of the earlier writers.
+// count records a census. A prepared transaction has no name, so it may be any of the earlier
+// writers.
 func (g *gaps) count(names [][]string) {
 	g.censuses++
 	writers := map[string]int{}
@@ -71,7 +73,8 @@ func (g *gaps) fill(positions []int64) {
 	g.open = slices.DeleteFunc(open, func(g gap) bool { return g.first > g.last })
 }
 
-// close forgets the gaps that no transaction can fill. They must have been read since the last census.
+// close forgets the gaps that no transaction can fill. They must have been read since the last
+// census.
 func (g *gaps) close() {
 	oldest := g.censuses + 1
 	for _, census := range g.writers {
@@ -80,7 +83,8 @@ func (g *gaps) close() {
 	g.open = slices.DeleteFunc(g.open, func(g gap) bool { return g.census < oldest })
 }
 
-// takeCensus lists the table's writers, if that is due. If the relay may not read pg_locks, its gaps stay open.
+// takeCensus lists the table's writers, if that is due. If the relay may not read pg_locks, its
+// gaps stay open.
 func (x *index) takeCensus(ctx context.Context) error {
 	if time.Now().Before(x.gaps.countAt) {
 		return nil
@@ -98,7 +102,8 @@ func (x *index) takeCensus(ctx context.Context) error {
 	return err
 }
 
-// readGaps adds the rows that have been committed in gaps. One statement finds them all, so that none is found without the earlier ones.
+// readGaps adds the rows that have been committed in gaps. One statement finds them all, so that
+// none is found without the earlier ones.
 func (x *index) readGaps(ctx context.Context) error {
 	x.gaps.dropAfter(x.rows.last().position)
 	if len(x.gaps.open) == 0 {

@@ -123,8 +123,8 @@ func (x *index) readTail(ctx context.Context) error {
 			return nil
 		}
 
-		// The last row is gone, so those before it are probably gone too. Each round verifies twice as
-		// many of them.
+		// The last row is gone, so those before it are probably gone too. Each round verifies twice
+		// as many of them.
 		x.remove(last)
 		var earlier []*entry
 		previous := x.rows.last()

@@ -13,19 +13,23 @@ const (
 	kinds
 )
 
-// laneName identifies a lane. The oversized rows of a queue have their own, because their refusals say nothing about its room.
+// laneName identifies a lane. The oversized rows of a queue have their own, because their refusals
+// say nothing about its room.
 type laneName struct {
 	queue     string
 	oversized bool
 }
 
-// lane paces the rows of one queue, except for fresh heads: only a request shows whether a row needs room.
+// lane paces the rows of one queue, except for fresh heads: only a request shows whether a row
+// needs room.
 //
-// After a batch in which the queue refused a row for lack of room, the next batch has twice as many paced rows as the queue accepted. If it
-// accepted none, the lane sends one, the probe, per probeInterval. A batch without refusals can only widen the window. So the refusals are at
-// most proportional to the rows, plus the probes.
+// After a batch in which the queue refused a row for lack of room, the next batch has twice as many
+// paced rows as the queue accepted. If it accepted none, the lane sends one, the probe, per
+// probeInterval. A batch without refusals can only widen the window. So the refusals are at most
+// proportional to the rows, plus the probes.
 //
-// A refused row rejoins its lane at the end, so the probe rotates, and a large row does not hold back smaller ones.
+// A refused row rejoins its lane at the end, so the probe rotates, and a large row does not hold
+// back smaller ones.
 type lane struct {
 	laneName
 	rows    int             // entries that refer to this lane
@@ -45,7 +49,8 @@ func (l *lane) push(e *entry) {
 	l.heads[kind], e.queued = append(l.heads[kind], e), true
 }
 
-// pop returns the next queued row that is still a head, or nil. Without room, it returns only fresh heads.
+// pop returns the next queued row that is still a head, or nil. Without room, it returns only fresh
+// heads.
 func (l *lane) pop(hasRoom bool, isHead func(*entry) bool) *entry {
 	if !hasRoom {
 		return l.popKind(fresh, isHead)
@@ -85,7 +90,8 @@ func (l *lane) room(now time.Time) int {
 	return l.window
 }
 
-// adjust sets the pace from the numbers of rows that the queue has accepted in a batch, and refused for lack of room.
+// adjust sets the pace from the numbers of rows that the queue has accepted in a batch, and refused
+// for lack of room.
 func (l *lane) adjust(accepted, refused int, now time.Time) {
 	switch {
 	case refused == 0:

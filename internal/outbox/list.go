@@ -15,7 +15,8 @@ type list struct {
 	len    int
 }
 
-// find returns the place of the first entry at or after the position. If there is none, chunk is the number of chunks.
+// find returns the place of the first entry at or after the position. If there is none, chunk is
+// the number of chunks.
 func (l *list) find(position int64) (chunk, i int) {
 	chunk, _ = slices.BinarySearchFunc(l.chunks, position, func(c []*entry, p int64) int { return cmp.Compare(c[len(c)-1].position, p) })
 	if chunk < len(l.chunks) {
@@ -52,7 +53,8 @@ func (l *list) remove(e *entry) {
 	}
 }
 
-// from returns the first entry at or after the position. Like the other lookups, it returns nil if there is none.
+// from returns the first entry at or after the position. Like the other lookups, it returns nil if
+// there is none.
 func (l *list) from(position int64) *entry {
 	if chunk, i := l.find(position); chunk < len(l.chunks) {
 		return l.chunks[chunk][i]

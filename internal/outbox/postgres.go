@@ -16,7 +16,8 @@ import (
 // keeps other relays from sending them too. The locks are a lease: hold renews it, and the database
 // ends it if the relay stalls. doc.go explains why correctness does not depend on the locks.
 
-// postgres claims rows by locking them in a transaction, which lasts until their results are recorded.
+// postgres claims rows by locking them in a transaction, which lasts until their results are
+// recorded.
 type postgres struct {
 	*Relay
 	retryCutoff string // SQL expression; rejected rows are retried if retry_at is at or before it

@@ -21,7 +21,8 @@ type record struct {
 	task  string        // empty if it was not requested or the row is parked
 }
 
-// readPage returns up to n rows from the position on. It omits the task of the row at that position, which the caller has.
+// readPage returns up to n rows from the position on. It omits the task of the row at that
+// position, which the caller has.
 func (x *index) readPage(ctx context.Context, from int64, n int, tasks bool) ([]record, error) {
 	return x.read(ctx, fmt.Sprintf("%t AND position > %d", tasks, from), fmt.Sprintf("position >= %d ORDER BY position LIMIT %d", from, n))
 }
@@ -91,7 +92,8 @@ func (x *index) notOutbox(err error) error {
 	return fmt.Errorf("the table %s %w: %w", x.relay.Table, ErrNotOutbox, err)
 }
 
-// route returns the task's queue, and the keys for which later rows must wait. An invalid task has neither.
+// route returns the task's queue, and the keys for which later rows must wait. An invalid task has
+// neither.
 func (r *record) route(seed maphash.Seed) (queue string, keys []key) {
 	if r.state == parked {
 		return "", nil

@@ -164,8 +164,8 @@ func (l *outboxRow) recordFailure(newTask *rowlockv1.NewTask, err error) error {
 	failure, answered := errors.AsType[*client.Error](err)
 	l.inDoubt = l.inDoubt || !answered || errors.Is(err, client.ErrUnknownOutcome)
 	if answered && (failure.Reason == "no_memory" || failure.Reason == "quota_exceeded") {
-		// The servers exempt the retry of an applied request from these limits, so the rejection proves
-		// that no earlier request was applied.
+		// The servers exempt the retry of an applied request from these limits, so the rejection
+		// proves that no earlier request was applied.
 		l.notApplied = true
 	}
 
@@ -194,8 +194,9 @@ func (l *outboxRow) recordRefusal(newTask *rowlockv1.NewTask, failure *client.Er
 	switch failure.Code {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists,
 		codes.OutOfRange, codes.FailedPrecondition:
-		// These rejections are lasting, except that a queue drains only for a while. An earlier request
-		// would have failed in the same way, or else the servers would have replayed its success.
+		// These rejections are lasting, except that a queue drains only for a while. An earlier
+		// request would have failed in the same way, or else the servers would have replayed its
+		// success.
 		l.notApplied = true
 		l.holdsKeys = failure.Reason == "draining"
 	default:

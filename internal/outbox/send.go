@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// send sends the chains concurrently. After an error that affects all rows it starts no more requests, but it does not cancel the running
-// ones, because their outcomes would then be unknown.
+// send sends the chains concurrently. After an error that affects all rows it starts no more
+// requests, but it does not cancel the running ones, because their outcomes would then be unknown.
 func (o *Relay) send(ctx context.Context, chains []*chain, claimed map[string]*outboxRow) error {
 	var failed atomic.Bool
 	var group errgroup.Group

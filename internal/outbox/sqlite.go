@@ -8,9 +8,10 @@ import (
 	"time"
 )
 
-// sqlite holds no transaction and no connection while it sends, because SQLite has one writer at a time, and programs often allow one
-// connection. Two relays may therefore send a row at once, which its request ID makes harmless. The row counts its claims, so that a relay
-// clears sent_at only if no other relay has claimed the row since.
+// sqlite holds no transaction and no connection while it sends, because SQLite has one writer at a
+// time, and programs often allow one connection. Two relays may therefore send a row at once, which
+// its request ID makes harmless. The row counts its claims, so that a relay clears sent_at only if
+// no other relay has claimed the row since.
 type sqlite struct {
 	*Relay
 	now       func() time.Time // decides which retries are due

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// The rows per second that a relay reads again, in a cycle, to notice what operators and other relays have changed.
+// The rows per second that a relay reads again, in a cycle, to notice what operators and other
+// relays have changed.
 const (
 	sweepRejected = 500 // of the rows with an error, which an operator may have cleared or deleted
 	sweepAll      = 100 // of the table
@@ -19,8 +20,9 @@ type sweep struct {
 	cleared       bool  // an error has been cleared, and not all others have been read since
 }
 
-// sweepIfDue continues both cycles, once per poll interval. When it finds a cleared error, it reads all rejected rows, so that the rows
-// which an operator has cleared together are sent at once, and in order.
+// sweepIfDue continues both cycles, once per poll interval. When it finds a cleared error, it reads
+// all rejected rows, so that the rows which an operator has cleared together are sent at once, and
+// in order.
 func (x *index) sweepIfDue(ctx context.Context) error {
 	if elapsed := time.Since(x.sweep.at); elapsed >= x.relay.PollInterval {
 		x.sweep.at = time.Now()

@@ -123,7 +123,8 @@ func (c *BatchCallback) text(now time.Time) string {
 	return what + ": waiting"
 }
 
-// callbackText describes a callback. If the batch has ended and never is true, a waiting callback is shown as not needed.
+// callbackText describes a callback. If the batch has ended and never is true, a waiting callback
+// is shown as not needed.
 func (b Batch) callbackText(c *BatchCallback, now time.Time, never bool) string {
 	if c != nil && c.State == rowlockv1.BatchCallback_waiting.String() && b.EndedAt != nil && never {
 		return strings.TrimSuffix(c.text(now), "waiting") + "not needed"

@@ -48,7 +48,8 @@ type Archive struct {
 	Problem     string     `json:"problem,omitempty"`
 }
 
-// line describes the status in one line. It includes the lag only if the member is archiving, because only the leader knows it.
+// line describes the status in one line. It includes the lag only if the member is archiving,
+// because only the leader knows it.
 func (a *Archive) line(now time.Time) string {
 	if a == nil {
 		return ""
@@ -86,7 +87,8 @@ func (l Timeline) text(now time.Time) string {
 	return fmt.Sprintf("%s, restored from %s at entry %d, %s", l.ID, l.Parent, l.Index, Clock(l.Time, now))
 }
 
-// suspension describes the cluster's suspension and how to resume. It returns "" if the cluster is not suspended.
+// suspension describes the cluster's suspension and how to resume. It returns "" if the cluster is
+// not suspended.
 func (c Cluster) suspension(now time.Time) string {
 	if c.SuspendedSince == nil {
 		return ""

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Count formats a number with a noun, as in "1 task", "2 tasks" and "0 entries". The noun must be singular and have a regular plural. If it
-// has several words, the last is pluralized, as in "2 dead letters".
+// Count formats a number with a noun, as in "1 task", "2 tasks" and "0 entries". The noun must be
+// singular and have a regular plural. If it has several words, the last is pluralized, as in "2
+// dead letters".
 func Count[N int | int64 | uint32 | uint64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun

@@ -6,7 +6,8 @@ const (
 	escape = 0x1b
 	bell   = 0x07
 
-	// controlIntroducer begins the escape sequences that set colors, move the cursor and clear the screen.
+	// controlIntroducer begins the escape sequences that set colors, move the cursor and clear the
+	// screen.
 	controlIntroducer = "\x1b["
 )
 
@@ -37,8 +38,8 @@ func sequence(text []byte) int {
 	return 2
 }
 
-// dropControlSequences removes the sequences that consist of controlIntroducer, parameters and a final byte. It keeps any other sequence,
-// because that may contain part of a message.
+// dropControlSequences removes the sequences that consist of controlIntroducer, parameters and a
+// final byte. It keeps any other sequence, because that may contain part of a message.
 func dropControlSequences(text []byte) (out []byte) {
 	notParameter := func(r rune) bool { return r < '0' || r > '?' }
 	for {

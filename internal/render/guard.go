@@ -8,8 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// Guard keeps text from controlling a terminal, wherever the text came from. It writes control characters other than newlines and tabs as
-// \u escapes, so JSON keeps its meaning, and invalid UTF-8 as U+FFFD. It is safe for concurrent use.
+// Guard keeps text from controlling a terminal, wherever the text came from. It writes control
+// characters other than newlines and tabs as \u escapes, so JSON keeps its meaning, and invalid
+// UTF-8 as U+FFFD. It is safe for concurrent use.
 type Guard struct {
 	w    io.Writer
 	mu   sync.Mutex
@@ -19,8 +20,8 @@ type Guard struct {
 // NewGuard returns a Guard that writes to w.
 func NewGuard(w io.Writer) *Guard { return &Guard{w: w} }
 
-// Unguarded returns the writer behind a Guard, and any other writer as it is. It is for output that has escape sequences of its own, or
-// that must arrive byte for byte.
+// Unguarded returns the writer behind a Guard, and any other writer as it is. It is for output that
+// has escape sequences of its own, or that must arrive byte for byte.
 func Unguarded(w io.Writer) io.Writer {
 	if g, ok := w.(*Guard); ok {
 		return g.w

@@ -210,7 +210,8 @@ func (o *Outcomes) table(t *Table, now time.Time) {
 	}
 }
 
-// groupWorkers names the worker of a group of dead letters or counts its workers, and adds the labels that they share.
+// groupWorkers names the worker of a group of dead letters or counts its workers, and adds the
+// labels that they share.
 func groupWorkers(g *client.DeadLetterGroup) string {
 	on := g.RanOn
 	switch {

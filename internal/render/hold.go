@@ -18,7 +18,8 @@ type Hold struct {
 	TaskID string     `json:"task_id,omitempty"`
 }
 
-// HoldTarget has one field, as in the API. An empty string selects the tasks without a fair key or kind.
+// HoldTarget has one field, as in the API. An empty string selects the tasks without a fair key or
+// kind.
 type HoldTarget struct {
 	FairKey    *string `json:"fair_key,omitempty"`
 	Kind       *string `json:"kind,omitempty"`

@@ -8,7 +8,8 @@ import (
 // arrayEnd ends an indented JSON array that is not empty.
 const arrayEnd = "\n]\n"
 
-// List prints pages of items as a single JSON array, YAML sequence or table. It holds only one page in memory.
+// List prints pages of items as a single JSON array, YAML sequence or table. It holds only one page
+// in memory.
 type List[T any] struct {
 	w      io.Writer
 	format Format
@@ -43,7 +44,8 @@ func (l *List[T]) Page(items []T) error {
 	return t.write(l.w)
 }
 
-// pageJSON writes the items as an array that is left open. A later page continues the array with a comma, and Close ends it.
+// pageJSON writes the items as an array that is left open. A later page continues the array with a
+// comma, and Close ends it.
 func (l *List[T]) pageJSON(items []T, first bool) error {
 	text, err := encode(items)
 	if err != nil {

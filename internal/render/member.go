@@ -69,7 +69,8 @@ func (m MemberState) health() string {
 func NewMembers(list []*rowlockv1.MemberState) []MemberState { return all[MemberState](list) }
 
 func (m *MemberState) complete(*rowlockv1.MemberState) {
-	// A leader before 0.4.0 ignores a member's own report that it is still catching up, and such a leader runs during an upgrade.
+	// A leader before 0.4.0 ignores a member's own report that it is still catching up, and such a
+	// leader runs during an upgrade.
 	m.Healthy = m.Healthy && (m.Condition == nil || m.Condition.Follows)
 }
 

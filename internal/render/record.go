@@ -18,9 +18,11 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// NewRecord converts a task for an export file. It is like NewTask, but uses base64 for any payload, result or journal value that would not
-// be read back byte for byte as embedded JSON. It omits what an import ignores or derives, because earlier versions refuse a file
-// with those fields: interruptions, the running and failing steps, missed steps, summaries of errors, and the marks of backoffs.
+// NewRecord converts a task for an export file. It is like NewTask, but uses base64 for any
+// payload, result or journal value that would not be read back byte for byte as embedded JSON. It
+// omits what an import ignores or derives, because earlier versions refuse a file with those
+// fields: interruptions, the running and failing steps, missed steps, summaries of errors, and the
+// marks of backoffs.
 func NewRecord(t *rowlockv1.Task) Task {
 	r := NewTask(t)
 	r.Interruptions = nil
@@ -111,7 +113,8 @@ func stampOf(t *time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(*t)
 }
 
-// Bytes is a payload or a result. It is printed as JSON if all JSON parsers can read it, and otherwise as base64.
+// Bytes is a payload or a result. It is printed as JSON if all JSON parsers can read it, and
+// otherwise as base64.
 type Bytes []byte
 
 // Base64 is the form of Bytes that cannot be embedded as JSON.
@@ -125,7 +128,8 @@ func (b Bytes) asJSON() json.RawMessage {
 	return nil
 }
 
-// asBase64 returns nil if b can be embedded as JSON. Otherwise it returns b as a []byte, which encoding/json writes as base64.
+// asBase64 returns nil if b can be embedded as JSON. Otherwise it returns b as a []byte, which
+// encoding/json writes as base64.
 func (b Bytes) asBase64() []byte {
 	if b.asJSON() != nil {
 		return nil
@@ -133,7 +137,8 @@ func (b Bytes) asBase64() []byte {
 	return b
 }
 
-// text formats b for a table. The parameter most is the number of characters after which it is truncated.
+// text formats b for a table. The parameter most is the number of characters after which it is
+// truncated.
 func (b Bytes) text(most int) string {
 	if len(b) == 0 {
 		return ""

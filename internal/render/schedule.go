@@ -125,7 +125,8 @@ const CrontabKind = "command"
 // crontabVariables matches the assignments with which each command of an imported crontab starts.
 var crontabVariables = regexp.MustCompile(`^(export \w+=('[^']*'|\\'|[^\s';])*; )+`)
 
-// crontabCommand returns the command of a crontab entry without its variables, or "" for any other task.
+// crontabCommand returns the command of a crontab entry without its variables, or "" for any other
+// task.
 func crontabCommand(kind string, payload []byte) string {
 	var entry struct{ Command string }
 	if kind != CrontabKind || json.Unmarshal(payload, &entry) != nil {
@@ -173,7 +174,8 @@ func (s Schedule) misfire() string {
 // hyphens converts an API name to the spelling that flags use.
 func hyphens(word string) string { return strings.ReplaceAll(word, "_", "-") }
 
-// shownTasks is the maximum number of a schedule's tasks that a table lists. JSON output has all of them.
+// shownTasks is the maximum number of a schedule's tasks that a table lists. JSON output has all of
+// them.
 const shownTasks = 10
 
 // Table adds the schedule's details to t.
@@ -298,7 +300,8 @@ func (k *Tick) WorkflowEnded(w *rowlockv1.Workflow) {
 	}
 }
 
-// BatchEnded sets State from the tick's batch, which may be nil. It uses the names of the workflow states.
+// BatchEnded sets State from the tick's batch, which may be nil. It uses the names of the workflow
+// states.
 func (k *Tick) BatchEnded(b *rowlockv1.Batch) {
 	state := rowlockv1.Workflow_running
 	switch {

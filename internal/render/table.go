@@ -10,8 +10,8 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 )
 
-// Table is human-readable output: either columns with a header, or pairs of a name and a value. It has no borders, so that values are easy
-// to copy.
+// Table is human-readable output: either columns with a header, or pairs of a name and a value. It
+// has no borders, so that values are easy to copy.
 type Table struct {
 	writer   table.Writer
 	headless bool
@@ -19,7 +19,8 @@ type Table struct {
 	lines    []byte
 }
 
-// widthMax is the maximum column width. It keeps free text, such as an error message, from breaking the layout.
+// widthMax is the maximum column width. It keeps free text, such as an error message, from breaking
+// the layout.
 const widthMax = 60
 
 func (t *Table) open() table.Writer {
@@ -43,7 +44,8 @@ func (t *Table) Head(names ...string) {
 	}
 }
 
-// cut truncates each line of a cell to width, marking the cut with an ellipsis. Only header cells have several lines.
+// cut truncates each line of a cell to width, marking the cut with an ellipsis. Only header cells
+// have several lines.
 func cut(cell string, width int) string {
 	lines := strings.Split(cell, "\n")
 	for i := range lines {
@@ -101,8 +103,9 @@ func (t *Table) text(line int) string {
 	return t.writer.Render()
 }
 
-// Plain removes color codes and similar sequences. It replaces the other control characters with spaces, including those that change the
-// direction of text, so that untrusted text, such as an error message, cannot control the terminal.
+// Plain removes color codes and similar sequences. It replaces the other control characters with
+// spaces, including those that change the direction of text, so that untrusted text, such as an
+// error message, cannot control the terminal.
 func Plain(s string) string {
 	if strings.Contains(s, controlIntroducer) {
 		s = string(dropControlSequences([]byte(s)))

@@ -6,8 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// Terminal filters a program's output so that it cannot control the terminal. It keeps newlines, tabs and, if Colours is set, color codes.
-// It drops all other control characters and escape sequences, and replaces invalid UTF-8 with U+FFFD.
+// Terminal filters a program's output so that it cannot control the terminal. It keeps newlines,
+// tabs and, if Colours is set, color codes. It drops all other control characters and escape
+// sequences, and replaces invalid UTF-8 with U+FFFD.
 type Terminal struct {
 	W       io.Writer
 	Colours bool
@@ -16,10 +17,12 @@ type Terminal struct {
 	coloured bool   // a color is in effect
 }
 
-// maxSequence is the maximum length of an incomplete escape sequence that is buffered. Beyond it, the bytes are treated as text.
+// maxSequence is the maximum length of an incomplete escape sequence that is buffered. Beyond it,
+// the bytes are treated as text.
 const maxSequence = 64
 
-// colour matches the sequences that select colors and styles. Others that end in m, such as one with a private parameter, change modes.
+// colour matches the sequences that select colors and styles. Others that end in m, such as one
+// with a private parameter, change modes.
 var colour = regexp.MustCompile(`^\x1b\[[0-9;:]*m$`)
 
 // Write filters and writes p. The output may be split into writes at any byte.

@@ -57,7 +57,8 @@ func Span(d time.Duration) string {
 	return fmt.Sprintf("%dd%dh", d/day, int(d.Hours())%24)
 }
 
-// seconds formats a configured duration as a user would type it, such as 1.5s, 1h30m or 14d. It returns "" for 0.
+// seconds formats a configured duration as a user would type it, such as 1.5s, 1h30m or 14d. It
+// returns "" for 0.
 func seconds(s float64) string {
 	if s == 0 {
 		return ""

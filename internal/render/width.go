@@ -17,7 +17,8 @@ type column struct {
 	width int // the width assigned to the column
 }
 
-// Width returns the number of columns of the terminal w. It returns 0, meaning unlimited, if w is not a terminal.
+// Width returns the number of columns of the terminal w. It returns 0, meaning unlimited, if w is
+// not a terminal.
 func Width(w io.Writer) int {
 	file, ok := Unguarded(w).(*os.File)
 	if !ok {
@@ -30,16 +31,17 @@ func Width(w io.Writer) int {
 	return int(size.Col)
 }
 
-// The widths to which long columns are truncated in a narrow terminal. IDs, times and short names are never truncated, because users copy
-// them.
+// The widths to which long columns are truncated in a narrow terminal. IDs, times and short names
+// are never truncated, because users copy them.
 const (
 	wideColumn   = 24
 	narrowColumn = 12
 	wholeColumn  = 20 // columns up to this width are never truncated
 )
 
-// layOut sets the column widths so that a table with a header fits the given line width, if possible. A width of 0 means unlimited. It
-// first truncates long columns a little, then reduces the padding and wraps the header, and then truncates further.
+// layOut sets the column widths so that a table with a header fits the given line width, if
+// possible. A width of 0 means unlimited. It first truncates long columns a little, then reduces
+// the padding and wraps the header, and then truncates further.
 func (t *Table) layOut(line int) {
 	if len(t.columns) == 0 {
 		return

@@ -10,8 +10,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// toYAML converts JSON to block-style YAML, and preserves the order of the fields. It does not parse the JSON as YAML, which would reject
-// some valid payloads, such as those with escaped surrogate pairs, control characters or long keys.
+// toYAML converts JSON to block-style YAML, and preserves the order of the fields. It does not
+// parse the JSON as YAML, which would reject some valid payloads, such as those with escaped
+// surrogate pairs, control characters or long keys.
 func toYAML(text []byte) ([]byte, error) {
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.UseNumber()

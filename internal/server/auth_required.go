@@ -7,10 +7,12 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// ErrAuthRequired keeps a server whose credentials are missing from giving everyone access to its data.
+// ErrAuthRequired keeps a server whose credentials are missing from giving everyone access to its
+// data.
 var ErrAuthRequired = errors.New("this server has neither a bootstrap token nor required client certificates")
 
-// errDataRequiresAuth names all causes, because the marker in the data directory does not record why it was set.
+// errDataRequiresAuth names all causes, because the marker in the data directory does not record
+// why it was set.
 var errDataRequiresAuth = fmt.Errorf("the cluster requires tokens or client certificates, or the data directory was restored or has been "+
 	"served with authentication, but %w", ErrAuthRequired)
 
@@ -35,7 +37,8 @@ func (c *Config) warnExposed() {
 	c.Logger.Warn("this server requires a token but not TLS, so anyone who can reach the Raft port can act as a member: see 'rowlock doctor security'")
 }
 
-// checkAuthRequired returns ErrAuthRequired if the server must not start. It must be called before any listener is opened.
+// checkAuthRequired returns ErrAuthRequired if the server must not start. It must be called before
+// any listener is opened.
 func (c *Config) checkAuthRequired() error {
 	if !c.Reachable || c.Insecure || c.hasCredentials() {
 		return nil
@@ -47,8 +50,8 @@ func (c *Config) checkAuthRequired() error {
 	return err
 }
 
-// guardJoin keeps the server out of a cluster that requires credentials that it lacks. Client certificates do not replace tokens, because
-// they give full access.
+// guardJoin keeps the server out of a cluster that requires credentials that it lacks. Client
+// certificates do not replace tokens, because they give full access.
 func (s *Server) guardJoin() {
 	c := &s.config
 	if c.Insecure || c.hasToken() {
@@ -60,7 +63,8 @@ func (s *Server) guardJoin() {
 	}
 }
 
-// refuseJoin stops the server with the given error unless it is on loopback, and marks the data directory for later starts.
+// refuseJoin stops the server with the given error unless it is on loopback, and marks the data
+// directory for later starts.
 func (s *Server) refuseJoin(reason error) error {
 	err := store.SetAuthRequired(s.config.Node.DataDir, true)
 	if !s.config.Reachable {
@@ -73,8 +77,9 @@ func (s *Server) refuseJoin(reason error) error {
 	return reason
 }
 
-// recordAuthRequired updates the marker in the data directory, whose lock the node must hold. A start on loopback keeps the marker, and a
-// server that still accepts anonymous requests does not set it.
+// recordAuthRequired updates the marker in the data directory, whose lock the node must hold. A
+// start on loopback keeps the marker, and a server that still accepts anonymous requests does not
+// set it.
 func (c *Config) recordAuthRequired() {
 	var err error
 	switch {

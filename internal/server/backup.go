@@ -18,7 +18,8 @@ import (
 // backupAgreementTimeout is how long the members get to agree on the state of a scheduled backup.
 const backupAgreementTimeout = 30 * time.Second
 
-// attachBackups connects the backup schedule to the node. The schedule also verifies a log archive that shares its destination.
+// attachBackups connects the backup schedule to the node. The schedule also verifies a log archive
+// that shares its destination.
 func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 	s, log := c.Backups, c.Node.Archive
 	configured := prometheus.NewGauge(prometheus.GaugeOpts{
@@ -90,7 +91,8 @@ func protectBackups(c *Config) {
 	}
 }
 
-// backupStatus returns the API's source for the state of the scheduled backups, or nil if there are none.
+// backupStatus returns the API's source for the state of the scheduled backups, or nil if there are
+// none.
 func backupStatus(s *backup.Schedule) func() rpc.BackupStatus {
 	if s == nil {
 		return nil

@@ -9,11 +9,13 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// formerMembersWait gives the members of a server's former cluster the time to dial it twice; see raftfsm.Node.MayBeSecondCluster.
+// formerMembersWait gives the members of a server's former cluster the time to dial it twice; see
+// raftfsm.Node.MayBeSecondCluster.
 const formerMembersWait = 3 * time.Second
 
-// form finds or bootstraps the cluster of a server without state. A server that bootstraps alone, and that other machines can dial, first
-// waits for them, so that it acknowledges no task that was meant for their cluster.
+// form finds or bootstraps the cluster of a server without state. A server that bootstraps alone,
+// and that other machines can dial, first waits for them, so that it acknowledges no task that was
+// meant for their cluster.
 func (s *Server) form(ctx context.Context, self raftfsm.Forming) (raftfsm.Founding, error) {
 	founding, err := s.former.Form(s.credentials.context(ctx), self)
 	if err != nil || !founding.Alone() || !s.config.Membership.RaftReachable {

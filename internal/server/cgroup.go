@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// cgroupLimit returns the smallest memory limit of this process's cgroup and its ancestors, in bytes, or 0 if there is none.
+// cgroupLimit returns the smallest memory limit of this process's cgroup and its ancestors, in
+// bytes, or 0 if there is none.
 func cgroupLimit(root fs.FS) int64 {
 	return smallestLimit(root, "memory", func(dir string) int64 {
 		if numbers := readNumbers(root, dir, "memory.max", "memory.limit_in_bytes"); len(numbers) == 1 {
@@ -18,7 +19,8 @@ func cgroupLimit(root fs.FS) int64 {
 	})
 }
 
-// cgroupCores returns the smallest CPU quota of this process's cgroup and its ancestors, in cores, or 0 if there is none.
+// cgroupCores returns the smallest CPU quota of this process's cgroup and its ancestors, in cores,
+// or 0 if there is none.
 func cgroupCores(root fs.FS) float64 {
 	return smallestLimit(root, "cpu", func(dir string) float64 {
 		if numbers := readNumbers(root, dir, "cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"); len(numbers) == 2 {
@@ -28,7 +30,8 @@ func cgroupCores(root fs.FS) float64 {
 	})
 }
 
-// readNumbers returns the positive numbers in those of the files that exist. A cgroup without a limit has "max" or -1 instead.
+// readNumbers returns the positive numbers in those of the files that exist. A cgroup without a
+// limit has "max" or -1 instead.
 func readNumbers(root fs.FS, dir string, files ...string) (numbers []int64) {
 	for _, file := range files {
 		text, _ := fs.ReadFile(root, path.Join(dir, file)) // each version of cgroups has its own files
@@ -41,8 +44,8 @@ func readNumbers(root fs.FS, dir string, files ...string) (numbers []int64) {
 	return numbers
 }
 
-// smallestLimit reads a controller's limit for this process's group and all its ancestors. A container may see the host's name for its
-// group, while its own files are at the mount point.
+// smallestLimit reads a controller's limit for this process's group and all its ancestors. A
+// container may see the host's name for its group, while its own files are at the mount point.
 func smallestLimit[T int64 | float64](root fs.FS, controller string, read func(dir string) T) (limit T) {
 	mount, group := findCgroup(root, controller)
 	if mount == "" {
@@ -58,7 +61,8 @@ func smallestLimit[T int64 | float64](root fs.FS, controller string, read func(d
 	}
 }
 
-// findCgroup returns a controller's mount point and this process's group in it. Both are empty without cgroups.
+// findCgroup returns a controller's mount point and this process's group in it. Both are empty
+// without cgroups.
 func findCgroup(root fs.FS, controller string) (mount, group string) {
 	text, _ := fs.ReadFile(root, "proc/self/cgroup")
 	for line := range strings.Lines(string(text)) {

@@ -60,7 +60,8 @@ type Config struct {
 	// AddProcessors raises GOMAXPROCS for the whole process if the machine has few cores.
 	AddProcessors bool
 
-	// ShutdownDelay is how long a stopping member keeps serving while it reports that it is not ready.
+	// ShutdownDelay is how long a stopping member keeps serving while it reports that it is not
+	// ready.
 	ShutdownDelay time.Duration
 
 	// OnReady, if set, runs once the member is ready. local configures a client that connects to this

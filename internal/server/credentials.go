@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// memberCredentials authenticate a member to its own cluster: by certificate, or by token without TLS.
+// memberCredentials authenticate a member to its own cluster: by certificate, or by token without
+// TLS.
 type memberCredentials struct {
 	security *cert.Security
 	token    string

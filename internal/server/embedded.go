@@ -23,12 +23,14 @@ import (
 // SupportedLevel is the highest feature level of this version.
 const SupportedLevel = task.SupportedLevel
 
-// InProcessClient returns a client that reaches this member without a port, and authenticates with the bootstrap token.
+// InProcessClient returns a client that reaches this member without a port, and authenticates with
+// the bootstrap token.
 func (s *Server) InProcessClient(c client.Config) (*client.Client, error) {
 	return client.New(memberCredentials{token: s.credentials.token}.config(Through(c, s.Dial)))
 }
 
-// Through returns the configuration of a client without credentials whose connections all come from dial.
+// Through returns the configuration of a client without credentials whose connections all come from
+// dial.
 func Through(c client.Config, dial func(context.Context) (net.Conn, error)) client.Config {
 	dialer := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx) })
 	c.Addrs, c.DialOptions = []string{inprocess.Addr}, append([]grpc.DialOption{dialer}, c.DialOptions...)
@@ -42,8 +44,8 @@ func (s *Server) Dial(ctx context.Context) (net.Conn, error) { return s.api.Dial
 // Token returns the bootstrap token, or "" if the member needs none.
 func (s *Server) Token() string { return s.credentials.token }
 
-// Handler returns the routes of the HTTP port under a path prefix, with the rights of the bootstrap token. Routers add and remove trailing
-// slashes, so every path is served with and without one.
+// Handler returns the routes of the HTTP port under a path prefix, with the rights of the bootstrap
+// token. Routers add and remove trailing slashes, so every path is served with and without one.
 func (s *Server) Handler(prefix string) http.Handler {
 	prefix = strings.TrimSuffix("/"+strings.Trim(prefix, "/"), "/")
 	routes, escaped := s.api.Handler(s.credentials.token), (&url.URL{Path: prefix}).EscapedPath()
@@ -60,7 +62,8 @@ func (s *Server) Handler(prefix string) http.Handler {
 	}))
 }
 
-// listenOnSockets returns both sockets in the data directory, or neither. The node must hold the directory's lock.
+// listenOnSockets returns both sockets in the data directory, or neither. The node must hold the
+// directory's lock.
 func (s *Server) listenOnSockets() (api, dashboard net.Listener, err error) {
 	if !s.config.Socket {
 		return nil, nil, nil

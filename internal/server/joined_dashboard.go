@@ -21,25 +21,29 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// A process that has joined an embedded server forwards the requests of its dashboard handler to the host, through a socket in the data
-// directory. The two processes may run different versions, so the headers below must not change.
+// A process that has joined an embedded server forwards the requests of its dashboard handler to
+// the host, through a socket in the data directory. The two processes may run different versions,
+// so the headers below must not change.
 const (
 	prefixHeader = "Rowlock-Prefix"      // the escaped prefix at which the handler is mounted
 	remoteHeader = "Rowlock-Remote-Addr" // the caller's address, for the audit log
 )
 
 const (
-	// forwardFor is how long a request is retried while no process hosts the server. It equals the default of client.Config.RetryFor.
+	// forwardFor is how long a request is retried while no process hosts the server. It equals the
+	// default of client.Config.RetryFor.
 	forwardFor   = 30 * time.Second
 	forwardRetry = 20 * time.Millisecond
 	// responseTimeout ends the wait for a frozen host. It exceeds the longest poll.
 	responseTimeout = 2 * time.Minute
-	// maxRetriedBody is the size of the largest body that is kept for a retry, which is also the largest that the API accepts.
+	// maxRetriedBody is the size of the largest body that is kept for a retry, which is also the
+	// largest that the API accepts.
 	maxRetriedBody = 8 << 20
 	maxErrorBody   = 64 << 10
 )
 
-// serveJoined serves the dashboard's socket until stop is called. Only the owner of the data directory can open it.
+// serveJoined serves the dashboard's socket until stop is called. Only the owner of the data
+// directory can open it.
 func (s *Server) serveJoined() (stop func()) {
 	if s.dashboard == nil {
 		return func() {}
@@ -68,7 +72,8 @@ func (s *Server) serveJoined() (stop func()) {
 	}
 }
 
-// ForwardDashboard returns a handler that forwards to Server.Handler of whichever process hosts the server in dir, until running is done.
+// ForwardDashboard returns a handler that forwards to Server.Handler of whichever process hosts the
+// server in dir, until running is done.
 func ForwardDashboard(running context.Context, dir store.Dir, prefix string, logger *slog.Logger) http.Handler {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", dir.DashboardSocket())

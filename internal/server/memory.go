@@ -13,36 +13,42 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// A server's heap is large but has few pointers, so a collection is cheap regardless of the live size, whereas garbage occupies memory that
-// other programs could use. The heap is therefore allowed to grow only enough to keep collections infrequent. See docs/adr/0006 for
-// measurements.
+// A server's heap is large but has few pointers, so a collection is cheap regardless of the live
+// size, whereas garbage occupies memory that other programs could use. The heap is therefore
+// allowed to grow only enough to keep collections infrequent. See docs/adr/0006 for measurements.
 const (
-	// gcHeadroom is the target growth of the heap between two collections, in bytes, independent of the live size.
+	// gcHeadroom is the target growth of the heap between two collections, in bytes, independent of
+	// the live size.
 	gcHeadroom = 64 << 20
 	// minGCPercent and maxGCPercent bound that growth as a percentage of the live heap.
 	minGCPercent = 20
 	maxGCPercent = 400
 	// sampleInterval is the interval between samples of the heap.
 	sampleInterval = time.Second
-	// A server is idle if it allocates less than idleBytes per sampleInterval. It returns unused memory to the system after idleSamples
-	// consecutive idle samples, provided that it has allocated more than releaseEvery bytes since it last did so. By then, a checkpoint has
+	// A server is idle if it allocates less than idleBytes per sampleInterval. It returns unused
+	// memory to the system after idleSamples consecutive idle samples, provided that it has
+	// allocated more than releaseEvery bytes since it last did so. By then, a checkpoint has
 	// written the changes that the heap was holding for the state file.
 	idleBytes    = 8 << 20
 	idleSamples  = 3
 	releaseEvery = 64 << 20
 )
 
-// heapFullPercent is the share of the memory limit that may be live before new tasks are refused. The backlog's own budget is reached
-// much earlier; this catches memory that the estimate of the backlog doesn't cover.
+// heapFullPercent is the share of the memory limit that may be live before new tasks are refused.
+// The backlog's own budget is reached much earlier; this catches memory that the estimate of the
+// backlog doesn't cover.
 const heapFullPercent = 90
 
-// MemoryConfig sets the memory limit and tunes the garbage collector. Its settings apply to the whole process.
+// MemoryConfig sets the memory limit and tunes the garbage collector. Its settings apply to the
+// whole process.
 type MemoryConfig struct {
-	// Limit is the memory limit in bytes. Zero selects three quarters of the cgroup limit or of the machine's memory.
+	// Limit is the memory limit in bytes. Zero selects three quarters of the cgroup limit or of the
+	// machine's memory.
 	Limit int64
 	// GCPercent is a fixed value for GOGC. Zero adapts it to the live heap.
 	GCPercent int
-	// KeepLimit and KeepGCPercent leave the runtime's setting unchanged, as when GOMEMLIMIT or GOGC is set.
+	// KeepLimit and KeepGCPercent leave the runtime's setting unchanged, as when GOMEMLIMIT or GOGC
+	// is set.
 	KeepLimit, KeepGCPercent bool
 }
 
@@ -53,8 +59,9 @@ type memoryTuner struct {
 	full   atomic.Bool
 }
 
-// newMemoryTuner applies the limit. It must be called before the state is loaded, so that a full member starts within it.
-// The parameter available is the memory of the cgroup or machine, or 0 if it is unknown.
+// newMemoryTuner applies the limit. It must be called before the state is loaded, so that a full
+// member starts within it. The parameter available is the memory of the cgroup or machine, or 0 if
+// it is unknown.
 func newMemoryTuner(c MemoryConfig, available int64, logger *slog.Logger) *memoryTuner {
 	t := &memoryTuner{config: c, limit: c.effectiveLimit(debug.SetMemoryLimit(-1), available)}
 	if t.limit == 0 {
@@ -115,8 +122,9 @@ func (h *heap) adapt() {
 	}
 }
 
-// releaseMemory returns unused memory to the system. It collects twice, because a sync.Pool, such as the one for the state file's pages,
-// drops its contents only at the second collection. FreeOSMemory runs the second one.
+// releaseMemory returns unused memory to the system. It collects twice, because a sync.Pool, such
+// as the one for the state file's pages, drops its contents only at the second collection.
+// FreeOSMemory runs the second one.
 func releaseMemory() {
 	runtime.GC()
 	debug.FreeOSMemory()
@@ -154,7 +162,8 @@ func (h *heap) percent() int {
 	return int(min(max(gcHeadroom*100/h.live, minGCPercent), maxGCPercent))
 }
 
-// shouldRelease reports whether the server is idle and has allocated enough since the last release to make another worthwhile.
+// shouldRelease reports whether the server is idle and has allocated enough since the last release
+// to make another worthwhile.
 func (h *heap) shouldRelease() bool {
 	return h.idle >= idleSamples && h.allocated-h.released > releaseEvery
 }

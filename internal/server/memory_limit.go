@@ -6,8 +6,8 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// effectiveLimit returns the memory limit in bytes, given the runtime's limit and the memory of the cgroup or machine. It returns 0 if
-// none of them is known.
+// effectiveLimit returns the memory limit in bytes, given the runtime's limit and the memory of the
+// cgroup or machine. It returns 0 if none of them is known.
 func (c MemoryConfig) effectiveLimit(runtimeLimit, available int64) int64 {
 	limit := c.Limit
 	if c.KeepLimit && runtimeLimit != math.MaxInt64 {

@@ -25,8 +25,8 @@ func memoryMetrics() []prometheus.Collector {
 	}
 }
 
-// memoryUse returns the resident memory that is not backed by files. If the system does not report it, memoryUse returns the memory that
-// the Go runtime holds.
+// memoryUse returns the resident memory that is not backed by files. If the system does not report
+// it, memoryUse returns the memory that the Go runtime holds.
 func memoryUse(root fs.FS) int64 {
 	if n := kilobytes(root, "proc/self/status", "RssAnon:"); n > 0 {
 		return n + kilobytes(root, "proc/self/status", "RssShmem:")
@@ -36,7 +36,8 @@ func memoryUse(root fs.FS) int64 {
 	return int64(samples[0].Value.Uint64() - samples[1].Value.Uint64())
 }
 
-// availableMemory returns the smaller of the cgroup limit and the machine's memory, or 0 if both are unknown.
+// availableMemory returns the smaller of the cgroup limit and the machine's memory, or 0 if both
+// are unknown.
 func availableMemory(root fs.FS) int64 {
 	limit, all := cgroupLimit(root), cmp.Or(kilobytes(root, "proc/meminfo", "MemTotal:"), kernelMemory())
 	if limit == 0 || all != 0 && all < limit {
@@ -45,7 +46,8 @@ func availableMemory(root fs.FS) int64 {
 	return limit
 }
 
-// kilobytes reads a field in kB from a file in /proc and returns it in bytes. It returns 0 if the field is missing.
+// kilobytes reads a field in kB from a file in /proc and returns it in bytes. It returns 0 if the
+// field is missing.
 func kilobytes(root fs.FS, file, field string) int64 {
 	text, err := fs.ReadFile(root, file)
 	if err != nil {

@@ -6,7 +6,8 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// RaftProfile returns the timeouts for a value of --raft-profile, and reports whether the value is valid.
+// RaftProfile returns the timeouts for a value of --raft-profile, and reports whether the value is
+// valid.
 func RaftProfile(name string) (raftfsm.RaftConfig, bool) {
 	const ms = time.Millisecond
 	switch name {

@@ -23,8 +23,9 @@ const (
 	leaveTimeout = 10 * time.Second
 )
 
-// Run serves until ctx is cancelled or a component fails. Components stop in reverse dependency order: OnReady returns while the API
-// still serves, and the API finishes its requests while the node still replicates.
+// Run serves until ctx is cancelled or a component fails. Components stop in reverse dependency
+// order: OnReady returns while the API still serves, and the API finishes its requests while the
+// node still replicates.
 func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -82,8 +83,8 @@ func (s *Server) runBackground(ctx context.Context) {
 	group.Wait()
 }
 
-// whenReady waits for a leader, logs the addresses and calls OnReady. It returns when ctx is cancelled, the server must not join,
-// or OnReady fails.
+// whenReady waits for a leader, logs the addresses and calls OnReady. It returns when ctx is
+// cancelled, the server must not join, or OnReady fails.
 func (s *Server) whenReady(ctx context.Context) error {
 	logger := s.config.Logger
 	warning := time.NewTimer(readyWarningDelay)
@@ -112,8 +113,8 @@ func (s *Server) whenReady(ctx context.Context) error {
 	return nil
 }
 
-// awaitFeatures waits until a single server has raised its feature level, which it does just after its election. The wait is limited,
-// because a server with a full disk must still start.
+// awaitFeatures waits until a single server has raised its feature level, which it does just after
+// its election. The wait is limited, because a server with a full disk must still start.
 func (s *Server) awaitFeatures(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, readyWarningDelay)
 	defer cancel()
@@ -131,8 +132,9 @@ func (s *Server) localClient() client.Config {
 	return s.credentials.config(client.Config{Addrs: []string{s.APIAddr()}, Logger: s.config.Logger, DialOptions: direct})
 }
 
-// retire starts a graceful shutdown. The member still serves but reports that it is not ready, transfers leadership, and gives load
-// balancers time to notice. ctx is cancelled if the member can no longer serve.
+// retire starts a graceful shutdown. The member still serves but reports that it is not ready,
+// transfers leadership, and gives load balancers time to notice. ctx is cancelled if the member can
+// no longer serve.
 func (s *Server) retire(ctx context.Context) {
 	s.forgetLocalStarts(ctx)
 	if s.config.Membership.LeaveOnStop {
@@ -148,7 +150,8 @@ func (s *Server) retire(ctx context.Context) {
 	}
 }
 
-// forgetLocalStarts records that this process did not crash, for workers that an embedding program has not stopped.
+// forgetLocalStarts records that this process did not crash, for workers that an embedding program
+// has not stopped.
 func (s *Server) forgetLocalStarts(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// followEvery is how often the leader reads the StatefulSet. A terminating pod keeps serving for longer than this; see preStop in the
-	// Helm chart.
+	// followEvery is how often the leader reads the StatefulSet. A terminating pod keeps serving
+	// for longer than this; see preStop in the Helm chart.
 	followEvery = time.Second
 	// warnEvery is the interval between warnings about a persistent error.
 	warnEvery = 10 * time.Minute
@@ -27,7 +27,8 @@ type Node interface {
 	Release(ctx context.Context, surplus []string) error
 }
 
-// Follow removes the members that the StatefulSet no longer has pods for. It acts only while n is the leader, and runs until ctx is done.
+// Follow removes the members that the StatefulSet no longer has pods for. It acts only while n is
+// the leader, and runs until ctx is done.
 func (s *Set) Follow(ctx context.Context, n Node, log *slog.Logger) {
 	tick := time.NewTicker(followEvery)
 	defer tick.Stop()
@@ -54,8 +55,8 @@ func (s *Set) Follow(ctx context.Context, n Node, log *slog.Logger) {
 	}
 }
 
-// follow performs one check. It reads the membership before the replica count. In the other order, a member that joined after a scale-up
-// could be compared with an outdated count and removed.
+// follow performs one check. It reads the membership before the replica count. In the other order,
+// a member that joined after a scale-up could be compared with an outdated count and removed.
 func (s *Set) follow(ctx context.Context, n Node) error {
 	st := n.Status()
 	now, err := s.fetch(ctx)
@@ -67,8 +68,9 @@ func (s *Set) follow(ctx context.Context, n Node) error {
 	return n.Release(ctx, s.surplusMembers(now, st))
 }
 
-// surplusMembers returns the members that no longer have a pod, highest ordinal first. It ignores members whose address is in another
-// domain, because they belong to another StatefulSet, whose pods may have the same names.
+// surplusMembers returns the members that no longer have a pod, highest ordinal first. It ignores
+// members whose address is in another domain, because they belong to another StatefulSet, whose
+// pods may have the same names.
 func (s *Set) surplusMembers(now *scale, st raftfsm.Status) []string {
 	own := domain(st.Address, st.NodeID)
 	numbers := map[string]int{}
@@ -83,7 +85,8 @@ func (s *Set) surplusMembers(now *scale, st raftfsm.Status) []string {
 	return surplus
 }
 
-// domain returns the part of a pod's host name after the pod name, which identifies the headless service and the namespace.
+// domain returns the part of a pod's host name after the pod name, which identifies the headless
+// service and the namespace.
 func domain(address, pod string) string {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

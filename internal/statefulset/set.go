@@ -12,7 +12,8 @@ import (
 	"github.com/rowlock/rowlock/internal/kubeapi"
 )
 
-// requestTimeout limits a request to the API server, so that the leader never acts on a response older than this.
+// requestTimeout limits a request to the API server, so that the leader never acts on a response
+// older than this.
 const requestTimeout = 3 * time.Second
 
 // Set identifies a StatefulSet and the API server that manages it.
@@ -22,8 +23,8 @@ type Set struct {
 	api *kubeapi.Client
 }
 
-// Find returns the StatefulSet named by of, in the form NAMESPACE/NAME. It must run in a pod, because it locates the API server through the
-// variables that Kubernetes sets in each container.
+// Find returns the StatefulSet named by of, in the form NAMESPACE/NAME. It must run in a pod,
+// because it locates the API server through the variables that Kubernetes sets in each container.
 func Find(of string, getenv func(string) string) (*Set, error) {
 	namespace, name, ok := strings.Cut(of, "/")
 	if !ok || namespace == "" || name == "" || strings.ContainsAny(name, "/?#%") || strings.ContainsAny(namespace, "?#%") {
@@ -47,8 +48,8 @@ type scale struct {
 	} `json:"spec"`
 }
 
-// surplus reports whether the set no longer has a pod with this ordinal. Scaling to zero stops the cluster without changing its membership,
-// so no pod is surplus then.
+// surplus reports whether the set no longer has a pod with this ordinal. Scaling to zero stops the
+// cluster without changing its membership, so no pod is surplus then.
 func (s *scale) surplus(ordinal int) bool {
 	if s.Spec.Replicas == nil || *s.Spec.Replicas < 1 {
 		return false
@@ -68,15 +69,17 @@ func (s *Set) fetch(ctx context.Context) (*scale, error) {
 	return out, nil
 }
 
-// ordinal returns the ordinal in a pod's name. It returns false if the pod does not belong to the set.
+// ordinal returns the ordinal in a pod's name. It returns false if the pod does not belong to the
+// set.
 func (s *Set) ordinal(pod string) (int, bool) {
 	digits, ok := strings.CutPrefix(pod, s.Name+"-")
 	n, err := strconv.Atoi(digits)
 	return n, ok && err == nil && n >= 0 && strconv.Itoa(n) == digits
 }
 
-// Late reports whether a pod's ordinal is at least founders, the number of pods that bootstrap a new cluster. Such a pod must never
-// bootstrap a second cluster, even if it cannot reach any member of the first.
+// Late reports whether a pod's ordinal is at least founders, the number of pods that bootstrap a
+// new cluster. Such a pod must never bootstrap a second cluster, even if it cannot reach any member
+// of the first.
 func (s *Set) Late(pod string, founders int) bool {
 	n, ok := s.ordinal(pod)
 	return ok && n >= founders

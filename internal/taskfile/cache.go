@@ -16,8 +16,9 @@ import (
 // maxCacheBytes bounds a cache, because the temporary directory may be in memory.
 const maxCacheBytes = 256 << 20
 
-// cache holds the first tasks of a file as protobuf, which decodes several times faster than JSON. Each task follows its line number and
-// its size, both varints. The cache only saves time: the tasks that it cannot hold are parsed again.
+// cache holds the first tasks of a file as protobuf, which decodes several times faster than JSON.
+// Each task follows its line number and its size, both varints. The cache only saves time: the
+// tasks that it cannot hold are parsed again.
 type cache struct {
 	file    *os.File // has no name, so that it does not outlive the process
 	room    int

@@ -13,8 +13,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// ParseGraph parses a workflow file. It is a JSON object with a name, a default queue and a list of tasks. Each task has the fields of a
-// task file, and a ref.
+// ParseGraph parses a workflow file. It is a JSON object with a name, a default queue and a list of
+// tasks. Each task has the fields of a task file, and a ref.
 func ParseGraph(text []byte) (*rowlockv1.EnqueueGraphRequest, error) {
 	graph, words, err := parseGroup(text)
 	if err != nil {
@@ -25,8 +25,8 @@ func ParseGraph(text []byte) (*rowlockv1.EnqueueGraphRequest, error) {
 	return req, err
 }
 
-// ParseBatch parses a batch file. It is a JSON object with a name, a default queue, a list of tasks in the format of a task file, and the
-// callbacks.
+// ParseBatch parses a batch file. It is a JSON object with a name, a default queue, a list of tasks
+// in the format of a task file, and the callbacks.
 func ParseBatch(text []byte) (*rowlockv1.ScheduledBatch, error) {
 	batch, words, err := parseGroup(text, "on_success", "on_death", "on_complete")
 	if err != nil {
@@ -49,8 +49,8 @@ func ParseBatch(text []byte) (*rowlockv1.ScheduledBatch, error) {
 	return out, nil
 }
 
-// parseGroup parses the object of a workflow or batch file, which may also have the fields in more. It returns the raw fields, and the
-// decoded name and queue in words.
+// parseGroup parses the object of a workflow or batch file, which may also have the fields in more.
+// It returns the raw fields, and the decoded name and queue in words.
 func parseGroup(text []byte, more ...string) (object map[string][]byte, words map[string]string, err error) {
 	if text, err = input.Text(text); err != nil {
 		return nil, nil, err
@@ -86,7 +86,8 @@ func parseTasks(list []byte, queue string) (tasks []*rowlockv1.NewTask, err erro
 	})
 }
 
-// refSuffix returns a task's ref in parentheses for an error message, or "" if it has none. The task need not be valid.
+// refSuffix returns a task's ref in parentheses for an error message, or "" if it has none. The
+// task need not be valid.
 func refSuffix(text []byte) string {
 	var t struct {
 		Ref string `json:"ref"`
@@ -97,7 +98,8 @@ func refSuffix(text []byte) string {
 	return fmt.Sprintf(" (%s)", t.Ref)
 }
 
-// maxGraphFile is the size limit of a workflow or batch file. It is larger than any graph that the servers accept.
+// maxGraphFile is the size limit of a workflow or batch file. It is larger than any graph that the
+// servers accept.
 const maxGraphFile = 8 << 20
 
 // ReadWhole reads a workflow or batch file, or stdin for "-".

@@ -16,8 +16,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// reader maps the field names of a task file to the API's. In a file, "payload" is a JSON value, and "payload_base64" holds arbitrary
-// bytes.
+// reader maps the field names of a task file to the API's. In a file, "payload" is a JSON value,
+// and "payload_base64" holds arbitrary bytes.
 var reader = fields.Reader{
 	Names: map[string]string{"payload": "payload_json", "payload_base64": "payload"},
 	Short: map[protoreflect.Name]protoreflect.Name{"Dependency": "ref"},
@@ -32,7 +32,8 @@ func parse(text []byte, defaultQueue string) (*rowlockv1.NewTask, error) {
 	return t, nil
 }
 
-// parser parses tasks and takes the fields that they omit from defaults. It is not safe for concurrent use.
+// parser parses tasks and takes the fields that they omit from defaults. It is not safe for
+// concurrent use.
 type parser struct {
 	reader   fields.Reader
 	queue    string
@@ -114,7 +115,8 @@ func explainFieldError(err error) error {
 	return err
 }
 
-// flagFields maps flags of 'rowlock enqueue' to their fields, if the names differ by more than hyphens and underscores.
+// flagFields maps flags of 'rowlock enqueue' to their fields, if the names differ by more than
+// hyphens and underscores.
 var flagFields = map[string]string{
 	"delay": "delay_seconds", "at": "run_at", "timeout": "timeout_seconds", "ttl": "ttl_seconds", "give_up_after": "give_up_after_seconds",
 	"unique_window": "unique_window_seconds", "debounce_max": "debounce_max_seconds", "label": "labels", "raw": "payload_base64", "batch": "batch_id",
@@ -126,8 +128,8 @@ var flagFields = map[string]string{
 
 const underscoresAdvice = "field names use underscores"
 
-// adviceFor says what to write instead of an unknown field, or returns "" if the error already does. If the name is that of a flag, it
-// suggests the corresponding field.
+// adviceFor says what to write instead of an unknown field, or returns "" if the error already
+// does. If the name is that of a flag, it suggests the corresponding field.
 func adviceFor(unknown *fields.UnknownError) string {
 	name := strings.ReplaceAll(unknown.Name, "-", "_")
 	switch {
@@ -159,8 +161,9 @@ func QueueName(name string) bool { return message.ValidQueue(name) }
 // maxPriority is the highest task priority.
 const maxPriority = 9
 
-// Check performs the servers' validation that does not depend on their state, so that an invalid file is rejected before any of its tasks
-// is enqueued. The servers can still reject a task that passes.
+// Check performs the servers' validation that does not depend on their state, so that an invalid
+// file is rejected before any of its tasks is enqueued. The servers can still reject a task that
+// passes.
 func Check(t *rowlockv1.NewTask) error {
 	switch {
 	case t.GetQueue() == "":

@@ -15,16 +15,18 @@ import (
 type Summary struct {
 	// FirstLine and LastLine are the lines on which its first and last tasks start.
 	FirstLine, LastLine int
-	// Digest covers the tasks as the file describes them, in order. It does not depend on the file's encoding and layout, or on the
-	// defaults, which a script may compute again for each run. It is never 0. Every version must compute the same digest, so that one can
-	// resume the load of another.
+	// Digest covers the tasks as the file describes them, in order. It does not depend on the
+	// file's encoding and layout, or on the defaults, which a script may compute again for each
+	// run. It is never 0. Every version must compute the same digest, so that one can resume the
+	// load of another.
 	Digest uint64
 }
 
 // Summaries returns one Summary for each batch. It requires a successful Check.
 func (f *File) Summaries() []Summary { return f.summaries }
 
-// summarizer builds the summaries of a file. Each task is passed first to read, and then with its defaults to add.
+// summarizer builds the summaries of a file. Each task is passed first to read, and then with its
+// defaults to add.
 type summarizer struct {
 	summaries []Summary
 	size      batchSize

@@ -17,10 +17,12 @@ import (
 	"github.com/rowlock/rowlock/input/table"
 )
 
-// Table configures how a CSV or TSV file is read. Each row becomes a task whose payload is an object of the row's values, as strings.
+// Table configures how a CSV or TSV file is read. Each row becomes a task whose payload is an
+// object of the row's values, as strings.
 type Table struct {
 	table.Options
-	// Fields maps task fields, such as unique_key, to the columns that set them. An empty value leaves the field's default.
+	// Fields maps task fields, such as unique_key, to the columns that set them. An empty value
+	// leaves the field's default.
 	Fields map[string]string
 	// Found is called with the layout when the header has been read. It is optional.
 	Found func(*table.Reader)
@@ -29,8 +31,9 @@ type Table struct {
 // ReadAsTable makes Check and Batches read the file as CSV or TSV.
 func (f *File) ReadAsTable(t *Table) { f.table = t }
 
-// LooksLikeTable reports whether the file is CSV or TSV rather than JSON, judging by its name and its first lines. A file that starts
-// like JSON is JSON under any name. Without a known extension, a table needs a delimiter and no line that starts like JSON.
+// LooksLikeTable reports whether the file is CSV or TSV rather than JSON, judging by its name and
+// its first lines. A file that starts like JSON is JSON under any name. Without a known extension,
+// a table needs a delimiter and no line that starts like JSON.
 func (f *File) LooksLikeTable() (bool, error) {
 	file, err := os.Open(f.path)
 	if err != nil {

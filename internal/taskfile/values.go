@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// InLine wraps an error in a LineError for a value that starts on the given line. A syntax error in a multi-line value gets the line on
-// which it occurs.
+// InLine wraps an error in a LineError for a value that starts on the given line. A syntax error in
+// a multi-line value gets the line on which it occurs.
 func InLine(number int, err error) error {
 	var syntax *input.JSONError
 	if errors.As(err, &syntax) && syntax.Line > 0 {
@@ -20,7 +20,8 @@ func InLine(number int, err error) error {
 	return &LineError{Line: number, Err: err}
 }
 
-// Values calls fn with each JSON value of a file of tasks or schedules, and adds the line to fn's error.
+// Values calls fn with each JSON value of a file of tasks or schedules, and adds the line to fn's
+// error.
 func Values(r io.Reader, longest int, fn func(line int, text []byte) error) error {
 	return values(r, longest, func(line int, text []byte) error {
 		if err := fn(line, text); err != nil {
@@ -30,8 +31,9 @@ func Values(r io.Reader, longest int, fn func(line int, text []byte) error) erro
 	})
 }
 
-// values calls fn with each JSON value of a file and the line on which it starts. The values can be one per line, span several lines, or be
-// the elements of a single array, and can be separated by commas. A syntax error is returned as an *input.LineError.
+// values calls fn with each JSON value of a file and the line on which it starts. The values can be
+// one per line, span several lines, or be the elements of a single array, and can be separated by
+// commas. A syntax error is returned as an *input.LineError.
 func values(r io.Reader, longest int, fn func(line int, text []byte) error) error {
 	s := splitter{in: bufio.NewReaderSize(input.NewReader(r), bufferBytes), line: 1, maxBytes: longest}
 	list, closed := 0, false // list is the line on which the enclosing array starts, or 0.
@@ -87,8 +89,8 @@ func (s *splitter) skip() (byte, error) {
 	}
 }
 
-// value reads the value that starts with the byte c. If an object starts on a later line at a position where JSON allows no value, the
-// value is reported as truncated.
+// value reads the value that starts with the byte c. If an object starts on a later line at a
+// position where JSON allows no value, the value is reported as truncated.
 func (s *splitter) value(c byte) ([]byte, error) {
 	begin := s.line
 	s.text = append(s.text[:0], c)
@@ -134,7 +136,8 @@ func (s *splitter) value(c byte) ([]byte, error) {
 	return s.text, nil
 }
 
-// scalar reads a value that is not an object or array, up to the next newline, comma or closing bracket.
+// scalar reads a value that is not an object or array, up to the next newline, comma or closing
+// bracket.
 func (s *splitter) scalar() ([]byte, error) {
 	for len(s.text) < s.maxBytes {
 		c, err := s.in.ReadByte()

@@ -2,21 +2,23 @@ package yamlfile
 
 import "go.yaml.in/yaml/v3"
 
-// maxDepth limits how deeply values nest, also through aliases, because their readers are recursive. JSON has the same limit.
+// maxDepth limits how deeply values nest, also through aliases, because their readers are
+// recursive. JSON has the same limit.
 const maxDepth = 10_000
 
-// Expander follows the aliases and merges of one file. Each document must pass CheckAliases before any of its nodes is expanded.
+// Expander follows the aliases and merges of one file. Each document must pass CheckAliases before
+// any of its nodes is expanded.
 type Expander struct {
-	// Lenient selects the rules of configuration files. A mapping may have several "<<" keys, which may name any value, and an alias that
-	// is used as a key stands for the name of its anchor.
+	// Lenient selects the rules of configuration files. A mapping may have several "<<" keys, which
+	// may name any value, and an alias that is used as a key stands for the name of its anchor.
 	Lenient bool
 
 	depths map[*yaml.Node]int // of the anchors whose end has been reached
 	spent  int                // in bytes
 }
 
-// CheckAliases refuses an anchor that contains itself, and values that nest too deeply. It takes a file's documents in order, because an
-// alias can refer to an earlier document.
+// CheckAliases refuses an anchor that contains itself, and values that nest too deeply. It takes a
+// file's documents in order, because an alias can refer to an earlier document.
 func (x *Expander) CheckAliases(document *yaml.Node) error {
 	if x.depths == nil {
 		x.depths = map[*yaml.Node]int{}
@@ -25,8 +27,9 @@ func (x *Expander) CheckAliases(document *yaml.Node) error {
 	return err
 }
 
-// depth returns the number of levels below a node. An alias always comes after the start of its anchor, so every cycle, however many
-// anchors it passes through, has an alias that comes before its anchor's end.
+// depth returns the number of levels below a node. An alias always comes after the start of its
+// anchor, so every cycle, however many anchors it passes through, has an alias that comes before
+// its anchor's end.
 func (x *Expander) depth(node *yaml.Node) (int, error) {
 	if node.Kind == yaml.AliasNode {
 		depth, ended := x.depths[node.Alias]
@@ -52,7 +55,8 @@ func (x *Expander) depth(node *yaml.Node) (int, error) {
 	return depth, nil
 }
 
-// Spend counts bytes that the expansion of a node reads or produces. It fails once the file's total exceeds MaxBytes.
+// Spend counts bytes that the expansion of a node reads or produces. It fails once the file's total
+// exceeds MaxBytes.
 func (x *Expander) Spend(node *yaml.Node, bytes int) error {
 	x.spent += bytes
 	if x.spent > MaxBytes {

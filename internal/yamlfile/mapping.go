@@ -9,7 +9,8 @@ type Entry struct {
 	Value *yaml.Node
 }
 
-// Entries returns a mapping's own entries, followed by those that it merges with "<<" and does not override. A duplicate key is an error.
+// Entries returns a mapping's own entries, followed by those that it merges with "<<" and does not
+// override. A duplicate key is an error.
 func (x *Expander) Entries(mapping *yaml.Node) ([]Entry, error) {
 	own, sources, err := x.split(mapping)
 	if err != nil || len(sources) == 0 {
@@ -23,7 +24,8 @@ func (x *Expander) Entries(mapping *yaml.Node) ([]Entry, error) {
 	return m.entries, err
 }
 
-// entryBytes is the punctuation of an entry. It makes a merge count against the limit even if it has only empty keys, or none.
+// entryBytes is the punctuation of an entry. It makes a merge count against the limit even if it
+// has only empty keys, or none.
 const entryBytes = len(`"":,`)
 
 // spelling is a key as it is written. The key a and the alias *a are not duplicates.
@@ -89,7 +91,8 @@ type merger struct {
 	expander *Expander
 	entries  []Entry
 	keys     map[string]bool
-	// merged has the mappings that were visited. Merging one again adds nothing, and there can be exponentially many paths to it.
+	// merged has the mappings that were visited. Merging one again adds nothing, and there can be
+	// exponentially many paths to it.
 	merged map[*yaml.Node]bool
 }
 

@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// MaxBytes limits a file, and also what its aliases and merges expand to. An export of 100,000 schedules has about 42 MB.
+// MaxBytes limits a file, and also what its aliases and merges expand to. An export of 100,000
+// schedules has about 42 MB.
 const MaxBytes = 64 << 20
 
 // Read returns the text of a file as UTF-8. It stops at MaxBytes, so the source may be endless.

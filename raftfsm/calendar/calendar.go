@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// fireBatch is the number of ticks after which no more schedules are added to a command. The remaining schedules fire in later entries,
-	// so that other commands can run in between.
+	// fireBatch is the number of ticks after which no more schedules are added to a command. The
+	// remaining schedules fire in later entries, so that other commands can run in between.
 	fireBatch = 500
 	// maxCounted is the number of late ticks up to which the count is exact.
 	maxCounted = 1000
@@ -19,15 +19,17 @@ const (
 	unlimited = math.MaxInt
 )
 
-// Scheduler builds the commands that fire due schedule ticks. It holds no state that a new leader would need, because the state machine
-// stores each schedule's next tick and ignores any other tick.
+// Scheduler builds the commands that fire due schedule ticks. It holds no state that a new leader
+// would need, because the state machine stores each schedule's next tick and ignores any other
+// tick.
 type Scheduler struct {
 	now    func() task.Time // the leader's clock
 	read   func(fn func(m *task.Machine))
 	logger *slog.Logger
 
-	// broken holds the schedules whose ticks this member cannot compute, for example because only newer members know the time zone. The
-	// value is the spec that failed, so that an updated schedule is tried again. Only Commands uses it.
+	// broken holds the schedules whose ticks this member cannot compute, for example because only
+	// newer members know the time zone. The value is the spec that failed, so that an updated
+	// schedule is tried again. Only Commands uses it.
 	broken map[string]task.ScheduleSpec
 }
 
@@ -74,9 +76,10 @@ func (s *Scheduler) Commands() []task.Command {
 	return []task.Command{&fire}
 }
 
-// catchUp keeps the overlap policy from skipping ticks because a quota has postponed t by delay. Such a tick waits for the runs before
-// it, and postpones its successor, by a microsecond if that is not due yet. A tick with no other delay ends the chain. So does a late
-// tick, because the state machine must recognize its successors as late.
+// catchUp keeps the overlap policy from skipping ticks because a quota has postponed t by delay.
+// Such a tick waits for the runs before it, and postpones its successor, by a microsecond if that
+// is not due yet. A tick with no other delay ends the chain. So does a late tick, because the state
+// machine must recognize its successors as late.
 func (s *Scheduler) catchUp(t *task.ScheduleTick, delay task.Duration, now task.Time, late bool) {
 	s.read(func(m *task.Machine) { t.OverQuota = m.RunsBlockTick(t.Schedule) })
 	if delay > 1 && t.Next != 0 && !late {
@@ -84,8 +87,8 @@ func (s *Scheduler) catchUp(t *task.ScheduleTick, delay task.Duration, now task.
 	}
 }
 
-// markBroken logs that this member cannot fire a schedule, and skips the schedule until its spec changes. Another leader may be able to
-// fire it.
+// markBroken logs that this member cannot fire a schedule, and skips the schedule until its spec
+// changes. Another leader may be able to fire it.
 func (s *Scheduler) markBroken(d *task.DueSchedule, err error) {
 	if s.broken == nil {
 		s.broken = map[string]task.ScheduleSpec{}
@@ -109,8 +112,9 @@ func (c calendar) after(nominal task.Time) nominalTick {
 	return nominalTick{next, due}
 }
 
-// appendTicks appends the next tick of d. If that tick is late, it applies the misfire policy to all late ticks instead: it appends one
-// item for the missed ticks, followed by the ticks that may still fire.
+// appendTicks appends the next tick of d. If that tick is late, it applies the misfire policy to
+// all late ticks instead: it appends one item for the missed ticks, followed by the ticks that may
+// still fire.
 func appendTicks(ticks []task.ScheduleTick, parsed *cron.Schedule, d *task.DueSchedule, now task.Time) []task.ScheduleTick {
 	c := calendar{parsed, d.Name}
 	add := func(from, next nominalTick, missed int, last task.Time) {
@@ -157,15 +161,17 @@ func allowed(p *task.SchedulePolicy) int {
 	return 1
 }
 
-// late examines the ticks, starting at first, that were due before cut. It returns the latest of these late ticks: more than keep of them,
-// or all of them if there are at most keep. counted is the total number of late ticks, and may be only a lower bound if it exceeds
-// maxCounted. next is the first tick that is not late.
+// late examines the ticks, starting at first, that were due before cut. It returns the latest of
+// these late ticks: more than keep of them, or all of them if there are at most keep. counted is
+// the total number of late ticks, and may be only a lower bound if it exceeds maxCounted. next is
+// the first tick that is not late.
 func (c calendar) late(first nominalTick, cut task.Time, keep int) (ticks []nominalTick, counted int, next nominalTick) {
 	head, next := c.walk(first, cut, maxCounted)
 	if next.nominal == 0 || next.due >= cut {
 		return head, len(head), next
 	}
-	// There are too many ticks to enumerate. Search backward from cut, doubling the span until it contains enough ticks.
+	// There are too many ticks to enumerate. Search backward from cut, doubling the span until it
+	// contains enough ticks.
 	for span := (next.nominal - first.nominal) / maxCounted * task.Duration(keep+2); ; span *= 2 {
 		from := cut - span
 		if from <= next.nominal {

@@ -5,8 +5,9 @@ import (
 	"github.com/rowlock/rowlock/task/cron"
 )
 
-// RewindStep returns the next step of the rewind in progress, with the first ticks of the schedules that it corrects. It returns nil if no
-// rewind is in progress. A schedule that this member cannot evaluate keeps its next tick.
+// RewindStep returns the next step of the rewind in progress, with the first ticks of the schedules
+// that it corrects. It returns nil if no rewind is in progress. A schedule that this member cannot
+// evaluate keeps its next tick.
 func RewindStep(read func(fn func(m *task.Machine))) *task.StepRewindTime {
 	var to task.Time
 	var schedules []task.DueSchedule

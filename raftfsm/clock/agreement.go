@@ -17,14 +17,16 @@ const (
 	readingLife = 3 * time.Second
 )
 
-// Agreement estimates the real time from the wall clocks of the voters. It replaces the member's own wall clock wherever the time has a
-// lasting effect. See ADR 23.
+// Agreement estimates the real time from the wall clocks of the voters. It replaces the member's
+// own wall clock wherever the time has a lasting effect. See ADR 23.
 //
-// The estimate advances with the monotonic clock. It moves forward only to a time that a majority of the clocks have reached, and back only
-// to a time that a majority have not passed. Without such a majority it keeps running, so a minority can neither advance nor stop it.
-// The only voter has no majority to consult, so it follows its clock.
+// The estimate advances with the monotonic clock. It moves forward only to a time that a majority
+// of the clocks have reached, and back only to a time that a majority have not passed. Without such
+// a majority it keeps running, so a minority can neither advance nor stop it. The only voter has no
+// majority to consult, so it follows its clock.
 //
-// Clocks are stored as offsets from the local monotonic clock, which a step of the local wall clock does not affect.
+// Clocks are stored as offsets from the local monotonic clock, which a step of the local wall clock
+// does not affect.
 type Agreement struct {
 	wall  func() time.Time
 	state func() task.Time
@@ -39,11 +41,13 @@ type Agreement struct {
 	self     string
 	voters   []string
 	readings map[string]reading
-	// jumpSeen is when a quorum was first found to be far ahead of the estimate, if that has not been confirmed or refuted yet.
+	// jumpSeen is when a quorum was first found to be far ahead of the estimate, if that has not
+	// been confirmed or refuted yet.
 	jumpSeen task.Duration
 }
 
-// reading is a voter's clock. The response may have been written at any time during the request, so the offset is a range.
+// reading is a voter's clock. The response may have been written at any time during the request, so
+// the offset is a range.
 type reading struct {
 	low, high   task.Duration
 	sent, taken task.Duration
@@ -58,7 +62,8 @@ func NewAgreement(self string, wall func() time.Time, state func() task.Time, on
 
 func (a *Agreement) mono() task.Duration { return time.Since(a.start).Microseconds() }
 
-// Now returns the estimate. Until a majority has responded, it returns the wall clock, but no later than the state time.
+// Now returns the estimate. Until a majority has responded, it returns the wall clock, but no later
+// than the state time.
 func (a *Agreement) Now() time.Time {
 	if a.alone.Load() {
 		// Before a jump is followed, check that no voter has joined since the last Update.
@@ -79,10 +84,12 @@ func (a *Agreement) Now() time.Time {
 // Known reports whether the estimate is based on a majority's clocks.
 func (a *Agreement) Known() bool { return a.known.Load() }
 
-// Ahead reports whether this member's clock is ahead of the estimate. Either the clock is wrong, or the estimate is out of date.
+// Ahead reports whether this member's clock is ahead of the estimate. Either the clock is wrong, or
+// the estimate is out of date.
 func (a *Agreement) Ahead() bool { return a.known.Load() && a.wall().Sub(a.Now()) > Tolerance }
 
-// Measure records the time that ask obtains from a voter. The zero time means that the voter does not report its clock.
+// Measure records the time that ask obtains from a voter. The zero time means that the voter does
+// not report its clock.
 func (a *Agreement) Measure(voter string, ask func() (wall time.Time, ok bool)) {
 	sent, local := a.mono(), a.own().high
 	wall, ok := ask()
@@ -113,8 +120,8 @@ type poll struct {
 	quorum int // how many clocks decide; 0 if too few voters have responded
 }
 
-// poll collects the recent readings. Voters that report no clock count toward the majority that must respond. If the others are then
-// fewer than a majority, they decide unanimously.
+// poll collects the recent readings. Voters that report no clock count toward the majority that
+// must respond. If the others are then fewer than a majority, they decide unanimously.
 func (a *Agreement) poll(own reading) (p poll) {
 	responded, now := 0, a.mono()
 	for _, voter := range a.voters {
@@ -135,8 +142,8 @@ func (a *Agreement) poll(own reading) (p poll) {
 	return p
 }
 
-// bounds returns three offsets. A quorum's clocks have certainly reached floor, may have reached possible, and have certainly not passed
-// ceiling.
+// bounds returns three offsets. A quorum's clocks have certainly reached floor, may have reached
+// possible, and have certainly not passed ceiling.
 func (p poll) bounds() (floor, possible, ceiling task.Duration) {
 	var lows, highs []task.Duration
 	for _, r := range p.clocks {
@@ -202,9 +209,10 @@ func (a *Agreement) followQuorum(p poll, own reading, state task.Duration) {
 	a.estimate.Store(estimate)
 }
 
-// confirmJump reports whether the readings can be used. A reading may come from a clock that has been corrected since, so the first
-// readings that show a jump are discarded. New readings then show whether the quorum's clocks are ahead at the same time. complete means
-// that every voter has a reading.
+// confirmJump reports whether the readings can be used. A reading may come from a clock that has
+// been corrected since, so the first readings that show a jump are discarded. New readings then
+// show whether the quorum's clocks are ahead at the same time. complete means that every voter has
+// a reading.
 func (a *Agreement) confirmJump(jump, complete bool) bool {
 	now := max(a.mono(), 1)
 	if jump && (a.jumpSeen == 0 || now-a.jumpSeen > readingLife.Microseconds()) {
@@ -223,7 +231,8 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	// Unknown means that no majority of the voters has responded recently, or that this member's clock has jumped since they did.
+	// Unknown means that no majority of the voters has responded recently, or that this member's
+	// clock has jumped since they did.
 	Unknown Verdict = iota
 	// Right means that the clock agrees with a majority.
 	Right

@@ -14,9 +14,10 @@ const (
 	minJump = task.Duration(time.Second / time.Microsecond)
 )
 
-// Clock provides the timestamps for the entries that a leader proposes. It starts at the later of the state time and the agreed time (see
-// Agreement), and advances with the monotonic clock. It follows the agreed time forward at once, but never goes backward: while it is
-// ahead, it runs slower.
+// Clock provides the timestamps for the entries that a leader proposes. It starts at the later of
+// the state time and the agreed time (see Agreement), and advances with the monotonic clock. It
+// follows the agreed time forward at once, but never goes backward: while it is ahead, it runs
+// slower.
 type Clock struct {
 	agreed func() time.Time
 	mono   func() time.Duration // monotonic time since an arbitrary origin
@@ -33,8 +34,9 @@ func New(agreed func() time.Time) *Clock {
 	return &Clock{agreed: agreed, mono: func() time.Duration { return time.Since(start) }}
 }
 
-// Start sets the clock to the later of the state time and the agreed time. It is called when this member becomes the leader, and when the
-// state time is set back. Time that no entry accounts for is a jump, because a wrong clock cannot be told from downtime.
+// Start sets the clock to the later of the state time and the agreed time. It is called when this
+// member becomes the leader, and when the state time is set back. Time that no entry accounts for
+// is a jump, because a wrong clock cannot be told from downtime.
 func (c *Clock) Start(state task.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,8 +76,8 @@ func (c *Clock) Offset() time.Duration {
 	return time.Duration(c.Now()-c.agreed().UnixMicro()) * time.Microsecond
 }
 
-// Until returns the duration until t. The clock reaches t earlier if it jumps, and later if it is ahead. Like
-// time.Until, it saturates at 292 years.
+// Until returns the duration until t. The clock reaches t earlier if it jumps, and later if it is
+// ahead. Like time.Until, it saturates at 292 years.
 func (c *Clock) Until(t task.Time) time.Duration {
 	return time.UnixMicro(t).Sub(time.UnixMicro(c.Now()))
 }

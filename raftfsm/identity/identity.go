@@ -1,4 +1,5 @@
-// Package identity defines and generates the IDs of clusters and members. Package store persists a member's identity.
+// Package identity defines and generates the IDs of clusters and members. Package store persists a
+// member's identity.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package identity
@@ -16,7 +17,8 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// ErrOtherNode means that a data directory was created with a different node ID or for a different cluster.
+// ErrOtherNode means that a data directory was created with a different node ID or for a different
+// cluster.
 var ErrOtherNode = errors.New("the data directory belongs to another member")
 
 var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
@@ -27,7 +29,8 @@ func ValidNodeID(name string) bool { return nodeID.MatchString(name) }
 // NewClusterID returns a random cluster ID.
 func NewClusterID() (string, error) { return randomName(16) }
 
-// NewIncarnation returns a random ID that distinguishes a member from earlier members with the same node ID.
+// NewIncarnation returns a random ID that distinguishes a member from earlier members with the same
+// node ID.
 func NewIncarnation() (string, error) { return randomName(4) }
 
 func randomName(bytes int) (string, error) {
@@ -38,7 +41,8 @@ func randomName(bytes int) (string, error) {
 	return hex.EncodeToString(b), nil
 }
 
-// ServerID returns a member's Raft server ID. It includes the incarnation, so it changes when the data directory is wiped.
+// ServerID returns a member's Raft server ID. It includes the incarnation, so it changes when the
+// data directory is wiped.
 func ServerID(id store.Identity) raft.ServerID {
 	return raft.ServerID(id.NodeID + "~" + id.Incarnation)
 }

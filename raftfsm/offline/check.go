@@ -12,8 +12,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Check verifies the files of a stopped member like store.CheckDir, and replays its log in memory. It changes nothing. An entry that cannot
-// be applied is reported as a finding with the part store.PartReplay. If that entry panics, the panic is returned as well.
+// Check verifies the files of a stopped member like store.CheckDir, and replays its log in memory.
+// It changes nothing. An entry that cannot be applied is reported as a finding with the part
+// store.PartReplay. If that entry panics, the panic is returned as well.
 func Check(ctx context.Context, dataDir string, o store.CheckOptions) (*store.CheckReport, *setaside.PanicError, error) {
 	var panicked *setaside.PanicError
 	o.Replay = func(m *task.Machine, l *raft.Log) (bool, error) {
@@ -30,7 +31,8 @@ func Check(ctx context.Context, dataDir string, o store.CheckOptions) (*store.Ch
 	return report, panicked, err
 }
 
-// refusePanic returns the error for an operation after which the member still could not start, because its log has an entry that panics.
+// refusePanic returns the error for an operation after which the member still could not start,
+// because its log has an entry that panics.
 func refusePanic(p *setaside.PanicError) error {
 	return fmt.Errorf("%w: %w: %s", ErrRefused, p, setaside.Remedy)
 }

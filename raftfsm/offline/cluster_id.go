@@ -21,11 +21,14 @@ type Renaming struct {
 // clusterIDForm matches the cluster IDs that are also valid in archive names.
 var clusterIDForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]*$`)
 
-// ChangeClusterID assigns a new cluster ID to the data directory of a stopped member. It lets a copy of a cluster run without connecting to
-// the original or mixing with its backups. If id is empty, a random ID is used. All members of the copy must get the same ID, because
-// members with different IDs reject each other. confirm is called before the change, and an error from it cancels the change.
+// ChangeClusterID assigns a new cluster ID to the data directory of a stopped member. It lets a
+// copy of a cluster run without connecting to the original or mixing with its backups. If id is
+// empty, a random ID is used. All members of the copy must get the same ID, because members with
+// different IDs reject each other. confirm is called before the change, and an error from it
+// cancels the change.
 //
-// The change is one atomic rename, so an interrupted call can be repeated. Nothing changes if the directory already has the ID.
+// The change is one atomic rename, so an interrupted call can be repeated. Nothing changes if the
+// directory already has the ID.
 func ChangeClusterID(dataDir, id string, logger *slog.Logger, confirm func(Renaming) error) (r Renaming, err error) {
 	if id != "" && (len(id) > stream.MaxClusterID || !clusterIDForm.MatchString(id)) {
 		return r, fmt.Errorf("%w: cluster ID %q: want up to %d letters, digits, - and _", ErrRefused, id, stream.MaxClusterID)

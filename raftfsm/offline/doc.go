@@ -1,6 +1,7 @@
-// Package offline modifies the data directories of stopped members. It restores a backup into new directories, recovers a member from
-// quorum loss, rebuilds or repairs a damaged member, assigns a new cluster ID to a copy, and sets aside a command that panics. Tests that
-// start members are in package raftfsm.
+// Package offline modifies the data directories of stopped members. It restores a backup into new
+// directories, recovers a member from quorum loss, rebuilds or repairs a damaged member, assigns a
+// new cluster ID to a copy, and sets aside a command that panics. Tests that start members are in
+// package raftfsm.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package offline

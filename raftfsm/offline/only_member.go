@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// OnlyMember returns the node ID in a data directory if its cluster has exactly one member. It returns "" if the cluster has other members
-// or the directory has no state.
+// OnlyMember returns the node ID in a data directory if its cluster has exactly one member. It
+// returns "" if the cluster has other members or the directory has no state.
 func OnlyMember(dataDir string) (string, error) {
 	id, ok, err := store.LoadIdentity(dataDir)
 	if err != nil || !ok {

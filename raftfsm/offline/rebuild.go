@@ -16,14 +16,17 @@ type Rebuilding struct {
 	Aside             string // directory that holds the old files
 }
 
-// Rebuild resets the damaged data directory of a stopped member, so that the server rejoins its cluster and receives the state from the
-// other members. The old files are moved aside. The server keeps its node ID and cluster ID, so it cannot join another cluster. It gets a
-// new incarnation, so the cluster treats it as a new member.
+// Rebuild resets the damaged data directory of a stopped member, so that the server rejoins its
+// cluster and receives the state from the other members. The old files are moved aside. The server
+// keeps its node ID and cluster ID, so it cannot join another cluster. It gets a new incarnation,
+// so the cluster treats it as a new member.
 //
-// leave is called with the directory locked, before anything is changed. It must remove the old member from the cluster, which fails if no
-// majority would remain. An error from it cancels the rebuild.
+// leave is called with the directory locked, before anything is changed. It must remove the old
+// member from the cluster, which fails if no majority would remain. An error from it cancels the
+// rebuild.
 //
-// nodeID is used if the directory's identity cannot be read. clusterID must match the directory's cluster ID, if it has one.
+// nodeID is used if the directory's identity cannot be read. clusterID must match the directory's
+// cluster ID, if it has one.
 func Rebuild(dataDir, nodeID, clusterID string, leave func(Rebuilding) error) (_ Rebuilding, err error) {
 	release, err := store.Hold(dataDir)
 	if err != nil {

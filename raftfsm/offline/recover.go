@@ -26,12 +26,14 @@ type Recovery struct {
 	Timeline            uint64
 }
 
-// Recover makes a stopped member the only member of a new cluster, which keeps the member's state. It is for use after a majority of the
-// old cluster has been lost permanently. confirm is called before the change, and an error from confirm cancels the recovery.
+// Recover makes a stopped member the only member of a new cluster, which keeps the member's state.
+// It is for use after a majority of the old cluster has been lost permanently. confirm is called
+// before the change, and an error from confirm cancels the recovery.
 //
-// The new cluster has a new cluster ID, so an old member that returns cannot connect until the old member's data directory is removed.
-// Acknowledged writes that had not reached this member are lost, and uncommitted entries at the end of its log are kept. Task IDs and
-// fencing tokens advance past any value that the lost members could have issued.
+// The new cluster has a new cluster ID, so an old member that returns cannot connect until the old
+// member's data directory is removed. Acknowledged writes that had not reached this member are
+// lost, and uncommitted entries at the end of its log are kept. Task IDs and fencing tokens advance
+// past any value that the lost members could have issued.
 func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery) error) (err error) {
 	options := store.Options{Dir: dataDir, Logger: logger, Now: time.Now}
 	s, err := store.Open(options)
@@ -103,8 +105,9 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	return store.SaveIdentity(dataDir, id)
 }
 
-// preventReplay deletes entry 1 if the state does not follow from the log, as after a repair. A joining member then receives a snapshot,
-// instead of computing a different state from the log. The next append makes the deletion durable.
+// preventReplay deletes entry 1 if the state does not follow from the log, as after a repair. A
+// joining member then receives a snapshot, instead of computing a different state from the log. The
+// next append makes the deletion durable.
 func preventReplay(dataDir string, log *store.LogStore, p store.Position) error {
 	if _, diverged, err := store.Divergence(dataDir); err != nil || !diverged || p.Index == 0 {
 		return err
@@ -115,8 +118,8 @@ func preventReplay(dataDir string, log *store.LogStore, p store.Position) error 
 	return log.DeleteRange(1, 1)
 }
 
-// entries returns the first entries of the new cluster: its configuration and, if the feature level allows, a command that advances the
-// counters past any value that lost entries may have issued.
+// entries returns the first entries of the new cluster: its configuration and, if the feature level
+// allows, a command that advances the counters past any value that lost entries may have issued.
 func (r *Recovery) entries(alone raft.Configuration, level uint32) []*raft.Log {
 	now := time.Now()
 	list := []*raft.Log{{
@@ -124,7 +127,8 @@ func (r *Recovery) entries(alone raft.Configuration, level uint32) []*raft.Log {
 	}}
 	c := &task.AdvanceCounters{Spare: task.SpareIDs, Now: now.UnixMicro()}
 	if level >= task.LevelClockIDs {
-		// The leader raises the IDs. This entry has no time, so IDs that it raised would seem to have been ahead since the last entry.
+		// The leader raises the IDs. This entry has no time, so IDs that it raised would seem to
+		// have been ahead since the last entry.
 		c.Now, c.Least.LastToken = 0, task.Counters{}.After(c.Now, c.Now).LastToken
 	}
 	if level < task.LevelOf(c) {
@@ -135,8 +139,8 @@ func (r *Recovery) entries(alone raft.Configuration, level uint32) []*raft.Log {
 	})
 }
 
-// read replays the log after position p to find its end, the last configuration and the feature level. The state file may be many entries
-// behind in all three.
+// read replays the log after position p to find its end, the last configuration and the feature
+// level. The state file may be many entries behind in all three.
 func (r *Recovery) read(log *store.LogStore, p store.Position, machine *task.Machine, members *raft.Configuration) error {
 	first, err := log.FirstIndex()
 	if err != nil {
@@ -146,8 +150,9 @@ func (r *Recovery) read(log *store.LogStore, p store.Position, machine *task.Mac
 	if err != nil || last <= p.Index {
 		return err
 	}
-	// Commands after a restore entry apply to the restored state, and are skipped here. The machine's feature level then stops advancing,
-	// but is already high enough for Recovery.entries, because a restore requires LevelFeatures.
+	// Commands after a restore entry apply to the restored state, and are skipped here. The
+	// machine's feature level then stops advancing, but is already high enough for
+	// Recovery.entries, because a restore requires LevelFeatures.
 	replaced := false
 	for i := max(first, p.Index+1); i <= last; i++ {
 		var entry raft.Log

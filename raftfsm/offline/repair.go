@@ -11,12 +11,13 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
-// Repair builds a consistent state from the readable parts of a stopped member's damaged files (see store.Repair). It then makes the member
-// the only member of a new cluster (see Recover), so that the old cluster's members never mistake the repaired state for theirs. Use it
-// only on the last copy of a state.
+// Repair builds a consistent state from the readable parts of a stopped member's damaged files (see
+// store.Repair). It then makes the member the only member of a new cluster (see Recover), so that
+// the old cluster's members never mistake the repaired state for theirs. Use it only on the last
+// copy of a state.
 //
-// nodeID is used if the directory's identity cannot be read. After a crash during Repair, the directory cannot serve until the call is
-// repeated.
+// nodeID is used if the directory's identity cannot be read. After a crash during Repair, the
+// directory cannot serve until the call is repeated.
 func Repair(ctx context.Context, dataDir, nodeID, address string, logger *slog.Logger) (*store.RepairReport, Recovery, error) {
 	var done Recovery
 	// If the files are intact, repairing them would only cut the member off from its cluster.

@@ -31,7 +31,8 @@ type Restore struct {
 	Fetch func(to *os.File) error
 	// Hash is the expected state hash, or nil if it is unknown.
 	Hash *uint64
-	// Confirm is called after the backup is verified and before anything is changed. An error cancels the restore.
+	// Confirm is called after the backup is verified and before anything is changed. An error
+	// cancels the restore.
 	Confirm func(Summary) error
 	// Why is the reason that the cluster reports while it is suspended.
 	Why    string
@@ -45,11 +46,12 @@ type Summary struct {
 	ClusterID string
 }
 
-// Run performs the restore. No member can start from any of the directories until all of them hold the state, and an interrupted call can
-// be repeated.
+// Run performs the restore. No member can start from any of the directories until all of them hold
+// the state, and an interrupted call can be repeated.
 //
-// It returns store.ErrNotEmpty or store.ErrLocked if a directory cannot be used, store.ErrCorrupt or store.ErrHash if the backup is
-// damaged, and task.ErrNewerLevel if the backup requires a newer version.
+// It returns store.ErrNotEmpty or store.ErrLocked if a directory cannot be used, store.ErrCorrupt
+// or store.ErrHash if the backup is damaged, and task.ErrNewerLevel if the backup requires a newer
+// version.
 func (r *Restore) Run() (done Summary, err error) {
 	if len(r.Members) == 0 {
 		return done, fmt.Errorf("%w: specify at least one member", ErrRefused)
@@ -123,15 +125,15 @@ func (r *Restore) prepare(first *store.Claim, configuration []byte, done *Summar
 	return f.Name(), err
 }
 
-// foundingPosition returns the position at which all members of a restored cluster start, as if the entries up to index had been written in
-// term 1.
+// foundingPosition returns the position at which all members of a restored cluster start, as if the
+// entries up to index had been written in term 1.
 func foundingPosition(index uint64, configuration []byte) store.Position {
 	index = max(index, 1)
 	return store.Position{Index: index, Term: 1, Configuration: configuration, ConfigurationIndex: index}
 }
 
-// fill installs the state in all directories. It marks them as unfinished first, so that no member starts from a partial restore after a
-// crash.
+// fill installs the state in all directories. It marks them as unfinished first, so that no member
+// starts from a partial restore after a crash.
 func (r *Restore) fill(claims []*store.Claim, ids []store.Identity, image, clusterID string) error {
 	for _, c := range claims {
 		if err := c.Begin(clusterID); err != nil {

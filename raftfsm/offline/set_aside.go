@@ -19,16 +19,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// unfinishedSetAside is the divergence mark of a data directory during a set-aside with NewCluster, when its state may already differ from
-// that of its cluster.
+// unfinishedSetAside is the divergence mark of a data directory during a set-aside with NewCluster,
+// when its state may already differ from that of its cluster.
 const unfinishedSetAside = "setting commands aside was interrupted: repeat 'rowlock cluster set-aside --new-cluster'"
 
-// SetAside moves the commands that panic from the log of a stopped member to a file. Package setaside explains why members that do this
-// independently remain identical.
+// SetAside moves the commands that panic from the log of a stopped member to a file. Package
+// setaside explains why members that do this independently remain identical.
 type SetAside struct {
 	DataDir string
-	// NewCluster permits setting aside a command that a leader has applied. The member becomes the only member of a new cluster, as with
-	// Recover.
+	// NewCluster permits setting aside a command that a leader has applied. The member becomes the
+	// only member of a new cluster, as with Recover.
 	NewCluster bool
 	// Confirm is called before anything is changed. An error cancels the operation.
 	Confirm func(SetAsideReport) error
@@ -41,8 +41,8 @@ type SetAside struct {
 type SetAsideReport struct {
 	setaside.Summary
 
-	// File is the path of the file that holds the commands, or empty if no command panics. The file's name includes a digest of its
-	// content.
+	// File is the path of the file that holds the commands, or empty if no command panics. The
+	// file's name includes a digest of its content.
 	File string `json:"file,omitempty"`
 	// LastIndex and LastTerm identify the end of the member's log.
 	LastIndex uint64 `json:"last_index"`
@@ -53,8 +53,8 @@ type SetAsideReport struct {
 
 // Run sets the commands aside. It is idempotent: after a crash, run it again.
 //
-// It returns ErrRefused if a leader has applied the entry that panics and NewCluster is not set, or if omitting commands does not avoid the
-// panic.
+// It returns ErrRefused if a leader has applied the entry that panics and NewCluster is not set, or
+// if omitting commands does not avoid the panic.
 func (o SetAside) Run(ctx context.Context) (SetAsideReport, error) {
 	j := &setAsideJob{SetAside: o, replay: setaside.Replay{Applied: o.NewCluster}}
 	changed, err := j.changeFiles(ctx)
@@ -203,7 +203,8 @@ func (j *setAsideJob) writeFile() error {
 	return disk.WriteDurably(j.report.File, j.file.Bytes())
 }
 
-// rewriteLog replaces all changed entries in one atomic write. Indexes, terms and votes stay the same, so elections are unaffected.
+// rewriteLog replaces all changed entries in one atomic write. Indexes, terms and votes stay the
+// same, so elections are unaffected.
 func (j *setAsideJob) rewriteLog() error {
 	changed := j.replay.Rewritten()
 	first := changed[0].Index
@@ -230,7 +231,8 @@ func (j *setAsideJob) checkpoint() error {
 	return j.store.Commit(j.machine.Frozen(), j.position)
 }
 
-// dropLog deletes the log, whose entries no longer lead to the state. Members that join then receive a snapshot instead of those entries.
+// dropLog deletes the log, whose entries no longer lead to the state. Members that join then
+// receive a snapshot instead of those entries.
 func (j *setAsideJob) dropLog() error { return j.log.DeleteRange(0, j.position.Index) }
 
 func (j *setAsideJob) formCluster() error {

@@ -10,23 +10,28 @@ import (
 // settleInterval is how often an expiry that waits for a Lease command is tried again.
 const settleInterval = 10 * time.Millisecond
 
-// Dispatcher is the part of the leader that leases tasks to sessions. It knows which leases may never have reached their workers.
+// Dispatcher is the part of the leader that leases tasks to sessions. It knows which leases may
+// never have reached their workers.
 type Dispatcher interface {
-	// StopLeasing stops leasing tasks to sessions that are about to expire. It returns those that still have a Lease command in flight.
+	// StopLeasing stops leasing tasks to sessions that are about to expire. It returns those that
+	// still have a Lease command in flight.
 	StopLeasing(sessions []uint64) (busy []uint64)
-	// Lose is called before leases end without a start or an outcome. It returns those that count as lost, and those to release instead.
+	// Lose is called before leases end without a start or an outcome. It returns those that count
+	// as lost, and those to release instead.
 	Lose(leases []task.LeaseRef) (counted, excused []task.LeaseRef)
 }
 
-// SetDispatcher sets the dispatcher that the Keeper consults before it expires a session. Without one, every lost lease counts.
+// SetDispatcher sets the dispatcher that the Keeper consults before it expires a session. Without
+// one, every lost lease counts.
 func (s *Keeper) SetDispatcher(d Dispatcher) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dispatcher = d
 }
 
-// settle returns the expiring sessions whose leases all count against their tasks. It postpones the expiry of the others until their Lease
-// commands have been applied, and their excused leases have been released.
+// settle returns the expiring sessions whose leases all count against their tasks. It postpones the
+// expiry of the others until their Lease commands have been applied, and their excused leases have
+// been released.
 func (s *Keeper) settle(d Dispatcher, ids []uint64) (settled []uint64) {
 	busy := d.StopLeasing(ids)
 	for _, id := range ids {
@@ -59,8 +64,9 @@ func (s *Keeper) unstarted(id uint64) (leases []task.LeaseRef) {
 	})
 }
 
-// release releases leases of an expiring session, and then resumes its expiry. Unlike the expiry, the release takes effect in any term. It
-// therefore revokes the leases, in case the session lives on.
+// release releases leases of an expiring session, and then resumes its expiry. Unlike the expiry,
+// the release takes effect in any term. It therefore revokes the leases, in case the session lives
+// on.
 func (s *Keeper) release(id uint64, leases []task.LeaseRef) {
 	c := &task.Finish{Outcomes: make([]task.Outcome, len(leases))}
 	for i, l := range leases {
@@ -75,7 +81,8 @@ func (s *Keeper) release(id uint64, leases []task.LeaseRef) {
 	})
 }
 
-// postpone makes Run try an expiry again after a delay. The session cannot be renewed in the meantime.
+// postpone makes Run try an expiry again after a delay. The session cannot be renewed in the
+// meantime.
 func (s *Keeper) postpone(id uint64, delay time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,11 +12,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A local session belongs to a worker in a process that hosts the server, or that has joined it and may host it later. A task that crashes
-// the host also erases the Keeper's memory, so the starts of such a session are replicated.
+// A local session belongs to a worker in a process that hosts the server, or that has joined it and
+// may host it later. A task that crashes the host also erases the Keeper's memory, so the starts of
+// such a session are replicated.
 //
-// The next host ends the previous host's sessions without waiting for their TTL, but the sessions of the other processes must survive. Each
-// host therefore lists its own in a file. A session that is missing from the file expires after its TTL, so losing the file is safe.
+// The next host ends the previous host's sessions without waiting for their TTL, but the sessions
+// of the other processes must survive. Each host therefore lists its own in a file. A session that
+// is missing from the file expires after its TTL, so losing the file is safe.
 
 // Host records that a session's worker runs in this process.
 func (s *Keeper) Host(id uint64) {
@@ -41,11 +43,13 @@ func (s *Keeper) Host(id uint64) {
 	}
 }
 
-// hostLine identifies a session in Member.HostFile. The ID is not enough, because a restored cluster issues it again.
+// hostLine identifies a session in Member.HostFile. The ID is not enough, because a restored
+// cluster issues it again.
 func hostLine(of *task.Session) string { return fmt.Sprintf("%d %d\n", of.ID, of.OpenedAt) }
 
-// ForgetLocalStarts keeps the tasks of this process from counting a worker death in the next one. A server calls it when it stops
-// gracefully. The sessions stay open, because their handlers may still be running.
+// ForgetLocalStarts keeps the tasks of this process from counting a worker death in the next one. A
+// server calls it when it stops gracefully. The sessions stay open, because their handlers may
+// still be running.
 func (s *Keeper) ForgetLocalStarts(ctx context.Context) error {
 	var cs []task.Command
 	for _, hosted := range s.hostedSessions() {
@@ -59,7 +63,8 @@ func (s *Keeper) ForgetLocalStarts(ctx context.Context) error {
 	return s.propose(ctx, cs)
 }
 
-// ExpireLocal makes the sessions of the previous host expire now. A server calls it before its own process can open a session.
+// ExpireLocal makes the sessions of the previous host expire now. A server calls it before its own
+// process can open a session.
 func (s *Keeper) ExpireLocal() {
 	list, _ := os.ReadFile(s.member.HostFile)
 	listed := slices.Collect(strings.Lines(string(list)))

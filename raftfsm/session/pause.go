@@ -2,7 +2,8 @@ package session
 
 import "time"
 
-// Pause is a worker's report that it has stopped leasing. It is not replicated: the worker repeats it to each new leader.
+// Pause is a worker's report that it has stopped leasing. It is not replicated: the worker repeats
+// it to each new leader.
 type Pause struct {
 	Reason string // empty if the worker is not paused
 	Limit  bool   // the worker waits for a limit, and nothing is failing

@@ -8,11 +8,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A session's renewer is the credential of its latest request. Once the renewer is revoked, the session has only the default TTL, until
-// another credential renews it. Renewers therefore matter only to sessions with a longer TTL, and other sessions have none.
+// A session's renewer is the credential of its latest request. Once the renewer is revoked, the
+// session has only the default TTL, until another credential renews it. Renewers therefore matter
+// only to sessions with a longer TTL, and other sessions have none.
 //
-// A change of renewer is replicated before the request proceeds, so that a new leader judges a session by the same credential. Below
-// task.LevelSessionRenewers, only the current leader knows it.
+// A change of renewer is replicated before the request proceeds, so that a new leader judges a
+// session by the same credential. Below task.LevelSessionRenewers, only the current leader knows
+// it.
 
 // Credentials identifies the callers that renew sessions.
 type Credentials interface {
@@ -29,7 +31,8 @@ func (s *Keeper) SetCredentials(c Credentials) {
 	s.credentials = c
 }
 
-// SetRenewer makes the caller of ctx the renewer of a session. The caller must be authorized to use the session.
+// SetRenewer makes the caller of ctx the renewer of a session. The caller must be authorized to use
+// the session.
 func (s *Keeper) SetRenewer(ctx context.Context, id uint64) error {
 	s.mu.Lock()
 	x, credentials := s.sessions[id], s.credentials
@@ -56,7 +59,8 @@ func (s *Keeper) SetRenewer(ctx context.Context, id uint64) error {
 	return s.propose(ctx, []task.Command{&task.RecordRenewer{Session: id, Renewer: renewer}})
 }
 
-// revokedRenewers returns, by session, the revoked renewers of the sessions that still have a long TTL.
+// revokedRenewers returns, by session, the revoked renewers of the sessions that still have a long
+// TTL.
 func (s *Keeper) revokedRenewers() map[uint64]string {
 	renewers := map[uint64]string{}
 	s.mu.Lock()
@@ -71,7 +75,8 @@ func (s *Keeper) revokedRenewers() map[uint64]string {
 	return renewers
 }
 
-// shorten gives sessions the default TTL, counted from since, unless their renewer has changed. The caller must hold s.mu.
+// shorten gives sessions the default TTL, counted from since, unless their renewer has changed. The
+// caller must hold s.mu.
 func (s *Keeper) shorten(revoked map[uint64]string, since time.Time) {
 	for id, renewer := range revoked {
 		x := s.sessions[id]

@@ -580,8 +580,8 @@ func (s *Keeper) revertSilences(changes []task.Silence) {
 	defer s.mu.Unlock()
 	for _, change := range changes {
 		if session := s.sessions[change.Session]; session != nil {
-			// If the change was to end a silence, the session becomes silent and renewed again. If it was
-			// to begin one, the session becomes neither.
+			// If the change was to end a silence, the session becomes silent and renewed again. If
+			// it was to begin one, the session becomes neither.
 			endsSilence := change.For == 0
 			session.silent = endsSilence
 			session.resumed = endsSilence

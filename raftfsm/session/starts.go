@@ -7,8 +7,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// SaveStarts replicates the reported starts that must outlive this leader, if any is not replicated yet, and waits for the result. Those
-// are all starts of a local session, and otherwise the starts of tasks that allow one worker death.
+// SaveStarts replicates the reported starts that must outlive this leader, if any is not replicated
+// yet, and waits for the result. Those are all starts of a local session, and otherwise the starts
+// of tasks that allow one worker death.
 func (s *Keeper) SaveStarts(ctx context.Context, id uint64) error {
 	s.mu.Lock()
 	x := s.sessions[id]

@@ -21,7 +21,8 @@ type Evidence struct {
 	later int // number of command entries seen after the failing entry
 }
 
-// Applied examines the next log entry, l, and reports whether the leader that proposed l had applied the failing entry.
+// Applied examines the next log entry, l, and reports whether the leader that proposed l had
+// applied the failing entry.
 func (e *Evidence) Applied(l *raft.Log) bool {
 	if l.Type != raft.LogCommand {
 		return false

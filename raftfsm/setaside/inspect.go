@@ -13,7 +13,8 @@ import (
 // A message lists at most maxCommands commands of an entry, and at most maxItems items of a command.
 const maxCommands, maxItems = 20, 3
 
-// describe returns a command's type and identifying fields. The result is logged, so it contains no user data beyond names.
+// describe returns a command's type and identifying fields. The result is logged, so it contains no
+// user data beyond names.
 func describe(c task.Command) string {
 	v := reflect.ValueOf(task.Inner(c)).Elem()
 	return v.Type().Name() + describeValue(v)
@@ -36,7 +37,8 @@ func describeValue(v reflect.Value) string {
 	}
 }
 
-// abbreviate formats and joins the first limit items of a list of n items, and appends the number of remaining items.
+// abbreviate formats and joins the first limit items of a list of n items, and appends the number
+// of remaining items.
 func abbreviate(n, limit int, item func(int) string) string {
 	var parts []string
 	for i := range min(n, limit) {

@@ -14,10 +14,12 @@ import (
 const Remedy = "stop all members and run 'rowlock cluster set-aside' on each (see " +
 	"https://github.com/rowlock/rowlock/blob/v0.11.0/docs/runbook/failing-entry.md)"
 
-// PanicError reports that applying a log entry panicked. The machine is partly modified and must be discarded.
+// PanicError reports that applying a log entry panicked. The machine is partly modified and must be
+// discarded.
 type PanicError struct {
 	Index, Term uint64
-	// Position identifies the command that panicked, counted from 1. It is 0 if the panic occurred outside any command.
+	// Position identifies the command that panicked, counted from 1. It is 0 if the panic occurred
+	// outside any command.
 	Position int
 	// Commands summarizes each command of the entry, without payloads, results or error texts.
 	Commands []string
@@ -43,7 +45,8 @@ func (e *PanicError) Error() string {
 	return text
 }
 
-// Apply applies a command entry like task.Machine.Apply, but returns a *PanicError instead of panicking.
+// Apply applies a command entry like task.Machine.Apply, but returns a *PanicError instead of
+// panicking.
 func Apply(m *task.Machine, l *raft.Log, want bool) ([]task.Result, task.Effects, error) {
 	return apply(m, l, want, nil)
 }
@@ -72,11 +75,13 @@ func newPanicError(m *task.Machine, l *raft.Log, value any) (e *PanicError) {
 	return e
 }
 
-// injectedKind is process-wide because the bug that it simulates is in the binary: it affects members and offline tools alike.
+// injectedKind is process-wide because the bug that it simulates is in the binary: it affects
+// members and offline tools alike.
 var injectedKind atomic.Pointer[string]
 
-// InjectPanic simulates a bug for tests. Until undo is called, a command panics if the last task that it changed has the given kind and is
-// pending. The panic occurs after the command has modified the machine.
+// InjectPanic simulates a bug for tests. Until undo is called, a command panics if the last task
+// that it changed has the given kind and is pending. The panic occurs after the command has
+// modified the machine.
 func InjectPanic(kind string) (undo func()) {
 	injectedKind.Store(&kind)
 	return func() { injectedKind.Store(nil) }

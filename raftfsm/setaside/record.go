@@ -15,9 +15,11 @@ const (
 	Panicked Reason = "panicked"
 	// Withheld marks a later command that was omitted because it might have changed the wrong task.
 	Withheld Reason = "withheld"
-	// Rejected marks a later command that was applied, and that the state machine rejected in whole or in part.
+	// Rejected marks a later command that was applied, and that the state machine rejected in whole
+	// or in part.
 	Rejected Reason = "rejected"
-	// Ambiguous marks a later command that was applied to keep its new tasks, although their parents or batch might be the wrong ones.
+	// Ambiguous marks a later command that was applied to keep its new tasks, although their
+	// parents or batch might be the wrong ones.
 	Ambiguous Reason = "ambiguous"
 )
 

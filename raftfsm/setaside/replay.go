@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxPanics limits the commands that a Replay omits because they panic, and so the number of its passes.
+// maxPanics limits the commands that a Replay omits because they panic, and so the number of its
+// passes.
 const maxPanics = 1000
 
 // ErrCannotSetAside means that omitting commands does not avoid a panic.
@@ -25,10 +26,11 @@ type location struct {
 	position int
 }
 
-// Replay applies a log without the commands that panic. A panic leaves the machine unusable, so each panic starts another pass over the
-// log.
+// Replay applies a log without the commands that panic. A panic leaves the machine unusable, so
+// each panic starts another pass over the log.
 type Replay struct {
-	// Applied says that a cluster applied the whole log, so later commands may depend on the omitted ones.
+	// Applied says that a cluster applied the whole log, so later commands may depend on the
+	// omitted ones.
 	Applied bool
 
 	panics map[location]*PanicError
@@ -43,8 +45,8 @@ type pass struct {
 	err       error  // first error from writing the file
 }
 
-// Run calls replay until it returns something other than a *PanicError. Each call must start from the same state with an empty file, and
-// pass every command entry to r.Apply.
+// Run calls replay until it returns something other than a *PanicError. Each call must start from
+// the same state with an empty file, and pass every command entry to r.Apply.
 func (r *Replay) Run(replay func() error) error {
 	r.panics = map[location]*PanicError{}
 	for {
@@ -64,10 +66,12 @@ func (r *Replay) Run(replay func() error) error {
 // Summary describes the current pass.
 func (r *Replay) Summary() Summary { return r.summary }
 
-// Changed reports whether the current pass has omitted a command. From then on, state hashes in the log no longer apply.
+// Changed reports whether the current pass has omitted a command. From then on, state hashes in the
+// log no longer apply.
 func (r *Replay) Changed() bool { return len(r.summary.Panics) > 0 }
 
-// Rewritten returns the entries that changed, as members must apply them. It is empty if Applied is set.
+// Rewritten returns the entries that changed, as members must apply them. It is empty if Applied is
+// set.
 func (r *Replay) Rewritten() []*raft.Log { return r.rewritten }
 
 // Apply applies a command entry, and writes a Record to file for each command that it sets aside.
@@ -115,7 +119,8 @@ func (r *Replay) write(file io.Writer, record Record) {
 	}
 }
 
-// omit keeps later tasks from taking the IDs of a command that panicked. It returns the command's replacement, or nil.
+// omit keeps later tasks from taking the IDs of a command that panicked. It returns the command's
+// replacement, or nil.
 func (r *Replay) omit(m *task.Machine, c task.Command, p *PanicError) task.Command {
 	before := m.Counters()
 	if !r.Changed() {
@@ -149,8 +154,8 @@ func (r *Replay) uncertain(id task.ID) bool {
 // recorder writes a command to the file.
 type recorder func(c task.Command, reason Reason, text string)
 
-// applyDependent applies a command that was proposed in a state that included an omitted command. When in doubt, it lets a task run again
-// rather than complete, cancel or delete the wrong one.
+// applyDependent applies a command that was proposed in a state that included an omitted command.
+// When in doubt, it lets a task run again rather than complete, cancel or delete the wrong one.
 func (r *Replay) applyDependent(m *task.Machine, c task.Command, execute func(task.Command) task.Result, record recorder) task.Result {
 	if finish, ok := task.Inner(c).(*task.Finish); ok {
 		if withheld := r.matchLeases(m, finish); len(withheld) > 0 {
@@ -187,8 +192,9 @@ func onlyCreates(c task.Command) bool {
 	return false
 }
 
-// matchLeases gives each outcome the token that its task has in this replay, because one missing task shifts the tokens of all later
-// leases. It removes and returns the outcomes of tasks whose identity is uncertain.
+// matchLeases gives each outcome the token that its task has in this replay, because one missing
+// task shifts the tokens of all later leases. It removes and returns the outcomes of tasks whose
+// identity is uncertain.
 func (r *Replay) matchLeases(m *task.Machine, c *task.Finish) (withheld []task.Outcome) {
 	for i, o := range c.Outcomes {
 		if r.uncertain(o.ID) {

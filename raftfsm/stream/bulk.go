@@ -10,14 +10,17 @@ import (
 const (
 	// MinBulk is the number of bytes that a bulk connection may always have in flight.
 	MinBulk = 16 << 10
-	// bulkPeriod bounds the delay that a bulk connection causes. It is half of the default leader lease.
+	// bulkPeriod bounds the delay that a bulk connection causes. It is half of the default leader
+	// lease.
 	bulkPeriod = 250 * time.Millisecond
 )
 
-// Bulk returns a layer that dials the connections on which followers catch up. It accepts none, and must be closed exactly once.
+// Bulk returns a layer that dials the connections on which followers catch up. It accepts none, and
+// must be closed exactly once.
 //
-// TCP fills the buffer of the slowest link on its path. If that is the leader's own link, a backlog for one follower delays the heartbeats
-// to all, and the leader steps down. A bulk connection therefore has no more in flight than the peer acknowledged in the last bulkPeriod.
+// TCP fills the buffer of the slowest link on its path. If that is the leader's own link, a backlog
+// for one follower delays the heartbeats to all, and the leader steps down. A bulk connection
+// therefore has no more in flight than the peer acknowledged in the last bulkPeriod.
 func (s *Layer) Bulk() raft.StreamLayer { return bulkLayer{s, make(chan struct{})} }
 
 type bulkLayer struct {
@@ -43,7 +46,8 @@ func (b bulkLayer) Close() error {
 	return nil
 }
 
-// link is the kernel's view of a connection. It is zero if that is unknown or the connection is closed.
+// link is the kernel's view of a connection. It is zero if that is unknown or the connection is
+// closed.
 type link struct {
 	queued    int           // bytes in the socket that the peer has not acknowledged
 	roundTrip time.Duration // the shortest one of the last few minutes

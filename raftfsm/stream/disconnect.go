@@ -8,12 +8,12 @@ import (
 	"syscall"
 )
 
-// Disconnects returns a channel that receives a value after an inbound Raft connection has closed. Further closes are coalesced until that
-// value is received.
+// Disconnects returns a channel that receives a value after an inbound Raft connection has closed.
+// Further closes are coalesced until that value is received.
 func (s *Layer) Disconnects() <-chan struct{} { return s.disconnects }
 
-// inboundConn is an accepted Raft connection that reports its closing to Disconnects. raft closes the connection after it has handled the
-// last request and found the connection broken.
+// inboundConn is an accepted Raft connection that reports its closing to Disconnects. raft closes
+// the connection after it has handled the last request and found the connection broken.
 type inboundConn struct {
 	net.Conn
 	disconnects chan<- struct{}
@@ -27,9 +27,10 @@ func (c inboundConn) Close() error {
 	return c.Conn.Close()
 }
 
-// Refuses reports whether an address actively refuses connections, as it does when the member's process has ended. A connection that is
-// accepted and then closed also counts as refused, because a proxy in front of such a member behaves that way. A timeout or a failed name
-// lookup is not a refusal.
+// Refuses reports whether an address actively refuses connections, as it does when the member's
+// process has ended. A connection that is accepted and then closed also counts as refused, because
+// a proxy in front of such a member behaves that way. A timeout or a failed name lookup is not a
+// refusal.
 func (s *Layer) Refuses(ctx context.Context, address string) bool {
 	c, err := s.dial(ctx, address, prefaceRaft)
 	if err == nil {

@@ -22,15 +22,15 @@ import (
 // maxPrefaces limits the number of accepted connections that have not completed their preface.
 const maxPrefaces = 64
 
-// Misconfigured members dial many times a second. After the first rejectionWarnings, the layer warns once per rejectionWarningInterval,
-// and logs the other rejections at debug level.
+// Misconfigured members dial many times a second. After the first rejectionWarnings, the layer
+// warns once per rejectionWarningInterval, and logs the other rejections at debug level.
 const (
 	rejectionWarnings        = 3
 	rejectionWarningInterval = time.Minute
 )
 
-// Layer provides the connections for Raft and for gRPC between members. Addresses are resolved on every dial, so a cluster recovers even if
-// all its pods get new IP addresses.
+// Layer provides the connections for Raft and for gRPC between members. Addresses are resolved on
+// every dial, so a cluster recovers even if all its pods get new IP addresses.
 type Layer struct {
 	network   network.Network
 	listener  net.Listener
@@ -75,12 +75,13 @@ type Config struct {
 	ClusterID     string // empty if the member has no cluster yet
 	Logger        *slog.Logger
 	Security      *cert.Security // nil if TLS is disabled
-	// StallTimeout is how long a Raft connection may be waited on without moving data. Default DefaultStallTimeout.
+	// StallTimeout is how long a Raft connection may be waited on without moving data. Default
+	// DefaultStallTimeout.
 	StallTimeout time.Duration
 	// Network carries the connections. The default is TCP.
 	Network network.Network
-	// OnForeign, if set, is called for each rejected connection from a member of another cluster. With TLS, that member has presented a
-	// member certificate.
+	// OnForeign, if set, is called for each rejected connection from a member of another cluster.
+	// With TLS, that member has presented a member certificate.
 	OnForeign func(clusterID string, from net.Addr)
 }
 
@@ -130,7 +131,8 @@ func keepAlive() net.KeepAliveConfig {
 	return net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}
 }
 
-// listen accepts connections. It handles each preface on its own goroutine, so that a slow client does not delay others.
+// listen accepts connections. It handles each preface on its own goroutine, so that a slow client
+// does not delay others.
 func (s *Layer) listen() {
 	defer s.wg.Done()
 	for {
@@ -231,7 +233,8 @@ func (s *Layer) Accept() (net.Conn, error) {
 	}
 }
 
-// Dial opens a Raft connection to the member at address. A timeout of 0 stands for DefaultStallTimeout.
+// Dial opens a Raft connection to the member at address. A timeout of 0 stands for
+// DefaultStallTimeout.
 func (s *Layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(timeout, DefaultStallTimeout))
 	defer cancel()

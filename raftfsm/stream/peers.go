@@ -7,13 +7,15 @@ import (
 	"time"
 )
 
-// gRPC between members shares the Raft port. Any member that is reachable for Raft is thus reachable for gRPC at the same address, and both
-// kinds of connection get the same check of the cluster ID.
+// gRPC between members shares the Raft port. Any member that is reachable for Raft is thus
+// reachable for gRPC at the same address, and both kinds of connection get the same check of the
+// cluster ID.
 
 // peerDialTimeout bounds how long it takes to connect to another member.
 const peerDialTimeout = 3 * time.Second
 
-// PeerListener returns a listener for the gRPC connections of other members. It works until it or the layer is closed.
+// PeerListener returns a listener for the gRPC connections of other members. It works until it or
+// the layer is closed.
 func (s *Layer) PeerListener() net.Listener {
 	return &peerListener{layer: s, closed: make(chan struct{})}
 }

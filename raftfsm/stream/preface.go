@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// Every connection between members begins with a preface. It keeps members of different clusters from exchanging Raft messages if their
-// addresses are mixed up (nomad#3837), and rejects clients that are not members.
+// Every connection between members begins with a preface. It keeps members of different clusters
+// from exchanging Raft messages if their addresses are mixed up (nomad#3837), and rejects clients
+// that are not members.
 //
 //	dialer:   "ROWLOCK1" or "ROWLOCKP"  length(1)  cluster ID
 //	acceptor: one byte, prefaceOK or prefaceForeign
@@ -39,7 +40,8 @@ var (
 	errNotMember = errors.New("not a Rowlock member")
 )
 
-// foreignError is ErrForeignCluster with the dialer's cluster ID, which is empty if the dialer has no cluster.
+// foreignError is ErrForeignCluster with the dialer's cluster ID, which is empty if the dialer has
+// no cluster.
 type foreignError string
 
 func (e foreignError) Error() string {
@@ -47,7 +49,8 @@ func (e foreignError) Error() string {
 }
 func (foreignError) Unwrap() error { return ErrForeignCluster }
 
-// sendPreface performs the dialer's side of the preface. It returns ErrForeignCluster if the acceptor rejects the cluster ID.
+// sendPreface performs the dialer's side of the preface. It returns ErrForeignCluster if the
+// acceptor rejects the cluster ID.
 func sendPreface(c net.Conn, magic, clusterID string, deadline time.Time) error {
 	if err := c.SetDeadline(deadline); err != nil {
 		return err
@@ -69,8 +72,8 @@ func sendPreface(c net.Conn, magic, clusterID string, deadline time.Time) error 
 	return fmt.Errorf("send preface: %w", errNotMember)
 }
 
-// redirect tells an HTTP or gRPC client that it has connected to the wrong port. It then reads the request for a moment, because closing a
-// connection with unread data can discard the response.
+// redirect tells an HTTP or gRPC client that it has connected to the wrong port. It then reads the
+// request for a moment, because closing a connection with unread data can discard the response.
 func redirect(c net.Conn, head string) {
 	if !strings.HasPrefix(head, "GET ") && !strings.HasPrefix(head, "PRI ") {
 		return
@@ -82,7 +85,8 @@ func redirect(c net.Conn, head string) {
 	}
 }
 
-// receivePreface performs the acceptor's side of the preface, and returns the magic string that selects the protocol.
+// receivePreface performs the acceptor's side of the preface, and returns the magic string that
+// selects the protocol.
 func receivePreface(c net.Conn, clusterID string, timeout time.Duration) (magic string, err error) {
 	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return "", err

@@ -9,30 +9,35 @@ import (
 	"github.com/rowlock/rowlock/internal/base/aligned"
 )
 
-// A Raft connection has no deadline for a whole message, because a message can have any size and a link any speed. Instead, the layer
-// closes a connection if a read or write waits for Config.StallTimeout and no data moves.
+// A Raft connection has no deadline for a whole message, because a message can have any size and a
+// link any speed. Instead, the layer closes a connection if a read or write waits for
+// Config.StallTimeout and no data moves.
 //
-// Two kinds of progress are invisible to the sender: data that drains from the buffers of a proxy, and a follower that verifies and loads a
-// snapshot. A sender therefore waits longer, in proportion to the bytes that are unanswered, but only while the same address responds on
-// another connection, as it does to heartbeats. A frozen peer gets no such extension.
+// Two kinds of progress are invisible to the sender: data that drains from the buffers of a proxy,
+// and a follower that verifies and loads a snapshot. A sender therefore waits longer, in proportion
+// to the bytes that are unanswered, but only while the same address responds on another connection,
+// as it does to heartbeats. A frozen peer gets no such extension.
 
 const (
 	// DefaultStallTimeout is the default of Config.StallTimeout.
 	DefaultStallTimeout = 10 * time.Second
-	// stallChecks is the number of checks per stall timeout. Time is counted in checks, so that a pause of this process counts as only one.
+	// stallChecks is the number of checks per stall timeout. Time is counted in checks, so that a
+	// pause of this process counts as only one.
 	stallChecks = 10
 	// slowestRate is the rate that is assumed for invisible progress, in bytes per second.
 	slowestRate = 16 << 10
 	// longestWait bounds every wait without visible progress.
 	longestWait = 10 * time.Minute
-	// progressUnit is the most that one write passes to the socket, because the progress of a write is visible only when it returns.
+	// progressUnit is the most that one write passes to the socket, because the progress of a write
+	// is visible only when it returns.
 	progressUnit = 64 << 10
 )
 
 // ErrStalled means that a connection was closed because the peer stopped sending or receiving.
 var ErrStalled = errors.New("the connection has stalled")
 
-// raftConn is a Raft connection that records its progress. The dialer sends requests, and the acceptor responds to each of them.
+// raftConn is a Raft connection that records its progress. The dialer sends requests, and the
+// acceptor responds to each of them.
 type raftConn struct {
 	net.Conn
 	layer   *Layer
@@ -58,7 +63,8 @@ type progress struct {
 	queued        int // see link
 }
 
-// watch returns a connection that the layer closes if it stalls. address is empty for an accepted connection.
+// watch returns a connection that the layer closes if it stalls. address is empty for an accepted
+// connection.
 func (s *Layer) watch(c *memberConn, address string) *raftConn {
 	watched := &raftConn{Conn: c, layer: s, socket: c.raw, address: address}
 	s.watched.Store(watched, nil)
@@ -110,20 +116,22 @@ func (c *raftConn) explain(err error) error {
 	return err
 }
 
-// waits reports whether this side is waiting for the peer. An acceptor that reads between two requests is idle.
+// waits reports whether this side is waiting for the peer. An acceptor that reads between two
+// requests is idle.
 func (c *raftConn) waits() bool {
 	return c.writing.Load() || c.reading.Load() && (c.dialed() || c.unanswered.Load() > 0)
 }
 
-// extension returns how long the connection may be quiet beyond the stall timeout. responds reports whether the dialed address has recently
-// responded on any connection.
+// extension returns how long the connection may be quiet beyond the stall timeout. responds reports
+// whether the dialed address has recently responded on any connection.
 func (c *raftConn) extension(responds bool) time.Duration {
 	unanswered := c.unanswered.Load()
 	switch {
 	case c.dialed() && responds:
 		return time.Duration(min(unanswered/slowestRate, int64(longestWait/time.Second))) * time.Second
 	case !c.dialed() && c.reading.Load() && unanswered < progressUnit:
-		// A leader copies its state file between the header of a snapshot and the contents. Waiting for so little data holds no resources.
+		// A leader copies its state file between the header of a snapshot and the contents. Waiting
+		// for so little data holds no resources.
 		return longestWait
 	}
 	return 0
@@ -145,7 +153,8 @@ func (s *Layer) watchProgress() {
 	}
 }
 
-// checkProgress checks all Raft connections once. silences holds the addresses that have recently responded, with the time since then.
+// checkProgress checks all Raft connections once. silences holds the addresses that have recently
+// responded, with the time since then.
 func (s *Layer) checkProgress(silences map[string]time.Duration) {
 	step := s.stallTimeout / stallChecks
 	for address := range silences {
@@ -175,7 +184,8 @@ func (s *Layer) checkProgress(silences map[string]time.Duration) {
 	}
 }
 
-// SentAfter reports whether a large Raft request has been seen to make progress after t, without being answered yet.
+// SentAfter reports whether a large Raft request has been seen to make progress after t, without
+// being answered yet.
 func (s *Layer) SentAfter(t time.Time) bool {
 	sent := s.sent.Load()
 	return sent != nil && sent.After(t)

@@ -12,7 +12,8 @@ import (
 // userTimeout is how long sent data may stay unacknowledged before a connection counts as dead.
 const userTimeout = 5 * time.Second
 
-// controlSocket sets TCP_USER_TIMEOUT. Without it, a write to a peer that has vanished blocks for about 15 minutes.
+// controlSocket sets TCP_USER_TIMEOUT. Without it, a write to a peer that has vanished blocks for
+// about 15 minutes.
 func controlSocket(_, _ string, raw syscall.RawConn) error {
 	var err error
 	control := raw.Control(func(fd uintptr) {
@@ -24,7 +25,8 @@ func controlSocket(_, _ string, raw syscall.RawConn) error {
 // tcpEstablished is the kernel's TCP_ESTABLISHED.
 const tcpEstablished = 1
 
-// measure returns the kernel's view of a connection. It returns the zero link if either side has closed the connection.
+// measure returns the kernel's view of a connection. It returns the zero link if either side has
+// closed the connection.
 func measure(c net.Conn) (l link) {
 	socket, ok := c.(syscall.Conn)
 	if !ok {

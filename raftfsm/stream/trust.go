@@ -14,7 +14,8 @@ import (
 // trustCheckInterval is how often the certificates of open connections are checked for expiry.
 const trustCheckInterval = time.Minute
 
-// acceptTLS performs the TLS handshake on an accepted connection. It passes plaintext connections through if TLS is disabled or optional.
+// acceptTLS performs the TLS handshake on an accepted connection. It passes plaintext connections
+// through if TLS is disabled or optional.
 func (s *Layer) acceptTLS(c net.Conn) (net.Conn, error) {
 	if s.security == nil {
 		return c, nil
@@ -47,7 +48,8 @@ func (s *Layer) handshake(ctx context.Context, raw net.Conn, c *tls.Conn) (net.C
 	return c, nil
 }
 
-// watchTrust closes connections whose certificate has expired or whose CA is no longer trusted, until the layer is closed.
+// watchTrust closes connections whose certificate has expired or whose CA is no longer trusted,
+// until the layer is closed.
 func (s *Layer) watchTrust() {
 	defer s.wg.Done()
 	tick := time.NewTicker(trustCheckInterval)

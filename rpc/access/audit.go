@@ -23,12 +23,13 @@ import (
 const (
 	// ReasonHeader carries the caller's free-text reason for a request, for the audit log.
 	ReasonHeader = "rowlock-reason-bin"
-	// FromHeader carries the client address of a forwarded request. Like IdentityHeader, it is trusted only from members.
+	// FromHeader carries the client address of a forwarded request. Like IdentityHeader, it is
+	// trusted only from members.
 	FromHeader = "rowlock-from"
 )
 
-// unauditedMethods are operator and admin methods that are not audited, because they change nothing or the cluster's own programs call them
-// routinely.
+// unauditedMethods are operator and admin methods that are not audited, because they change nothing
+// or the cluster's own programs call them routinely.
 var unauditedMethods = map[string]bool{
 	pb.ArchiveService_ReadLog_FullMethodName:         true,
 	pb.ArchiveService_NoteArchived_FullMethodName:    true,
@@ -40,7 +41,8 @@ var unauditedMethods = map[string]bool{
 	pb.AlertService_TestAlert_FullMethodName:         true,
 }
 
-// cancelMethods are audited only for operators, who can cancel the tasks of others. Producers routinely cancel their own tasks.
+// cancelMethods are audited only for operators, who can cancel the tasks of others. Producers
+// routinely cancel their own tasks.
 var cancelMethods = map[string]bool{
 	pb.TaskService_CancelTasks_FullMethodName:        true,
 	pb.WorkflowService_CancelWorkflow_FullMethodName: true,
@@ -83,14 +85,16 @@ func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method str
 	return &node.Audit{Note: note}
 }
 
-// completeTarget names the new leader in the note of a transfer that left the choice to the server. a may be nil.
+// completeTarget names the new leader in the note of a transfer that left the choice to the server.
+// a may be nil.
 func completeTarget(a *node.Audit, response any) {
 	if transfer, ok := response.(*pb.TransferLeadershipResponse); ok && a != nil && a.Note.Target == "" {
 		a.Note.Target = transfer.GetLeaderId()
 	}
 }
 
-// supportsAudit reports whether all members understand the audit commands and the access control headers.
+// supportsAudit reports whether all members understand the audit commands and the access control
+// headers.
 func (g *Guard) supportsAudit() bool { return g.featureLevel() >= task.LevelAudit }
 
 func (g *Guard) supportsTeams() (ok bool) {
@@ -150,8 +154,8 @@ func certificateName(ctx context.Context) string {
 // recordTimeout is how long a request waits for an audit record that is proposed separately.
 const recordTimeout = 5 * time.Second
 
-// record writes the audit record of a finished request, unless the request's own commands carried it. A failure is logged and does not
-// affect the response.
+// record writes the audit record of a finished request, unless the request's own commands carried
+// it. A failure is logged and does not affect the response.
 func (g *Guard) record(ctx context.Context, a *node.Audit, failure error) {
 	if a == nil || a.Recorded() {
 		return

@@ -8,11 +8,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// auditQueues returns the queues that a reader must have to see the audit record of a request. The empty result admits only
-// administrators.
+// auditQueues returns the queues that a reader must have to see the audit record of a request. The
+// empty result admits only administrators.
 //
-// If the queues of a resource are unknown, it returns the queues on which the caller may use the method, because the request cannot have
-// affected other queues. If the caller has all queues, the result is then empty.
+// If the queues of a resource are unknown, it returns the queues on which the caller may use the
+// method, because the request cannot have affected other queues. If the caller has all queues, the
+// result is then empty.
 func (g *Guard) auditQueues(ctx context.Context, p *Principal, r rule, t *targets) task.Team {
 	// Changing a quota requires all queues, but affects only those of its pattern.
 	if r.scope != named && (len(t.resources) != 1 || t.resources[0].kind != "quota") {

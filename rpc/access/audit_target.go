@@ -16,16 +16,18 @@ import (
 )
 
 const (
-	// shownTargets is the number of tasks that an audit record spells out. Below task.LevelAuditTargets, it limits all resources.
+	// shownTargets is the number of tasks that an audit record spells out. Below
+	// task.LevelAuditTargets, it limits all resources.
 	shownTargets = 4
-	// maxNameBytes limits the names of other resources, so that the packed IDs of a request always fit in the target.
+	// maxNameBytes limits the names of other resources, so that the packed IDs of a request always
+	// fit in the target.
 	maxNameBytes = 3 << 10
 	taskPrefix   = "task "
 	keyPrefix    = "unique key "
 )
 
-// target describes the resources of a request for the audit log. It plays no part in authorization, and never includes filters or
-// payloads.
+// target describes the resources of a request for the audit log. It plays no part in authorization,
+// and never includes filters or payloads.
 func (g *Guard) target(ctx context.Context, t *targets) string {
 	if g.featureLevel() < task.LevelAuditTargets {
 		return strings.Join(abridge(t.names), ", ")
@@ -74,7 +76,8 @@ func countRest(names []string, shown int) []string {
 	return append(names[:shown:shown], fmt.Sprintf("and %d more", len(names)-shown))
 }
 
-// queuesOf returns the queues that tasks are in, and those in which they were dead-lettered. A failed read only shortens the list.
+// queuesOf returns the queues that tasks are in, and those in which they were dead-lettered. A
+// failed read only shortens the list.
 func (g *Guard) queuesOf(ctx context.Context, ids []task.ID) []string {
 	if len(ids) == 0 {
 		return nil
@@ -97,7 +100,8 @@ type targets struct {
 	resources []resource
 }
 
-// collect adds the names in a message, then those in its nested messages. An operation's name is a comment and comes last.
+// collect adds the names in a message, then those in its nested messages. An operation's name is a
+// comment and comes last.
 func (t *targets) collect(m protoreflect.Message) {
 	if m.Descriptor().ParentFile().Package() != "rowlock.v1" {
 		return
@@ -136,7 +140,8 @@ func (t *targets) add(f protoreflect.FieldDescriptor, v protoreflect.Value) {
 	}
 }
 
-// resourceKind returns the kind of resource that a field with a target prefix names, or "" if the name is only a comment.
+// resourceKind returns the kind of resource that a field with a target prefix names, or "" if the
+// name is only a comment.
 func resourceKind(f protoreflect.FieldDescriptor, prefix string) string {
 	switch parent := string(f.Parent().Name()); {
 	case prefix == keyPrefix, parent == "HoldTarget", parent == "KeyLimits": // the request also names the queue

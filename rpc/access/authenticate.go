@@ -15,9 +15,9 @@ import (
 	"github.com/rowlock/rowlock/rpc/members"
 )
 
-// Authenticate verifies a request's credentials from its headers and peer alone. The member that receives a request calls it before it
-// reads the body. The result is not cached: a token can be revoked while the body arrives, so the member that handles the request
-// looks the caller up again.
+// Authenticate verifies a request's credentials from its headers and peer alone. The member that
+// receives a request calls it before it reads the body. The result is not cached: a token can be
+// revoked while the body arrives, so the member that handles the request looks the caller up again.
 func (g *Guard) Authenticate(ctx context.Context, port Port, method string) error {
 	if !g.On() || port == Members || rules[method].open() {
 		return nil
@@ -38,7 +38,8 @@ func (g *Guard) AuthenticateHTTP(r *http.Request) error {
 
 var errNoToken = unauthenticated("this cluster requires a token: pass one with --token-file or ROWLOCK_TOKEN, or over HTTP as 'Authorization: Bearer TOKEN'")
 
-// errIdentityTooEarly is not a denial: the founders of a new cluster get it until the cluster has raised its feature level.
+// errIdentityTooEarly is not a denial: the founders of a new cluster get it until the cluster has
+// raised its feature level.
 var errIdentityTooEarly = fault.Unavailable("feature_level", "at this feature level, a member must send its request to the leader directly")
 
 // identify returns the caller of a request that this member handles.
@@ -73,7 +74,8 @@ func (g *Guard) identifyWith(ctx context.Context, port Port, need freshness) (*P
 	return nil, errNoToken
 }
 
-// Holder authenticates a token that was passed in the request message. If token is empty, it uses the request's headers instead.
+// Holder authenticates a token that was passed in the request message. If token is empty, it uses
+// the request's headers instead.
 func (g *Guard) Holder(ctx context.Context, token string) (*Principal, error) {
 	switch {
 	case !g.On():
@@ -101,16 +103,17 @@ func bearer(ctx context.Context) (string, error) {
 	return token, nil
 }
 
-// IdentityHeader is set on a forwarded request whose caller is a member. A client could forge it, so it is trusted only on the
-// member port, and only at a feature level at which every member removes it from client requests.
+// IdentityHeader is set on a forwarded request whose caller is a member. A client could forge it,
+// so it is trusted only on the member port, and only at a feature level at which every member
+// removes it from client requests.
 const IdentityHeader = "rowlock-identity"
 
 const identityMember = "member"
 
 type memberPortKey struct{}
 
-// ArrivedOn records the port of a request for Forwarding. The member port verifies certificates below gRPC, so a request has no other sign
-// that it came from a member.
+// ArrivedOn records the port of a request for Forwarding. The member port verifies certificates
+// below gRPC, so a request has no other sign that it came from a member.
 func ArrivedOn(ctx context.Context, port Port) context.Context {
 	if port != Members {
 		return ctx
@@ -118,7 +121,8 @@ func ArrivedOn(ctx context.Context, port Port) context.Context {
 	return context.WithValue(ctx, memberPortKey{}, true)
 }
 
-// Forwarding sets the caller's address and identity in the metadata of a request that is forwarded to the leader.
+// Forwarding sets the caller's address and identity in the metadata of a request that is forwarded
+// to the leader.
 func (g *Guard) Forwarding(ctx context.Context, out metadata.MD) {
 	out.Delete(IdentityHeader)
 	out.Set(FromHeader, g.callerAddress(ctx, Clients))
@@ -127,7 +131,8 @@ func (g *Guard) Forwarding(ctx context.Context, out metadata.MD) {
 	}
 }
 
-// fromMember reports whether a request on the member port originates from a member, directly or by forwarding.
+// fromMember reports whether a request on the member port originates from a member, directly or by
+// forwarding.
 func (g *Guard) fromMember(ctx context.Context) bool {
 	if len(metadata.ValueFromIncomingContext(ctx, members.ForwardedHeader)) == 0 {
 		return true
@@ -146,8 +151,9 @@ func hasMemberCertificate(ctx context.Context) bool {
 	return ok && cert.ShownBy(p.AuthInfo).Member
 }
 
-// fromSocket reports whether the caller opened the socket of an embedded server. Only the owner of the data directory can, so the caller has
-// the identity of the embedding program, and shares its request IDs.
+// fromSocket reports whether the caller opened the socket of an embedded server. Only the owner of
+// the data directory can, so the caller has the identity of the embedding program, and shares its
+// request IDs.
 func fromSocket(ctx context.Context) bool {
 	p, ok := peer.FromContext(ctx)
 	return ok && p.Addr != nil && p.Addr.Network() == unixsocket.Network

@@ -18,8 +18,8 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Unary wraps a handler with authentication, authorization and auditing. It runs on the member that handles the request, after any
-// forwarding.
+// Unary wraps a handler with authentication, authorization and auditing. It runs on the member that
+// handles the request, after any forwarding.
 func (g *Guard) Unary(port Port, method string, handler grpc.UnaryHandler) grpc.UnaryHandler {
 	return func(ctx context.Context, req any) (any, error) {
 		p, err := g.admit(ctx, port, method)
@@ -165,13 +165,15 @@ func (g *Guard) admit(ctx context.Context, port Port, method string) (*Principal
 	return p, nil
 }
 
-// isProbe reports whether clients or the doctor call a method to find out whether a token is required.
+// isProbe reports whether clients or the doctor call a method to find out whether a token is
+// required.
 func isProbe(method string) bool {
 	return method == pb.AccessService_WhoAmI_FullMethodName || method == pb.MaintenanceService_GetSecurity_FullMethodName
 }
 
-// checkRate rejects a request that exceeds the caller's rate limit. A stream counts once, with its first message. Worker methods are
-// exempt unless they open a session, so that heartbeats and outcomes are never delayed.
+// checkRate rejects a request that exceeds the caller's rate limit. A stream counts once, with its
+// first message. Worker methods are exempt unless they open a session, so that heartbeats and
+// outcomes are never delayed.
 func (p *Principal) checkRate(method string, req any) error {
 	if p.rate == nil || rules[method].action == Work && !opensSession(req) {
 		return nil
@@ -189,7 +191,8 @@ func opensSession(req any) bool {
 	return false
 }
 
-// TakeRate counts one request toward the caller's rate limit, or returns the error that rejects it. p may be nil.
+// TakeRate counts one request toward the caller's rate limit, or returns the error that rejects it.
+// p may be nil.
 func (p *Principal) TakeRate() error {
 	if p == nil || p.rate == nil {
 		return nil
@@ -212,7 +215,8 @@ func forbidden(p *Principal, a Action, queues string) error {
 	return p.right(a).Denial(p.Name, a.On(queues))
 }
 
-// permit returns the permit that confines an admitted request, or nil if the caller may access everything that the method can reach.
+// permit returns the permit that confines an admitted request, or nil if the caller may access
+// everything that the method can reach.
 func (g *Guard) permit(p *Principal, method string) *permit.Permit {
 	r, enqueue := rules[method], Produce
 	if r.action == Enqueue { // the enqueuer role covers only the new tasks; any other resource needs the producer role

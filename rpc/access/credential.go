@@ -7,17 +7,21 @@ import (
 	"strings"
 )
 
-// A credential is what a worker session remembers of its caller: the token's ID, then NAME:EPOCH for each record that lets the caller work,
-// separated by spaces. The ID is empty for an OIDC token. Credentials are stored in the state.
+// A credential is what a worker session remembers of its caller: the token's ID, then NAME:EPOCH
+// for each record that lets the caller work, separated by spaces. The ID is empty for an OIDC
+// token. Credentials are stored in the state.
 
-// maxSources is how many of a caller's records a credential or AdminGroups names. Only a user in many OIDC groups has more.
+// maxSources is how many of a caller's records a credential or AdminGroups names. Only a user in
+// many OIDC groups has more.
 const maxSources = 12
 
-// NewEpoch must be called when a record is created, and when any of its tokens is revoked. A token that leaves its record within one epoch
-// has merely expired. The difference matters because a routine rotation must not interrupt a long task.
+// NewEpoch must be called when a record is created, and when any of its tokens is revoked. A token
+// that leaves its record within one epoch has merely expired. The difference matters because a
+// routine rotation must not interrupt a long task.
 func (r *Record) NewEpoch() { r.Epoch = rand.Text()[:8] }
 
-// admits reports whether the record has the token with the given ID or, if id is empty, an OIDC grant.
+// admits reports whether the record has the token with the given ID or, if id is empty, an OIDC
+// grant.
 func (r *Record) admits(id string) bool {
 	if id == "" {
 		return r.Subject != "" || r.Group != ""
@@ -25,7 +29,8 @@ func (r *Record) admits(id string) bool {
 	return slices.ContainsFunc(r.Tokens, func(s Secret) bool { return s.ID == id })
 }
 
-// Credential describes the credential of an authenticated request, or returns "" if it cannot be revoked.
+// Credential describes the credential of an authenticated request, or returns "" if it cannot be
+// revoked.
 func (g *Guard) Credential(ctx context.Context) string {
 	p := From(ctx)
 	if p == nil || !p.revocable() {

@@ -23,8 +23,8 @@ const (
 	maxDenialText = 512
 )
 
-// denials counts and logs denied requests. Each reason has its own rate limit, so that requests without a token cannot crowd out
-// those of a token that exceeds its grants.
+// denials counts and logs denied requests. Each reason has its own rate limit, so that requests
+// without a token cannot crowd out those of a token that exceeds its grants.
 type denials struct {
 	total  *prometheus.CounterVec
 	byCode map[codes.Code]*denialLog
@@ -51,7 +51,8 @@ func newDenials() denials {
 // Denials returns the metric of denied requests.
 func (g *Guard) Denials() prometheus.Collector { return g.denials.total }
 
-// Denied counts and logs the error of a request if it is a denial by this member. The leader records those of forwarded requests.
+// Denied counts and logs the error of a request if it is a denial by this member. The leader
+// records those of forwarded requests.
 func (g *Guard) Denied(ctx context.Context, port Port, method string, err error) {
 	g.recordDenial(method, err, func() string { return g.callerAddress(ctx, port) })
 }

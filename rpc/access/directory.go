@@ -26,13 +26,15 @@ type directory struct {
 	newest     []Secret // the newest token of each record or, without one, the times of its OIDC grant
 }
 
-// holderKey identifies a holder across revisions. The hash is zero for the OIDC subject or group of a record.
+// holderKey identifies a holder across revisions. The hash is zero for the OIDC subject or group of
+// a record.
 type holderKey struct {
 	record string
 	hash   Hash
 }
 
-// holder is one way to obtain the grants of a record: a token, a session, or an OIDC subject or group.
+// holder is one way to obtain the grants of a record: a token, a session, or an OIDC subject or
+// group.
 type holder struct {
 	*Principal
 	record      string
@@ -89,7 +91,8 @@ func (g *Guard) authenticateToken(ctx context.Context, token string, need freshn
 	return combine(found[0].user, found), nil
 }
 
-// token returns the holders of a token, or nil if it is unknown or is a session that has been removed from one of its records.
+// token returns the holders of a token, or nil if it is unknown or is a session that has been
+// removed from one of its records.
 func (d *directory) token(hash Hash) []*holder {
 	found := d.tokens[hash]
 	if len(found) == 0 || len(found) < found[0].parts {
@@ -98,7 +101,8 @@ func (d *directory) token(hash Hash) []*holder {
 	return found
 }
 
-// find looks up holders. After a miss, a follower catches up and tries again, because the record may have just been created.
+// find looks up holders. After a miss, a follower catches up and tries again, because the record
+// may have just been created.
 func (g *Guard) find(ctx context.Context, lookup func(*directory) []*holder) ([]*holder, error) {
 	found := lookup(g.current())
 	if len(found) > 0 || g.cfg.Node.Serving() {
@@ -151,7 +155,8 @@ func (g *Guard) rebuild() *directory {
 	return next
 }
 
-// add indexes a record. An unchanged holder keeps its principal from the previous directory, so that its streams continue.
+// add indexes a record. An unchanged holder keeps its principal from the previous directory, so
+// that its streams continue.
 func (d *directory) add(r *Record, previous *directory) {
 	d.records[r.Name] = r
 	enter := func(s Secret) *holder {
@@ -183,8 +188,9 @@ func (d *directory) add(r *Record, previous *directory) {
 	d.newest = append(d.newest, newest)
 }
 
-// Expiring returns the number of names whose newest token expires within 14 days and is in the last quarter of its lifetime. The second
-// condition excludes short-lived tokens that are rotated on time.
+// Expiring returns the number of names whose newest token expires within 14 days and is in the last
+// quarter of its lifetime. The second condition excludes short-lived tokens that are rotated on
+// time.
 func (g *Guard) Expiring() (n int) {
 	now := g.cfg.Now()
 	for _, s := range g.current().newest {
@@ -227,5 +233,6 @@ func combine(name string, holders []*holder) *Principal {
 	return p
 }
 
-// errCredentialsChanged closes the stream of a caller whose credentials have changed. The client reconnects and is authenticated again.
+// errCredentialsChanged closes the stream of a caller whose credentials have changed. The client
+// reconnects and is authenticated again.
 var errCredentialsChanged = unauthenticated("the token was revoked, has expired, or its grants have changed")

@@ -9,10 +9,12 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A member that is cut off from the leader cannot learn of revocations, so it trusts its token records only for a limited time.
+// A member that is cut off from the leader cannot learn of revocations, so it trusts its token
+// records only for a limited time.
 //
-// Invariant: a follower that is not stale has applied every revocation that was acknowledged more than maxStaleness ago. Raft heartbeats
-// would not prove that, because a follower receives them even when it is far behind.
+// Invariant: a follower that is not stale has applied every revocation that was acknowledged more
+// than maxStaleness ago. Raft heartbeats would not prove that, because a follower receives them
+// even when it is far behind.
 const (
 	maxStaleness = 10 * time.Second
 	syncEvery    = 2 * time.Second
@@ -26,7 +28,8 @@ const (
 	lastKnown                  // any age
 )
 
-// freshnessFor exempts the member's status, which operators need most when there is no leader. It contains no task data.
+// freshnessFor exempts the member's status, which operators need most when there is no leader. It
+// contains no task data.
 func freshnessFor(method string) freshness {
 	if method == pb.ClusterService_GetStatus_FullMethodName {
 		return lastKnown
@@ -46,7 +49,8 @@ func (g *Guard) stale() bool {
 	return at == nil || g.cfg.Now().Sub(*at) > maxStaleness
 }
 
-// synchronize waits until this member has applied everything that was acknowledged before the call. It waits out a leader election.
+// synchronize waits until this member has applied everything that was acknowledged before the call.
+// It waits out a leader election.
 func (g *Guard) synchronize(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, members.LeaderPatience)
 	defer cancel()

@@ -25,14 +25,17 @@ type Config struct {
 	Node Member
 	// NodeID tells a client with several addresses which server does not know its token.
 	NodeID string
-	// Bootstrap holds the server's bootstrap tokens. If there are none, access control is disabled and every request is allowed.
+	// Bootstrap holds the server's bootstrap tokens. If there are none, access control is disabled
+	// and every request is allowed.
 	Bootstrap Bootstrap
-	// Anonymous gives full access to callers without a token, so that a running cluster can enable tokens gradually. A caller who presents
-	// a token is still limited to its grants.
+	// Anonymous gives full access to callers without a token, so that a running cluster can enable
+	// tokens gradually. A caller who presents a token is still limited to its grants.
 	Anonymous bool
-	// Issuers are the OIDC issuers whose tokens are accepted, for subjects and groups that have a grant.
+	// Issuers are the OIDC issuers whose tokens are accepted, for subjects and groups that have a
+	// grant.
 	Issuers Issuers
-	// CatchUp waits until this follower has applied all writes that were acknowledged before the call.
+	// CatchUp waits until this follower has applied all writes that were acknowledged before the
+	// call.
 	CatchUp func(ctx context.Context) error
 	// Record asks the leader to add a record to the audit log.
 	Record func(ctx context.Context, note task.AuditNote) error
@@ -48,8 +51,8 @@ type Guard struct {
 	synchronized atomic.Pointer[time.Time] // when this member was last known to be up to date with the leader
 	streams      streams
 	denials      denials
-	// open is the principal of all callers when access control is disabled. anonymous is a caller without a token, and member is another
-	// member.
+	// open is the principal of all callers when access control is disabled. anonymous is a caller
+	// without a token, and member is another member.
 	open, anonymous, member *Principal
 	anonymousRequests       atomic.Uint64 // requests admitted without a token
 }
@@ -59,7 +62,8 @@ func New(cfg Config) *Guard {
 	return &Guard{cfg: cfg, denials: newDenials(), open: adminPrincipal(""), anonymous: adminPrincipal("anonymous"), member: adminPrincipal("member")}
 }
 
-// On reports whether access control is enabled. It is also true while Config.Anonymous still admits callers without a token.
+// On reports whether access control is enabled. It is also true while Config.Anonymous still admits
+// callers without a token.
 func (g *Guard) On() bool { return len(g.cfg.Bootstrap.Hashes) > 0 }
 
 // Unnamed returns the number of requests that were admitted without a token.

@@ -10,13 +10,14 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Pass returns the context for a gRPC request on behalf of an HTTP request. Its only outgoing metadata is the HTTP caller's token.
+// Pass returns the context for a gRPC request on behalf of an HTTP request. Its only outgoing
+// metadata is the HTTP caller's token.
 func Pass(r *http.Request) context.Context {
 	return metadata.NewOutgoingContext(r.Context(), authorizationMetadata(r))
 }
 
-// Request authorizes an HTTP request that is not limited to particular queues, such as one for metrics. The caller needs the action on all
-// queues.
+// Request authorizes an HTTP request that is not limited to particular queues, such as one for
+// metrics. The caller needs the action on all queues.
 func (g *Guard) Request(r *http.Request, a Action) error {
 	if !g.On() {
 		return nil
@@ -67,8 +68,9 @@ func (v *Visit) Team() task.Team { return v.caller.Team() }
 // Close ends the visit.
 func (v *Visit) Close() { v.close() }
 
-// Sight returns a key that is equal for callers who get the same responses, so that they can share them. The key is specific to the caller
-// if own is set, or if the caller has a rate limit or can see only some queues.
+// Sight returns a key that is equal for callers who get the same responses, so that they can share
+// them. The key is specific to the caller if own is set, or if the caller has a rate limit or can
+// see only some queues.
 func (v *Visit) Sight(own bool) string {
 	sight := fmt.Sprintf("%q", v.caller.allowed)
 	if own || v.caller.rate != nil || v.caller.Somewhere(Observe) && !v.caller.Everywhere(Observe) { // batches are listed by their owner's name

@@ -13,14 +13,15 @@ import (
 // maxIssued is the number of tokens that IssuedBy lists.
 const maxIssued = 1000
 
-// AdminGroups returns the names of the OIDC group grants that make the caller an admin, separated by spaces. They count as creators of the
-// tokens that the caller creates, because such a caller may have no name of its own to revoke.
+// AdminGroups returns the names of the OIDC group grants that make the caller an admin, separated
+// by spaces. They count as creators of the tokens that the caller creates, because such a caller
+// may have no name of its own to revoke.
 func (p *Principal) AdminGroups() string {
 	return strings.Join(p.sources(func(h *holder) bool { return h.oidc.group != "" && h.Somewhere(Administer) }), " ")
 }
 
-// IssuedBy lists the valid tokens and OIDC grants that a name has issued, and those that their names have issued in turn. It omits the
-// name's own token with the ID except.
+// IssuedBy lists the valid tokens and OIDC grants that a name has issued, and those that their
+// names have issued in turn. It omits the name's own token with the ID except.
 func (g *Guard) IssuedBy(name, except string) *pb.IssuedTokens {
 	byCreator := g.current().byCreator(g.cfg.Now())
 	out, seen := &pb.IssuedTokens{}, map[*pb.IssuedToken]bool{}
@@ -46,7 +47,8 @@ type issued struct {
 	valid bool
 }
 
-// byCreator indexes the records and their tokens, except for sign-in sessions, which end with their grant.
+// byCreator indexes the records and their tokens, except for sign-in sessions, which end with their
+// grant.
 func (d *directory) byCreator(now time.Time) map[string][]issued {
 	index := map[string][]issued{}
 	for _, name := range slices.Sorted(maps.Keys(d.records)) {

@@ -29,7 +29,8 @@ type IssuerConfig struct {
 	URL      string // the iss claim of its tokens
 	Audience string // the required aud claim; ClientID is accepted too
 	CA       string // PEM file with the CA of the issuer's TLS certificate; empty for the system's CAs
-	// TokenFile contains a bearer token for reading the discovery document and keys, as Kubernetes requires. It is optional.
+	// TokenFile contains a bearer token for reading the discovery document and keys, as Kubernetes
+	// requires. It is optional.
 	TokenFile string
 	// ClientID enables dashboard sign-in. ClientSecretFile is empty for a public client.
 	ClientID, ClientSecretFile string
@@ -151,8 +152,9 @@ func (i *Issuer) remember(hash Hash, who identity) {
 	i.seen[hash] = who
 }
 
-// fetchGroups completes the identity of a verified token from the UserInfo endpoint. In the authorization code flow, some issuers return
-// the claims of a scope only there (OpenID Connect Core, 5.4).
+// fetchGroups completes the identity of a verified token from the UserInfo endpoint. In the
+// authorization code flow, some issuers return the claims of a scope only there (OpenID Connect
+// Core, 5.4).
 func (i *Issuer) fetchGroups(ctx context.Context, token, accessToken string, who identity) (identity, error) {
 	provider := i.known.Load().provider
 	if provider.UserInfoEndpoint() == "" {
@@ -205,7 +207,8 @@ func (i *Issuer) check(ctx context.Context, token string) (*checkedToken, error)
 	return &checkedToken{checked, signature.signer}, nil
 }
 
-// unavailable records an outage of the issuer, and returns a retryable error, because the client's token may be valid.
+// unavailable records an outage of the issuer, and returns a retryable error, because the client's
+// token may be valid.
 func (i *Issuer) unavailable(err error) error {
 	i.recordOutage(err)
 	return fault.Unavailable("issuer_away", "OIDC issuer %s is unavailable: %.400s", i.URL, err)
@@ -217,7 +220,8 @@ func (i *Issuer) recordOutage(err error) {
 	}
 }
 
-// discover reads the discovery document on first use, so that a server can start while its issuer is down.
+// discover reads the discovery document on first use, so that a server can start while its issuer
+// is down.
 func (i *Issuer) discover(ctx context.Context) (*discovery, error) {
 	i.discovering.Lock()
 	defer i.discovering.Unlock()
@@ -252,8 +256,9 @@ func (i *Issuer) client(ctx context.Context) context.Context {
 
 func (i *Issuer) httpClient() *http.Client { return &http.Client{Timeout: i.timeout(), Transport: i} }
 
-// RoundTrip implements http.RoundTripper. It sends the token of TokenFile to the issuer's host, and to the jwks_uri if that demands
-// credentials: kube-apiserver publishes its keys under its advertised address rather than the issuer's name.
+// RoundTrip implements http.RoundTripper. It sends the token of TokenFile to the issuer's host, and
+// to the jwks_uri if that demands credentials: kube-apiserver publishes its keys under its
+// advertised address rather than the issuer's name.
 func (i *Issuer) RoundTrip(r *http.Request) (*http.Response, error) {
 	if i.TokenFile == "" || r.Method != http.MethodGet || r.URL.Scheme != "https" || r.Header.Get("Authorization") != "" {
 		return i.send(r)

@@ -18,19 +18,23 @@ import (
 )
 
 const (
-	// keyRefreshInterval is how often the keys are fetched. A withdrawn key is accepted until the next fetch.
+	// keyRefreshInterval is how often the keys are fetched. A withdrawn key is accepted until the
+	// next fetch.
 	keyRefreshInterval = 3 * time.Minute
 	// maxKeySetBytes bounds the issuer's response. A key with its certificate is about 2 KiB.
 	maxKeySetBytes = 8 << 20
-	// Anyone can cause a fetch with an invalid token. After keyFetchBurst fetches, the next ones are therefore keyFetchInterval apart.
+	// Anyone can cause a fetch with an invalid token. After keyFetchBurst fetches, the next ones
+	// are therefore keyFetchInterval apart.
 	keyFetchBurst    = 10
 	keyFetchInterval = time.Second
-	// keyLookups is how many responses must lack a token's key before the token is refused. Some workers stop when their token is refused. The first response
-	// can be stale, or belong to a fetch that began before the key was published.
+	// keyLookups is how many responses must lack a token's key before the token is refused. Some
+	// workers stop when their token is refused. The first response can be stale, or belong to a
+	// fetch that began before the key was published.
 	keyLookups = 2
 )
 
-// signingKey is a public key of an issuer. Cached tokens and open streams point to the key that verified them, and end with it.
+// signingKey is a public key of an issuer. Cached tokens and open streams point to the key that
+// verified them, and end with it.
 type signingKey struct {
 	public    jose.JSONWebKey
 	withdrawn atomic.Bool
@@ -39,7 +43,8 @@ type signingKey struct {
 // keyName identifies a key. The ID alone does not, because it is optional and can be reused.
 type keyName struct{ id, thumbprint string }
 
-// keySet holds the keys that an issuer last published. Unlike oidc.RemoteKeySet, it can be refreshed, and it tells which key verified a token.
+// keySet holds the keys that an issuer last published. Unlike oidc.RemoteKeySet, it can be
+// refreshed, and it tells which key verified a token.
 type keySet struct {
 	url        string
 	client     *http.Client
@@ -74,8 +79,9 @@ func (i *Issuer) keepKeysCurrent(ctx context.Context) {
 	}
 }
 
-// refresh replaces the keys with those that the issuer publishes, or keeps them if that fails. Concurrent calls share one request, which
-// only the client's timeout ends. The limit on fetches delays that request, because a refusal would also affect the tokens of a new key.
+// refresh replaces the keys with those that the issuer publishes, or keeps them if that fails.
+// Concurrent calls share one request, which only the client's timeout ends. The limit on fetches
+// delays that request, because a refusal would also affect the tokens of a new key.
 func (s *keySet) refresh(ctx context.Context) error {
 	done := s.refreshing.DoChan("", func() (any, error) {
 		time.Sleep(s.fetches.Reserve().Delay())
@@ -115,7 +121,8 @@ func (s *keySet) fetch() (map[keyName]*signingKey, error) {
 	return decodeKeys(body)
 }
 
-// decodeKeys decodes a JSON Web Key Set. It skips the keys that it does not understand (RFC 7517, section 5).
+// decodeKeys decodes a JSON Web Key Set. It skips the keys that it does not understand (RFC 7517,
+// section 5).
 func decodeKeys(body []byte) (map[keyName]*signingKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
@@ -166,7 +173,8 @@ func (s *keySet) verify(token *jose.JSONWebSignature) ([]byte, *signingKey) {
 	return nil, nil
 }
 
-// signatureCheck verifies the signature of one token, and keeps the results that oidc.IDTokenVerifier does not return.
+// signatureCheck verifies the signature of one token, and keeps the results that
+// oidc.IDTokenVerifier does not return.
 type signatureCheck struct {
 	issuer   *discovery
 	signer   *signingKey

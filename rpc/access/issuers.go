@@ -11,12 +11,12 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 )
 
-// Issuers are the OIDC issuers whose tokens are accepted. A record's subject belongs to the first issuer, unless it has the form
-// "ISSUER#SUBJECT".
+// Issuers are the OIDC issuers whose tokens are accepted. A record's subject belongs to the first
+// issuer, unless it has the form "ISSUER#SUBJECT".
 type Issuers []*Issuer
 
-// issuerOf returns the issuer that a JWT claims to be from, and its URL, without verifying the token. The issuer is nil if it is not
-// configured.
+// issuerOf returns the issuer that a JWT claims to be from, and its URL, without verifying the
+// token. The issuer is nil if it is not configured.
 func (all Issuers) issuerOf(token string) (*Issuer, string) {
 	var claims struct {
 		Issuer string `json:"iss"`
@@ -40,8 +40,9 @@ func (all Issuers) named(url string) *Issuer {
 	return nil
 }
 
-// subjects returns the names by which a record can refer to an issuer's subject, shortest first. Only subjects of the first issuer have a
-// short name, and not if it could be mistaken for the long name of another issuer's subject.
+// subjects returns the names by which a record can refer to an issuer's subject, shortest first.
+// Only subjects of the first issuer have a short name, and not if it could be mistaken for the long
+// name of another issuer's subject.
 func (all Issuers) subjects(i *Issuer, subject string) []string {
 	long := i.URL + "#" + subject
 	if i != all[0] || strings.HasPrefix(subject, "https://") {
@@ -61,8 +62,9 @@ func (all Issuers) SigningIn() []string {
 	return urls
 }
 
-// Begin returns the authorization URL for a sign-in attempt with the issuer at url, or with the first sign-in issuer if url is empty. A
-// silent attempt shows no prompt, and succeeds only if the user is already signed in at the issuer.
+// Begin returns the authorization URL for a sign-in attempt with the issuer at url, or with the
+// first sign-in issuer if url is empty. A silent attempt shows no prompt, and succeeds only if the
+// user is already signed in at the issuer.
 func (all Issuers) Begin(ctx context.Context, url string, a Attempt, silent bool) (string, error) {
 	open := all.SigningIn()
 	if len(open) == 0 {
@@ -83,7 +85,8 @@ func (all Issuers) Finish(ctx context.Context, a Attempt, code, state string) (s
 	return tokens.ID, err
 }
 
-// Exchange redeems an authorization code. The state identifies the issuer, so a code is never sent to a different one.
+// Exchange redeems an authorization code. The state identifies the issuer, so a code is never sent
+// to a different one.
 func (all Issuers) Exchange(ctx context.Context, a Attempt, code, state string) (Tokens, error) {
 	if len(all.SigningIn()) == 0 {
 		return Tokens{}, errNoSignIn

@@ -15,8 +15,8 @@ import (
 const (
 	// revocationCheckInterval is how often the credentials of open streams are checked.
 	revocationCheckInterval = 200 * time.Millisecond
-	// lastUseInterval is how often the leader stores the times at which tokens were last used. A stored time is updated only if it is at
-	// least lastUseResolution older than the latest use.
+	// lastUseInterval is how often the leader stores the times at which tokens were last used. A
+	// stored time is updated only if it is at least lastUseResolution older than the latest use.
 	lastUseInterval   = time.Minute
 	lastUseResolution = time.Hour
 )
@@ -61,8 +61,8 @@ func (s *streams) endAll(check func(*Principal) error) {
 	}
 }
 
-// Run ends the streams of revoked and expired tokens, refreshes the keys of OIDC issuers, and stores when tokens were last used,
-// until ctx is done.
+// Run ends the streams of revoked and expired tokens, refreshes the keys of OIDC issuers, and
+// stores when tokens were last used, until ctx is done.
 func (g *Guard) Run(ctx context.Context) {
 	if !g.On() {
 		return
@@ -112,10 +112,12 @@ func (g *Guard) endStreams() {
 // revocable reports whether the caller's rights depend on a record.
 func (p *Principal) revocable() bool { return p.TokenID != "" || len(p.holders) > 0 }
 
-// keyWithdrawn reports whether a response of the issuer has lacked the key that signed the caller's OIDC token.
+// keyWithdrawn reports whether a response of the issuer has lacked the key that signed the caller's
+// OIDC token.
 func (p *Principal) keyWithdrawn() bool { return p.signer != nil && p.signer.withdrawn.Load() }
 
-// errKeysChanged ends a stream whose key was missing from a stale response of the issuer. Clients reconnect after it.
+// errKeysChanged ends a stream whose key was missing from a stale response of the issuer. Clients
+// reconnect after it.
 var errKeysChanged = fault.Unavailable("resolve_again", "the issuer's signing keys changed while the stream was open: retry it")
 
 // stillGrants reports whether a revocable caller has the rights with which it was authenticated.
@@ -133,12 +135,14 @@ func (d *directory) stillGrants(p *Principal, now time.Time) bool {
 	return p.expiresAt.IsZero() || now.Before(p.expiresAt)
 }
 
-// errGrantsChanged ends a long poll whose token is still valid. Clients retry it, whereas they give up on an authentication error.
+// errGrantsChanged ends a long poll whose token is still valid. Clients retry it, whereas they give
+// up on an authentication error.
 var errGrantsChanged = fault.Unavailable("resolve_again", "the token's grants changed while the request waited: retry it")
 
-// whileValid wraps the handler of a long poll, so that it ends like a stream when the caller's rights change. The rights are checked again
-// before the response is returned, because it may contain data that was written since the last periodic check. Leases in a withheld response
-// are recovered like those in a lost one.
+// whileValid wraps the handler of a long poll, so that it ends like a stream when the caller's
+// rights change. The rights are checked again before the response is returned, because it may
+// contain data that was written since the last periodic check. Leases in a withheld response are
+// recovered like those in a lost one.
 func (g *Guard) whileValid(port Port, p *Principal, handler grpc.UnaryHandler) grpc.UnaryHandler {
 	return func(ctx context.Context, req any) (any, error) {
 		waiting, end := context.WithCancelCause(ctx)

@@ -9,10 +9,12 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// oidcPrefix starts the name of a caller who has only group grants. Record names cannot contain a colon, so the names never collide.
+// oidcPrefix starts the name of a caller who has only group grants. Record names cannot contain a
+// colon, so the names never collide.
 const oidcPrefix = "oidc:"
 
-// accessTokenHeader carries the issuer's access token along with the ID token of a sign-in, so that the leader can query UserInfo.
+// accessTokenHeader carries the issuer's access token along with the ID token of a sign-in, so that
+// the leader can query UserInfo.
 const accessTokenHeader = "rowlock-oidc-access-token"
 
 // authenticateOIDC authenticates a token from an OIDC issuer.
@@ -53,7 +55,8 @@ func (g *Guard) authenticateOIDC(ctx context.Context, token string) (*Principal,
 	return p, nil
 }
 
-// match returns the unexpired grants of an identity: first that of its subject, then those of its groups.
+// match returns the unexpired grants of an identity: first that of its subject, then those of its
+// groups.
 func (d *directory) match(all Issuers, issuer *Issuer, who identity, now time.Time) (found []*holder) {
 	for _, subject := range all.subjects(issuer, who.subject) {
 		if h := d.subjects[subject]; h != nil {
@@ -69,7 +72,8 @@ func (d *directory) match(all Issuers, issuer *Issuer, who identity, now time.Ti
 	return slices.DeleteFunc(found, func(h *holder) bool { return !h.valid(now) })
 }
 
-// noGrant returns the error for a user without a grant. It includes the command that an admin must run.
+// noGrant returns the error for a user without a grant. It includes the command that an admin must
+// run.
 func noGrant(all Issuers, issuer *Issuer, who identity) error {
 	const maxListed = 10
 	hint := ""
@@ -86,7 +90,8 @@ func noGrant(all Issuers, issuer *Issuer, who identity) error {
 		who.subject, all.subjects(issuer, who.subject)[0], hint)
 }
 
-// SubjectRecord returns the name of the record for an OIDC subject, written with or without its issuer, or "" if there is none.
+// SubjectRecord returns the name of the record for an OIDC subject, written with or without its
+// issuer, or "" if there is none.
 func (g *Guard) SubjectRecord(subject string) string {
 	names := []string{subject}
 	if all := g.cfg.Issuers; len(all) > 0 {
@@ -102,8 +107,8 @@ func (g *Guard) SubjectRecord(subject string) string {
 	return ""
 }
 
-// groupsIn reads a claim that is a string or a list of strings. Dots in the path separate nested objects, as in realm_access.roles, but
-// may also be part of a key, as in kubernetes.io.namespace.
+// groupsIn reads a claim that is a string or a list of strings. Dots in the path separate nested
+// objects, as in realm_access.roles, but may also be part of a key, as in kubernetes.io.namespace.
 func groupsIn(claims map[string]any, path string) (groups []string, ok bool) {
 	switch value := claims[path].(type) {
 	case string:

@@ -46,7 +46,8 @@ type Secret struct {
 	Life time.Duration `json:"life,omitempty"` // the requested lifetime; 0 means unlimited
 
 	Session bool `json:"session,omitempty"` // created by SignIn
-	// User and Parts are set on a session that uses group grants: the caller's name, and the number of records that contain the session.
+	// User and Parts are set on a session that uses group grants: the caller's name, and the number
+	// of records that contain the session.
 	User  string `json:"user,omitempty"`
 	Parts int    `json:"parts,omitempty"`
 }
@@ -102,8 +103,9 @@ func (r *Record) Drop(id string) bool {
 	return len(r.Tokens) < before
 }
 
-// Rotate adds a token. The existing tokens and sessions expire after the overlap at the latest, and expired ones are removed. If
-// keepLifetime is set, the new token gets the lifetime of the previous one.
+// Rotate adds a token. The existing tokens and sessions expire after the overlap at the latest, and
+// expired ones are removed. If keepLifetime is set, the new token gets the lifetime of the previous
+// one.
 func (r *Record) Rotate(next Secret, overlap time.Duration, keepLifetime bool) {
 	for i := range r.Tokens {
 		s := &r.Tokens[i]
@@ -128,7 +130,8 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// Satisfies reports whether r already provides exactly what creating want would, as it does when a request is retried.
+// Satisfies reports whether r already provides exactly what creating want would, as it does when a
+// request is retried.
 func (r *Record) Satisfies(want *Record) bool {
 	if r.Subject != want.Subject || r.Group != want.Group || r.Rate != want.Rate || !equalGrants(r.Grants, want.Grants) {
 		return false
@@ -151,7 +154,8 @@ func equalGrants(a, b []Grant) bool {
 // ErrNone means that no record has the given name.
 var ErrNone = errors.New("no token with that name")
 
-// Change reads a record, applies change to it and writes it back. It starts over if the record was modified concurrently.
+// Change reads a record, applies change to it and writes it back. It starts over if the record was
+// modified concurrently.
 func Change(ctx context.Context, n node.Writer, name string, change func(*Record) error) error {
 	for {
 		var r Record
@@ -190,7 +194,8 @@ func View(ctx context.Context, n node.Reader, name string, r *Record) error {
 // maxRecordBytes is the state machine's limit on the size of a document.
 const maxRecordBytes = 64 << 10
 
-// Put writes a record if the stored one still has the given revision. If it does not fit, its oldest sessions are evicted.
+// Put writes a record if the stored one still has the given revision. If it does not fit, its
+// oldest sessions are evicted.
 func Put(ctx context.Context, n node.Writer, r *Record, revision uint64) error {
 	for {
 		body, err := r.Body()

@@ -167,8 +167,8 @@ func (p *Principal) Everywhere(a Action) bool {
 	return len(p.allowed[a]) == 1 && p.allowed[a][0] == Everything
 }
 
-// On reports whether p has the action on a queue, or on every queue that a pattern matches. A '*' in queue is matched only by a '*' in a
-// grant.
+// On reports whether p has the action on a queue, or on every queue that a pattern matches. A '*'
+// in queue is matched only by a '*' in a grant.
 func (p *Principal) On(a Action, queue string) bool {
 	return slices.ContainsFunc(p.allowed[a], func(pattern string) bool { return task.MatchQueue(pattern, queue) })
 }

@@ -12,9 +12,10 @@ import (
 	"github.com/rowlock/rowlock/rpc/node"
 )
 
-// A session is a token obtained by signing in. It is stored with the other tokens of each record that admitted the user, so it is listed,
-// rotated and revoked as they are. It is valid only while all those records contain it. That makes a partly written session harmless, and
-// lets a revocation in any one record end the session.
+// A session is a token obtained by signing in. It is stored with the other tokens of each record
+// that admitted the user, so it is listed, rotated and revoked as they are. It is valid only while
+// all those records contain it. That makes a partly written session harmless, and lets a revocation
+// in any one record end the session.
 
 // maxSessions is the number of sessions per user. A new session evicts the oldest.
 const maxSessions = 20

@@ -19,8 +19,9 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 )
 
-// Users sign in through the authorization code flow with PKCE (RFC 7636). The state, nonce and verifier are all derived from one random
-// secret, which the browser keeps in a cookie. Any member can therefore complete a sign-in that another began.
+// Users sign in through the authorization code flow with PKCE (RFC 7636). The state, nonce and
+// verifier are all derived from one random secret, which the browser keeps in a cookie. Any member
+// can therefore complete a sign-in that another began.
 
 // Attempt is a sign-in in progress.
 type Attempt struct {
@@ -99,7 +100,8 @@ func (i *Issuer) finish(ctx context.Context, a Attempt, code string) (Tokens, er
 	return Tokens{ID: token, Access: response.AccessToken}, nil
 }
 
-// scopes returns the scopes to request. Google requires openid to come first, followed by email or profile.
+// scopes returns the scopes to request. Google requires openid to come first, followed by email or
+// profile.
 func (i *Issuer) scopes() []string {
 	scopes := []string{oidc.ScopeOpenID}
 	for _, scope := range strings.Fields(i.Scopes) {

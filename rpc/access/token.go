@@ -13,8 +13,8 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// A token has the form rowlock_ID_SECRET. The prefix lets secret scanners recognize it, the ID is public, and the secret has 256 random
-// bits.
+// A token has the form rowlock_ID_SECRET. The prefix lets secret scanners recognize it, the ID is
+// public, and the secret has 256 random bits.
 const (
 	tokenPrefix = "rowlock_"
 	idBytes     = 6
@@ -24,7 +24,8 @@ const (
 // tokenEncoding uses only letters and digits, so that a double click selects a whole token.
 var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// Hash is the SHA-256 of a token. The cluster stores only the hash. A token has too many random bits to be recovered from it.
+// Hash is the SHA-256 of a token. The cluster stores only the hash. A token has too many random
+// bits to be recovered from it.
 type Hash [sha256.Size]byte
 
 func (h Hash) String() string { return hashPrefix + hex.EncodeToString(h[:]) }
@@ -58,7 +59,8 @@ func IsID(id string) bool {
 
 const (
 	hashPrefix = "sha256:"
-	// minTokenLength is the minimum length of a bootstrap token. It rejects tokens that are too short to have been generated randomly.
+	// minTokenLength is the minimum length of a bootstrap token. It rejects tokens that are too
+	// short to have been generated randomly.
 	minTokenLength = 32
 )
 
@@ -68,7 +70,8 @@ type Bootstrap struct {
 	Token  string // the first plain token in the file, or empty if it has only hashes
 }
 
-// ReadBootstrap reads a file with one token or token hash per line. Several lines allow a token to be rotated.
+// ReadBootstrap reads a file with one token or token hash per line. Several lines allow a token to
+// be rotated.
 func ReadBootstrap(file string) (b Bootstrap, err error) {
 	raw, err := os.ReadFile(file)
 	if err != nil {

@@ -12,9 +12,10 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// The history file is fileHeader followed by records: recordMarker, the length and the CRC-32C of an encoded step as little-endian 32-bit
-// integers, and the step. New versions of steps are appended. The order of records does not matter, and a reader skips damage by searching
-// for the next marker.
+// The history file is fileHeader followed by records: recordMarker, the length and the CRC-32C of
+// an encoded step as little-endian 32-bit integers, and the step. New versions of steps are
+// appended. The order of records does not matter, and a reader skips damage by searching for the
+// next marker.
 const (
 	fileHeader   = "rowlock activity 1\n"
 	recordMarker = "\xffstp"
@@ -30,7 +31,8 @@ var (
 	errDiskShort = errors.New("the free disk space is reserved for tasks")
 )
 
-// file stores the history. Appends are not fsynced: a power failure loses the newest steps, like any other gap.
+// file stores the history. Appends are not fsynced: a power failure loses the newest steps, like
+// any other gap.
 type file struct {
 	path string
 	size int64 // 0 if the file is missing, damaged or incomplete; the next save then rewrites it
@@ -108,7 +110,8 @@ func appendRecords(b []byte, steps []*step) []byte {
 	return b
 }
 
-// save appends the changed steps, or rewrites the file from the history, whose size is live. It writes at most available bytes.
+// save appends the changed steps, or rewrites the file from the history, whose size is live. It
+// writes at most available bytes.
 func (f *file) save(h *history, changed []*step, live, available int64) (err error) {
 	size := f.size
 	f.size = 0

@@ -42,7 +42,8 @@ func tierOf(length int64) int {
 // containing returns the interval of the given length that contains a time.
 func containing(length, at int64) interval { return interval{length, at - at%length} }
 
-// retained reports whether a step belongs in the history. The margin allows for differences between the members' clocks.
+// retained reports whether a step belongs in the history. The margin allows for differences between
+// the members' clocks.
 func retained(i interval, now int64) bool {
 	const margin = minute
 	return i.end() > now-tiers[tierOf(i.length)].span-margin && i.start <= now+margin
@@ -87,7 +88,8 @@ func (h *history) get(i interval) *step {
 	return h.steps[i]
 }
 
-// rollUp recomputes the stale steps. If some of their shorter steps have expired, the result is less complete, and put ignores it.
+// rollUp recomputes the stale steps. If some of their shorter steps have expired, the result is
+// less complete, and put ignores it.
 func (h *history) rollUp() {
 	for tier := 1; tier < len(tiers); tier++ {
 		for i := range h.stale {
@@ -99,7 +101,8 @@ func (h *history) rollUp() {
 	}
 }
 
-// sumOf adds the steps of the given length within an interval. The backlog is that of the last step that has one.
+// sumOf adds the steps of the given length within an interval. The backlog is that of the last step
+// that has one.
 func (h *history) sumOf(i interval, length int64) *step {
 	total := header{interval: i}
 	var rows []row
@@ -138,8 +141,9 @@ func (h *history) list(keep func(*step) bool) []*step {
 
 func (h *history) all() []*step { return h.list(func(*step) bool { return true }) }
 
-// expire removes the steps that are no longer retained. It returns the steps that changed since the previous call, and the size of all
-// steps. A longer step that is still in progress is left for a later call, because it can be recomputed from its shorter steps.
+// expire removes the steps that are no longer retained. It returns the steps that changed since the
+// previous call, and the size of all steps. A longer step that is still in progress is left for a
+// later call, because it can be recomputed from its shorter steps.
 func (h *history) expire(now int64) (changed []*step, bytes int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -16,7 +16,8 @@ const (
 	maxGroupedSteps = 120
 )
 
-// groupedLengths are the lengths of steps in a response with groups. Each is a multiple of the shorter tiers' lengths.
+// groupedLengths are the lengths of steps in a response with groups. Each is a multiple of the
+// shorter tiers' lengths.
 var groupedLengths = [...]int64{shortStep, 30, minute, 5 * minute, 15 * minute, hour, 2 * hour}
 
 // query turns stored steps into a response.
@@ -36,7 +37,8 @@ type group struct {
 	out         *pb.ActivityGroup
 }
 
-// selects reports whether a row belongs to the response, and if not, whether it may hide events that do.
+// selects reports whether a row belongs to the response, and if not, whether it may hide events
+// that do.
 func (q *query) selects(r *row) (selected, hides bool) {
 	switch {
 	case q.queues != nil && r.queue == "":

@@ -14,14 +14,17 @@ import (
 )
 
 const (
-	// contactTimeout is how long a follower without contact with the leader still treats the absence of entries as an idle cluster.
+	// contactTimeout is how long a follower without contact with the leader still treats the
+	// absence of entries as an idle cluster.
 	contactTimeout = 5 * time.Second
 	// queuesAtOnce is how many queues are sampled under one read lock.
 	queuesAtOnce = 500
-	// maxDraftRows limits the rows of a step in progress. It exceeds the number that fits in a stored step.
+	// maxDraftRows limits the rows of a step in progress. It exceeds the number that fits in a
+	// stored step.
 	maxDraftRows = 8192
 
-	// A step's backlog is sampled when the step begins, and again when it has ended. These are the grades of the two samples.
+	// A step's backlog is sampled when the step begins, and again when it has ended. These are the
+	// grades of the two samples.
 	sampledAtStart, sampledAtEnd = 1, 2
 )
 
@@ -76,7 +79,8 @@ type draft struct {
 	changed   bool
 }
 
-// Open returns a Recorder and loads its history file. Unreadable parts of the file are logged and become gaps.
+// Open returns a Recorder and loads its history file. Unreadable parts of the file are logged and
+// become gaps.
 func Open(c Config) *Recorder {
 	if c.Teams == nil {
 		c.Teams = func() *task.Teams { return nil }
@@ -123,7 +127,8 @@ func (r *Recorder) Run(ctx context.Context) {
 	}
 }
 
-// save expires old steps and writes new ones. After a failure the history stays in memory, and the next save writes all of it.
+// save expires old steps and writes new ones. After a failure the history stays in memory, and the
+// next save writes all of it.
 func (r *Recorder) save(now int64) {
 	changed, live := r.history.expire(now)
 	if r.file.path == "" || live == 0 {
@@ -140,7 +145,8 @@ func (r *Recorder) save(now int64) {
 	r.saveFailed = err != nil
 }
 
-// upToDate reports whether the absence of new entries means that the cluster is idle, rather than that this member is behind.
+// upToDate reports whether the absence of new entries means that the cluster is idle, rather than
+// that this member is behind.
 func (r *Recorder) upToDate() bool {
 	s := r.config.Member.Status()
 	return s.Serving || s.LeaderID != "" && s.Follows && time.Since(s.LastContact) < contactTimeout
@@ -149,7 +155,8 @@ func (r *Recorder) upToDate() bool {
 // Flush records the newest entries now, instead of within a second.
 func (r *Recorder) Flush() { r.record() }
 
-// record adds the entries that were applied since the previous call to the history, and returns the current time.
+// record adds the entries that were applied since the previous call to the history, and returns the
+// current time.
 func (r *Recorder) record() (now int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -201,8 +208,9 @@ func (r *Recorder) record() (now int64) {
 	return now
 }
 
-// draft returns the draft of a step. A new draft continues the stored step if that has none of the entries that are still to be counted, as
-// after a clean restart. Otherwise it starts empty, and replaces the stored step only if it becomes more complete.
+// draft returns the draft of a step. A new draft continues the stored step if that has none of the
+// entries that are still to be counted, as after a clean restart. Otherwise it starts empty, and
+// replaces the stored step only if it becomes more complete.
 func (r *Recorder) draft(start int64) *draft {
 	d := r.drafts[start]
 	if d != nil {
@@ -233,7 +241,8 @@ func rowOf(c *task.TallyCount) row {
 	return r
 }
 
-// sample begins the current step, and records the backlog for it and for the step that has just ended.
+// sample begins the current step, and records the backlog for it and for the step that has just
+// ended.
 func (r *Recorder) sample(now int64) {
 	current := r.draft(containing(shortStep, now).start)
 	if current.samples > 0 && r.drafts[current.start-shortStep].finished() {

@@ -8,8 +8,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// series identifies a row. If other is set, the row sums the queue's kinds that have no row of their own. If queue is also empty, it sums
-// the queues that have no rows.
+// series identifies a row. If other is set, the row sums the queue's kinds that have no row of
+// their own. If queue is also empty, it sums the queues that have no rows.
 type series struct {
 	queue, kind string
 	other       bool
@@ -105,14 +105,16 @@ func combine(rows []row) []row {
 	return out
 }
 
-// weight decides which queues and kinds keep their names when there are too many: those with failures first, then the busiest.
+// weight decides which queues and kinds keep their names when there are too many: those with
+// failures first, then the busiest.
 type weight struct{ failed, events, waiting uint64 }
 
 func (w weight) plus(r *row) weight {
 	return weight{w.failed + r.failed + r.deadLettered, w.events + r.events(), w.waiting + r.pending + r.running + r.dead}
 }
 
-// candidate is a series that is either reported by name or merged into a row for others. In fold, row is the index of its first row.
+// candidate is a series that is either reported by name or merged into a row for others. In fold,
+// row is the index of its first row.
 type candidate struct {
 	series
 	weight
@@ -120,8 +122,8 @@ type candidate struct {
 	turn int // how many heavier candidates its team has
 }
 
-// fairest returns up to n candidates, the heaviest first. If there are teams, they take turns to add their heaviest candidate, so the teams
-// that have the most series lose theirs first.
+// fairest returns up to n candidates, the heaviest first. If there are teams, they take turns to
+// add their heaviest candidate, so the teams that have the most series lose theirs first.
 func fairest(all []*candidate, n int, teams *task.Teams) []*candidate {
 	order := func(a, b *candidate) int {
 		if a.turn == b.turn && a.weight == b.weight {
@@ -142,8 +144,9 @@ func fairest(all []*candidate, n int, teams *task.Teams) []*candidate {
 	return all[:min(n, len(all))]
 }
 
-// fold reduces rows to the given numbers of named queues and kinds. The rest is added to the rows for others, so totals do not
-// change. The rows must be a result of combine, and their slice is reused.
+// fold reduces rows to the given numbers of named queues and kinds. The rest is added to the rows
+// for others, so totals do not change. The rows must be a result of combine, and their slice is
+// reused.
 func fold(rows []row, queues, kinds int, teams *task.Teams) []row {
 	var byQueue, byKind []*candidate
 	for i := range rows {

@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// stepFormat is the first byte of an encoded step. Steps are stored and sent to other members, so a change needs a new value, and this one
-// must stay readable.
+// stepFormat is the first byte of an encoded step. Steps are stored and sent to other members, so a
+// change needs a new value, and this one must stay readable.
 const stepFormat = 1
 
 var (
@@ -34,8 +34,9 @@ type header struct {
 	index    uint64 // the last log entry that it includes
 }
 
-// version orders the records of one interval by completeness. Each record has a subset of the interval's events, so more is better. The
-// checksum breaks ties, so that all members choose the same record.
+// version orders the records of one interval by completeness. Each record has a subset of the
+// interval's events, so more is better. The checksum breaks ties, so that all members choose the
+// same record.
 type version struct {
 	events, observed, samples uint64
 	checksum                  uint32
@@ -50,8 +51,9 @@ func (v version) exceeds(o version) bool {
 
 // step is the immutable record of an interval. It stays encoded in memory.
 //
-// The encoding is stepFormat, the header's fields as varints, and the rows in order. A row is a byte of flags followed by the parts that
-// the flags announce. Strings and histograms are prefixed with their lengths.
+// The encoding is stepFormat, the header's fields as varints, and the rows in order. A row is a
+// byte of flags followed by the parts that the flags announce. Strings and histograms are prefixed
+// with their lengths.
 type step struct {
 	header
 	version version
@@ -75,12 +77,14 @@ func (b *backlog) fields() [6]*uint64 {
 	return [...]*uint64{&b.pending, &b.running, &b.scheduled, &b.blocked, &b.dead, &b.oldestMillis}
 }
 
-// newStep encodes rows, which it may modify. It folds series until the step fits its tier's size limit.
+// newStep encodes rows, which it may modify. It folds series until the step fits its tier's size
+// limit.
 func newStep(h header, rows []row, teams *task.Teams) *step {
 	rows = combine(rows)
 	limit := tiers[tierOf(h.length)].stepBytes
 	data := encode(h, rows)
-	// Each fold sorts all rows. To need fewer folds, start with the number of kinds (n/2) that fit at the mean row size.
+	// Each fold sorts all rows. To need fewer folds, start with the number of kinds (n/2) that fit
+	// at the mean row size.
 	for n := min(len(rows), 2*len(rows)*limit/len(data)); len(data) > limit; n = n * 7 / 8 {
 		rows = fold(rows, n, n/2, teams)
 		data = encode(h, rows)
@@ -227,7 +231,8 @@ func (d *decoder) row(r *row) {
 	}
 }
 
-// histogram is a sparse task.Durations: for each bucket that is not empty, its number and its count as varints.
+// histogram is a sparse task.Durations: for each bucket that is not empty, its number and its count
+// as varints.
 type histogram string
 
 func pack(d *task.Durations) histogram {

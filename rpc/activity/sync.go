@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// syncEvery is how often a member compares its history with the others'. After a start, when it has gaps, the interval grows from
-	// syncFirst.
+	// syncEvery is how often a member compares its history with the others'. After a start, when it
+	// has gaps, the interval grows from syncFirst.
 	syncEvery, syncFirst = 15 * time.Second, 100 * time.Millisecond
 	syncTimeout          = 5 * time.Second
 	// syncBytes is about the size of one response.

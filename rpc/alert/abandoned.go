@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// abandonedFor is how long the keeper tries to resolve the incidents of an alert that was deleted or given another receiver.
+// abandonedFor is how long the keeper tries to resolve the incidents of an alert that was deleted
+// or given another receiver.
 const abandonedFor = time.Hour
 
 // incidents is a copy of an alert whose receiver may have open incidents for its causes.
@@ -33,7 +34,8 @@ func (k *Keeper) takeOpen() (open []incidents) {
 	return open
 }
 
-// resolveAbandoned resolves the causes of remembered alerts that no current alert has for the same receiver.
+// resolveAbandoned resolves the causes of remembered alerts that no current alert has for the same
+// receiver.
 func (k *Keeper) resolveAbandoned(ctx context.Context, open []incidents, current []*Record, now time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout) // the current alerts wait for this
 	defer cancel()

@@ -7,8 +7,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// oldestAge returns the age of a queue's oldest task that is pending or cannot reach its handler, or 0. limit is the alert's threshold, in
-// seconds. An age includes the task's delay, so a handler gets task.UnreachedGrace to restart, unless the threshold is lower.
+// oldestAge returns the age of a queue's oldest task that is pending or cannot reach its handler,
+// or 0. limit is the alert's threshold, in seconds. An age includes the task's delay, so a handler
+// gets task.UnreachedGrace to restart, unless the threshold is lower.
 func (k *Keeper) oldestAge(q *task.QueueMeter, limit float64, now time.Time) time.Duration {
 	oldest := cmp.Or(q.OldestAt, now.UnixMicro())
 	var u task.UnreachedTasks

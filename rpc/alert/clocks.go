@@ -6,7 +6,8 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// clockCauses returns a cause for each member whose clock is wrong or in doubt, and one if the cluster's time is ahead of the clocks.
+// clockCauses returns a cause for each member whose clock is wrong or in doubt, and one if the
+// cluster's time is ahead of the clocks.
 func (k *Keeper) clockCauses(now time.Time) (found []Cause) {
 	members, _ := k.node.Members() // fails only if leadership was lost, and then nothing is sent
 	since := now.UTC().Truncate(time.Second)

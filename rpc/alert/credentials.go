@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
-// Credentials authenticate a server to webhooks. They are part of the server's configuration and not of an alert, so the author of an
-// alert can neither name a file nor choose who receives them.
+// Credentials authenticate a server to webhooks. They are part of the server's configuration and
+// not of an alert, so the author of an alert can neither name a file nor choose who receives them.
 type Credentials struct {
 	Files outbound.Credentials
 	// URLs lists the webhooks for which Files are used. Each entry also covers the paths below it.
@@ -60,11 +60,12 @@ func authority(u *url.URL) string {
 // UseCredentials sets the credentials for notifications. It must be called before Run.
 func (k *Keeper) UseCredentials(c Credentials) { k.sender = newSender(c, k.sender.network) }
 
-// UseNetwork sends notifications over n. Nil selects TCP, with the proxy of the environment. It must be called before Run.
+// UseNetwork sends notifications over n. Nil selects TCP, with the proxy of the environment. It
+// must be called before Run.
 func (k *Keeper) UseNetwork(n network.Network) { k.sender = newSender(k.sender.credentials, n) }
 
-// Refuse makes every notification fail with err, without a request. Nil allows them. It must be called after UseCredentials and
-// UseNetwork, and before Run.
+// Refuse makes every notification fail with err, without a request. Nil allows them. It must be
+// called after UseCredentials and UseNetwork, and before Run.
 func (k *Keeper) Refuse(err error) { k.sender.refusal = err }
 
 // sender sends requests with or without the credentials, depending on their URL.

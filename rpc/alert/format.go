@@ -24,17 +24,21 @@ const (
 var Formats = []string{FormatJSON, FormatSlack, FormatAlertmanager, FormatPagerDuty}
 
 const (
-	// firingFor is how long Alertmanager keeps an alert firing after the last message. It is long enough to cover elections and retries.
+	// firingFor is how long Alertmanager keeps an alert firing after the last message. It is long
+	// enough to cover elections and retries.
 	firingFor = 15 * time.Minute
-	// testFor is how long a test alert fires in Alertmanager. It exceeds the default group_wait, so that receivers are notified.
+	// testFor is how long a test alert fires in Alertmanager. It exceeds the default group_wait, so
+	// that receivers are notified.
 	testFor = 2 * time.Minute
 	// maxSummary and maxKey are PagerDuty's limits, in bytes.
 	maxSummary, maxKey = 1024, 255
-	// routingKey is the URL parameter that holds a PagerDuty integration key. As part of the URL, it is never displayed.
+	// routingKey is the URL parameter that holds a PagerDuty integration key. As part of the URL,
+	// it is never displayed.
 	routingKey = "routing_key"
 )
 
-// CheckFormat returns an error if the URL lacks something that the format needs. The error does not quote the URL.
+// CheckFormat returns an error if the URL lacks something that the format needs. The error does not
+// quote the URL.
 func (r *Record) CheckFormat() error {
 	if _, key := splitRoutingKey(r.URL); r.Format == FormatPagerDuty && key == "" {
 		return errors.New("the format pagerduty needs the integration key: https://events.pagerduty.com/v2/enqueue?routing_key=KEY")
@@ -78,7 +82,8 @@ func summary(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxSummary)], "")
 }
 
-// alertmanager returns an alert for each cause. The start time is always set, because Alertmanager would otherwise use the end time.
+// alertmanager returns an alert for each cause. The start time is always set, because Alertmanager
+// would otherwise use the end time.
 func (m *message) alertmanager() (alerts []any) {
 	add := func(labels map[string]string, text, link string, start, end time.Time) {
 		maps.DeleteFunc(labels, func(_, value string) bool { return value == "" })

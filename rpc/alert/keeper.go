@@ -284,7 +284,8 @@ func (k *Keeper) deliver(ctx context.Context, record *Record, found []Cause, now
 			case cause.Condition != omitted:
 				sent.Latest = observed.Latest
 			case sent.New:
-				// Only the message for an aggregate that is marked as new is certain to name its new members.
+				// Only the message for an aggregate that is marked as new is certain to name its
+				// new members.
 				sent.Latest = now.UnixMicro()
 				sent.Members = observed.Members
 				sent.Reason = observed.Reason
@@ -322,8 +323,8 @@ func (k *Keeper) updateCauses(
 			record.Causes = append(record.Causes, observed)
 			changed = true
 		case cause.Over:
-			// The cause has returned before its resolution was delivered. It keeps its queue, which is
-			// one of the labels by which Alertmanager identifies the incident.
+			// The cause has returned before its resolution was delivered. It keeps its queue, which
+			// is one of the labels by which Alertmanager identifies the incident.
 			observed.Queue = cause.Queue
 			observed.New = true
 			*cause = observed

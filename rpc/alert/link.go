@@ -14,7 +14,8 @@ func CheckDashboard(text string) error {
 	return nil
 }
 
-// LinkTo sets the address of the dashboard, for links in notifications. A page in the address is ignored. Call it before Run.
+// LinkTo sets the address of the dashboard, for links in notifications. A page in the address is
+// ignored. Call it before Run.
 func (k *Keeper) LinkTo(dashboard string) {
 	k.dashboard, _, _ = strings.Cut(dashboard, "#")
 	if k.dashboard != "" {
@@ -22,7 +23,8 @@ func (k *Keeper) LinkTo(dashboard string) {
 	}
 }
 
-// link returns the address of the dashboard's page for a cause. The result is meaningless if the dashboard's address is unknown.
+// link returns the address of the dashboard's page for a cause. The result is meaningless if the
+// dashboard's address is unknown.
 func (m *message) link(c *Cause) string {
 	switch {
 	case c.Schedule != "":

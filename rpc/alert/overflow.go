@@ -13,22 +13,26 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// An alert names up to maxCauses causes that concern queues and schedules. Further causes are members of an aggregate: one of up to
-// maxGroups groups, each for one queue and error, or else the summary. An aggregate is a cause whose condition is omitted.
+// An alert names up to maxCauses causes that concern queues and schedules. Further causes are
+// members of an aggregate: one of up to maxGroups groups, each for one queue and error, or else the
+// summary. An aggregate is a cause whose condition is omitted.
 const (
 	maxCauses, maxGroups = 50, 25
 	// maxMembersNamed is how many members an aggregate names.
 	maxMembersNamed = 5
-	// groupEvery and summaryEvery are the minimum intervals between notifications of an aggregate's new members. New members of a group
-	// have a known error, whereas those of the summary may have any error.
+	// groupEvery and summaryEvery are the minimum intervals between notifications of an aggregate's
+	// new members. New members of a group have a known error, whereas those of the summary may have
+	// any error.
 	groupEvery, summaryEvery = 10 * time.Minute, ResolveDelay
-	// maxCauseBytes and maxGroupBytes are upper bounds for a stored cause and group without their reasons. reservedBytes is for the summaries,
-	// the causes that concern the cluster, and the record's other fields.
+	// maxCauseBytes and maxGroupBytes are upper bounds for a stored cause and group without their
+	// reasons. reservedBytes is for the summaries, the causes that concern the cluster, and the
+	// record's other fields.
 	maxCauseBytes, maxGroupBytes, reservedBytes = 630, 410, 4 << 10
 )
 
-// overflow is what the leader remembers of an alert's aggregates. A record has no room for their members, so it stores only a digest, from
-// which the next leader learns whether the members are those that the receiver knows.
+// overflow is what the leader remembers of an alert's aggregates. A record has no room for their
+// members, so it stores only a digest, from which the next leader learns whether the members are
+// those that the receiver knows.
 type overflow struct {
 	place      map[string]string     // by member ID, the key of its aggregate
 	aggregates map[string]*aggregate // by key: the ID of a group, or omitted for the summary
@@ -44,8 +48,8 @@ type aggregate struct {
 func (c *Cause) isGroup() bool   { return c.Condition == omitted && c.Queue != "" }
 func (c *Cause) isSummary() bool { return c.Condition == omitted && c.Queue == "" }
 
-// admit gives the causes their IDs, and replaces those for which the alert has no room with aggregates. It reports whether it changed a
-// stored aggregate.
+// admit gives the causes their IDs, and replaces those for which the alert has no room with
+// aggregates. It reports whether it changed a stored aggregate.
 func (o *overflow) admit(r *Record, found []Cause, now task.Time) (admitted []Cause, changed bool) {
 	before := *o
 	admitted, keys := o.divide(r, found)
@@ -68,8 +72,9 @@ func (o *overflow) admit(r *Record, found []Cause, now task.Time) (admitted []Ca
 	return admitted, changed
 }
 
-// divide returns the causes that the alert names, and assigns the others to aggregates, whose keys it returns. A cause stays in its
-// aggregate when there is room again, so that the recovery from an outage opens no incidents.
+// divide returns the causes that the alert names, and assigns the others to aggregates, whose keys
+// it returns. A cause stays in its aggregate when there is room again, so that the recovery from an
+// outage opens no incidents.
 func (o *overflow) divide(r *Record, found []Cause) (named []Cause, keys []string) {
 	was := o.place
 	o.place, o.aggregates = map[string]string{}, map[string]*aggregate{}
@@ -105,7 +110,8 @@ func (o *overflow) divide(r *Record, found []Cause) (named []Cause, keys []strin
 	return named, keys
 }
 
-// aggregate returns the stored group or summary with a key, or nil. A summary that has been replaced precedes its successor.
+// aggregate returns the stored group or summary with a key, or nil. A summary that has been
+// replaced precedes its successor.
 func (r *Record) aggregate(key string) *Cause {
 	for i := range slices.Backward(r.Causes) {
 		if c := &r.Causes[i]; c.ID == key && c.isGroup() || key == omitted && c.isSummary() {
@@ -121,7 +127,8 @@ func (r *Record) groupLimit() int {
 	return min(maxGroups, free/maxGroupBytes)
 }
 
-// track notes whether members have joined since the previous evaluation, and puts those that joined last first.
+// track notes whether members have joined since the previous evaluation, and puts those that joined
+// last first.
 func (a *aggregate) track(key string, before *overflow, now task.Time) {
 	if old := before.aggregates[key]; old != nil {
 		a.joined, a.newest = min(old.joined, now), old.newest
@@ -145,7 +152,8 @@ func (a *aggregate) track(key string, before *overflow, now task.Time) {
 	}
 }
 
-// cause returns the aggregate as a cause, with the task of its newest member. Members that have ended count only if all have.
+// cause returns the aggregate as a cause, with the task of its newest member. Members that have
+// ended count only if all have.
 func (a *aggregate) cause(key string) Cause {
 	first := a.members[0]
 	c := Cause{ID: key, Condition: omitted, Since: first.Since, TaskID: first.TaskID, Latest: a.joined}
@@ -177,8 +185,8 @@ func (a *aggregate) cause(key string) Cause {
 	return c
 }
 
-// follow updates a stored aggregate's count and digest, and reports whether either changed. The digest is empty while the receiver has
-// not been told of a member.
+// follow updates a stored aggregate's count and digest, and reports whether either changed. The
+// digest is empty while the receiver has not been told of a member.
 func (c *Cause) follow(found *Cause) bool {
 	members := found.Members
 	if found.Latest > c.Latest {
@@ -189,8 +197,9 @@ func (c *Cause) follow(found *Cause) bool {
 	return changed
 }
 
-// announce marks the aggregates with new members as new, unless the receiver was told of them too recently. PagerDuty and Alertmanager
-// notify nobody of an incident that is already open, so for them a new summary replaces the old one.
+// announce marks the aggregates with new members as new, unless the receiver was told of them too
+// recently. PagerDuty and Alertmanager notify nobody of an incident that is already open, so for
+// them a new summary replaces the old one.
 func (r *Record) announce(found []Cause, now time.Time) {
 	for i := range found {
 		f := &found[i]

@@ -8,7 +8,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// QueueWarning is a warning in a queue's health. Its reason is stored, so it must not quote errors or output.
+// QueueWarning is a warning in a queue's health. Its reason is stored, so it must not quote errors
+// or output.
 type QueueWarning struct {
 	Condition string // Failing, Hung or BreakerOpen
 	Reason    string
@@ -22,7 +23,8 @@ type QueueWarnings func(ctx context.Context, queues []string) (map[string][]Queu
 // WatchQueues sets the source for the condition on queue warnings. Call it before Run.
 func (k *Keeper) WatchQueues(w QueueWarnings) { k.queueWarnings = w }
 
-// lookAtWarnings reads the queues' warnings if any alert has that condition. After an error, it keeps the previous result.
+// lookAtWarnings reads the queues' warnings if any alert has that condition. After an error, it
+// keeps the previous result.
 func (k *Keeper) lookAtWarnings(ctx context.Context, records []*Record, queues []task.QueueMeter) {
 	wanted := slices.ContainsFunc(records, func(r *Record) bool { return r.QueueWarnings })
 	if !wanted || k.queueWarnings == nil {

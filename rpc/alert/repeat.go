@@ -6,18 +6,20 @@ import (
 )
 
 const (
-	// Alertmanager forgets an alert at its end time and when it restarts, so a firing alert is sent again every refreshEvery. It reminds
-	// people by itself.
+	// Alertmanager forgets an alert at its end time and when it restarts, so a firing alert is sent
+	// again every refreshEvery. It reminds people by itself.
 	refreshEvery = time.Minute
 	// remindEvery is how often other receivers are told that a cause still holds.
 	remindEvery = 4 * time.Hour
-	// retriggerEvery is the least time between two events for one PagerDuty incident. With maxCauses, that stays below PagerDuty's limit of
-	// 120 events per minute for an integration key.
+	// retriggerEvery is the least time between two events for one PagerDuty incident. With
+	// maxCauses, that stays below PagerDuty's limit of 120 events per minute for an integration
+	// key.
 	retriggerEvery = 30 * time.Second
 )
 
-// repeat reports whether the receiver must be told again of a cause that it knows. For PagerDuty, it marks such causes as new: someone may
-// have closed the incident, and only another trigger event opens it again.
+// repeat reports whether the receiver must be told again of a cause that it knows. For PagerDuty,
+// it marks such causes as new: someone may have closed the incident, and only another trigger event
+// opens it again.
 func (r *Record) repeat(found []Cause, now time.Time) (due bool) {
 	if r.Format == FormatAlertmanager {
 		return len(r.Causes) > 0 && now.Sub(r.SentAt).Abs() >= refreshEvery

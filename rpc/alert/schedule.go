@@ -14,29 +14,36 @@ import (
 type Schedules interface {
 	// Unhealthy returns the schedules that have or had a lasting problem, by name.
 	Unhealthy(ctx context.Context) ([]ScheduleProblem, error)
-	// Evidence returns a task's last error and the end of its output. Either is empty if it is unavailable.
+	// Evidence returns a task's last error and the end of its output. Either is empty if it is
+	// unavailable.
 	Evidence(ctx context.Context, taskID string) (lastError, output string)
 }
 
-// ScheduleProblem is an unhealthy schedule. Its reason is stored, so it must not quote errors or output.
+// ScheduleProblem is an unhealthy schedule. Its reason is stored, so it must not quote errors or
+// output.
 type ScheduleProblem struct {
 	Name, Verdict, Reason, TaskID string
 	Queues                        []string
 	// Latest is the state time at which the newest problem began, such as the failure of another run.
 	Latest task.Time
-	// Until is the state time at which the problem ended, or 0. A problem that began and ended between two evaluations is still reported.
+	// Until is the state time at which the problem ended, or 0. A problem that began and ended
+	// between two evaluations is still reported.
 	Until task.Time
-	// Fingerprint is the same for errors that differ only in details. It is empty if the problem has no error.
+	// Fingerprint is the same for errors that differ only in details. It is empty if the problem
+	// has no error.
 	Fingerprint string
-	// Acknowledged is set if an operator has acknowledged all current problems. The other fields then describe an earlier problem, or
-	// are empty. Through is the time of the newest problem that was ever acknowledged, and Latest is greater for any other problem.
+	// Acknowledged is set if an operator has acknowledged all current problems. The other fields
+	// then describe an earlier problem, or are empty. Through is the time of the newest problem
+	// that was ever acknowledged, and Latest is greater for any other problem.
 	Acknowledged bool
 	Through      task.Time
-	// Acknowledgement is set while the schedule is unhealthy and all of its problems are acknowledged.
+	// Acknowledgement is set while the schedule is unhealthy and all of its problems are
+	// acknowledged.
 	Acknowledgement *Acknowledgement
 }
 
-// Acknowledgement says who acknowledged a problem that continues, and why. By is empty if the cluster does not authenticate callers.
+// Acknowledgement says who acknowledged a problem that continues, and why. By is empty if the
+// cluster does not authenticate callers.
 type Acknowledgement struct {
 	By      string `json:"by,omitempty"`
 	Reason  string `json:"reason,omitempty"`
@@ -57,7 +64,8 @@ func (a *Acknowledgement) text() string {
 const (
 	// maxReason limits the stored reason of a cause.
 	maxReason = 500
-	// A notification has the output of up to maxQuoted causes, each with up to maxQuotedLines and maxQuotedBytes.
+	// A notification has the output of up to maxQuoted causes, each with up to maxQuotedLines and
+	// maxQuotedBytes.
 	maxQuoted, maxQuotedLines, maxQuotedBytes = 10, 10, 1000
 	// evidenceTimeout is how long a notification waits for all of them.
 	evidenceTimeout = 5 * time.Second
@@ -66,7 +74,8 @@ const (
 // WatchSchedules sets the source for the condition on schedules. Call it before Run.
 func (k *Keeper) WatchSchedules(s Schedules) { k.schedules = s }
 
-// lookAtSchedules reads the unhealthy schedules if any alert covers schedules. After an error, it keeps the previous result.
+// lookAtSchedules reads the unhealthy schedules if any alert covers schedules. After an error, it
+// keeps the previous result.
 func (k *Keeper) lookAtSchedules(ctx context.Context, documents []task.Document) {
 	wanted := slices.ContainsFunc(documents, func(d task.Document) bool {
 		r, err := Parse(&d)
@@ -88,7 +97,8 @@ func (k *Keeper) lookAtSchedules(ctx context.Context, documents []task.Document)
 	}
 }
 
-// scheduleCauses returns a cause for each schedule that an alert covers, and that has been unhealthy since r.Checked.
+// scheduleCauses returns a cause for each schedule that an alert covers, and that has been
+// unhealthy since r.Checked.
 func (k *Keeper) scheduleCauses(r *Record, now time.Time) (found []Cause) {
 	for i := range k.scheduleProblems {
 		p := &k.scheduleProblems[i]
@@ -107,7 +117,8 @@ func clipReason(reason string) string {
 	return strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
 }
 
-// addAcknowledgements marks the causes that an acknowledgement has resolved, in the copy of a record for a notification.
+// addAcknowledgements marks the causes that an acknowledgement has resolved, in the copy of a
+// record for a notification.
 func (k *Keeper) addAcknowledgements(r *Record) {
 	for i := range r.Causes {
 		c := &r.Causes[i]
@@ -117,8 +128,9 @@ func (k *Keeper) addAcknowledgements(r *Record) {
 	}
 }
 
-// addEvidence adds the errors of the causes, and the output of the newest causes, to the copy of a record for a notification. They are
-// never stored, so they appear neither in backups nor in the list of alerts.
+// addEvidence adds the errors of the causes, and the output of the newest causes, to the copy of a
+// record for a notification. They are never stored, so they appear neither in backups nor in the
+// list of alerts.
 func (k *Keeper) addEvidence(ctx context.Context, r *Record) {
 	if r.OmitOutput || k.schedules == nil {
 		return

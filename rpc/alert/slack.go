@@ -8,11 +8,12 @@ import (
 // maxNamed is how many of the causes that a Slack channel already knows are named in another message.
 const maxNamed = 10
 
-// slackEscaper keeps text from becoming a mention or a disguised link, in Slack's markup and in Mattermost's.
+// slackEscaper keeps text from becoming a mention or a disguised link, in Slack's markup and in
+// Mattermost's.
 var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@\u200b", "](", "]\u200b(")
 
-// slack returns the text for a chat. People read every message there, so it describes only the causes that have changed, and names the
-// others.
+// slack returns the text for a chat. People read every message there, so it describes only the
+// causes that have changed, and names the others.
 func (m *message) slack() string {
 	if m.Status != statusFiring {
 		return slackEscaper.Replace(m.Text)

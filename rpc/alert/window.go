@@ -16,8 +16,8 @@ const (
 // attempts holds a queue's cumulative attempt counts.
 type attempts struct{ completed, failed uint64 }
 
-// samples holds periodic snapshots of all queues' attempt counts, oldest first. Every member keeps them, so that a new leader can compute
-// rates immediately.
+// samples holds periodic snapshots of all queues' attempt counts, oldest first. Every member keeps
+// them, so that a new leader can compute rates immediately.
 type samples []sample
 
 type sample struct {
@@ -40,9 +40,10 @@ func (s *samples) record(now time.Time, queues []task.QueueMeter) {
 	}
 }
 
-// failureRate returns the share of a queue's attempts in the window that failed. It returns false if there were too few attempts or the
-// rate is unknown. Each of the tasks that wait for an open circuit breaker counts as one failed attempt, or else the breaker
-// would resolve the alert in the middle of the outage.
+// failureRate returns the share of a queue's attempts in the window that failed. It returns false
+// if there were too few attempts or the rate is unknown. Each of the tasks that wait for an open
+// circuit breaker counts as one failed attempt, or else the breaker would resolve the alert in the
+// middle of the outage.
 func (s samples) failureRate(q *task.QueueMeter, breakerTasks uint64) (float64, bool) {
 	if len(s) == 0 {
 		return 0, false
@@ -67,7 +68,8 @@ func (k *Keeper) breakerTasks(q *task.QueueMeter) (tasks uint64) {
 	return tasks
 }
 
-// incomplete reports whether the samples cover less than the window. A queue may then be failing even though its rate does not show it.
+// incomplete reports whether the samples cover less than the window. A queue may then be failing
+// even though its rate does not show it.
 func (s samples) incomplete(now time.Time) bool {
 	return len(s) == 0 || now.Sub(s[0].at) < window-windowStep
 }

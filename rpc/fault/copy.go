@@ -8,10 +8,12 @@ import (
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
 )
 
-// runningAtKey is the key, in an error's metadata, of the address of the member that a refused server is a copy of.
+// runningAtKey is the key, in an error's metadata, of the address of the member that a refused
+// server is a copy of.
 const runningAtKey = "running_at"
 
-// runningMember returns the metadata of an error that refuses a copy of a member, and nil for any other error.
+// runningMember returns the metadata of an error that refuses a copy of a member, and nil for any
+// other error.
 func runningMember(err error) map[string]string {
 	var copied *nodeerror.CopyError
 	if !errors.As(err, &copied) {
@@ -20,7 +22,8 @@ func runningMember(err error) map[string]string {
 	return map[string]string{runningAtKey: copied.Address}
 }
 
-// RunningAt returns the Raft address of the running member if err refuses a copy of that member, and otherwise "".
+// RunningAt returns the Raft address of the running member if err refuses a copy of that member,
+// and otherwise "".
 func RunningAt(err error) string {
 	for _, d := range Status(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {

@@ -27,7 +27,8 @@ type Error struct {
 	after  time.Duration // suggested retry delay; 0 means none
 }
 
-// Again returns a copy of err with a retry delay, after which clients retry automatically. It returns err unchanged if it is not an Error.
+// Again returns a copy of err with a retry delay, after which clients retry automatically. It
+// returns err unchanged if it is not an Error.
 func Again(err error, after time.Duration) error {
 	var e *Error
 	if !errors.As(err, &e) {
@@ -45,12 +46,14 @@ func New(code codes.Code, reason, format string, args ...any) error {
 	return &Error{code: code, Reason: reason, text: fmt.Sprintf(format, args...)}
 }
 
-// Invalid returns an error for invalid input. The message should be one sentence that names the field and its allowed values.
+// Invalid returns an error for invalid input. The message should be one sentence that names the
+// field and its allowed values.
 func Invalid(format string, args ...any) error {
 	return New(codes.InvalidArgument, "invalid", format, args...)
 }
 
-// OverLimit rejects a field that is too long or has too many elements. The unit is a plural, such as "bytes".
+// OverLimit rejects a field that is too long or has too many elements. The unit is a plural, such
+// as "bytes".
 func OverLimit(field string, size int, unit string, limit int, remedy string) error {
 	return Invalid("%s has %d %s, but may have at most %d: %s", field, size, unit, limit, remedy)
 }
@@ -82,8 +85,9 @@ const (
 )
 
 var (
-	// ErrWaiters rejects a WaitTask request. It has no RetryInfo, because clients would keep retrying and learn late that the task has
-	// finished. Without RetryInfo, they poll the task instead.
+	// ErrWaiters rejects a WaitTask request. It has no RetryInfo, because clients would keep
+	// retrying and learn late that the task has finished. Without RetryInfo, they poll the task
+	// instead.
 	ErrWaiters = New(codes.ResourceExhausted, ReasonWaiters,
 		"too many waiting requests (limit 10,000, or fewer with little memory): use Watch, or poll the task once a second")
 	// ErrLong rejects any other long request. It has RetryInfo.
@@ -121,8 +125,9 @@ func (e *Task) Error() string {
 
 func (e *Task) Unwrap() error { return e.Code }
 
-// Window returns the clause that a refusal adds for a unique key whose window ends at until, or "" if until is 0. An unfinished task holds
-// its key beyond the window. The time is rounded up, so that a request at that time is not refused by the window.
+// Window returns the clause that a refusal adds for a unique key whose window ends at until, or ""
+// if until is 0. An unfinished task holds its key beyond the window. The time is rounded up, so
+// that a request at that time is not refused by the window.
 func Window(until task.Time) string {
 	if until == 0 {
 		return ""
@@ -131,7 +136,8 @@ func Window(until task.Time) string {
 	return " at least until its window ends at " + end + ", even if that task has finished or was deleted"
 }
 
-// Batch is a state machine error about a batch. If ID is 0, it refers to the batch_id field of a task.
+// Batch is a state machine error about a batch. If ID is 0, it refers to the batch_id field of a
+// task.
 type Batch struct {
 	ID   task.ID
 	Code task.Code

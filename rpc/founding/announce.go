@@ -25,7 +25,8 @@ type Member interface {
 	members.Dialer
 }
 
-// copyGuard is the part of raftfsm.Node that keeps a copy of a member's data directory out of the cluster.
+// copyGuard is the part of raftfsm.Node that keeps a copy of a member's data directory out of the
+// cluster.
 type copyGuard interface {
 	AddressChecked() <-chan struct{}
 	StopAsCopy(address string)
@@ -47,9 +48,10 @@ func Announce(ctx context.Context, n Member, security *cert.Security, join []str
 	(&Former{Security: security, Join: join, Logger: log}).Announce(ctx, n)
 }
 
-// Announce registers this member and its address with the cluster, and retries until it succeeds or ctx is done. A new member joins as a
-// standby. Announce contacts the members that the node knows, and then the API addresses in f.Join. It stops a node that the
-// leader refuses as a copy of a running member.
+// Announce registers this member and its address with the cluster, and retries until it succeeds or
+// ctx is done. A new member joins as a standby. Announce contacts the members that the node knows,
+// and then the API addresses in f.Join. It stops a node that the leader refuses as a copy of a
+// running member.
 func (f *Former) Announce(ctx context.Context, n Member) {
 	if guard, ok := n.(copyGuard); ok { // a leader of an older version would register a copy
 		select {

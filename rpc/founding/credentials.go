@@ -13,8 +13,9 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Each server has its own authentication settings, so one member without them opens the whole cluster. The joining server checks itself,
-// because only it knows whether its operator allows that. The check therefore also works with a leader of an older version.
+// Each server has its own authentication settings, so one member without them opens the whole
+// cluster. The joining server checks itself, because only it knows whether its operator allows
+// that. The check therefore also works with a leader of an older version.
 
 // checkLeader returns nil if the server may ask the member behind contact to register it.
 func (f *Former) checkLeader(ctx context.Context, serverID string, contact grpc.ClientConnInterface, peers *members.Peers) error {
@@ -41,8 +42,9 @@ func (f *Former) checkLeader(ctx context.Context, serverID string, contact grpc.
 	return f.checkCredentials(security)
 }
 
-// checkFounders is checkLeader for a founder, which receives data without asking to be registered. It asks all members that it has found,
-// because they may need its vote to elect a leader. If one does not respond, it returns the reason for waiting.
+// checkFounders is checkLeader for a founder, which receives data without asking to be registered.
+// It asks all members that it has found, because they may need its vote to elect a leader. If one
+// does not respond, it returns the reason for waiting.
 func (f *Former) checkFounders(ctx context.Context, serverID string, found []probeResult) (wait string, err error) {
 	if !f.checksCredentials() {
 		return "", nil

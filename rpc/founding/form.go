@@ -30,33 +30,37 @@ const (
 	warnInterval = 10 * time.Second
 )
 
-// Former finds the cluster for a server without state, or bootstraps one with other such servers. Meanwhile it serves the API and HTTP
-// ports, so that the servers can discover each other.
+// Former finds the cluster for a server without state, or bootstraps one with other such servers.
+// Meanwhile it serves the API and HTTP ports, so that the servers can discover each other.
 //
-// Servers with different views of each other must not bootstrap two clusters that share a server. The server with the lowest node ID among
-// exactly Expect servers without state therefore bootstraps the cluster, and only after each of them has durably promised to belong to that
+// Servers with different views of each other must not bootstrap two clusters that share a server.
+// The server with the lowest node ID among exactly Expect servers without state therefore
+// bootstraps the cluster, and only after each of them has durably promised to belong to that
 // cluster and no other.
 type Former struct {
-	// Join lists the API addresses, as host[:port], of some or all servers. Expect is the number of servers that bootstrap a cluster. If it
-	// is 0, this server only joins an existing cluster.
+	// Join lists the API addresses, as host[:port], of some or all servers. Expect is the number of
+	// servers that bootstrap a cluster. If it is 0, this server only joins an existing cluster.
 	Join   []string
 	Expect int
-	// Late means that this server takes no part in bootstrapping, and the others do not count it toward Expect.
+	// Late means that this server takes no part in bootstrapping, and the others do not count it
+	// toward Expect.
 	Late bool
 	// APIAddr and HTTPAddr are the addresses to listen on.
 	APIAddr, HTTPAddr string
 	// Version is the version that GetStatus reports.
 	Version string
 	Logger  *slog.Logger
-	// Security authenticates the servers to each other, so that bootstrapping requires a member certificate. If it is nil, TLS is disabled.
+	// Security authenticates the servers to each other, so that bootstrapping requires a member
+	// certificate. If it is nil, TLS is disabled.
 	Security *cert.Security
-	// Refuse, if not nil, is the error that Form returns instead of bootstrapping a cluster. The server can still join one.
+	// Refuse, if not nil, is the error that Form returns instead of bootstrapping a cluster. The
+	// server can still join one.
 	Refuse error
-	// OnTokensRequired, if set, is called before the server joins a cluster that requires tokens, and keeps it out by returning an error.
-	// Form then returns that error, and Announce retries.
+	// OnTokensRequired, if set, is called before the server joins a cluster that requires tokens,
+	// and keeps it out by returning an error. Form then returns that error, and Announce retries.
 	OnTokensRequired func() error
-	// OnCertificatesRequired is like OnTokensRequired, for a cluster that requires client certificates. If both apply, only OnTokensRequired
-	// is called.
+	// OnCertificatesRequired is like OnTokensRequired, for a cluster that requires client
+	// certificates. If both apply, only OnTokensRequired is called.
 	OnCertificatesRequired func() error
 	// Network carries all connections. The default is TCP.
 	Network network.Network
@@ -110,8 +114,8 @@ func (f *Former) Form(ctx context.Context, self raftfsm.Forming) (raftfsm.Foundi
 	}
 }
 
-// decide returns the cluster to join or bootstrap, given the servers that responded. If there is none yet, it returns the reason for
-// waiting.
+// decide returns the cluster to join or bootstrap, given the servers that responded. If there is
+// none yet, it returns the reason for waiting.
 func (f *Former) decide(ctx context.Context, w *pendingServer, found []probeResult) (*raftfsm.Founding, string, error) {
 	own := w.promised()
 	clusters := map[string]string{} // address of a member, by ID of an existing cluster
@@ -175,8 +179,8 @@ func (f *Former) decide(ctx context.Context, w *pendingServer, found []probeResu
 	return f.bootstrap(ctx, w, peers)
 }
 
-// bootstrap asks all peers to promise to join this server's cluster. It returns the cluster if they do, and otherwise the reason for
-// waiting.
+// bootstrap asks all peers to promise to join this server's cluster. It returns the cluster if they
+// do, and otherwise the reason for waiting.
 func (f *Former) bootstrap(ctx context.Context, w *pendingServer, peers []probeResult) (*raftfsm.Founding, string, error) {
 	own, err := clusterIDOrNew(w.promised())
 	if err != nil {
@@ -320,8 +324,8 @@ func (w *pendingServer) FormCluster(ctx context.Context, req *pb.FormClusterRequ
 	return &pb.FormClusterResponse{Self: w.member()}, nil
 }
 
-// errForming makes clients try another member. A server without a cluster has often lost its disk and restarted at an address that clients
-// still use.
+// errForming makes clients try another member. A server without a cluster has often lost its disk
+// and restarted at an address that clients still use.
 var errForming = fault.Unavailable("forming", "this server waits for its cluster")
 
 // rejectUnimplemented returns errForming for the methods that pendingServer does not implement.

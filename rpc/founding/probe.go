@@ -31,7 +31,8 @@ type probeResult struct {
 	status *pb.GetStatusResponse
 }
 
-// probe requests the status of the servers in f.Join. It probes every IP address that a host name currently resolves to.
+// probe requests the status of the servers in f.Join. It probes every IP address that a host name
+// currently resolves to.
 func (f *Former) probe(ctx context.Context) (found []probeResult, problems []string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -87,8 +88,8 @@ func resolve(ctx context.Context, addrs []string) (targets, problems []string) {
 	return targets, problems
 }
 
-// callAt calls fn with a temporary connection to addr. While the server is unavailable, it tries each of the member's transport credentials
-// in turn.
+// callAt calls fn with a temporary connection to addr. While the server is unavailable, it tries
+// each of the member's transport credentials in turn.
 func (f *Former) callAt(ctx context.Context, addr string, fn func(*grpc.ClientConn) error) error {
 	err := ctx.Err()
 	for _, credentials := range f.Security.Peer() {

@@ -8,7 +8,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/routetable"
 )
 
-// verbs are the routes that end with a verb, such as "POST tasks/*/complete" for POST /v1/tasks/{task_id}:complete.
+// verbs are the routes that end with a verb, such as "POST tasks/*/complete" for POST
+// /v1/tasks/{task_id}:complete.
 var verbs = sync.OnceValue(func() map[string]bool {
 	found := map[string]bool{}
 	for _, route := range routetable.All {
@@ -26,7 +27,8 @@ var verbs = sync.OnceValue(func() map[string]bool {
 
 const prefix = "/v1/"
 
-// Slashes accepts a slash instead of the colon before a verb, as in POST /v1/tasks/ID/complete, because users often guess that form.
+// Slashes accepts a slash instead of the colon before a verb, as in POST /v1/tasks/ID/complete,
+// because users often guess that form.
 func Slashes(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path, found := strings.CutPrefix(r.URL.Path, prefix)

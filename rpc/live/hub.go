@@ -1,5 +1,6 @@
-// Package live refreshes the responses that dashboards subscribe to. Each distinct request is evaluated once, regardless of the number of
-// subscribers, and subscribers are notified when its response changes. The package is independent of HTTP; rpc serves it as POST /v1/live.
+// Package live refreshes the responses that dashboards subscribe to. Each distinct request is
+// evaluated once, regardless of the number of subscribers, and subscribers are notified when its
+// response changes. The package is independent of HTTP; rpc serves it as POST /v1/live.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package live
@@ -19,14 +20,14 @@ import (
 const (
 	// refreshInterval is how often a response is refreshed.
 	refreshInterval = time.Second
-	// delayFactor times the duration of a call is the minimum delay before it is repeated, so that an expensive call uses about 1% of a
-	// CPU. The delay is at most maxDelay.
+	// delayFactor times the duration of a call is the minimum delay before it is repeated, so that
+	// an expensive call uses about 1% of a CPU. The delay is at most maxDelay.
 	delayFactor = 100
 	maxDelay    = 30 * time.Second
 	// callTimeout limits the duration of one call.
 	callTimeout = 10 * time.Second
-	// maxConcurrentCalls limits the calls in progress. Time spent waiting for a slot counts toward a call's duration, and so lengthens its
-	// delay.
+	// maxConcurrentCalls limits the calls in progress. Time spent waiting for a slot counts toward
+	// a call's duration, and so lengthens its delay.
 	maxConcurrentCalls = 16
 )
 
@@ -97,8 +98,9 @@ type Follower struct {
 	news        chan struct{}
 }
 
-// subscription is a follower's state for one call. Its first response comes from a refresh that started after the follower subscribed, so
-// it is never older than data that the client already has.
+// subscription is a follower's state for one call. Its first response comes from a refresh that
+// started after the follower subscribed, so it is never older than data that the client already
+// has.
 type subscription struct {
 	call  Call
 	state *callState
@@ -192,7 +194,8 @@ func (h *Hub) run(ctx context.Context, c Call, s *callState, team task.Team) {
 	}
 }
 
-// fetch makes the call with a follower's credentials. If they are no longer valid, it tries those of another follower.
+// fetch makes the call with a follower's credentials. If they are no longer valid, it tries those
+// of another follower.
 func (h *Hub) fetch(ctx context.Context, c Call, s *callState) (a Answer) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -217,8 +220,8 @@ func (h *Hub) begin(s *callState) (callers []*Caller) {
 	return callers
 }
 
-// publish stores a response. If the response changed, it notifies every Follower of the call. Otherwise it notifies only the followers that
-// have not received a response yet.
+// publish stores a response. If the response changed, it notifies every Follower of the call.
+// Otherwise it notifies only the followers that have not received a response yet.
 func (h *Hub) publish(s *callState, a Answer) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -11,8 +11,9 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// wallTime returns the clock of the member that sent d, or the zero time if it is not available. Versions up to 0.3.0 report their clock
-// only through GetStatus, which may require a token. A member that refuses that request is not asked again.
+// wallTime returns the clock of the member that sent d, or the zero time if it is not available.
+// Versions up to 0.3.0 report their clock only through GetStatus, which may require a token. A
+// member that refuses that request is not asked again.
 func (p *Peers) wallTime(ctx context.Context, c *Lanes, d *pb.DescribeResponse) time.Time {
 	at, id := d.GetWallTime(), d.GetSelf().GetServerId()
 	if _, refused := p.clockless.Load(id); at == nil && !refused {

@@ -8,10 +8,12 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// confirmTimeout is how long a member has to respond to Confirm. It equals the timeout of the leader's own polls.
+// confirmTimeout is how long a member has to respond to Confirm. It equals the timeout of the
+// leader's own polls.
 const confirmTimeout = 2 * time.Second
 
-// Confirm calls the followers that the leader lists as responding, and corrects the entries of those that have failed since its last poll.
+// Confirm calls the followers that the leader lists as responding, and corrects the entries of
+// those that have failed since its last poll.
 func (p *Peers) Confirm(ctx context.Context, list []raftfsm.MemberState) {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()

@@ -15,12 +15,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// LongLane is the number of forwarded long requests that share a connection. It stays below the 4,096 concurrent requests per connection
-// that earlier versions accept.
+// LongLane is the number of forwarded long requests that share a connection. It stays below the
+// 4,096 concurrent requests per connection that earlier versions accept.
 const LongLane = 1000
 
-// Lanes is a pool of connections for forwarding requests to one server. Short requests share one connection. Long requests use additional
-// connections, called lanes, which are opened as needed.
+// Lanes is a pool of connections for forwarding requests to one server. Short requests share one
+// connection. Long requests use additional connections, called lanes, which are opened as needed.
 type Lanes struct {
 	dial    func() (*grpc.ClientConn, error)
 	short   *grpc.ClientConn
@@ -40,8 +40,8 @@ type lane struct {
 
 var _ grpc.ClientConnInterface = (*Lanes)(nil)
 
-// NewLanes returns a pool that opens connections with dial. It allows perLane long requests on each connection and total in all. A total of
-// 0 means no limit.
+// NewLanes returns a pool that opens connections with dial. It allows perLane long requests on each
+// connection and total in all. A total of 0 means no limit.
 func NewLanes(perLane, total int, dial func() (*grpc.ClientConn, error)) (*Lanes, error) {
 	short, err := dial()
 	if err != nil {
@@ -52,7 +52,8 @@ func NewLanes(perLane, total int, dial func() (*grpc.ClientConn, error)) (*Lanes
 	return l, nil
 }
 
-// ShareBy shares the total between the teams that teamOf returns for the contexts of long requests. It must precede the first request.
+// ShareBy shares the total between the teams that teamOf returns for the contexts of long requests.
+// It must precede the first request.
 func (l *Lanes) ShareBy(teamOf func(context.Context) task.Team) { l.teamOf = teamOf }
 
 // Invoke sends a unary request.
@@ -79,8 +80,8 @@ func (l *Lanes) NewStream(ctx context.Context, desc *grpc.StreamDesc, method str
 	return at.conn.NewStream(ctx, desc, method, append(opts[:len(opts):len(opts)], grpc.OnFinish(func(error) { l.release(at, team) }))...)
 }
 
-// acquire reserves a slot in a lane, and opens a new lane if all are full. It picks the first lane with a free slot, so that later lanes
-// become idle.
+// acquire reserves a slot in a lane, and opens a new lane if all are full. It picks the first lane
+// with a free slot, so that later lanes become idle.
 func (l *Lanes) acquire(team task.Team) (*lane, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,11 +10,14 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Long requests, whose duration the caller controls, must not block short ones. A connection carries a limited number of concurrent
-// requests, and a gRPC client silently queues any more, so the server appears dead. LongCalls therefore rejects long requests well below
-// that limit. When a member forwards requests, in process or to the leader, Lanes gives the long ones separate connections.
+// Long requests, whose duration the caller controls, must not block short ones. A connection
+// carries a limited number of concurrent requests, and a gRPC client silently queues any more, so
+// the server appears dead. LongCalls therefore rejects long requests well below that limit. When a
+// member forwards requests, in process or to the leader, Lanes gives the long ones separate
+// connections.
 
-// IsLong reports whether the caller controls the duration of a unary request. Streams are always long.
+// IsLong reports whether the caller controls the duration of a unary request. Streams are always
+// long.
 func IsLong(method string, req any) bool {
 	switch method {
 	case pb.WatchService_WaitTask_FullMethodName, pb.StepService_ReadStream_FullMethodName:
@@ -42,7 +45,8 @@ type LongCalls struct {
 // NewLongCalls returns a LongCalls that allows limit long requests per connection.
 func NewLongCalls(limit int) *LongCalls { return &LongCalls{limit: limit, calls: map[string]int{}} }
 
-// Begin admits a long request, or returns an error if its connection is at the limit. The caller must call end when the request finishes.
+// Begin admits a long request, or returns an error if its connection is at the limit. The caller
+// must call end when the request finishes.
 func (l *LongCalls) Begin(ctx context.Context, method string) (end func(), err error) {
 	from, ok := peer.FromContext(ctx)
 	if !ok || from.Addr.Network() == InnerNetwork { // the gateway's lanes have their own limit

@@ -43,14 +43,15 @@ type Member interface {
 }
 
 const (
-	// Window is the flow control window of a stream. It is large enough that a 4 MiB batch or a burst of leases does not wait for a round
-	// trip.
+	// Window is the flow control window of a stream. It is large enough that a 4 MiB batch or a
+	// burst of leases does not wait for a round trip.
 	Window = 4 << 20
 	// Buffer is the size of a connection's read and write buffers.
 	Buffer = 128 << 10
 )
 
-// Peers holds gRPC connections to the other members, by Raft address. The node dials them and verifies each peer's identity.
+// Peers holds gRPC connections to the other members, by Raft address. The node dials them and
+// verifies each peer's identity.
 type Peers struct {
 	node    Dialer
 	perLane int // limit on long requests per connection
@@ -64,7 +65,8 @@ type Peers struct {
 
 var _ raftfsm.Discoverer = (*Peers)(nil)
 
-// NewPeers returns a Peers that dials through n, and sends at most perLane long requests on each connection.
+// NewPeers returns a Peers that dials through n, and sends at most perLane long requests on each
+// connection.
 func NewPeers(n Dialer, perLane int) *Peers {
 	return &Peers{node: n, perLane: perLane, conns: map[string]*Lanes{}, requested: map[string]bool{}}
 }
@@ -128,7 +130,8 @@ func (p *Peers) Describe(ctx context.Context, address string) (raftfsm.Descripti
 	}, nil
 }
 
-// shortError summarizes why a member did not respond. It keeps only the last part of gRPC's message, which is the system error.
+// shortError summarizes why a member did not respond. It keeps only the last part of gRPC's
+// message, which is the system error.
 func shortError(err error) error {
 	s := status.Convert(err)
 	if s.Code() == codes.DeadlineExceeded {
@@ -188,9 +191,11 @@ func (p *Peers) Close() error {
 // imagePart is the number of bytes of a state file that are sent in one message.
 const imagePart = 256 << 10
 
-// SendImage sends a prepared state file to a member, which stages it for a restore. The caller must cancel ctx if the transfer stalls.
+// SendImage sends a prepared state file to a member, which stages it for a restore. The caller must
+// cancel ctx if the transfer stalls.
 //
-// The file has a connection of its own, without pings. On a slow link, pings and status requests would time out behind it.
+// The file has a connection of its own, without pings. On a slow link, pings and status requests
+// would time out behind it.
 func (p *Peers) SendImage(ctx context.Context, address string, a raftfsm.ImageAnnouncement, image io.Reader) error {
 	c, err := p.connect(address, grpc.WithContextDialer(p.node.DialPeer))
 	if err != nil {
@@ -333,7 +338,8 @@ func (s *Service) ReadOutput(_ context.Context, req *pb.ReadOutputRequest) (*pb.
 	return output.Local(s.node, req)
 }
 
-// ReadActivity requests the parts of a member's activity history that are more complete than the caller's.
+// ReadActivity requests the parts of a member's activity history that are more complete than the
+// caller's.
 func (p *Peers) ReadActivity(ctx context.Context, address string, req *pb.ReadActivityRequest) (*pb.ReadActivityResponse, error) {
 	c, err := p.Conn(address)
 	if err != nil {

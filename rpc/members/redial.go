@@ -15,10 +15,12 @@ var _ addressBook = (*raftfsm.Node)(nil)
 
 var errNoMember = errors.New("no member has this address")
 
-// dialIfNeeded dials a member's address, or any other that a request has asked for since its last dial.
+// dialIfNeeded dials a member's address, or any other that a request has asked for since its last
+// dial.
 //
-// gRPC redials a failed address until the connection has been idle for 30 minutes. A new server at the address of a removed member would
-// take those dials for a sign that it has started a second cluster.
+// gRPC redials a failed address until the connection has been idle for 30 minutes. A new server at
+// the address of a removed member would take those dials for a sign that it has started a second
+// cluster.
 func (p *Peers) dialIfNeeded(ctx context.Context, address string) (net.Conn, error) {
 	p.mu.Lock()
 	requested := p.requested[address]

@@ -8,14 +8,16 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 )
 
-// tenureGrace is how long a former leader has to respond to the requests that were forwarded to it, unless it had gone silent.
+// tenureGrace is how long a former leader has to respond to the requests that were forwarded to it,
+// unless it had gone silent.
 const tenureGrace = time.Second
 
-// errLeaderChanged ends a request that was forwarded to a former leader, when its grace period is over.
+// errLeaderChanged ends a request that was forwarded to a former leader, when its grace period is
+// over.
 var errLeaderChanged = fault.Unavailable("unknown_outcome", "the leader changed, and the outcome of the request is unknown")
 
-// tenure is a period in which this member sees one other member as the leader. Forwarded requests are cancelled after it ends, because a
-// frozen leader would otherwise hold them indefinitely.
+// tenure is a period in which this member sees one other member as the leader. Forwarded requests
+// are cancelled after it ends, because a frozen leader would otherwise hold them indefinitely.
 type tenure struct {
 	address string          // the leader's Raft address; empty unless another member is the leader
 	silent  bool            // whether the leader was silent when last observed
@@ -23,8 +25,8 @@ type tenure struct {
 	end     context.CancelCauseFunc
 }
 
-// currentTenure observes the leader. It cancels the requests to a silent leader as soon as there is a successor, and those to any other
-// former leader after a grace period.
+// currentTenure observes the leader. It cancels the requests to a silent leader as soon as there is
+// a successor, and those to any other former leader after a grace period.
 func (f *Forwarder) currentTenure() tenure {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -48,8 +50,8 @@ func (f *Forwarder) currentTenure() tenure {
 	return f.tenure
 }
 
-// leader waits for a leader that is not silent, and returns the connections to it and a context that ends with its tenure. It returns nil
-// connections if this member is the leader.
+// leader waits for a leader that is not silent, and returns the connections to it and a context
+// that ends with its tenure. It returns nil connections if this member is the leader.
 func (f *Forwarder) leader(ctx context.Context) (*Lanes, context.Context, error) {
 	for {
 		changed := f.node.LeaderChanged()
@@ -91,7 +93,8 @@ func withTenure(ctx, tenure context.Context) (context.Context, context.CancelFun
 	}
 }
 
-// tenureError returns the error of a request whose context was cancelled by the end of a tenure, and otherwise nil.
+// tenureError returns the error of a request whose context was cancelled by the end of a tenure,
+// and otherwise nil.
 func tenureError(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, errLeaderChanged) || errors.Is(cause, fault.ErrLeaderReplaced) {
 		return cause

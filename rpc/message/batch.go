@@ -86,6 +86,7 @@ func idleTimeout(given float64) (task.Duration, error) {
 const (
 	// MaxCallbackPayload limits the payload of one callback, in bytes.
 	MaxCallbackPayload = 16 << 10
-	// maxCallbackSize limits the total size of a batch's callbacks, as measured by SizeOf. It leaves space for their framing.
+	// maxCallbackSize limits the total size of a batch's callbacks, as measured by SizeOf. It
+	// leaves space for their framing.
 	maxCallbackSize = task.MaxBatchCallbackBytes - 4<<10
 )

@@ -14,8 +14,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The checks in this file return a one-sentence error that names the field. The at parameter is a prefix for the field name, such as
-// "tasks[3].", and may be empty.
+// The checks in this file return a one-sentence error that names the field. The at parameter is a
+// prefix for the field name, such as "tasks[3].", and may be empty.
 
 // QueueRule describes valid queue and schedule names, for error messages.
 const QueueRule = "1 to 128 letters, digits, dots, underscores and hyphens, starting with a letter or digit"
@@ -142,7 +142,8 @@ func Labels(field string, m map[string]string) ([]task.Label, error) {
 	return list, nil
 }
 
-// Backoff validates and converts a backoff. For nil it returns the zero value, which selects the queue's backoff.
+// Backoff validates and converts a backoff. For nil it returns the zero value, which selects the
+// queue's backoff.
 func Backoff(at string, b *pb.Backoff) (task.Backoff, error) {
 	if b == nil {
 		return task.Backoff{}, nil
@@ -225,8 +226,9 @@ type KeyedRequest interface {
 // NamesKey reports whether a request has any part of a unique key.
 func NamesKey(req KeyedRequest) bool { return req.GetQueue() != "" || req.GetUniqueKey() != "" }
 
-// ParseTaskRef returns the task that a request names. id is the value of its ID field. An older member ignores the key, and refuses the
-// request because it has no ID. A request must therefore not have both.
+// ParseTaskRef returns the task that a request names. id is the value of its ID field. An older
+// member ignores the key, and refuses the request because it has no ID. A request must therefore
+// not have both.
 func ParseTaskRef(field, id string, req KeyedRequest) (ref TaskRef, err error) {
 	if !NamesKey(req) {
 		ref.ID, err = TaskID(field, id)
@@ -258,7 +260,8 @@ func CutText(s string, n int) string {
 	return strings.ToValidUTF8(s[:n], "�")
 }
 
-// maxAttempts is the highest limit on attempts that a request may set. The ticks of a schedule can raise the limit of its run beyond it.
+// maxAttempts is the highest limit on attempts that a request may set. The ticks of a schedule can
+// raise the limit of its run beyond it.
 const maxAttempts = 10_000
 
 // Attempts validates a limit on attempts. Zero selects the queue's default.

@@ -41,7 +41,8 @@ func ViewFailure(f *task.FailedTask) *pb.FailedTask {
 	}
 }
 
-// importedFailure converts what an exported failure task reports. A task that was waiting for room is imported into its handler's queue.
+// importedFailure converts what an exported failure task reports. A task that was waiting for room
+// is imported into its handler's queue.
 func importedFailure(out *ImportItem, t *pb.Task) (err error) {
 	in := t.GetFailure()
 	if in == nil {

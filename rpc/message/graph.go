@@ -21,7 +21,8 @@ const refRule = "1 to 128 letters, digits, dots, underscores and hyphens, starti
 // inGraph prefixes an error with the ref of the task that caused it.
 func inGraph(ref string, err error) error { return fault.Invalid("task %q: %v", ref, err) }
 
-// NewWorkflow validates and converts a request to enqueue a graph. level returns the cluster's feature level.
+// NewWorkflow validates and converts a request to enqueue a graph. level returns the cluster's
+// feature level.
 func (l Limits) NewWorkflow(req *pb.EnqueueGraphRequest, level func() uint32) (*task.EnqueueGraph, error) {
 	if err := CheckLength("", "name", req.GetName(), MaxName); err != nil {
 		return nil, err
@@ -62,8 +63,8 @@ func setAddedByRef(tasks []task.NewTask, in []*pb.NewTask, level func() uint32) 
 	return nil
 }
 
-// NewGraph validates and converts the tasks of a graph, and sorts parents before their children. Otherwise it keeps the order of the
-// request.
+// NewGraph validates and converts the tasks of a graph, and sorts parents before their children.
+// Otherwise it keeps the order of the request.
 func (l Limits) NewGraph(in []*pb.NewTask) ([]task.NewTask, error) {
 	refs, err := graphRefs(in)
 	if err != nil {
@@ -131,7 +132,8 @@ func (l Limits) NewMembers(in []*pb.NewTask) ([]task.NewTask, error) {
 	return tasks, nil
 }
 
-// newMember validates and converts one task of a graph. Its edges refer to other tasks by their position in the request.
+// newMember validates and converts one task of a graph. Its edges refer to other tasks by their
+// position in the request.
 func (l Limits) newMember(out *task.NewTask, t *pb.NewTask, refs map[string]uint32) error {
 	if err := l.checkAndConvert(out, t); err != nil {
 		return err
@@ -193,8 +195,8 @@ const (
 	placed
 )
 
-// graphSort sorts parents before their children by depth-first search (Tarjan, "Edge-disjoint spanning trees and depth-first search",
-// 1976). It does not reorder tasks that are already sorted.
+// graphSort sorts parents before their children by depth-first search (Tarjan, "Edge-disjoint
+// spanning trees and depth-first search", 1976). It does not reorder tasks that are already sorted.
 type graphSort struct {
 	tasks []task.NewTask
 	mark  []visit
@@ -224,7 +226,8 @@ func (s *graphSort) visit(i int) error {
 	return nil
 }
 
-// cycle returns an error that lists the tasks of a dependency cycle, in the order in which they would run.
+// cycle returns an error that lists the tasks of a dependency cycle, in the order in which they
+// would run.
 func (s *graphSort) cycle(i int) error {
 	const limit = 20
 	path := slices.Clone(s.path[slices.Index(s.path, i):])

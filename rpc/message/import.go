@@ -16,9 +16,11 @@ import (
 // ImportItem is a validated task of an import.
 type ImportItem struct {
 	task.ImportedTask
-	// Settled lists the parents that a blocked task was no longer waiting for. They need not exist in this cluster.
+	// Settled lists the parents that a blocked task was no longer waiting for. They need not exist
+	// in this cluster.
 	Settled []task.ID
-	// Refusal says why a valid task cannot be imported. It does not affect the other tasks of the request.
+	// Refusal says why a valid task cannot be imported. It does not affect the other tasks of the
+	// request.
 	Refusal error
 }
 
@@ -65,8 +67,9 @@ func (l Limits) ImportedTask(out *ImportItem, t *pb.Task) error {
 	return err
 }
 
-// importedParents converts the dependencies of an exported task. An export from before feature level 3 lists only the parents that the task
-// still waits for. Only those parents must exist when a blocked task is imported, so the others are listed in Settled.
+// importedParents converts the dependencies of an exported task. An export from before feature
+// level 3 lists only the parents that the task still waits for. Only those parents must exist when
+// a blocked task is imported, so the others are listed in Settled.
 func importedParents(out *ImportItem, t *pb.Task) error {
 	parents := &pb.NewTask{Dependencies: t.GetDependencies(), OnParentFailure: t.GetOnParentFailure()}
 	if len(t.GetDependencies()) == 0 {
@@ -119,7 +122,8 @@ func importedTimes(out *ImportItem, t *pb.Task) error {
 		return fault.Invalid("give_up_after_seconds is required with give_up_at")
 	}
 
-	// If the export clamped a time, the time left is unknown. Assume the longest, or the task might expire early if it is rescheduled.
+	// If the export clamped a time, the time left is unknown. Assume the longest, or the task might
+	// expire early if it is rescheduled.
 	if out.ExpiresAt == maxTime {
 		out.ExpiresAt += maxDuration
 	}
@@ -145,7 +149,8 @@ func importedCounts(out *ImportItem, t *pb.Task) error {
 	out.Attempt = uint16(t.GetAttempt())
 	out.Failures = uint16(t.GetRetryCount())
 	out.Deaths = uint8(t.GetWorkerDeaths())
-	// A pending task with a start time may be a retried dead letter, which has released its ordered key.
+	// A pending task with a start time may be a retried dead letter, which has released its ordered
+	// key.
 	out.Started = out.State == task.Running || out.State == task.Scheduled && t.GetStartedAt() != nil
 	return nil
 }
@@ -228,8 +233,8 @@ func Resume(t *task.ImportedTask) {
 	}
 }
 
-// ImportSize estimates the size of an imported task in a log entry. Like SizeOf, it determines how a request is split into parts, so
-// changing it breaks the idempotency of retries.
+// ImportSize estimates the size of an imported task in a log entry. Like SizeOf, it determines how
+// a request is split into parts, so changing it breaks the idempotency of retries.
 func ImportSize(t *task.ImportedTask) int {
 	n := SizeOf(&t.NewTask) + 32 + len(t.Origin)
 	for i := range t.Errors {

@@ -5,11 +5,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Workers before 0.6.0 keep the number of a step's attempt at the start of its error. This file converts between that form and the field
-// attempt, so that workers of all versions can continue each other's count.
+// Workers before 0.6.0 keep the number of a step's attempt at the start of its error. This file
+// converts between that form and the field attempt, so that workers of all versions can continue
+// each other's count.
 
-// adoptAttempt moves the number of an attempt from the error of a write to its field. A failure that the handler sees has a detail or
-// can be reopened, so its text is left alone.
+// adoptAttempt moves the number of an attempt from the error of a write to its field. A failure
+// that the handler sees has a detail or can be reopened, so its text is left alone.
 func adoptAttempt(w *task.JournalWrite) {
 	if w.Failed && w.Attempt == 0 && w.Reopen == task.ReopenNever && len(w.Detail) == 0 {
 		attempt, text := task.CutAttemptPrefix(string(w.Value))

@@ -10,11 +10,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxImportedTask limits the size of an imported task with its journal, so that it fits in a log entry.
+// maxImportedTask limits the size of an imported task with its journal, so that it fits in a log
+// entry.
 const maxImportedTask = 1280 << 10
 
-// importedJournal converts the journal and parent of an exported task. A suspended task is imported as pending, and suspends again when it
-// runs. A finished task starts from the beginning, as in a retry.
+// importedJournal converts the journal and parent of an exported task. A suspended task is imported
+// as pending, and suspends again when it runs. A finished task starts from the beginning, as in a
+// retry.
 func importedJournal(out *ImportItem, t *pb.Task) (err error) {
 	if err := importedInheritance(out, t); err != nil || out.State.Finished() {
 		return err
@@ -49,7 +51,8 @@ func importedJournal(out *ImportItem, t *pb.Task) (err error) {
 	return nil
 }
 
-// importedInheritance converts the keys of an exported task and, unless it has finished, its message IDs and graceful cancellation.
+// importedInheritance converts the keys of an exported task and, unless it has finished, its
+// message IDs and graceful cancellation.
 func importedInheritance(out *ImportItem, t *pb.Task) (err error) {
 	in, j := task.Inheritance{KeyPrefix: t.GetKeyPrefix()}, t.GetJournal()
 	if err := CheckLength("", "key_prefix", in.KeyPrefix, task.MaxKeyPrefix); err != nil {

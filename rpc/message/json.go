@@ -10,8 +10,9 @@ const (
 	maxPortableDigits = 1000
 )
 
-// IsPortableJSON reports whether a value is JSON that all parsers can read. Some reject deep nesting or very long numbers, and would then
-// reject the whole response or list in which the value is embedded.
+// IsPortableJSON reports whether a value is JSON that all parsers can read. Some reject deep
+// nesting or very long numbers, and would then reject the whole response or list in which the value
+// is embedded.
 func IsPortableJSON(value []byte) bool {
 	if !json.Valid(value) || !utf8.Valid(value) {
 		return false

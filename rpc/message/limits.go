@@ -10,7 +10,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Limits are the configurable limits of a request. A zero field takes its default, which is also its maximum.
+// Limits are the configurable limits of a request. A zero field takes its default, which is also
+// its maximum.
 type Limits struct {
 	PayloadBytes int // size of one task's payload; default 1 MiB
 	ResultBytes  int // size of one task's result; default 1 MiB
@@ -105,8 +106,9 @@ func SizeOf(t *task.NewTask) int {
 	return n + len(t.SingletonKey) + len(t.StickyKey) + t.Inherits.Size() + t.OnFailure.Size() + t.Failure.Size()
 }
 
-// PartBytes and PartTasks limit one part of an Enqueue request. Each part is deduplicated separately, so every server version that may
-// receive a retry must split the request in the same way. Do not change them.
+// PartBytes and PartTasks limit one part of an Enqueue request. Each part is deduplicated
+// separately, so every server version that may receive a retry must split the request in the same
+// way. Do not change them.
 const (
 	PartBytes = 256 << 10
 	PartTasks = 2000
@@ -124,7 +126,8 @@ func NextPart(tasks []task.NewTask) int {
 	return len(tasks)
 }
 
-// RequestPart returns the request ID under which one part of a request is deduplicated. Part 0 uses id itself.
+// RequestPart returns the request ID under which one part of a request is deduplicated. Part 0 uses
+// id itself.
 func RequestPart(id string, part int) string {
 	if id == "" || part == 0 {
 		return id

@@ -21,7 +21,8 @@ var (
 	copyTemplateOptions = view.Options[pb.NewTask, task.NewTask](optionRules)
 )
 
-// RetryOf returns a new task with the payload and options of t. The window of its unique key ends when that of t would have.
+// RetryOf returns a new task with the payload and options of t. The window of its unique key ends
+// when that of t would have.
 func RetryOf(t *task.Task, now task.Time) task.NewTask {
 	n := task.NewTask{Payload: t.Payload, RetryOf: t.ID, Failure: t.Failure}
 	copyRetryOptions(&n, t)
@@ -35,7 +36,8 @@ func RetryOf(t *task.Task, now task.Time) task.NewTask {
 	return n
 }
 
-// asNewTask returns the payload, run time and options of an exported task, so that they can be validated like those of a new task.
+// asNewTask returns the payload, run time and options of an exported task, so that they can be
+// validated like those of a new task.
 func asNewTask(t *pb.Task) *pb.NewTask {
 	n := &pb.NewTask{Payload: t.GetPayload(), RunAt: t.GetRunAt()}
 	copyImportOptions(n, t)
@@ -51,7 +53,8 @@ var uniqueModes = [...]pb.UniqueMode{
 	task.UniqueReplace: pb.UniqueMode_replace, task.UniqueDebounce: pb.UniqueMode_debounce,
 }
 
-// ViewTemplate converts the task that a schedule enqueues back to its API form, with or without the payload.
+// ViewTemplate converts the task that a schedule enqueues back to its API form, with or without the
+// payload.
 func ViewTemplate(t *task.NewTask, payload bool) *pb.NewTask {
 	out := &pb.NewTask{DelaySeconds: Seconds(t.Delay), TtlSeconds: Seconds(t.TTL), DebounceMaxSeconds: Seconds(t.MaxWait)}
 	copyTemplateOptions(out, t)

@@ -8,7 +8,8 @@ type reader struct {
 	rest []byte
 }
 
-// NewReader returns a reader of first, followed by the data from each call to next until next returns an error.
+// NewReader returns a reader of first, followed by the data from each call to next until next
+// returns an error.
 func NewReader(first []byte, next func() ([]byte, error)) io.Reader {
 	return &reader{next: next, rest: first}
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Rerun returns the new task that repeats the finished task t, and the entries that c names for repetition. c has no name for a plain
-// retry. Rerun refuses a repetition that would run a recorded step again, or continue after a finished compensation.
+// Rerun returns the new task that repeats the finished task t, and the entries that c names for
+// repetition. c has no name for a plain retry. Rerun refuses a repetition that would run a recorded
+// step again, or continue after a finished compensation.
 func Rerun(t *task.Task, c *task.Rewind, now task.Time, level uint32) (task.NewTask, []task.JournalEntry, error) {
 	n := RetryOf(t, now)
 	n.KeepCallback(t, level)

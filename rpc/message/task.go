@@ -145,7 +145,8 @@ func ErrorSummary(message string) *string {
 	return nil
 }
 
-// ViewBackoff converts a backoff to its API message. It returns nil for the zero value, which selects the queue's backoff.
+// ViewBackoff converts a backoff to its API message. It returns nil for the zero value, which
+// selects the queue's backoff.
 func ViewBackoff(b task.Backoff) *pb.Backoff {
 	if b.IsZero() {
 		return nil

@@ -8,9 +8,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Requests are limited to the times and durations below, but values derived from them are not: a run time plus a TTL may be later than any
-// time that JSON can express. The state keeps the exact value. The conversions in this file clamp it, so that every response can be encoded
-// and every value in it is accepted in a request.
+// Requests are limited to the times and durations below, but values derived from them are not: a
+// run time plus a TTL may be later than any time that JSON can express. The state keeps the exact
+// value. The conversions in this file clamp it, so that every response can be encoded and every
+// value in it is accepted in a request.
 const (
 	// maxTime is the last microsecond of the year 9999.
 	maxTime task.Time = 253_402_300_800e6 - 1
@@ -27,7 +28,8 @@ func Timestamp(t task.Time) *timestamppb.Timestamp {
 	return TimestampOf(time.UnixMicro(t))
 }
 
-// TimestampOf converts a time to a timestamp between the years 1970 and 9999. It returns nil for the zero time.
+// TimestampOf converts a time to a timestamp between the years 1970 and 9999. It returns nil for
+// the zero time.
 func TimestampOf(t time.Time) *timestamppb.Timestamp {
 	if t.IsZero() {
 		return nil

@@ -8,8 +8,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// WithValidUTF8 returns a copy of m whose strings have U+FFFD in place of invalid UTF-8. Protobuf refuses to encode a message with one such
-// string, and the state machine stores strings without validating them. It is slow, so call it only after encoding has failed.
+// WithValidUTF8 returns a copy of m whose strings have U+FFFD in place of invalid UTF-8. Protobuf
+// refuses to encode a message with one such string, and the state machine stores strings without
+// validating them. It is slow, so call it only after encoding has failed.
 func WithValidUTF8(m proto.Message) proto.Message {
 	m = proto.Clone(m)
 	replaceInMessage(m.ProtoReflect())

@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Audit is the audit note of a request. It is recorded with the request's commands or, if there are none, after the request.
+// Audit is the audit note of a request. It is recorded with the request's commands or, if there are
+// none, after the request.
 type Audit struct {
 	Note     task.AuditNote
 	recorded atomic.Bool
@@ -25,7 +26,8 @@ func BeginAudit(ctx context.Context, a *Audit) context.Context {
 // Recorded reports whether the note has been attached to a proposal.
 func (a *Audit) Recorded() bool { return a.recorded.Load() }
 
-// Noted returns a context whose proposals are not audited. A request uses it once its audit record has been written.
+// Noted returns a context whose proposals are not audited. A request uses it once its audit record
+// has been written.
 func Noted(ctx context.Context) context.Context { return context.WithValue(ctx, auditKey{}, nil) }
 
 // SkipAudit leaves a request that has nothing to change out of the audit log.
@@ -49,8 +51,8 @@ func Author(ctx context.Context) string {
 	return ""
 }
 
-// audited adds the request's audit note, if any, to the commands of one entry. Several commands share a record, which requires
-// task.LevelAuditGroup.
+// audited adds the request's audit note, if any, to the commands of one entry. Several commands
+// share a record, which requires task.LevelAuditGroup.
 func audited(ctx context.Context, cs []task.Command, done func([]task.Result, error)) ([]task.Command, func([]task.Result, error)) {
 	a, ok := ctx.Value(auditKey{}).(*Audit)
 	if !ok {
@@ -64,11 +66,12 @@ func audited(ctx context.Context, cs []task.Command, done func([]task.Result, er
 	return append([]task.Command{group}, cs...), func(results []task.Result, err error) { done(results[min(1, len(results)):], err) }
 }
 
-// maxGroupBytes limits the size of the commands that share an entry. It leaves space for their request owners and the audit note.
+// maxGroupBytes limits the size of the commands that share an entry. It leaves space for their
+// request owners and the audit note.
 const maxGroupBytes = raftfsm.MaxEntryBytes / 2
 
-// SubmitGrouped replicates commands in order and in few entries, each with one audit record that counts its changes. It requires
-// task.LevelAuditGroup.
+// SubmitGrouped replicates commands in order and in few entries, each with one audit record that
+// counts its changes. It requires task.LevelAuditGroup.
 func SubmitGrouped(ctx context.Context, n Writer, cs []task.Command) (results []task.Result, err error) {
 	var encoded []byte
 	for len(cs) > 0 {

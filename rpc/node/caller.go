@@ -16,20 +16,23 @@ type Caller interface {
 	MayEnqueue(queue string) bool
 }
 
-// SetCaller records the sender of the request that BeginCall started. It must precede the request's first proposal.
+// SetCaller records the sender of the request that BeginCall started. It must precede the request's
+// first proposal.
 func SetCaller(ctx context.Context, caller Caller) {
 	if c, ok := ctx.Value(callKey{}).(*call); ok {
 		c.caller = caller
 	}
 }
 
-// Replayed reports whether any command of the request returned a recorded response instead of being applied.
+// Replayed reports whether any command of the request returned a recorded response instead of being
+// applied.
 func Replayed(ctx context.Context) bool {
 	c, ok := ctx.Value(callKey{}).(*call)
 	return ok && c.replayed.Load()
 }
 
-// Scope makes the caller the owner of the request IDs and producers in the commands. Propose and Submit do this themselves.
+// Scope makes the caller the owner of the request IDs and producers in the commands. Propose and
+// Submit do this themselves.
 func Scope(ctx context.Context, n Reader, cs ...task.Command) error {
 	c, ok := ctx.Value(callKey{}).(*call)
 	if !ok || c.caller == nil {
@@ -60,7 +63,8 @@ func scope(ctx context.Context, n Reader, caller Caller, cmd task.Command) error
 	})
 }
 
-// ownerField returns the Owner of a command that is deduplicated or opens a producer, and nil for any other command.
+// ownerField returns the Owner of a command that is deduplicated or opens a producer, and nil for
+// any other command.
 func ownerField(cmd task.Command) *string {
 	switch cmd := cmd.(type) {
 	case *task.Request:
@@ -75,8 +79,9 @@ func ownerField(cmd task.Command) *string {
 	return nil
 }
 
-// sharedIsForeign reports whether the shared response for an enqueue's request ID names a task that the caller could not have enqueued.
-// Replaying that response would acknowledge the caller's tasks and lose them.
+// sharedIsForeign reports whether the shared response for an enqueue's request ID names a task that
+// the caller could not have enqueued. Replaying that response would acknowledge the caller's tasks
+// and lose them.
 func sharedIsForeign(v *raftfsm.View, caller Caller, r *task.Request) (bool, error) {
 	if !enqueues(r.Command) {
 		return false, nil

@@ -15,8 +15,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Node is everything that the API as a whole needs from its member; raftfsm.Node implements it. Only the server's wiring takes a Node.
-// Each service takes the smaller interfaces that it uses.
+// Node is everything that the API as a whole needs from its member; raftfsm.Node implements it.
+// Only the server's wiring takes a Node. Each service takes the smaller interfaces that it uses.
 type Node interface {
 	Lessor
 	StepKeeper
@@ -43,15 +43,16 @@ type Node interface {
 
 // Reader reads the replicated state.
 type Reader interface {
-	// Read runs fn on a view that includes every acknowledged write or, with stale, on this member's current state.
+	// Read runs fn on a view that includes every acknowledged write or, with stale, on this
+	// member's current state.
 	Read(ctx context.Context, stale bool, fn func(*raftfsm.View) error) error
 }
 
 // Writer reads and changes the replicated state.
 type Writer interface {
 	Reader
-	// Submit replicates commands as adjacent parts of one entry; done runs on the apply goroutine and must not block.
-	// Urgent commands are admitted even when others are refused for overload.
+	// Submit replicates commands as adjacent parts of one entry; done runs on the apply goroutine
+	// and must not block. Urgent commands are admitted even when others are refused for overload.
 	Submit(cs []task.Command, urgent bool, done func([]task.Result, error))
 	// SubmitSeen is Submit for commands that are based on state read in the given timeline.
 	SubmitSeen(timeline uint64, cs []task.Command, urgent bool, done func([]task.Result, error))
@@ -69,7 +70,8 @@ type Lagger interface {
 	Lag() (entries uint64, contact time.Duration)
 }
 
-// State is the interface through which the services for queues, schedules and other resources read and change the state.
+// State is the interface through which the services for queues, schedules and other resources read
+// and change the state.
 type State interface {
 	Writer
 	Inspector
@@ -80,7 +82,8 @@ type State interface {
 type Lessor interface {
 	State
 	Sessions() *session.Keeper
-	// ReadPayloads adds the payloads that leased tasks have left on disk, and omits the tasks that cannot be delivered.
+	// ReadPayloads adds the payloads that leased tasks have left on disk, and omits the tasks that
+	// cannot be delivered.
 	ReadPayloads(leased []task.Leased) []task.Leased
 }
 
@@ -94,7 +97,8 @@ type StepKeeper interface {
 type Locator interface {
 	// Serving reports whether this member is the leader and serves requests.
 	Serving() bool
-	// OtherLeader and LeaderAPI are the Raft and API addresses of the leader, if it is known and is another member.
+	// OtherLeader and LeaderAPI are the Raft and API addresses of the leader, if it is known and is
+	// another member.
 	OtherLeader() string
 	LeaderAPI() string
 }
@@ -185,8 +189,8 @@ func NotLeader(n interface{ Status() raftfsm.Status }) error {
 	return &raftfsm.NotLeaderError{Leader: st.LeaderAddress, LeaderID: st.LeaderID}
 }
 
-// Lag returns how far the response to a stale read may lag behind the leader, or nil if the request is not a stale read. Call it before
-// reading, so that the response is no older than reported.
+// Lag returns how far the response to a stale read may lag behind the leader, or nil if the request
+// is not a stale read. Call it before reading, so that the response is no older than reported.
 func Lag(n Lagger, req interface{ GetStale() bool }) *pb.Lag {
 	if !req.GetStale() {
 		return nil
@@ -195,7 +199,8 @@ func Lag(n Lagger, req interface{ GetStale() bool }) *pb.Lag {
 	return &pb.Lag{Entries: entries, Seconds: contact.Seconds()}
 }
 
-// ReadTask returns a live or finished task with its payload, and the event position of the read. Later changes have later positions.
+// ReadTask returns a live or finished task with its payload, and the event position of the read.
+// Later changes have later positions.
 func ReadTask(ctx context.Context, n Reader, id task.ID, stale bool) (t task.Task, at task.Position, err error) {
 	err = n.Read(ctx, stale, func(v *raftfsm.View) error {
 		if err := permit.From(ctx).Task(v, id); err != nil {

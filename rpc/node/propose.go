@@ -13,8 +13,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A write is based on state that the handler or the client read earlier. If a restore replaces that state in between, the write could
-// affect the wrong tasks. Each unary request is therefore bound to the timeline in which it began.
+// A write is based on state that the handler or the client read earlier. If a restore replaces that
+// state in between, the write could affect the wrong tasks. Each unary request is therefore bound
+// to the timeline in which it began.
 
 type callKey struct{}
 
@@ -31,9 +32,9 @@ func BeginCall(ctx context.Context, timeline uint64) context.Context {
 	return context.WithValue(ctx, callKey{}, &call{timeline: timeline})
 }
 
-// Whole returns the error to report for a request that failed with err. A rejection tells the client or the forwarder that nothing was
-// applied, so they would repeat the request. If an earlier command of the request took effect, Whole therefore reports an unknown outcome
-// instead.
+// Whole returns the error to report for a request that failed with err. A rejection tells the
+// client or the forwarder that nothing was applied, so they would repeat the request. If an earlier
+// command of the request took effect, Whole therefore reports an unknown outcome instead.
 func Whole(ctx context.Context, err error) error {
 	if c, ok := ctx.Value(callKey{}).(*call); ok && c.applied.Load() && isRejection(err) {
 		return errPartlyApplied(err)
@@ -41,8 +42,8 @@ func Whole(ctx context.Context, err error) error {
 	return err
 }
 
-// NeverRefused is like Whole, but for any refusal. It is for requests that clients send again under a new identity when they are refused:
-// in halves, or in another producer session.
+// NeverRefused is like Whole, but for any refusal. It is for requests that clients send again under
+// a new identity when they are refused: in halves, or in another producer session.
 func NeverRefused(ctx context.Context, err error) error {
 	if c, ok := ctx.Value(callKey{}).(*call); ok && c.applied.Load() && fault.IsRefusal(err) {
 		return errPartlyApplied(err)
@@ -73,8 +74,8 @@ func errPartlyApplied(err error) error {
 	return fault.Unavailable("unknown_outcome", "the request was only partly applied: retry the same request. %v", err)
 }
 
-// submitSeen replicates commands in the timeline of their unary request. A stream can outlive a restore, so its commands use the current
-// timeline.
+// submitSeen replicates commands in the timeline of their unary request. A stream can outlive a
+// restore, so its commands use the current timeline.
 func submitSeen(ctx context.Context, n Writer, cs []task.Command, urgent bool, done func([]task.Result, error)) {
 	cs, done = audited(ctx, cs, done)
 	if c, ok := ctx.Value(callKey{}).(*call); ok {
@@ -92,8 +93,9 @@ func submitSeen(ctx context.Context, n Writer, cs []task.Command, urgent bool, d
 	n.Submit(cs, urgent, done)
 }
 
-// Submit replicates each command separately and waits for all results. The commands may share entries with other proposals. It returns a
-// rejection only if all commands were rejected, so that a partly applied request is never mistaken for one that had no effect.
+// Submit replicates each command separately and waits for all results. The commands may share
+// entries with other proposals. It returns a rejection only if all commands were rejected, so that
+// a partly applied request is never mistaken for one that had no effect.
 func Submit(ctx context.Context, n Writer, cs []task.Command, urgent bool) ([]task.Result, error) {
 	if len(cs) == 1 {
 		return submitTogether(ctx, n, cs, urgent)
@@ -159,7 +161,8 @@ func submitAdjacent(ctx context.Context, n Writer, cs []task.Command, urgent boo
 	}
 }
 
-// Propose replicates one command and returns its result. If the command as a whole is rejected, its code is returned as the error.
+// Propose replicates one command and returns its result. If the command as a whole is rejected, its
+// code is returned as the error.
 func Propose(ctx context.Context, n Writer, c task.Command, urgent bool) (task.Result, error) {
 	rs, err := submitTogether(ctx, n, []task.Command{c}, urgent)
 	if err != nil {
@@ -176,9 +179,10 @@ func Once(requestID string, c task.Command) task.Command {
 	return &task.Request{ID: requestID, Command: c}
 }
 
-// OnceMore makes a request that a restore interrupted retryable, if it is idempotent. Use it only for requests that refer to no existing
-// state, such as enqueues, whose tasks are also wanted in the restored state. Other requests must not be retried automatically. For
-// example, the restore may be meant to undo a purge.
+// OnceMore makes a request that a restore interrupted retryable, if it is idempotent. Use it only
+// for requests that refer to no existing state, such as enqueues, whose tasks are also wanted in
+// the restored state. Other requests must not be retried automatically. For example, the restore
+// may be meant to undo a purge.
 func OnceMore(err error, idempotent bool) error {
 	if idempotent && errors.Is(err, raftfsm.ErrRestored) {
 		return fault.New(codes.Aborted, fault.ReasonRestored, "%v", err)

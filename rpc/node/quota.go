@@ -19,8 +19,8 @@ type quotaKeeper interface {
 
 var _ quotaKeeper = (*raftfsm.Node)(nil)
 
-// admitted authorizes a request's commands, checks them against the quotas and calls submit. The commands are checked together, so that
-// a quota never refuses only some parts of a request.
+// admitted authorizes a request's commands, checks them against the quotas and calls submit. The
+// commands are checked together, so that a quota never refuses only some parts of a request.
 func admitted(ctx context.Context, n Writer, cs []task.Command, submit func() ([]task.Result, error)) ([]task.Result, error) {
 	if err := permit.From(ctx).Commands(ctx, cs...); err != nil {
 		return nil, err
@@ -44,7 +44,8 @@ func admitted(ctx context.Context, n Writer, cs []task.Command, submit func() ([
 	return results, err
 }
 
-// RefusingLimits returns the limits of a quota that have recently refused work. It must not be called during a Read.
+// RefusingLimits returns the limits of a quota that have recently refused work. It must not be
+// called during a Read.
 func RefusingLimits(n State, quota *task.Quota) []task.QuotaLimit {
 	if keeper, ok := n.(quotaKeeper); ok {
 		return keeper.RefusingLimits(quota.Pattern, quota.Revision)
@@ -52,13 +53,15 @@ func RefusingLimits(n State, quota *task.Quota) []task.QuotaLimit {
 	return nil
 }
 
-// CrowdedByRecords reports whether request IDs and producers are about to fill the memory of a cluster that has quotas.
+// CrowdedByRecords reports whether request IDs and producers are about to fill the memory of a
+// cluster that has quotas.
 func CrowdedByRecords(n State) bool {
 	keeper, ok := n.(quotaKeeper)
 	return ok && keeper.CrowdedByRecords()
 }
 
-// StepTurnHolders returns the tasks that have or last had the turns of a full quota. It must not be called during a Read.
+// StepTurnHolders returns the tasks that have or last had the turns of a full quota. It must not be
+// called during a Read.
 func StepTurnHolders(n State, full *task.QuotaError) []task.ID {
 	if keeper, ok := n.(quotaKeeper); ok {
 		return keeper.StepTurnHolders(full)

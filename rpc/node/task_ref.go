@@ -10,15 +10,17 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A request that names a task by its unique key looks the key up, and then proceeds as if it had named the ID. Only the key's queue is
-// authorized here. The task is authorized when it is read or changed, because it may have moved to another queue.
+// A request that names a task by its unique key looks the key up, and then proceeds as if it had
+// named the ID. Only the key's queue is authorized here. The task is authorized when it is read or
+// changed, because it may have moved to another queue.
 
 // FindTask returns the ID of the task that ref names.
 func FindTask(ctx context.Context, n Reader, ref message.TaskRef, stale bool) (task.ID, error) {
 	return findTask(ctx, n, ref, stale, nil)
 }
 
-// findTask implements FindTask. If request is not nil and has been applied, the result is the task that it changed.
+// findTask implements FindTask. If request is not nil and has been applied, the result is the task
+// that it changed.
 func findTask(ctx context.Context, n Reader, ref message.TaskRef, stale bool, request *task.Request) (id task.ID, err error) {
 	if !ref.ByKey() {
 		return ref.ID, nil
@@ -51,8 +53,8 @@ func findTask(ctx context.Context, n Reader, ref message.TaskRef, stale bool, re
 // maxLookups limits how often a request follows a unique key from one task to the next.
 const maxLookups = 8
 
-// ChangeTask proposes a command for the task that ref names, and returns its result. A retry of a request that took effect gets the
-// recorded result, whichever task holds the key by then.
+// ChangeTask proposes a command for the task that ref names, and returns its result. A retry of a
+// request that took effect gets the recorded result, whichever task holds the key by then.
 func ChangeTask(ctx context.Context, n Writer, ref message.TaskRef, requestID string, command func(task.ID) task.Command) (task.Item, error) {
 	var request *task.Request
 	if ref.ByKey() && requestID != "" {

@@ -54,7 +54,8 @@ func parsePosition(text string) (p position, err error) {
 	return p, nil
 }
 
-// GetOutput collects a task's output from all members. It runs on the leader, which knows the members and whether the task exists.
+// GetOutput collects a task's output from all members. It runs on the leader, which knows the
+// members and whether the task exists.
 func (s *Service) GetOutput(ctx context.Context, req *pb.GetOutputRequest) (*pb.GetOutputResponse, error) {
 	id, err := message.TaskID("id", req.GetId())
 	if err != nil {
@@ -98,7 +99,8 @@ func (s *Service) GetOutput(ctx context.Context, req *pb.GetOutputRequest) (*pb.
 	return out, nil
 }
 
-// readMembers reads from all members, and returns their responses and the IDs of those that did not respond.
+// readMembers reads from all members, and returns their responses and the IDs of those that did not
+// respond.
 func (s *Service) readMembers(ctx context.Context, req *pb.ReadOutputRequest) (parts []*pb.ReadOutputResponse, missing []string, err error) {
 	list, err := s.node.Members()
 	if err != nil {
@@ -142,8 +144,9 @@ func (s *Service) readMembers(ctx context.Context, req *pb.ReadOutputRequest) (p
 	return parts, missing, nil
 }
 
-// merge merges the members' responses into at most bytes of output. If a member has more chunks than it returned, the result must stop
-// where that response stops, or it could have a gap. Chunks beyond that point are left for the next page or, if last is set, omitted.
+// merge merges the members' responses into at most bytes of output. If a member has more chunks
+// than it returned, the result must stop where that response stops, or it could have a gap. Chunks
+// beyond that point are left for the next page or, if last is set, omitted.
 func merge(parts []*pb.ReadOutputResponse, bytes int, last bool) (chunks []*pb.OutputChunk, more bool) {
 	var ends []position
 	for _, p := range parts {

@@ -30,20 +30,23 @@ type Member interface {
 const (
 	maxChunks = 1000
 	maxData   = 128 << 10
-	// A lease may write burst bytes at once, and sustained bytes per second after that. The SDK's workers stay well below these limits.
+	// A lease may write burst bytes at once, and sustained bytes per second after that. The SDK's
+	// workers stay well below these limits.
 	burst     = 4 << 20
 	sustained = 64 << 10
-	// lateWriteWindow is how long a lease may still write after the task was leased again, because its last output can arrive after its
-	// outcome.
+	// lateWriteWindow is how long a lease may still write after the task was leased again, because
+	// its last output can arrive after its outcome.
 	lateWriteWindow = time.Minute
-	// writerCacheTTL is how long a verified lease is cached, and maxWriters limits the size of the cache.
+	// writerCacheTTL is how long a verified lease is cached, and maxWriters limits the size of the
+	// cache.
 	writerCacheTTL = time.Minute
 	maxWriters     = 20_000
 )
 
 // Members sends requests to the other members.
 type Members interface {
-	// CatchUp waits until the follower n has applied all writes that were acknowledged before the call.
+	// CatchUp waits until the follower n has applied all writes that were acknowledged before the
+	// call.
 	CatchUp(ctx context.Context, n node.Follower) error
 	ReadOutput(ctx context.Context, address string, req *pb.ReadOutputRequest) (*pb.ReadOutputResponse, error)
 }
@@ -65,7 +68,8 @@ func New(n Member, m Members, now func() time.Time) *Service {
 	return &Service{node: n, members: m, now: now, teams: func() *task.Teams { return nil }, writers: map[uint64]*writer{}}
 }
 
-// ShareBy sets the source of the teams between which the stored output is shared. It must precede the first request.
+// ShareBy sets the source of the teams between which the stored output is shared. It must precede
+// the first request.
 func (s *Service) ShareBy(teams func() *task.Teams) { s.teams = teams }
 
 // writer is a lease that writes to this member.
@@ -77,7 +81,8 @@ type writer struct {
 	limiter *rate.Limiter // limits the bytes that it writes
 }
 
-// errUnknownLease means that the lease is not in this member's state, which may be behind the leader's.
+// errUnknownLease means that the lease is not in this member's state, which may be behind the
+// leader's.
 var errUnknownLease = fault.New(codes.FailedPrecondition, "stale_token", "the task had no lease with this token")
 
 // WriteOutput stores chunks on this member. It is not forwarded to the leader.
@@ -116,7 +121,8 @@ func (s *Service) WriteOutput(ctx context.Context, req *pb.WriteOutputRequest) (
 	return out, nil
 }
 
-// checkAll validates and authorizes all chunks before any is stored. Service.writer later verifies that each task is in its chunk's queue.
+// checkAll validates and authorizes all chunks before any is stored. Service.writer later verifies
+// that each task is in its chunk's queue.
 func checkAll(p *permit.Permit, chunks []*pb.OutputChunk) (ids []task.ID, err error) {
 	ids = make([]task.ID, len(chunks))
 	queues := make([]string, len(chunks))
@@ -195,7 +201,8 @@ func (s *Service) evictWriters(now time.Time) {
 	}
 }
 
-// storeChunk stores a chunk. If the lease exceeds its rate limit, only the number of dropped bytes is stored.
+// storeChunk stores a chunk. If the lease exceeds its rate limit, only the number of dropped bytes
+// is stored.
 func (s *Service) storeChunk(id task.ID, w *writer, c *pb.OutputChunk) error {
 	kept := &pb.OutputChunk{At: c.GetAt(), DroppedBytes: c.GetDroppedBytes(), Data: c.GetData()}
 	if !w.limiter.AllowN(s.now(), len(c.GetData())) {

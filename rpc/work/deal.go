@@ -20,10 +20,12 @@ type candidate struct {
 	rank  int // tasks that were dealt before its first task
 }
 
-// deal divides tasks among candidates, which are in round-robin order. Each task goes to the candidate whose turn it is, unless the next
-// worker relieves it. Either way, the turn advances by one, so no worker gets more than two turns in a round.
+// deal divides tasks among candidates, which are in round-robin order. Each task goes to the
+// candidate whose turn it is, unless the next worker relieves it. Either way, the turn advances by
+// one, so no worker gets more than two turns in a round.
 //
-// It returns the candidates that got tasks, ordered by their first task, because a rate limit may leave nothing for later commands.
+// It returns the candidates that got tasks, ordered by their first task, because a rate limit may
+// leave nothing for later commands.
 func deal(candidates []candidate) []candidate {
 	if len(candidates) == 1 {
 		only := &candidates[0]
@@ -56,7 +58,8 @@ func deal(candidates []candidate) []candidate {
 	return takers
 }
 
-// nextCandidate returns the index of the first candidate after i that can take another task, or -1. It skips the session of except.
+// nextCandidate returns the index of the first candidate after i that can take another task, or -1.
+// It skips the session of except.
 func nextCandidate(candidates []candidate, i, dealt int, except *sessionLoad) int {
 	for range candidates {
 		i++

@@ -14,27 +14,31 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// dispatcher decides when to propose Lease commands, and for which sessions, while this member is the leader. The state machine selects the
-// tasks, by priority, weight and kind.
+// dispatcher decides when to propose Lease commands, and for which sessions, while this member is
+// the leader. The state machine selects the tasks, by priority, weight and kind.
 //
-// A lost wake-up would leave a task pending while a worker is idle. The dispatcher therefore maintains this invariant for every requester
-// with free capacity and every pending task that it could lease: either a Lease command of the requester or from the wait list of the
-// task's queue is in flight, or run has been signalled and the requester is in dirty or that list is in dirtyLists. It holds because:
-//   - A task becomes pending only through a log entry, whose effects name its queue. Applied adds the queue's wait list to dirtyLists after
-//     the results of that entry have been handled.
-//   - Capacity becomes free only through the result of a Lease or Finish command, or a change of capacity. Each adds the requester to
-//     dirty, unless no task is left for it. That is known from a result with fewer tasks than requested, or from a call to PendingFor made
-//     after the requester or wait list was removed from dirty or dirtyLists.
+// A lost wake-up would leave a task pending while a worker is idle. The dispatcher therefore
+// maintains this invariant for every requester with free capacity and every pending task that it
+// could lease: either a Lease command of the requester or from the wait list of the task's queue is
+// in flight, or run has been signalled and the requester is in dirty or that list is in dirtyLists.
+// It holds because:
+//   - A task becomes pending only through a log entry, whose effects name its queue. Applied adds
+//     the queue's wait list to dirtyLists after the results of that entry have been handled.
+//   - Capacity becomes free only through the result of a Lease or Finish command, or a change of
+//     capacity. Each adds the requester to dirty, unless no task is left for it. That is known from
+//     a result with fewer tasks than requested, or from a call to PendingFor made after the
+//     requester or wait list was removed from dirty or dirtyLists.
 //   - The result of a command from a wait list adds that list to dirtyLists.
 //
-// In addition, a sweep visits all requesters once a second. It retries failed commands, and counts each missed requester as a late wake-up.
-// Tests require that count to be zero.
+// In addition, a sweep visits all requesters once a second. It retries failed commands, and counts
+// each missed requester as a late wake-up. Tests require that count to be zero.
 type dispatcher struct {
 	node    node.State
 	log     *slog.Logger
 	metrics *dispatchMetrics
 	wake    chan struct{}
-	// ended is called with the sessions that have ended, or with nil when this member stops serving all sessions. It must not block.
+	// ended is called with the sessions that have ended, or with nil when this member stops serving
+	// all sessions. It must not block.
 	ended func(sessions []uint64)
 
 	mu         sync.Mutex // guards the fields below and the counters of all requesters
@@ -116,7 +120,8 @@ func (d *dispatcher) add(t *leaseRequester) error {
 	return nil
 }
 
-// eachWaitList calls fn with the wait list of queue and with those of all patterns that match it. The caller must hold mu.
+// eachWaitList calls fn with the wait list of queue and with those of all patterns that match it.
+// The caller must hold mu.
 func (d *dispatcher) eachWaitList(queue string, fn func(l *waitList)) {
 	if l := d.waitLists[queue]; l != nil {
 		fn(l)
@@ -155,15 +160,16 @@ func (d *dispatcher) drop(t *leaseRequester) {
 	}
 }
 
-// leaseOnce proposes one Lease command for a requester that has not been added yet. It does so if tasks are pending for it, or if it has a
-// request ID, for which a result may already be recorded.
+// leaseOnce proposes one Lease command for a requester that has not been added yet. It does so if
+// tasks are pending for it, or if it has a request ID, for which a result may already be recorded.
 func (d *dispatcher) leaseOnce(t *leaseRequester) {
 	var asks []leaseProposal
 	d.inspect(func(m *task.Machine) { asks = t.ask(nil, t.look(m, t.requestID != "" || t.replaying), nil) })
 	d.propose(asks)
 }
 
-// retire stops t from requesting more leases, and reports whether a result is in flight or being delivered.
+// retire stops t from requesting more leases, and reports whether a result is in flight or being
+// delivered.
 func (d *dispatcher) retire(t *leaseRequester) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -214,8 +220,9 @@ func (d *dispatcher) unblock(t *leaseRequester) {
 	d.signal()
 }
 
-// finish proposes a worker's outcomes. Unless t is starved, the same entry has a Lease command for the capacity that they free. It requests
-// no more than that, so that the remaining capacity is available to the companions of later entries.
+// finish proposes a worker's outcomes. Unless t is starved, the same entry has a Lease command for
+// the capacity that they free. It requests no more than that, so that the remaining capacity is
+// available to the companions of later entries.
 func (d *dispatcher) finish(t *leaseRequester, outcomes []task.Outcome, done func(task.Result, error)) {
 	cs := make([]task.Command, 1, 2)
 	cs[0] = &task.Finish{Outcomes: outcomes}
@@ -250,8 +257,8 @@ func (d *dispatcher) finish(t *leaseRequester, outcomes []task.Outcome, done fun
 	})
 }
 
-// finished updates t's counters after a Finish command has been applied or has failed. Of the sent outcomes, ended is the number known to
-// have ended a lease.
+// finished updates t's counters after a Finish command has been applied or has failed. Of the sent
+// outcomes, ended is the number known to have ended a lease.
 func (d *dispatcher) finished(t *leaseRequester, sent, ended int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -302,7 +309,8 @@ func (d *dispatcher) granted(t *leaseRequester, requested int, res task.Result, 
 	}
 }
 
-// releaseUndelivered releases leases that did not reach their worker. This does not count as an attempt.
+// releaseUndelivered releases leases that did not reach their worker. This does not count as an
+// attempt.
 func (d *dispatcher) releaseUndelivered(session uint64, leased []task.Leased, why task.RevokeReason) {
 	if len(leased) == 0 {
 		return
@@ -369,11 +377,12 @@ func resultAt(rs []task.Result, i int) task.Result {
 	return task.Result{}
 }
 
-// errNotLeading is returned while mu is held. Service.withLeader converts it to a raftfsm.NotLeaderError outside the lock.
+// errNotLeading is returned while mu is held. Service.withLeader converts it to a
+// raftfsm.NotLeaderError outside the lock.
 var errNotLeading = errors.New("not the leader")
 
-// Leadership starts or stops dispatching when this member gains or loses leadership. Losing it ends all streams, so that their workers
-// reconnect to the new leader.
+// Leadership starts or stops dispatching when this member gains or loses leadership. Losing it ends
+// all streams, so that their workers reconnect to the new leader.
 func (d *dispatcher) Leadership(leader bool) {
 	var cause error
 	if !leader {

@@ -4,7 +4,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxCandidates limits the requesters and wait lists that are examined in one read of the state machine.
+// maxCandidates limits the requesters and wait lists that are examined in one read of the state
+// machine.
 const maxCandidates = 64
 
 // leaseProposal is a Lease command that is ready to be proposed.
@@ -15,7 +16,8 @@ type leaseProposal struct {
 	source    *waitList // the wait list that selected the requester, or nil if the requester itself was dirty
 }
 
-// inspect calls fn with the state machine, while holding mu. Nothing reads the state machine while it holds mu already.
+// inspect calls fn with the state machine, while holding mu. Nothing reads the state machine while
+// it holds mu already.
 func (d *dispatcher) inspect(fn func(m *task.Machine)) {
 	d.node.Machine(func(m *task.Machine) {
 		d.mu.Lock()
@@ -33,15 +35,16 @@ func (d *dispatcher) serve() {
 	}
 }
 
-// hasDirty reports whether any requester or wait list is dirty. The loop in serve terminates because each iteration removes some of them,
-// or else requests leases or finds requesters starved.
+// hasDirty reports whether any requester or wait list is dirty. The loop in serve terminates
+// because each iteration removes some of them, or else requests leases or finds requesters starved.
 func (d *dispatcher) hasDirty() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.dirty)+len(d.dirtyLists) > 0
 }
 
-// plan returns the Lease commands for some dirty requesters, and then for some dirty wait lists. The caller must hold mu.
+// plan returns the Lease commands for some dirty requesters, and then for some dirty wait lists.
+// The caller must hold mu.
 func (d *dispatcher) plan(m *task.Machine) (asks []leaseProposal) {
 	d.loads.recount(m)
 	for examined := 0; len(d.dirty) > 0 && examined < maxCandidates; examined++ {
@@ -91,7 +94,8 @@ func (d *dispatcher) propose(asks []leaseProposal) {
 	})
 }
 
-// answered resumes the wait lists that selected the requesters of some commands. After an error, that is left to the sweep.
+// answered resumes the wait lists that selected the requesters of some commands. After an error,
+// that is left to the sweep.
 func (d *dispatcher) answered(asks []leaseProposal, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -107,8 +111,9 @@ func (d *dispatcher) answered(asks []leaseProposal, err error) {
 	}
 }
 
-// sweep makes all wait lists dirty, which retries the commands that failed. A requester that is starved despite pending tasks in two
-// consecutive sweeps has missed a wake-up. One sweep is not evidence, because an entry's effects may still be in progress.
+// sweep makes all wait lists dirty, which retries the commands that failed. A requester that is
+// starved despite pending tasks in two consecutive sweeps has missed a wake-up. One sweep is not
+// evidence, because an entry's effects may still be in progress.
 func (d *dispatcher) sweep() {
 	d.inspect(func(m *task.Machine) {
 		d.losses.prune(m, d.requesters)

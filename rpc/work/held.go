@@ -304,8 +304,8 @@ func (s *Service) renewalError(err error) error {
 	return err
 }
 
-// leasesToStop returns the session's leases whose attempts have been asked to stop, and those that are
-// being cancelled gracefully.
+// leasesToStop returns the session's leases whose attempts have been asked to stop, and those that
+// are being cancelled gracefully.
 func (s *Service) leasesToStop(session uint64) (stopping, cancelling []task.LeaseRef) {
 	s.node.Machine(func(m *task.Machine) {
 		stopping = m.Stopping(session)

@@ -10,16 +10,18 @@ import (
 )
 
 const (
-	// grantMax limits the tasks that one Lease command requests, so that a worker with a large capacity cannot empty a queue while other
-	// workers wait.
+	// grantMax limits the tasks that one Lease command requests, so that a worker with a large
+	// capacity cannot empty a queue while other workers wait.
 	grantMax = 256
-	// initialPayloadSize is the payload size that a stream assumes before its first grant. It limits that grant to 32 tasks.
+	// initialPayloadSize is the payload size that a stream assumes before its first grant. It
+	// limits that grant to 32 tasks.
 	initialPayloadSize = 256 << 10
 	// maxLeasesInFlight limits the Lease commands that one stream has in flight.
 	maxLeasesInFlight = 16
 )
 
-// leaseRequester requests leases for a worker's session. It represents a Work stream, or one Lease or Exchange request.
+// leaseRequester requests leases for a worker's session. It represents a Work stream, or one Lease
+// or Exchange request.
 type leaseRequester struct {
 	session uint64
 	queues  []string
@@ -28,19 +30,22 @@ type leaseRequester struct {
 	labels  []task.Label
 	// requestID makes each Lease command of a request idempotent. It may be empty.
 	requestID string
-	// owner scopes requestID to the session, so that workers with the same token or without one never get each other's leases.
+	// owner scopes requestID to the session, so that workers with the same token or without one
+	// never get each other's leases.
 	owner string
 	// replayed is set when a replayed response delivers tasks.
 	replayed atomic.Bool
 	// heard is when the request, or the stream's last message, arrived; see lossLedger.
 	heard atomic.Uint64
-	// emptyCompanion is set if its last companion command leased nothing, for example because of a sticky key or the worker's limit for
-	// the queue. Such a worker stays idle, and would otherwise attract every companion.
+	// emptyCompanion is set if its last companion command leased nothing, for example because of a
+	// sticky key or the worker's limit for the queue. Such a worker stays idle, and would otherwise
+	// attract every companion.
 	emptyCompanion atomic.Bool
-	// counted is set for streams. Their capacity applies to all leases of the session, so held follows the state machine's count.
+	// counted is set for streams. Their capacity applies to all leases of the session, so held
+	// follows the state machine's count.
 	counted bool
-	// deliver passes tasks to the worker. It runs on the apply goroutine and must not block. It returns false if the stream or request has
-	// ended.
+	// deliver passes tasks to the worker. It runs on the apply goroutine and must not block. It
+	// returns false if the stream or request has ended.
 	deliver func(tasks []task.Leased, err error) bool
 	// full is set while the stream's outbox is full. It is nil for a unary request.
 	full *atomic.Bool
@@ -73,8 +78,9 @@ func newLeaseRequester(s *task.Session, deliver func([]task.Leased, error) bool)
 	return t
 }
 
-// available returns the number of leases that the next command may request. Outcomes in flight count as free capacity, because a command
-// that is proposed now follows them in the log. All commands in flight together request about outboxBytes at most.
+// available returns the number of leases that the next command may request. Outcomes in flight
+// count as free capacity, because a command that is proposed now follows them in the log. All
+// commands in flight together request about outboxBytes at most.
 func (t *leaseRequester) available() int {
 	if t.retired || t.inFlight >= t.maxInFlight() || (t.full != nil && t.full.Load()) {
 		return 0
@@ -82,16 +88,17 @@ func (t *leaseRequester) available() int {
 	return min(t.capacity-t.held+t.freeing-t.requested, grantMax, max(outboxBytes/t.payloadSize, 1)-t.requested)
 }
 
-// updatePayloadSize estimates the size of future tasks from a grant. The estimate starts high and falls by at most half per grant, so that
-// the next grant is unlikely to exceed outboxBytes by much.
+// updatePayloadSize estimates the size of future tasks from a grant. The estimate starts high and
+// falls by at most half per grant, so that the next grant is unlikely to exceed outboxBytes by
+// much.
 func (t *leaseRequester) updatePayloadSize(granted []task.Leased) {
 	if n := len(granted); n > 0 {
 		t.payloadSize = max(payloadBytes(granted)/n, t.payloadSize/2, 1)
 	}
 }
 
-// maxInFlight returns the limit on Lease commands in flight. It is 1 for a unary request, which returns with the first result that has
-// tasks.
+// maxInFlight returns the limit on Lease commands in flight. It is 1 for a unary request, which
+// returns with the first result that has tasks.
 func (t *leaseRequester) maxInFlight() int {
 	if t.counted {
 		return maxLeasesInFlight
@@ -108,7 +115,8 @@ func (t *leaseRequester) accepts(a *arrival) bool {
 	return worker.Satisfies(a.require)
 }
 
-// TakesKind reports whether a worker that declared kinds accepts kind. An empty list accepts every kind.
+// TakesKind reports whether a worker that declared kinds accepts kind. An empty list accepts every
+// kind.
 func TakesKind(kinds []string, kind string) bool {
 	return len(kinds) == 0 || slices.Contains(kinds, kind)
 }
@@ -144,8 +152,8 @@ func (t *leaseRequester) ask(asks []leaseProposal, n int, source *waitList) []le
 	return append(asks, leaseProposal{t, n, t.requestLeases(n), source})
 }
 
-// look returns the number of pending tasks that t could lease, and notes whether it is starved. If a result may already be recorded for its
-// request, that is at least its capacity.
+// look returns the number of pending tasks that t could lease, and notes whether it is starved. If
+// a result may already be recorded for its request, that is at least its capacity.
 func (t *leaseRequester) look(m *task.Machine, mayBeRecorded bool) int {
 	pending := int(min(m.PendingFor(t.session), math.MaxInt32))
 	if mayBeRecorded {

@@ -8,19 +8,23 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// lossLedger decides which lost leases count against their tasks. After one has counted, the task's next lease counts only if its
-// requester was heard from after that one was granted. Any other lease is excused: if it is lost, the leader releases it instead.
+// lossLedger decides which lost leases count against their tasks. After one has counted, the task's
+// next lease counts only if its requester was heard from after that one was granted. Any other
+// lease is excused: if it is lost, the leader releases it instead.
 //
-// The leader cannot tell an unreachable worker from a quiet one, so in a partition it passes a task from one unreachable worker to the
-// next. None of them is heard from again, so at most two of these leases count, even if the task had been leased before the partition.
-// A task that crashes its workers still reaches its limit, because every excused lease uses up a stream or poll from before the last
-// counted one.
+// The leader cannot tell an unreachable worker from a quiet one, so in a partition it passes a task
+// from one unreachable worker to the next. None of them is heard from again, so at most two of
+// these leases count, even if the task had been leased before the partition. A task that crashes
+// its workers still reaches its limit, because every excused lease uses up a stream or poll from
+// before the last counted one.
 //
-// A stream is heard from with each message, and a poll only when it arrives. The session is not what matters: after a partition, a worker
-// renews it over new connections while the leader still holds the polls that the worker has abandoned.
+// A stream is heard from with each message, and a poll only when it arrives. The session is not
+// what matters: after a partition, a worker renews it over new connections while the leader still
+// holds the polls that the worker has abandoned.
 //
-// Fencing tokens serve as the clock. The ledger is not replicated, so it works at every feature level. A new leader counts the leases that
-// it inherits, but has no requester that it has not heard from itself.
+// Fencing tokens serve as the clock. The ledger is not replicated, so it works at every feature
+// level. A new leader counts the leases that it inherits, but has no requester that it has not
+// heard from itself.
 type lossLedger struct {
 	lastToken atomic.Uint64    // the highest token known to have been granted; written under dispatcher.mu
 	tasks     map[task.ID]loss // guarded by dispatcher.mu
@@ -45,7 +49,8 @@ func (l *lossLedger) granted(leases []task.Item, heard uint64) {
 	}
 }
 
-// lose records that leases are about to be lost, and divides them into those that count and those that do not.
+// lose records that leases are about to be lost, and divides them into those that count and those
+// that do not.
 func (l *lossLedger) lose(leases []task.LeaseRef) (counted, excused []task.LeaseRef) {
 	for _, lease := range leases {
 		if l.tasks[lease.ID].excused == lease.Token {
@@ -62,7 +67,8 @@ func (l *lossLedger) lose(leases []task.LeaseRef) (counted, excused []task.Lease
 	return counted, excused
 }
 
-// prune forgets the tasks that have no excused lease, and that none of the requesters could lease with an excuse.
+// prune forgets the tasks that have no excused lease, and that none of the requesters could lease
+// with an excuse.
 func (l *lossLedger) prune(m *task.Machine, requesters map[*leaseRequester]struct{}) {
 	if len(l.tasks) == 0 {
 		l.tasks = nil // a map never shrinks

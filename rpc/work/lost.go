@@ -9,10 +9,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A worker with an open stream is told immediately why it lost a lease. A worker without one, because it is disconnected or uses unary
-// requests, learns the reason in the response to its next list of leases.
+// A worker with an open stream is told immediately why it lost a lease. A worker without one,
+// because it is disconnected or uses unary requests, learns the reason in the response to its next
+// list of leases.
 
-// lostLeases holds the reasons for revoked leases, by session and token, until the worker no longer lists them.
+// lostLeases holds the reasons for revoked leases, by session and token, until the worker no longer
+// lists them.
 type lostLeases map[uint64]map[uint64]task.RevokeReason
 
 // maxLost limits the reasons that are kept per session, because some workers never send a list.
@@ -38,8 +40,8 @@ func (l lostLeases) forget(sessions []uint64) {
 	}
 }
 
-// revokeReasons returns the recorded reasons for the listed leases, which the session no longer holds. It discards the session's other
-// reasons.
+// revokeReasons returns the recorded reasons for the listed leases, which the session no longer
+// holds. It discards the session's other reasons.
 func (d *dispatcher) revokeReasons(session uint64, listed []lease) map[uint64]task.RevokeReason {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -63,7 +65,8 @@ func (d *dispatcher) revokeReasons(session uint64, listed []lease) map[uint64]ta
 // revokedUnknown is the reason that a worker receives when the cause of a revocation is not known.
 const revokedUnknown = "unknown"
 
-// revocations returns a revocation, with its reason, for each lease that a worker lists but does not hold.
+// revocations returns a revocation, with its reason, for each lease that a worker lists but does
+// not hold.
 func (s *Service) revocations(ctx context.Context, session uint64, foreign []lease) []*pb.Revocation {
 	if len(foreign) == 0 {
 		return nil
@@ -73,8 +76,9 @@ func (s *Service) revocations(ctx context.Context, session uint64, foreign []lea
 	for i, l := range foreign {
 		out[i] = &pb.Revocation{TaskId: l.id.String(), Token: l.token, Reason: known[l.token].String()}
 	}
-	// A reason is missing if the entry's effects have not been handled yet, or were handled by another leader. Infer it from the task in
-	// that case. A read error is ignored, because the worker must stop the task regardless.
+	// A reason is missing if the entry's effects have not been handled yet, or were handled by
+	// another leader. Infer it from the task in that case. A read error is ignored, because the
+	// worker must stop the task regardless.
 	_ = s.node.Read(ctx, true, func(v *raftfsm.View) error {
 		for i, l := range foreign {
 			if out[i].GetReason() != "" {
@@ -98,7 +102,8 @@ func (s *Service) revocations(ctx context.Context, session uint64, foreign []lea
 	return out
 }
 
-// endedBy infers why a task's last lease was revoked. It returns NotRevoked if the task does not show a reason.
+// endedBy infers why a task's last lease was revoked. It returns NotRevoked if the task does not
+// show a reason.
 func endedBy(t *task.Task) task.RevokeReason {
 	if t.State == task.Cancelled {
 		return task.RevokedCancelled

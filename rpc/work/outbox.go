@@ -12,11 +12,13 @@ import (
 const (
 	// outboxBytes is the size of unsent tasks above which a worker is granted no more leases.
 	outboxBytes = 8 << 20
-	// outboxItems is the number of unsent responses above which the stream stops reading from the worker.
+	// outboxItems is the number of unsent responses above which the stream stops reading from the
+	// worker.
 	outboxItems = 1 << 16
 )
 
-// outbox buffers data for a worker. Many goroutines add to it, and the stream's sending goroutine empties it.
+// outbox buffers data for a worker. Many goroutines add to it, and the stream's sending goroutine
+// empties it.
 type outbox struct {
 	filled  chan struct{} // signalled when there is data to send
 	drained chan struct{} // signalled when the outbox has been emptied
@@ -114,7 +116,8 @@ func payloadBytes(tasks []task.Leased) (n int) {
 	return n
 }
 
-// take swaps the outbox's contents with an empty batch. The tasks count toward outboxBytes until they are reported to sent.
+// take swaps the outbox's contents with an empty batch. The tasks count toward outboxBytes until
+// they are reported to sent.
 func (o *outbox) take(empty *batch) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -125,7 +128,8 @@ func (o *outbox) take(empty *batch) {
 	}
 }
 
-// sent subtracts the size of tasks that have been sent, and reports whether the outbox has just stopped being full.
+// sent subtracts the size of tasks that have been sent, and reports whether the outbox has just
+// stopped being full.
 func (o *outbox) sent(bytes int) (relieved bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

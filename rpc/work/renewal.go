@@ -14,11 +14,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// unconfirmedTTLs is how many TTLs a lease lasts in a session that makes requests but sends no heartbeats.
+// unconfirmedTTLs is how many TTLs a lease lasts in a session that makes requests but sends no
+// heartbeats.
 const unconfirmedTTLs = 10
 
-// renew renews a session for a request other than a heartbeat. It fails only if the session is about to expire: unlike a heartbeat, the
-// response promises no time to the worker, so the request is served without the leader lease.
+// renew renews a session for a request other than a heartbeat. It fails only if the session is
+// about to expire: unlike a heartbeat, the response promises no time to the worker, so the request
+// is served without the leader lease.
 func (s *Service) renew(id uint64) error {
 	if errors.Is(s.node.Sessions().Renew(id), session.ErrUnknown) {
 		return task.UnknownSession
@@ -26,7 +28,8 @@ func (s *Service) renew(id uint64) error {
 	return nil
 }
 
-// HolderOf returns the session that holds a lease, or 0. Pass it to RenewAs once the request that names the lease has been authorized.
+// HolderOf returns the session that holds a lease, or 0. Pass it to RenewAs once the request that
+// names the lease has been authorized.
 func (s *Service) HolderOf(l task.LeaseRef) (id uint64) {
 	s.node.Machine(func(m *task.Machine) {
 		if holder, token, ok := m.LeaseOf(l.ID); ok && token == l.Token {

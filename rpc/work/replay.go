@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// claimRequest claims the request ID of an exchange, after any request in flight with the same ID has returned. It waits for a long poll
-// only until the deadline, and then returns nil.
+// claimRequest claims the request ID of an exchange, after any request in flight with the same ID
+// has returned. It waits for a long poll only until the deadline, and then returns nil.
 func (s *Service) claimRequest(ctx context.Context, session uint64, requestID string, deadline time.Time) (*claim, error) {
 	for {
 		c, own := s.replays.acquire(session, requestID, time.Until(deadline) > 0)
@@ -47,14 +47,16 @@ func (s *Service) awaitRelease(ctx context.Context, other *claim, deadline time.
 	}
 }
 
-// replayable returns the tasks of an earlier response that the session still holds, and that are not being released.
+// replayable returns the tasks of an earlier response that the session still holds, and that are
+// not being released.
 func (s *Service) replayable(ctx context.Context, session uint64, previous []task.Leased) ([]task.Leased, error) {
 	if len(previous) == 0 {
 		return nil, nil
 	}
 	// This comes first, because unlisted forgets a release once it is applied.
 	tasks := s.unlistedOf(session).prepareResend(previous)
-	// A deposed leader does not know which leases its successor has released, so confirm the leadership.
+	// A deposed leader does not know which leases its successor has released, so confirm the
+	// leadership.
 	if err := s.node.Read(ctx, false, func(*raftfsm.View) error { return nil }); err != nil {
 		return nil, err
 	}

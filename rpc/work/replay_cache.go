@@ -15,9 +15,10 @@ const (
 	maxReplayBytes        = 64 << 20
 )
 
-// replayCache holds the tasks of recent Exchange responses, by session and request ID. It is not replicated, because exchanges are frequent
-// enough to evict the request IDs of producers from the request log. If a response is missing, its retry leases other tasks, and heartbeats
-// release the original ones.
+// replayCache holds the tasks of recent Exchange responses, by session and request ID. It is not
+// replicated, because exchanges are frequent enough to evict the request IDs of producers from the
+// request log. If a response is missing, its retry leases other tasks, and heartbeats release the
+// original ones.
 type replayCache struct {
 	mu       sync.Mutex // guards the fields below and every sessionReplays; no other lock is acquired under it
 	sessions map[uint64]*sessionReplays
@@ -46,7 +47,8 @@ type claim struct {
 	done      chan struct{} // closed by release
 }
 
-// acquire claims a request ID. If another request has it, acquire returns that request's claim and false.
+// acquire claims a request ID. If another request has it, acquire returns that request's claim and
+// false.
 func (c *replayCache) acquire(session uint64, requestID string, polls bool) (*claim, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,8 +71,9 @@ func (c *replayCache) acquire(session uint64, requestID string, polls bool) (*cl
 	return own, true
 }
 
-// release ends a claim, and records tasks as its response unless there are none. If a limit is exceeded, it evicts responses of the same
-// session: first those that the ended function returns, and then the oldest.
+// release ends a claim, and records tasks as its response unless there are none. If a limit is
+// exceeded, it evicts responses of the same session: first those that the ended function returns,
+// and then the oldest.
 func (c *replayCache) release(own *claim, tasks []task.Leased, ended func([]*response) []*response) {
 	defer close(own.done)
 	added := &response{requestID: own.requestID, tasks: slices.Clone(tasks)} // tasks may be part of a larger grant
@@ -114,7 +117,8 @@ func (c *replayCache) wouldExceed(session uint64, bytes int) bool {
 	return s != nil && c.exceeds(s, 1, bytes)
 }
 
-// exceeds reports whether additional responses and bytes would put a session over a limit. The caller must hold mu.
+// exceeds reports whether additional responses and bytes would put a session over a limit. The
+// caller must hold mu.
 func (c *replayCache) exceeds(s *sessionReplays, responses, bytes int) bool {
 	return len(s.responses)+responses > maxSessionReplays || s.bytes+bytes > maxSessionReplayBytes || c.bytes+bytes > maxReplayBytes
 }
@@ -131,7 +135,8 @@ func (c *replayCache) remove(s *sessionReplays, match func(*response) bool) {
 	})
 }
 
-// prune drops the session's responses that the ended function returns. It calls ended without holding mu.
+// prune drops the session's responses that the ended function returns. It calls ended without
+// holding mu.
 func (c *replayCache) prune(session uint64, ended func([]*response) []*response) {
 	var list []*response
 	c.mu.Lock()

@@ -38,8 +38,8 @@ type Service struct {
 	unlisted map[uint64]*unlisted // by session, for sessions that use unary requests
 }
 
-// New returns a member's worker service. At most waiting unary requests can wait for tasks at a time. memory is the budget in bytes
-// for payloads that are being sent.
+// New returns a member's worker service. At most waiting unary requests can wait for tasks at a
+// time. memory is the budget in bytes for payloads that are being sent.
 func New(n node.Lessor, limits message.Limits, waiting int, memory int64, now func() time.Time, log *slog.Logger) *Service {
 	s := &Service{
 		node: n, nodeID: n.Status().NodeID, limits: limits, now: now, waiting: slots.New(waiting),

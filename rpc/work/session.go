@@ -64,8 +64,9 @@ func openSession(ctx context.Context, info *pb.WorkerInfo) (*task.OpenSession, e
 	return out, err
 }
 
-// checkKindsLevel refuses a session with more kinds than the cluster's feature level allows. A proposal would fail too, but workers retry
-// that error. They should do so only while the level is unknown: before this member leads, and before a new cluster has raised it.
+// checkKindsLevel refuses a session with more kinds than the cluster's feature level allows. A
+// proposal would fail too, but workers retry that error. They should do so only while the level is
+// unknown: before this member leads, and before a new cluster has raised it.
 func (s *Service) checkKindsLevel(kinds []string) error {
 	if !s.dispatch.isLeader() {
 		return nil
@@ -198,8 +199,8 @@ func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.
 	return out, nil
 }
 
-// recordProgress proposes progress reports for the tasks that the session holds. It does not wait for the result or retry, because a late
-// report is useless.
+// recordProgress proposes progress reports for the tasks that the session holds. It does not wait
+// for the result or retry, because a late report is useless.
 func (s *Service) recordProgress(session uint64, reports map[uint64]task.ProgressItem) {
 	items := make([]task.ProgressItem, 0, len(reports))
 	s.node.Machine(func(m *task.Machine) {
@@ -215,7 +216,8 @@ func (s *Service) recordProgress(session uint64, reports map[uint64]task.Progres
 	s.node.Submit([]task.Command{&task.Progress{Items: items}}, false, func([]task.Result, error) {})
 }
 
-// unlistedOf returns the tracker of missing leases for a session that uses unary requests, creating it if necessary.
+// unlistedOf returns the tracker of missing leases for a session that uses unary requests, creating
+// it if necessary.
 func (s *Service) unlistedOf(session uint64) *unlisted {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 // failed step suspends its task.
 const failureMemory = time.Minute
 
-// sessionLoad is how busy a session's worker is. It outlives the session's streams and requests. It only affects which worker gets a task,
-// so it may lag behind the state machine.
+// sessionLoad is how busy a session's worker is. It outlives the session's streams and requests. It
+// only affects which worker gets a task, so it may lag behind the state machine.
 type sessionLoad struct {
 	session   uint64
 	held      int  // leases in the state machine
@@ -45,7 +45,8 @@ func (l *sessionLoad) refresh(m *task.Machine) (open bool) {
 	return open
 }
 
-// loadTable has the loads of the sessions, so that Companions need not wait for the state machine's lock. It is guarded by dispatcher.mu.
+// loadTable has the loads of the sessions, so that Companions need not wait for the state machine's
+// lock. It is guarded by dispatcher.mu.
 type loadTable struct {
 	sessions map[uint64]*sessionLoad
 	stale    []*sessionLoad
@@ -95,7 +96,8 @@ func (t *loadTable) report(session uint64, kind task.OutcomeKind) {
 	t.touch(session).failing = kind != task.OutcomeComplete && kind != task.OutcomeSuspend
 }
 
-// revoked records the end of a lease. A timeout counts as a failure, or else a frozen worker would keep looking idle.
+// revoked records the end of a lease. A timeout counts as a failure, or else a frozen worker would
+// keep looking idle.
 func (t *loadTable) revoked(session uint64, why task.RevokeReason) {
 	load := t.touch(session)
 	if why == task.RevokedTimeout {

@@ -7,9 +7,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// waitList holds the requesters of one queue or queue pattern, which take turns. It is guarded by dispatcher.mu.
+// waitList holds the requesters of one queue or queue pattern, which take turns. It is guarded by
+// dispatcher.mu.
 //
-// The requesters are sorted by session, so a worker that polls keeps its place from one request to the next.
+// The requesters are sorted by session, so a worker that polls keeps its place from one request to
+// the next.
 type waitList struct {
 	name       string // the queue name or pattern
 	requesters []*leaseRequester
@@ -20,12 +22,12 @@ type waitList struct {
 	queued     bool   // is in dispatcher.dirtyLists
 }
 
-// share deals the pending tasks to the next requesters with free capacity, and appends their commands to asks. It also returns how many
-// requesters it has examined, at most maxCandidates.
+// share deals the pending tasks to the next requesters with free capacity, and appends their
+// commands to asks. It also returns how many requesters it has examined, at most maxCandidates.
 //
-// It stops at the first worker whose pending tasks have all been requested by other commands, so one task costs one command however many
-// workers wait. Those commands may lease other tasks instead, so their results mark the list as dirty again, and that worker has the next
-// turn.
+// It stops at the first worker whose pending tasks have all been requested by other commands, so
+// one task costs one command however many workers wait. Those commands may lease other tasks
+// instead, so their results mark the list as dirty again, and that worker has the next turn.
 func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leaseProposal, examined int) {
 	candidates := make([]candidate, 0, usualCandidates)
 	turns := 1
@@ -59,7 +61,8 @@ func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leasePropos
 	return asks, examined
 }
 
-// offer deals the tasks of an arrival to at most limit requesters. candidates is an empty buffer for the result.
+// offer deals the tasks of an arrival to at most limit requesters. candidates is an empty buffer
+// for the result.
 func (l *waitList) offer(candidates []candidate, a *arrival, limit int) []candidate {
 	turns := 1
 	for place, t := range l.inTurn {
@@ -87,7 +90,8 @@ func (l *waitList) offer(candidates []candidate, a *arrival, limit int) []candid
 	return deal(candidates)
 }
 
-// isSurplus reports whether every task has a candidate and t belongs to the same worker as the last, which it therefore cannot relieve.
+// isSurplus reports whether every task has a candidate and t belongs to the same worker as the
+// last, which it therefore cannot relieve.
 func isSurplus(t *leaseRequester, candidates []candidate) bool {
 	if len(candidates) == 0 {
 		return false
@@ -110,8 +114,8 @@ func (l *waitList) inTurn(yield func(int, *leaseRequester) bool) {
 	}
 }
 
-// advancePast ends the turn of the requester at an index. After a deal in which every eligible requester had a turn, that is the first of
-// them, so that they also take turns at being first.
+// advancePast ends the turn of the requester at an index. After a deal in which every eligible
+// requester had a turn, that is the first of them, so that they also take turns at being first.
 func (l *waitList) advancePast(place int) {
 	l.served = l.requesters[place].session
 	l.next = place + 1

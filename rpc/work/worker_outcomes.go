@@ -8,7 +8,8 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// viewOutcomes returns a session's counts. The last error comes from its task, so it is omitted once the task no longer has it.
+// viewOutcomes returns a session's counts. The last error comes from its task, so it is omitted
+// once the task no longer has it.
 func viewOutcomes(p *permit.Permit, v *raftfsm.View, session uint64) *pb.WorkerOutcomes {
 	o := v.SessionOutcomes(session)
 	out := &pb.WorkerOutcomes{Completed: o.Completed, Failed: o.Failed, Since: message.Timestamp(o.Since)}

@@ -7,10 +7,12 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// maxWindow limits the memory, in bytes, that a damaged body can make the decoder allocate. A Writer uses at most half of it.
+// maxWindow limits the memory, in bytes, that a damaged body can make the decoder allocate. A
+// Writer uses at most half of it.
 const maxWindow = 64 << 20
 
-// Encoders and decoders are reused. Each has a window of several megabytes, which is larger than most log archives.
+// Encoders and decoders are reused. Each has a window of several megabytes, which is larger than
+// most log archives.
 var (
 	encoders [zstd.SpeedBestCompression + 1]sync.Pool // by level
 	decoders sync.Pool

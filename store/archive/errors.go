@@ -8,7 +8,8 @@ import (
 var (
 	// ErrTruncated means that the object was truncated or never completely written.
 	ErrTruncated = errors.New("archive is truncated")
-	// ErrDamaged means that the object differs from what was written. The error message names the damaged part.
+	// ErrDamaged means that the object differs from what was written. The error message names the
+	// damaged part.
 	ErrDamaged = errors.New("archive is damaged")
 	// ErrFormat means that the object is not a Rowlock archive, or was written by a newer version.
 	ErrFormat = errors.New("not an archive of this version")

@@ -30,7 +30,8 @@ const (
 // maxManifest is the size limit of a manifest in bytes.
 const maxManifest = 1 << 20
 
-// Manifest describes the contents of an archive. Times are in RFC 3339 format, and digests and hashes are lowercase hex.
+// Manifest describes the contents of an archive. Times are in RFC 3339 format, and digests and
+// hashes are lowercase hex.
 type Manifest struct {
 	Format    int       `json:"format"`
 	Kind      string    `json:"kind"` // Full or Log
@@ -44,7 +45,8 @@ type Manifest struct {
 	Term         uint64    `json:"term"`  // term of that entry
 	StateTime    time.Time `json:"state_time"`
 	FeatureLevel uint32    `json:"feature_level"`
-	// Epoch is the epoch of the last entry, if known. It identifies the history that the archive belongs to.
+	// Epoch is the epoch of the last entry, if known. It identifies the history that the archive
+	// belongs to.
 	Epoch *Epoch `json:"epoch,omitempty"`
 
 	// These fields are set for full archives.
@@ -53,8 +55,9 @@ type Manifest struct {
 	LiveTasks uint64  `json:"live_tasks,omitempty"`
 	Queues    uint64  `json:"queues,omitempty"`
 
-	// These fields are set for log archives. PrevIndex, PrevTerm and PrevSHA256 are the Index, Term and Body.PlainSHA256 of the previous
-	// archive in the chain. PrevSHA256 is empty if the archive directly follows a full backup.
+	// These fields are set for log archives. PrevIndex, PrevTerm and PrevSHA256 are the Index, Term
+	// and Body.PlainSHA256 of the previous archive in the chain. PrevSHA256 is empty if the archive
+	// directly follows a full backup.
 	FirstIndex     uint64    `json:"first_index,omitempty"`
 	FirstTerm      uint64    `json:"first_term,omitempty"`
 	FirstStateTime time.Time `json:"first_state_time,omitzero"`
@@ -62,14 +65,16 @@ type Manifest struct {
 	PrevIndex      uint64    `json:"prev_index,omitempty"`
 	PrevTerm       uint64    `json:"prev_term,omitempty"`
 	PrevSHA256     string    `json:"prev_sha256,omitempty"`
-	// Rewound is the index of the last entry, in this archive or an earlier one of its chain, that set the state time back. It is 0 if none did.
+	// Rewound is the index of the last entry, in this archive or an earlier one of its chain, that
+	// set the state time back. It is 0 if none did.
 	Rewound uint64 `json:"rewound_index,omitempty"`
 
 	Body Body `json:"body"`
 }
 
-// Moment returns the earliest time at which a full archive is known to be the cluster's state. This is normally its state time. If no
-// command has set that yet, as in a new cluster, it is the time at which the archive was created.
+// Moment returns the earliest time at which a full archive is known to be the cluster's state. This
+// is normally its state time. If no command has set that yet, as in a new cluster, it is the time
+// at which the archive was created.
 func (m *Manifest) Moment() time.Time {
 	if m.StateTime.UnixMicro() > 0 {
 		return m.StateTime
@@ -77,14 +82,16 @@ func (m *Manifest) Moment() time.Time {
 	return m.Created
 }
 
-// Agreed records a successful consistency check. After the entry at Index, which is not before the manifest's Index, a strict majority of
-// the voters and the member that took the backup had the state hash Hash.
+// Agreed records a successful consistency check. After the entry at Index, which is not before the
+// manifest's Index, a strict majority of the voters and the member that took the backup had the
+// state hash Hash.
 type Agreed struct {
 	Index uint64 `json:"index"`
 	Hash  string `json:"hash"`
 }
 
-// Epoch is the part of the log that one leader wrote, identified by its first command. No two commands are equal.
+// Epoch is the part of the log that one leader wrote, identified by its first command. No two
+// commands are equal.
 type Epoch struct {
 	Term       uint64 `json:"term"`
 	FirstIndex uint64 `json:"first_index"` // index of the first command
@@ -99,7 +106,8 @@ type Body struct {
 	PlainSHA256 string `json:"plain_sha256"`
 	Compression string `json:"compression"`          // CompressionZstd
 	Encryption  string `json:"encryption,omitempty"` // EncryptionAge, or empty
-	// RecipientsSHA256 identifies the set of recipients. It is empty if the body is not encrypted, or was written before version 0.6.0.
+	// RecipientsSHA256 identifies the set of recipients. It is empty if the body is not encrypted,
+	// or was written before version 0.6.0.
 	RecipientsSHA256 string `json:"recipients_sha256,omitempty"`
 }
 

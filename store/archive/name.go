@@ -11,7 +11,8 @@ import (
 // Suffix is the file name extension of archives.
 const Suffix = ".rowlock"
 
-// Name is the parsed name of an archive in a bucket. The names of one cluster and kind sort by timeline and then by index.
+// Name is the parsed name of an archive in a bucket. The names of one cluster and kind sort by
+// timeline and then by index.
 type Name struct {
 	ClusterID string
 	Kind      string
@@ -25,8 +26,8 @@ func (m Manifest) Name() Name {
 	return Name{ClusterID: m.ClusterID, Kind: m.Kind, Timeline: m.Timeline, First: m.FirstIndex, Index: m.Index}
 }
 
-// String returns the object name, `<cluster-id>/full/<timeline>-<index>.rowlock` or `<cluster-id>/log/<timeline>-<first>-<last>.rowlock`.
-// Indexes are padded to 20 digits.
+// String returns the object name, `<cluster-id>/full/<timeline>-<index>.rowlock` or
+// `<cluster-id>/log/<timeline>-<first>-<last>.rowlock`. Indexes are padded to 20 digits.
 func (n Name) String() string {
 	if n.Kind == Log {
 		return path.Join(n.ClusterID, Log, fmt.Sprintf("%s-%020d-%020d%s", n.Timeline, n.First, n.Index, Suffix))
@@ -55,7 +56,8 @@ func ParseName(s string) (Name, bool) {
 	return n, err1 == nil && err2 == nil && clusterForm.MatchString(p[1])
 }
 
-// Prefix returns the common name prefix of a cluster's archives of one kind, or of all kinds if kind is empty.
+// Prefix returns the common name prefix of a cluster's archives of one kind, or of all kinds if
+// kind is empty.
 func Prefix(clusterID, kind string) string {
 	return strings.TrimSuffix(path.Join(clusterID, kind), "/") + "/"
 }

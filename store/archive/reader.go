@@ -14,8 +14,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Keys holds the keys for reading an archive. The manifest must be signed by Verify or by one of Trusted. If there is no such key, any
-// signer or none is accepted.
+// Keys holds the keys for reading an archive. The manifest must be signed by Verify or by one of
+// Trusted. If there is no such key, any signer or none is accepted.
 type Keys struct {
 	Identities []age.Identity // tried in turn to decrypt the body
 	Verify     ed25519.PublicKey
@@ -46,7 +46,8 @@ type Reader struct {
 
 // Open reads the manifest of an archive of size bytes, and verifies everything except the body.
 //
-// It returns ErrFormat, ErrTruncated, ErrDamaged or ErrSignature if the archive is rejected. Any other error is a read error.
+// It returns ErrFormat, ErrTruncated, ErrDamaged or ErrSignature if the archive is rejected. Any
+// other error is a read error.
 func Open(r io.ReaderAt, size int64, k Keys) (*Reader, error) {
 	if err := checkMagic(r, size); err != nil {
 		return nil, err
@@ -121,10 +122,12 @@ func (r *Reader) Manifest() Manifest { return r.manifest }
 // Signer returns the key that signed the manifest, or nil if it is not signed.
 func (r *Reader) Signer() ed25519.PublicKey { return r.signer }
 
-// Body returns a reader of the decrypted and decompressed body. The body can only be verified as a whole: the reader returns io.EOF only
-// after all digests have matched. After any other error, the data already read must be discarded.
+// Body returns a reader of the decrypted and decompressed body. The body can only be verified as a
+// whole: the reader returns io.EOF only after all digests have matched. After any other error, the
+// data already read must be discarded.
 //
-// Body returns ErrKey if no identity decrypts the body. Body and Read return ErrDamaged if the body is damaged.
+// Body returns ErrKey if no identity decrypts the body. Body and Read return ErrDamaged if the body
+// is damaged.
 func (r *Reader) Body() (io.ReadCloser, error) {
 	m := r.manifest.Body
 	b := &body{manifest: m, plain: newDigester(io.Discard), raw: newDigester(io.Discard)}
@@ -147,8 +150,9 @@ func (r *Reader) Body() (io.ReadCloser, error) {
 	return b, nil
 }
 
-// CheckKey returns ErrKey if the body is encrypted and no identity decrypts its header. It does not read the rest, so it cannot tell a
-// damaged header from a wrong key. Any other error is a read error.
+// CheckKey returns ErrKey if the body is encrypted and no identity decrypts its header. It does not
+// read the rest, so it cannot tell a damaged header from a wrong key. Any other error is a read
+// error.
 func (r *Reader) CheckKey() error {
 	m := r.manifest.Body
 	if !m.Encrypted() {
@@ -167,7 +171,8 @@ func (r *Reader) CheckKey() error {
 
 // body is the reader that Reader.Body returns.
 //
-// Invariant: it never returns more bytes than the manifest states, and returns io.EOF only if the sizes and digests match the manifest.
+// Invariant: it never returns more bytes than the manifest states, and returns io.EOF only if the
+// sizes and digests match the manifest.
 type body struct {
 	manifest Body
 	object   io.Reader // the stored bytes
@@ -201,8 +206,8 @@ func (b *body) Read(p []byte) (int, error) {
 	return n, b.end
 }
 
-// finish reads any stored bytes that the decoders did not consume, and compares the sizes and digests with the manifest. It returns io.EOF
-// if they match.
+// finish reads any stored bytes that the decoders did not consume, and compares the sizes and
+// digests with the manifest. It returns io.EOF if they match.
 func (b *body) finish() error {
 	if _, err := io.Copy(io.Discard, b.object); err != nil {
 		return b.classify(err)
@@ -225,7 +230,8 @@ func (b *body) classify(err error) error {
 	}
 	var none *age.NoIdentityMatchError
 	if errors.As(err, &none) {
-		// A damaged age header looks like a wrong key. The digest of the whole body distinguishes the two.
+		// A damaged age header looks like a wrong key. The digest of the whole body distinguishes
+		// the two.
 		if _, err := io.Copy(io.Discard, b.object); err == nil && b.raw.hex() != b.manifest.SHA256 {
 			return damaged("the body's digest doesn't match")
 		}
@@ -242,7 +248,8 @@ func (b *body) Close() error {
 	return nil
 }
 
-// errorRecorder is a reader that records any error except io.EOF, so that an I/O error is not mistaken for damage.
+// errorRecorder is a reader that records any error except io.EOF, so that an I/O error is not
+// mistaken for damage.
 type errorRecorder struct {
 	from io.Reader
 	err  *error
@@ -256,8 +263,9 @@ func (f *errorRecorder) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// CheckBody verifies the digest of the stored body, which requires no key. It reads from the reader that through returns, so the caller can
-// throttle it. It returns ErrDamaged if the digest does not match, and may also return a read error or the context's error.
+// CheckBody verifies the digest of the stored body, which requires no key. It reads from the reader
+// that through returns, so the caller can throttle it. It returns ErrDamaged if the digest does not
+// match, and may also return a read error or the context's error.
 func (r *Reader) CheckBody(ctx context.Context, through func(io.Reader) io.Reader) error {
 	m := r.manifest.Body
 	sum := newDigester(io.Discard)

@@ -16,8 +16,8 @@ const (
 	magicEnd    = "RLKTRAIL"
 )
 
-// Offsets within the trailer. Its big-endian fields are the manifest's length (4) and SHA-256 (32), the public key (32), the signature
-// (64), a CRC-32C of the preceding fields (4), and magicEnd (8).
+// Offsets within the trailer. Its big-endian fields are the manifest's length (4) and SHA-256 (32),
+// the public key (32), the signature (64), a CRC-32C of the preceding fields (4), and magicEnd (8).
 const (
 	trailerDigest    = 4
 	trailerKey       = trailerDigest + sha256.Size
@@ -73,7 +73,8 @@ func decodeTrailer(b []byte) (trailer, error) {
 	return t, nil
 }
 
-// verify checks the manifest against the trailer's digest and signature, and that k accepts the signer.
+// verify checks the manifest against the trailer's digest and signature, and that k accepts the
+// signer.
 func (t trailer) verify(manifest []byte, k Keys) error {
 	if sha256.Sum256(manifest) != t.digest {
 		return damaged("the manifest's digest doesn't match")

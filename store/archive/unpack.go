@@ -15,16 +15,18 @@ import (
 // ErrNoSpace means that the disk has no space for the unpacked archive.
 var ErrNoSpace = errors.New("no space left")
 
-// Unpack writes the decrypted and decompressed body to a new file at path. It stops when ctx is done. If progress is not nil, it is called
-// with the number of bytes written so far. After an error, the file is removed.
+// Unpack writes the decrypted and decompressed body to a new file at path. It stops when ctx is
+// done. If progress is not nil, it is called with the number of bytes written so far. After an
+// error, the file is removed.
 //
-// Unpack returns ErrNoSpace if the disk is full, and the errors of Body if the archive is unusable. Any other error is an I/O error.
+// Unpack returns ErrNoSpace if the disk is full, and the errors of Body if the archive is unusable.
+// Any other error is an I/O error.
 func (r *Reader) Unpack(ctx context.Context, path string, progress func(done, total int64)) error {
 	return r.UnpackThrough(ctx, path, progress, func(body io.Reader) io.Reader { return body })
 }
 
-// UnpackThrough is like Unpack, but reads the body from the reader that through returns, so the caller can throttle it. The file is flushed
-// to disk incrementally.
+// UnpackThrough is like Unpack, but reads the body from the reader that through returns, so the
+// caller can throttle it. The file is flushed to disk incrementally.
 func (r *Reader) UnpackThrough(ctx context.Context, path string, progress func(done, total int64), through func(io.Reader) io.Reader) error {
 	body, err := r.Body()
 	if err != nil {

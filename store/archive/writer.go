@@ -20,12 +20,14 @@ type Options struct {
 	Recipients []age.Recipient    // who can decrypt the body; if empty, it is not encrypted
 	Signer     ed25519.PrivateKey // signs the manifest; may be nil
 	Level      int                // zstd level, from 1 (fastest, the default) to 4 (smallest)
-	// Trusted lists the other keys that may have signed the existing archives, such as the one that Signer replaces. A writer with a Signer
-	// continues an archived log only if it accepts the log's signatures.
+	// Trusted lists the other keys that may have signed the existing archives, such as the one that
+	// Signer replaces. A writer with a Signer continues an archived log only if it accepts the
+	// log's signatures.
 	Trusted []ed25519.PublicKey
 }
 
-// Keys returns Keys that require the signature of o.Signer or of one of o.Trusted, if there is a Signer. They contain no identities.
+// Keys returns Keys that require the signature of o.Signer or of one of o.Trusted, if there is a
+// Signer. They contain no identities.
 func (o Options) Keys() (k Keys) {
 	if o.Signer != nil {
 		k.Verify, _ = o.Signer.Public().(ed25519.PublicKey)
@@ -34,7 +36,8 @@ func (o Options) Keys() (k Keys) {
 	return k
 }
 
-// PublicKeys returns the recipients as text. A recipient without a public key, such as a passphrase, is represented by its type.
+// PublicKeys returns the recipients as text. A recipient without a public key, such as a
+// passphrase, is represented by its type.
 func (o Options) PublicKeys() (keys []string) {
 	for _, r := range o.Recipients {
 		if key, ok := r.(fmt.Stringer); ok {
@@ -46,7 +49,8 @@ func (o Options) PublicKeys() (keys []string) {
 	return keys
 }
 
-// SameRecipients reports whether b is known to be encrypted to exactly o's recipients, in any order, or whether neither has any.
+// SameRecipients reports whether b is known to be encrypted to exactly o's recipients, in any
+// order, or whether neither has any.
 func (o Options) SameRecipients(b Body) bool {
 	return b.Encrypted() == (len(o.Recipients) > 0) && b.RecipientsSHA256 == o.recipientsDigest()
 }
@@ -62,7 +66,8 @@ func (o Options) recipientsDigest() string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Writer writes one archive. It starts no goroutines, so it can be abandoned without Close. Open rejects the incomplete output.
+// Writer writes one archive. It starts no goroutines, so it can be abandoned without Close. Open
+// rejects the incomplete output.
 type Writer struct {
 	out        io.Writer // the destination
 	signer     ed25519.PrivateKey
@@ -133,8 +138,9 @@ func (a *Writer) Write(plain []byte) (int, error) {
 	return n, err
 }
 
-// Close completes the archive by writing the manifest and trailer. It returns the manifest as written, with Format and Body filled in. It
-// does not close the underlying writer. After an error, the output is not a valid archive.
+// Close completes the archive by writing the manifest and trailer. It returns the manifest as
+// written, with Format and Body filled in. It does not close the underlying writer. After an error,
+// the output is not a valid archive.
 func (a *Writer) Close(m Manifest) (Manifest, error) {
 	m, err := a.finish(m)
 	if err != nil {

@@ -1,5 +1,6 @@
-// Package bucket opens a destination for archives: a directory or an S3-compatible bucket. Importing it links the S3 client. The names that
-// do not depend on S3 are defined and documented in internal/base/bucket.
+// Package bucket opens a destination for archives: a directory or an S3-compatible bucket.
+// Importing it links the S3 client. The names that do not depend on S3 are defined and documented
+// in internal/base/bucket.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package bucket
@@ -33,11 +34,13 @@ var (
 	ErrMissing    = bucket.ErrMissing
 )
 
-// Open returns the Bucket at an address, without accessing it. The address is a directory path, `file:///dir`, or
-// `s3://bucket/prefix?endpoint=host:port&region=…&insecure=true`, in which only the bucket is required.
+// Open returns the Bucket at an address, without accessing it. The address is a directory path,
+// `file:///dir`, or `s3://bucket/prefix?endpoint=host:port&region=…&insecure=true`, in which only
+// the bucket is required.
 //
-// S3 credentials come from the environment (AWS_ACCESS_KEY_ID and related variables), from ~/.aws/credentials, or from the machine's IAM
-// role. AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE and the proxy variables apply.
+// S3 credentials come from the environment (AWS_ACCESS_KEY_ID and related variables), from
+// ~/.aws/credentials, or from the machine's IAM role. AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE
+// and the proxy variables apply.
 func Open(ctx context.Context, address string) (Bucket, error) {
 	if !strings.Contains(address, "://") {
 		if address == "" {

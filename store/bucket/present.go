@@ -7,8 +7,8 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// Present returns ErrMissing if the bucket does not exist or has no objects under the prefix. In S3, a prefix exists only through its
-// objects.
+// Present returns ErrMissing if the bucket does not exist or has no objects under the prefix. In
+// S3, a prefix exists only through its objects.
 func (s *s3) Present(ctx context.Context) error {
 	any, err := s.hasAny(ctx)
 	if err == nil && !any && s.prefix != "" {

@@ -11,15 +11,17 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// outageRetrier retries requests while an object store is unavailable. The more work a failure would lose, the longer it retries.
+// outageRetrier retries requests while an object store is unavailable. The more work a failure
+// would lose, the longer it retries.
 type outageRetrier struct {
 	minWait, maxWait time.Duration // limits of the total time spent retrying
 	pause            time.Duration // delay before the first retry; doubles up to minWait/2
 	responded        atomic.Bool   // whether the store has ever responded; if not, the address is probably wrong
 }
 
-// retry calls request, and repeats it after transient errors if the store has responded before. since is when the transfer began. retry
-// keeps trying for as long as the transfer had run before the outage, but at least minWait and at most maxWait.
+// retry calls request, and repeats it after transient errors if the store has responded before.
+// since is when the transfer began. retry keeps trying for as long as the transfer had run before
+// the outage, but at least minWait and at most maxWait.
 func (a *outageRetrier) retry(ctx context.Context, since time.Time, request func() error) error {
 	var gone time.Time
 	for pause := a.pause; ; pause = min(2*pause, a.minWait/2) {

@@ -23,8 +23,8 @@ import (
 
 const (
 	awsEndpoint = "s3.amazonaws.com"
-	// maxRetries limits the S3 library's attempts per request. It pauses for up to a second between them, so they cover about three
-	// seconds. outageRetrier handles longer outages.
+	// maxRetries limits the S3 library's attempts per request. It pauses for up to a second between
+	// them, so they cover about three seconds. outageRetrier handles longer outages.
 	maxRetries = 6
 	// stallTimeout aborts a request that makes no progress.
 	stallTimeout = time.Minute
@@ -105,7 +105,8 @@ func newS3Over(u *url.URL, transport http.RoundTripper) (*s3, error) {
 	return s, nil
 }
 
-// chooseEndpoint returns the host of the URL's parameters, of the environment or of AWS, in that order, and whether it uses TLS.
+// chooseEndpoint returns the host of the URL's parameters, of the environment or of AWS, in that
+// order, and whether it uses TLS.
 func chooseEndpoint(q url.Values) (host string, secure bool, err error) {
 	secure = q.Get("insecure") != "true"
 	if host := q.Get("endpoint"); host != "" || strings.EqualFold(os.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true") {
@@ -182,7 +183,8 @@ func (s *s3) Remove(ctx context.Context, name string) error {
 	return s.translateError("remove", name, err)
 }
 
-// Discard permanently removes the object's current version. If the bucket has no versions, or protects them, it is the same as Remove.
+// Discard permanently removes the object's current version. If the bucket has no versions, or
+// protects them, it is the same as Remove.
 func (s *s3) Discard(ctx context.Context, name string) error {
 	if s.versioned.Load() && bucket.CheckName(name) == nil {
 		info, err := s.client().StatObject(ctx, s.bucket, s.prefix+name, minio.StatObjectOptions{})

@@ -11,8 +11,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// credentialChain uses the first source that has credentials. Without any, requests are unsigned, which a public bucket accepts. Unlike the
-// S3 library's chain, it keeps the sources' errors, because they are the real cause if the bucket then denies a request.
+// credentialChain uses the first source that has credentials. Without any, requests are unsigned,
+// which a public bucket accepts. Unlike the S3 library's chain, it keeps the sources' errors,
+// because they are the real cause if the bucket then denies a request.
 type credentialChain struct {
 	sources []credentialSource
 	current credentials.Provider // guarded by the lock of the credentials.Credentials that wraps the chain
@@ -53,7 +54,8 @@ func (c *credentialChain) RetrieveWithCredContext(cc *credentials.CredContext) (
 			c.use(s.Provider, append(failures, "check the credentials from "+s.name+" and their permissions"))
 			return value, nil
 		}
-		// Most machines have no profile, so missing files are a failure only if a profile was requested.
+		// Most machines have no profile, so missing files are a failure only if a profile was
+		// requested.
 		_, profile := s.Provider.(*credentials.FileAWSCredentials)
 		if err != nil && (!profile || !errors.Is(err, fs.ErrNotExist) || os.Getenv("AWS_PROFILE") != "") {
 			failures = append(failures, fmt.Sprintf("cannot get credentials from %s: %v", s.name, err))

@@ -17,7 +17,8 @@ func (e clauseError) Error() string { return strings.TrimSuffix(e.error.Error(),
 
 func (e clauseError) Unwrap() error { return e.error }
 
-// translateError converts an S3 error into this package's errors, and adds the operation and the object's name.
+// translateError converts an S3 error into this package's errors, and adds the operation and the
+// object's name.
 func (s *s3) translateError(action, name string, err error) error {
 	what := fmt.Errorf("%s %s/%s: %w", action, s.text, name, clauseError{err})
 	r := minio.ToErrorResponse(err)
@@ -38,9 +39,10 @@ func (s *s3) translateError(action, name string, err error) error {
 	return what
 }
 
-// translateReadError is like translateError, but adds ErrUnreadable if only this object is affected. Stores report cold storage, a disabled
-// encryption key, a policy and lost data with many codes, and a response to HEAD has none. The test is therefore that the store refuses the
-// object but still lists the destination.
+// translateReadError is like translateError, but adds ErrUnreadable if only this object is
+// affected. Stores report cold storage, a disabled encryption key, a policy and lost data with many
+// codes, and a response to HEAD has none. The test is therefore that the store refuses the object
+// but still lists the destination.
 func (s *s3) translateReadError(ctx context.Context, action, name string, err error) error {
 	translated := s.translateError(action, name, err)
 	switch status := minio.ToErrorResponse(err).StatusCode; {

@@ -26,8 +26,8 @@ type s3Object struct {
 
 func (o *s3Object) Size() int64 { return o.size }
 
-// ReadAt reads from the open stream if it is at off, and otherwise opens a new one. If the stream breaks, ReadAt resumes at the same
-// offset.
+// ReadAt reads from the open stream if it is at off, and otherwise opens a new one. If the stream
+// breaks, ReadAt resumes at the same offset.
 func (o *s3Object) ReadAt(b []byte, off int64) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

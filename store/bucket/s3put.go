@@ -16,21 +16,25 @@ import (
 )
 
 const (
-	// partSize is the size in bytes of an upload part, which is held in memory. S3 allows 10,000 parts, so archives are limited to 312 GiB.
+	// partSize is the size in bytes of an upload part, which is held in memory. S3 allows 10,000
+	// parts, so archives are limited to 312 GiB.
 	partSize = 32 << 20
 	maxParts = 10_000
 	// abortTimeout limits the time spent removing the parts of a failed upload.
 	abortTimeout = 30 * time.Second
-	// uploadKey is the metadata key for a random ID that identifies the upload that created an object.
+	// uploadKey is the metadata key for a random ID that identifies the upload that created an
+	// object.
 	uploadKey = "Rowlock-Upload"
 )
 
-// Put sends an object smaller than one part in a single request. A larger object uses a multipart upload, and becomes visible only with the
-// last request. Requests are retried during an outage. If the upload fails, Put removes its parts. Parts left by a killed process are not
-// listed as objects, and are removed by the store's lifecycle rule for incomplete uploads.
+// Put sends an object smaller than one part in a single request. A larger object uses a multipart
+// upload, and becomes visible only with the last request. Requests are retried during an outage. If
+// the upload fails, Put removes its parts. Parts left by a killed process are not listed as
+// objects, and are removed by the store's lifecycle rule for incomplete uploads.
 //
-// Put does not use the S3 library's streaming upload. That treats io.ErrUnexpectedEOF as the end of the stream, gives up on a part after
-// about three seconds, and rejects streams to Google's endpoint.
+// Put does not use the S3 library's streaming upload. That treats io.ErrUnexpectedEOF as the end of
+// the stream, gives up on a part after about three seconds, and rejects streams to Google's
+// endpoint.
 func (s *s3) Put(ctx context.Context, name string, r io.Reader) (int64, error) {
 	if err := bucket.CheckName(name); err != nil {
 		return 0, err
@@ -135,8 +139,9 @@ func (u *upload) sendParts(ctx context.Context, id string) error {
 	}
 }
 
-// complete assembles the parts into the object. If the store no longer knows the upload, an earlier request may have completed it without
-// the response arriving. The upload succeeded if the object has the tag own.
+// complete assembles the parts into the object. If the store no longer knows the upload, an earlier
+// request may have completed it without the response arriving. The upload succeeded if the object
+// has the tag own.
 func (u *upload) complete(ctx context.Context, id, own string) error {
 	return u.retry(ctx, func() error {
 		_, err := u.core.CompleteMultipartUpload(ctx, u.bucket, u.key, id, u.parts, minio.PutObjectOptions{})

@@ -13,7 +13,8 @@ func environmentRegion() string {
 	return cmp.Or(variable("AWS_REGION"), variable("AWS_DEFAULT_REGION"))
 }
 
-// connect replaces the client with one for the given region. With an empty region, the client looks it up.
+// connect replaces the client with one for the given region. With an empty region, the client looks
+// it up.
 func (s *s3) connect(region string) error {
 	options := s.options
 	options.Region = region
@@ -28,8 +29,9 @@ func (s *s3) connect(region string) error {
 
 func (s *s3) client() *minio.Client { return s.current.Load() }
 
-// confirmRegion checks a region that came from the environment. A platform sets it to the region in which the process runs, but backups are
-// often kept in another one, and the S3 library does not follow a store's correction once it has been given a region.
+// confirmRegion checks a region that came from the environment. A platform sets it to the region in
+// which the process runs, but backups are often kept in another one, and the S3 library does not
+// follow a store's correction once it has been given a region.
 func (s *s3) confirmRegion(ctx context.Context) error {
 	if !s.regionAssumed.Load() {
 		return nil

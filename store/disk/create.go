@@ -9,11 +9,14 @@ import (
 	"strconv"
 )
 
-// Everything in a data directory is created by the functions of this file, which are like those of package os with one more rule: what root
-// creates in another user's directory gets that directory's owner and group. Otherwise a single command under sudo would leave files that
-// the server cannot open. That user controls the directory's entries, so root also refuses to open a symbolic link there for writing.
+// Everything in a data directory is created by the functions of this file, which are like those of
+// package os with one more rule: what root creates in another user's directory gets that
+// directory's owner and group. Otherwise a single command under sudo would leave files that the
+// server cannot open. That user controls the directory's entries, so root also refuses to open a
+// symbolic link there for writing.
 
-// TempSuffix ends the name of every temporary file and directory. A program may keep files beside them, so only these are ever cleaned up.
+// TempSuffix ends the name of every temporary file and directory. A program may keep files beside
+// them, so only these are ever cleaned up.
 const TempSuffix = ".rowlock-temp"
 
 // OpenFile is like [os.OpenFile].

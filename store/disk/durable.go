@@ -12,7 +12,8 @@ import (
 // New is the suffix of the temporary file that WriteDurably writes.
 const New = ".new"
 
-// WriteDurably atomically and durably replaces the file at path with data. A crash leaves either the old file or the new one.
+// WriteDurably atomically and durably replaces the file at path with data. A crash leaves either
+// the old file or the new one.
 func WriteDurably(path string, data []byte) error {
 	tmp := path + New
 	f, err := OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
@@ -37,8 +38,8 @@ func MoveDurably(from, to string) error {
 	return Sync(filepath.Dir(to))
 }
 
-// MakeDirs creates dir and any missing parents, accessible only to the owner. It syncs the parent of each new directory, so the directories
-// survive a crash even if nothing in them is ever synced.
+// MakeDirs creates dir and any missing parents, accessible only to the owner. It syncs the parent
+// of each new directory, so the directories survive a crash even if nothing in them is ever synced.
 func MakeDirs(dir string) error {
 	return makeDirs(dir, func(path string) error { return os.Mkdir(path, 0o700) })
 }
@@ -60,7 +61,8 @@ func makeDirs(dir string, mkdir func(string) error) error {
 		}
 	}
 	if err := mkdir(dir); errors.Is(err, fs.ErrExist) {
-		// dir may be a dangling link, for example to a disk that is not mounted. Fail, so that data is not written to the wrong disk.
+		// dir may be a dangling link, for example to a disk that is not mounted. Fail, so that data
+		// is not written to the wrong disk.
 		if _, err := os.Stat(dir); err != nil {
 			to, _ := os.Readlink(dir)
 			return fmt.Errorf("%s is a symbolic link to %s, which must exist: %w", dir, to, err)
@@ -74,8 +76,8 @@ func makeDirs(dir string, mkdir func(string) error) error {
 	return nil
 }
 
-// Sync fsyncs a file or directory. It ignores EINVAL for a directory: some network file systems cannot sync directories, because their
-// server records names immediately.
+// Sync fsyncs a file or directory. It ignores EINVAL for a directory: some network file systems
+// cannot sync directories, because their server records names immediately.
 func Sync(path string) error {
 	f, err := os.Open(path)
 	if err != nil {

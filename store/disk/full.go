@@ -11,15 +11,17 @@ import (
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
 )
 
-// ErrNoSpace means that the disk is full. Nothing was changed, and the call can be retried when space is available.
+// ErrNoSpace means that the disk is full. Nothing was changed, and the call can be retried when
+// space is available.
 var ErrNoSpace = nodeerror.ErrNoSpace
 
-// NoSpace wraps err in ErrNoSpace if a write, or the creation of a directory entry, failed because of a full disk, a quota or a file size
-// limit. It returns other errors unchanged.
+// NoSpace wraps err in ErrNoSpace if a write, or the creation of a directory entry, failed because
+// of a full disk, a quota or a file size limit. It returns other errors unchanged.
 //
-// ErrNoSpace tells the caller that a retry is safe, so NoSpace must not match a failed fsync. An fsync that runs out of space has lost data
-// that a write had accepted, and is fatal like any other failed fsync. The cases are distinguished by their form: bbolt returns a failed
-// write as *fs.PathError, a failed fsync as a bare errno, and a failed truncate as text.
+// ErrNoSpace tells the caller that a retry is safe, so NoSpace must not match a failed fsync. An
+// fsync that runs out of space has lost data that a write had accepted, and is fatal like any other
+// failed fsync. The cases are distinguished by their form: bbolt returns a failed write as
+// *fs.PathError, a failed fsync as a bare errno, and a failed truncate as text.
 func NoSpace(err error) error {
 	if err == nil {
 		return nil

@@ -11,11 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// foreignDir is an open directory of another user. Its entries are reached through the descriptor, so a file gets the owner of the
-// directory that it is really in, even if that user replaces a part of the path in the meantime.
+// foreignDir is an open directory of another user. Its entries are reached through the descriptor,
+// so a file gets the owner of the directory that it is really in, even if that user replaces a part
+// of the path in the meantime.
 type foreignDir struct{ fd, uid, gid int }
 
-// foreignParent returns the directory that contains path if this process is root and the directory is not root's. Otherwise it returns nil.
+// foreignParent returns the directory that contains path if this process is root and the directory
+// is not root's. Otherwise it returns nil.
 func foreignParent(path string) *foreignDir {
 	if os.Geteuid() != 0 {
 		return nil
@@ -35,7 +37,8 @@ func foreignParent(path string) *foreignDir {
 
 func (d *foreignDir) close() { _ = unix.Close(d.fd) }
 
-// openFile changes the owner only of a file that it creates, because an existing entry may be a hard link to any file.
+// openFile changes the owner only of a file that it creates, because an existing entry may be a
+// hard link to any file.
 func (d *foreignDir) openFile(path string, flag int, perm os.FileMode) (*os.File, error) {
 	name := filepath.Base(path)
 	fd := -1
@@ -76,7 +79,8 @@ func (d *foreignDir) adopt(path string) error {
 	return nil
 }
 
-// unlessForbidden drops the errors with which a container or a network file system denies root a change of owner. The file stays root's.
+// unlessForbidden drops the errors with which a container or a network file system denies root a
+// change of owner. The file stays root's.
 func unlessForbidden(err error) error {
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
 		return nil

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// DefaultMinFree is the default reserve in bytes: the free space that is kept for completions, the log and checkpoints when the disk fills
-// up. The default is reduced to 5% of the file system if that is less.
+// DefaultMinFree is the default reserve in bytes: the free space that is kept for completions, the
+// log and checkpoints when the disk fills up. The default is reduced to 5% of the file system if
+// that is less.
 const DefaultMinFree = 256 << 20
 
 // statfsMaxAge is how long a measurement of the free space is cached.
@@ -29,15 +30,17 @@ func (e *NoRoomError) Error() string {
 	return fmt.Sprintf("no space left: %s has %d MiB free and needs %d MiB before %s", e.Path, e.Free>>20, (e.Needed+1<<20-1)>>20, what)
 }
 
-// ErrRoomOwed means that admitted writes have reserved the remaining free space. The request can be retried after they are written.
+// ErrRoomOwed means that admitted writes have reserved the remaining free space. The request can be
+// retried after they are written.
 var ErrRoomOwed = errors.New("the disk is busy with earlier writes")
 
 // Is reports whether target is ErrNoSpace.
 func (e *NoRoomError) Is(target error) bool { return target == ErrNoSpace }
 
-// Room guards the free space of a data directory. It rejects new tasks that would leave less than a reserve free, so that operations that
-// free space, such as completions and retention, can continue. To avoid flapping, it accepts tasks again only when the free space is an
-// eighth above the reserve.
+// Room guards the free space of a data directory. It rejects new tasks that would leave less than a
+// reserve free, so that operations that free space, such as completions and retention, can
+// continue. To avoid flapping, it accepts tasks again only when the free space is an eighth above
+// the reserve.
 type Room struct {
 	dir     string
 	minFree uint64
@@ -55,22 +58,24 @@ type Room struct {
 	low       bool
 }
 
-// NewRoom returns a Room for the file system of dir. minFree is the reserve in bytes. If it is 0, see DefaultMinFree.
+// NewRoom returns a Room for the file system of dir. minFree is the reserve in bytes. If it is 0,
+// see DefaultMinFree.
 func NewRoom(dir string, minFree uint64, now func() time.Time) *Room {
 	return &Room{dir: dir, minFree: minFree, now: now, statfs: Space}
 }
 
-// writesPerByte is the disk space that one byte of a new task needs, in half bytes: one byte in the log, and one and a half in the state
-// file, whose pages are never full.
+// writesPerByte is the disk space that one byte of a new task needs, in half bytes: one byte in the
+// log, and one and a half in the state file, whose pages are never full.
 const writesPerByte = 5
 
-// Admit reserves disk space for size bytes of new tasks. owed is the space in bytes that earlier admitted writes still need. Admit returns
-// a *NoRoomError if the disk is too full, ErrRoomOwed if the tasks do not fit together with earlier writes, or the error from measuring the
-// free space.
+// Admit reserves disk space for size bytes of new tasks. owed is the space in bytes that earlier
+// admitted writes still need. Admit returns a *NoRoomError if the disk is too full, ErrRoomOwed if
+// the tasks do not fit together with earlier writes, or the error from measuring the free space.
 //
-// Invariant: all admitted tasks can be written to the log and then to the state file without using the reserve. The measurement of the free
-// space is cached. Admit therefore subtracts the space that was owed at the time of the measurement and everything admitted since, even if
-// some of it has been written by now.
+// Invariant: all admitted tasks can be written to the log and then to the state file without using
+// the reserve. The measurement of the free space is cached. Admit therefore subtracts the space
+// that was owed at the time of the measurement and everything admitted since, even if some of it
+// has been written by now.
 func (r *Room) Admit(size int, owed uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -104,8 +109,8 @@ func (r *Room) reserve(total uint64) uint64 {
 	return min(DefaultMinFree, total/20)
 }
 
-// Fits checks that a file of size bytes would leave the reserve free. If not, it returns a *NoRoomError with For set to what. It also
-// returns an error if the free space cannot be measured.
+// Fits checks that a file of size bytes would leave the reserve free. If not, it returns a
+// *NoRoomError with For set to what. It also returns an error if the free space cannot be measured.
 func (r *Room) Fits(size uint64, what string) error {
 	free, total, err := r.statfs(r.dir)
 	if err != nil {
@@ -128,8 +133,8 @@ func (r *Room) Free() (uint64, bool) {
 	return r.free, r.failed == nil
 }
 
-// Space returns the bytes available to this process, the size of the file system, and the reserve. It returns zeros if they cannot be
-// measured.
+// Space returns the bytes available to this process, the size of the file system, and the reserve.
+// It returns zeros if they cannot be measured.
 func (r *Room) Space() (free, total, reserve uint64) {
 	free, total, err := r.statfs(r.dir)
 	if err != nil {
@@ -138,7 +143,8 @@ func (r *Room) Space() (free, total, reserve uint64) {
 	return free, total, r.reserve(total)
 }
 
-// Short returns the error with which new tasks are rejected for lack of space, or nil if they are accepted.
+// Short returns the error with which new tasks are rejected for lack of space, or nil if they are
+// accepted.
 func (r *Room) Short() error {
 	free, total, err := r.statfs(r.dir)
 	r.mu.Lock()
@@ -156,8 +162,9 @@ func (r *Room) Short() error {
 	return nil
 }
 
-// Low is an early warning of Short. It returns an error once the free space falls below 1.25 times the reserve, and until it recovers to
-// about 1.56 times. This lets a member with more space take over as leader before this one rejects tasks.
+// Low is an early warning of Short. It returns an error once the free space falls below 1.25 times
+// the reserve, and until it recovers to about 1.56 times. This lets a member with more space take
+// over as leader before this one rejects tasks.
 func (r *Room) Low() error {
 	free, total, err := r.statfs(r.dir)
 	r.mu.Lock()
@@ -176,7 +183,8 @@ func (r *Room) Low() error {
 	return nil
 }
 
-// refresh measures the free space unless the last measurement is recent, and reports whether it did. The caller must hold r.mu.
+// refresh measures the free space unless the last measurement is recent, and reports whether it
+// did. The caller must hold r.mu.
 func (r *Room) refresh() bool {
 	now := r.now()
 	if age := now.Sub(r.checkedAt); !r.checkedAt.IsZero() && age >= 0 && age < statfsMaxAge {

@@ -6,23 +6,24 @@ import (
 	"time"
 )
 
-// DefaultHungAfter is how long an I/O operation may take before the disk counts as hung. A leader with a hung disk keeps sending heartbeats
-// and so blocks the cluster, which must not last 10 s.
+// DefaultHungAfter is how long an I/O operation may take before the disk counts as hung. A leader
+// with a hung disk keeps sending heartbeats and so blocks the cluster, which must not last 10 s.
 const DefaultHungAfter = 8 * time.Second
 
-// watchSteps is the number of consecutive timers into which the limit is divided. If the process is suspended, only one timer expires
-// however long the pause is, so the pause is not mistaken for a hung disk.
+// watchSteps is the number of consecutive timers into which the limit is divided. If the process is
+// suspended, only one timer expires however long the pause is, so the pause is not mistaken for a
+// hung disk.
 const watchSteps = 8
 
-// Watchdog detects I/O operations that hang. One Watchdog serves all files of a data directory. It must time only I/O, so callers start it
-// after they have acquired their locks.
+// Watchdog detects I/O operations that hang. One Watchdog serves all files of a data directory. It
+// must time only I/O, so callers start it after they have acquired their locks.
 type Watchdog struct {
 	limit  time.Duration
 	onHung func(op string, d time.Duration)
 }
 
-// NewWatchdog returns a Watchdog that calls onHung when an operation has run for limit, or for DefaultHungAfter if limit is 0. It calls
-// onHung on a separate goroutine, once per operation.
+// NewWatchdog returns a Watchdog that calls onHung when an operation has run for limit, or for
+// DefaultHungAfter if limit is 0. It calls onHung on a separate goroutine, once per operation.
 func NewWatchdog(limit time.Duration, onHung func(op string, d time.Duration)) *Watchdog {
 	if limit <= 0 {
 		limit = DefaultHungAfter
@@ -47,7 +48,8 @@ func (w *Watchdog) Watch(op string) *Watched {
 	return run
 }
 
-// Watched is an operation that a Watchdog is timing. The methods of a nil Watched time nothing. mu guards the fields after it.
+// Watched is an operation that a Watchdog is timing. The methods of a nil Watched time nothing. mu
+// guards the fields after it.
 type Watched struct {
 	watchdog *Watchdog
 	op       string
@@ -63,8 +65,9 @@ type Watched struct {
 // minCPUPerStep is the CPU time per timer step that shows that a thread is not blocked on the disk.
 const minCPUPerStep = time.Millisecond
 
-// Compute runs fn, which does long computations between its I/O and cannot call Progress. While the thread of fn uses CPU time, the
-// operation counts as making progress. This is detected only on Linux.
+// Compute runs fn, which does long computations between its I/O and cannot call Progress. While the
+// thread of fn uses CPU time, the operation counts as making progress. This is detected only on
+// Linux.
 func (r *Watched) Compute(fn func() error) error {
 	if r == nil {
 		return fn()
@@ -85,7 +88,8 @@ func (r *Watched) setClock(clock func() time.Duration) {
 	}
 }
 
-// usedCPU reports whether the thread has used CPU time since the last step. The caller must hold r.mu.
+// usedCPU reports whether the thread has used CPU time since the last step. The caller must hold
+// r.mu.
 func (r *Watched) usedCPU() bool {
 	if r.clock == nil {
 		return false

@@ -20,7 +20,8 @@ var ErrKind = errors.New("it is a log archive: tasks can only be extracted from 
 
 // Options configures Open. All fields are optional.
 type Options struct {
-	// Dir is the parent of the temporary directory, which needs space for the unpacked body. Empty means the system's default.
+	// Dir is the parent of the temporary directory, which needs space for the unpacked body. Empty
+	// means the system's default.
 	Dir string
 	// Progress is called with the number of bytes unpacked so far.
 	Progress func(done, total int64)
@@ -36,8 +37,8 @@ type Source struct {
 	catalog *store.Catalog
 }
 
-// Open unpacks the state from an archive, and verifies the manifest's digests and every checksum of the state file. The caller must close
-// the Source to remove the copy.
+// Open unpacks the state from an archive, and verifies the manifest's digests and every checksum of
+// the state file. The caller must close the Source to remove the copy.
 func Open(ctx context.Context, r *archive.Reader, o Options) (_ *Source, err error) {
 	if r.Manifest().Kind != archive.Full {
 		return nil, ErrKind
@@ -53,8 +54,9 @@ func Open(ctx context.Context, r *archive.Reader, o Options) (_ *Source, err err
 	return s.open()
 }
 
-// OpenState verifies and opens a state file that was built from a backup. at is its state time. The caller still owns the file and is
-// responsible for removing it, but must not use it until the Source is closed.
+// OpenState verifies and opens a state file that was built from a backup. at is its state time. The
+// caller still owns the file and is responsible for removing it, but must not use it until the
+// Source is closed.
 func OpenState(path string, at time.Time) (*Source, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(path), "extract-*")
 	if err != nil {
@@ -119,14 +121,15 @@ type Selection struct {
 	Queue  string
 	Kind   string
 	States []task.State // if empty, all live states, or any state if IDs is set
-	// Match filters the tasks that the other fields select. It may be nil. NeedsPayload must be set if Match reads payloads.
+	// Match filters the tasks that the other fields select. It may be nil. NeedsPayload must be set
+	// if Match reads payloads.
 	Match        func(t *task.Task) (bool, error)
 	NeedsPayload bool
 }
 
-// Tasks calls fn for each selected task, including its payload, and stops at the first error. It visits live tasks by ID, and then each
-// queue's finished tasks in the order in which they finished. If sel.IDs is set, it uses that order instead, and returns the IDs that were
-// not found.
+// Tasks calls fn for each selected task, including its payload, and stops at the first error. It
+// visits live tasks by ID, and then each queue's finished tasks in the order in which they
+// finished. If sel.IDs is set, it uses that order instead, and returns the IDs that were not found.
 func (s *Source) Tasks(ctx context.Context, sel Selection, fn func(t *task.Task) error) (missing []task.ID, err error) {
 	take := func(t *task.Task) error {
 		if err := ctx.Err(); err != nil {
@@ -198,5 +201,6 @@ func (s *Source) selects(sel *Selection, t *task.Task) (bool, error) {
 	return sel.Match(t)
 }
 
-// Machine builds the state machine, which gives access to data other than tasks, such as queues and schedules.
+// Machine builds the state machine, which gives access to data other than tasks, such as queues and
+// schedules.
 func (s *Source) Machine() (*task.Machine, error) { return s.view.Machine(task.SupportedLevel) }

@@ -13,7 +13,8 @@ import (
 // Link is the end of a chain of archives, which the next archive continues.
 type Link struct {
 	Index, Term uint64 // of the last entry; Term is 0 if unknown
-	// SHA256 is the PlainSHA256 of the log archive that ends here. It is empty if a full backup ends here.
+	// SHA256 is the PlainSHA256 of the log archive that ends here. It is empty if a full backup
+	// ends here.
 	SHA256 string
 	// StateTime is the state time after the last entry.
 	StateTime task.Time
@@ -32,8 +33,8 @@ func LinkOf(m archive.Manifest) Link {
 
 // Batch builds one log archive in memory, compressing entries as they are added.
 type Batch struct {
-	// base is the end of the chain that the batch continues, and end is its end after the batch. first is the batch's first entry, and
-	// begins is the state time after that entry.
+	// base is the end of the chain that the batch continues, and end is its end after the batch.
+	// first is the batch's first entry, and begins is the state time after that entry.
 	base, end Link
 	first     Entry // without its data
 	begins    task.Time
@@ -56,8 +57,8 @@ func NewBatch(base Link, o archive.Options) (*Batch, error) {
 	return b, nil
 }
 
-// Add appends the next entry. It returns an error if e does not follow the previous entry or cannot be written, after which the batch must
-// be discarded.
+// Add appends the next entry. It returns an error if e does not follow the previous entry or cannot
+// be written, after which the batch must be discarded.
 func (b *Batch) Add(e Entry) error {
 	if err := checkFollows(b.end, e); err != nil {
 		return err
@@ -77,14 +78,15 @@ func (b *Batch) Add(e Entry) error {
 	return nil
 }
 
-// Last returns the index of the last entry in the batch or, if the batch is empty, of the entry that it follows.
+// Last returns the index of the last entry in the batch or, if the batch is empty, of the entry
+// that it follows.
 func (b *Batch) Last() uint64 { return b.end.Index }
 
 // Entries returns the number of entries in the batch.
 func (b *Batch) Entries() uint64 { return b.end.Index - b.base.Index }
 
-// Seal completes the archive and returns its bytes and manifest. The argument about supplies the manifest fields that identify the source,
-// such as the cluster and timeline.
+// Seal completes the archive and returns its bytes and manifest. The argument about supplies the
+// manifest fields that identify the source, such as the cluster and timeline.
 func (b *Batch) Seal(about archive.Manifest) (object []byte, m archive.Manifest, err error) {
 	m = about
 	m.Kind = archive.Log
@@ -115,8 +117,9 @@ func checkFollows(end Link, e Entry) error {
 	return nil
 }
 
-// advance makes e the end of the chain, and tracks the state time without applying e. A later timestamp advances the state time. An earlier
-// timestamp is ignored unless e is a step of a time rewind, which lowers the state time and is recorded in Rewound.
+// advance makes e the end of the chain, and tracks the state time without applying e. A later
+// timestamp advances the state time. An earlier timestamp is ignored unless e is a step of a time
+// rewind, which lowers the state time and is recorded in Rewound.
 func (l *Link) advance(e Entry) {
 	l.Index = e.Index
 	l.Term = e.Term

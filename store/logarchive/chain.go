@@ -15,14 +15,16 @@ import (
 var (
 	// ErrGap means that entries are missing between two archives.
 	ErrGap = errors.New("entries of the log are missing")
-	// ErrDiverged means that two archives have different entries at the same index, so they belong to different histories.
+	// ErrDiverged means that two archives have different entries at the same index, so they belong
+	// to different histories.
 	ErrDiverged = errors.New("the archives belong to different histories")
 )
 
 // Chain reads the entries after a full backup, in order, from the log archives of one timeline.
 //
-// Invariant: it returns entries only from archives that it has read and verified completely. It returns each entry once, with consecutive
-// indexes and nondecreasing terms. Where consecutive archives overlap, it checks that their entries are equal.
+// Invariant: it returns entries only from archives that it has read and verified completely. It
+// returns each entry once, with consecutive indexes and nondecreasing terms. Where consecutive
+// archives overlap, it checks that their entries are equal.
 type Chain struct {
 	bucket   bucket.Bucket
 	keys     archive.Keys
@@ -31,8 +33,8 @@ type Chain struct {
 	sums     map[uint64]uint64 // entry checksums of the last archive read, by index
 }
 
-// NewChain returns a Chain that starts after full, the end of a full backup. The segments must belong to its timeline, and may be in any
-// order.
+// NewChain returns a Chain that starts after full, the end of a full backup. The segments must
+// belong to its timeline, and may be in any order.
 func NewChain(b bucket.Bucket, segments []Segment, full Link, keys archive.Keys) *Chain {
 	return &Chain{bucket: b, keys: keys, segments: segments, at: full}
 }
@@ -40,11 +42,11 @@ func NewChain(b bucket.Bucket, segments []Segment, full Link, keys archive.Keys)
 // End returns the position after the entries read so far.
 func (c *Chain) End() Link { return c.at }
 
-// Next reads the next archive, and returns its manifest and the entries that have not been returned before. The caller may retain them.
-// Next returns io.EOF at the end of the chain.
+// Next reads the next archive, and returns its manifest and the entries that have not been returned
+// before. The caller may retain them. Next returns io.EOF at the end of the chain.
 //
-// It returns ErrGap if later archives exist but none has the next entry. ErrDiverged, or an error of package archive, means that the next
-// archive cannot be trusted and no other can replace it.
+// It returns ErrGap if later archives exist but none has the next entry. ErrDiverged, or an error
+// of package archive, means that the next archive cannot be trusted and no other can replace it.
 func (c *Chain) Next(ctx context.Context) (entries []Entry, m archive.Manifest, err error) {
 	err = retryIfMissing(func() error {
 		entries, m, err = c.next(ctx)
@@ -59,7 +61,8 @@ func (c *Chain) Next(ctx context.Context) (entries []Entry, m archive.Manifest, 
 	return entries, m, err
 }
 
-// refresh lists the archives again, because one may have been merged into a larger archive and removed.
+// refresh lists the archives again, because one may have been merged into a larger archive and
+// removed.
 func (c *Chain) refresh(ctx context.Context) error {
 	n := c.segments[0].archive
 	lines, err := List(ctx, c.bucket, n.ClusterID)
@@ -95,7 +98,8 @@ func (c *Chain) next(ctx context.Context) ([]Entry, archive.Manifest, error) {
 	return nil, archive.Manifest{}, damaged
 }
 
-// candidates returns the archives that contain the next entry, starting with the one that extends furthest.
+// candidates returns the archives that contain the next entry, starting with the one that extends
+// furthest.
 func (c *Chain) candidates() (list []Segment) {
 	for _, s := range c.segments {
 		if s.First <= c.at.Index+1 && s.Last > c.at.Index {
@@ -106,7 +110,8 @@ func (c *Chain) candidates() (list []Segment) {
 	return list
 }
 
-// end returns the error for a chain that no archive continues: ErrGap if there are later archives, and otherwise io.EOF.
+// end returns the error for a chain that no archive continues: ErrGap if there are later archives,
+// and otherwise io.EOF.
 func (c *Chain) end() error {
 	var next uint64
 	for _, s := range c.segments {
@@ -120,7 +125,8 @@ func (c *Chain) end() error {
 	return fmt.Errorf("%w: %d to %d", ErrGap, c.at.Index+1, next-1)
 }
 
-// join checks a verified archive against the entries read before, advances the chain, and returns the archive's new entries.
+// join checks a verified archive against the entries read before, advances the chain, and returns
+// the archive's new entries.
 func (c *Chain) join(ctx context.Context, m archive.Manifest, entries []Entry) ([]Entry, error) {
 	if m.PrevIndex == c.at.Index {
 		if err := c.checkPredecessor(ctx, m); err != nil {

@@ -23,8 +23,9 @@ func (p Point) Clock() string {
 	return p.Time.Format(time.RFC3339Nano)
 }
 
-// Span is a range of a timeline in which every point can be restored. It extends from a full backup to the end of the consecutive log
-// archives after it. Entries are missing between two spans of a timeline.
+// Span is a range of a timeline in which every point can be restored. It extends from a full backup
+// to the end of the consecutive log archives after it. Entries are missing between two spans of a
+// timeline.
 type Span struct {
 	ClusterID string `json:"cluster_id"`
 	Timeline  string `json:"timeline"`
@@ -33,20 +34,24 @@ type Span struct {
 	Fulls     int    `json:"fulls"`
 	Logs      int    `json:"logs"`
 	Bytes     int64  `json:"bytes"`
-	// Missing is the number of entries between the end of the timeline's previous span and the start of this one.
+	// Missing is the number of entries between the end of the timeline's previous span and the
+	// start of this one.
 	Missing uint64 `json:"missing"`
-	// Problem describes an unusable archive. It explains why the span ends at To or, if one of the times is zero, why that time is unknown.
+	// Problem describes an unusable archive. It explains why the span ends at To or, if one of the
+	// times is zero, why that time is unknown.
 	Problem string `json:"problem,omitempty"`
-	// Rewound is the index of the span's last entry that set the cluster's time back, or 0. Some points before the next full backup can then be
-	// selected only by index.
+	// Rewound is the index of the span's last entry that set the cluster's time back, or 0. Some
+	// points before the next full backup can then be selected only by index.
 	Rewound uint64 `json:"rewound_index,omitempty"`
-	// Foreign is set in a timeline's last span if one of the timeline's log archives was skipped because of its signature.
+	// Foreign is set in a timeline's last span if one of the timeline's log archives was skipped
+	// because of its signature.
 	Foreign error `json:"-"`
 }
 
-// Spans returns the ranges that a destination covers, sorted by cluster, timeline and index. It reads only the manifests at both ends of
-// each span, so only a replay can show that every archive is intact. It returns archive.ErrSignature if a timeline ends with a log
-// archive that lacks the required signature.
+// Spans returns the ranges that a destination covers, sorted by cluster, timeline and index. It
+// reads only the manifests at both ends of each span, so only a replay can show that every archive
+// is intact. It returns archive.ErrSignature if a timeline ends with a log archive that lacks the
+// required signature.
 func Spans(ctx context.Context, b bucket.Bucket, cluster string, keys archive.Keys) (spans []Span, err error) {
 	err = retryIfMissing(func() error {
 		spans, err = spansOf(ctx, b, cluster, keys)
@@ -154,9 +159,9 @@ func (s *Span) readTimes(ctx context.Context, b bucket.Bucket, first, last strin
 	return nil
 }
 
-// Since returns the earliest time from which a cluster's spans cover every point up to their end. That is the start of the newest span, or
-// of an earlier span that continues into it directly or through a restore. Since returns the zero time if there are no spans or their times
-// are unknown.
+// Since returns the earliest time from which a cluster's spans cover every point up to their end.
+// That is the start of the newest span, or of an earlier span that continues into it directly or
+// through a restore. Since returns the zero time if there are no spans or their times are unknown.
 func Since(spans []Span) (from time.Time) {
 	for i := len(spans) - 1; i >= 0; i-- {
 		s := &spans[i]

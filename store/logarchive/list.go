@@ -19,8 +19,8 @@ type Line struct {
 	Segments  []Segment // sorted by first index
 }
 
-// List returns the timelines at a destination, sorted by cluster and timeline. It uses only the object names. If cluster is not empty, it
-// lists only that cluster.
+// List returns the timelines at a destination, sorted by cluster and timeline. It uses only the
+// object names. If cluster is not empty, it lists only that cluster.
 func List(ctx context.Context, b bucket.Bucket, cluster string) ([]Line, error) {
 	prefix := ""
 	if cluster != "" {
@@ -67,8 +67,9 @@ func (l *Line) sort() {
 	slices.SortFunc(l.Segments, func(a, b Segment) int { return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Last, b.Last)) })
 }
 
-// Reach returns the last index up to which the log archives continue without a gap after index from, and the archive that ends there. It
-// uses only their names. If no archive continues after from, it returns from and nil.
+// Reach returns the last index up to which the log archives continue without a gap after index
+// from, and the archive that ends there. It uses only their names. If no archive continues after
+// from, it returns from and nil.
 func (l *Line) Reach(from uint64) (last uint64, end *Segment) {
 	last = from
 	for i := range l.Segments { // sorted by first index
@@ -93,8 +94,8 @@ func (l *Line) Behind(index uint64) (list []Segment) {
 	return list
 }
 
-// End returns the end of the consecutive log archives after the newest full backup or, if there are none, the end of that backup. The line
-// must have a full backup.
+// End returns the end of the consecutive log archives after the newest full backup or, if there are
+// none, the end of that backup. The line must have a full backup.
 func (l *Line) End(ctx context.Context, b bucket.Bucket, keys archive.Keys) (Link, error) {
 	full := l.Fulls[len(l.Fulls)-1]
 	name := full.Name
@@ -108,7 +109,8 @@ func (l *Line) End(ctx context.Context, b bucket.Bucket, keys archive.Keys) (Lin
 	return LinkOf(m), nil
 }
 
-// Restorable is like End, but ignores unusable archives and passes their errors to skip. It returns the zero Link if no full backup is usable.
+// Restorable is like End, but ignores unusable archives and passes their errors to skip. It returns
+// the zero Link if no full backup is usable.
 func (l *Line) Restorable(ctx context.Context, b bucket.Bucket, keys archive.Keys, skip func(error)) (Link, error) {
 	sound, spoilt, err := l.Sound(ctx, b, keys)
 	if err != nil {
@@ -130,7 +132,8 @@ func (l *Line) Restorable(ctx context.Context, b bucket.Bucket, keys archive.Key
 	return Link{}, nil
 }
 
-// Newest returns the manifests of the newest full backup and the newest log archive, omitting either if it is missing or unusable.
+// Newest returns the manifests of the newest full backup and the newest log archive, omitting
+// either if it is missing or unusable.
 func (l *Line) Newest(ctx context.Context, b bucket.Bucket, keys archive.Keys) (list []archive.Manifest, err error) {
 	var names []string
 	if n := len(l.Fulls); n > 0 {
@@ -151,8 +154,8 @@ func (l *Line) Newest(ctx context.Context, b bucket.Bucket, keys archive.Keys) (
 	return list, nil
 }
 
-// CheckBase returns nil if the end of the line can be reached from a usable full backup. Otherwise it returns the error of the newest one.
-// The line must have a full backup.
+// CheckBase returns nil if the end of the line can be reached from a usable full backup. Otherwise
+// it returns the error of the newest one. The line must have a full backup.
 func (l *Line) CheckBase(ctx context.Context, b bucket.Bucket, keys archive.Keys) (newest error) {
 	end, _ := l.Reach(l.Fulls[len(l.Fulls)-1].Index)
 	for _, f := range slices.Backward(l.Fulls) {
@@ -168,9 +171,10 @@ func (l *Line) CheckBase(ctx context.Context, b bucket.Bucket, keys archive.Keys
 	return newest
 }
 
-// EncryptedTo reports whether the recipients of o can restore the state at the index end: whether the archive that ends there and a full
-// backup that leads to it have exactly those recipients. Without recipients, it reports whether both are unencrypted. If o has a
-// signer, both must also have its signature.
+// EncryptedTo reports whether the recipients of o can restore the state at the index end: whether
+// the archive that ends there and a full backup that leads to it have exactly those recipients.
+// Without recipients, it reports whether both are unencrypted. If o has a signer, both must also
+// have its signature.
 func (l *Line) EncryptedTo(ctx context.Context, b bucket.Bucket, o archive.Options, end uint64) (bool, error) {
 	matches := func(name string) (bool, error) {
 		m, err := ReadManifest(ctx, b, name, archive.Keys{Verify: o.Keys().Verify})
@@ -202,8 +206,8 @@ type Spoilt struct {
 	Err error
 }
 
-// Sound returns the line without the unusable log archives at the end of each span, and lists those separately. It checks only their
-// manifests. The entries before them can still be restored.
+// Sound returns the line without the unusable log archives at the end of each span, and lists those
+// separately. It checks only their manifests. The entries before them can still be restored.
 func (l *Line) Sound(ctx context.Context, b bucket.Bucket, keys archive.Keys) (sound Line, spoilt []Spoilt, err error) {
 	sound = *l
 	for _, full := range l.Fulls {
@@ -233,8 +237,9 @@ func (l *Line) Sound(ctx context.Context, b bucket.Bucket, keys archive.Keys) (s
 // probesInTurn is the number of unusable archives after which Sound stops reading them one by one.
 const probesInTurn = 16
 
-// dropUnusableRun drops a long run of unusable archives at the end of the range from after to upTo, except its first. A bucket's lifecycle
-// rule or a disabled key affects thousands of consecutive archives, so it finds the start of the run by bisection.
+// dropUnusableRun drops a long run of unusable archives at the end of the range from after to upTo,
+// except its first. A bucket's lifecycle rule or a disabled key affects thousands of consecutive
+// archives, so it finds the start of the run by bisection.
 func (l *Line) dropUnusableRun(ctx context.Context, b bucket.Bucket, after, upTo uint64, keys archive.Keys) {
 	span := slices.DeleteFunc(l.Behind(after), func(s Segment) bool { return s.Last > upTo })
 	first := sort.Search(len(span), func(i int) bool {
@@ -246,8 +251,8 @@ func (l *Line) dropUnusableRun(ctx context.Context, b bucket.Bucket, after, upTo
 	}
 }
 
-// Unusable reports whether err means that the archive itself is damaged, unreadable or not signed by the required key, as opposed to a
-// failure to reach the destination.
+// Unusable reports whether err means that the archive itself is damaged, unreadable or not signed
+// by the required key, as opposed to a failure to reach the destination.
 func Unusable(err error) bool {
 	for _, reason := range []error{archive.ErrDamaged, archive.ErrTruncated, archive.ErrFormat, archive.ErrSignature, bucket.ErrUnreadable} {
 		if errors.Is(err, reason) {
@@ -257,8 +262,9 @@ func Unusable(err error) bool {
 	return false
 }
 
-// Tail returns the end of the log archives if they stop short of the newest full backup. It reports false if there are none or they reach
-// the backup. An archiver that resumes at the tail, rather than after the backup, leaves no gap.
+// Tail returns the end of the log archives if they stop short of the newest full backup. It reports
+// false if there are none or they reach the backup. An archiver that resumes at the tail, rather
+// than after the backup, leaves no gap.
 func (l *Line) Tail(ctx context.Context, b bucket.Bucket, keys archive.Keys) (tail Link, ok bool, err error) {
 	newest := l.Fulls[len(l.Fulls)-1].Index
 	for i := len(l.Fulls) - 1; i >= 0; i-- {

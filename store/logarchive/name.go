@@ -27,7 +27,8 @@ type Full struct {
 // TimelineName formats a timeline as it appears in names and manifests.
 func TimelineName(timeline uint64) string { return fmt.Sprintf("%016x", timeline) }
 
-// parse parses an object's name. It reports false unless it is a valid name of a full backup or log archive.
+// parse parses an object's name. It reports false unless it is a valid name of a full backup or log
+// archive.
 func parse(o bucket.Info) (n archive.Name, ok bool) {
 	n, ok = archive.ParseName(o.Name)
 	if n.Kind == archive.Log && (n.First == 0 || n.Index < n.First) {

@@ -35,7 +35,8 @@ func (t Target) String() string {
 type Request struct {
 	// ClusterID is required if the destination has archives of more than one cluster.
 	ClusterID string
-	// Timeline is 16 hex digits. If it is empty, the newest timeline that began at or before the target is used.
+	// Timeline is 16 hex digits. If it is empty, the newest timeline that began at or before the
+	// target is used.
 	Timeline string
 	Target   Target
 }
@@ -47,7 +48,8 @@ type Plan struct {
 	Segments []Segment        // log archives of the same timeline after the full backup
 	Target   Target
 	Covers   Span // the span that contains the target
-	// Skipped describes later full backups that could not be used. If the log does not reach them, the plan ends at an older state.
+	// Skipped describes later full backups that could not be used. If the log does not reach them,
+	// the plan ends at an older state.
 	Skipped error
 }
 
@@ -56,8 +58,8 @@ var ErrNotCovered = errors.New("not covered")
 
 // MakePlan selects the newest full backup at or before the target, and the log archives after it.
 //
-// It returns ErrNotCovered if the target is before the first full backup, after the last log archive, or in a gap. The message lists the
-// ranges that are covered.
+// It returns ErrNotCovered if the target is before the first full backup, after the last log
+// archive, or in a gap. The message lists the ranges that are covered.
 func MakePlan(ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys) (p Plan, err error) {
 	err = retryIfMissing(func() error {
 		p, err = makePlan(ctx, b, r, keys)
@@ -93,8 +95,9 @@ func makePlan(ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys
 	return Plan{}, fmt.Errorf("%w: %s is before the first full backup at %s, which covers %s", ErrNotCovered, r.Target, b, describe(spans))
 }
 
-// Earlier returns a plan that reaches the same state from an earlier full backup, for use if p's backup turns out to be damaged. It returns
-// ErrNotCovered if there is no such backup, or if the log after it has a gap.
+// Earlier returns a plan that reaches the same state from an earlier full backup, for use if p's
+// backup turns out to be damaged. It returns ErrNotCovered if there is no such backup, or if the
+// log after it has a gap.
 func (p *Plan) Earlier(ctx context.Context, b bucket.Bucket, keys archive.Keys) (earlier Plan, err error) {
 	err = retryIfMissing(func() error {
 		lines, err := Request{ClusterID: p.Full.ClusterID, Timeline: p.Full.Timeline}.Lines(ctx, b)
@@ -116,8 +119,8 @@ func (p *Plan) Earlier(ctx context.Context, b bucket.Bucket, keys archive.Keys) 
 	return earlier, err
 }
 
-// Lines returns the timelines that match r and have a full backup, oldest first. It returns ErrNotCovered if there are none, and an error
-// if they belong to more than one cluster.
+// Lines returns the timelines that match r and have a full backup, oldest first. It returns
+// ErrNotCovered if there are none, and an error if they belong to more than one cluster.
 func (r Request) Lines(ctx context.Context, b bucket.Bucket) ([]Line, error) {
 	lines, err := List(ctx, b, r.ClusterID)
 	if err != nil {
@@ -143,8 +146,8 @@ func (r Request) Lines(ctx context.Context, b bucket.Bucket) ([]Line, error) {
 	return lines, nil
 }
 
-// plan makes a plan within one timeline. It reports false if no usable full backup is early enough, and then err describes any backups that
-// could not be read.
+// plan makes a plan within one timeline. It reports false if no usable full backup is early enough,
+// and then err describes any backups that could not be read.
 func (l *Line) plan(ctx context.Context, b bucket.Bucket, t Target, keys archive.Keys) (p Plan, ok bool, err error) {
 	var unread error
 	for i := len(l.Fulls) - 1; i >= 0; i-- {
@@ -178,8 +181,9 @@ func (l *Line) plan(ctx context.Context, b bucket.Bucket, t Target, keys archive
 	return Plan{}, false, unread
 }
 
-// begin returns the first time that a full backup without a state time covers, consistently with Spans. Such a backup has only its
-// creator's clock, which may be later than the times of the entries after it. begin returns the zero time if the backup has a state time.
+// begin returns the first time that a full backup without a state time covers, consistently with
+// Spans. Such a backup has only its creator's clock, which may be later than the times of the
+// entries after it. begin returns the zero time if the backup has a state time.
 func (l *Line) begin(ctx context.Context, b bucket.Bucket, f Full, m archive.Manifest, keys archive.Keys) (time.Time, error) {
 	if m.StateTime.UnixMicro() > 0 {
 		return time.Time{}, nil

@@ -49,7 +49,8 @@ type recordReader struct{ r *bufio.Reader }
 
 func newRecordReader(r io.Reader) *recordReader { return &recordReader{bufio.NewReader(r)} }
 
-// next returns the next entry, whose data the caller may retain. It returns io.EOF at the end, and ErrCorrupt if the record is damaged.
+// next returns the next entry, whose data the caller may retain. It returns io.EOF at the end, and
+// ErrCorrupt if the record is damaged.
 func (r *recordReader) next() (Entry, error) {
 	var head [recordHead]byte
 	n, err := io.ReadFull(r.r, head[:])

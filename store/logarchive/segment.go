@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxSegment is the size limit in bytes of the plain body when a log archive is read. Real archives are much smaller.
+// maxSegment is the size limit in bytes of the plain body when a log archive is read. Real archives
+// are much smaller.
 const maxSegment = 256 << 20
 
 // ReadManifest reads and checks the manifest of an object.

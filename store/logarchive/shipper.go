@@ -14,12 +14,13 @@ import (
 // batchBytes is the approximate uncompressed size limit of a log archive.
 const batchBytes = 16 << 20
 
-// Log reads the applied log entries that follow the given Link. It calls take for each entry, in order, until the entries total the given
-// number of bytes or the log ends. take may retain the data. If take returns an error, Log stops and returns it unchanged.
+// Log reads the applied log entries that follow the given Link. It calls take for each entry, in
+// order, until the entries total the given number of bytes or the log ends. take may retain the
+// data. If take returns an error, Log stops and returns it unchanged.
 type Log func(ctx context.Context, behind Link, bytes int, take func(Entry) error) error
 
-// Has reports whether the log contains exactly the entries of the archive that m describes. It compares their contents, because another
-// history can have the same indexes and terms.
+// Has reports whether the log contains exactly the entries of the archive that m describes. It
+// compares their contents, because another history can have the same indexes and terms.
 //
 // Has returns ErrGap if the log ends before the archive does. Other errors come from the log.
 func (l Log) Has(ctx context.Context, m archive.Manifest) (bool, error) {
@@ -58,7 +59,8 @@ type Object struct {
 	Size     int64 // in bytes
 }
 
-// Collect reads up to one archive's worth of entries after end. The batch may be empty. Errors from the log are returned unchanged.
+// Collect reads up to one archive's worth of entries after end. The batch may be empty. Errors from
+// the log are returned unchanged.
 func (s *Shipper) Collect(ctx context.Context, end Link) (*Batch, error) {
 	b, err := NewBatch(end, s.Options)
 	if err != nil {
@@ -70,7 +72,8 @@ func (s *Shipper) Collect(ctx context.Context, end Link) (*Batch, error) {
 	return b, nil
 }
 
-// Put seals b with about (see Batch.Seal) and writes it to the destination. The batch must not be used afterwards.
+// Put seals b with about (see Batch.Seal) and writes it to the destination. The batch must not be
+// used afterwards.
 func (s *Shipper) Put(ctx context.Context, b *Batch, about archive.Manifest) (Object, error) {
 	object, m, err := b.Seal(about)
 	if err != nil {

@@ -15,14 +15,17 @@ import (
 // Verified describes a log archive that passed Verify.
 type Verified struct {
 	Manifest archive.Manifest
-	// Before is the name of the preceding log archive or full backup. It is empty if that is missing or unreadable.
+	// Before is the name of the preceding log archive or full backup. It is empty if that is
+	// missing or unreadable.
 	Before string
 }
 
-// Verify checks a log archive: its container, signature and digests, and that its entries are consecutive, intact and decodable. If the
-// destination has the preceding archive, Verify also checks that it matches. It does not apply the entries; only a replay does.
+// Verify checks a log archive: its container, signature and digests, and that its entries are
+// consecutive, intact and decodable. If the destination has the preceding archive, Verify also
+// checks that it matches. It does not apply the entries; only a replay does.
 //
-// ErrCorrupt, ErrDiverged and the errors of package archive mean that the archive cannot be trusted. Other errors are read errors.
+// ErrCorrupt, ErrDiverged and the errors of package archive mean that the archive cannot be
+// trusted. Other errors are read errors.
 func Verify(ctx context.Context, b bucket.Bucket, name string, keys archive.Keys) (v Verified, err error) {
 	m, err := ReadManifest(ctx, b, name, keys)
 	if err != nil {
@@ -51,7 +54,8 @@ func Verify(ctx context.Context, b bucket.Bucket, name string, keys archive.Keys
 	return v, nil
 }
 
-// findPredecessor returns the name of the archive that m follows, or "" if the destination does not have it.
+// findPredecessor returns the name of the archive that m follows, or "" if the destination does not
+// have it.
 func findPredecessor(ctx context.Context, b bucket.Bucket, m archive.Manifest, keys archive.Keys) (string, error) {
 	lines, err := List(ctx, b, m.ClusterID)
 	if err != nil {

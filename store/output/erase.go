@@ -10,7 +10,8 @@ import (
 // sweepPart is the number of tasks that Sweep checks at a time.
 const sweepPart = 256
 
-// Sweep overwrites the output of tasks that no longer exist. gone returns the subset of the given tasks that no longer exist.
+// Sweep overwrites the output of tasks that no longer exist. gone returns the subset of the given
+// tasks that no longer exist.
 func (s *Store) Sweep(ctx context.Context, gone func(ctx context.Context, tasks []uint64) ([]uint64, error)) error {
 	s.mu.RLock()
 	all := slices.Clone(s.segments)

@@ -14,8 +14,8 @@ type Query struct {
 	// Token and Sequence identify the record after which to start. Zeros start at the first record.
 	Token    uint64
 	Sequence uint32
-	// Bytes limits the data returned, except that at least one record is returned. If Last is set, the last records are returned instead of
-	// the first.
+	// Bytes limits the data returned, except that at least one record is returned. If Last is set,
+	// the last records are returned instead of the first.
 	Bytes int
 	Last  bool
 	// Since is a time before which the task wrote no output. Older segments are skipped.
@@ -28,8 +28,8 @@ type match struct {
 	in *segment
 }
 
-// Read returns the selected records, ordered by lease and sequence number and without duplicates, and reports whether there are more. It
-// omits damaged records.
+// Read returns the selected records, ordered by lease and sequence number and without duplicates,
+// and reports whether there are more. It omits damaged records.
 func (s *Store) Read(q Query) (records []Record, more bool, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -42,8 +42,8 @@ func (s *Store) Read(q Query) (records []Record, more bool, err error) {
 			return nil, false, err
 		}
 	}
-	// Records can be duplicated, because a worker resends them if it gets no response. They can also be out of order, because a worker with
-	// an earlier lease may still be writing.
+	// Records can be duplicated, because a worker resends them if it gets no response. They can
+	// also be out of order, because a worker with an earlier lease may still be writing.
 	slices.SortStableFunc(all, func(a, b match) int { return a.compare(b.key) })
 	all = slices.CompactFunc(all, func(a, b match) bool { return a.compare(b.key) == 0 })
 	all, more = page(all, q.Bytes, q.Last)
@@ -57,7 +57,8 @@ func (s *Store) Read(q Query) (records []Record, more bool, err error) {
 	return records, more, nil
 }
 
-// page returns the first or last records whose data fits in bytes, but at least one, and reports whether any were left out.
+// page returns the first or last records whose data fits in bytes, but at least one, and reports
+// whether any were left out.
 func page(all []match, bytes int, last bool) ([]match, bool) {
 	for n := range all {
 		at := n

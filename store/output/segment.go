@@ -15,7 +15,8 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// A segment file consists of magic and the records, followed by an index and a trailer once it is sealed. Integers are big-endian.
+// A segment file consists of magic and the records, followed by an index and a trailer once it is
+// sealed. Integers are big-endian.
 //
 //	record:  checksum of the rest (4) | data size (4) | key (24) | data
 //	index:   for each record, sorted by key: key (24) | offset (4) | data size (4), which is 0 if the record was erased
@@ -75,7 +76,8 @@ type segment struct {
 	end   int64     // offset after the last record
 	size  int64     // file size
 	until time.Time // when the last record was written
-	// entries is the index of an unsealed segment, in file order. count is the number of index entries of a sealed segment.
+	// entries is the index of an unsealed segment, in file order. count is the number of index
+	// entries of a sealed segment.
 	entries []entry
 	count   int
 	sealed  bool
@@ -92,8 +94,9 @@ func createSegment(path string) (*segment, error) {
 	return &segment{file: file, end: int64(len(magic)), size: int64(len(magic)), until: time.Now()}, nil
 }
 
-// openSegment opens a segment file. It ignores everything from the first incomplete record on, which a crash can leave. A file that is not
-// a segment is treated as an empty one, and is removed when it expires.
+// openSegment opens a segment file. It ignores everything from the first incomplete record on,
+// which a crash can leave. A file that is not a segment is treated as an empty one, and is removed
+// when it expires.
 func openSegment(path string) (*segment, error) {
 	file, err := disk.OpenFile(path, os.O_RDWR, 0o600)
 	if err != nil {
@@ -184,7 +187,8 @@ func (s *segment) append(k key, data []byte, now time.Time) error {
 	return nil
 }
 
-// seal writes the index and the trailer. If that fails, for example on a full disk, the index stays in memory.
+// seal writes the index and the trailer. If that fails, for example on a full disk, the index stays
+// in memory.
 func (s *segment) seal() error {
 	sorted := slices.Clone(s.entries)
 	slices.SortStableFunc(sorted, func(a, b entry) int { return a.compare(b.key) })

@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// Each team appends to segments of its own, and a full store removes the oldest segment of the team that has the most output. A team that
-// writes too much therefore loses only its own output.
+// Each team appends to segments of its own, and a full store removes the oldest segment of the team
+// that has the most output. A team that writes too much therefore loses only its own output.
 
-// maxActive limits the segments that are being appended to. Further teams share the segments of team 0.
+// maxActive limits the segments that are being appended to. Further teams share the segments of
+// team 0.
 const maxActive = 32
 
 // teamNumber identifies a team in file names. It is 0 for the empty name.
@@ -24,7 +25,8 @@ func segmentName(number uint64, team uint32) string {
 	return fmt.Sprintf("%016x-%08x%s", number, team, suffix)
 }
 
-// parseSegmentName accepts only the names that segmentName returns, because a segment is deleted when it expires.
+// parseSegmentName accepts only the names that segmentName returns, because a segment is deleted
+// when it expires.
 func parseSegmentName(name string) (number uint64, team uint32, ok bool) {
 	first, second, _ := strings.Cut(strings.TrimSuffix(name, suffix), "-")
 	number, _ = strconv.ParseUint(first, 16, 64)
@@ -35,8 +37,8 @@ func parseSegmentName(name string) (number uint64, team uint32, ok bool) {
 // active reports whether records can be appended to the segment.
 func (s *segment) active() bool { return !s.sealed && s.end < largeSegment }
 
-// activeOf returns the segment to which a team appends. If there is none, it returns the team for which to create one. The caller must hold
-// s.mu.
+// activeOf returns the segment to which a team appends. If there is none, it returns the team for
+// which to create one. The caller must hold s.mu.
 func (s *Store) activeOf(team uint32) (*segment, uint32) {
 	others := 0
 	for _, segment := range slices.Backward(s.segments) {
@@ -54,8 +56,8 @@ func (s *Store) activeOf(team uint32) (*segment, uint32) {
 	return nil, team
 }
 
-// sealIfFull seals the largest active segment once they add up to the size of one segment, which bounds the indexes in memory. The caller
-// must hold s.mu.
+// sealIfFull seals the largest active segment once they add up to the size of one segment, which
+// bounds the indexes in memory. The caller must hold s.mu.
 func (s *Store) sealIfFull() {
 	var largest *segment
 	total := int64(0)
@@ -73,7 +75,8 @@ func (s *Store) sealIfFull() {
 	}
 }
 
-// victim returns the index of the oldest segment of the team that has the most output. The caller must hold s.mu.
+// victim returns the index of the oldest segment of the team that has the most output. The caller
+// must hold s.mu.
 func (s *Store) victim() (index int) {
 	held := map[uint32]int64{}
 	for _, segment := range s.segments {

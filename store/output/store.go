@@ -17,18 +17,20 @@ import (
 type Config struct {
 	// Dir is a directory that contains only the segments. It is created if necessary.
 	Dir string
-	// Bytes limits the total size of the segments. Age is how long a segment is kept after its last record.
+	// Bytes limits the total size of the segments. Age is how long a segment is kept after its last
+	// record.
 	Bytes int64
 	Age   time.Duration
-	// Space returns the disk's free and total bytes, and the reserve for the log and the state; see disk.Room. It returns zeros if they are
-	// unknown.
+	// Space returns the disk's free and total bytes, and the reserve for the log and the state; see
+	// disk.Room. It returns zeros if they are unknown.
 	Space  func() (free, total, reserve uint64)
 	Logger *slog.Logger
 	Now    func() time.Time
 }
 
 const (
-	// segments is the number of segments into which Config.Bytes is divided. Output is removed one segment at a time.
+	// segments is the number of segments into which Config.Bytes is divided. Output is removed one
+	// segment at a time.
 	segments                 = 16
 	minSegment, largeSegment = 64 << 10, 16 << 20
 	// spaceAge is how long a measurement of the free space is cached.
@@ -94,7 +96,8 @@ func (s *Store) Close() error {
 
 // Record is a piece of an attempt's output.
 type Record struct {
-	// Task and Token identify the lease. Attempt is the attempt number, and Sequence numbers the records of the lease.
+	// Task and Token identify the lease. Attempt is the attempt number, and Sequence numbers the
+	// records of the lease.
 	Task, Token       uint64
 	Attempt, Sequence uint32
 	Data              []byte
@@ -127,7 +130,8 @@ func (s *Store) Append(r *Record) error {
 	return nil
 }
 
-// last returns the segment to which a team appends, creating it if necessary. The caller must hold s.mu.
+// last returns the segment to which a team appends, creating it if necessary. The caller must hold
+// s.mu.
 func (s *Store) last(team uint32) (*segment, error) {
 	segment, team := s.activeOf(team)
 	if segment != nil {
@@ -172,7 +176,8 @@ func (s *Store) drop(i int) {
 	}
 }
 
-// Tend removes expired output, and more if the disk is low on space. It should be called periodically.
+// Tend removes expired output, and more if the disk is low on space. It should be called
+// periodically.
 func (s *Store) Tend() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,9 +190,10 @@ func (s *Store) Tend() {
 	s.freeSpace(now)
 }
 
-// freeSpace removes segments while the free space is less than twice the reserve for the log and the state. Output is
-// therefore given up before the member rejects tasks or transfers leadership. If that is not enough, freeSpace sets s.full, and Append
-// rejects records. The caller must hold s.mu.
+// freeSpace removes segments while the free space is less than twice the reserve for the log and
+// the state. Output is therefore given up before the member rejects tasks or transfers leadership.
+// If that is not enough, freeSpace sets s.full, and Append rejects records. The caller must hold
+// s.mu.
 func (s *Store) freeSpace(now time.Time) {
 	if age := now.Sub(s.checkedAt); age >= 0 && age < spaceAge {
 		return

@@ -1,6 +1,6 @@
-// Package pages reads the pages of a bbolt file directly, to validate the file before bbolt opens it (Check), to recover readable data
-// from a damaged file (Salvage), and to read ahead of a cursor (Ahead). It knows only bbolt's format; the Visitor interprets checksums, keys
-// and values.
+// Package pages reads the pages of a bbolt file directly, to validate the file before bbolt opens
+// it (Check), to recover readable data from a damaged file (Salvage), and to read ahead of a cursor
+// (Ahead). It knows only bbolt's format; the Visitor interprets checksums, keys and values.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package pages
@@ -16,8 +16,9 @@ import (
 	"os"
 )
 
-// The bbolt file format, which uses the machine's byte order. A page consists of a header (id 8, flags 2, count 2, overflow 4), an array of
-// elements, and then the keys and values in element order, without gaps.
+// The bbolt file format, which uses the machine's byte order. A page consists of a header (id 8,
+// flags 2, count 2, overflow 4), an array of elements, and then the keys and values in element
+// order, without gaps.
 const (
 	pageHeader    = 16
 	pageElement   = 16
@@ -39,24 +40,27 @@ const (
 
 var native = binary.NativeEndian
 
-// ErrCorrupt means that data on disk differs from what was written. The error message gives the location.
+// ErrCorrupt means that data on disk differs from what was written. The error message gives the
+// location.
 var ErrCorrupt = errors.New("corrupt")
 
 // Visitor receives the contents of a file: each bucket, followed by its keys in order.
 type Visitor interface {
 	// Bucket starts a bucket, and returns the number of leading bytes of each value to pass to Leaf.
 	Bucket(name string) (head int, err error)
-	// Leaf receives a key, the leading bytes of its value, and the value's full size. The slices are valid only during the call.
+	// Leaf receives a key, the leading bytes of its value, and the value's full size. The slices
+	// are valid only during the call.
 	Leaf(bucket string, key, head []byte, size int) error
 }
 
-// Check reads all reachable pages of a bbolt file, and returns ErrCorrupt unless they have exactly the layout that bbolt writes. v may be
-// nil.
+// Check reads all reachable pages of a bbolt file, and returns ErrCorrupt unless they have exactly
+// the layout that bbolt writes. v may be nil.
 //
-// bbolt does not validate its pages. A damaged page can make it return the wrong key or panic, even on an internal goroutine where the
-// panic cannot be recovered. Check therefore requires each page to have the right ID and type, contiguous elements, no more overflow pages
-// than it needs, ordered keys within the range that its parent specifies, and exactly one parent. This detects a flipped bit anywhere
-// except in keys and values, which the caller protects with checksums.
+// bbolt does not validate its pages. A damaged page can make it return the wrong key or panic, even
+// on an internal goroutine where the panic cannot be recovered. Check therefore requires each page
+// to have the right ID and type, contiguous elements, no more overflow pages than it needs, ordered
+// keys within the range that its parent specifies, and exactly one parent. This detects a flipped
+// bit anywhere except in keys and values, which the caller protects with checksums.
 func Check(path string, v Visitor) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -74,8 +78,9 @@ func Check(path string, v Visitor) error {
 	return nil
 }
 
-// Salvage reads as much of a damaged file as possible. It passes the keys of all intact pages to v, and calls lost for each unreadable part
-// of a bucket. It returns ErrCorrupt if nothing can be found, because both meta pages or the list of buckets are damaged.
+// Salvage reads as much of a damaged file as possible. It passes the keys of all intact pages to v,
+// and calls lost for each unreadable part of a bucket. It returns ErrCorrupt if nothing can be
+// found, because both meta pages or the list of buckets are damaged.
 func Salvage(path string, v Visitor, lost func(bucket string, err error)) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -94,7 +99,8 @@ type checker struct {
 	seen     []uint64
 	buffers  [maxDepth][]byte
 
-	// lost is called for each unreadable part of a bucket, after which the walk continues. If it is nil, damage ends the walk.
+	// lost is called for each unreadable part of a bucket, after which the walk continues. If it is
+	// nil, damage ends the walk.
 	lost func(bucket string, err error)
 }
 
@@ -186,7 +192,8 @@ func (c *checker) metaAt(at, size int64) (meta, bool) {
 	return m, ok
 }
 
-// markSeen marks count pages, starting at id, as referenced. It fails if one is out of bounds or already referenced.
+// markSeen marks count pages, starting at id, as referenced. It fails if one is out of bounds or
+// already referenced.
 func (c *checker) markSeen(id, count uint64) error {
 	if id < 2 || id >= c.end || count > c.end-id {
 		return badPage(id, "out of bounds")
@@ -209,7 +216,8 @@ func (c *checker) read(b []byte, id uint64, offset int) error {
 	return err
 }
 
-// pageRef is a parent's reference to a page. The page's keys must be in [low, high). A nil bound is unlimited.
+// pageRef is a parent's reference to a page. The page's keys must be in [low, high). A nil bound is
+// unlimited.
 type pageRef struct {
 	id        uint64
 	root      bool   // whether the page is in the root tree, whose values are all buckets
@@ -279,7 +287,8 @@ func (c *checker) bytes(p page, at, n int) ([]byte, error) {
 	return b, c.read(b, p.id, at)
 }
 
-// elements checks the elements of a page and the pages that they refer to. It returns the offset after the last element's data.
+// elements checks the elements of a page and the pages that they refer to. It returns the offset
+// after the last element's data.
 func (c *checker) elements(r pageRef, p page) (int, error) {
 	if p.flags != pageBranch && p.flags != pageLeaf {
 		return 0, badPage(r.id, "unexpected kind %#x", p.flags)
@@ -344,7 +353,8 @@ func readElement(p page, i int) element {
 	}
 }
 
-// leafElement checks a leaf element, which is a whole bucket in the root tree and a single key elsewhere.
+// leafElement checks a leaf element, which is a whole bucket in the root tree and a single key
+// elsewhere.
 func (c *checker) leafElement(r pageRef, p page, e element, key, head []byte) error {
 	if !r.root {
 		if e.flags != 0 {
@@ -380,8 +390,8 @@ func (c *checker) leafElement(r pageRef, p page, e element, key, head []byte) er
 // descend walks a child page.
 func (c *checker) descend(r pageRef) error { return c.reportLost(r.bucket, c.walk(r)) }
 
-// reportLost passes corruption to c.lost and returns nil, so that the walk continues. It returns err unchanged if c.lost is nil or err is
-// not ErrCorrupt.
+// reportLost passes corruption to c.lost and returns nil, so that the walk continues. It returns
+// err unchanged if c.lost is nil or err is not ErrCorrupt.
 func (c *checker) reportLost(bucket string, err error) error {
 	if err == nil || c.lost == nil || !errors.Is(err, ErrCorrupt) {
 		return err
@@ -406,7 +416,8 @@ func (c *checker) inline(r pageRef, b []byte) error {
 	return err
 }
 
-// checkFreelist checks a stored freelist. Only a vacuum's copy has one, or a file that another bbolt tool has written.
+// checkFreelist checks a stored freelist. Only a vacuum's copy has one, or a file that another
+// bbolt tool has written.
 func (c *checker) checkFreelist(id uint64) error {
 	b := make([]byte, c.pageSize)
 	if err := c.markSeen(id, 1); err != nil {

@@ -27,8 +27,9 @@ func WillNeed(part []byte) {
 	}
 }
 
-// readAhead asks the kernel to read f sequentially in the background, until stop is called. The pages of a tree are scattered over the
-// file, so with a cold cache, as after a reboot, reading them in tree order would take many times longer.
+// readAhead asks the kernel to read f sequentially in the background, until stop is called. The
+// pages of a tree are scattered over the file, so with a cold cache, as after a reboot, reading
+// them in tree order would take many times longer.
 func readAhead(f *os.File, size int64) (stop func()) {
 	done := make(chan struct{})
 	var ahead sync.WaitGroup

@@ -1,5 +1,6 @@
-// Package scratch creates temporary directories for large data, such as the state of a test restore. A directory left by a killed process
-// is removed when the next one is created in the same parent.
+// Package scratch creates temporary directories for large data, such as the state of a test
+// restore. A directory left by a killed process is removed when the next one is created in the same
+// parent.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package scratch
@@ -14,7 +15,8 @@ import (
 	"syscall"
 )
 
-// namePrefix is the name prefix of scratch directories. Nothing else may use it, because an unlocked directory with this prefix is removed.
+// namePrefix is the name prefix of scratch directories. Nothing else may use it, because an
+// unlocked directory with this prefix is removed.
 const namePrefix = "rowlock-scratch-"
 
 // Dir is a scratch directory that this process has locked.
@@ -23,8 +25,9 @@ type Dir struct {
 	held *os.File // holds the lock
 }
 
-// New creates a scratch directory in parent, or in the system's temporary directory if parent is empty. It first removes any scratch
-// directories that dead processes left there. use becomes part of the name, to help an operator who investigates a full disk.
+// New creates a scratch directory in parent, or in the system's temporary directory if parent is
+// empty. It first removes any scratch directories that dead processes left there. use becomes part
+// of the name, to help an operator who investigates a full disk.
 func New(parent, use string) (*Dir, error) {
 	if parent == "" {
 		parent = os.TempDir()
@@ -42,7 +45,8 @@ func New(parent, use string) (*Dir, error) {
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("open a temporary directory: %w", err), os.Remove(path))
 		}
-		// Ignore a locking error. If the file system has no locks, other processes cannot lock and remove the directory either.
+		// Ignore a locking error. If the file system has no locks, other processes cannot lock and
+		// remove the directory either.
 		if held, err := Hold(f); err == nil && (!held || !isSameFile(path, f)) {
 			f.Close()
 			continue
@@ -67,7 +71,8 @@ func isSameFile(path string, f *os.File) bool {
 	return err == nil && os.SameFile(found, own)
 }
 
-// sweep removes this user's unlocked scratch directories in parent. It ignores errors, because leftover directories are harmless.
+// sweep removes this user's unlocked scratch directories in parent. It ignores errors, because
+// leftover directories are harmless.
 func sweep(parent string) {
 	entries, _ := os.ReadDir(parent)
 	for _, e := range entries {
@@ -95,8 +100,8 @@ func removeDead(path string) {
 	}
 }
 
-// Hold locks an open file or directory until it is closed or the process exits. It reports false if the lock is already held. An error
-// means that the file system does not support locks.
+// Hold locks an open file or directory until it is closed or the process exits. It reports false if
+// the lock is already held. An error means that the file system does not support locks.
 func Hold(f *os.File) (bool, error) {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {

@@ -12,7 +12,8 @@ import (
 
 var ownNames = regexp.MustCompile(`^([0-9a-f]{16}\.wal|` + spareName + `|` + endMarkerName + `(` + regexp.QuoteMeta(disk.New) + `)?)$`)
 
-// Remove deletes the files of the log in dir, and dir itself unless it has other files. If dir is a symbolic link, only the link is deleted.
+// Remove deletes the files of the log in dir, and dir itself unless it has other files. If dir is a
+// symbolic link, only the link is deleted.
 func Remove(dir string) error {
 	info, err := os.Lstat(dir)
 	switch {
@@ -34,7 +35,8 @@ func Remove(dir string) error {
 	return nil
 }
 
-// Move durably moves a closed log to a directory that holds no log. The move is atomic unless that directory exists.
+// Move durably moves a closed log to a directory that holds no log. The move is atomic unless that
+// directory exists.
 func Move(from, to string) error {
 	if _, err := os.Lstat(to); err != nil {
 		return disk.MoveDurably(from, to)

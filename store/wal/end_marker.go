@@ -17,10 +17,11 @@ const (
 	endMarkerSize = 8 + 8 + 4 // segment number, offset, CRC-32C
 )
 
-// endMarker records where the log ended at its last clean close. It has its own file, so it shares no disk block with the records.
+// endMarker records where the log ended at its last clean close. It has its own file, so it shares
+// no disk block with the records.
 //
-// Segments are append-only, so a marker remains a valid lower bound forever. It is never removed, and a version that ignores it can
-// append to the log without invalidating it.
+// Segments are append-only, so a marker remains a valid lower bound forever. It is never removed,
+// and a version that ignores it can append to the log without invalidating it.
 type endMarker struct {
 	segment uint64
 	offset  int64
@@ -32,7 +33,8 @@ func (m endMarker) encode() []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// decodeEndMarker returns the zero marker for damaged input: the marker holds no entries, so losing it is no reason to reject the log.
+// decodeEndMarker returns the zero marker for damaged input: the marker holds no entries, so losing
+// it is no reason to reject the log.
 func decodeEndMarker(b []byte) endMarker {
 	if len(b) != endMarkerSize || crc32.Checksum(b[:16], castagnoli) != binary.BigEndian.Uint32(b[16:]) {
 		return endMarker{}

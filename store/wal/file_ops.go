@@ -9,8 +9,8 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// fileOps performs the operations that modify the log's files, so that tests can intercept them. The writer and background maintenance each
-// have their own.
+// fileOps performs the operations that modify the log's files, so that tests can intercept them.
+// The writer and background maintenance each have their own.
 type fileOps struct {
 	before func(step string) // test hook, called before each operation; may be nil
 }

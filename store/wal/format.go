@@ -54,8 +54,8 @@ func (h *recordHeader) encode(b []byte, salt, offset uint32) {
 	binary.BigEndian.PutUint32(b[28:], headerChecksum(b, offset))
 }
 
-// decodeRecordHeader decodes the header at the start of b, which was read at the given offset of a segment. It reports false unless b holds
-// a header that was written at that offset with that salt.
+// decodeRecordHeader decodes the header at the start of b, which was read at the given offset of a
+// segment. It reports false unless b holds a header that was written at that offset with that salt.
 func decodeRecordHeader(b []byte, salt, offset uint32) (h recordHeader, ok bool) {
 	if len(b) < headerSize || binary.BigEndian.Uint32(b) != salt || binary.BigEndian.Uint32(b[28:]) != headerChecksum(b, offset) {
 		return h, false

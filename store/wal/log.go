@@ -13,25 +13,29 @@ import (
 )
 
 const (
-	// segmentSize is the normal size of a segment in bytes. The first segments of a log are smaller. A segment grows beyond this size if
-	// the next one is not ready in time, or if an append needs more space.
+	// segmentSize is the normal size of a segment in bytes. The first segments of a log are
+	// smaller. A segment grows beyond this size if the next one is not ready in time, or if an
+	// append needs more space.
 	segmentSize = 16 << 20
-	// maxOvergrowth is the multiple of segmentSize at which a segment stops growing and appends wait for the next segment.
+	// maxOvergrowth is the multiple of segmentSize at which a segment stops growing and appends
+	// wait for the next segment.
 	maxOvergrowth = 4
-	// growthStep is the number of bytes by which a segment grows at a time, and the size of the first segment.
+	// growthStep is the number of bytes by which a segment grows at a time, and the size of the
+	// first segment.
 	growthStep = 1 << 20
-	// maxBatch is the size limit of an append in bytes. It leaves a margin for the earlier contents of the segment, because offsets have 32
-	// bits.
+	// maxBatch is the size limit of an append in bytes. It leaves a margin for the earlier contents
+	// of the segment, because offsets have 32 bits.
 	maxBatch = math.MaxUint32 - 2*maxOvergrowth*segmentSize
-	// maxKeptBuffer is the capacity in bytes of the largest write buffer that is reused for the next append.
+	// maxKeptBuffer is the capacity in bytes of the largest write buffer that is reused for the
+	// next append.
 	maxKeptBuffer = 1 << 20
 )
 
 // ErrClosed is returned by calls after Close.
 var ErrClosed = errors.New("log is closed")
 
-// Log is an open write-ahead log. Only one goroutine at a time, the writer, may call the methods that modify it. Reads may run concurrently
-// with the writer.
+// Log is an open write-ahead log. Only one goroutine at a time, the writer, may call the methods
+// that modify it. Reads may run concurrently with the writer.
 type Log struct {
 	dir        string
 	readOnly   bool
@@ -69,8 +73,8 @@ type segment struct {
 	noReuse   bool  // whether the file must not be recycled; see Seal
 }
 
-// location is the position of an entry on disk. It contains no pointers, so the garbage collector need not scan the millions that a log can
-// hold.
+// location is the position of an entry on disk. It contains no pointers, so the garbage collector
+// need not scan the millions that a log can hold.
 type location struct {
 	segment uint32 // low 32 bits of the segment number
 	offset  uint32
@@ -84,8 +88,8 @@ func (l *Log) segmentOf(p location) *segment {
 
 func segmentName(number uint64) string { return fmt.Sprintf("%016x.wal", number) }
 
-// Create creates an empty log in dir, which must be empty or not exist. It does not sync the parent of dir. The caller must do so, or a
-// crash can lose the whole directory.
+// Create creates an empty log in dir, which must be empty or not exist. It does not sync the parent
+// of dir. The caller must do so, or a crash can lose the whole directory.
 func Create(dir string) (*Log, error) { return create(dir, segmentSize, growthStep) }
 
 func create(dir string, full, step int64) (*Log, error) {
@@ -102,8 +106,8 @@ func create(dir string, full, step int64) (*Log, error) {
 	return l, nil
 }
 
-// Close records where the log ends, so that damage to the last appends is not mistaken for a torn write, and closes the files.
-// On a full disk it succeeds without recording the end.
+// Close records where the log ends, so that damage to the last appends is not mistaken for a torn
+// write, and closes the files. On a full disk it succeeds without recording the end.
 func (l *Log) Close() (err error) {
 	if len(l.segments) == 0 {
 		return nil
@@ -152,7 +156,8 @@ func (l *Log) next() uint64 {
 	return l.first + uint64(len(l.locations))
 }
 
-// Read returns the entry at index, or nil if there is no such entry. It returns ErrCorrupt if the entry is damaged.
+// Read returns the entry at index, or nil if there is no such entry. It returns ErrCorrupt if the
+// entry is damaged.
 func (l *Log) Read(index uint64) ([]byte, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -188,12 +193,15 @@ func (l *Log) Sizes(fn func(index uint64, size int)) {
 	}
 }
 
-// Append atomically and durably writes n entries, starting at index. It calls body to append the contents of the i-th entry to b.
+// Append atomically and durably writes n entries, starting at index. It calls body to append the
+// contents of the i-th entry to b.
 //
-// Unless the log is empty, index must directly follow the last entry or be the index of an existing entry. Existing entries in the range
-// are replaced. Entries after the range are preserved by writing them again in the same batch.
+// Unless the log is empty, index must directly follow the last entry or be the index of an existing
+// entry. Existing entries in the range are replaced. Entries after the range are preserved by
+// writing them again in the same batch.
 //
-// If Append returns disk.ErrNoSpace, the log is unchanged. After any other write error, the state of the disk is unknown.
+// If Append returns disk.ErrNoSpace, the log is unchanged. After any other write error, the state
+// of the disk is unknown.
 func (l *Log) Append(index uint64, n int, body func(i int, b []byte) []byte) error {
 	var behind [][]byte
 	replaces := false
@@ -233,8 +241,9 @@ func (l *Log) DeleteBack(from uint64) error {
 	return l.append(func(w *batch) { w.record(kindCutBack, max(from, l.first), nil) })
 }
 
-// DeleteFront deletes all entries with an index of at most to. It returns an error if that would include the last entry. The deletion is
-// written with the next batch, so the entries may reappear after a crash.
+// DeleteFront deletes all entries with an index of at most to. It returns an error if that would
+// include the last entry. The deletion is written with the next batch, so the entries may reappear
+// after a crash.
 func (l *Log) DeleteFront(to uint64) error {
 	if len(l.locations) == 0 || to < l.first {
 		return nil
@@ -257,7 +266,8 @@ type batch struct {
 	records []recordHeader
 }
 
-// record adds a record to the batch, leaving space for the header that finish encodes. body may be nil.
+// record adds a record to the batch, leaving space for the header that finish encodes. body may be
+// nil.
 func (w *batch) record(kind byte, index uint64, body func([]byte) []byte) {
 	at := len(w.bytes)
 	w.bytes = append(w.bytes, make([]byte, headerSize)...)
@@ -271,8 +281,8 @@ func (w *batch) record(kind byte, index uint64, body func([]byte) []byte) {
 	}
 }
 
-// finish marks the last record and encodes the headers for a write at the end of s. This cannot be done earlier, because the headers depend
-// on the segment's salt and on their offsets.
+// finish marks the last record and encodes the headers for a write at the end of s. This cannot be
+// done earlier, because the headers depend on the segment's salt and on their offsets.
 func (w *batch) finish(s *segment) {
 	w.records[len(w.records)-1].last = true
 	at := 0
@@ -284,7 +294,8 @@ func (w *batch) finish(s *segment) {
 	}
 }
 
-// append durably writes and applies the batch that fill builds. The batch also persists any pending DeleteFront.
+// append durably writes and applies the batch that fill builds. The batch also persists any pending
+// DeleteFront.
 func (l *Log) append(fill func(*batch)) error {
 	if len(l.segments) == 0 {
 		return ErrClosed
@@ -318,8 +329,8 @@ func (l *Log) append(fill func(*batch)) error {
 	return nil
 }
 
-// write writes w at the end of s, which must have space for it. It applies the records only after the sync, so readers never see an entry
-// that a crash could lose.
+// write writes w at the end of s, which must have space for it. It applies the records only after
+// the sync, so readers never see an entry that a crash could lose.
 func (l *Log) write(s *segment, w *batch) error {
 	w.finish(s)
 	if err := l.ops.write(s, w.bytes, s.end); err != nil {
@@ -344,8 +355,9 @@ func (l *Log) write(s *segment, w *batch) error {
 
 func (l *Log) active() *segment { return l.segments[len(l.segments)-1] }
 
-// segmentFor returns a segment with space for an append of n bytes, switching to the next segment if necessary. If the next segment is not
-// ready, it grows the active one instead of waiting, unless the active one has reached maxOvergrowth or the disk is full.
+// segmentFor returns a segment with space for an append of n bytes, switching to the next segment
+// if necessary. If the next segment is not ready, it grows the active one instead of waiting,
+// unless the active one has reached maxOvergrowth or the disk is full.
 func (l *Log) segmentFor(n int64) (*segment, error) {
 	s := l.active()
 	if s.fits(n) {
@@ -369,7 +381,8 @@ func (l *Log) segmentFor(n int64) (*segment, error) {
 	if !errors.Is(err, disk.ErrNoSpace) {
 		return s, err
 	}
-	// The disk is too full to grow this segment, but the next one may already have its space allocated.
+	// The disk is too full to grow this segment, but the next one may already have its space
+	// allocated.
 	if late := l.waitForNextSegment(); late != nil {
 		return nil, late
 	}
@@ -382,9 +395,10 @@ func (l *Log) segmentFor(n int64) (*segment, error) {
 
 // roll seals the active segment and switches to the prepared one.
 //
-// The order of the writes matters. The seal makes the next segment part of the log, and Open rejects the log if that segment's header is
-// torn or names the wrong next index. The header is therefore synced before the seal is written. After a crash between the two writes, Open
-// finds no seal and discards the prepared segment.
+// The order of the writes matters. The seal makes the next segment part of the log, and Open
+// rejects the log if that segment's header is torn or names the wrong next index. The header is
+// therefore synced before the seal is written. After a crash between the two writes, Open finds no
+// seal and discards the prepared segment.
 func (l *Log) roll() error {
 	s := l.prepared
 	if err := s.writeHeader(&l.ops, l.next()); err != nil {
@@ -411,12 +425,12 @@ func (l *Log) activate(s *segment) {
 // zeros is the source buffer for extending segment files.
 var zeros [64 << 10]byte
 
-// fits reports whether the file has space for an append of n bytes followed by a seal. Reserving space for the seal allows the log to
-// switch segments on a full disk.
+// fits reports whether the file has space for an append of n bytes followed by a seal. Reserving
+// space for the seal allows the log to switch segments on a full disk.
 func (s *segment) fits(n int64) bool { return s.end+n+headerSize <= s.size }
 
-// growFor extends the file to fit an append of n bytes. It rounds the size up to a multiple of step. If that fails, as on a nearly full
-// disk, it adds only the bytes that are needed.
+// growFor extends the file to fit an append of n bytes. It rounds the size up to a multiple of
+// step. If that fails, as on a nearly full disk, it adds only the bytes that are needed.
 func (s *segment) growFor(d *fileOps, n, step int64) error {
 	need := s.end + n + headerSize
 	err := s.grow(d, (need+step-1)/step*step)
@@ -426,7 +440,8 @@ func (s *segment) growFor(d *fileOps, n, step int64) error {
 	return err
 }
 
-// grow extends the file with zeros to the given size. It does not sync; the zeros become durable with the next synced write.
+// grow extends the file with zeros to the given size. It does not sync; the zeros become durable
+// with the next synced write.
 func (s *segment) grow(d *fileOps, to int64) error {
 	for at := s.size; at < to; at += int64(len(zeros)) {
 		if err := d.write(s, zeros[:min(int64(len(zeros)), to-at)], at); err != nil {
@@ -480,8 +495,9 @@ func (l *Log) cutFront(first uint64) {
 	l.release(l.locations[:n])
 	l.locations = l.locations[n:]
 	l.first = first
-	// Release the memory of deleted locations only when they outnumber the live ones. Entries are deleted a few at a time, and copying
-	// millions of locations for each deletion would take minutes.
+	// Release the memory of deleted locations only when they outnumber the live ones. Entries are
+	// deleted a few at a time, and copying millions of locations for each deletion would take
+	// minutes.
 	l.dropped += int(n)
 	if l.dropped > len(l.locations) {
 		l.locations, l.dropped = append(make([]location, 0, len(l.locations)+1024), l.locations...), 0
@@ -494,8 +510,8 @@ func (l *Log) release(places []location) {
 	}
 }
 
-// retire moves the leading segments that have no live entries to l.obsolete. It never retires the active segment. The caller must hold l.mu
-// if readers can access the log.
+// retire moves the leading segments that have no live entries to l.obsolete. It never retires the
+// active segment. The caller must hold l.mu if readers can access the log.
 func (l *Log) retire() {
 	for len(l.segments) > 1 && l.segments[0].live == 0 {
 		l.obsolete = append(l.obsolete, l.segments[0])

@@ -11,16 +11,20 @@ import (
 )
 
 const (
-	// spareName is the name of an obsolete segment file that is kept for reuse. New segments are also built under this name.
+	// spareName is the name of an obsolete segment file that is kept for reuse. New segments are
+	// also built under this name.
 	spareName = "spare"
-	// zeroStep is the number of bytes that preallocation writes per sync. Small steps limit the delay for appends, which share the disk.
+	// zeroStep is the number of bytes that preallocation writes per sync. Small steps limit the
+	// delay for appends, which share the disk.
 	zeroStep = 256 << 10
 )
 
-// segmentMaintenance is one round of work on the log's directory: it removes obsolete segments, oldest first, and then prepares the next
-// segment. It normally runs in the background, because creating or removing a file takes several fsyncs.
+// segmentMaintenance is one round of work on the log's directory: it removes obsolete segments,
+// oldest first, and then prepares the next segment. It normally runs in the background, because
+// creating or removing a file takes several fsyncs.
 //
-// A crash during segmentMaintenance can leave an empty trailing segment or a spare file. Open accepts both.
+// A crash during segmentMaintenance can leave an empty trailing segment or a spare file. Open
+// accepts both.
 type segmentMaintenance struct {
 	ops      *fileOps
 	dir      string
@@ -34,7 +38,8 @@ type segmentMaintenance struct {
 }
 
 func (c *segmentMaintenance) run() {
-	// Remove no further segments after an error. That would leave a gap in the numbers, which Open rejects as corruption.
+	// Remove no further segments after an error. That would leave a gap in the numbers, which Open
+	// rejects as corruption.
 	for _, s := range c.obsolete {
 		c.err = errors.Join(c.err, s.file.Close())
 		switch {
@@ -50,8 +55,8 @@ func (c *segmentMaintenance) run() {
 	}
 }
 
-// recycle turns a segment file into the spare file. It removes the file instead if a spare already exists, if the file is oversized, or if
-// the disk is too full for the rename.
+// recycle turns a segment file into the spare file. It removes the file instead if a spare already
+// exists, if the file is oversized, or if the disk is too full for the rename.
 func (c *segmentMaintenance) recycle(path string, room int64) error {
 	if c.hasSpare || room > 2*segmentSize {
 		return c.ops.remove(c.dir, path)
@@ -64,8 +69,9 @@ func (c *segmentMaintenance) recycle(path string, room int64) error {
 	return err
 }
 
-// createSegment prepares a segment, reusing the spare file if there is one. The file gets its final name only when it is complete and
-// synced, so a crash never leaves a partial segment. The next index in the header is not known yet; roll writes it.
+// createSegment prepares a segment, reusing the spare file if there is one. The file gets its final
+// name only when it is complete and synced, so a crash never leaves a partial segment. The next
+// index in the header is not known yet; roll writes it.
 func (c *segmentMaintenance) createSegment() (*segment, error) {
 	spare, path := filepath.Join(c.dir, spareName), filepath.Join(c.dir, segmentName(c.number))
 	f, err := disk.OpenFile(spare, os.O_RDWR|os.O_CREATE, 0o600)
@@ -102,14 +108,16 @@ func (c *segmentMaintenance) preallocate(s *segment) error {
 	return s.writeHeader(c.ops, 0)
 }
 
-// writeHeader durably writes the header of s. next is the index after the log's last entry, or 0 if the log is empty.
+// writeHeader durably writes the header of s. next is the index after the log's last entry, or 0 if
+// the log is empty.
 func (s *segment) writeHeader(d *fileOps, next uint64) error {
 	s.next = next
 	return errors.Join(d.write(s, s.segmentHeader.encode(), 0), d.sync(s))
 }
 
-// startMaintenance starts background maintenance if there are obsolete segments or the next segment is due. If now is true, the next
-// segment is due however empty the active one is. It does nothing until finishMaintenance has collected the previous round.
+// startMaintenance starts background maintenance if there are obsolete segments or the next segment
+// is due. If now is true, the next segment is due however empty the active one is. It does nothing
+// until finishMaintenance has collected the previous round.
 func (l *Log) startMaintenance(now bool) {
 	s := l.active()
 	due := l.prepared == nil && (now || s.end >= s.prepareAt)
@@ -128,8 +136,9 @@ func (l *Log) startMaintenance(now bool) {
 	}()
 }
 
-// nextSize returns the size of the segment that follows one of the given size. Sizes quadruple up to the normal segment size, so a small
-// log has small files. A segment takes at most a quarter of the free disk space, but at least one growth step.
+// nextSize returns the size of the segment that follows one of the given size. Sizes quadruple up
+// to the normal segment size, so a small log has small files. A segment takes at most a quarter of
+// the free disk space, but at least one growth step.
 func (l *Log) nextSize(size int64) int64 {
 	size = min(4*size, l.targetSize)
 	if free, _, err := disk.Space(l.dir); err == nil {
@@ -138,7 +147,8 @@ func (l *Log) nextSize(size int64) int64 {
 	return max(size, l.growStep)
 }
 
-// waitForNextSegment blocks until the next segment is ready. It returns disk.ErrNoSpace if the disk has no space for it.
+// waitForNextSegment blocks until the next segment is ready. It returns disk.ErrNoSpace if the disk
+// has no space for it.
 func (l *Log) waitForNextSegment() error {
 	if err := l.finishMaintenance(true); err != nil {
 		return err
@@ -153,8 +163,9 @@ func (l *Log) waitForNextSegment() error {
 	return nil
 }
 
-// finishMaintenance collects the result of background maintenance. If maintenance is still running, it blocks if wait is true and otherwise
-// does nothing. A full disk is not an error; it only postpones the next segment.
+// finishMaintenance collects the result of background maintenance. If maintenance is still running,
+// it blocks if wait is true and otherwise does nothing. A full disk is not an error; it only
+// postpones the next segment.
 func (l *Log) finishMaintenance(wait bool) error {
 	if l.maintenance == nil || !wait && len(l.maintenance) == 0 {
 		return nil

@@ -1,7 +1,8 @@
 package wal
 
-// Seal continues the log in a new file, and keeps the existing files from being recycled. Once the entries that the log now has are
-// deleted, Trim therefore leaves no file with any of their bytes. The log must not be reopened in between.
+// Seal continues the log in a new file, and keeps the existing files from being recycled. Once the
+// entries that the log now has are deleted, Trim therefore leaves no file with any of their bytes.
+// The log must not be reopened in between.
 //
 // If Seal returns disk.ErrNoSpace, the entries are unchanged.
 func (l *Log) Seal() error {

@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// flush waits for the previous range, [before, begin), to be written, and then starts writeback of [begin, end). Unlike fsync, it neither
-// flushes the disk's cache nor commits the journal, which would delay other fsyncs.
+// flush waits for the previous range, [before, begin), to be written, and then starts writeback of
+// [begin, end). Unlike fsync, it neither flushes the disk's cache nor commits the journal, which
+// would delay other fsyncs.
 func flush(file *os.File, before, begin, end int64) error {
 	err := control(file, func(fd int) error {
 		if begin > before {

@@ -2,7 +2,8 @@ package writeback
 
 import "os"
 
-// step is the number of bytes for which writeback is started at a time. About twice as many may be unwritten in memory.
+// step is the number of bytes for which writeback is started at a time. About twice as many may be
+// unwritten in memory.
 const step = 1 << 20
 
 // Writer writes a file sequentially. It is not safe for concurrent use, and does not close the file.

@@ -10,7 +10,8 @@ import (
 	netcron "github.com/netresearch/go-cron"
 )
 
-// Describe returns an English description of the schedule. It is derived from the parsed rule, so it is also correct for older dialects.
+// Describe returns an English description of the schedule. It is derived from the parsed rule, so
+// it is also correct for older dialects.
 func (s *Schedule) Describe() string {
 	rules, ok := s.rule.(ruleUnion)
 	if !ok {
@@ -104,7 +105,8 @@ func (c *calendar) describe() string {
 // namedTimes is the maximum number of times of day that a description lists.
 const namedTimes = 8
 
-// describeTimes describes the times of day, and reports whether the text lists each time individually.
+// describeTimes describes the times of day, and reports whether the text lists each time
+// individually.
 func describeTimes(seconds, minutes, hours []int) (text string, fixed bool) {
 	if len(seconds)*len(minutes)*len(hours) <= namedTimes {
 		var times []string

@@ -13,8 +13,9 @@ import (
 	netcron "github.com/netresearch/go-cron"
 )
 
-// The dialects of other schedulers. An expression names one with a prefix, as in "quartz: 0 30 8 ? * 6L". Servers that do not know the
-// prefix refuse the expression, whereas they would ignore an unknown field of the request.
+// The dialects of other schedulers. An expression names one with a prefix, as in "quartz: 0 30 8 ? *
+// 6L". Servers that do not know the prefix refuse the expression, whereas they would ignore an
+// unknown field of the request.
 const (
 	Quartz      = "quartz"
 	Spring      = "spring"
@@ -46,11 +47,14 @@ type dialect struct {
 	layout  string // the fields, for error messages
 	counts  []int  // the valid numbers of fields
 	seconds bool   // the first field is the second
-	// sunday and lastWeekday are the lowest and highest weekday numbers. The lowest always means Sunday.
+	// sunday and lastWeekday are the lowest and highest weekday numbers. The lowest always means
+	// Sunday.
 	sunday, lastWeekday int
-	// either reports whether one matching day field is enough if both are restricted. If it is nil, only one may be restricted.
+	// either reports whether one matching day field is enough if both are restricted. If it is nil,
+	// only one may be restricted.
 	either func(monthDay, weekday string) bool
-	// macros maps the shorthands that this dialect defines itself, such as @daily, to their expressions.
+	// macros maps the shorthands that this dialect defines itself, such as @daily, to their
+	// expressions.
 	macros map[string]string
 	// item rewrites an item of a field into the syntax that all dialects share. It may be nil.
 	item func(item string, position int, seed string) (string, error)
@@ -88,11 +92,13 @@ var dialects = map[string]dialect{
 	},
 }
 
-// bareStar matches a field with a wildcard that has no step. Unlike crond, Kubernetes treats */2 as a restriction.
+// bareStar matches a field with a wildcard that has no step. Unlike crond, Kubernetes treats */2 as
+// a restriction.
 var bareStar = regexp.MustCompile(`(^|,)[*?](/1)?(,|$)`)
 
-// Translate returns the native form of one line in a dialect, which is empty for a comment. The seed, a schedule's name, determines the
-// values that the dialect would hash or randomize. Errors are *FieldError.
+// Translate returns the native form of one line in a dialect, which is empty for a comment. The
+// seed, a schedule's name, determines the values that the dialect would hash or randomize. Errors
+// are *FieldError.
 func Translate(name, line, seed string) (native string, warnings []string, err error) {
 	d, ok := dialects[name]
 	if !ok {
@@ -182,7 +188,8 @@ func joinFields(list []string) string {
 	return strings.Join(list, " ")
 }
 
-// field translates a field. The result is "*" if and only if it matches every value. Weekdays become names, which all dialects read alike.
+// field translates a field. The result is "*" if and only if it matches every value. Weekdays
+// become names, which all dialects read alike.
 func (t *translation) field(position int, text string) (string, error) {
 	native := nativeFields[position]
 	foreign := native
@@ -253,7 +260,8 @@ func quartzItem(item string, position int, _ string) (string, error) {
 	return item, nil
 }
 
-// springItem handles Spring's week, which runs from Monday (1) to Sunday (7), unless Sunday starts a range.
+// springItem handles Spring's week, which runs from Monday (1) to Sunday (7), unless Sunday starts
+// a range.
 func springItem(item string, position int, _ string) (string, error) {
 	if position != atWeekday {
 		return item, nil
@@ -280,9 +288,9 @@ func crontabItem(item string, position int, seed string) (string, error) {
 	return pick(randomItem, item, position, seed)
 }
 
-// pick resolves an item whose pattern captures the optional bounds and step of a range. It chooses a value in the range or, if there is a
-// step, the value at which the steps start. The choice depends only on the seed and the field, so putting a schedule again does not change
-// its times.
+// pick resolves an item whose pattern captures the optional bounds and step of a range. It chooses
+// a value in the range or, if there is a step, the value at which the steps start. The choice
+// depends only on the seed and the field, so putting a schedule again does not change its times.
 func pick(pattern *regexp.Regexp, item string, position int, seed string) (_ string, err error) {
 	match := pattern.FindStringSubmatch(item)
 	if match == nil {

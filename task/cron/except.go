@@ -36,7 +36,8 @@ func IsExclusion(line string) bool {
 	return len(words) > 0 && strings.EqualFold(strings.TrimSuffix(words[0], ":"), exceptWord)
 }
 
-// cutExclusions separates an expression's excluded dates from its other lines. x is nil if no dates are excluded.
+// cutExclusions separates an expression's excluded dates from its other lines. x is nil if no dates
+// are excluded.
 func cutExclusions(expression string) (rest string, x *exclusions, err error) {
 	if len(expression) > task.MaxCalendarText {
 		return "", nil, fieldErrorf("expression", "has %d bytes, but may have at most %d in all its lines, or %d with excluded dates",
@@ -121,7 +122,8 @@ type except struct {
 	dates *exclusions
 }
 
-// exceptYears limits the search for a tick that no yearly exclusion covers. Weekdays and leap years repeat within this many years.
+// exceptYears limits the search for a tick that no yearly exclusion covers. Weekdays and leap years
+// repeat within this many years.
 const exceptYears = 40
 
 func (e *except) next(after time.Time) time.Time {

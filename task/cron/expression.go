@@ -58,10 +58,12 @@ var descriptors = map[string]string{
 // dashes replaces the typographic dashes that word processors substitute for a hyphen.
 var dashes = strings.NewReplacer("–", "-", "—", "-", "‑", "-", "−", "-")
 
-// bothDays is a prefix of the day-of-week field that requires both day fields to match. It is part of task.DialectCalendar.
+// bothDays is a prefix of the day-of-week field that requires both day fields to match. It is part
+// of task.DialectCalendar.
 const bothDays = "&"
 
-// parseFields parses an expression of five or six fields, or a shorthand. Its errors do not quote the expression; the caller adds it.
+// parseFields parses an expression of five or six fields, or a shorthand. Its errors do not quote
+// the expression; the caller adds it.
 func parseFields(text string, dialect task.ScheduleDialect) (*netcron.SpecSchedule, error) {
 	if strings.HasPrefix(text, "@") {
 		known, ok := descriptors[strings.ToLower(text)]
@@ -97,9 +99,11 @@ func parseFields(text string, dialect task.ScheduleDialect) (*netcron.SpecSchedu
 	return s, nil
 }
 
-// parse parses a field, which is a comma-separated list of items, into set. Days that depend on the month are added to s.
+// parse parses a field, which is a comma-separated list of items, into set. Days that depend on the
+// month are added to s.
 func (f field) parse(text string, set *uint64, s *netcron.SpecSchedule) error {
-	// Like crond, check only the first character. With */2 in one day field, both day fields must therefore match.
+	// Like crond, check only the first character. With */2 in one day field, both day fields must
+	// therefore match.
 	if f.day && (text[0] == '*' || text[0] == '?') {
 		*set = star
 	}
@@ -125,8 +129,8 @@ func (f field) parse(text string, set *uint64, s *netcron.SpecSchedule) error {
 	return nil
 }
 
-// parseSpecial parses the items that are valid only in day fields: L, L-3, LW, 15W, tue#1, fri#L and friL. It reports whether item has one
-// of these forms.
+// parseSpecial parses the items that are valid only in day fields: L, L-3, LW, 15W, tue#1, fri#L
+// and friL. It reports whether item has one of these forms.
 func (f field) parseSpecial(item string, s *netcron.SpecSchedule) (bool, error) {
 	switch {
 	case !f.day:
@@ -193,7 +197,8 @@ func (f field) parseDay(item string) (c netcron.DomConstraint, ok bool, err erro
 // stride is one item of a field: every step-th of count values, starting at first.
 type stride struct{ first, count, step int }
 
-// parseItem parses *, a value or a range, with an optional step, and returns the selected values as a bit set.
+// parseItem parses *, a value or a range, with an optional step, and returns the selected values as
+// a bit set.
 func (f field) parseItem(item string) (set uint64, err error) {
 	s, err := f.stride(item)
 	if err != nil {

@@ -11,8 +11,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Prepare parses the spec of a new or updated schedule and rewrites it in place into the form to store. The warnings describe valid input
-// that probably does not mean what its author intended. Errors are *FieldError.
+// Prepare parses the spec of a new or updated schedule and rewrites it in place into the form to
+// store. The warnings describe valid input that probably does not mean what its author intended.
+// Errors are *FieldError.
 func Prepare(s *task.ScheduleSpec, name string, level uint32) (parsed *Schedule, warnings []string, err error) {
 	zone, err := location(s.TimeZone)
 	if err != nil {
@@ -92,7 +93,8 @@ func (p *preparation) line(text string) (native string, err error) {
 	return native, nil
 }
 
-// native checks a line that has no dialect prefix. It rewrites foreign syntax if the meaning is unambiguous.
+// native checks a line that has no dialect prefix. It rewrites foreign syntax if the meaning is
+// unambiguous.
 func (p *preparation) native(text string) (string, error) {
 	if strings.HasPrefix(text, "@") {
 		return text, nil
@@ -138,8 +140,8 @@ func isYear(text string) bool {
 	return err == nil && text[0] != '*'
 }
 
-// wholeSteps replaces items whose step is the length of their range, such as */24 for hours, with the one value that they select.
-// Older members refuse such steps.
+// wholeSteps replaces items whose step is the length of their range, such as */24 for hours, with
+// the one value that they select. Older members refuse such steps.
 func wholeSteps(list []string, fields []field) {
 	monthDay, weekday := len(fields)-3, len(fields)-1
 	starred := func() bool { return list[monthDay][0] == '*' || list[weekday][0] == '*' }
@@ -158,8 +160,8 @@ func wholeSteps(list []string, fields []field) {
 	}
 }
 
-// every returns the form of an @every line to store. An interval in days is kept if the time zone affects it and all members can parse it.
-// Otherwise it is converted to elapsed time.
+// every returns the form of an @every line to store. An interval in days is kept if the time zone
+// affects it and all members can parse it. Otherwise it is converted to elapsed time.
 func (p *preparation) every(line, interval string) string {
 	days, inDays := cutDays(interval)
 	length, _ := time.ParseDuration(strings.TrimSpace(interval)) // Read reports errors

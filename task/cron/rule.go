@@ -13,7 +13,8 @@ import (
 const (
 	// maxExpression is the maximum length of one line of an expression, in bytes.
 	maxExpression = 256
-	// maxExpressions is the maximum total length of an expression's lines, in bytes, not counting excluded dates.
+	// maxExpressions is the maximum total length of an expression's lines, in bytes, not counting
+	// excluded dates.
 	maxExpressions = 1024
 	// maxEvery is the longest duration of @every.
 	maxEvery = 366 * 24 * time.Hour
@@ -100,7 +101,8 @@ func parseLine(text string, spec Spec, zone *time.Location) (rule, error) {
 	return c, nil
 }
 
-// parseFirstDialect parses an expression in task.DialectFirst, exactly as the versions that stored that dialect did.
+// parseFirstDialect parses an expression in task.DialectFirst, exactly as the versions that stored
+// that dialect did.
 func parseFirstDialect(text string) (*netcron.SpecSchedule, error) {
 	parser := netcron.MustNewParser(netcron.SecondOptional | netcron.Minute | netcron.Hour | netcron.Dom | netcron.Month |
 		netcron.Dow | netcron.Descriptor | netcron.DowOrDom).WithMaxSearchYears(searchYears)
@@ -157,8 +159,9 @@ func (e every) next(after time.Time) time.Time {
 
 // calendar fires at the wall clock times that match fields.
 //
-// The fields are matched against the wall clock time represented as UTC, one period of constant UTC offset at a time. go-cron therefore
-// never sees a change of offset, and next alone determines the behavior at daylight saving transitions.
+// The fields are matched against the wall clock time represented as UTC, one period of constant UTC
+// offset at a time. go-cron therefore never sees a change of offset, and next alone determines the
+// behavior at daylight saving transitions.
 type calendar struct {
 	fields  *netcron.SpecSchedule
 	zone    *time.Location
@@ -191,8 +194,9 @@ func (c *calendar) next(after time.Time) time.Time {
 	return time.Time{}
 }
 
-// zoneBounds is t.ZoneBounds with an end that is after t. Where a zone is described by a recurring rule, the standard library ends the last
-// period of a year after 365 days, also for times on the last day of a leap year.
+// zoneBounds is t.ZoneBounds with an end that is after t. Where a zone is described by a recurring
+// rule, the standard library ends the last period of a year after 365 days, also for times on the
+// last day of a leap year.
 func zoneBounds(t time.Time) (start, end time.Time) {
 	start, end = t.ZoneBounds()
 	if !end.IsZero() && !end.After(t) {
@@ -201,7 +205,8 @@ func zoneBounds(t time.Time) (start, end time.Time) {
 	return start, end
 }
 
-// firstInstantAt returns the first instant at which the wall clock in zone shows reading or later. reading is represented as UTC.
+// firstInstantAt returns the first instant at which the wall clock in zone shows reading or later.
+// reading is represented as UTC.
 func firstInstantAt(reading time.Time, zone *time.Location) time.Time {
 	at := reading.Add(-day).In(zone)
 	for range maxSegments {
@@ -229,8 +234,8 @@ func wallCorrection(t time.Time) time.Duration {
 	return -time.Duration(offset) * time.Second
 }
 
-// repeatedUntil returns the wall time that the clock had reached just before the offset changed at start. If the clock was set back, the
-// wall times before the result occur for the second time.
+// repeatedUntil returns the wall time that the clock had reached just before the offset changed at
+// start. If the clock was set back, the wall times before the result occur for the second time.
 func repeatedUntil(start time.Time) time.Time {
 	if start.IsZero() {
 		return start

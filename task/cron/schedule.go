@@ -36,7 +36,8 @@ func fieldErrorf(field, format string, args ...any) error {
 	return &FieldError{Field: field, Problem: fmt.Sprintf(format, args...)}
 }
 
-// rule computes the times of a schedule. next returns the first time after its argument, or the zero time if there is none.
+// rule computes the times of a schedule. next returns the first time after its argument, or the
+// zero time if there is none.
 type rule interface {
 	next(after time.Time) time.Time
 	describe() string
@@ -68,7 +69,8 @@ func Parse(spec Spec) (*Schedule, error) {
 	return &Schedule{spec: spec, rule: r, zone: zone}, nil
 }
 
-// Next returns the first nominal time after the given time, in UTC and in whole seconds. It returns false if there is none.
+// Next returns the first nominal time after the given time, in UTC and in whole seconds. It returns
+// false if there is none.
 func (s *Schedule) Next(after time.Time) (time.Time, bool) {
 	if first := s.spec.Start.Add(-time.Nanosecond); !s.spec.Start.IsZero() && after.Before(first) {
 		after = first
@@ -80,8 +82,9 @@ func (s *Schedule) Next(after time.Time) (time.Time, bool) {
 	return at.UTC(), true
 }
 
-// Due returns the time at which a tick fires: its nominal time plus jitter, but always before the next tick. The jitter is derived from the
-// schedule's name and the nominal time, so every member computes the same result.
+// Due returns the time at which a tick fires: its nominal time plus jitter, but always before the
+// next tick. The jitter is derived from the schedule's name and the nominal time, so every member
+// computes the same result.
 func (s *Schedule) Due(name string, nominal time.Time) time.Time {
 	bound := s.spec.Jitter.Microseconds()
 	if bound == 0 {

@@ -19,7 +19,8 @@ func Stored(s *task.ScheduleSpec) (*Schedule, error) {
 	return Parse(spec)
 }
 
-// Tick returns the nominal and due times of the schedule's first tick after the given time. Both are 0 if there is no such tick.
+// Tick returns the nominal and due times of the schedule's first tick after the given time. Both
+// are 0 if there is no such tick.
 func (s *Schedule) Tick(name string, after task.Time) (nominal, due task.Time) {
 	next, ok := s.Next(time.UnixMicro(after))
 	if !ok {
@@ -28,8 +29,8 @@ func (s *Schedule) Tick(name string, after task.Time) (nominal, due task.Time) {
 	return next.UnixMicro(), s.Due(name, next).UnixMicro()
 }
 
-// Offset returns the UTC offset of the schedule's time zone at the given time. It returns 0 if the zone is unknown, or if commands cannot
-// carry an offset at the feature level.
+// Offset returns the UTC offset of the schedule's time zone at the given time. It returns 0 if the
+// zone is unknown, or if commands cannot carry an offset at the feature level.
 func Offset(s *task.ScheduleSpec, at task.Time, level uint32) task.ZoneOffset {
 	zone, err := location(s.TimeZone)
 	if err != nil || level < task.LevelScheduleCalendar {
@@ -39,8 +40,9 @@ func Offset(s *task.ScheduleSpec, at task.Time, level uint32) task.ZoneOffset {
 	return task.ZoneOffset(seconds)
 }
 
-// Read parses a spec that a user wrote and sets s.Dialect to the oldest suitable dialect. It chooses task.DialectFirst, which members of
-// every version understand, if the expression has the same meaning in it or if the feature level allows no other dialect. It chooses
+// Read parses a spec that a user wrote and sets s.Dialect to the oldest suitable dialect. It
+// chooses task.DialectFirst, which members of every version understand, if the expression has the
+// same meaning in it or if the feature level allows no other dialect. It chooses
 // task.DialectCalendar only if the expression requires it.
 func Read(s *task.ScheduleSpec, level uint32) (*Schedule, error) {
 	s.Dialect = task.DialectCrond
@@ -69,7 +71,8 @@ func sameRule(a, b rule) bool {
 	return false
 }
 
-// Shown returns a stored schedule's expression in the current dialect, so that putting the result does not change the schedule.
+// Shown returns a stored schedule's expression in the current dialect, so that putting the result
+// does not change the schedule.
 func Shown(stored *task.ScheduleSpec) string {
 	s := new(*stored)
 	s.Expression = withoutStrayCommas(s.Expression)
@@ -98,7 +101,8 @@ func Shown(stored *task.ScheduleSpec) string {
 	return strings.Join(fields, " ")
 }
 
-// withoutStrayCommas removes commas at the ends of fields. Stored expressions ignore them, but Prepare would join or refuse the fields.
+// withoutStrayCommas removes commas at the ends of fields. Stored expressions ignore them, but
+// Prepare would join or refuse the fields.
 func withoutStrayCommas(expression string) string {
 	if !strings.Contains(expression, ",") {
 		return expression

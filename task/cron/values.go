@@ -12,7 +12,8 @@ func members(set uint64) (values []int) {
 	return values
 }
 
-// runs formats ascending values. A run of three or more consecutive values becomes its first and last value, joined by separator.
+// runs formats ascending values. A run of three or more consecutive values becomes its first and
+// last value, joined by separator.
 func runs(values []int, separator string, name func(int) string) (items []string) {
 	for i := 0; i < len(values); i++ {
 		end := i

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// fieldsWithYear is the number of fields of an expression that starts with the second and ends with the year.
+// fieldsWithYear is the number of fields of an expression that starts with the second and ends with
+// the year.
 const fieldsWithYear = 7
 
 // inYears restricts a rule to some years.
@@ -62,8 +63,8 @@ func (y *inYears) next(after time.Time) time.Time {
 	}
 }
 
-// skipTo returns the time from which to search for ticks on or after a local date. The result is never before the rejected tick, so the
-// search always advances.
+// skipTo returns the time from which to search for ticks on or after a local date. The result is
+// never before the rejected tick, so the search always advances.
 func skipTo(date time.Time, zone *time.Location, rejected time.Time) time.Time {
 	if before := firstInstantAt(date, zone).Add(-time.Nanosecond); before.After(rejected) {
 		return before

@@ -13,9 +13,10 @@ import (
 	"cel.dev/cel-go/interpreter"
 )
 
-// CEL treats the numbers in a JSON payload as doubles and has no arithmetic between a double and an integer, so payload.amount * 2 is an
-// error. If an evaluation fails, the filter is therefore evaluated again with the mixed arithmetic in this file. Because that is only a
-// fallback, it never changes the result of an expression that standard CEL can evaluate.
+// CEL treats the numbers in a JSON payload as doubles and has no arithmetic between a double and an
+// integer, so payload.amount * 2 is an error. If an evaluation fails, the filter is therefore
+// evaluated again with the mixed arithmetic in this file. Because that is only a fallback, it never
+// changes the result of an expression that standard CEL can evaluate.
 
 // arithmetic maps CEL's arithmetic operators to their standard implementations.
 var arithmetic = map[string]func(a, b ref.Val) ref.Val{
@@ -26,7 +27,8 @@ var arithmetic = map[string]func(a, b ref.Val) ref.Val{
 	operators.Modulo:   func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Modder.Modulo) },
 }
 
-// applyOperator calls calculate if a implements the operator's trait T, and otherwise returns an error value.
+// applyOperator calls calculate if a implements the operator's trait T, and otherwise returns an
+// error value.
 func applyOperator[T any](a, b ref.Val, calculate func(T, ref.Val) ref.Val) ref.Val {
 	if a, ok := a.(T); ok {
 		return calculate(a, b)
@@ -34,8 +36,9 @@ func applyOperator[T any](a, b ref.Val, calculate func(T, ref.Val) ref.Val) ref.
 	return types.NoSuchOverloadErr()
 }
 
-// compileMixed compiles an expression that CEL rejects only because it mixes integers and doubles, such as priority * 1.5. It wraps numeric
-// literals in dyn(), which defers their type check to evaluation. It returns nil if the expression has other errors.
+// compileMixed compiles an expression that CEL rejects only because it mixes integers and doubles,
+// such as priority * 1.5. It wraps numeric literals in dyn(), which defers their type check to
+// evaluation. It returns nil if the expression has other errors.
 func compileMixed(env *cel.Env, text string, issues *cel.Issues) *cel.Ast {
 	for _, issue := range issues.Errors() {
 		if !strings.Contains(issue.Message, "'(int, double)'") && !strings.Contains(issue.Message, "'(double, int)'") {
@@ -80,7 +83,8 @@ func hasArithmetic(e ast.Expr) (found bool) {
 	return found
 }
 
-// mixedArithmetic is a decorator that replaces CEL's arithmetic operators with versions that accept an integer and a double together.
+// mixedArithmetic is a decorator that replaces CEL's arithmetic operators with versions that accept
+// an integer and a double together.
 func mixedArithmetic(i interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
 	call, ok := i.(interpreter.InterpretableCall)
 	if !ok || arithmetic[call.Function()] == nil || len(call.Args()) != 2 {
@@ -112,7 +116,8 @@ func toDouble(v ref.Val) ref.Val {
 	return v
 }
 
-// toInt converts a double to an integer if the conversion is exact. It returns other values unchanged.
+// toInt converts a double to an integer if the conversion is exact. It returns other values
+// unchanged.
 func toInt(v ref.Val) ref.Val {
 	if !isDouble(v) {
 		return v

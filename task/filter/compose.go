@@ -36,7 +36,8 @@ func Search(text string) string {
 	return "search(" + strconv.Quote(strings.ToValidUTF8(text, "\uFFFD")) + ")"
 }
 
-// Between returns the expression for tasks that last changed at or after since and before until. A zero time is no bound.
+// Between returns the expression for tasks that last changed at or after since and before until. A
+// zero time is no bound.
 func Between(since, until time.Time) string {
 	var bounds []string
 	add := func(operator string, t time.Time) {
@@ -54,8 +55,9 @@ func FailedOnly(where string, namesStates bool) string {
 	return FailedOnlyAt(task.BaseLevel, where, namesStates)
 }
 
-// FailedOnlyAt narrows the filter of a bulk retry to dead letters and tasks that are waiting for a retry, so that delayed and sleeping tasks
-// do not run early. A retry that names its states is not narrowed. The CLI and the dashboard share this rule.
+// FailedOnlyAt narrows the filter of a bulk retry to dead letters and tasks that are waiting for a
+// retry, so that delayed and sleeping tasks do not run early. A retry that names its states is not
+// narrowed. The CLI and the dashboard share this rule.
 func FailedOnlyAt(level uint32, where string, namesStates bool) string {
 	const failed = `state == "dead_letter" || retry_count > 0`
 	switch {
@@ -67,8 +69,8 @@ func FailedOnlyAt(level uint32, where string, namesStates bool) string {
 	return And(where, failed+` || failing_step != ""`)
 }
 
-// OfPlan returns the expression that selects the tasks of a bulk operation. A retry leaves blocked tasks alone, unless they are retrying a
-// step.
+// OfPlan returns the expression that selects the tasks of a bulk operation. A retry leaves blocked
+// tasks alone, unless they are retrying a step.
 func OfPlan(p *task.OperationPlan) string {
 	if p.RetriesBlocked() {
 		return And(p.Filter, `state != "blocked" || failing_step != ""`)
@@ -76,8 +78,8 @@ func OfPlan(p *task.OperationPlan) string {
 	return p.Filter
 }
 
-// failedAt returns the time at which t became a dead letter or, for other tasks, the time of its last failed attempt. It returns 0 if there
-// is neither.
+// failedAt returns the time at which t became a dead letter or, for other tasks, the time of its
+// last failed attempt. It returns 0 if there is neither.
 func failedAt(t *task.Task) task.Time {
 	if t.State == task.DeadLetter {
 		return t.FinishedAt
@@ -88,8 +90,8 @@ func failedAt(t *task.Task) task.Time {
 	return 0
 }
 
-// changedAt returns the time at which t finished or became a dead letter. For other tasks, it returns the time of the latest enqueue, start
-// or failure.
+// changedAt returns the time at which t finished or became a dead letter. For other tasks, it
+// returns the time of the latest enqueue, start or failure.
 func changedAt(t *task.Task) task.Time {
 	if t.FinishedAt != 0 {
 		return t.FinishedAt

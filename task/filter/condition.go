@@ -15,7 +15,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// verdict is the result of evaluating a condition for a task. The functions "decidedBy" and "not" depend on the order of the constants.
+// verdict is the result of evaluating a condition for a task. The functions "decidedBy" and "not"
+// depend on the order of the constants.
 type verdict uint8
 
 const (
@@ -25,8 +26,8 @@ const (
 	undecided // the available information is not enough to decide
 )
 
-// condition is a subexpression compiled to a Go function. It must give the same result as CEL, which is a few hundred times slower and
-// would dominate a scan of millions of tasks.
+// condition is a subexpression compiled to a Go function. It must give the same result as CEL,
+// which is a few hundred times slower and would dominate a scan of millions of tasks.
 type condition func(s *subject) verdict
 
 func verdictOf(b bool) verdict {
@@ -36,12 +37,14 @@ func verdictOf(b bool) verdict {
 	return no
 }
 
-// conditions holds the terms of an expression that can be evaluated without CEL. A task matches only if all of them hold.
+// conditions holds the terms of an expression that can be evaluated without CEL. A task matches
+// only if all of them hold.
 type conditions struct {
-	// quick holds the conditions that take at most a few microseconds unless the payload is long. It is indexed by the part of the task
-	// that they need.
+	// quick holds the conditions that take at most a few microseconds unless the payload is long.
+	// It is indexed by the part of the task that they need.
 	quick [Payload + 1][]condition
-	// slow holds the conditions without a time bound. If one is undecided, CEL evaluates the expression.
+	// slow holds the conditions without a time bound. If one is undecided, CEL evaluates the
+	// expression.
 	slow     []condition
 	complete bool         // the conditions cover the whole expression
 	label    task.Label   // a label that every matching task has; its key is empty if none is known
@@ -52,7 +55,8 @@ type conditions struct {
 	bySort   condition    // the whole expression, for tasks of which only the task.Sort is known
 }
 
-// maxWork limits the total number of strings that the quick conditions scan. The longest, an error message, has 4 KiB.
+// maxWork limits the total number of strings that the quick conditions scan. The longest, an error
+// message, has 4 KiB.
 const maxWork = 16
 
 func conditionsOf(e ast.Expr, long bool, constant patterns) (c conditions) {
@@ -131,7 +135,8 @@ func (p *compiler) condition(e ast.Expr) (condition, bool) {
 	return c, c != nil
 }
 
-// ifUnfailed makes c undecided for tasks that have failed, because a task.Sort does not include their errors and retry counts.
+// ifUnfailed makes c undecided for tasks that have failed, because a task.Sort does not include
+// their errors and retry counts.
 func ifUnfailed(c condition) condition {
 	if c == nil {
 		return nil
@@ -206,8 +211,9 @@ func (p *compiler) call(c ast.CallExpr) condition {
 	return nil
 }
 
-// decidedBy combines conditions with && or ||. The first argument is the verdict that short-circuits the operator: no for &&, and yes for
-// ||. If any operand has that verdict, it is the result, even if other operands are invalid or undecided. Otherwise the result is the least
+// decidedBy combines conditions with && or ||. The first argument is the verdict that
+// short-circuits the operator: no for &&, and yes for ||. If any operand has that verdict, it is
+// the result, even if other operands are invalid or undecided. Otherwise the result is the least
 // certain verdict among the operands.
 func decidedBy(decides verdict, all []condition) condition {
 	return func(s *subject) verdict {
@@ -243,7 +249,8 @@ var comparisons = map[string]func(order int) bool{
 	operators.GreaterEquals: func(o int) bool { return o >= 0 },
 }
 
-// comparison compiles a comparison of two values of the same type. It returns nil if only CEL can evaluate it.
+// comparison compiles a comparison of two values of the same type. It returns nil if only CEL can
+// evaluate it.
 func (p *compiler) comparison(a, b ast.Expr, holds func(order int) bool) condition {
 	if constant(a) != nil {
 		a, b = b, a
@@ -268,8 +275,8 @@ func (p *compiler) comparison(a, b ast.Expr, holds func(order int) bool) conditi
 	return compare(p.timestamp(a), p.timestamp(b), time.Time.Compare, holds)
 }
 
-// value is a compiled expression of type T. It returns false if the task lacks the field or the calculation fails, as in a division by
-// zero.
+// value is a compiled expression of type T. It returns false if the task lacks the field or the
+// calculation fails, as in a division by zero.
 type value[T any] func(s *subject) (T, bool)
 
 func compare[T any](a, b value[T], order func(a, b T) int, holds func(order int) bool) condition {
@@ -286,8 +293,8 @@ func compare[T any](a, b value[T], order func(a, b T) int, holds func(order int)
 	}
 }
 
-// fingerprint compiles a comparison of the fingerprint field with a constant. It compares numbers, because formatting each fingerprint as a
-// string is slower.
+// fingerprint compiles a comparison of the fingerprint field with a constant. It compares numbers,
+// because formatting each fingerprint as a string is slower.
 func (p *compiler) fingerprint(a, b ast.Expr, holds func(order int) bool) condition {
 	text, ok := constant(b).(types.String)
 	print, err := ParsePrint(string(text))
@@ -297,10 +304,12 @@ func (p *compiler) fingerprint(a, b ast.Expr, holds func(order int) bool) condit
 	return func(s *subject) verdict { return verdictOf(holds(cmp.Compare(Fingerprint(s.task), print))) }
 }
 
-// literalConversions lists the conversion functions that are used to write constants, with their result types.
+// literalConversions lists the conversion functions that are used to write constants, with their
+// result types.
 var literalConversions = map[string]*types.Type{overloads.TypeConvertDuration: types.DurationType, overloads.TypeConvertTimestamp: types.TimestampType}
 
-// constant returns the value of a literal, or of duration() or timestamp() applied to a literal. It returns nil for other expressions.
+// constant returns the value of a literal, or of duration() or timestamp() applied to a literal. It
+// returns nil for other expressions.
 func constant(e ast.Expr) ref.Val {
 	switch e.Kind() {
 	case ast.LiteralKind:
@@ -318,7 +327,8 @@ func constant(e ast.Expr) ref.Val {
 	return nil
 }
 
-// useField reports whether a condition may read the named field, and records the part of the task that the field needs.
+// useField reports whether a condition may read the named field, and records the part of the task
+// that the field needs.
 func (p *compiler) useField(name string) bool {
 	if p.sort {
 		if name == errorField || name == retriesField || name == failingStepField {

@@ -13,8 +13,9 @@ import (
 	"cel.dev/cel-go/interpreter"
 )
 
-// CEL charges one unit for a call whose operand types are unknown at compile time, as all of a payload's are, and a constant for a
-// list or map of any size. This file charges for the size of the values that a filter builds and reads.
+// CEL charges one unit for a call whose operand types are unknown at compile time, as all of a
+// payload's are, and a constant for a list or map of any size. This file charges for the size of
+// the values that a filter builds and reads.
 
 const (
 	// maxBuilt limits the total size, in bytes, of the values that a filter builds for one task.
@@ -25,8 +26,8 @@ const (
 	bytesPerUnit = 100
 )
 
-// sizeOf returns the size of a value. It stops counting once the size exceeds limit. Shared values count each time they occur, because
-// comparisons visit them each time.
+// sizeOf returns the size of a value. It stops counting once the size exceeds limit. Shared values
+// count each time they occur, because comparisons visit them each time.
 func sizeOf(v ref.Val, limit int) int {
 	switch v := v.(type) {
 	case types.String:
@@ -50,7 +51,8 @@ func sizeOf(v ref.Val, limit int) int {
 	return 0
 }
 
-// chargeResults wraps the steps that build a value. Steps with only constant operands are left for CEL to fold.
+// chargeResults wraps the steps that build a value. Steps with only constant operands are left for
+// CEL to fold.
 func chargeResults(i interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
 	var operands []interpreter.InterpretableV2
 	switch step := i.(type) {
@@ -132,8 +134,9 @@ const (
 	maxDoubling = 4
 )
 
-// checkTypeGrowth rejects expressions whose types would be too large for the type checker, which has no limit of its own. Macro
-// variables let types build on each other: each .map(a, [a]) adds a level, and each .map(a, {a: a}) doubles the size.
+// checkTypeGrowth rejects expressions whose types would be too large for the type checker, which
+// has no limit of its own. Macro variables let types build on each other: each .map(a, [a]) adds a
+// level, and each .map(a, {a: a}) doubles the size.
 func checkTypeGrowth(root ast.Expr) error {
 	macros := 0
 	nesting := 0

@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Part identifies how much of a task an expression reads. A scan has the first parts in memory, but may have to read the payload from disk.
+// Part identifies how much of a task an expression reads. A scan has the first parts in memory, but
+// may have to read the payload from disk.
 type Part uint8
 
 // Each part includes the parts before it.
@@ -23,8 +24,8 @@ const (
 	Payload
 )
 
-// field is a variable that expressions can use. get returns nil if the task lacks the field. The filter then does not match, unless the
-// rest of the expression determines the result.
+// field is a variable that expressions can use. get returns nil if the task lacks the field. The
+// filter then does not match, unless the rest of the expression determines the result.
 type field struct {
 	kind *cel.Type
 	part Part
@@ -74,7 +75,8 @@ func beyondOutline(f field) field {
 	return f
 }
 
-// fields holds all variables by name. A variable has the same name as the corresponding field of the API's task, if there is one.
+// fields holds all variables by name. A variable has the same name as the corresponding field of
+// the API's task, if there is one.
 var fields = map[string]field{
 	"id":             textOf(Outline, func(s *subject) string { return s.task.ID.String() }),
 	queueField:       textOf(Outline, func(s *subject) string { return s.task.Queue }),
@@ -136,7 +138,8 @@ const (
 // Fields returns the names that an expression may use, in alphabetical order.
 func Fields() []string { return slices.Sorted(maps.Keys(fields)) }
 
-// subject is the task for which an expression is evaluated. Expensive values are computed on first use.
+// subject is the task for which an expression is evaluated. Expensive values are computed on first
+// use.
 type subject struct {
 	task     *task.Task
 	now      task.Time
@@ -155,7 +158,8 @@ type subject struct {
 	document []byte                  // buffer for appendDocument
 }
 
-// subjectName is the variable through which CEL functions find the subject. It is not a valid identifier, so no expression can refer to it.
+// subjectName is the variable through which CEL functions find the subject. It is not a valid
+// identifier, so no expression can refer to it.
 const subjectName = "(subject)"
 
 // ResolveName implements interpreter.Activation.
@@ -185,7 +189,8 @@ func (s *subject) labels() any {
 	return m
 }
 
-// failureTimes returns the times of the recorded failed attempts and the time at which the task became a dead letter.
+// failureTimes returns the times of the recorded failed attempts and the time at which the task
+// became a dead letter.
 func (s *subject) failureTimes() any {
 	times := make([]time.Time, 0, len(s.task.Errors)+1)
 	for i := range s.task.Errors {
@@ -220,7 +225,8 @@ func (s *subject) elapsed(since task.Time) time.Duration {
 	return time.Duration(max(s.now-since, 0)) * time.Microsecond
 }
 
-// idle returns the time at which a running task started or last reported progress. It returns 0 for other tasks.
+// idle returns the time at which a running task started or last reported progress. It returns 0 for
+// other tasks.
 func (s *subject) idle() task.Time {
 	if s.task.State != task.Running {
 		return 0
@@ -228,7 +234,8 @@ func (s *subject) idle() task.Time {
 	return max(s.task.StartedAt, s.task.Progress.At)
 }
 
-// LastError returns the error message of a task's last failed attempt, or "" if no attempt has failed.
+// LastError returns the error message of a task's last failed attempt, or "" if no attempt has
+// failed.
 func LastError(t *task.Task) string {
 	if n := len(t.Errors); n > 0 {
 		return t.Errors[n-1].Message

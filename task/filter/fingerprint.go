@@ -10,10 +10,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Print is the fingerprint of an error. Messages that differ only in details such as numbers, IDs and paths have the same fingerprint.
+// Print is the fingerprint of an error. Messages that differ only in details such as numbers, IDs
+// and paths have the same fingerprint.
 type Print uint64
 
-// String returns the fingerprint as 16 hexadecimal digits, which is its form in the API and in command output.
+// String returns the fingerprint as 16 hexadecimal digits, which is its form in the API and in
+// command output.
 func (p Print) String() string { return fmt.Sprintf("%016x", uint64(p)) }
 
 // ParsePrint parses the result of Print.String.
@@ -25,8 +27,8 @@ func ParsePrint(s string) (Print, error) {
 	return Print(v), nil
 }
 
-// Fingerprint returns the fingerprint of a task's last error. If no attempt has failed, it returns the fingerprint of the task's reason,
-// such as "expired".
+// Fingerprint returns the fingerprint of a task's last error. If no attempt has failed, it returns
+// the fingerprint of the task's reason, such as "expired".
 func Fingerprint(t *task.Task) Print {
 	if text := LastError(t); text != "" {
 		return PrintOf(text)
@@ -34,7 +36,8 @@ func Fingerprint(t *task.Task) Print {
 	return reasonPrints()[t.Reason]
 }
 
-// reasonPrints caches the fingerprint of each reason, because a scan computes the fingerprint of every task and most tasks have no error.
+// reasonPrints caches the fingerprint of each reason, because a scan computes the fingerprint of
+// every task and most tasks have no error.
 var reasonPrints = sync.OnceValue(func() (prints [256]Print) {
 	for r := range prints {
 		prints[r] = PrintOf(task.Reason(r).String())
@@ -42,8 +45,8 @@ var reasonPrints = sync.OnceValue(func() (prints [256]Print) {
 	return prints
 })
 
-// Prints computes the fingerprints of many tasks. It caches recent results, because frequent failures usually have identical messages. It
-// is not safe for concurrent use.
+// Prints computes the fingerprints of many tasks. It caches recent results, because frequent
+// failures usually have identical messages. It is not safe for concurrent use.
 type Prints struct{ cache [1024]cachedPrint }
 
 // cachedPrint is a fingerprint and the hash of the message from which it was computed.
@@ -72,12 +75,13 @@ func PrintOf(text string) Print {
 	return Print(xxhash.Sum64(normalize(buffer[:0], text)))
 }
 
-// Normalize returns the text from which a fingerprint is computed. It masks the details that vary between failures:
+// Normalize returns the text from which a fingerprint is computed. It masks the details that vary
+// between failures:
 //
 //   - Quoted text becomes <text>.
 //   - A path or URL becomes <path>.
-//   - A UUID, a 0x number, a word of at least eight hexadecimal digits, or a word of at least twelve characters that mixes letters and
-//     digits becomes <id>.
+//   - A UUID, a 0x number, a word of at least eight hexadecimal digits, or a word of at least
+//     twelve characters that mixes letters and digits becomes <id>.
 //   - A word that begins with a digit, such as a number, time, address or duration, becomes <n>.
 //   - Digits within other words become #.
 //

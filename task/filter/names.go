@@ -30,8 +30,8 @@ func reasonNames() (names []string) {
 	return names
 }
 
-// checkNames rejects comparisons of an enumeration field with a value that it can never have. Otherwise a typo such as state != "Pending"
-// would select all tasks.
+// checkNames rejects comparisons of an enumeration field with a value that it can never have.
+// Otherwise a typo such as state != "Pending" would select all tasks.
 func checkNames(expression *ast.AST) error {
 	for _, call := range ast.MatchDescendants(ast.NavigateAST(expression), ast.KindMatcher(ast.CallKind)) {
 		args := call.AsCall().Args()

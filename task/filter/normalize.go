@@ -3,8 +3,8 @@ package filter
 import "strings"
 
 const (
-	// maxQuoted is the maximum length of quoted text that is masked. If the closing quote is further away, the opening one is probably an
-	// apostrophe.
+	// maxQuoted is the maximum length of quoted text that is masked. If the closing quote is
+	// further away, the opening one is probably an apostrophe.
 	maxQuoted = 1024
 	// minHex is the minimum length at which a word of hexadecimal digits is masked as an ID.
 	minHex = 8
@@ -12,8 +12,9 @@ const (
 	minID = 12
 )
 
-// normalize appends the normalized text to b; see Normalize. It must be fast, because grouping dead letters by cause fingerprints all of
-// them. It makes a single pass, stops only at characters that can start a mask, and copies the rest in chunks.
+// normalize appends the normalized text to b; see Normalize. It must be fast, because grouping dead
+// letters by cause fingerprints all of them. It makes a single pass, stops only at characters that
+// can start a mask, and copies the rest in chunks.
 func normalize(b []byte, text string) []byte {
 	text = strings.TrimSpace(text)
 	kept := 0 // the start of the text that has not been appended yet
@@ -81,7 +82,8 @@ func normalize(b []byte, text string) []byte {
 	return append(b, text[kept:]...)
 }
 
-// wordStart returns the start of the word that contains or ends at position i. The result is not less than kept.
+// wordStart returns the start of the word that contains or ends at position i. The result is not
+// less than kept.
 func wordStart(text string, kept, i int) int {
 	for i > kept && isWord(text[i-1]) {
 		i--
@@ -161,7 +163,8 @@ func spaces(s string) (n int) {
 	return n
 }
 
-// quoted returns the length of the quoted text that begins at i, including the quotes. It returns 0 if there is none, as for an apostrophe.
+// quoted returns the length of the quoted text that begins at i, including the quotes. It returns 0
+// if there is none, as for an apostrophe.
 func quoted(text string, i int) int {
 	if i > 0 && isWord(text[i-1]) {
 		return 0
@@ -194,8 +197,8 @@ func isPath(text string, i int) bool {
 // canPrecedePath reports whether a path may begin after the character c.
 func canPrecedePath(c byte) bool { return !isWord(c) && c != '/' && c != '>' }
 
-// scheme returns the start of the URL scheme or drive letter that ends with the colon at i, as in scheme://a or C:\a. It returns i if there
-// is none.
+// scheme returns the start of the URL scheme or drive letter that ends with the colon at i, as in
+// scheme://a or C:\a. It returns i if there is none.
 func scheme(text string, kept, i int) int {
 	drive := strings.HasPrefix(text[i:], `:\`) && i+2 < len(text)
 	if !drive && !strings.HasPrefix(text[i:], "://") {
@@ -222,7 +225,8 @@ var endsPath = func() (ends [256]bool) {
 	return ends
 }()
 
-// pathLength returns the length of the path at the start of s, excluding a trailing colon, comma or dot.
+// pathLength returns the length of the path at the start of s, excluding a trailing colon, comma or
+// dot.
 func pathLength(s string) int {
 	n := 0
 	for n < len(s) && !endsPath[s[n]] {
@@ -234,7 +238,8 @@ func pathLength(s string) int {
 	return n
 }
 
-// uuid returns the length of the UUID at the start of s, or 0 if there is none. first is the length of the first word of s.
+// uuid returns the length of the UUID at the start of s, or 0 if there is none. first is the length
+// of the first word of s.
 func uuid(s string, first int) int {
 	const length = 36
 	if first != 8 || len(s) < length || s[first] != '-' || len(s) > length && isWord(s[length]) {
@@ -248,8 +253,9 @@ func uuid(s string, first int) int {
 	return length
 }
 
-// number returns the mask for the word at the start of s, which has length n and contains digits, and the number of bytes that the mask
-// replaces. An empty mask means that only the word's digits are masked.
+// number returns the mask for the word at the start of s, which has length n and contains digits,
+// and the number of bytes that the mask replaces. An empty mask means that only the word's digits
+// are masked.
 func number(s string, n int, has class) (mask string, covers int) {
 	letters := has&^digit != 0
 	switch {
@@ -274,8 +280,8 @@ func appendMaskedDigits(b []byte, s string) []byte {
 	return b
 }
 
-// numberLength extends the word s[:n], which begins with a digit, across the punctuation within dates, times, addresses, decimals and
-// durations. It returns the new length.
+// numberLength extends the word s[:n], which begins with a digit, across the punctuation within
+// dates, times, addresses, decimals and durations. It returns the new length.
 func numberLength(s string, n int) int {
 	for n+1 < len(s) && strings.IndexByte(".:,-+", s[n]) >= 0 && isWord(s[n+1]) && (isDigit(s[n+1]) || s[n] == '.') {
 		for n++; n < len(s) && isWord(s[n]); n++ {

@@ -15,13 +15,15 @@ import (
 )
 
 const (
-	// maxSteps limits the steps that a filter's regular expressions may take for one task, to a few seconds of work. CEL's cost does not
-	// bound this work, because a short pattern with repetitions can compile to a large program.
+	// maxSteps limits the steps that a filter's regular expressions may take for one task, to a few
+	// seconds of work. CEL's cost does not bound this work, because a short pattern with
+	// repetitions can compile to a large program.
 	maxSteps = 1 << 28
-	// stepsPerCheck is the number of steps between checks for cancellation. They take a few milliseconds.
+	// stepsPerCheck is the number of steps between checks for cancellation. They take a few
+	// milliseconds.
 	stepsPerCheck = 1 << 18
-	// maxSortSteps is the largest program size of a regular expression that Judge.Chance evaluates, because it may run for thousands of
-	// kinds.
+	// maxSortSteps is the largest program size of a regular expression that Judge.Chance evaluates,
+	// because it may run for thousands of kinds.
 	maxSortSteps = 1000
 )
 
@@ -32,8 +34,8 @@ type pattern struct {
 	size  int // see maxPatternSize
 }
 
-// maxPatternSize limits the total size of a filter's constant regular expressions, and separately of those computed for one task.
-// The unit is about one instruction of the compiled program.
+// maxPatternSize limits the total size of a filter's constant regular expressions, and separately
+// of those computed for one task. The unit is about one instruction of the compiled program.
 const maxPatternSize = 20_000
 
 var errPatternSize = fmt.Errorf("its regular expressions are too large: the limit is %d characters with repetitions expanded", maxPatternSize)
@@ -109,7 +111,8 @@ func (s *subject) computedPattern(text string) (*pattern, error) {
 	return p, err
 }
 
-// in reports whether the pattern matches text. The result is meaningless if s.stopErr is set afterwards.
+// in reports whether the pattern matches text. The result is meaningless if s.stopErr is set
+// afterwards.
 func (p *pattern) in(text string, s *subject) bool {
 	if len(text) < stepsPerCheck/p.steps {
 		return s.spend(len(text)*p.steps) && p.text.MatchString(text)
@@ -117,7 +120,8 @@ func (p *pattern) in(text string, s *subject) bool {
 	return p.text.MatchReader(&interruptible{text: text, every: stepsPerCheck/p.steps + 1, steps: p.steps, subject: s})
 }
 
-// interruptible is an io.RuneReader that returns io.EOF early if the evaluation is cancelled or exceeds maxSteps.
+// interruptible is an io.RuneReader that returns io.EOF early if the evaluation is cancelled or
+// exceeds maxSteps.
 type interruptible struct {
 	text    string
 	every   int // the number of characters between checks

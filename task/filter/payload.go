@@ -29,8 +29,8 @@ func (s *subject) payload() any {
 	return s.parsed.value
 }
 
-// parsePayload decodes the payload, or returns nil if it is not JSON. Numbers become float64, except for integers that would be rounded, so
-// that distinct IDs remain distinct.
+// parsePayload decodes the payload, or returns nil if it is not JSON. Numbers become float64,
+// except for integers that would be rounded, so that distinct IDs remain distinct.
 func (s *subject) parsePayload() any {
 	var v any
 	if s.rounded || !longNumber(s.task.Payload) {
@@ -51,7 +51,8 @@ func (s *subject) parsePayload() any {
 	return v
 }
 
-// longNumber reports whether a payload contains a run of maxDigits digits, and so may contain an integer that a float64 would round.
+// longNumber reports whether a payload contains a run of maxDigits digits, and so may contain an
+// integer that a float64 would round.
 func longNumber(payload []byte) bool {
 	digits := 0
 	for _, c := range payload {
@@ -67,7 +68,8 @@ func longNumber(payload []byte) bool {
 	return false
 }
 
-// numbers replaces each json.Number in v with its numeric value. It returns false if a number is too large even for a float64.
+// numbers replaces each json.Number in v with its numeric value. It returns false if a number is
+// too large even for a float64.
 func (s *subject) numbers(v any) (any, bool) {
 	var ok bool
 	switch v := v.(type) {

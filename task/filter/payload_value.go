@@ -14,9 +14,11 @@ import (
 	"cel.dev/cel-go/common/types/ref"
 )
 
-// This file evaluates conditions on a single payload value directly from the payload's bytes, without decoding the whole document.
+// This file evaluates conditions on a single payload value directly from the payload's bytes,
+// without decoding the whole document.
 
-// payloadKeys returns the path of keys in an expression such as payload.user["tier"]. It returns false for other expressions.
+// payloadKeys returns the path of keys in an expression such as payload.user["tier"]. It returns
+// false for other expressions.
 func payloadKeys(e ast.Expr) (keys []string, ok bool) {
 	switch e.Kind() {
 	case ast.IdentKind:
@@ -37,7 +39,8 @@ func payloadKeys(e ast.Expr) (keys []string, ok bool) {
 	return nil, false
 }
 
-// payloadIs returns a condition that applies holds to the payload value that e refers to. It returns nil if e is not such a reference.
+// payloadIs returns a condition that applies holds to the payload value that e refers to. It
+// returns nil if e is not such a reference.
 func (p *compiler) payloadIs(e ast.Expr, holds func(value []byte) verdict) condition {
 	keys, ok := payloadKeys(e)
 	if !ok || !p.useField(payloadField) {
@@ -73,7 +76,8 @@ func (p *compiler) payloadComparison(a, b ast.Expr, holds func(order int) bool) 
 	})
 }
 
-// compareJSON compares a JSON value without escape sequences to a constant. It returns false if they are not comparable.
+// compareJSON compares a JSON value without escape sequences to a constant. It returns false if
+// they are not comparable.
 func compareJSON(value []byte, with ref.Val) (order int, ok bool) {
 	switch value[0] {
 	case '"':
@@ -131,8 +135,8 @@ func (p *compiler) payloadIn(e ast.Expr, texts []string) condition {
 
 func unquoted(text []byte) []byte { return text[1 : len(text)-1] }
 
-// value returns the encoded payload value at a path of keys. found is yes if the value exists, invalid if it does not, and undecided if the
-// payload needs a full JSON decoder.
+// value returns the encoded payload value at a path of keys. found is yes if the value exists,
+// invalid if it does not, and undecided if the payload needs a full JSON decoder.
 func (s *subject) value(keys []string) (value []byte, found verdict) {
 	if s.form == no {
 		s.form = formOf(s.task.Payload)
@@ -157,8 +161,9 @@ func (s *subject) value(keys []string) (value []byte, found verdict) {
 	return value, yes
 }
 
-// formOf classifies a payload. It returns yes for JSON that can be read in place: its strings need no decoding, and its numbers fit a
-// float64. It returns undecided if the payload needs a full decoder, even to validate it, and invalid if it is not JSON.
+// formOf classifies a payload. It returns yes for JSON that can be read in place: its strings need
+// no decoding, and its numbers fit a float64. It returns undecided if the payload needs a full
+// decoder, even to validate it, and invalid if it is not JSON.
 func formOf(payload []byte) verdict {
 	isText := false
 	isWide := false
@@ -191,8 +196,9 @@ func formOf(payload []byte) verdict {
 	return yes
 }
 
-// member returns the value of a key in an object, or nil if the key is absent. If the key is repeated, the last value wins, as in
-// encoding/json. The object must be valid JSON without backslashes.
+// member returns the value of a key in an object, or nil if the key is absent. If the key is
+// repeated, the last value wins, as in encoding/json. The object must be valid JSON without
+// backslashes.
 func member(object []byte, key string) (value []byte) {
 	for i := skipSpace(object, 1); object[i] != '}'; {
 		name := object[i+1 : valueEnd(object, i)-1]

@@ -22,8 +22,9 @@ const (
 	// maxSearches and maxTerms bound the work per task: searches per filter, and terms per search.
 	maxSearches = 4
 	maxTerms    = 32
-	// searchResults is a hidden variable that maps the text of each search to its result. search("x") expands to a lookup in it, so a
-	// search runs once per task even inside a list macro.
+	// searchResults is a hidden variable that maps the text of each search to its result.
+	// search("x") expands to a lookup in it, so a search runs once per task even inside a list
+	// macro.
 	searchResults = "@search"
 	// encryptedPrefix starts every payload that a client has encrypted; see client/keyring.
 	encryptedPrefix = "\xf5rowlock"
@@ -82,7 +83,8 @@ type searchTerm struct {
 	number bool
 	// id is the task ID that text spells, or 0.
 	id task.ID
-	// For key=value: label is its form in a document, key is the quoted JSON key, and value is the unquoted value.
+	// For key=value: label is its form in a document, key is the quoted JSON key, and value is the
+	// unquoted value.
 	label, key, value []byte
 }
 
@@ -171,7 +173,8 @@ func containsWhole(document, part []byte, class func(byte) bool) bool {
 	}
 }
 
-// containsMember reports whether document has a JSON member, at any depth, whose value is the given string, number or literal.
+// containsMember reports whether document has a JSON member, at any depth, whose value is the given
+// string, number or literal.
 func containsMember(document, key, value []byte) bool {
 	const space = " \t\r\n"
 	for {
@@ -196,8 +199,8 @@ func containsMember(document, key, value []byte) bool {
 	}
 }
 
-// appendDocument appends the searchable fields of a task in lower case, separated by zero bytes. If contents is true, it includes the
-// errors and the payload.
+// appendDocument appends the searchable fields of a task in lower case, separated by zero bytes. If
+// contents is true, it includes the errors and the payload.
 func appendDocument(b []byte, t *task.Task, contents bool) []byte {
 	for _, text := range [...]string{t.Queue, t.Kind, t.UniqueKey, t.FairKey, t.SingletonKey, t.StickyKey, t.Schedule, t.Ref} {
 		if text != "" {
@@ -235,7 +238,8 @@ func toLower(b []byte) []byte {
 	return append(b[:0], bytes.ToLower(b)...)
 }
 
-// appendUnescaped appends a payload with its JSON escape sequences decoded: many encoders write "Müller" as "M\u00fcller".
+// appendUnescaped appends a payload with its JSON escape sequences decoded: many encoders write
+// "Müller" as "M\u00fcller".
 func appendUnescaped(b, payload []byte) []byte {
 	const escapes, decoded = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
 	for {
@@ -277,7 +281,8 @@ func (s *subject) searched() map[string]bool {
 	return s.results
 }
 
-// RestrictSearch limits search() to metadata in the queues for which readable returns false. Call it before the filter is used.
+// RestrictSearch limits search() to metadata in the queues for which readable returns false. Call
+// it before the filter is used.
 func (f *Filter) RestrictSearch(readable func(queue string) bool) {
 	if f != nil {
 		f.isReadable = readable

@@ -8,12 +8,13 @@ import (
 	"unicode/utf8"
 )
 
-// sieve rejects tasks for a search without decoding them. Every text that a search reads is stored verbatim, so a matching task's
-// encoding contains each needle, apart from case and from escapes in the payload.
+// sieve rejects tasks for a search without decoding them. Every text that a search reads is stored
+// verbatim, so a matching task's encoding contains each needle, apart from case and from escapes in
+// the payload.
 type sieve struct {
 	needles [][]byte // folded
-	// aliases are the folded non-ASCII letters whose lower case is an ASCII letter in a needle. A task that contains an alias is never
-	// rejected.
+	// aliases are the folded non-ASCII letters whose lower case is an ASCII letter in a needle. A
+	// task that contains an alias is never rejected.
 	aliases [][]byte
 }
 
@@ -21,8 +22,9 @@ type sieve struct {
 var asciiAliases = []rune{'\u0130', '\u212a'}
 
 func newSieve(search textSearch) (s sieve) {
-	// Split each term at the characters that the encoding may not contain as written. A label's key and value are stored without the =, and
-	// fold cannot match a non-ASCII letter in its other case.
+	// Split each term at the characters that the encoding may not contain as written. A label's key
+	// and value are stored without the =, and fold cannot match a non-ASCII letter in its other
+	// case.
 	splits := func(r rune) bool {
 		return r == '=' || r == utf8.RuneError || r >= utf8.RuneSelf && unicode.SimpleFold(r) != r
 	}
@@ -46,8 +48,8 @@ func newSieve(search textSearch) (s sieve) {
 // fold returns a folded copy of b.
 func fold(b []byte) []byte { return foldInPlace(bytes.Clone(b)) }
 
-// foldInPlace converts ASCII letters to lower case by setting bit 0x20 in every byte. That also makes some other bytes equal, which is
-// harmless: the sieve merely rejects fewer tasks.
+// foldInPlace converts ASCII letters to lower case by setting bit 0x20 in every byte. That also
+// makes some other bytes equal, which is harmless: the sieve merely rejects fewer tasks.
 func foldInPlace(b []byte) []byte {
 	rest := b
 	for ; len(rest) >= 8; rest = rest[8:] {
@@ -71,8 +73,9 @@ func (s *sieve) passes(folded []byte) bool {
 // Sifts reports whether MayEncoded can reject any task.
 func (j *Judge) Sifts() bool { return len(j.filter.conditions.sieve.needles) > 0 }
 
-// MayEncoded reports whether a task may match, given its payload and a record that contains its labels, keys and errors verbatim. Queue
-// and kind may be empty if the record contains them. It does not allocate once its buffer has grown.
+// MayEncoded reports whether a task may match, given its payload and a record that contains its
+// labels, keys and errors verbatim. Queue and kind may be empty if the record contains them. It
+// does not allocate once its buffer has grown.
 func (j *Judge) MayEncoded(queue, kind string, record, payload []byte) bool {
 	b := append(append(append(j.subject.document[:0], queue...), kind...), record...)
 	j.subject.document = foldInPlace(appendUnescaped(b, payload))

@@ -12,7 +12,8 @@ const maxSummary = 300
 
 var colorCode = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 
-// ErrorSummary returns the line of an error message that names its cause, such as the last line of a Python traceback.
+// ErrorSummary returns the line of an error message that names its cause, such as the last line of
+// a Python traceback.
 func ErrorSummary(message string) string {
 	if strings.Contains(message, "\x1b") {
 		message = colorCode.ReplaceAllString(message, "")

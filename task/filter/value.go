@@ -11,7 +11,8 @@ import (
 	"cel.dev/cel-go/common/types"
 )
 
-// number compiles an integer expression. It returns nil if e is not one, or if only CEL can evaluate it.
+// number compiles an integer expression. It returns nil if e is not one, or if only CEL can
+// evaluate it.
 func (p *compiler) number(e ast.Expr) value[int64] {
 	switch e.Kind() {
 	case ast.LiteralKind:
@@ -53,7 +54,8 @@ func (p *compiler) size(c ast.CallExpr) value[int64] {
 	}
 }
 
-// duration compiles a duration expression. It returns nil if e is not one, or if only CEL can evaluate it.
+// duration compiles a duration expression. It returns nil if e is not one, or if only CEL can
+// evaluate it.
 func (p *compiler) duration(e ast.Expr) value[time.Duration] {
 	if d, ok := constant(e).(types.Duration); ok {
 		return func(*subject) (time.Duration, bool) { return d.Duration, true }
@@ -108,7 +110,8 @@ func combine[A, B any](a, b value[A], with func(a, b A) (B, bool)) value[B] {
 	}
 }
 
-// calculations implements integer arithmetic. Each function returns false if the result is undefined or overflows 64 bits.
+// calculations implements integer arithmetic. Each function returns false if the result is
+// undefined or overflows 64 bits.
 var calculations = map[string]func(a, b int64) (int64, bool){
 	operators.Add:      func(a, b int64) (int64, bool) { return a + b, (a+b > a) == (b > 0) },
 	operators.Subtract: func(a, b int64) (int64, bool) { return a - b, (a-b < a) == (b > 0) },

@@ -11,9 +11,11 @@ import (
 )
 
 const (
-	// errorTail leaves room for the exit status or a timeout in the 4 KiB of an error that the servers store.
+	// errorTail leaves room for the exit status or a timeout in the 4 KiB of an error that the
+	// servers store.
 	errorTail = 4<<10 - 256
-	// stdoutTail is how much of a failed program's standard output is added to the task's output. The worker always has room for it.
+	// stdoutTail is how much of a failed program's standard output is added to the task's output.
+	// The worker always has room for it.
 	stdoutTail = 32 << 10
 	// quotedLines and quotedBytes limit the standard output in an error that also has standard error.
 	quotedLines, quotedBytes = 3, 1 << 10
@@ -42,14 +44,16 @@ func (c *capture) writers() (stdout, stderr io.Writer) {
 	return stdout, io.MultiWriter(&c.stderr, c.task.Output())
 }
 
-// failed keeps the standard output of a program that has no result, and adds the end of what it printed to err.
+// failed keeps the standard output of a program that has no result, and adds the end of what it
+// printed to err.
 func (c *capture) failed(err error) error {
 	c.keepStdout()
 	text := bytes.TrimSpace(c.stderr.bytes)
 	if len(text) == 0 {
 		text = bytes.TrimSpace(c.stdout.bytes)
 		text = text[max(0, len(text)-errorTail):]
-		// Standard output may be part of a result. Unlike results and task output, errors are not encrypted.
+		// Standard output may be part of a result. Unlike results and task output, errors are not
+		// encrypted.
 		if len(text) > 0 && (c.task.EncodesResult() || bytes.IndexByte(text, 0) >= 0) {
 			return fmt.Errorf("%w (see the task's output)", err)
 		}
@@ -62,8 +66,9 @@ func (c *capture) failed(err error) error {
 	return fmt.Errorf("%w: %s", err, strings.ToValidUTF8(string(text), "?"))
 }
 
-// withStdout adds the last lines of stdout to stderr, because cron jobs often print their error there and only warnings to stderr. They
-// come first, because the summary of an error prefers later lines.
+// withStdout adds the last lines of stdout to stderr, because cron jobs often print their error
+// there and only warnings to stderr. They come first, because the summary of an error prefers later
+// lines.
 func withStdout(stderr, stdout []byte) []byte {
 	if len(stdout) == 0 || bytes.IndexByte(stdout, 0) >= 0 {
 		return stderr

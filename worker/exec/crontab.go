@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// CrontabKind is the kind of the tasks that 'rowlock schedule import' creates for the entries of a crontab.
+// CrontabKind is the kind of the tasks that 'rowlock schedule import' creates for the entries of a
+// crontab.
 const CrontabKind = "command"
 
 // cronPath is the search path of a command that does not inherit the worker's environment.
@@ -25,8 +26,8 @@ type account struct {
 	groups   []uint32
 }
 
-// forEntry returns the configuration that runs the crontab entry in a task's payload. Errors do not quote the command, because they are not
-// encrypted.
+// forEntry returns the configuration that runs the crontab entry in a task's payload. Errors do not
+// quote the command, because they are not encrypted.
 func (c Config) forEntry(t *worker.RawTask) (Config, error) {
 	var entry struct {
 		Command, User, Dir string
@@ -81,7 +82,8 @@ func currentUser() user.User {
 	return u
 }
 
-// otherUser looks up the user that an entry names. The account is nil if that is another name for the worker's user.
+// otherUser looks up the user that an entry names. The account is nil if that is another name for
+// the worker's user.
 func otherUser(name string, self user.User) (user.User, *account, error) {
 	u, err := user.Lookup(name)
 	switch {

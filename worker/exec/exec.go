@@ -37,8 +37,8 @@ const (
 	defaultSnooze = 30 * time.Second
 	maxSnooze     = 100 * 365 * 24 * time.Hour // the servers' limit
 	defaultKill   = 3 * time.Second
-	// drainTime limits how long the payload is still written to standard input after the program has exited. Any process that inherited the
-	// pipe has been killed by then.
+	// drainTime limits how long the payload is still written to standard input after the program
+	// has exited. Any process that inherited the pipe has been killed by then.
 	drainTime = time.Second
 )
 
@@ -46,8 +46,9 @@ const (
 type Config struct {
 	// Command is run by /bin/sh -c.
 	Command string
-	// Crontab replaces Command: the handler runs the crontab entry in each task's payload, as 'rowlock schedule import' writes it. Whoever
-	// can enqueue such a task can run any command as the worker's user or, if that is root, as any user.
+	// Crontab replaces Command: the handler runs the crontab entry in each task's payload, as
+	// 'rowlock schedule import' writes it. Whoever can enqueue such a task can run any command as
+	// the worker's user or, if that is root, as any user.
 	Crontab bool
 	// Env is added to the worker's own environment.
 	Env []string
@@ -59,8 +60,8 @@ type Config struct {
 	// after the program exits. The default is 3 s. A stopping worker waits only 5 s beyond its grace
 	// period, so with a longer value the program may outlive the worker.
 	KillAfter time.Duration
-	// Logger receives messages about truncated output and killed background processes, and the standard error of programs that
-	// succeeded. If nil, nothing is logged.
+	// Logger receives messages about truncated output and killed background processes, and the
+	// standard error of programs that succeeded. If nil, nothing is logged.
 	Logger *slog.Logger
 
 	account *account // the user of a crontab entry, unless it is the worker's
@@ -180,7 +181,8 @@ type groupWatcher struct {
 	spared  func() []int // returns the processes that are killed without a report, like their descendants
 }
 
-// reportKilled names the background processes that were killed, in the worker's log and in the task's output.
+// reportKilled names the background processes that were killed, in the worker's log and in the
+// task's output.
 func (c Config) reportKilled(t *worker.RawTask, killed []string) {
 	if len(killed) == 0 {
 		return
@@ -218,7 +220,8 @@ func (c Config) env(t *worker.RawTask) []string {
 	return env
 }
 
-// apiToken preserves an API token in ROWLOCK_TOKEN under another name, because the fencing token overwrites that variable.
+// apiToken preserves an API token in ROWLOCK_TOKEN under another name, because the fencing token
+// overwrites that variable.
 func apiToken(env []string) []string {
 	for _, variable := range slices.Backward(env) {
 		if token, ok := strings.CutPrefix(variable, "ROWLOCK_TOKEN="); ok {
@@ -231,8 +234,8 @@ func apiToken(env []string) []string {
 	return nil
 }
 
-// related returns the environment variables that identify the task's schedule and batch, the trigger of a batch callback, and
-// the dead letter that a failure task reports.
+// related returns the environment variables that identify the task's schedule and batch, the
+// trigger of a batch callback, and the dead letter that a failure task reports.
 func related(r *worker.Related) (env []string) {
 	if r.Schedule != "" {
 		env = append(env, "ROWLOCK_SCHEDULE="+r.Schedule, "ROWLOCK_NOMINAL_TIME="+r.NominalAt.UTC().Format(time.RFC3339))
@@ -290,7 +293,8 @@ func (c Config) outcome(t *worker.RawTask, err error, printed *capture, request 
 	return failure
 }
 
-// logStderr logs the standard error of a program that did not fail, because it is not stored as an attempt's error.
+// logStderr logs the standard error of a program that did not fail, because it is not stored as an
+// attempt's error.
 func (c Config) logStderr(t *worker.RawTask, stderr *tail) {
 	text := bytes.TrimSpace(stderr.bytes)
 	if len(text) == 0 {

@@ -21,10 +21,11 @@ import (
 // command exited without waiting for them.
 // As under cron, the background processes of a crontab entry that exits keep running.
 //
-// Invariant: the group is signalled only before its leader is reaped. Afterwards, the ID could belong to an unrelated process.
+// Invariant: the group is signalled only before its leader is reaped. Afterwards, the ID could
+// belong to an unrelated process.
 func (c Config) runGroup(ctx context.Context, cmd *exec.Cmd, watcher groupWatcher) (killed []string, err error) {
-	// Pdeathsig kills the program when the thread that started it exits. Locking the thread ensures that this happens only if the worker
-	// dies.
+	// Pdeathsig kills the program when the thread that started it exits. Locking the thread ensures
+	// that this happens only if the worker dies.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}

@@ -8,7 +8,8 @@ import (
 	"os/exec"
 )
 
-// runGroup runs a command and kills it when ctx is done. Unlike on Linux, processes that the program starts may outlive it.
+// runGroup runs a command and kills it when ctx is done. Unlike on Linux, processes that the
+// program starts may outlive it.
 func (c Config) runGroup(ctx context.Context, cmd *exec.Cmd, _ groupWatcher) (killed []string, err error) {
 	if c.account != nil {
 		return nil, errors.New("only a worker on Linux can run a command as another user")

@@ -7,7 +7,8 @@ type head struct {
 	lost  int // the number of bytes discarded
 }
 
-// Write keeps the bytes that fit and discards the rest. It never fails, so the program is not blocked.
+// Write keeps the bytes that fit and discards the rest. It never fails, so the program is not
+// blocked.
 func (h *head) Write(p []byte) (int, error) {
 	room := min(len(p), h.limit-len(h.bytes))
 	h.bytes = append(h.bytes, p[:room]...)

@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// fileParent is an entry of ROWLOCK_PARENTS_FILE. A JSON result is embedded as a value, and other text as a string.
+// fileParent is an entry of ROWLOCK_PARENTS_FILE. A JSON result is embedded as a value, and other
+// text as a string.
 type fileParent struct {
 	ID            string          `json:"task_id"`
 	Ref           string          `json:"ref,omitempty"`
@@ -20,8 +21,8 @@ type fileParent struct {
 	ResultCut     bool            `json:"result_cut,omitempty"` // the result was truncated
 }
 
-// writeParents writes the task's parents to a file that only this user can read. The caller must call remove. path is "" if the task has no
-// parents.
+// writeParents writes the task's parents to a file that only this user can read. The caller must
+// call remove. path is "" if the task has no parents.
 func writeParents(t *worker.RawTask) (path string, remove func() error, err error) {
 	none := func() error { return nil }
 	if len(t.Parents) == 0 {

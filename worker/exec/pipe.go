@@ -9,9 +9,10 @@ import (
 	"os/exec"
 )
 
-// pipe copies a program's output up to the point at which the program exited. It cannot read until EOF, because a process that the program
-// left running may hold the pipe open. A timeout would lose output if the machine stalls. The worker therefore writes a marker to the pipe
-// after the program exits, and reads up to that marker.
+// pipe copies a program's output up to the point at which the program exited. It cannot read until
+// EOF, because a process that the program left running may hold the pipe open. A timeout would lose
+// output if the machine stalls. The worker therefore writes a marker to the pipe after the program
+// exits, and reads up to that marker.
 type pipe struct {
 	to          io.Writer // must accept every write
 	read, write *os.File

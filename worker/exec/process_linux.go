@@ -20,8 +20,8 @@ func groupProcesses(leader int) processes {
 	})
 }
 
-// sessionProcesses lists the live processes in the same session as member. This includes programs such as timeout(1), which start their own
-// process group.
+// sessionProcesses lists the live processes in the same session as member. This includes programs
+// such as timeout(1), which start their own process group.
 func sessionProcesses(member int) processes {
 	wanted, err := unix.Getsid(member)
 	if err != nil {

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// program returns the path with which the command begins. It returns "" if the command begins with anything else, such as a name that is
-// looked up in PATH.
+// program returns the path with which the command begins. It returns "" if the command begins with
+// anything else, such as a name that is looked up in PATH.
 func (c Config) program() string {
 	word := strings.TrimLeft(c.Command, " \t\n")
 	if end := strings.IndexAny(word, " \t\n;&|<>()"); end >= 0 {
@@ -42,8 +42,9 @@ func (c Config) missing() string {
 	return ""
 }
 
-// carriageReturn reports whether the program's #! line ends with a carriage return. The system then cannot find the interpreter, and the
-// shell misleadingly reports that the program itself does not exist.
+// carriageReturn reports whether the program's #! line ends with a carriage return. The system then
+// cannot find the interpreter, and the shell misleadingly reports that the program itself does not
+// exist.
 func (c Config) carriageReturn() bool {
 	path := c.program()
 	if path == "" {

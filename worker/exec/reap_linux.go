@@ -12,12 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// programs records the children whose exit status a handler waits for. Children belong to the process, so there is one record.
+// programs records the children whose exit status a handler waits for. Children belong to the
+// process, so there is one record.
 var programs = children{reaped: make(chan struct{}, 1)}
 
 type children struct {
-	// starting is held for reading until a new child is in own, and for writing while an orphan is reaped. A program that exits at once is
-	// therefore never taken for an orphan.
+	// starting is held for reading until a new child is in own, and for writing while an orphan is
+	// reaped. A program that exits at once is therefore never taken for an orphan.
 	starting sync.RWMutex
 	own      sync.Map      // *exec.Cmd by process ID
 	reaped   chan struct{} // signalled when a handler has reaped its program
@@ -44,11 +45,13 @@ func (c *children) wait(cmd *exec.Cmd) error {
 	return err
 }
 
-// ReapOrphans reaps the processes that this process adopts as process 1 of a container or as a subreaper, until stop is called. In any other
-// process it does nothing. It never takes the exit status of a handler's program.
+// ReapOrphans reaps the processes that this process adopts as process 1 of a container or as a
+// subreaper, until stop is called. In any other process it does nothing. It never takes the exit
+// status of a handler's program.
 //
-// A child that other code has started, for example with os/exec, cannot be told from an orphan. If such a child is in the caller's process
-// group, its owner has the time given by patience to wait for it.
+// A child that other code has started, for example with os/exec, cannot be told from an orphan. If
+// such a child is in the caller's process group, its owner has the time given by patience to wait
+// for it.
 func ReapOrphans(patience time.Duration) (stop func()) {
 	if !adoptsOrphans() {
 		return func() {}
@@ -83,7 +86,8 @@ func adoptsOrphans() bool {
 	return os.Getpid() == 1 || errno == 0 && subreaper != 0
 }
 
-// recheckSpared is the interval at which a spared zombie is checked. No signal says that its owner has reaped it.
+// recheckSpared is the interval at which a spared zombie is checked. No signal says that its owner
+// has reaped it.
 const recheckSpared = 20 * time.Millisecond
 
 type reaper struct {
@@ -92,8 +96,8 @@ type reaper struct {
 	until    time.Time
 }
 
-// reapAll reaps zombies until none is left or the next belongs to somebody else, because the system reports only one at a time. The result
-// fires when it is time to look again, and may be nil.
+// reapAll reaps zombies until none is left or the next belongs to somebody else, because the system
+// reports only one at a time. The result fires when it is time to look again, and may be nil.
 func (r *reaper) reapAll() <-chan time.Time {
 	programs.starting.Lock()
 	defer programs.starting.Unlock()
@@ -117,7 +121,8 @@ func (r *reaper) reapAll() <-chan time.Time {
 
 // nextZombie returns a child that has exited, without reaping it, or 0.
 func nextZombie() int {
-	// childInfo is the start of siginfo_t for SIGCHLD. The union that begins with the process ID is aligned like a pointer.
+	// childInfo is the start of siginfo_t for SIGCHLD. The union that begins with the process ID is
+	// aligned like a pointer.
 	type childInfo struct {
 		_   [3]int32
 		_   [0]uintptr

@@ -4,5 +4,6 @@ package exec
 
 import "time"
 
-// ReapOrphans reaps the processes that this process adopts as process 1 of a container. It has an effect only on Linux.
+// ReapOrphans reaps the processes that this process adopts as process 1 of a container. It has an
+// effect only on Linux.
 func ReapOrphans(time.Duration) (stop func()) { return func() {} }

@@ -15,7 +15,8 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// maxSnoozeText limits how much of the snooze file is read. Every valid duration or date is shorter, even with a hold's reason.
+// maxSnoozeText limits how much of the snooze file is read. Every valid duration or date is
+// shorter, even with a hold's reason.
 const maxSnoozeText = 512
 
 // snoozeRequest is what a program wrote to its snooze file.
@@ -25,14 +26,16 @@ type snoozeRequest struct {
 	reason   string // of the hold
 }
 
-// snoozeFile manages the temporary files to which programs write their snooze time. If a file cannot be created, for example on a read-only
-// disk, the program runs without one, and a warning is logged once.
+// snoozeFile manages the temporary files to which programs write their snooze time. If a file
+// cannot be created, for example on a read-only disk, the program runs without one, and a warning
+// is logged once.
 type snoozeFile struct {
 	config   Config
 	warnOnce sync.Once
 }
 
-// create creates the file for one attempt, readable only by this user. It returns the path, or "" on failure.
+// create creates the file for one attempt, readable only by this user. It returns the path, or ""
+// on failure.
 func (s *snoozeFile) create() string {
 	file, err := os.CreateTemp("", "rowlock-snooze-*")
 	if err == nil {
@@ -71,8 +74,8 @@ func (s *snoozeFile) take(path string, t *worker.RawTask) snoozeRequest {
 	return request
 }
 
-// cutHold splits a text that starts with the word "hold" into the rest of its first line and the other lines. It returns any other text
-// unchanged.
+// cutHold splits a text that starts with the word "hold" into the rest of its first line and the
+// other lines. It returns any other text unchanged.
 func cutHold(text string) (when, reason string, found bool) {
 	line, reason, _ := strings.Cut(input.Trim(text), "\n")
 	words := strings.Fields(line)
@@ -92,8 +95,8 @@ func readStart(path string, limit int64) (text string, err error) {
 	return string(start), err
 }
 
-// parseSnooze parses a number of seconds, a duration or a time. It accepts the value of a Retry-After header, with or without the header's
-// name.
+// parseSnooze parses a number of seconds, a duration or a time. It accepts the value of a
+// Retry-After header, with or without the header's name.
 func parseSnooze(text string, now time.Time) (time.Duration, error) {
 	value := input.Trim(text)
 	if name, rest, ok := strings.Cut(value, ":"); ok && strings.EqualFold(strings.TrimSpace(name), "retry-after") {

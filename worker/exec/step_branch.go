@@ -121,7 +121,8 @@ func (c *command) leave() {
 	delete(c.commands, c.pid)
 }
 
-// patience implements journal.Patience. It looks twice, because a snapshot is not atomic and can miss a job that is between two programs.
+// patience implements journal.Patience. It looks twice, because a snapshot is not atomic and can
+// miss a job that is between two programs.
 func (c *command) patience() time.Duration {
 	for range 2 {
 		if c.working() {
@@ -131,7 +132,8 @@ func (c *command) patience() time.Duration {
 	return 0
 }
 
-// working reports whether the script has a process that is not waiting for a blocked step command, as its ancestor or through a pipe.
+// working reports whether the script has a process that is not waiting for a blocked step command,
+// as its ancestor or through a pipe.
 func (c *command) working() bool {
 	all, blocked := c.snapshot()
 	var idle []*process
@@ -160,15 +162,17 @@ func piped(from, to *process) bool {
 	return from.stdout == to.stdin && strings.HasPrefix(to.stdin, "pipe:")
 }
 
-// signalChildren sends a signal to the program that a step command is running, and to its descendants, except those that have left the
-// session with setsid. It reports whether the program has started.
+// signalChildren sends a signal to the program that a step command is running, and to its
+// descendants, except those that have left the session with setsid. It reports whether the program
+// has started.
 //
-// Invariant: a parent gets the signal before its children. A shell whose child ended first would start its next command, or exit without
-// running its trap.
+// Invariant: a parent gets the signal before its children. A shell whose child ended first would
+// start its next command, or exit without running its trap.
 func (c *command) signalChildren(signal os.Signal) bool {
 	all := sessionProcesses(c.pid)
 	pids := all.descendants(c.pid)
-	// Before Go starts its first program, it forks a short-lived child to test the kernel's support for pidfd.
+	// Before Go starts its first program, it forks a short-lived child to test the kernel's support
+	// for pidfd.
 	if !slices.ContainsFunc(pids, func(pid int) bool { return all[pid].executed }) {
 		return false
 	}

@@ -45,13 +45,15 @@ func (s *script) begin() {
 	s.errors = slices.DeleteFunc(s.errors, func(r reported) bool { return !r.kept })
 }
 
-// distinctive reports whether a script that exits with an error's code, as after a trap, is unlikely to have it from another program.
+// distinctive reports whether a script that exits with an error's code, as after a trap, is
+// unlikely to have it from another program.
 func distinctive(err error) bool {
 	code := exitCode(err)
 	return code > 2 && code != stepsocket.ExitTimeout && code != stepsocket.ExitChildFailed && code < exitCannotRun
 }
 
-// response converts the result of a command, and remembers its error for blame. ran means that it has run a program.
+// response converts the result of a command, and remembers its error for blame. ran means that it
+// has run a program.
 func (s *script) response(req stepsocket.Request, ran bool, output []byte, err error) stepsocket.Response {
 	if err == nil {
 		return stepsocket.Response{Output: output}
@@ -96,7 +98,8 @@ func exitCode(err error) int {
 	return stepsocket.ExitError
 }
 
-// blame attaches to a script's failure the error that escaped it: the latest one with the script's exit code.
+// blame attaches to a script's failure the error that escaped it: the latest one with the script's
+// exit code.
 func (s *script) blame(failure error, code int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

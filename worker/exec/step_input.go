@@ -11,14 +11,16 @@ import (
 )
 
 const (
-	// inputTime, plus twice what the step took, bounds the draining of its input. A writer such as yes(1) stops only at a broken pipe.
+	// inputTime, plus twice what the step took, bounds the draining of its input. A writer such as
+	// yes(1) stops only at a broken pipe.
 	inputTime  = 10 * time.Second
 	readerPoll = 20 * time.Millisecond
 )
 
-// drainInput discards the input of a step command that does not run its program. The pipe's writer would otherwise die of SIGPIPE, which
-// fails a script with pipefail. The command may share the pipe with its ancestors, as in a 'while read' loop, so the draining starts when
-// the last of them has exited. The script's own input is never drained.
+// drainInput discards the input of a step command that does not run its program. The pipe's writer
+// would otherwise die of SIGPIPE, which fails a script with pipefail. The command may share the
+// pipe with its ancestors, as in a 'while read' loop, so the draining starts when the last of them
+// has exited. The script's own input is never drained.
 func (s *stepSocket) drainInput(c *command, took time.Duration) {
 	reader := readProcess(c.pid)
 	if reader == nil || !strings.HasPrefix(reader.stdin, "pipe:") {

@@ -23,7 +23,8 @@ import (
 // timeLayout is RFC 3339 with a fixed width, so that a script can compare two times as strings.
 const timeLayout = "2006-01-02T15:04:05.000Z07:00"
 
-// script performs the 'rowlock step' commands of one attempt. It keeps what a Go handler would keep in variables.
+// script performs the 'rowlock step' commands of one attempt. It keeps what a Go handler would keep
+// in variables.
 type script struct {
 	mu      sync.Mutex // guards what follows
 	cursors map[string]*steps.Cursor[[]byte]

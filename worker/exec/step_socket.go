@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// maxConnectionBytes bounds what one command sends: a value in base64, or the names of all children.
+	// maxConnectionBytes bounds what one command sends: a value in base64, or the names of all
+	// children.
 	maxConnectionBytes = 16 << 20
 	// maxTempDir keeps the socket's path within the 104 bytes that every system accepts.
 	maxTempDir  = 64
@@ -126,7 +127,8 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 	c.stoppable = req.Op == stepsocket.Exec || isCandidate
 	output, err := s.script.do(ctx, req, c.run)
 	if pauses := journal.Pauses(err); pauses || errors.Is(err, journal.ErrStalled) || journal.Outlived(err) && c.is(waiting) {
-		// The command stays blocked until it is killed, so that the script cannot continue after it, and its output does not end.
+		// The command stays blocked until it is killed, so that the script cannot continue after
+		// it, and its output does not end.
 		c.set(paused)
 		if pauses {
 			journal.From(ctx).Drain()
@@ -171,8 +173,8 @@ func (c *connection) send(resp stepsocket.Response) error {
 	return c.out.Encode(resp)
 }
 
-// read receives the outcome of a step's program or, for a candidate, of each of its runs. If the command ends instead, the script has
-// cancelled its operation.
+// read receives the outcome of a step's program or, for a candidate, of each of its runs. If the
+// command ends instead, the script has cancelled its operation.
 func (c *connection) read(in *json.Decoder, cancel context.CancelCauseFunc, repeats bool) {
 	for {
 		var outcome stepsocket.Outcome
@@ -188,7 +190,8 @@ func (c *connection) read(in *json.Decoder, cancel context.CancelCauseFunc, repe
 	close(c.outcome)
 }
 
-// run implements runCommand. At a shutdown, it still waits for the program, which receives the signal too and may finish.
+// run implements runCommand. At a shutdown, it still waits for the program, which receives the
+// signal too and may finish.
 func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, error) {
 	c.running.Lock()
 	defer c.running.Unlock()

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// A step is stalled while its input is piped from a step command that waits. It cannot end before that command does, so it does not delay
-// the suspension. Its program is then killed before the rest of the script, and thus never sees the end of its input.
+// A step is stalled while its input is piped from a step command that waits. It cannot end before
+// that command does, so it does not delay the suspension. Its program is then killed before the
+// rest of the script, and thus never sees the end of its input.
 
 // The pause between two checks of a step's input. It grows, because each check reads all processes.
 const minInputPoll, maxInputPoll = 50 * time.Millisecond, 2 * time.Second
@@ -52,7 +53,8 @@ func (c *command) stalls() int {
 	return len(c.inState(stalled))
 }
 
-// feeds reports whether a process gets its input from one of the sources or from a shell that runs one, directly or through a pipeline.
+// feeds reports whether a process gets its input from one of the sources or from a shell that runs
+// one, directly or through a pipeline.
 func (all processes) feeds(sources []int, reader int) bool {
 	var writers []*process
 	for _, pid := range sources {
@@ -92,8 +94,8 @@ func (c *command) watchInput() *inputWatch {
 	return w
 }
 
-// check updates the command's state, and kills its program if the input's source is paused. It repeats that until end is called, because
-// the program may not have started yet.
+// check updates the command's state, and kills its program if the input's source is paused. It
+// repeats that until end is called, because the program may not have started yet.
 func (w *inputWatch) check() {
 	c, state := w.command, active
 	if sources := c.inState(waiting, paused); len(sources) > 0 {

@@ -1,9 +1,10 @@
-// Package metrics exports a Worker's metrics to Prometheus. It is a separate package so that programs that do not use Prometheus do not
-// link it.
+// Package metrics exports a Worker's metrics to Prometheus. It is a separate package so that
+// programs that do not use Prometheus do not link it.
 //
 // This package is for applications; docs/reference/go-packages.md lists the others.
 //
-// The servers export queue metrics. This package covers what they cannot observe: handler duration, and tasks waiting for a handler.
+// The servers export queue metrics. This package covers what they cannot observe: handler duration,
+// and tasks waiting for a handler.
 package metrics
 
 import (

@@ -31,15 +31,17 @@ type retries struct {
 	final       []func(error) bool
 }
 
-// Timeout limits each run of a step's function. After d, its context is done, and the step fails with ErrStepTimeout. A function that
-// ignores its context is left running. 0 is unlimited.
+// Timeout limits each run of a step's function. After d, its context is done, and the step fails
+// with ErrStepTimeout. A function that ignores its context is left running. 0 is unlimited.
 func Timeout(d time.Duration) StepOption { return func(o *stepOptions) { o.timeout = d } }
 
-// KeyName gives a renamed step the idempotency key of its old name, because a worker may have died after the old step had its effect. Call
-// IdempotencyKey with the new name, inside the step's function: the option has no effect before the step starts.
+// KeyName gives a renamed step the idempotency key of its old name, because a worker may have died
+// after the old step had its effect. Call IdempotencyKey with the new name, inside the step's
+// function: the option has no effect before the step starts.
 func KeyName(old string) StepOption { return func(o *stepOptions) { o.keyName = &old } }
 
-// MaxAttempts gives a step n attempts, instead of as many as its task has. They do not count towards the task's.
+// MaxAttempts gives a step n attempts, instead of as many as its task has. They do not count
+// towards the task's.
 func MaxAttempts(n int) StepOption {
 	return func(o *stepOptions) { o.maxAttempts, o.limited = n, true }
 }

@@ -47,8 +47,8 @@ type (
 	//   - Name is the step's name, and Message is the error's text.
 	//   - Type is the first exported type in the error's chain, such as "net.OpError".
 	//   - Code is the result of the method ErrorCode() string, if an error in the chain has it.
-	//   - Details is the JSON of the result of the method ErrorDetails() any, if an error in the chain
-	//     has it. Details is empty if the JSON exceeds 16 KiB.
+	//   - Details is the JSON of the result of the method ErrorDetails() any, if an error in the
+	//     chain has it. Details is empty if the JSON exceeds 16 KiB.
 	StepFailedError = journal.StepFailedError
 
 	// ChildFailedError means that a child was dead-lettered, cancelled or deleted. It has the child's

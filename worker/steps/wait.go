@@ -15,7 +15,8 @@ type Handle interface {
 	handle() journal.Handle
 }
 
-// Future is a timer, signal or child that has been started, or a Candidate. It is valid for one attempt.
+// Future is a timer, signal or child that has been started, or a Candidate. It is valid for one
+// attempt.
 type Future[T any] struct{ entry journal.Handle }
 
 func future[T any](entry journal.Handle, err error) (*Future[T], error) {
@@ -33,8 +34,9 @@ func (f *Future[T]) Name() string { return f.entry.Name() }
 // ID returns the task ID of a child, and "" for other futures.
 func (f *Future[T]) ID() string { return f.entry.Entry().GetChildId() }
 
-// Result returns the signal's payload or the child's result, or ErrSuspended if it is not ready. The error is ErrSignalTimeout,
-// ErrCancelled, ErrTaskCancelled or a *ChildFailedError if there will be none. For a Candidate, it runs the step if necessary, like Run.
+// Result returns the signal's payload or the child's result, or ErrSuspended if it is not ready.
+// The error is ErrSignalTimeout, ErrCancelled, ErrTaskCancelled or a *ChildFailedError if there
+// will be none. For a Candidate, it runs the step if necessary, like Run.
 func (f *Future[T]) Result(ctx context.Context) (result T, err error) {
 	results, err := All(ctx, f)
 	if err != nil {
@@ -53,7 +55,8 @@ func Sleep(ctx context.Context, name string, d time.Duration) error {
 	return err
 }
 
-// SleepUntil suspends the task until the time of the first call with this name, which may be in the past.
+// SleepUntil suspends the task until the time of the first call with this name, which may be in the
+// past.
 func SleepUntil(ctx context.Context, name string, t time.Time) error {
 	defer journal.ExpectSleep(ctx, name)()
 	timer, err := TimerAt(ctx, name, t)
@@ -63,13 +66,15 @@ func SleepUntil(ctx context.Context, name string, t time.Time) error {
 	return err
 }
 
-// Wait returns the payload of the named signal, which may have arrived earlier, or suspends the task until it arrives. After timeout, it
-// returns ErrSignalTimeout, and so does every replay. A timeout of 0 is unlimited. See client.Client.Signal.
+// Wait returns the payload of the named signal, which may have arrived earlier, or suspends the
+// task until it arrives. After timeout, it returns ErrSignalTimeout, and so does every replay. A
+// timeout of 0 is unlimited. See client.Client.Signal.
 func Wait[T any](ctx context.Context, name string, timeout time.Duration) (payload T, err error) {
 	return Receive[T](ctx, name, name, timeout)
 }
 
-// Receive is like Wait, but takes the oldest message from a mailbox and records it under name. See client.Client.Send.
+// Receive is like Wait, but takes the oldest message from a mailbox and records it under name. See
+// client.Client.Send.
 func Receive[T any](ctx context.Context, name, mailbox string, timeout time.Duration) (payload T, err error) {
 	defer journal.ExpectSignal(ctx, name)()
 	signal, err := Message[T](ctx, name, mailbox, timeout)
@@ -94,22 +99,24 @@ func Signal[T any](ctx context.Context, name string, timeout time.Duration) (*Fu
 	return Message[T](ctx, name, name, timeout)
 }
 
-// Message starts a Receive without waiting for it. If it loses a race, its message stays in the mailbox.
+// Message starts a Receive without waiting for it. If it loses a race, its message stays in the
+// mailbox.
 func Message[T any](ctx context.Context, name, mailbox string, timeout time.Duration) (*Future[T], error) {
 	return future[T](journal.Signal(ctx, name, mailbox, timeout))
 }
 
-// Candidate returns a future for a step, which runs as in Run when First, All or Result needs it. If it loses a race, its context is
-// cancelled with the cause ErrCancelled, it is not retried, and it has no result. A function that ignores its context is left running.
+// Candidate returns a future for a step, which runs as in Run when First, All or Result needs it.
+// If it loses a race, its context is cancelled with the cause ErrCancelled, it is not retried, and
+// it has no result. A function that ignores its context is left running.
 func Candidate[T any](ctx context.Context, name string, fn func(context.Context) (T, error), options ...StepOption) (*Future[T], error) {
 	return future[T](journal.Candidate(ctx, name, func(ctx context.Context) ([]byte, error) {
 		return journal.Step(ctx, name, optionsOf(ctx, true, options), withEncodedValue(name, fn))
 	}))
 }
 
-// Spawn enqueues a child exactly once, without waiting for it. R is the type of its result. The child runs in the parent's queue unless
-// its arguments or options name another, and continues the parent's trace. Cancelling the parent cancels it. The client's middleware does
-// not apply.
+// Spawn enqueues a child exactly once, without waiting for it. R is the type of its result. The
+// child runs in the parent's queue unless its arguments or options name another, and continues the
+// parent's trace. Cancelling the parent cancels it. The client's middleware does not apply.
 func Spawn[R any](ctx context.Context, name string, args client.Args, options ...client.Option) (*Future[R], error) {
 	futures, err := SpawnAll[R](ctx, []Child{{Name: name, Args: args, Options: options}})
 	if err != nil {
@@ -125,8 +132,8 @@ type Child struct {
 	Options []client.Option
 }
 
-// SpawnAll is Spawn for many children, with up to 1,000 in one request. A task can have 10,000. If their queue is full, the task is
-// snoozed, and enqueues the rest later.
+// SpawnAll is Spawn for many children, with up to 1,000 in one request. A task can have 10,000. If
+// their queue is full, the task is snoozed, and enqueues the rest later.
 func SpawnAll[R any](ctx context.Context, children []Child) ([]*Future[R], error) {
 	list := make([]journal.Child, len(children))
 	for i, c := range children {
@@ -143,8 +150,8 @@ func SpawnAll[R any](ctx context.Context, children []Child) ([]*Future[R], error
 	return futures, nil
 }
 
-// All suspends the task until all futures are ready, and returns their results in order. If any failed, it returns the first error in
-// that order, and Result tells the outcome of each.
+// All suspends the task until all futures are ready, and returns their results in order. If any
+// failed, it returns the first error in that order, and Result tells the outcome of each.
 func All[T any](ctx context.Context, futures ...*Future[T]) ([]T, error) {
 	values, err := journal.All(ctx, entries(futures)...)
 	if err != nil {
@@ -167,10 +174,12 @@ type firstOptions struct{ keep bool }
 // Keep makes First leave the other handles pending.
 func Keep() FirstOption { return func(o *firstOptions) { o.keep = true } }
 
-// First suspends the task until one of the handles is ready, and returns the one that became ready first, even if it failed. It records
-// the winner under name, and cancels the pending handles. A cancelled handle never wins. To mix types, pass a []Handle.
+// First suspends the task until one of the handles is ready, and returns the one that became ready
+// first, even if it failed. It records the winner under name, and cancels the pending handles. A
+// cancelled handle never wins. To mix types, pass a []Handle.
 //
-// To race steps, pass futures from Candidate. Unlike the winner of a race between goroutines, that of First is the same in every replay.
+// To race steps, pass futures from Candidate. Unlike the winner of a race between goroutines, that
+// of First is the same in every replay.
 func First[H Handle](ctx context.Context, name string, handles []H, options ...FirstOption) (winner H, err error) {
 	var o firstOptions
 	for _, option := range options {

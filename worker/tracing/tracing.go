@@ -1,5 +1,6 @@
-// Package tracing creates an OpenTelemetry span for each attempt, as part of the trace in which the task was enqueued. Package
-// client/tracing is the counterpart for producers. It is a separate package so that programs that do not use OpenTelemetry do not link it.
+// Package tracing creates an OpenTelemetry span for each attempt, as part of the trace in which the
+// task was enqueued. Package client/tracing is the counterpart for producers. It is a separate
+// package so that programs that do not use OpenTelemetry do not link it.
 //
 // This package is for applications; docs/reference/go-packages.md lists the others.
 //
@@ -23,11 +24,12 @@ import (
 // scope names this library in traces.
 const scope = "github.com/rowlock/rowlock/worker/tracing"
 
-// Middleware creates a span for each attempt. Pass it to [worker.Worker.Use] before other middleware that creates spans. If provider is
-// nil, the global provider is used.
+// Middleware creates a span for each attempt. Pass it to [worker.Worker.Use] before other
+// middleware that creates spans. If provider is nil, the global provider is used.
 //
-// The span is set in the handler's context and in the task's TraceContext. Package exec passes it to programs as TRACEPARENT, and package
-// webhook sends it as a header. Each durable step that runs gets a child span; replayed steps get none.
+// The span is set in the handler's context and in the task's TraceContext. Package exec passes it
+// to programs as TRACEPARENT, and package webhook sends it as a header. Each durable step that runs
+// gets a child span; replayed steps get none.
 func Middleware(provider trace.TracerProvider) worker.Middleware {
 	if provider == nil {
 		provider = otel.GetTracerProvider()

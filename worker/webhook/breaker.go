@@ -10,9 +10,11 @@ import (
 const (
 	// pauseAfter is the number of different tasks that must fail in a row to pause the worker.
 	pauseAfter = 5
-	// failingPause is the time between probes of an endpoint that receives them. Each probe may use an attempt.
+	// failingPause is the time between probes of an endpoint that receives them. Each probe may use
+	// an attempt.
 	failingPause = time.Second
-	// The time between probes of an unreachable endpoint is the outage's duration divided by backoffDivisor, within these bounds.
+	// The time between probes of an unreachable endpoint is the outage's duration divided by
+	// backoffDivisor, within these bounds.
 	backoffDivisor      = 10
 	minUnreachablePause = 50 * time.Millisecond
 	maxUnreachablePause = 10 * time.Second
@@ -25,7 +27,8 @@ type pauser interface {
 	ResumeWorker()
 }
 
-// breaker pauses the worker during an outage, which is a series of failures without a working response between them.
+// breaker pauses the worker during an outage, which is a series of failures without a working
+// response between them.
 type breaker struct {
 	name      string        // the endpoint, without secrets
 	maxOutage time.Duration // unlimited if 0
@@ -36,8 +39,9 @@ type breaker struct {
 	paused bool
 }
 
-// observe records the result of a task's request, and reports whether to return the task to its queue without using an attempt. That is
-// safe only if the handler cannot have received the request.
+// observe records the result of a task's request, and reports whether to return the task to its
+// queue without using an attempt. That is safe only if the handler cannot have received the
+// request.
 func (b *breaker) observe(w pauser, id string, seen observation, began, now time.Time) (postpone bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -43,7 +43,8 @@ func (c Config) observeStatus(code int) observation {
 	return observation{kind: working}
 }
 
-// observeError classifies a request that got no response. connecting is set if it was still waiting for a connection.
+// observeError classifies a request that got no response. connecting is set if it was still waiting
+// for a connection.
 func observeError(ctx context.Context, err error, connecting bool) observation {
 	var (
 		file *outbound.FileError
@@ -57,7 +58,8 @@ func observeError(ctx context.Context, err error, connecting bool) observation {
 	case cause != nil:
 		return observation{kind: inconclusive}
 	case connecting, errors.As(err, &file),
-		// TLS 1.3 rejects a client certificate after the client's handshake. crypto/tls exposes an alert only as text.
+		// TLS 1.3 rejects a client certificate after the client's handshake. crypto/tls exposes an
+		// alert only as text.
 		errors.As(err, &op) && op.Op == "remote error" && (strings.Contains(op.Err.Error(), "certificate") || strings.Contains(op.Err.Error(), "handshake")):
 		return observation{unreachable, err.Error()}
 	}

@@ -16,7 +16,8 @@ const (
 	minSecretSegment = 12
 )
 
-// redact removes the parts of a request that may be secret from text that the endpoint has sent. Error pages often repeat the URL.
+// redact removes the parts of a request that may be secret from text that the endpoint has sent.
+// Error pages often repeat the URL.
 func redact(text string, u *url.URL, headers ...http.Header) string {
 	var pairs []string
 	for _, secret := range secretsOf(u, headers) {

@@ -360,8 +360,8 @@ func (c Config) outcomeOf(
 		pause := c.retryAfter(resp.Header.Get("Retry-After"))
 		fmt.Fprintf(task.Output(), "put back for %s: the URL answered %s\n",
 			pause, hide(resp.Status))
-		// Unreached marks the snooze as a sign of an outage. A 429 is not one, because it comes from a
-		// rate limit that is working.
+		// Unreached marks the snooze as a sign of an outage. A 429 is not one, because it comes
+		// from a rate limit that is working.
 		if code != http.StatusTooManyRequests {
 			task.Unreached(fmt.Sprintf("the endpoint responded with %d", code))
 		}

@@ -9,7 +9,8 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// spawn is a child. It runs with its own Journal, and its outcome is then reported for a task that stands in for it.
+// spawn is a child. It runs with its own Journal, and its outcome is then reported for a task that
+// stands in for it.
 type spawn struct {
 	standIn task.ID
 	id      string
@@ -24,8 +25,9 @@ type spawn struct {
 	cancelling bool          // it has been given its parent's graceful cancellation
 }
 
-// runChildren lets the children catch up with their parent's clock, and returns when one of them next has something to do. A child
-// therefore does no work that lies after its cancellation. With toEnd, the children that have started run for as long as they can.
+// runChildren lets the children catch up with their parent's clock, and returns when one of them
+// next has something to do. A child therefore does no work that lies after its cancellation. With
+// toEnd, the children that have started run for as long as they can.
 func (a *attempt) runChildren(tb TB, j *Journal, toEnd bool) (wake time.Duration) {
 	tb.Helper()
 	active, now := a.activeChildren(j, !toEnd)
@@ -42,12 +44,14 @@ func (a *attempt) runChildren(tb TB, j *Journal, toEnd bool) (wake time.Duration
 	return wake
 }
 
-// activeChildren passes cancellations on and optionally starts new children. It returns those that can continue, and the parent's time.
+// activeChildren passes cancellations on and optionally starts new children. It returns those that
+// can continue, and the parent's time.
 func (a *attempt) activeChildren(j *Journal, start bool) (active []*spawn, now time.Duration) {
 	m := j.lock()
 	defer j.mu.Unlock()
 	m.leaseAll()
-	// The machine gets no Tick, which would also end its leases, so it never cancels the stand-ins of abandoned children.
+	// The machine gets no Tick, which would also end its leases, so it never cancels the stand-ins
+	// of abandoned children.
 	abandoned := slices.Sorted(slices.Values(m.Abandoned()))
 	for _, s := range j.children {
 		if a.children[s.task.GetKind()] == nil {
@@ -88,7 +92,8 @@ func (j *Journal) start(s *spawn) {
 	s.run.startPeriod(s.task.GetGiveUpAfterSeconds())
 }
 
-// cancel stops an abandoned child, or lets it compensate if its stand-in has a grace period. The caller holds the parent's mu.
+// cancel stops an abandoned child, or lets it compensate if its stand-in has a grace period. The
+// caller holds the parent's mu.
 func (s *spawn) cancel(parent *machine) {
 	if s.run == nil || s.cancelling {
 		return
@@ -104,7 +109,8 @@ func (s *spawn) cancel(parent *machine) {
 	s.journal.Cancel(grace)
 }
 
-// runChild runs a child until its own clock would pass limit. If it ends, its outcome is reported at that time on the parent's clock.
+// runChild runs a child until its own clock would pass limit. If it ends, its outcome is reported
+// at that time on the parent's clock.
 func (a *attempt) runChild(tb TB, j *Journal, s *spawn, limit time.Duration) {
 	tb.Helper()
 	outcome, wake := a.run(tb, a.children[s.task.GetKind()], s.run, limit)
@@ -132,7 +138,8 @@ func (a *attempt) runChild(tb TB, j *Journal, s *spawn, limit time.Duration) {
 	})
 }
 
-// replacedChild returns the ID of the child whose stand-in has the ID prefix, or "". The caller holds mu.
+// replacedChild returns the ID of the child whose stand-in has the ID prefix, or "". The caller
+// holds mu.
 func (j *Journal) replacedChild(prefix string) string {
 	if prefix == "" {
 		return ""

@@ -19,9 +19,11 @@ const (
 	childQueue = "children"
 )
 
-// machine is the servers' state machine with one task, so that its journal follows the servers' own rules.
+// machine is the servers' state machine with one task, so that its journal follows the servers' own
+// rules.
 //
-// Invariant: between calls, the task is leased unless it has been cancelled. A test can therefore run a handler in any situation.
+// Invariant: between calls, the task is leased unless it has been cancelled. A test can therefore
+// run a handler in any situation.
 type machine struct {
 	*task.Machine
 	start     time.Time
@@ -44,7 +46,8 @@ func newMachine(start time.Time) *machine {
 	m.id = m.apply(&task.Enqueue{Tasks: []task.NewTask{{Queue: ownQueue, Kind: "test", MaxAttempts: math.MaxUint16}}}).Items[0].ID
 	m.own, m.children = session(ownQueue), session(childQueue)
 	m.leaseAll()
-	// The task starts with one failure, so that progress shows as a reset of the count; see Journal.attemptsLeft.
+	// The task starts with one failure, so that progress shows as a reset of the count; see
+	// Journal.attemptsLeft.
 	m.report(task.Outcome{Kind: task.OutcomeFail}, &task.Reschedule{ID: m.id, Priority: task.KeepPriority})
 	return m
 }
@@ -87,7 +90,8 @@ func (m *machine) report(o task.Outcome, then ...task.Command) (last task.Result
 	return last
 }
 
-// yield is a suspension that ends at once. Unlike a release, it leaves provisional failures as they are.
+// yield is a suspension that ends at once. Unlike a release, it leaves provisional failures as they
+// are.
 var yield = task.Outcome{Kind: task.OutcomeSuspend, Await: []uint32{math.MaxUint32}}
 
 // page returns the whole journal, including unreceived messages.

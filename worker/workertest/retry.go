@@ -7,20 +7,23 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Retry changes the journal as client.Client.Retry does for a dead letter. The next run tries a timed-out wait, a failed step or a failed
-// child again, unless later work depends on that failure. It also ends the backoffs of steps.
+// Retry changes the journal as client.Client.Retry does for a dead letter. The next run tries a
+// timed-out wait, a failed step or a failed child again, unless later work depends on that failure.
+// It also ends the backoffs of steps.
 func (j *Journal) Retry() {
 	m := j.lock()
 	defer j.mu.Unlock()
 	_ = j.repair(task.Outcome{Kind: task.OutcomeFailPermanent}, &task.Retry{IDs: []task.ID{m.id}}) // a dead letter is never refused
 }
 
-// RetryFromStep changes the journal as client.Client.RetryFromStep does for a task that has not finished, or is a dead letter. It removes
-// the named entry, those that the handler reached later except signals that have arrived, and the losers of a removed First. It returns
+// RetryFromStep changes the journal as client.Client.RetryFromStep does for a task that has not
+// finished, or is a dead letter. It removes the named entry, those that the handler reached later
+// except signals that have arrived, and the losers of a removed First. It returns
 // client.ErrNotFound if no entry has the name.
 func (j *Journal) RetryFromStep(name string) error { return j.rewind(name, false) }
 
-// RetryOnlyStep is like RetryFromStep, but keeps all other entries, as client.Client.RetryOnlyStep does.
+// RetryOnlyStep is like RetryFromStep, but keeps all other entries, as client.Client.RetryOnlyStep
+// does.
 func (j *Journal) RetryOnlyStep(name string) error { return j.rewind(name, true) }
 
 func (j *Journal) rewind(name string, only bool) error {
@@ -52,7 +55,8 @@ func refusalOf(code task.Code, name string) error {
 	}
 }
 
-// repair ends the lease and applies an operator's command. Children that it retries run again. The caller holds mu.
+// repair ends the lease and applies an operator's command. Children that it retries run again. The
+// caller holds mu.
 func (j *Journal) repair(o task.Outcome, command task.Command) task.Code {
 	m := j.machine
 	j.suspension = nil

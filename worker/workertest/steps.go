@@ -18,7 +18,8 @@ import (
 const (
 	// maxResumes stops a handler that suspends forever.
 	maxResumes = 20_000
-	// patience is the real time for which a call waits for other goroutines, whose clock cannot be simulated.
+	// patience is the real time for which a call waits for other goroutines, whose clock cannot be
+	// simulated.
 	patience = time.Second
 	// never is the time of something that does not happen.
 	never = time.Duration(math.MaxInt64)
@@ -39,7 +40,8 @@ func UseJournal(j *Journal) Option { return func(a *attempt) { a.journal = j } }
 // Signal sends a signal before the handler starts.
 func Signal(name string, payload any) Option { return SignalAfter(0, name, payload) }
 
-// SignalAfter sends a signal when d has been skipped. It is dropped if its wait has timed out by then.
+// SignalAfter sends a signal when d has been skipped. It is dropped if its wait has timed out by
+// then.
 func SignalAfter(d time.Duration, name string, payload any) Option {
 	return func(a *attempt) { a.signals = append(a.signals, signal{d, name, payload, ""}) }
 }
@@ -63,8 +65,8 @@ func StepAsRun() Option { return func(a *attempt) { a.stepAsRun = true } }
 // StopAtSuspension ends the run at the first suspension, without skipping time or running children.
 func StopAtSuspension() Option { return func(a *attempt) { a.once = true } }
 
-// Child runs the children of A's kind, and their descendants, with a handler. A child gets one attempt, and its sleeps pass on its parent's
-// clock. Children without a handler never finish.
+// Child runs the children of A's kind, and their descendants, with a handler. A child gets one
+// attempt, and its sleeps pass on its parent's clock. Children without a handler never finish.
 func Child[A client.Args](handler func(context.Context, *worker.Task[A]) error) Option {
 	var args A
 	return ChildFunc(args.Kind(), worker.Typed(handler))
@@ -117,8 +119,8 @@ type execution struct {
 	periodEnd time.Duration // of client.GiveUpAfter, on the journal's clock; 0 if there is none
 }
 
-// run runs a task, and resumes it after each suspension for as long as it can continue without its clock passing limit. If the limit stops
-// it, wake is when it next has something to do.
+// run runs a task, and resumes it after each suspension for as long as it can continue without its
+// clock passing limit. If the limit stops it, wake is when it next has something to do.
 func (a *attempt) run(tb TB, handler worker.HandlerFunc, e *execution, limit time.Duration) (_ worker.Outcome, wake time.Duration) {
 	tb.Helper()
 	for _, m := range slices.Backward(a.middleware) {
@@ -168,8 +170,8 @@ func (a *attempt) run(tb TB, handler worker.HandlerFunc, e *execution, limit tim
 	return worker.Outcome{Kind: worker.Suspended}, never
 }
 
-// wait advances the clock of a suspended task and its children until the task can continue or gives up, but not beyond limit.
-// Otherwise, wake is when something happens next.
+// wait advances the clock of a suspended task and its children until the task can continue or gives
+// up, but not beyond limit. Otherwise, wake is when something happens next.
 func (a *attempt) wait(tb TB, e *execution, limit time.Duration) (ready bool, wake time.Duration) {
 	tb.Helper()
 	j := e.journal

@@ -8,7 +8,8 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
-// Streamed returns the text that a step has written to steps.Stream, in the last of its runs that used the stream.
+// Streamed returns the text that a step has written to steps.Stream, in the last of its runs that
+// used the stream.
 func (j *Journal) Streamed(step string) string {
 	found, ok := j.streams.byStep.Load(step)
 	if !ok {

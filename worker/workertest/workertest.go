@@ -27,11 +27,14 @@ type Result struct {
 	// Steps is the task's journal, and Elapsed is the time that was skipped.
 	Steps   []client.Step
 	Elapsed time.Duration
-	// Attempt is the attempt number at the end of the run. It is 1 after a checkpoint has saved a new value and forgotten entries.
+	// Attempt is the attempt number at the end of the run. It is 1 after a checkpoint has saved a
+	// new value and forgotten entries.
 	Attempt int
-	// Cancelled reports that the task ended as cancelled. Kind is then worker.Completed if the handler returned within the grace period.
+	// Cancelled reports that the task ended as cancelled. Kind is then worker.Completed if the
+	// handler returned within the grace period.
 	Cancelled bool
-	// MissedSteps names up to 10 recorded steps that the last attempt suspended or completed without reaching.
+	// MissedSteps names up to 10 recorded steps that the last attempt suspended or completed
+	// without reaching.
 	MissedSteps []string
 }
 
@@ -64,8 +67,9 @@ type attempt struct {
 // Option changes the attempt that a handler runs.
 type Option func(*attempt)
 
-// Context sets the handler's context. The default is the test's. To simulate a lost lease or another interruption, cancel it through a
-// context.CancelCauseFunc with worker.ErrLeaseLost, ErrCancelled, ErrTimeout or ErrShutdown.
+// Context sets the handler's context. The default is the test's. To simulate a lost lease or
+// another interruption, cancel it through a context.CancelCauseFunc with worker.ErrLeaseLost,
+// ErrCancelled, ErrTimeout or ErrShutdown.
 func Context(ctx context.Context) Option { return func(a *attempt) { a.ctx = ctx } }
 
 // Attempt sets the attempt number. The default is 1.
@@ -79,12 +83,13 @@ func Use(middleware ...worker.Middleware) Option {
 	return func(a *attempt) { a.middleware = append(a.middleware, middleware...) }
 }
 
-// Run runs a handler once, as a Worker does: arguments are encoded as JSON, errors become outcomes, and a panic is a failure.
-// The task has the options of client.WithOptions.
+// Run runs a handler once, as a Worker does: arguments are encoded as JSON, errors become outcomes,
+// and a panic is a failure. The task has the options of client.WithOptions.
 //
-// If the handler suspends, Run skips time until the task can continue, and runs the handler again. A wait whose signal is not sent
-// therefore times out. The outcome is worker.Suspended only if nothing could ever resume the task.
-// It is worker.FailedForGood if the task is suspended at the end of its client.GiveUpAfter period, which starts with each Run.
+// If the handler suspends, Run skips time until the task can continue, and runs the handler again.
+// A wait whose signal is not sent therefore times out. The outcome is worker.Suspended only if
+// nothing could ever resume the task. It is worker.FailedForGood if the task is suspended at the
+// end of its client.GiveUpAfter period, which starts with each Run.
 func Run[A client.Args](tb TB, handler func(context.Context, *worker.Task[A]) error, args A, options ...Option) Result {
 	tb.Helper()
 	payload, err := json.Marshal(args)
@@ -138,7 +143,8 @@ func newTask(kind string, payload []byte) worker.RawTask {
 	}
 }
 
-// applyOptions sets the options that a handler sees. The others decide whether and when an attempt starts.
+// applyOptions sets the options that a handler sees. The others decide whether and when an attempt
+// starts.
 func applyOptions(t *worker.RawTask, request *pb.NewTask) {
 	t.Queue, t.MaxAttempts = cmp.Or(request.GetQueue(), t.Queue), cmp.Or(int(request.GetMaxAttempts()), t.MaxAttempts)
 	t.Labels = request.GetLabels()

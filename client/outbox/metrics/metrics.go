@@ -1,5 +1,5 @@
-// Package metrics exports the metrics of an outbox's relay to Prometheus. It is a separate package so that programs that do not use
-// Prometheus do not link it.
+// Package metrics exports the metrics of an outbox's relay to Prometheus. It is a separate package
+// so that programs that do not use Prometheus do not link it.
 //
 // This package is for applications; docs/reference/go-packages.md lists the others.
 package metrics
@@ -12,7 +12,8 @@ import (
 	"github.com/rowlock/rowlock/client/outbox"
 )
 
-// Register adds the metrics of a relay, such as a *relay.Relay, to a registry. Relays of different tables can share a registry.
+// Register adds the metrics of a relay, such as a *relay.Relay, to a registry. Relays of different
+// tables can share a registry.
 func Register(r prometheus.Registerer, relay interface{ Stats() outbox.Stats }) error {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, nil, prometheus.Labels{"table": relay.Stats().Table})

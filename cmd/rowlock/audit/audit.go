@@ -93,8 +93,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// follow calls fn for each page of records after the given sequence number, oldest first. If wait is set, it polls for new records until
-// ctx is cancelled.
+// follow calls fn for each page of records after the given sequence number, oldest first. If wait
+// is set, it polls for new records until ctx is cancelled.
 func follow(ctx context.Context, c *cli.Connection, after uint64, wait bool, fn func(*rowlockv1.ListAuditResponse) error) error {
 	const every = time.Second
 	for {
@@ -152,7 +152,8 @@ func tailCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// tailStart returns the sequence number that precedes the newest lines records. The caller's records need not be consecutive.
+// tailStart returns the sequence number that precedes the newest lines records. The caller's
+// records need not be consecutive.
 func tailStart(ctx context.Context, c *cli.Connection, lines int) (uint64, error) {
 	for req := (&rowlockv1.ListAuditRequest{}); ; {
 		req.Limit = uint32(min(lines, cli.PageSize-1) + 1)
@@ -230,7 +231,8 @@ func verifyFiles(p *cli.Program, files []string) error {
 	return report(p, &c)
 }
 
-// verifyCluster verifies the cluster's records. trimmed reports that records were evicted meanwhile, which can be the cause of an error.
+// verifyCluster verifies the cluster's records. trimmed reports that records were evicted
+// meanwhile, which can be the cause of an error.
 func verifyCluster(ctx context.Context, conn *cli.Connection) (c *auditlog.Chain, trimmed bool, err error) {
 	c = &auditlog.Chain{}
 	first := uint64(0)

@@ -54,7 +54,8 @@ contents.`,
 	return cmd
 }
 
-// printRecoveryWindows prints, for each cluster, the most recent period in which any point in time can be restored.
+// printRecoveryWindows prints, for each cluster, the most recent period in which any point in time
+// can be restored.
 func printRecoveryWindows(p *cli.Program, spans []logarchive.Span) {
 	for len(spans) > 0 {
 		n := 1

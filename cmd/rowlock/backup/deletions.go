@@ -12,8 +12,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// deletion is an audited request that removed or cancelled tasks. The latest state of a log archive includes the mistake that an operator
-// wants to undo, so commands that use that state name its last deletions, and the index before each.
+// deletion is an audited request that removed or cancelled tasks. The latest state of a log archive
+// includes the mistake that an operator wants to undo, so commands that use that state name its
+// last deletions, and the index before each.
 type deletion struct {
 	At      time.Time `json:"at"`
 	Who     string    `json:"who"`
@@ -25,7 +26,8 @@ type deletion struct {
 // shownDeletions limits the deletions that a command lists.
 const shownDeletions = 3
 
-// deletionsIn returns the deletions that a restore within the span can undo. The records and the result are newest first.
+// deletionsIn returns the deletions that a restore within the span can undo. The records and the
+// result are newest first.
 func deletionsIn(audit []task.AuditRecord, span logarchive.Span) (list []deletion) {
 	for i := range audit {
 		r := &audit[i]
@@ -48,7 +50,8 @@ func removesTasks(action string) bool {
 	}, action)
 }
 
-// concerns reports whether the deletion may have affected a queue. An empty name stands for any queue.
+// concerns reports whether the deletion may have affected a queue. An empty name stands for any
+// queue.
 func (d deletion) concerns(queue string) bool {
 	return queue == "" || !strings.HasSuffix(d.Action, " queue") || d.Target == queue
 }

@@ -212,14 +212,16 @@ const (
 	diffValueMax = 200
 )
 
-// diffField is a changed task field, with both values as JSON. A value is empty if the field is not set in that backup.
+// diffField is a changed task field, with both values as JSON. A value is empty if the field is not
+// set in that backup.
 type diffField struct {
 	Name string `json:"field"`
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
 }
 
-// comparedTask is the JSON form of a task, with the list of errors replaced by the message of the last error.
+// comparedTask is the JSON form of a task, with the list of errors replaced by the message of the
+// last error.
 type comparedTask struct {
 	render.Task
 	Error string `json:"error,omitempty"`
@@ -234,7 +236,8 @@ func newComparedTask(t *task.Task) comparedTask {
 	return c
 }
 
-// diffFields returns up to diffFieldsMax changed fields of a task that is in both backups, and the number of fields omitted.
+// diffFields returns up to diffFieldsMax changed fields of a task that is in both backups, and the
+// number of fields omitted.
 func diffFields(c backup.TaskChange) (fields []diffField, more int, err error) {
 	if c.Was == nil || c.Is == nil {
 		return nil, 0, nil

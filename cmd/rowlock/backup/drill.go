@@ -139,7 +139,8 @@ func (d *drill) run(ctx context.Context, cmd *cobra.Command, c *cli.Connection) 
 	return v, err
 }
 
-// verify test-restores the saved backup and checks that it has the state hash that the member reported.
+// verify test-restores the saved backup and checks that it has the state hash that the member
+// reported.
 func (d *drill) verify(ctx context.Context, cmd *cobra.Command, dest bucket.Bucket, saved backup.Saved, v *drillView) error {
 	o, err := backup.OpenAt(ctx, dest, saved.Name, d.keys)
 	if err != nil {
@@ -154,7 +155,8 @@ func (d *drill) verify(ctx context.Context, cmd *cobra.Command, dest bucket.Buck
 	return err
 }
 
-// addTemporaryKey adds a recipient whose identity exists only in keys, so that a drill can read its backup without the destination's identity.
+// addTemporaryKey adds a recipient whose identity exists only in keys, so that a drill can read its
+// backup without the destination's identity.
 func addTemporaryKey(o *archive.Options, keys *archive.Keys) error {
 	if _, hybrid := o.Recipients[0].(*age.HybridRecipient); hybrid { // age does not mix post-quantum and classic recipients.
 		id, err := age.GenerateHybridIdentity()

@@ -114,7 +114,8 @@ func (b *backupTasks) extract(ctx context.Context, sink taskSink) error {
 	return b.missingError(missing)
 }
 
-// missingError returns an error for task IDs that were not found in the backup, or nil if ids is empty.
+// missingError returns an error for task IDs that were not found in the backup, or nil if ids is
+// empty.
 func (b *backupTasks) missingError(ids []task.ID) error {
 	if len(ids) == 0 {
 		return nil

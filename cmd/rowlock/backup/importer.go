@@ -21,7 +21,8 @@ import (
 // importBatchBytes limits the size of one request. The API accepts up to 4 MiB.
 const importBatchBytes = 3 << 20
 
-// importer sends the tasks from a file or a backup to the cluster in batches, and reports the results.
+// importer sends the tasks from a file or a backup to the cluster in batches, and reports the
+// results.
 type importer struct {
 	p       *cli.Program
 	confirm *cli.Confirmation
@@ -68,8 +69,9 @@ type importResult struct {
 	Warning string         `json:"warning,omitempty"`
 }
 
-// skipSupersededLines counts the tasks in a file, and makes the source skip all but the last record of each task. A task that finishes
-// during an export appears twice, and the later record is the newer.
+// skipSupersededLines counts the tasks in a file, and makes the source skip all but the last record
+// of each task. A task that finishes during an export appears twice, and the later record is the
+// newer.
 func (i *importer) skipSupersededLines() error {
 	type at struct {
 		id task.ID
@@ -144,7 +146,8 @@ func (i *importer) run(ctx context.Context, tasks rowlockv1.TaskServiceClient, o
 	return i.outcome(ctx, err)
 }
 
-// checkNoConflicts does a dry run for --on-conflict fail, and returns an error if any task would be skipped or rejected.
+// checkNoConflicts does a dry run for --on-conflict fail, and returns an error if any task would be
+// skipped or rejected.
 func (i *importer) checkNoConflicts(ctx context.Context, tasks rowlockv1.TaskServiceClient, out *cli.Output) error {
 	var output bytes.Buffer
 	trial := *i
@@ -247,8 +250,9 @@ func (i *importer) send(ctx context.Context, tasks rowlockv1.TaskServiceClient, 
 	return i.out.Page(page)
 }
 
-// trackDryRun corrects the result of a dry run. The server reports parents from earlier batches as missing, because a dry run does not
-// store them. trackDryRun clears the error if all missing parents would have been imported.
+// trackDryRun corrects the result of a dry run. The server reports parents from earlier batches as
+// missing, because a dry run does not store them. trackDryRun clears the error if all missing
+// parents would have been imported.
 func (i *importer) trackDryRun(r *rowlockv1.ImportResult) {
 	missing := slices.ContainsFunc(r.GetMissingParentIds(), func(id string) bool { return !i.known[id] })
 	if !missing && len(r.GetMissingParentIds()) > 0 {
@@ -259,7 +263,8 @@ func (i *importer) trackDryRun(r *rowlockv1.ImportResult) {
 	}
 }
 
-// skippedReasons are expected when an import is repeated or partial, and do not make the command fail.
+// skippedReasons are expected when an import is repeated or partial, and do not make the command
+// fail.
 var skippedReasons = []string{"task_exists", "unique_taken", "has_dependants", "finished"}
 
 func (c *importCounts) add(line int, why *rowlockv1.Status) {
@@ -314,7 +319,8 @@ func (i *importer) table(t *render.Table, page []importResult) {
 	}
 }
 
-// outcome prints a summary of the import and returns the command's error. If err is not nil, it adds advice on how to resume.
+// outcome prints a summary of the import and returns the command's error. If err is not nil, it
+// adds advice on how to resume.
 func (i *importer) outcome(ctx context.Context, err error) error {
 	render.TaskWarnings(i.p.Stderr, i.counts.warned)
 	if err != nil {
@@ -348,8 +354,9 @@ func (c *importCounts) notImportedSummary() string {
 	return text
 }
 
-// importOrigin is the workflow, batch or schedule that a task belonged to when it was exported. An import does not add the task back to its
-// owner, because the owner has already counted the task as finished.
+// importOrigin is the workflow, batch or schedule that a task belonged to when it was exported. An
+// import does not add the task back to its owner, because the owner has already counted the task as
+// finished.
 type importOrigin struct {
 	WorkflowID string `json:"was_of_workflow_id,omitempty"`
 	BatchID    string `json:"was_of_batch_id,omitempty"`
@@ -384,7 +391,8 @@ func (o importOrigin) label(t *rowlockv1.Task) {
 	t.Labels = labels
 }
 
-// renumberedNote returns a note about imported tasks that were given new IDs, or "" if there are none.
+// renumberedNote returns a note about imported tasks that were given new IDs, or "" if there are
+// none.
 func (i *importer) renumberedNote() string {
 	if i.counts.renumbered == 0 {
 		return ""
@@ -393,7 +401,8 @@ func (i *importer) renumberedNote() string {
 		"-o json lists them all.\n", render.Count(i.counts.renumbered, "task"), i.counts.example)
 }
 
-// originNote returns a note about imported tasks that were detached from a workflow, batch or schedule, or "" if there are none.
+// originNote returns a note about imported tasks that were detached from a workflow, batch or
+// schedule, or "" if there are none.
 func (i *importer) originNote() string {
 	n := i.counts.detached
 	if n == 0 {

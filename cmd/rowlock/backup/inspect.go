@@ -13,8 +13,9 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 )
 
-// backupSelector selects the backup that a command reads. The command's argument is either the address of an archive or, with --from, a
-// name or index at that destination. With --from and no argument, the latest backup is selected.
+// backupSelector selects the backup that a command reads. The command's argument is either the
+// address of an archive or, with --from, a name or index at that destination. With --from and no
+// argument, the latest backup is selected.
 type backupSelector struct {
 	from    string
 	cluster string
@@ -84,7 +85,8 @@ func (w *backupSelector) find(cmd *cobra.Command, args []string, keys archive.Ke
 	return o, err
 }
 
-// clusterFlag registers --cluster-id, which selects one cluster at a destination that has backups of several.
+// clusterFlag registers --cluster-id, which selects one cluster at a destination that has backups
+// of several.
 func clusterFlag(flags *pflag.FlagSet, id *string) {
 	flags.StringVar(id, "cluster-id", "", "cluster to select if the destination has backups of several")
 }

@@ -126,16 +126,18 @@ func writeNew(path, text string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// The key files must be installed as a complete set. If a crash left only the public key, backups could be encrypted that can never be
-// decrypted. The files are therefore written to keysTempDir, which is atomically renamed to keysReadyDir when it is complete, and are then
-// moved to their final paths. A run that finds keysReadyDir finishes the moves of the interrupted run.
+// The key files must be installed as a complete set. If a crash left only the public key, backups
+// could be encrypted that can never be decrypted. The files are therefore written to keysTempDir,
+// which is atomically renamed to keysReadyDir when it is complete, and are then moved to their
+// final paths. A run that finds keysReadyDir finishes the moves of the interrupted run.
 const (
 	keysTempDir  = ".keygen-unfinished"
 	keysReadyDir = ".keygen"
 )
 
-// installKeys writes the files to dir, without overwriting any existing file. If an earlier run was interrupted after writing a complete
-// set, installKeys installs that set instead and returns resumed as true.
+// installKeys writes the files to dir, without overwriting any existing file. If an earlier run was
+// interrupted after writing a complete set, installKeys installs that set instead and returns
+// resumed as true.
 func installKeys(dir string, files []keyFile) (resumed bool, err error) {
 	held, err := os.Open(dir)
 	if err != nil {

@@ -239,9 +239,9 @@ func (l *logShipper) warnOfNewRecipients(ctx context.Context, line *logarchive.L
 		l.destination)
 }
 
-// findResumePoint returns the position after which archiving resumes on a timeline. It prefers the end
-// of the last log archive, so that a newer full backup leaves no gap in the archived log. If the
-// members no longer have those entries, it resumes after that backup.
+// findResumePoint returns the position after which archiving resumes on a timeline. It prefers the
+// end of the last log archive, so that a newer full backup leaves no gap in the archived log. If
+// the members no longer have those entries, it resumes after that backup.
 //
 // For example, with full backups at the indexes 100 and 500:
 //

@@ -6,7 +6,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// errDash refuses "-" as a path. It conventionally means a standard stream, so nobody who passes it wants a file of that name.
+// errDash refuses "-" as a path. It conventionally means a standard stream, so nobody who passes it
+// wants a file of that name.
 var errDash = errors.New("standard input and output are not supported here: specify a path")
 
 // pathValue is the value of a flag that names a file, a directory or a destination.

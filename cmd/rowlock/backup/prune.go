@@ -106,7 +106,8 @@ cluster at --addr must be another one, and have a valid backup at the same desti
 	return cmd
 }
 
-// selectCluster reduces the archives of several clusters to those of the cluster at --addr. If it cannot, it returns them all with an error.
+// selectCluster reduces the archives of several clusters to those of the cluster at --addr. If it
+// cannot, it returns them all with an error.
 func selectCluster(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, found []backup.Entry) ([]backup.Entry, error) {
 	var clusters []string
 	for i := range found {
@@ -148,7 +149,8 @@ func addPolicy(flags *pflag.FlagSet, prefix string, p *backup.Policy) {
 // archiveKeep is the name of the flag that sets the point-in-time recovery window.
 const archiveKeep = "archive-keep"
 
-// recoveryWindowFlag is the value of --archive-keep. If the flag is not set, the log is also kept back to the oldest retained full backup.
+// recoveryWindowFlag is the value of --archive-keep. If the flag is not set, the log is also kept
+// back to the oldest retained full backup.
 type recoveryWindowFlag struct {
 	length cli.Days
 	flag   *pflag.Flag

@@ -11,7 +11,8 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// pruneAll implements 'backup prune --all', which removes the files of a cluster that the one at --addr has replaced.
+// pruneAll implements 'backup prune --all', which removes the files of a cluster that the one at
+// --addr has replaced.
 func pruneAll(p *cli.Program, cmd *cobra.Command, w *backupSelector, connect *cli.ClientFlags, confirm *cli.Confirmation, dryRun bool) (v pruneView, err error) {
 	if w.cluster == "" {
 		return v, cli.Usagef("--all requires --cluster-id: 'rowlock backup coverage' lists the clusters")

@@ -95,8 +95,8 @@ func (r *restored) omitted() string {
 	return text
 }
 
-// tokens describes what happens to the backup's tokens. For a restore into a running cluster, the leader decides this, so the result is not
-// known until the restore has finished.
+// tokens describes what happens to the backup's tokens. For a restore into a running cluster, the
+// leader decides this, so the result is not known until the restore has finished.
 func (r *restored) tokens(finished bool) string {
 	const warning = "tokens revoked since the backup are valid again: review them with 'rowlock token list'"
 	switch {
@@ -200,7 +200,8 @@ A cluster that is in use keeps its own.`,
 	return cmd
 }
 
-// restore restores the selected backup into new data directories if members is not empty, and into the running cluster otherwise.
+// restore restores the selected backup into new data directories if members is not empty, and into
+// the running cluster otherwise.
 func restore(p *cli.Program, cmd *cobra.Command, f *restoreFlags, members []offline.Member, logger *slog.Logger, connect *cli.ClientFlags, confirm *cli.Confirmation) (done *restored, err error) {
 	s, err := f.source.stage(cmd.Context(), p, logger)
 	if err != nil {
@@ -359,8 +360,8 @@ func upload(ctx context.Context, p *cli.Program, c *cli.Connection, path string,
 	return stream.CloseAndRecv()
 }
 
-// describeTimelineEnd explains why the restored state is older than the target time: the target falls between an earlier restore and
-// 'rowlock cluster resume', when the log is not archived.
+// describeTimelineEnd explains why the restored state is older than the target time: the target
+// falls between an earlier restore and 'rowlock cluster resume', when the log is not archived.
 func (r *restored) describeTimelineEnd() string {
 	return fmt.Sprintf("the end of timeline %s: a restore followed, and a suspended cluster is not archived until it is resumed", r.EndOf)
 }

@@ -101,8 +101,8 @@ func (f *restoreSourceFlags) stage(ctx context.Context, p *cli.Program, logger *
 	return s, nil
 }
 
-// locate returns the bucket that --from refers to and the name of the archive in it. name is empty if --from is a destination rather than a
-// single archive.
+// locate returns the bucket that --from refers to and the name of the archive in it. name is empty
+// if --from is a destination rather than a single archive.
 func (f *restoreSourceFlags) locate(ctx context.Context) (b bucket.Bucket, name string, err error) {
 	if info, statErr := os.Stat(f.from); statErr == nil && info.Mode().IsRegular() { // A file can have any name.
 		b, err = bucket.Open(ctx, filepath.Dir(f.from))
@@ -197,8 +197,9 @@ func (s *stagedState) replay(ctx context.Context, b bucket.Bucket, f *restoreSou
 	return nil
 }
 
-// replayPastDamage replays c.Plan and returns the plan that succeeded. A plan checks only manifests, so its full backup may still be
-// damaged, or encrypted to another key. The replay then starts from an earlier backup, provided that it reaches the same state.
+// replayPastDamage replays c.Plan and returns the plan that succeeded. A plan checks only
+// manifests, so its full backup may still be damaged, or encrypted to another key. The replay then
+// starts from an earlier backup, provided that it reaches the same state.
 func (f *restoreSourceFlags) replayPastDamage(ctx context.Context, c raftfsm.ReplayConfig) (logarchive.Plan, raftfsm.Replayed, error) {
 	var damage, first error
 	for {
@@ -223,7 +224,8 @@ func (f *restoreSourceFlags) replayPastDamage(ctx context.Context, c raftfsm.Rep
 	}
 }
 
-// replay calls raftfsm.Replay with the file of --set-aside. The file is kept only if the replay succeeds and sets a command aside.
+// replay calls raftfsm.Replay with the file of --set-aside. The file is kept only if the replay
+// succeeds and sets a command aside.
 func (f *restoreSourceFlags) replay(ctx context.Context, c raftfsm.ReplayConfig) (made raftfsm.Replayed, err error) {
 	if f.setAside == "" {
 		made, err = raftfsm.Replay(ctx, c)
@@ -254,7 +256,8 @@ func (s *stagedState) fetch(to *os.File) error {
 	return err
 }
 
-// dryRun verifies, loads and prepares a copy of the staged state, as a restore would, and then removes the copy.
+// dryRun verifies, loads and prepares a copy of the staged state, as a restore would, and then
+// removes the copy.
 func (s *stagedState) dryRun(now time.Time, logger *slog.Logger) (r store.Restored, err error) {
 	trial := filepath.Join(s.dir, "trial.db")
 	to, err := os.OpenFile(trial, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
@@ -283,8 +286,9 @@ func restoreError(err error) error {
 	return err
 }
 
-// detectTimelineEnd sets s.endOf if the target time is after the last entry of its timeline and a later timeline exists. The cluster was
-// then suspended after a restore at the target time, and a suspended cluster is not archived until it is resumed.
+// detectTimelineEnd sets s.endOf if the target time is after the last entry of its timeline and a
+// later timeline exists. The cluster was then suspended after a restore at the target time, and a
+// suspended cluster is not archived until it is resumed.
 func (s *stagedState) detectTimelineEnd(ctx context.Context, b bucket.Bucket, plan logarchive.Plan, made raftfsm.Replayed) error {
 	if plan.Target.Time.IsZero() || !made.StateTime.Before(plan.Target.Time) || made.Position.Index < plan.Covers.To.Index {
 		return nil

@@ -100,7 +100,8 @@ func (v savedView) table(t *render.Table, now time.Time) {
 	v.Backup.Table(t, now)
 }
 
-// save takes a backup from the connected member and shows its progress. If keys is not nil, save ensures that it can decrypt the backup.
+// save takes a backup from the connected member and shows its progress. If keys is not nil, save
+// ensures that it can decrypt the backup.
 func save(ctx context.Context, p *cli.Program, c *cli.Connection, to bucket.Bucket, o backup.SaveOptions, keys *archive.Keys) (backup.Saved, error) {
 	show := p.Phases("B")
 	defer show.Stop()
@@ -123,14 +124,16 @@ func save(ctx context.Context, p *cli.Program, c *cli.Connection, to bucket.Buck
 	return backup.Save(ctx, source(c), to, o)
 }
 
-// source reads the state of a member. It uses a server that may have started a second cluster only if that is the only address.
+// source reads the state of a member. It uses a server that may have started a second cluster only
+// if that is the only address.
 func source(c *cli.Connection) backup.Source {
 	member := backup.FromMember(rowlockv1.NewBackupServiceClient(c.Conn()))
 	if c.OneAddr {
 		return member
 	}
 	return func(ctx context.Context) (*backup.State, error) {
-		// Such a server refuses GetSecurity, so the client fails over. Like SaveBackup, the method needs an admin but no leader.
+		// Such a server refuses GetSecurity, so the client fails over. Like SaveBackup, the method
+		// needs an admin but no leader.
 		_, err := rowlockv1.NewMaintenanceServiceClient(c.Conn()).GetSecurity(ctx, &rowlockv1.GetSecurityRequest{})
 		if err == nil || errors.Is(err, client.ErrDenied) || status.Code(err) == codes.Unimplemented { // version 0.1.0 lacks the method
 			return member(ctx)

@@ -33,8 +33,8 @@ const keepPrefix = "backup-keep-"
 // retentionFlags are the names of the server's flags that control what pruning keeps.
 var retentionFlags = []string{keepPrefix + "last", keepPrefix + "hourly", keepPrefix + "daily", keepPrefix + "weekly", keepPrefix + "monthly", archiveKeep}
 
-// Add registers the flags, and links them to those of the log archive: each one's keys default to the other's, and --backup-prune and
-// --backup-verify-key apply to both.
+// Add registers the flags, and links them to those of the log archive: each one's keys default to
+// the other's, and --backup-prune and --backup-verify-key apply to both.
 func (s *ScheduleFlags) Add(flags *pflag.FlagSet, log *ArchiveFlags) {
 	s.seal.defaults = &log.seal
 	log.seal.defaults = &s.seal
@@ -186,7 +186,8 @@ func checkRate(flag string, rate cli.ByteSize) error {
 	return nil
 }
 
-// Config returns the rate for the node's configuration, in which -1 disables throttling and 0 selects the default.
+// Config returns the rate for the node's configuration, in which -1 disables throttling and 0
+// selects the default.
 func (b *RateFlag) Config() int64 {
 	if b.rate == 0 {
 		return -1

@@ -131,7 +131,8 @@ func (b *backupTasks) unpack(ctx context.Context) error {
 	return err
 }
 
-// stage opens the state at the target point of a destination, by applying the archived log to a full backup.
+// stage opens the state at the target point of a destination, by applying the archived log to a
+// full backup.
 func (b *backupTasks) stage(ctx context.Context) error {
 	made, err := b.from.stage(ctx, b.p, slog.New(slog.NewTextHandler(b.p.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	if err != nil {
@@ -154,7 +155,8 @@ func (b *backupTasks) close() error {
 	return err
 }
 
-// each calls fn for each selected task, in its API form. It returns the requested IDs that are not in the backup.
+// each calls fn for each selected task, in its API form. It returns the requested IDs that are not
+// in the backup.
 func (b *backupTasks) each(ctx context.Context, fn func(t *rowlockv1.Task) error) (missing []task.ID, err error) {
 	return b.source.Tasks(ctx, b.sel, func(t *task.Task) error { return fn(message.ViewTask(t, false)) })
 }

@@ -16,7 +16,8 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// verifyFlag is the value of --verify-key: the files with the public keys whose signatures are accepted.
+// verifyFlag is the value of --verify-key: the files with the public keys whose signatures are
+// accepted.
 type verifyFlag struct {
 	name   string
 	values []string
@@ -28,7 +29,8 @@ func (v *verifyFlag) add(flags *pflag.FlagSet, prefix string) {
 	cli.Settings(flags, v.name)
 }
 
-// load returns the keys of all files. It returns none, which turns verification off, only if the flag is not set.
+// load returns the keys of all files. It returns none, which turns verification off, only if the
+// flag is not set.
 func (v *verifyFlag) load() (keys []ed25519.PublicKey, err error) {
 	if slices.Equal(v.values, []string{""}) { // from a config file; the command line rejects it
 		return nil, nil
@@ -45,7 +47,8 @@ func (v *verifyFlag) load() (keys []ed25519.PublicKey, err error) {
 	return keys, nil
 }
 
-// splitPaths splits a comma-separated list, unless the whole value names a file. It returns at least one path.
+// splitPaths splits a comma-separated list, unless the whole value names a file. It returns at
+// least one path.
 func splitPaths(value string) []string {
 	if _, err := os.Stat(value); err != nil {
 		if paths, err := input.List(value); err == nil && len(paths) > 0 {
@@ -57,7 +60,8 @@ func splitPaths(value string) []string {
 
 var publicKeyStart = regexp.MustCompile(`(?m)^-----BEGIN PUBLIC KEY`)
 
-// readPublicKeys returns the public keys of a PEM file, which must have at least one. It ignores blocks of other types.
+// readPublicKeys returns the public keys of a PEM file, which must have at least one. It ignores
+// blocks of other types.
 func readPublicKeys(path string) (keys []ed25519.PublicKey, err error) {
 	text, err := cli.ReadText(path)
 	if err != nil {

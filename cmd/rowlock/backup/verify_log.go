@@ -139,7 +139,8 @@ func (r replayView) table(t *render.Table) {
 	}
 }
 
-// verifyTimeline replays the archived log to verify that every point after a full backup can be restored.
+// verifyTimeline replays the archived log to verify that every point after a full backup can be
+// restored.
 func verifyTimeline(p *cli.Program, cmd *cobra.Command, w *backupSelector, f *verifyLogFlags, temp string, mark bool, args []string, out *cli.Output) error {
 	if w.from == "" && len(args) == 1 {
 		w.from, args = args[0], nil

@@ -35,7 +35,8 @@ func printBatch(p *cli.Program, out *cli.Output, b *rowlockv1.Batch) error {
 	return out.Print(batch, func(table *render.Table) { batch.Table(table, p.Now()) })
 }
 
-// batchCall completes a command that takes a batch ID, makes one request with call, and prints the batch.
+// batchCall completes a command that takes a batch ID, makes one request with call, and prints the
+// batch.
 func batchCall(p *cli.Program, cmd *cobra.Command, call func(ctx context.Context, c *cli.Connection, id string) (*rowlockv1.Batch, error)) *cobra.Command {
 	cmd.Args = cli.Args(1, 1)
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
@@ -144,7 +145,8 @@ func waitCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// awaitBatch waits for a batch to finish, and prints it. A timeout of 0 means no limit. It returns an error unless all tasks completed.
+// awaitBatch waits for a batch to finish, and prints it. A timeout of 0 means no limit. It returns
+// an error unless all tasks completed.
 func awaitBatch(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -88,10 +88,12 @@ An open batch closes automatically if it has no waiting or running tasks and non
 // maxBatchIdle is the longest idle timeout that the servers accept.
 const maxBatchIdle = 366 * 24 * time.Hour
 
-// maxCallbackFile limits how much of a callback file is read. It is far larger than any callback that the servers accept.
+// maxCallbackFile limits how much of a callback file is read. It is far larger than any callback
+// that the servers accept.
 const maxCallbackFile = 1 << 20
 
-// parseCallback parses the value of a callback flag: QUEUE[/KIND], a JSON object, or @FILE containing a JSON object.
+// parseCallback parses the value of a callback flag: QUEUE[/KIND], a JSON object, or @FILE
+// containing a JSON object.
 func parseCallback(text string) (*rowlockv1.NewTask, error) {
 	if path, ok := strings.CutPrefix(text, "@"); ok {
 		file, err := os.Open(path)

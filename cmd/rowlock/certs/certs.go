@@ -145,7 +145,8 @@ their owner and permissions. Servers reload it within 10 seconds, and clients wh
 	return cmd
 }
 
-// renew compares a request with the certificate that it replaces. With keepHosts it copies the hosts; otherwise it reports dropped ones.
+// renew compares a request with the certificate that it replaces. With keepHosts it copies the
+// hosts; otherwise it reports dropped ones.
 func renew(p *cli.Program, request *cert.Request, file string, keepHosts bool) error {
 	text, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
@@ -213,8 +214,8 @@ func openAuthority(dir string) (*cert.Authority, error) {
 	return a, nil
 }
 
-// writePair writes NAME.key and then NAME.pem. A program that reloads the files between the two writes finds that they do not match, and
-// keeps its current pair.
+// writePair writes NAME.key and then NAME.pem. A program that reloads the files between the two
+// writes finds that they do not match, and keeps its current pair.
 func writePair(dir, name string, pair cert.Pair, replace bool) (issued, error) {
 	view := issued{Certificate: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+".key")}
 	certs, err := cert.ParseCerts(pair.Cert)

@@ -32,7 +32,8 @@ func withPort(addr string) string {
 	return addr
 }
 
-// CheckAddrs validates the API addresses given with a flag, and returns a usage error for the first invalid address.
+// CheckAddrs validates the API addresses given with a flag, and returns a usage error for the first
+// invalid address.
 func CheckAddrs(flag string, addrs []string) error {
 	for _, addr := range addrs {
 		if err := CheckAPIAddr(addr); err != nil {

@@ -37,8 +37,9 @@ type StagedFile struct {
 	replace bool
 }
 
-// StageFile does everything that is needed to write path except the final rename. A new file gets mode. A replacement gets the owner,
-// group and permissions of the existing file, so that the service which reads it keeps its access.
+// StageFile does everything that is needed to write path except the final rename. A new file gets
+// mode. A replacement gets the owner, group and permissions of the existing file, so that the
+// service which reads it keeps its access.
 func StageFile(path string, text []byte, mode os.FileMode, replace bool) (*StagedFile, error) {
 	old, err := os.Stat(path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -15,7 +15,8 @@ type CallFlags struct {
 	WaitTimeout time.Duration // 0 means no limit
 }
 
-// RequestIDMax is the maximum length of --request-id. It is below the API's limit of 64 bytes so that a batch number can be appended.
+// RequestIDMax is the maximum length of --request-id. It is below the API's limit of 64 bytes so
+// that a batch number can be appended.
 const RequestIDMax = 48
 
 // Add registers the flags.
@@ -43,13 +44,14 @@ func (e *CallFlags) Check() error {
 	return nil
 }
 
-// WaitTimeoutVar registers --wait-timeout. after is the part of the help text that describes what happens when the timeout expires.
+// WaitTimeoutVar registers --wait-timeout. after is the part of the help text that describes what
+// happens when the timeout expires.
 func WaitTimeoutVar(flags *pflag.FlagSet, timeout *time.Duration, after string) {
 	flags.DurationVar(timeout, "wait-timeout", 0, "maximum time to wait; "+after+" (default: no limit)")
 }
 
-// WaitOnlyTimeout registers --wait-timeout with the hidden alias --timeout, for commands that were released with that name. In other
-// commands, --timeout is the timeout of an attempt.
+// WaitOnlyTimeout registers --wait-timeout with the hidden alias --timeout, for commands that were
+// released with that name. In other commands, --timeout is the timeout of an attempt.
 func WaitOnlyTimeout(flags *pflag.FlagSet, after string) *time.Duration {
 	timeout := new(time.Duration)
 	WaitTimeoutVar(flags, timeout, after)
@@ -77,8 +79,8 @@ func WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, c
 	return context.WithTimeout(ctx, timeout)
 }
 
-// Unsure adds a hint to an error that leaves the outcome of the request unknown. The hint names the request ID with which the command can
-// be repeated safely. Other errors are returned unchanged.
+// Unsure adds a hint to an error that leaves the outcome of the request unknown. The hint names the
+// request ID with which the command can be repeated safely. Other errors are returned unchanged.
 func (e *CallFlags) Unsure(err error) error {
 	code, text := Explain(context.Background(), err)
 	if code != ExitUnavailable && code != ExitFailed {
@@ -87,7 +89,8 @@ func (e *CallFlags) Unsure(err error) error {
 	return Exitf(code, "%s; to retry without duplicates, repeat the command with --request-id %s", text, e.RequestID)
 }
 
-// RequestIDVar registers --request-id for a command that changes state. If the flag is not set, the command should use NewRequestID.
+// RequestIDVar registers --request-id for a command that changes state. If the flag is not set, the
+// command should use NewRequestID.
 func RequestIDVar(flags *pflag.FlagSet, id *string) {
 	flags.StringVar(id, "request-id", "", "idempotency key; retries within 24h take effect once (default: random)")
 }

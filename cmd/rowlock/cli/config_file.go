@@ -16,14 +16,15 @@ import (
 	"github.com/rowlock/rowlock/internal/yamlfile"
 )
 
-// Setting is a value from the environment or the config file, in the syntax of the corresponding flag.
+// Setting is a value from the environment or the config file, in the syntax of the corresponding
+// flag.
 type Setting struct {
 	text   string
 	source string // origin of the value, for error messages
 }
 
-// ReadConfigFile returns the file's values by flag name. A key that is not in known is an error. Values keep their original text, so labels
-// such as 01234 and 1.10 are not converted to numbers.
+// ReadConfigFile returns the file's values by flag name. A key that is not in known is an error.
+// Values keep their original text, so labels such as 01234 and 1.10 are not converted to numbers.
 func ReadConfigFile(path string, known []string) (map[string]Setting, error) {
 	if path == "" {
 		return nil, nil
@@ -66,7 +67,8 @@ func ReadConfigFile(path string, known []string) (map[string]Setting, error) {
 	return values, nil
 }
 
-// parseDocument returns the entries of a file that must contain at most one YAML document, which must be a mapping.
+// parseDocument returns the entries of a file that must contain at most one YAML document, which
+// must be a mapping.
 func parseDocument(expander *yamlfile.Expander, text []byte) ([]yamlfile.Entry, error) {
 	var root, more yaml.Node
 	d := yaml.NewDecoder(bytes.NewReader(text))
@@ -94,7 +96,8 @@ func parseDocument(expander *yamlfile.Expander, text []byte) ([]yamlfile.Entry, 
 	return expander.Entries(node)
 }
 
-// yamlError removes the YAML library's prefix from err, and adds a hint about the usual causes of a tokenizer error.
+// yamlError removes the YAML library's prefix from err, and adds a hint about the usual causes of a
+// tokenizer error.
 func yamlError(err error) error {
 	text := strings.TrimPrefix(err.Error(), "yaml: ")
 	if strings.Contains(text, "cannot start any token") {
@@ -103,7 +106,8 @@ func yamlError(err error) error {
 	return errors.New(text)
 }
 
-// settingText converts a config file value to flag syntax. The items of lists and mappings are joined with commas.
+// settingText converts a config file value to flag syntax. The items of lists and mappings are
+// joined with commas.
 func settingText(expander *yamlfile.Expander, node *yaml.Node) (string, error) {
 	node = yamlfile.Resolve(node)
 	if node.Kind == yaml.ScalarNode {

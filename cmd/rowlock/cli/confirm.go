@@ -24,8 +24,8 @@ func (p *Program) YesFlag(cmd *cobra.Command) *Confirmation {
 	return c
 }
 
-// Ask prompts the user to confirm an action. If stdin is not a terminal, a destructive action fails with a usage error, and any other
-// action proceeds.
+// Ask prompts the user to confirm an action. If stdin is not a terminal, a destructive action fails
+// with a usage error, and any other action proceeds.
 func (c *Confirmation) Ask(destroys bool, format string, args ...any) error {
 	if c.Yes {
 		return nil
@@ -49,8 +49,9 @@ func (c *Confirmation) Ask(destroys bool, format string, args ...any) error {
 	return nil
 }
 
-// readYesNo reads one line and reports whether it is "y" or "yes". It returns early if ctx is cancelled, for example by Ctrl-C. The reading
-// goroutine then remains until the program exits, because a read from a terminal cannot be interrupted.
+// readYesNo reads one line and reports whether it is "y" or "yes". It returns early if ctx is
+// cancelled, for example by Ctrl-C. The reading goroutine then remains until the program exits,
+// because a read from a terminal cannot be interrupted.
 func readYesNo(ctx context.Context, from io.Reader) (yes bool, err error) {
 	line := make(chan string, 1)
 	go func() {

@@ -255,7 +255,8 @@ func (f *ClientFlags) interceptUnary(
 
 	timeout := f.callTimeout
 
-	// The server holds a WaitTask request open while it waits, which must not count against the timeout.
+	// The server holds a WaitTask request open while it waits, which must not count against the
+	// timeout.
 	if method == rowlockv1.WatchService_WaitTask_FullMethodName {
 		timeout += maxWaitTaskDuration
 	}

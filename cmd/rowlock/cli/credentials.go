@@ -78,7 +78,8 @@ func (f *ClientFlags) credentials(config *client.Config) error {
 	return nil
 }
 
-// Credentials adds the credentials in dir, a --credentials-dir, to config. config.Addrs must already be set.
+// Credentials adds the credentials in dir, a --credentials-dir, to config. config.Addrs must
+// already be set.
 func (p *Program) Credentials(config *client.Config, dir string) error {
 	f := &ClientFlags{p: p, addrs: config.Addrs, credentialsDir: CredentialsDir{Path: dir}}
 	return f.credentials(config)
@@ -100,8 +101,8 @@ func (f *ClientFlags) findCredentials() error {
 	return nil
 }
 
-// token returns a function that provides the API token, or nil if there is no token. The function rereads the token file on each call, so
-// that a rotated token takes effect immediately.
+// token returns a function that provides the API token, or nil if there is no token. The function
+// rereads the token file on each call, so that a rotated token takes effect immediately.
 func (f *ClientFlags) token() func() (string, error) {
 	if f.tokenFile != "" {
 		return func() (string, error) {
@@ -123,8 +124,8 @@ func (f *ClientFlags) token() func() (string, error) {
 	return nil
 }
 
-// firstToken returns the first token in a file, skipping comments and hashes. A server's token file can contain hashes, and has two tokens
-// during a rotation.
+// firstToken returns the first token in a file, skipping comments and hashes. A server's token file
+// can contain hashes, and has two tokens during a rotation.
 func firstToken(file []byte) (string, error) {
 	text, err := input.Text(file)
 	if err != nil {
@@ -155,8 +156,8 @@ func allLoopback(addrs []string) bool {
 	return true
 }
 
-// diagnose probes the server after a transport error. It returns a message if the server requires TLS or a client certificate that the
-// flags do not provide, and "" otherwise.
+// diagnose probes the server after a transport error. It returns a message if the server requires
+// TLS or a client certificate that the flags do not provide, and "" otherwise.
 func (f *tlsFlags) diagnose(ctx context.Context, addr string) string {
 	if unixsocket.Is(addr) {
 		return ""

@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Names of the files in a --credentials-dir. The first three match the names that cert-manager and Kubernetes TLS secrets use.
+// Names of the files in a --credentials-dir. The first three match the names that cert-manager and
+// Kubernetes TLS secrets use.
 const (
 	CredentialCert  = "tls.crt"
 	CredentialKey   = "tls.key"
@@ -18,8 +19,8 @@ const (
 	CredentialToken = "token"
 )
 
-// CredentialsDir is a directory with all the credentials of a server or client. It need not exist, because the container image always sets
-// the path, whether or not the user mounts anything there.
+// CredentialsDir is a directory with all the credentials of a server or client. It need not exist,
+// because the container image always sets the path, whether or not the user mounts anything there.
 type CredentialsDir struct{ Path string }
 
 // Add registers --credentials-dir.
@@ -44,8 +45,8 @@ func (d *CredentialsDir) Mounted() (bool, error) {
 	return true, nil
 }
 
-// Fill sets each empty setting in files to the path of the corresponding file in the directory. It returns the names of the files that were
-// needed but do not exist.
+// Fill sets each empty setting in files to the path of the corresponding file in the directory. It
+// returns the names of the files that were needed but do not exist.
 func (d *CredentialsDir) Fill(files map[string]*string) (lacking []string) {
 	for _, name := range []string{CredentialCert, CredentialKey, CredentialCA, CredentialToken} {
 		setting, wanted := files[name]

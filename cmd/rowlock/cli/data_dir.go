@@ -27,7 +27,8 @@ func HasBegun(dataDir string) (bool, error) {
 	return !errors.Is(err, fs.ErrNotExist), nil
 }
 
-// DataDirError adds the data directory to err, and a hint if another process has locked the directory.
+// DataDirError adds the data directory to err, and a hint if another process has locked the
+// directory.
 func DataDirError(dataDir string, err error) error {
 	if !strings.Contains(err.Error(), dataDir) {
 		err = fmt.Errorf("data directory %s: %w", dataDir, err)

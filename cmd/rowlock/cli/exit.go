@@ -26,7 +26,8 @@ const (
 	ExitUnavailable = 5
 )
 
-// ExitError makes the program exit with Code. Text is empty if the command's output has already reported the problem.
+// ExitError makes the program exit with Code. Text is empty if the command's output has already
+// reported the problem.
 type ExitError struct {
 	Code int
 	Text string

@@ -21,7 +21,8 @@ type helpSection struct {
 	names string // regular expression for the flag names; empty for the section that takes all remaining flags
 }
 
-// The flag sections of ordinary commands and of server commands, ordered by how often users need them.
+// The flag sections of ordinary commands and of server commands, ordered by how often users need
+// them.
 var (
 	commandSections = []helpSection{
 		{title: ownFlags},
@@ -43,7 +44,8 @@ var (
 // ownFlags is the title of the help section for the flags that belong to no other section.
 const ownFlags = "Flags"
 
-// OwnTasks is the title of the help section for a server's embedded worker, which has the same flags as a standalone worker.
+// OwnTasks is the title of the help section for a server's embedded worker, which has the same
+// flags as a standalone worker.
 const OwnTasks = "Embedded worker"
 
 // FlagGroup contains the flags of one help section.
@@ -71,8 +73,9 @@ func FlagGroups(cmd *cobra.Command) (groups []FlagGroup) {
 	return slices.DeleteFunc(all, func(g FlagGroup) bool { return !g.Flags.HasAvailableFlags() })
 }
 
-// abridge returns the flags of a command's short help, and the number of flags that it omits. The short help has the flags named in
-// common or, if there are none, --addr and the flags of the first section, which are the command's own.
+// abridge returns the flags of a command's short help, and the number of flags that it omits. The
+// short help has the flags named in common or, if there are none, --addr and the flags of the first
+// section, which are the command's own.
 func abridge(groups []FlagGroup, common []string) (short []FlagGroup, omitted int) {
 	kept := pflag.NewFlagSet("", pflag.ContinueOnError)
 	for _, g := range groups {
@@ -89,8 +92,8 @@ func abridge(groups []FlagGroup, common []string) (short []FlagGroup, omitted in
 	return []FlagGroup{{ownFlags, kept}}, omitted
 }
 
-// printUsage writes the part of a command's help that follows the description, with the given flags. Flag descriptions are wrapped at width
-// columns, unless width is 0.
+// printUsage writes the part of a command's help that follows the description, with the given
+// flags. Flag descriptions are wrapped at width columns, unless width is 0.
 func printUsage(w io.Writer, cmd *cobra.Command, flags []FlagGroup, width int) {
 	between := ""
 	section := func(title, text string) {
@@ -137,7 +140,8 @@ func printUsage(w io.Writer, cmd *cobra.Command, flags []FlagGroup, width int) {
 	}
 }
 
-// reflow wraps the paragraphs of a command's description at width columns, unless width is 0. Indented lines are left unchanged.
+// reflow wraps the paragraphs of a command's description at width columns, unless width is 0.
+// Indented lines are left unchanged.
 func reflow(text string, width int) string {
 	if width <= 0 {
 		return text
@@ -176,7 +180,8 @@ func (p *Program) PrintHelp(cmd *cobra.Command) {
 	p.printHelp(cmd, FlagGroups(cmd))
 }
 
-// PrintShortHelp prints a command's help with only its common flags (see abridge), and says how to list the others.
+// PrintShortHelp prints a command's help with only its common flags (see abridge), and says how to
+// list the others.
 func (p *Program) PrintShortHelp(cmd *cobra.Command, common []string) {
 	flags, omitted := abridge(FlagGroups(cmd), common)
 	p.printHelp(cmd, flags)

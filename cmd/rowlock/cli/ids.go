@@ -30,8 +30,9 @@ func TaskID(arg string) (string, error) {
 
 // parseID parses a full ID, or a short form without the leading zeros.
 //
-// Commands delete tasks by ID, so a mistyped argument must not be taken for the ID of an unrelated task. A short form therefore cannot
-// start with a zero, because it could be a full ID that was truncated. It also cannot look like a word, such as "all" or "every".
+// Commands delete tasks by ID, so a mistyped argument must not be taken for the ID of an unrelated
+// task. A short form therefore cannot start with a zero, because it could be a full ID that was
+// truncated. It also cannot look like a word, such as "all" or "every".
 func parseID(arg string) (task.ID, error) {
 	const length = 13
 	if len(arg) < length && arg != "" {

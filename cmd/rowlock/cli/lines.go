@@ -9,8 +9,8 @@ import (
 // taskIndexPrefix matches the prefix with which the API identifies the invalid task in a request.
 var taskIndexPrefix = regexp.MustCompile(`^tasks\[(\d+)\][.:]? ?`)
 
-// InLine rewrites a validation error to name the input line of the rejected task. lines has the line number of each task in the request, or
-// 0 for a task that did not come from a file.
+// InLine rewrites a validation error to name the input line of the rejected task. lines has the
+// line number of each task in the request, or 0 for a task that did not come from a file.
 func InLine(err error, lines []int) error {
 	code, text := Explain(context.Background(), err)
 	if code != ExitUsage {

@@ -25,9 +25,11 @@ type Listing struct {
 	timeout time.Duration // limit for the whole listing, unless all is set
 	cmd     *cobra.Command
 	Stale   bool
-	// Empty returns the message to print instead of the default when there are no results. It may be nil.
+	// Empty returns the message to print instead of the default when there are no results. It may
+	// be nil.
 	Empty func() string
-	// AfterEmpty is called after that message has been printed, and so only for table output. It may be nil.
+	// AfterEmpty is called after that message has been printed, and so only for table output. It
+	// may be nil.
 	AfterEmpty func()
 }
 
@@ -60,12 +62,12 @@ type PageAnswer interface {
 	GetLag() *rowlockv1.Lag
 }
 
-// List fetches and prints the items that the flags select, one page at a time. If there are no items, table output shows the message none.
-// fetch is called with the page size and the cursor. The next cursor and the lag of a stale read go to stderr, so that stdout contains only
-// the list.
+// List fetches and prints the items that the flags select, one page at a time. If there are no
+// items, table output shows the message none. fetch is called with the page size and the cursor.
+// The next cursor and the lag of a stale read go to stderr, so that stdout contains only the list.
 //
-// A selective filter can produce short or empty pages. List prints each page as it arrives and, unless --all is set, fails once
-// --call-timeout has elapsed.
+// A selective filter can produce short or empty pages. List prints each page as it arrives and,
+// unless --all is set, fails once --call-timeout has elapsed.
 func List[T any](p *Program, l *Listing, out *Output, table func(*render.Table, []T), none string,
 	fetch func(limit uint32, cursor string) ([]T, PageAnswer, error),
 ) error {
@@ -143,8 +145,8 @@ func (s *search) end() {
 	s.bar = &Progress{}
 }
 
-// timeoutError reports that the listing timed out, and how to resume it. The command must fail, so that a partial list is not mistaken for
-// a complete list.
+// timeoutError reports that the listing timed out, and how to resume it. The command must fail, so
+// that a partial list is not mistaken for a complete list.
 func (s *search) timeoutError(cursor string) error {
 	among := ""
 	if s.visited > 0 {

@@ -47,8 +47,8 @@ func (l *LogFlags) Quiet() {
 	}
 }
 
-// formatLogAttr formats durations with a unit, because JSON would otherwise show nanoseconds. It converts times to UTC, like all command
-// output.
+// formatLogAttr formats durations with a unit, because JSON would otherwise show nanoseconds. It
+// converts times to UTC, like all command output.
 func formatLogAttr(_ []string, a slog.Attr) slog.Attr {
 	switch a.Value.Kind() {
 	case slog.KindDuration:

@@ -16,7 +16,8 @@ import (
 // noLimitWords are the words that users type to disable a limit.
 var noLimitWords = []string{"none", "no limit", "unlimited", "never", "off"}
 
-// These patterns find out from a flag's help text whether 0 disables its limit, and what its default is.
+// These patterns find out from a flag's help text whether 0 disables its limit, and what its
+// default is.
 var (
 	zeroIsNone     = regexp.MustCompile(`\b0s? is (?:no limit|none|never)\b|\(default:? (?:no limit|never)\)`)
 	defaultInUsage = regexp.MustCompile(`\(default:? ([^)]+)\)`)
@@ -33,8 +34,8 @@ var flagHints = map[string]string{
 // numericTypes are the pflag types that take a number, a duration or a size.
 var numericTypes = []string{"int", "uint32", "uint64", "duration", "bytes"}
 
-// withWords wraps read so that a numeric flag also accepts a word, as in --timeout none or --every day. If the word has no numeric
-// equivalent, the error describes the valid values.
+// withWords wraps read so that a numeric flag also accepts a word, as in --timeout none or --every
+// day. If the word has no numeric equivalent, the error describes the valid values.
 func withWords(flags *pflag.FlagSet, flag *pflag.Flag, read func(string) (string, error)) func(string) (string, error) {
 	if !slices.Contains(numericTypes, flag.Value.Type()) {
 		return read

@@ -25,7 +25,8 @@ func (p *Program) OutputFlag(cmd *cobra.Command) *Output {
 	return out
 }
 
-// Print writes value in the selected machine-readable format, or else calls table and writes the table.
+// Print writes value in the selected machine-readable format, or else calls table and writes the
+// table.
 func (o *Output) Print(value any, table func(*render.Table)) error {
 	if o.format != render.People {
 		return render.Write(o.w, o.format, value)
@@ -76,7 +77,8 @@ type count struct {
 	Tasks int `json:"tasks"`
 }
 
-// PrintCount prints the number of tasks that an operation affected. word is a past participle, such as "deleted".
+// PrintCount prints the number of tasks that an operation affected. word is a past participle, such
+// as "deleted".
 func (p *Program) PrintCount(out *Output, word string, n int) error {
 	return out.Print(count{Tasks: n}, func(t *render.Table) {
 		noun := "tasks "

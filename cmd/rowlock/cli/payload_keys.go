@@ -16,7 +16,8 @@ type PayloadKeys struct{ file string }
 
 const payloadKeys = "payload-keys"
 
-// Add registers the flag for a command that sends or shows payloads. Export commands omit it, because they leave payloads encrypted.
+// Add registers the flag for a command that sends or shows payloads. Export commands omit it,
+// because they leave payloads encrypted.
 func (k *PayloadKeys) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&k.file, payloadKeys, "", "key file for payload and result encryption (see 'rowlock key')")
 	Settings(flags, payloadKeys)
@@ -40,8 +41,9 @@ func (k *PayloadKeys) Codec() (client.Codec, error) {
 // PayloadKeys registers --payload-keys.
 func (f *ClientFlags) PayloadKeys(flags *pflag.FlagSet) { f.payloadKeys.Add(flags) }
 
-// warnEncryptedFilter warns once if a request filters on the payload while payload keys are configured. The servers cannot read encrypted
-// payloads, so the filter would silently fail to match them.
+// warnEncryptedFilter warns once if a request filters on the payload while payload keys are
+// configured. The servers cannot read encrypted payloads, so the filter would silently fail to
+// match them.
 func (f *ClientFlags) warnEncryptedFilter(request any) {
 	if f.warnedEncrypted || f.payloadKeys.file == "" && f.p.Getenv(EnvName(payloadKeys)) == "" {
 		return

@@ -11,9 +11,11 @@ import (
 	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
-// PostgresConfig parses --dsn, which can also be a URL of SQLAlchemy or Prisma. name is the default application_name of the connection.
+// PostgresConfig parses --dsn, which can also be a URL of SQLAlchemy or Prisma. name is the default
+// application_name of the connection.
 //
-// The caller applies the schema, if the URL has one. It is not sent as the connection's search_path, which PgBouncer would refuse.
+// The caller applies the schema, if the URL has one. It is not sent as the connection's
+// search_path, which PgBouncer would refuse.
 func PostgresConfig(dsn, name string) (config *pgconn.Config, schema string, err error) {
 	if dsn, err = libpqURL(dsn); err == nil {
 		config, err = pgconn.ParseConfig(dsn)
@@ -35,7 +37,8 @@ func PostgresConfig(dsn, name string) (config *pgconn.Config, schema string, err
 	return config, schema, nil
 }
 
-// ConnectPostgres opens a connection, and retries network errors. A failure has the exit code ExitUnavailable.
+// ConnectPostgres opens a connection, and retries network errors. A failure has the exit code
+// ExitUnavailable.
 func ConnectPostgres(ctx context.Context, config *pgconn.Config) (*pgconn.PgConn, error) {
 	db, err := outbound.Connect(ctx, "PostgreSQL", func() (*pgconn.PgConn, error) { return pgconn.ConnectConfig(ctx, config) })
 	if err != nil {

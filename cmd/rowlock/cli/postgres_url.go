@@ -7,19 +7,22 @@ import (
 	"strings"
 )
 
-// postgresURL matches SQLAlchemy's driver, the part up to the query, and the query. A password may contain a question mark.
+// postgresURL matches SQLAlchemy's driver, the part up to the query, and the query. A password may
+// contain a question mark.
 var postgresURL = regexp.MustCompile(`(?s)^postgres(?:ql)?(\+\w+)?://((?:[^@/]*@)?[^?]*)\??(.*)$`)
 
 // hostAndPort matches SQLAlchemy's form of the parameter host, which is not a valid host in libpq.
 var hostAndPort = regexp.MustCompile(`^([\w.-]*)(?::|%3[Aa])(\d+)$`)
 
-// poolParameters configure the connection pools and statement caches of Prisma and SQLAlchemy. PostgreSQL would refuse them.
+// poolParameters configure the connection pools and statement caches of Prisma and SQLAlchemy.
+// PostgreSQL would refuse them.
 var poolParameters = []string{
 	"async_fallback", "connection_limit", "max_connection_lifetime", "max_idle_connection_lifetime", "pgbouncer", "pool_timeout",
 	"prepared_statement_cache_size", "socket_timeout", "statement_cache_size",
 }
 
-// libpqURL translates a URL of SQLAlchemy or Prisma. It keeps the meaning of a libpq URL, and returns any other string unchanged.
+// libpqURL translates a URL of SQLAlchemy or Prisma. It keeps the meaning of a libpq URL, and
+// returns any other string unchanged.
 func libpqURL(dsn string) (string, error) {
 	match := postgresURL.FindStringSubmatch(dsn)
 	if match == nil {
@@ -52,7 +55,8 @@ func libpqURL(dsn string) (string, error) {
 		}
 		kept = append(kept, name+"="+strings.ReplaceAll(value, "=", "%3D"))
 	}
-	// Only the one value that allows an invalid certificate turns off verification. The last sslmode applies.
+	// Only the one value that allows an invalid certificate turns off verification. The last
+	// sslmode applies.
 	if hasParameter(given, "sslaccept") && !slices.Contains(given, "sslaccept=accept_invalid_certs") && !slices.Contains(kept, "sslmode=disable") {
 		kept = append(kept, "sslmode=verify-full")
 	}
@@ -63,8 +67,9 @@ func libpqURL(dsn string) (string, error) {
 	return "postgresql://" + address, nil
 }
 
-// hostLists translates SQLAlchemy's host=a:1&host=b:2 into parameters that override them: host=a,b and port=1,2. libpq uses only the last
-// host, so without a driver's name, a URL is translated only if that host has a port.
+// hostLists translates SQLAlchemy's host=a:1&host=b:2 into parameters that override them: host=a,b
+// and port=1,2. libpq uses only the last host, so without a driver's name, a URL is translated only
+// if that host has a port.
 func hostLists(parameters []string, hasDriver bool) []string {
 	var hosts, ports []string
 	for _, parameter := range parameters {

@@ -13,8 +13,9 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 )
 
-// Program contains the environment of one invocation of rowlock. Commands use it instead of the process's environment and standard streams,
-// so that tests can run many invocations in one process. Stdout and Stderr escape control characters; see render.Guard.
+// Program contains the environment of one invocation of rowlock. Commands use it instead of the
+// process's environment and standard streams, so that tests can run many invocations in one
+// process. Stdout and Stderr escape control characters; see render.Guard.
 type Program struct {
 	Stdin   io.Reader
 	Stdout  io.Writer
@@ -33,7 +34,8 @@ func IsTerminal(stream any) bool {
 	return ok && (isatty.IsTerminal(file.Fd()) || isatty.IsCygwinTerminal(file.Fd()))
 }
 
-// Exact returns the writer for data that must arrive byte for byte, such as an export. Only a terminal stays guarded.
+// Exact returns the writer for data that must arrive byte for byte, such as an export. Only a
+// terminal stays guarded.
 func Exact(w io.Writer) io.Writer {
 	if IsTerminal(w) {
 		return w
@@ -41,8 +43,9 @@ func Exact(w io.Writer) io.Writer {
 	return render.Unguarded(w)
 }
 
-// TellUnread warns on stderr if stdin has data that the command does not read, and adds the consequence to the warning. This is not an
-// error, because a command in a shell loop inherits the loop's stdin.
+// TellUnread warns on stderr if stdin has data that the command does not read, and adds the
+// consequence to the warning. This is not an error, because a command in a shell loop inherits the
+// loop's stdin.
 func (p *Program) TellUnread(consequence string) {
 	if file, ok := p.Stdin.(*os.File); ok && hasUnreadData(file) {
 		fmt.Fprintf(p.Stderr, "Standard input was not read, and %s.\n", consequence)

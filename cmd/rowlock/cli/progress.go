@@ -30,7 +30,8 @@ func (p *Program) Progress(total int64, what, unit string) *Progress {
 	return &Progress{bar: bar}
 }
 
-// Add advances the bar by n. Errors are ignored, because a failure to draw the bar should not stop the operation.
+// Add advances the bar by n. Errors are ignored, because a failure to draw the bar should not stop
+// the operation.
 func (g *Progress) Add(n int) {
 	if g.bar != nil {
 		_ = g.bar.Add(n)
@@ -63,7 +64,8 @@ type Phases struct {
 // Phases returns a Phases whose bars count the given unit.
 func (p *Program) Phases(unit string) *Phases { return &Phases{p: p, unit: unit} }
 
-// Show updates the bar, or replaces it if the phase has changed. A total of 0 means that the total is unknown.
+// Show updates the bar, or replaces it if the phase has changed. A total of 0 means that the total
+// is unknown.
 func (g *Phases) Show(phase string, done, total int64) {
 	if g.bar == nil || g.phase != phase {
 		g.Stop()

@@ -6,8 +6,9 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// warnReplayed warns, once, that the servers replayed the response to an earlier request with the user's --request-id. A generated ID is
-// replayed only to this command's own retries, which need no warning.
+// warnReplayed warns, once, that the servers replayed the response to an earlier request with the
+// user's --request-id. A generated ID is replayed only to this command's own retries, which need no
+// warning.
 func (f *ClientFlags) warnReplayed(reply any) {
 	if r, ok := reply.(*rowlockv1.EnqueueResponse); ok && len(r.GetResults()) == 0 { // only a digest was checked
 		return

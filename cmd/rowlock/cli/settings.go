@@ -11,16 +11,18 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// settingAnnotation marks a flag as a setting. A setting describes where and how the program runs, and can also come from the environment
-// (ROWLOCK_…) or the config file.
+// settingAnnotation marks a flag as a setting. A setting describes where and how the program runs,
+// and can also come from the environment (ROWLOCK_…) or the config file.
 //
-// Other flags, such as a task's kind, apply to one invocation and come only from the command line. A worker runs programs with ROWLOCK_KIND
-// and ROWLOCK_QUEUE set, and those values must not affect a 'rowlock enqueue' that such a program calls.
+// Other flags, such as a task's kind, apply to one invocation and come only from the command line.
+// A worker runs programs with ROWLOCK_KIND and ROWLOCK_QUEUE set, and those values must not affect
+// a 'rowlock enqueue' that such a program calls.
 const settingAnnotation = "rowlock_setting"
 
 const envPrefix = "ROWLOCK_"
 
-// Settings marks the named flags as settings, and adds their environment variables to their help text.
+// Settings marks the named flags as settings, and adds their environment variables to their help
+// text.
 func Settings(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		flag := flags.Lookup(name)
@@ -43,13 +45,14 @@ func EnvName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// flagName converts an environment variable or a config file key to a flag name. Config file keys can use either spelling.
+// flagName converts an environment variable or a config file key to a flag name. Config file keys
+// can use either spelling.
 func flagName(key string) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(key, envPrefix), "_", "-"))
 }
 
-// ResolveSettings sets each of cmd's settings that is not on the command line from the environment or, failing that, from the config file.
-// Commands therefore only need to read their flags.
+// ResolveSettings sets each of cmd's settings that is not on the command line from the environment
+// or, failing that, from the config file. Commands therefore only need to read their flags.
 func (p *Program) ResolveSettings(cmd *cobra.Command) error {
 	known := KnownSettings(cmd.Root())
 	fromEnv := p.environment(known)
@@ -84,8 +87,9 @@ func (p *Program) ResolveSettings(cmd *cobra.Command) error {
 	return problem
 }
 
-// environment returns the non-empty ROWLOCK_ variables that correspond to settings. Unknown variables are ignored rather than rejected,
-// because Kubernetes, for example, sets ROWLOCK_SERVICE_HOST for a service named rowlock.
+// environment returns the non-empty ROWLOCK_ variables that correspond to settings. Unknown
+// variables are ignored rather than rejected, because Kubernetes, for example, sets
+// ROWLOCK_SERVICE_HOST for a service named rowlock.
 func (p *Program) environment(known []string) map[string]Setting {
 	values := map[string]Setting{}
 	for _, variable := range p.Env {
@@ -98,7 +102,8 @@ func (p *Program) environment(known []string) map[string]Setting {
 	return values
 }
 
-// KnownSettings returns the sorted setting names of all commands, because several commands can share a config file or an environment.
+// KnownSettings returns the sorted setting names of all commands, because several commands can
+// share a config file or an environment.
 func KnownSettings(root *cobra.Command) []string {
 	names := map[string]bool{"config": true}
 	add := func(flag *pflag.Flag) {

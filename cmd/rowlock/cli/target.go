@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// TargetFlags are the credentials of a command that must not reach a cluster by accident. Unlike ClientFlags, they are not read from
-// the environment or the configuration file.
+// TargetFlags are the credentials of a command that must not reach a cluster by accident. Unlike
+// ClientFlags, they are not read from the environment or the configuration file.
 type TargetFlags struct {
 	client *ClientFlags
 	flags  []*pflag.Flag
@@ -41,8 +41,8 @@ func (f *TargetFlags) Given() string {
 	return ""
 }
 
-// Reach checks that the servers at addrs accept the credentials. It returns a client configuration in which only the addresses and the
-// credentials are set.
+// Reach checks that the servers at addrs accept the credentials. It returns a client configuration
+// in which only the addresses and the credentials are set.
 func (f *TargetFlags) Reach(cmd *cobra.Command, addrs []string) (client.Config, error) {
 	f.client.addrs, f.client.addrFlag = addrs, nil
 	config := client.Config{Addrs: addrs}

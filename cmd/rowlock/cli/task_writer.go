@@ -18,8 +18,9 @@ import (
 // UnfinishedSuffix is appended to the name of a task file until the file is complete.
 const UnfinishedSuffix = ".unfinished"
 
-// TaskWriter writes tasks as JSON lines, one page at a time. A file gets its final name only when it is complete, so that output which was
-// truncated by a crash or a full disk is not mistaken for a complete export.
+// TaskWriter writes tasks as JSON lines, one page at a time. A file gets its final name only when
+// it is complete, so that output which was truncated by a crash or a full disk is not mistaken for
+// a complete export.
 type TaskWriter struct {
 	file  *os.File // nil when writing to stdout
 	path  string   // final name of the file
@@ -35,8 +36,9 @@ type WriteError struct{ err error }
 func (e *WriteError) Error() string { return e.err.Error() }
 func (e *WriteError) Unwrap() error { return e.err }
 
-// OpenTaskWriter returns a writer for the file at path, or for stdout if path is empty. If written is positive, it resumes an unfinished
-// file after that many bytes. Otherwise it truncates any unfinished file that a killed process left.
+// OpenTaskWriter returns a writer for the file at path, or for stdout if path is empty. If written
+// is positive, it resumes an unfinished file after that many bytes. Otherwise it truncates any
+// unfinished file that a killed process left.
 func OpenTaskWriter(stdout io.Writer, path string, written int64) (*TaskWriter, error) {
 	l := &TaskWriter{path: path, Bytes: written, Keep: written > 0}
 	if path == "" {
@@ -56,8 +58,9 @@ func OpenTaskWriter(stdout io.Writer, path string, written int64) (*TaskWriter, 
 	return l, nil
 }
 
-// preparePath ensures that no file exists under the final name. When an export is resumed and there is no unfinished file, an existing file
-// is assumed to be the redirected stdout of the first run, and is renamed to become the unfinished file.
+// preparePath ensures that no file exists under the final name. When an export is resumed and there
+// is no unfinished file, an existing file is assumed to be the redirected stdout of the first run,
+// and is renamed to become the unfinished file.
 func (l *TaskWriter) preparePath(resume bool) error {
 	existing, err := os.Lstat(l.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -141,8 +144,8 @@ func (c *countingWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// End syncs the file, gives it its final name and closes it. If failed is not nil, the file is removed instead, or left under its
-// unfinished name if Keep is set.
+// End syncs the file, gives it its final name and closes it. If failed is not nil, the file is
+// removed instead, or left under its unfinished name if Keep is set.
 func (l *TaskWriter) End(failed error) error {
 	if l.file == nil {
 		return nil

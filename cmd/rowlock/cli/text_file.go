@@ -8,8 +8,8 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// ReadText reads a text file, such as a key or a certificate, and normalizes it. It removes a byte-order mark, converts UTF-16 to UTF-8,
-// and trims white space from each line.
+// ReadText reads a text file, such as a key or a certificate, and normalizes it. It removes a
+// byte-order mark, converts UTF-16 to UTF-8, and trims white space from each line.
 func ReadText(path string) ([]byte, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {

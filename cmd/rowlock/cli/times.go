@@ -22,7 +22,8 @@ func TimeFlag(flag, value string) (*timestamppb.Timestamp, error) {
 	return timestamppb.New(t), nil
 }
 
-// PastTime reads a flag that is a time, or a duration before now. It returns the zero time for empty text.
+// PastTime reads a flag that is a time, or a duration before now. It returns the zero time for
+// empty text.
 func PastTime(flag, text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
@@ -37,7 +38,8 @@ func PastTime(flag, text string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
-// RunTime reads --at, which may be at most 100 years ahead. It accepts any delay, because a negative one means now.
+// RunTime reads --at, which may be at most 100 years ahead. It accepts any delay, because a
+// negative one means now.
 func (p *Program) RunTime(at string, _ time.Duration) (*timestamppb.Timestamp, error) {
 	t, err := TimeFlag("at", at)
 	if t != nil && t.AsTime().Sub(p.Now()) > maxDays {
@@ -46,11 +48,12 @@ func (p *Program) RunTime(at string, _ time.Duration) (*timestamppb.Timestamp, e
 	return t, err
 }
 
-// pastWarningThreshold is how far in the past a time must be to cause a warning. It allows for clock skew and slow scripts.
+// pastWarningThreshold is how far in the past a time must be to cause a warning. It allows for
+// clock skew and slow scripts.
 const pastWarningThreshold = time.Minute
 
-// TellPast warns on stderr if the time given with a flag is well in the past, for example because of a mistyped year, and adds the
-// consequence to the warning.
+// TellPast warns on stderr if the time given with a flag is well in the past, for example because
+// of a mistyped year, and adds the consequence to the warning.
 func (p *Program) TellPast(flag string, at *timestamppb.Timestamp, consequence string) {
 	if ago := p.Now().Sub(at.AsTime()); at != nil && ago > pastWarningThreshold {
 		fmt.Fprintf(p.Stderr, "--%s %s is in the past (%s ago): %s.\n", flag, at.AsTime().Format(time.RFC3339), render.Span(ago), consequence)

@@ -12,13 +12,15 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// verbatimFlags are not normalized, because their value is arbitrary text: a payload, a program or a checkpoint.
+// verbatimFlags are not normalized, because their value is arbitrary text: a payload, a program or
+// a checkpoint.
 var verbatimFlags = []string{"payload", "start-payload", "exec", "initial", "save"}
 
 // enumFlags are flags whose value is one of a few lowercase words.
 var enumFlags = []string{"log-format", "log-level", "mode", "on-conflict", "output", "raft-profile"}
 
-// notRepeatable are flags for which keeping only the last value would silently lose tasks or widen a selection.
+// notRepeatable are flags for which keeping only the last value would silently lose tasks or widen
+// a selection.
 var notRepeatable = map[string]string{
 	"from-file":   "run the command once for each file",
 	"where":       "combine the filters with &&",
@@ -40,7 +42,8 @@ func rejectRepeat(flag *pflag.Flag, read func(string) (string, error)) func(stri
 	}
 }
 
-// Replace sets a flag to a value that the program has computed, even if the user cannot repeat the flag.
+// Replace sets a flag to a value that the program has computed, even if the user cannot repeat the
+// flag.
 func Replace(flag *pflag.Flag, value string) error {
 	if t, ok := flag.Value.(typed); ok {
 		return t.Value.Set(value)
@@ -48,8 +51,8 @@ func Replace(flag *pflag.Flag, value string) error {
 	return flag.Value.Set(value)
 }
 
-// ReadAsTyped makes the flags of cmd and its subcommands parse their values with package input. This applies to values from the command
-// line, the environment and the config file.
+// ReadAsTyped makes the flags of cmd and its subcommands parse their values with package input.
+// This applies to values from the command line, the environment and the config file.
 func ReadAsTyped(cmd *cobra.Command) {
 	for _, flags := range []*pflag.FlagSet{cmd.PersistentFlags(), cmd.Flags()} {
 		flags.VisitAll(func(flag *pflag.Flag) {
@@ -103,7 +106,8 @@ func (t typed) Set(s string) error {
 	return t.Value.Set(text)
 }
 
-// typedList wraps a slice flag. It keeps the pflag.SliceValue interface, so that shell completion offers the flag repeatedly.
+// typedList wraps a slice flag. It keeps the pflag.SliceValue interface, so that shell completion
+// offers the flag repeatedly.
 type typedList struct {
 	typed
 	pflag.SliceValue
@@ -186,7 +190,8 @@ func readList(s string) (string, error) {
 	return input.JoinList(items), err
 }
 
-// Pairs is a flag value of the form key=value,key=value, such as labels. Repeating the flag adds more pairs.
+// Pairs is a flag value of the form key=value,key=value, such as labels. Repeating the flag adds
+// more pairs.
 type Pairs struct {
 	to      *map[string]string
 	changed bool

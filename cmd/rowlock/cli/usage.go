@@ -18,7 +18,8 @@ func Usagef(format string, args ...any) error {
 	return &UsageError{text: fmt.Sprintf(format, args...)}
 }
 
-// WrongValue returns a usage error for an invalid flag value. source names the flag, environment variable or config file line.
+// WrongValue returns a usage error for an invalid flag value. source names the flag, environment
+// variable or config file line.
 func WrongValue(source, value string, err error) error {
 	problem := err.Error()
 	if strings.Contains(problem, "strconv.ParseFloat") {
@@ -27,7 +28,8 @@ func WrongValue(source, value string, err error) error {
 	return Usagef("%s %q: %s", source, value, problem)
 }
 
-// Args returns a validator that accepts between least and most positional arguments. A negative most means no limit.
+// Args returns a validator that accepts between least and most positional arguments. A negative
+// most means no limit.
 func Args(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		for _, arg := range args {
@@ -51,8 +53,8 @@ func Args(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// checkTypographicDash rejects an argument that looks like a flag whose "--" was replaced with a typographic dash, for example by a word
-// processor.
+// checkTypographicDash rejects an argument that looks like a flag whose "--" was replaced with a
+// typographic dash, for example by a word processor.
 func checkTypographicDash(arg string) error {
 	name := strings.TrimLeft(arg, "\u2010\u2011\u2012\u2013\u2014\u2015\u2212-") // hyphens, dashes and the minus sign
 	if name == arg || name == "" || arg[0] == '-' {
@@ -62,8 +64,9 @@ func checkTypographicDash(arg string) error {
 	return Usagef("%q starts with a typographic dash: type --%s", arg, name)
 }
 
-// unsetLocationFlag returns "from" or "to" if the command has that flag and it is not set, and "" otherwise. A stray argument, as in
-// 'backup restore full.rowlock', was probably meant as the value of that flag.
+// unsetLocationFlag returns "from" or "to" if the command has that flag and it is not set, and ""
+// otherwise. A stray argument, as in 'backup restore full.rowlock', was probably meant as the value
+// of that flag.
 func unsetLocationFlag(flags *pflag.FlagSet) string {
 	for _, name := range []string{"from", "to"} {
 		if f := flags.Lookup(name); f != nil && !f.Changed {
@@ -73,8 +76,9 @@ func unsetLocationFlag(flags *pflag.FlagSet) string {
 	return ""
 }
 
-// similarCommand returns the path of a subcommand named arg under a sibling of cmd whose name differs only by a plural "s". For example, it
-// suggests 'workers list' for 'worker list'. It returns "" if there is no such command.
+// similarCommand returns the path of a subcommand named arg under a sibling of cmd whose name
+// differs only by a plural "s". For example, it suggests 'workers list' for 'worker list'. It
+// returns "" if there is no such command.
 func similarCommand(cmd *cobra.Command, arg string) string {
 	if !cmd.HasParent() {
 		return ""

@@ -10,11 +10,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// workerEnvPrefix is the prefix of the variables in which a worker passes its connection settings to the programs that it runs. They are
-// separate from the usual variables and have the lowest precedence, so they never override a program's own environment or config file.
+// workerEnvPrefix is the prefix of the variables in which a worker passes its connection settings
+// to the programs that it runs. They are separate from the usual variables and have the lowest
+// precedence, so they never override a program's own environment or config file.
 const workerEnvPrefix = envPrefix + "WORKER_"
 
-// WorkerEnv returns the variables that let a worker's programs connect as the worker does. Call it after Config.
+// WorkerEnv returns the variables that let a worker's programs connect as the worker does. Call it
+// after Config.
 func (f *ClientFlags) WorkerEnv() ([]string, error) {
 	env := []string{workerEnvPrefix + "ADDR=" + strings.Join(f.addrs, ",")}
 	for name, path := range map[string]string{"TOKEN_FILE": f.tokenFile, "TLS_CA": f.tls.ca, "TLS_CERT": f.tls.cert, "TLS_KEY": f.tls.key} {
@@ -29,8 +31,9 @@ func (f *ClientFlags) WorkerEnv() ([]string, error) {
 	return env, nil
 }
 
-// addLease identifies the calling task in a request that adds work, so that the work of a worker's program is a follow-up of its task. It
-// is called for every request, and ignores other request types.
+// addLease identifies the calling task in a request that adds work, so that the work of a worker's
+// program is a follow-up of its task. It is called for every request, and ignores other request
+// types.
 func (p *Program) addLease(request any) {
 	token, err := strconv.ParseUint(p.Getenv("ROWLOCK_LEASE_TOKEN"), 10, 64)
 	lease := &rowlockv1.BatchMember{TaskId: p.Getenv("ROWLOCK_TASK_ID"), Token: token}
@@ -67,7 +70,8 @@ func (f *ClientFlags) inheritAddrs() {
 	f.addrFlag = nil
 }
 
-// inheritCredentials fills in missing credentials with the worker's, unless the command connects to other servers.
+// inheritCredentials fills in missing credentials with the worker's, unless the command connects to
+// other servers.
 func (f *ClientFlags) inheritCredentials() {
 	if addrs := f.workerSetting("ADDR"); addrs != "" {
 		known := strings.Split(addrs, ",")

@@ -85,8 +85,8 @@ func offlineError(dataDir string, err error) error {
 	return cli.DataDirError(dataDir, err)
 }
 
-// canRebuild returns an error if the data directory has no state to move aside. An interrupted rebuild can always be resumed, even if it
-// has already moved the state file.
+// canRebuild returns an error if the data directory has no state to move aside. An interrupted
+// rebuild can always be resumed, even if it has already moved the state file.
 func canRebuild(dataDir string) error {
 	begun, err := store.SettingAside(dataDir)
 	if err != nil || begun {
@@ -103,11 +103,12 @@ func canRebuild(dataDir string) error {
 	return refused
 }
 
-// stopTimeout is how long a stopped member may still be reported as reachable. The leader polls the members twice a second.
+// stopTimeout is how long a stopped member may still be reported as reachable. The leader polls the
+// members twice a second.
 const stopTimeout = 3 * time.Second
 
-// removeFromCluster removes a stopped member from the cluster, unless it has already been removed. It fails if no other voter is reachable,
-// because the member could not then be rebuilt.
+// removeFromCluster removes a stopped member from the cluster, unless it has already been removed.
+// It fails if no other voter is reachable, because the member could not then be rebuilt.
 func removeFromCluster(ctx context.Context, c *cli.Connection, id string) error {
 	members, err := waitUntilStopped(ctx, c, id)
 	if err != nil {
@@ -136,8 +137,8 @@ func removeFromCluster(ctx context.Context, c *cli.Connection, id string) error 
 	return err
 }
 
-// waitUntilStopped waits until the given member is unreachable or no longer a member, and returns all members. It fails if the member is
-// still reachable after stopTimeout.
+// waitUntilStopped waits until the given member is unreachable or no longer a member, and returns
+// all members. It fails if the member is still reachable after stopTimeout.
 func waitUntilStopped(ctx context.Context, c *cli.Connection, id string) ([]*rowlockv1.MemberState, error) {
 	for start := time.Now(); ; {
 		resp, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{})

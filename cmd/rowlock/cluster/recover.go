@@ -101,8 +101,9 @@ delete their data directories and start them with --join.`,
 	return cmd
 }
 
-// compareArchives prints how far each destination reaches, and recommends the newest state. It returns the destination with that state, or ""
-// if none is known to be newer than the member. A destination that fails must not prevent a recovery.
+// compareArchives prints how far each destination reaches, and recommends the newest state. It
+// returns the destination with that state, or "" if none is known to be newer than the member. A
+// destination that fails must not prevent a recovery.
 func compareArchives(ctx context.Context, w io.Writer, r offline.Recovery, destinations ...string) (newer string) {
 	destinations = slices.Compact(slices.DeleteFunc(destinations, func(to string) bool { return to == "" }))
 	newest, compared := logarchive.Link{Index: r.LastIndex, Term: r.LastTerm}, len(destinations) > 0
@@ -130,7 +131,8 @@ func compareArchives(ctx context.Context, w io.Writer, r offline.Recovery, desti
 	return newer
 }
 
-// archiveEnd returns the last point that a destination can restore, on the member's timeline or a later one. It reads only manifests.
+// archiveEnd returns the last point that a destination can restore, on the member's timeline or a
+// later one. It reads only manifests.
 func archiveEnd(ctx context.Context, address string, r offline.Recovery) (end logarchive.Link, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxLocalOffset is how far the servers' clocks may be from the local one before a rewind needs --force.
+// maxLocalOffset is how far the servers' clocks may be from the local one before a rewind needs
+// --force.
 const maxLocalOffset = time.Minute
 
 // timeRewind is the output of 'rowlock cluster rewind-time'.

@@ -1,4 +1,5 @@
-// Package importer implements 'rowlock import', which migrates tasks from other schedulers and from databases.
+// Package importer implements 'rowlock import', which migrates tasks from other schedulers and from
+// databases.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package importer

@@ -1,4 +1,5 @@
-// Package keys implements 'rowlock key', which manages payload encryption keys. The keys are never sent to a server.
+// Package keys implements 'rowlock key', which manages payload encryption keys. The keys are never
+// sent to a server.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package keys
@@ -127,8 +128,8 @@ func showCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// changeCommand completes a command that modifies the keys in a file and prints them. If the command has an ID argument, change receives it
-// after a check that the file has that key.
+// changeCommand completes a command that modifies the keys in a file and prints them. If the
+// command has an ID argument, change receives it after a check that the file has that key.
 func changeCommand(p *cli.Program, cmd *cobra.Command, change func(keys []*keyring.Key, id string) ([]*keyring.Key, error)) *cobra.Command {
 	out := p.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {

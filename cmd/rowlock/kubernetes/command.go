@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// generatedLabel marks the Secrets that these commands may change. The chart's _helpers.tpl reads it too.
+	// generatedLabel marks the Secrets that these commands may change. The chart's _helpers.tpl
+	// reads it too.
 	generatedLabel = "rowlock/generated"
 	apiTimeout     = 15 * time.Second
 )
@@ -57,7 +58,8 @@ func newGenerator(p *cli.Program, namespace string) (*generator, error) {
 	return &generator{store: kubeapi.Secrets{Client: client, Namespace: namespace}, out: p.Stdout, now: p.Now()}, nil
 }
 
-// open returns the named Secret, or a new one without data. It returns false if the Secret exists but was not generated.
+// open returns the named Secret, or a new one without data. It returns false if the Secret exists
+// but was not generated.
 func (g *generator) open(ctx context.Context, name string) (*kubeapi.Secret, bool, error) {
 	secret, err := g.store.Get(ctx, name)
 	if err != nil {

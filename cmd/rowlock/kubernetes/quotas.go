@@ -41,7 +41,8 @@ not listed are deleted. Other quotas are not changed. The command waits for the 
 			return cli.Usagef("invalid list of quotas: %s", err)
 		}
 		return whenReady(p, cmd, connect, func(ctx context.Context, c *cli.Connection) (ready bool, err error) {
-			// During an upgrade, members may not support quotas yet, so any other error is a reason to wait.
+			// During an upgrade, members may not support quotas yet, so any other error is a reason
+			// to wait.
 			err = applyQuotas(ctx, c.QuotaAPI, p.Stdout, *manager, wanted)
 			return err == nil || errors.Is(err, client.ErrInvalid), err
 		})

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// readyAttempts and readyPause let the members start. If they take longer, Kubernetes restarts the command.
+	// readyAttempts and readyPause let the members start. If they take longer, Kubernetes restarts
+	// the command.
 	readyAttempts = 120
 	readyPause    = time.Second
 )
@@ -29,8 +30,8 @@ func whenReady(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, run
 			ready, err = run(ctx, c)
 			return err
 		})
-		// A member that cannot verify a token yet responds with Unavailable. If the credentials are being replaced, the Job's restart
-		// tries again.
+		// A member that cannot verify a token yet responds with Unavailable. If the credentials are
+		// being replaced, the Job's restart tries again.
 		if !ready && errors.Is(err, client.ErrDenied) {
 			return fmt.Errorf("the cluster rejected this command's credentials, which must be the bootstrap token or an admin's: %w", err)
 		}

@@ -80,7 +80,8 @@ func (g *generator) bootstrapToken(ctx context.Context, name string) error {
 	return g.write(ctx, secret)
 }
 
-// certificates creates or renews the member and client certificates. It creates a CA only if the members do not trust one yet.
+// certificates creates or renews the member and client certificates. It creates a CA only if the
+// members do not trust one yet.
 func (g *generator) certificates(ctx context.Context, names secretNames) error {
 	if names.member == "" {
 		return nil
@@ -116,7 +117,8 @@ func (g *generator) certificates(ctx context.Context, names secretNames) error {
 	return g.issue(ctx, names.client, pair, cert.Request{Identity: cert.Identity{Client: "clients"}, Valid: certValid})
 }
 
-// issue writes a certificate to a Secret unless it has a current one. It keeps ca.crt, which lists two CAs during a rotation.
+// issue writes a certificate to a Secret unless it has a current one. It keeps ca.crt, which lists
+// two CAs during a rotation.
 func (g *generator) issue(ctx context.Context, name string, ca cert.Pair, request cert.Request) error {
 	secret, generated, err := g.open(ctx, name)
 	if err != nil || !generated {

@@ -65,7 +65,8 @@ func listTokens(ctx context.Context, api rowlockv1.AccessServiceClient) (tokens 
 	}
 }
 
-// token makes sure that a Secret has a valid token. It never registers the Secret's existing token, which may have been revoked.
+// token makes sure that a Secret has a valid token. It never registers the Secret's existing token,
+// which may have been revoked.
 func (g *generator) token(ctx context.Context, api rowlockv1.AccessServiceClient, known []*rowlockv1.Token, name, role string) error {
 	secret, generated, err := g.open(ctx, name)
 	if err != nil || !generated {
@@ -101,8 +102,8 @@ func (g *generator) token(ctx context.Context, api rowlockv1.AccessServiceClient
 	return g.write(ctx, secret)
 }
 
-// checkRole refuses to rotate a token that has more rights than the Secret is meant to have, or other ones. A token whose queues an
-// administrator has restricted is accepted.
+// checkRole refuses to rotate a token that has more rights than the Secret is meant to have, or
+// other ones. A token whose queues an administrator has restricted is accepted.
 func checkRole(t *rowlockv1.Token, role string) error {
 	for _, g := range t.GetGrants() {
 		if !strings.EqualFold(g.GetRole(), strings.TrimSpace(role)) {

@@ -157,7 +157,8 @@ func checkMember(ctx context.Context, p *cli.Program, id string, s rowlockv1.Mai
 	}
 }
 
-// compareHashes adds a finding for each pair of members that have different state hashes at the same log index.
+// compareHashes adds a finding for each pair of members that have different state hashes at the
+// same log index.
 func compareHashes(all []*checkResult) {
 	for i, a := range all {
 		for _, b := range all[:i] {

@@ -65,7 +65,8 @@ func (m *memberSelector) choose(ctx context.Context, c *cli.Connection) ([]membe
 	return chosen, nil
 }
 
-// each calls fn for each selected member in turn, with a client for that member. It stops at the first error.
+// each calls fn for each selected member in turn, with a client for that member. It stops at the
+// first error.
 func (m *memberSelector) each(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, fn func(ctx context.Context, id string, s rowlockv1.MaintenanceServiceClient) error) error {
 	members, err := m.choose(ctx, c)
 	if err != nil {
@@ -89,7 +90,8 @@ func atMember(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, m 
 	}
 	other, err := flags.Only(ctx, m.addr)
 	if exit := (*cli.ExitError)(nil); errors.As(err, &exit) && exit.Code == cli.ExitUnavailable {
-		// Through a forwarded port, only the member at --addr is reachable, and not at the address that it advertises.
+		// Through a forwarded port, only the member at --addr is reachable, and not at the address
+		// that it advertises.
 		status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
 		if err != nil {
 			return err

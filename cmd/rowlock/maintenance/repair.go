@@ -33,7 +33,8 @@ type repaired struct {
 	*store.RepairReport
 }
 
-// repair salvages the readable data of a stopped member, and makes it the only member of a new cluster.
+// repair salvages the readable data of a stopped member, and makes it the only member of a new
+// cluster.
 func repair(ctx context.Context, p *cli.Program, dataDir string, f *repairFlags, log *cli.LogFlags, out *cli.Output, confirm *cli.Confirmation) error {
 	if err := cli.HasState(dataDir); err != nil {
 		return err

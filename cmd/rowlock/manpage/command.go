@@ -10,7 +10,8 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// Command returns the 'rowlock man' command. date is the date of the program's source, and may be empty.
+// Command returns the 'rowlock man' command. date is the date of the program's source, and may be
+// empty.
 func Command(p *cli.Program, date string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "man --dir DIR",

@@ -51,8 +51,8 @@ func page(cmd *cobra.Command, version, date string) []byte {
 	return b.Bytes()
 }
 
-// text writes a help text. Lines are filled to the reader's terminal width, except that indented lines, which are commands and tables, keep
-// their layout.
+// text writes a help text. Lines are filled to the reader's terminal width, except that indented
+// lines, which are commands and tables, keep their layout.
 func text(b *bytes.Buffer, help string) {
 	asIs := false
 	for line := range strings.Lines(strings.Trim(help, "\n") + "\n") {
@@ -93,8 +93,8 @@ func options(b *bytes.Buffer, title string, flags *pflag.FlagSet) {
 	})
 }
 
-// roffEscaper replaces characters that roff would interpret, convert to typographic forms that a shell does not accept, or omit from ASCII
-// output.
+// roffEscaper replaces characters that roff would interpret, convert to typographic forms that a
+// shell does not accept, or omit from ASCII output.
 var roffEscaper = strings.NewReplacer("…", "...", `\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`)
 
 // escape escapes a line so that man prints it unchanged.

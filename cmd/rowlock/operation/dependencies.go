@@ -21,7 +21,8 @@ const (
 	skipAdvice = "To skip such tasks, use --keep-dependencies."
 )
 
-// DeadLetters returns selections of the dead letters among the given tasks. The IDs must be canonical.
+// DeadLetters returns selections of the dead letters among the given tasks. The IDs must be
+// canonical.
 func DeadLetters(ids []string) (selections []client.Selection) {
 	for part := range slices.Chunk(ids, idsPerFilter) {
 		where := `id in ["` + strings.Join(part, `","`) + `"]`
@@ -30,8 +31,8 @@ func DeadLetters(ids []string) (selections []client.Selection) {
 	return selections
 }
 
-// WarnOfFailedDependencies warns if the action is a retry that runs selected tasks which --keep-dependencies would skip. The warning is
-// advisory, so errors are ignored.
+// WarnOfFailedDependencies warns if the action is a retry that runs selected tasks which
+// --keep-dependencies would skip. The warning is advisory, so errors are ignored.
 func (o *Runner) WarnOfFailedDependencies(ctx context.Context, c *cli.Connection, selections ...client.Selection) {
 	if o.Action != client.RetryAction || o.KeepDependencies {
 		return

@@ -28,7 +28,8 @@ type Runner struct {
 	Noun    string // singular name of the affected tasks, such as "dead letter"
 	// Destroys marks a destructive operation, which requires --yes if stdin is not a terminal.
 	Destroys bool
-	// KeepDependencies is the flag --keep-dependencies of a retry, which also applies to tasks that are given by ID.
+	// KeepDependencies is the flag --keep-dependencies of a retry, which also applies to tasks that
+	// are given by ID.
 	KeepDependencies bool
 
 	rate       int
@@ -57,7 +58,8 @@ func (o *Runner) Add(cmd *cobra.Command) {
 	}
 }
 
-// OnlyIDs returns a usage error if an operation flag is set. Commands call it when the tasks are given by ID or unique key.
+// OnlyIDs returns a usage error if an operation flag is set. Commands call it when the tasks are
+// given by ID or unique key.
 func (o *Runner) OnlyIDs(cmd *cobra.Command) error {
 	for _, name := range []string{"rate", "name", "dry-run", "wait", "no-wait", "canary", "canary-wait", "canary-max-failed"} {
 		if !cmd.Flags().Changed(name) {
@@ -89,10 +91,12 @@ func (o *Runner) options() []client.OperationOption {
 	return options
 }
 
-// OnlyLiveNote explains an empty selection without --state, from which a user might conclude that no such task exists.
+// OnlyLiveNote explains an empty selection without --state, from which a user might conclude that
+// no such task exists.
 const OnlyLiveNote = "Note: only live tasks were selected; use --state completed,cancelled for finished tasks."
 
-// Run counts the matching tasks, asks for confirmation, starts the operation and waits for it. where describes the selection in messages.
+// Run counts the matching tasks, asks for confirmation, starts the operation and waits for it.
+// where describes the selection in messages.
 func (o *Runner) Run(ctx context.Context, cmd *cobra.Command, c *cli.Connection, out *cli.Output, sel client.Selection, where string) error {
 	if err := o.check(cmd); err != nil {
 		return err
@@ -138,7 +142,8 @@ func (o *Runner) Run(ctx context.Context, cmd *cobra.Command, c *cli.Connection,
 	return o.report(out, op)
 }
 
-// except describes the matching tasks that --keep-dependencies skips, as in ", except 2 whose dependency failed".
+// except describes the matching tasks that --keep-dependencies skips, as in ", except 2 whose
+// dependency failed".
 func except(n *client.OperationCount) string {
 	if n.DependencyFailed == 0 {
 		return ""
@@ -182,7 +187,8 @@ func (o *Runner) printCount(out *cli.Output, n *client.OperationCount, where str
 	})
 }
 
-// problem describes a task's failing step or last error. Without either, it returns the reason for the task's state.
+// problem describes a task's failing step or last error. Without either, it returns the reason for
+// the task's state.
 func problem(t *client.TaskInfo) string {
 	switch e := t.FailingStep; {
 	case e != nil:
@@ -193,8 +199,8 @@ func problem(t *client.TaskInfo) string {
 	return t.Reason
 }
 
-// follow waits for an operation to finish and shows a progress bar. If the wait is interrupted, it prints how to follow or abort the
-// operation, which continues on the server.
+// follow waits for an operation to finish and shows a progress bar. If the wait is interrupted, it
+// prints how to follow or abort the operation, which continues on the server.
 func follow(ctx context.Context, p *cli.Program, c *cli.Connection, id string, expected uint64) (*client.OperationInfo, error) {
 	total := int64(expected)
 	if total == 0 {
@@ -214,7 +220,8 @@ func follow(ctx context.Context, p *cli.Program, c *cli.Connection, id string, e
 	return op, err
 }
 
-// report prints the result of a finished operation. It returns an error if the operation was aborted or stopped, or failed for any task.
+// report prints the result of a finished operation. It returns an error if the operation was
+// aborted or stopped, or failed for any task.
 func (o *Runner) report(out *cli.Output, op *client.OperationInfo) error {
 	if err := out.Print(op, func(t *render.Table) {
 		text := "tasks " + o.Done

@@ -23,7 +23,8 @@ const (
 	onlyBreaker = "breaker"
 )
 
-// queueDefault is the flag value that clears a limit of one key. It is not noLimit, because the queue's limit for each key then applies.
+// queueDefault is the flag value that clears a limit of one key. It is not noLimit, because the
+// queue's limit for each key then applies.
 const queueDefault = "default"
 
 func keysCommand(p *cli.Program) *cobra.Command {
@@ -71,7 +72,8 @@ missing. To list a key's tasks that wait for a time, run:
 }
 
 // listKeys prints the keys, and then notes the holds that cover tasks of every key, the open
-// breakers and the tasks that are left out. The notes go to standard error, because programs parse the table.
+// breakers and the tasks that are left out. The notes go to standard error, because programs parse
+// the table.
 func listKeys(ctx context.Context, p *cli.Program, c *cli.Connection, page *cli.Listing, out *cli.Output, request *rowlockv1.ListKeysRequest) error {
 	var holds []*rowlockv1.Hold
 	var breakers render.Table

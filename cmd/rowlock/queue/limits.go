@@ -51,7 +51,8 @@ func (l *limitFlags) add(flags *pflag.FlagSet) {
 	flags.DurationVar(&l.sticky, "sticky-wait", 0, "how long a task waits for its preferred worker (default 5s)")
 }
 
-// apply copies the flags that were set to the request's settings, and adds their names to request.Fields.
+// apply copies the flags that were set to the request's settings, and adds their names to
+// request.Fields.
 func (l *limitFlags) apply(flags *pflag.FlagSet, request *rowlockv1.SetQueueRequest) (err error) {
 	s := request.GetSettings()
 	name := func(flag, field string) bool {

@@ -58,7 +58,8 @@ func modeCommand(p *cli.Program, cmd *cobra.Command, change func(ctx context.Con
 	})
 }
 
-// isNew reports whether the queue does not exist yet. It returns false for machine-readable output, which needs no warning.
+// isNew reports whether the queue does not exist yet. It returns false for machine-readable output,
+// which needs no warning.
 func isNew(ctx context.Context, c *cli.Connection, out *cli.Output, name string) bool {
 	if !out.People() {
 		return false
@@ -67,7 +68,8 @@ func isNew(ctx context.Context, c *cli.Connection, out *cli.Output, name string)
 	return errors.Is(err, client.ErrNotFound)
 }
 
-// warnCreated warns that the command created the queue. The user may have mistyped the name, and the intended queue is then unchanged.
+// warnCreated warns that the command created the queue. The user may have mistyped the name, and
+// the intended queue is then unchanged.
 func warnCreated(p *cli.Program, created bool, name string) {
 	if created {
 		fmt.Fprintf(p.Stderr, "Queue %s did not exist and was created. If the name is a typo, "+

@@ -14,7 +14,8 @@ import (
 // maxNamedSchedules keeps a prompt to a few lines if each customer has a schedule.
 const maxNamedSchedules = 10
 
-// schedulesOf returns the names of the schedules that use a queue. They only inform a prompt, so an error just ends the search.
+// schedulesOf returns the names of the schedules that use a queue. They only inform a prompt, so an
+// error just ends the search.
 func schedulesOf(ctx context.Context, c *cli.Connection, queue string) (names []string) {
 	req := &rowlockv1.ListSchedulesRequest{Limit: 1000}
 	for {
@@ -40,7 +41,8 @@ func usesQueue(s *rowlockv1.Schedule, queue string) bool {
 	})
 }
 
-// describeSchedules returns the clause of a prompt that names a queue's schedules, or "" if there are none.
+// describeSchedules returns the clause of a prompt that names a queue's schedules, or "" if there
+// are none.
 func describeSchedules(names []string) string {
 	if len(names) == 0 {
 		return ""

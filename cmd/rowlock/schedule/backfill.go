@@ -110,7 +110,8 @@ func printBackfill(p *cli.Program, out *cli.Output, resp *rowlockv1.BackfillSche
 	return nil
 }
 
-// describeHistory says how many ticks of a backfill had already fired, and how far back that is known.
+// describeHistory says how many ticks of a backfill had already fired, and how far back that is
+// known.
 func describeHistory(resp *rowlockv1.BackfillScheduleResponse) string {
 	if resp.GetHistorySince() == nil {
 		return "The server is too old to say which ticks had fired: see 'rowlock schedule history'."

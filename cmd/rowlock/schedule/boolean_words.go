@@ -31,8 +31,9 @@ func (p place) below(key string) place {
 	return inFields
 }
 
-// booleanWords collects the unquoted values yes, no, on and off. They are booleans in YAML 1.1, which Kubernetes and Ansible read, but
-// strings here, and a handler is likely to treat the string "no" as true.
+// booleanWords collects the unquoted values yes, no, on and off. They are booleans in YAML 1.1,
+// which Kubernetes and Ansible read, but strings here, and a handler is likely to treat the string
+// "no" as true.
 type booleanWords struct {
 	seen  map[*yaml.Node]bool // A merge can repeat a node.
 	first []string            // the words that the warning names, with their lines

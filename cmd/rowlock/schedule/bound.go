@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// readBound reads a flag that bounds a range of ticks. A time without an offset is local to the schedule's zone, which is UTC by default, and
-// a date includes the whole day.
+// readBound reads a flag that bounds a range of ticks. A time without an offset is local to the
+// schedule's zone, which is UTC by default, and a date includes the whole day.
 func readBound(flag, value, zone string) (*timestamppb.Timestamp, error) {
 	local, ok := input.ParseLocalTime(value)
 	if !ok {

@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// changedFields returns the paths of the fields in which two schedules differ, as in a schedule file. It returns no values, because a
-// payload may be large or secret.
+// changedFields returns the paths of the fields in which two schedules differ, as in a schedule
+// file. It returns no values, because a payload may be large or secret.
 func changedFields(from, to *rowlockv1.Schedule) ([]string, error) {
 	var texts [2]json.RawMessage
 	for i, s := range []*rowlockv1.Schedule{from, to} {
@@ -31,7 +31,8 @@ func changedFields(from, to *rowlockv1.Schedule) ([]string, error) {
 	return fields, nil
 }
 
-// differences returns the paths at which two compact JSON values differ. A payload, or an array whose length changes, is one field.
+// differences returns the paths at which two compact JSON values differ. A payload, or an array
+// whose length changes, is one field.
 func differences(path string, a, b json.RawMessage) (paths []string) {
 	if bytes.Equal(a, b) {
 		return nil

@@ -19,7 +19,8 @@ import (
 
 const day = 24 * time.Hour
 
-// interval is the value of --every. It remembers whether it was given in days or weeks, which follow the schedule's time zone.
+// interval is the value of --every. It remembers whether it was given in days or weeks, which
+// follow the schedule's time zone.
 type interval struct {
 	length time.Duration
 	inDays bool
@@ -61,8 +62,8 @@ func cutInterval(line string) (every interval, ok bool) {
 	return every, ok
 }
 
-// normalizeLine removes quotes that were copied along with an expression, and rewrites the duration of @every in the form that --every
-// produces.
+// normalizeLine removes quotes that were copied along with an expression, and rewrites the duration
+// of @every in the form that --every produces.
 func normalizeLine(line string) string {
 	line = strings.TrimSpace(strings.Trim(line, "\"'`“”„‟‘’‚‛«»"))
 	if every, ok := cutInterval(line); ok {
@@ -73,7 +74,8 @@ func normalizeLine(line string) string {
 
 func blank(text string) bool { return strings.TrimSpace(text) == "" }
 
-// expression applies --cron, --every, --dialect and --except to an expression. Times and excluded dates are replaced separately.
+// expression applies --cron, --every, --dialect and --except to an expression. Times and excluded
+// dates are replaced separately.
 func (s *scheduleFlags) expression(old string, setExcept bool) (string, error) {
 	var times, excluded []string
 	for line := range strings.Lines(old) {
@@ -124,8 +126,8 @@ func (s *scheduleFlags) expression(old string, setExcept bool) (string, error) {
 	return strings.Join(append(times, excluded...), "\n"), nil
 }
 
-// send puts a schedule and prints the server's warnings. If an older server rejects an interval in days, send retries with the interval in
-// hours.
+// send puts a schedule and prints the server's warnings. If an older server rejects an interval in
+// days, send retries with the interval in hours.
 func send(ctx context.Context, p *cli.Program, c *cli.Connection, put *rowlockv1.PutScheduleRequest) (*rowlockv1.Schedule, error) {
 	response, err := c.ScheduleAPI.PutSchedule(ctx, put)
 	if status.Code(err) == codes.InvalidArgument && strings.Contains(err.Error(), "@every needs a duration") {

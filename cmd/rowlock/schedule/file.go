@@ -17,7 +17,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// definition is a schedule in the format of a schedule file. It has the user's settings and no runtime state.
+// definition is a schedule in the format of a schedule file. It has the user's settings and no
+// runtime state.
 type definition struct {
 	Name         string          `json:"name"`
 	Spec         json.RawMessage `json:"spec"`
@@ -42,7 +43,8 @@ type group struct {
 	OnComplete json.RawMessage   `json:"on_complete,omitempty"`
 }
 
-// defineGroup converts a scheduled workflow or batch to its file format. It returns nil if there are no tasks.
+// defineGroup converts a scheduled workflow or batch to its file format. It returns nil if there
+// are no tasks.
 func defineGroup(name string, tasks []*rowlockv1.NewTask, callbacks ...*rowlockv1.NewTask) (*group, error) {
 	if len(tasks) == 0 {
 		return nil, nil
@@ -92,7 +94,8 @@ func define(s *rowlockv1.Schedule) (definition, error) {
 	return out, err
 }
 
-// defineTask converts a task to its file format. A JSON payload is embedded as it is, and any other payload is encoded as base64.
+// defineTask converts a task to its file format. A JSON payload is embedded as it is, and any other
+// payload is encoded as base64.
 func defineTask(t *rowlockv1.NewTask) (json.RawMessage, error) {
 	task, _ := proto.Clone(t).(*rowlockv1.NewTask)
 	payload := task.GetPayload()
@@ -148,8 +151,8 @@ func exportCommand(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-// maxConcurrentRequests is the number of schedules that are fetched, validated or stored at once. The servers commit concurrent writes
-// together.
+// maxConcurrentRequests is the number of schedules that are fetched, validated or stored at once.
+// The servers commit concurrent writes together.
 const maxConcurrentRequests = 64
 
 // forEachConcurrently calls do for each index in [0, n) concurrently, and stops at the first error.

@@ -84,7 +84,8 @@ A CronJob becomes a task whose payload has the container's image, command, argum
 	return cmd
 }
 
-// applyConverted stores schedules through the file format, so that they are the same as with 'schedule apply'.
+// applyConverted stores schedules through the file format, so that they are the same as with
+// 'schedule apply'.
 func (a *applier) applyConverted(cmd *cobra.Command, schedules []cronfile.Schedule) error {
 	var file bytes.Buffer
 	if err := render.Write(&file, render.JSON, schedules); err != nil {
@@ -97,7 +98,8 @@ func (a *applier) applyConverted(cmd *cobra.Command, schedules []cronfile.Schedu
 	return a.connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return a.apply(ctx, c, entries, "") })
 }
 
-// reimport matches converted entries with the stored schedules. It returns the schedules whose commands are gone.
+// reimport matches converted entries with the stored schedules. It returns the schedules whose
+// commands are gone.
 func (a *applier) reimport(ctx context.Context, c *cli.Connection, entries []entry) (removed []string, err error) {
 	plan := cronfile.Plan{FromCrontab: a.importing}
 	plan.Stored = func(prefix string) ([]*rowlockv1.Schedule, error) { return storedSchedules(ctx, c, prefix) }
@@ -132,7 +134,8 @@ func (a *applier) fitLevel(ctx context.Context, c *cli.Connection, entries []cro
 		return nil
 	}
 	status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
-	// A new cluster is below LevelFeatures until its level first rises. It accepts no schedule until then.
+	// A new cluster is below LevelFeatures until its level first rises. It accepts no schedule
+	// until then.
 	if level := status.GetFeatureLevel(); err != nil || level < task.LevelFeatures || level >= task.LevelReplaceWaiting {
 		return err
 	}

@@ -9,10 +9,12 @@ import (
 	"github.com/rowlock/rowlock/input/fields"
 )
 
-// scheduleFields are the settings of a schedule. The request that a file is read into also has status fields, which it ignores.
+// scheduleFields are the settings of a schedule. The request that a file is read into also has
+// status fields, which it ignores.
 const scheduleFields = "name spec task workflow batch misfire overlap deadline_seconds history_ticks max_runs max_failures paused"
 
-// unusableFields are the fields of a task or dependency that refer to one moment or to existing tasks, so that no schedule can use them.
+// unusableFields are the fields of a task or dependency that refer to one moment or to existing
+// tasks, so that no schedule can use them.
 var unusableFields = []string{"run_at", "depends_on", "task_id", "batch_id", "added_by"}
 
 // explainUnknown corrects an error of the request's reader for the format of a schedule file.

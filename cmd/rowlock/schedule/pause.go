@@ -43,7 +43,8 @@ func resumeCommand(p *cli.Program) *cobra.Command {
 // changeFunc changes one schedule.
 type changeFunc func(ctx context.Context, c *cli.Connection, name string) error
 
-// scheduleChange completes a command that changes the schedules in its arguments. It prints one in detail, and several as a list.
+// scheduleChange completes a command that changes the schedules in its arguments. It prints one in
+// detail, and several as a list.
 func scheduleChange(p *cli.Program, cmd *cobra.Command, change changeFunc) *cobra.Command {
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
@@ -63,7 +64,8 @@ func scheduleChange(p *cli.Program, cmd *cobra.Command, change changeFunc) *cobr
 	})
 }
 
-// changeAll changes schedules in order. It first looks them all up, so that a mistyped name changes nothing.
+// changeAll changes schedules in order. It first looks them all up, so that a mistyped name changes
+// nothing.
 func changeAll(ctx context.Context, c *cli.Connection, names []string, change changeFunc) error {
 	if len(names) == 1 {
 		return change(ctx, c, names[0])

@@ -86,9 +86,9 @@ minute. With --deadline, those reports wait until the deadline too.`,
 		}
 
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			// A start in the past gets a warning only if the schedule is new, so look for the schedule
-			// before it is stored. A failed lookup is ignored, because the put reports any error that
-			// matters.
+			// A start in the past gets a warning only if the schedule is new, so look for the
+			// schedule before it is stored. A failed lookup is ignored, because the put reports any
+			// error that matters.
 			var existing *rowlockv1.GetScheduleResponse
 			if request.GetSpec().GetStartAt() != nil {
 				get := &rowlockv1.GetScheduleRequest{Name: request.GetName()}

@@ -22,17 +22,19 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// maxNesting limits how many API responses may enclose a schedule. Each of them is a pass over the text, and the API itself sends one.
+// maxNesting limits how many API responses may enclose a schedule. Each of them is a pass over the
+// text, and the API itself sends one.
 const maxNesting = 8
 
-// detectedBytes is how much of an invalid file is searched for signs of another format. The search is slower than reading the file.
+// detectedBytes is how much of an invalid file is searched for signs of another format. The search
+// is slower than reading the file.
 const detectedBytes = 64 << 10
 
 // entry is a schedule that was read from a file.
 type entry struct {
 	*rowlockv1.PutScheduleRequest
-	// abridged is set if the entry is an API response without payloads, which may have come from a list. listed is set if it certainly came
-	// from a list.
+	// abridged is set if the entry is an API response without payloads, which may have come from a
+	// list. listed is set if it certainly came from a list.
 	abridged, listed bool
 	// morePages is set if the entry came from a list response that has a next page.
 	morePages bool
@@ -53,8 +55,9 @@ func readText(p *cli.Program, path string) ([]byte, error) {
 	return yamlfile.Read(file)
 }
 
-// readFile reads the schedules of a JSON or YAML file: an array, or objects one after another. An object is a schedule or a response of
-// the API. It prints a warning if a payload may not be what its author meant.
+// readFile reads the schedules of a JSON or YAML file: an array, or objects one after another. An
+// object is a schedule or a response of the API. It prints a warning if a payload may not be what
+// its author meant.
 func readFile(p *cli.Program, path string) ([]entry, error) {
 	text, err := readText(p, path)
 	if err != nil {
@@ -91,10 +94,11 @@ func parseFile(path string, text []byte, words *booleanWords) (entries []entry, 
 }
 
 var (
-	// jsonStart matches a text that starts with a bracket or brace. Such a file is never read as YAML, which would accept mistakes in
-	// JSON, such as None, as strings.
+	// jsonStart matches a text that starts with a bracket or brace. Such a file is never read as
+	// YAML, which would accept mistakes in JSON, such as None, as strings.
 	jsonStart = regexp.MustCompile(`^\s*[\[{]`)
-	// scheduleKey matches a key of a schedule in YAML, whose lines of cron expressions can resemble a crontab.
+	// scheduleKey matches a key of a schedule in YAML, whose lines of cron expressions can resemble
+	// a crontab.
 	scheduleKey = regexp.MustCompile(`(?m)^ +expression:`)
 )
 
@@ -132,7 +136,8 @@ func members(text []byte) (map[string][]byte, error) {
 	return fields.Object(text, slices.Collect(maps.Keys(names))...)
 }
 
-// readValue reads a schedule, or the response to a get, put or list. nesting is the number of responses that enclose it.
+// readValue reads a schedule, or the response to a get, put or list. nesting is the number of
+// responses that enclose it.
 func readValue(text []byte, nesting int) (entries []entry, err error) {
 	if nesting > maxNesting {
 		return nil, fmt.Errorf(`"schedule" and "schedules" are nested too deeply: at most %d levels`, maxNesting)
@@ -168,7 +173,8 @@ func readValue(text []byte, nesting int) (entries []entry, err error) {
 	return entries, err
 }
 
-// given reports whether a JSON value is present and is not null, false, an empty string or an empty array.
+// given reports whether a JSON value is present and is not null, false, an empty string or an empty
+// array.
 func given(value []byte) bool {
 	return !slices.Contains([]string{"", "null", `""`, "[]", "false"}, string(bytes.Join(bytes.Fields(value), nil)))
 }
@@ -179,7 +185,8 @@ type rawTask struct {
 	BatchID json.RawMessage `json:"batch_id"`
 }
 
-// rawTasks returns the tasks of a schedule. It ignores errors, which are reported when the schedule is parsed.
+// rawTasks returns the tasks of a schedule. It ignores errors, which are reported when the schedule
+// is parsed.
 func rawTasks(text []byte) []rawTask {
 	var s struct {
 		Task            rawTask
@@ -194,8 +201,9 @@ func rawTasks(text []byte) []rawTask {
 	return slices.Concat([]rawTask{s.Task, s.Batch.OnSuccess, s.Batch.OnDeath, s.Batch.OnComplete}, s.Workflow.Tasks, s.Batch.Tasks)
 }
 
-// fromAPI reports whether a schedule is in the API's format, in which "payload" is base64, rather than the file format, in which it is a
-// JSON value. It recognizes the API's format by the revision field, or by the empty batch_id that the HTTP API adds to each task.
+// fromAPI reports whether a schedule is in the API's format, in which "payload" is base64, rather
+// than the file format, in which it is a JSON value. It recognizes the API's format by the revision
+// field, or by the empty batch_id that the HTTP API adds to each task.
 func fromAPI(object map[string][]byte, tasks []rawTask) bool {
 	if slices.ContainsFunc(tasks, func(t rawTask) bool { return len(t.Payload) > 0 && t.Payload[0] != '"' }) {
 		return false
@@ -270,8 +278,8 @@ func normalizeIntervals(expression string) string {
 	return strings.Join(lines, "\n")
 }
 
-// cutTasks parses the task, workflow or batch of object into the request, and deletes it from object. It accepts the same formats as the
-// commands that read task, workflow and batch files.
+// cutTasks parses the task, workflow or batch of object into the request, and deletes it from
+// object. It accepts the same formats as the commands that read task, workflow and batch files.
 func cutTasks(object map[string][]byte, to *rowlockv1.PutScheduleRequest) error {
 	for name, read := range map[string]func(text []byte) error{
 		"task": func(text []byte) (err error) { to.Task, err = taskfile.Parse(text); return err },

@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// replacedBy returns the ticks whose outdated runs a new run has replaced, newest first. The run already exists, so an error just ends the
-// search.
+// replacedBy returns the ticks whose outdated runs a new run has replaced, newest first. The run
+// already exists, so an error just ends the search.
 func replacedBy(ctx context.Context, c *cli.Connection, schedule, runID string) (replaced []*rowlockv1.ScheduleTick) {
 	history, err := c.ScheduleAPI.ListScheduleHistory(ctx, &rowlockv1.ListScheduleHistoryRequest{Name: schedule, Limit: 1000})
 	if err != nil {
@@ -44,7 +44,8 @@ func replacedBy(ctx context.Context, c *cli.Connection, schedule, runID string) 
 	return replaced
 }
 
-// describeReplacedRun names a cancelled run, and the command that repeats it. A triggered run has no tick to backfill.
+// describeReplacedRun names a cancelled run, and the command that repeats it. A triggered run has
+// no tick to backfill.
 func describeReplacedRun(schedule string, tick *rowlockv1.ScheduleTick) string {
 	at := tick.GetNominalAt().AsTime().Format(time.RFC3339)
 	text := fmt.Sprintf("The outdated run of %s (task %s) was cancelled.", at, tick.GetTaskId())

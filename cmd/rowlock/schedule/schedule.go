@@ -182,7 +182,8 @@ func fillTickResult(
 ) (err error) {
 	switch {
 	case tick.Outcome != render.Fired:
-		// The tick created no run. If it has an ID, that is the ID of the earlier run that blocked it.
+		// The tick created no run. If it has an ID, that is the ID of the earlier run that blocked
+		// it.
 	case tick.TaskID != "":
 		req := &rowlockv1.GetTaskRequest{Id: tick.TaskID, OmitPayload: true, Stale: stale}
 		var resp *rowlockv1.GetTaskResponse

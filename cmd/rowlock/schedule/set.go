@@ -69,9 +69,9 @@ failure handler and its queue, and --on-failure none removes them.`,
 				return err
 			}
 
-			// Storing the schedule adds one to its revision, or nothing if the schedule is unchanged. A
-			// larger difference means that another client changed the schedule between the read and the
-			// write above, and that its change is lost.
+			// Storing the schedule adds one to its revision, or nothing if the schedule is
+			// unchanged. A larger difference means that another client changed the schedule between
+			// the read and the write above, and that its change is lost.
 			overwroteChange := stored.GetRevision()-schedule.GetRevision() > 1
 			if !given.dryRun && overwroteChange {
 				fmt.Fprintf(p.Stderr,

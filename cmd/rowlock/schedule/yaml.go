@@ -14,7 +14,8 @@ import (
 	"github.com/rowlock/rowlock/internal/yamlfile"
 )
 
-// yamlValues visits each document of a YAML file, or each element if the document is a list. It records in words each unquoted yes, no, on or off in a payload.
+// yamlValues visits each document of a YAML file, or each element if the document is a list. It
+// records in words each unquoted yes, no, on or off in a payload.
 func yamlValues(text []byte, words *booleanWords, visit visitor) error {
 	w := jsonWriter{words: words, anchors: map[anchorUse]span{}}
 	nodes, err := parseYAML(&w.expander, text)
@@ -36,7 +37,8 @@ func yamlValues(text []byte, words *booleanWords, visit visitor) error {
 	return nil
 }
 
-// parseYAML returns the values of a file. It skips empty documents, but refuses a file that has no others.
+// parseYAML returns the values of a file. It skips empty documents, but refuses a file that has no
+// others.
 func parseYAML(expander *yamlfile.Expander, text []byte) (nodes []*yaml.Node, err error) {
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	empty := true
@@ -88,17 +90,20 @@ func checkNodes(node *yaml.Node) error {
 	return nil
 }
 
-// jsonWriter converts the nodes of parseYAML to JSON. Unlike decoding into Go values, it keeps the order of keys, the digits of numbers and
-// the spelling of dates, so that a payload is the same as in a JSON file.
+// jsonWriter converts the nodes of parseYAML to JSON. Unlike decoding into Go values, it keeps the
+// order of keys, the digits of numbers and the spelling of dates, so that a payload is the same as
+// in a JSON file.
 type jsonWriter struct {
 	bytes.Buffer
 	expander yamlfile.Expander
 	words    *booleanWords
-	// anchors locates the JSON of each anchor that was written. An alias copies it, so a file that expands too far is refused at once.
+	// anchors locates the JSON of each anchor that was written. An alias copies it, so a file that
+	// expands too far is refused at once.
 	anchors map[anchorUse]span
 }
 
-// anchorUse includes the place, so that the words of an anchor are found when a payload uses it, wherever it was defined.
+// anchorUse includes the place, so that the words of an anchor are found when a payload uses it,
+// wherever it was defined.
 type anchorUse struct {
 	node  *yaml.Node
 	place place

@@ -27,8 +27,9 @@ type destination struct {
 
 // probe checks the destination before the server listens.
 //
-// A failure stops only a server without state, whose flags have never been tested. An existing member logs a warning and starts, because a
-// backup failure must not take the cluster down. It retains its log until archiving works.
+// A failure stops only a server without state, whose flags have never been tested. An existing
+// member logs a warning and starts, because a backup failure must not take the cluster down. It
+// retains its log until archiving works.
 func (d destination) probe(ctx context.Context, dataDir string, logger *slog.Logger) error {
 	bounded, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -51,8 +52,8 @@ func (d destination) probe(ctx context.Context, dataDir string, logger *slog.Log
 	return cli.Exitf(cli.ExitUnavailable, "--%s: %s: check the address, and that this host can reach it", d.flag, err)
 }
 
-// destinations returns the configurations for log archiving and scheduled backups, after probing their destinations. Each is nil if the
-// feature is disabled.
+// destinations returns the configurations for log archiving and scheduled backups, after probing
+// their destinations. Each is nil if the feature is disabled.
 func (s *serveFlags) destinations(ctx context.Context, version string, logger *slog.Logger) (*raftfsm.ArchiveConfig, *backup.Schedule, error) {
 	ctx = outbound.WithLogger(ctx, logger)
 	log, err := s.archive.Config(ctx, version)

@@ -66,9 +66,9 @@ In an empty directory it numbers tasks from 1, so their IDs repeat those of earl
 	return cmd
 }
 
-// devName returns the node ID with which 'rowlock dev' opens a data directory. The ID is "dev" unless the directory already has another, as
-// after a restore. Such a directory is rejected if its cluster may have other members, because a copy of it would impersonate the original
-// member.
+// devName returns the node ID with which 'rowlock dev' opens a data directory. The ID is "dev"
+// unless the directory already has another, as after a restore. Such a directory is rejected if its
+// cluster may have other members, because a copy of it would impersonate the original member.
 func devName(dataDir string) (string, error) {
 	const usual = "dev"
 	id, ok, err := store.LoadIdentity(dataDir)
@@ -92,7 +92,8 @@ func (f *workerFlags) addEmbedded(flags *pflag.FlagSet) {
 	f.payloadKeys.Add(flags)
 }
 
-// embedded returns the embedded worker that the flags describe, or nil if neither --exec nor --http is set.
+// embedded returns the embedded worker that the flags describe, or nil if neither --exec nor --http
+// is set.
 func (f *workerFlags) embedded(logger *slog.Logger) (*embeddedWorker, error) {
 	config, handler, err := f.config(logger)
 	if err != nil || handler == nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// runDrill runs a restored copy of a cluster with the original's configuration, except the settings through which the copy would affect
-// anything else. It runs no embedded worker.
+// runDrill runs a restored copy of a cluster with the original's configuration, except the settings
+// through which the copy would affect anything else. It runs no embedded worker.
 func runDrill(ctx context.Context, p *cli.Program, flags *serveFlags, member memberFlags) error {
 	begun, err := cli.HasBegun(flags.dataDir)
 	if err != nil {
@@ -18,7 +18,8 @@ func runDrill(ctx context.Context, p *cli.Program, flags *serveFlags, member mem
 	if !begun {
 		return cli.Exitf(cli.ExitRefused, "--drill: no state in data directory %s: create it with 'rowlock backup restore --data-dir'", flags.dataDir)
 	}
-	// These name the original's members. With their host name, the copy would also send its own clients there.
+	// These name the original's members. With their host name, the copy would also send its own
+	// clients there.
 	member.join = nil
 	member.advertiseHost = ""
 	member.statefulSetName = ""

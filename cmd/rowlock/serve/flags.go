@@ -86,7 +86,8 @@ func (s *serveFlags) checkLogStore() error {
 // maxEvents is raftfsm's limit on the size of a member's event buffer.
 const maxEvents = 1 << 24
 
-// eventBuffer returns the buffer size for raftfsm.Config, in which -1 disables the buffer and 0 selects the default.
+// eventBuffer returns the buffer size for raftfsm.Config, in which -1 disables the buffer and 0
+// selects the default.
 func (s *serveFlags) eventBuffer() int {
 	if s.events == 0 {
 		return -1
@@ -100,7 +101,8 @@ type outputFlags struct {
 	age  time.Duration
 }
 
-// minOutputSize is the smallest nonzero value of --task-output-size. It is twice the amount that one attempt may write in a burst.
+// minOutputSize is the smallest nonzero value of --task-output-size. It is twice the amount that
+// one attempt may write in a burst.
 const minOutputSize = 8 << 20
 
 func (o *outputFlags) add(flags *pflag.FlagSet) {
@@ -120,7 +122,8 @@ func (o *outputFlags) check() error {
 	return nil
 }
 
-// config returns the node's output configuration, in which -1 disables storage and 0 selects the default.
+// config returns the node's output configuration, in which -1 disables storage and 0 selects the
+// default.
 func (o *outputFlags) config() raftfsm.OutputConfig {
 	if o.size == 0 {
 		return raftfsm.OutputConfig{Bytes: -1}
@@ -157,7 +160,8 @@ func (v *autoVacuumFlags) check() error {
 	return nil
 }
 
-// config returns the node's vacuum configuration, in which -1 disables automatic vacuums and 0 selects the default.
+// config returns the node's vacuum configuration, in which -1 disables automatic vacuums and 0
+// selects the default.
 func (v *autoVacuumFlags) config() raftfsm.VacuumConfig {
 	c := raftfsm.VacuumConfig{FreePercent: v.free, MinBytes: max(1, uint64(v.minSize)), Every: v.every, BytesPerSecond: int64(v.rate)}
 	if v.free == 0 {

@@ -7,7 +7,8 @@ import (
 	"github.com/rowlock/rowlock/internal/server"
 )
 
-// memoryFlags set the memory limit and tune the garbage collector. GOMEMLIMIT and GOGC take precedence.
+// memoryFlags set the memory limit and tune the garbage collector. GOMEMLIMIT and GOGC take
+// precedence.
 type memoryFlags struct {
 	p         *cli.Program
 	gcPercent int

@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// securityReport describes the server's listeners, the permissions of its secret files and the encryption of its backups, for 'rowlock
-// doctor security'.
+// securityReport describes the server's listeners, the permissions of its secret files and the
+// encryption of its backups, for 'rowlock doctor security'.
 func (s *serveFlags) securityReport(embedded *embeddedWorker) *rowlockv1.GetSecurityResponse {
 	out := &rowlockv1.GetSecurityResponse{}
 	for _, l := range s.listeners() {

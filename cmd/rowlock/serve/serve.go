@@ -88,8 +88,9 @@ func (s *serveFlags) listeners() []listener {
 	return []listener{{"api-addr", s.apiAddr}, {"raft-addr", s.raftAddr}, {"http-addr", s.httpAddr}}
 }
 
-// checkPorts detects an address that is in use before a new data directory is created. It skips the check if the directory has state. The
-// likely cause is then another server on the same directory, and the lock error describes that better.
+// checkPorts detects an address that is in use before a new data directory is created. It skips the
+// check if the directory has state. The likely cause is then another server on the same directory,
+// and the lock error describes that better.
 func (s *serveFlags) checkPorts(ctx context.Context) error {
 	if _, err := os.Stat(store.Dir(s.dataDir).State()); err == nil {
 		return nil
@@ -165,10 +166,12 @@ func serveError(flags *serveFlags, err error) error {
 	return cli.DataDirError(flags.dataDir, err)
 }
 
-// catchSignals prevents two signals from terminating a long-running command, until stop is called. SIGHUP conventionally asks a daemon to
-// reload its configuration. SIGPIPE is raised by a write to the log after its reader has exited.
+// catchSignals prevents two signals from terminating a long-running command, until stop is called.
+// SIGHUP conventionally asks a daemon to reload its configuration. SIGPIPE is raised by a write to
+// the log after its reader has exited.
 //
-// The signals are caught rather than ignored, because the programs that a worker runs would inherit an ignored disposition.
+// The signals are caught rather than ignored, because the programs that a worker runs would inherit
+// an ignored disposition.
 func catchSignals() (stop func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP, syscall.SIGPIPE)

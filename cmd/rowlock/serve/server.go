@@ -72,8 +72,8 @@ second. SIGHUP reloads certificates.`,
 			return err
 		}
 
-		// Without --with-worker, settings such as --exec are ignored instead of rejected, because they
-		// may come from a configuration file that the server shares with workers.
+		// Without --with-worker, settings such as --exec are ignored instead of rejected, because
+		// they may come from a configuration file that the server shares with workers.
 		if !*withWorker {
 			return runMember(cmd.Context(), p, serve, member, nil /* embedded */)
 		}

@@ -22,7 +22,8 @@ import (
 // flushTimeout limits how long an exiting worker tries to export its remaining spans.
 const flushTimeout = 5 * time.Second
 
-// tracesURL returns the URL that receives spans, or "" if tracing is off. The flag takes precedence over OpenTelemetry's variables.
+// tracesURL returns the URL that receives spans, or "" if tracing is off. The flag takes precedence
+// over OpenTelemetry's variables.
 func tracesURL(flag string, getenv func(string) string, logger *slog.Logger) (string, error) {
 	if flag != "" {
 		u, ok := httpURL(flag)
@@ -38,7 +39,8 @@ func tracesURL(flag string, getenv func(string) string, logger *slog.Logger) (st
 	if endpoint == "" || strings.EqualFold(env("OTEL_SDK_DISABLED"), "true") || !strings.Contains(exporters, "otlp") {
 		return "", nil
 	}
-	// A platform may set these variables for every process, so a value that cannot be used must not stop the worker.
+	// A platform may set these variables for every process, so a value that cannot be used must not
+	// stop the worker.
 	u, ok := httpURL(endpoint)
 	if !ok || strings.EqualFold(cmp.Or(env("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL"), env("OTEL_EXPORTER_OTLP_PROTOCOL")), "grpc") {
 		logger.Warn("tracing is off: the OTEL_EXPORTER_OTLP variables do not specify an OTLP/HTTP endpoint",
@@ -57,8 +59,9 @@ func httpURL(text string) (*url.URL, bool) {
 	return u, err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
 }
 
-// traced exports a span for each attempt until stop is called. Without an endpoint, it returns the handler unchanged. The exporter reads
-// the other OTEL_EXPORTER_OTLP variables and the proxy variables, and has its own timeout and retries.
+// traced exports a span for each attempt until stop is called. Without an endpoint, it returns the
+// handler unchanged. The exporter reads the other OTEL_EXPORTER_OTLP variables and the proxy
+// variables, and has its own timeout and retries.
 func traced(ctx context.Context, p *cli.Program, flag string, handler worker.HandlerFunc, logger *slog.Logger) (
 	h worker.HandlerFunc, stop func(), err error,
 ) {

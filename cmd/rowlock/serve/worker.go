@@ -365,8 +365,8 @@ const (
 	crontabConcurrency = 256
 )
 
-// applyCrontabDefaults checks --crontab. If it is set, the flags that were not given get defaults that
-// suit the cron jobs that 'rowlock schedule import' has converted.
+// applyCrontabDefaults checks --crontab. If it is set, the flags that were not given get defaults
+// that suit the cron jobs that 'rowlock schedule import' has converted.
 func (f *workerFlags) applyCrontabDefaults(flags *pflag.FlagSet) error {
 	if !f.crontab {
 		return nil
@@ -390,9 +390,9 @@ func (f *workerFlags) applyCrontabDefaults(flags *pflag.FlagSet) error {
 	return nil
 }
 
-// checkPayloadKeys rejects --refuse-plain-payloads without --payload-keys, in which case codec is nil.
-// Such a worker could not run any task: it would refuse unencrypted payloads, and could not decrypt
-// the others.
+// checkPayloadKeys rejects --refuse-plain-payloads without --payload-keys, in which case codec is
+// nil. Such a worker could not run any task: it would refuse unencrypted payloads, and could not
+// decrypt the others.
 func (f *workerFlags) checkPayloadKeys(codec client.Codec) error {
 	if f.refusePlain && codec == nil {
 		return cli.Usagef("--refuse-plain-payloads requires --payload-keys")

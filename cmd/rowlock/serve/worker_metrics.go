@@ -60,7 +60,8 @@ func (e *exporter) serve(w *worker.Worker, logger *slog.Logger) (stop func() err
 	scrape, ready := promhttp.HandlerFor(e.registry, promhttp.HandlerOpts{}), probe(func() error { return readiness(w) })
 	mux.Handle("GET /healthz", probe(w.Healthy))
 	mux.Handle("GET /readyz", ready)
-	// The Helm chart probes /metrics?ready, because it also runs released images, which have no /readyz.
+	// The Helm chart probes /metrics?ready, because it also runs released images, which have no
+	// /readyz.
 	mux.HandleFunc("GET /metrics", func(out http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("ready") {
 			ready(out, r)

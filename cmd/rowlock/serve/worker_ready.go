@@ -17,8 +17,9 @@ const (
 	awaitHTTPTimeout = 2 * time.Second
 )
 
-// readiness returns why a worker should not replace another one yet, or nil. A worker that has worked stays ready while the servers or its
-// endpoint are down, so that an orchestrator does not prefer a new, broken worker to it.
+// readiness returns why a worker should not replace another one yet, or nil. A worker that has
+// worked stays ready while the servers or its endpoint are down, so that an orchestrator does not
+// prefer a new, broken worker to it.
 func readiness(w *worker.Worker) error {
 	select {
 	case <-w.Ready():

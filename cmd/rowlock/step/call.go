@@ -35,7 +35,8 @@ const (
 // killTime bounds the wait for a killed command, whose descendants may keep its output open.
 const killTime = 100 * time.Millisecond
 
-// call sends a request to the script's worker, runs the command if the worker asks for it, and prints the response.
+// call sends a request to the script's worker, runs the command if the worker asks for it, and
+// prints the response.
 func call(cmd *cobra.Command, p *cli.Program, req stepsocket.Request, command ...string) error {
 	ctx, path := cmd.Context(), p.Getenv(stepsocket.EnvSocket)
 	if path == "" {
@@ -130,7 +131,8 @@ func run(ctx context.Context, p *cli.Program, command []string, req stepsocket.R
 	return outcome
 }
 
-// runWithStderr runs a command and copies its standard error. Unlike cmd.Run, it does not wait for a background process that keeps it open.
+// runWithStderr runs a command and copies its standard error. Unlike cmd.Run, it does not wait for
+// a background process that keeps it open.
 func runWithStderr(cmd *exec.Cmd, stderr io.Writer) error {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -150,7 +152,8 @@ func runWithStderr(cmd *exec.Cmd, stderr io.Writer) error {
 	return err
 }
 
-// limitedBuffer keeps at most one byte more than a step may record, which is enough for the worker to reject the output.
+// limitedBuffer keeps at most one byte more than a step may record, which is enough for the worker
+// to reject the output.
 type limitedBuffer []byte
 
 func (b *limitedBuffer) Write(p []byte) (int, error) {

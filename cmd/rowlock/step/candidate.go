@@ -14,8 +14,9 @@ import (
 	"github.com/rowlock/rowlock/internal/base/stepsocket"
 )
 
-// envCandidate holds the request of the process that 'step candidate' leaves in the background. That process has the script's directory
-// and environment, and runs the command whenever the worker asks for it.
+// envCandidate holds the request of the process that 'step candidate' leaves in the background.
+// That process has the script's directory and environment, and runs the command whenever the worker
+// asks for it.
 const envCandidate = "ROWLOCK_STEP_CANDIDATE"
 
 func candidateCommand(p *cli.Program) *cobra.Command {
@@ -32,7 +33,8 @@ receives SIGTERM and its output is discarded. Print the winner's output with 'st
 	return cmd
 }
 
-// startCandidate starts the background process of a candidate, and returns the worker's response to it.
+// startCandidate starts the background process of a candidate, and returns the worker's response to
+// it.
 func startCandidate(p *cli.Program, req stepsocket.Request, command []string) (resp stepsocket.Response, _ error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -55,7 +57,8 @@ func startCandidate(p *cli.Program, req stepsocket.Request, command []string) (r
 	return resp, err
 }
 
-// serveCandidate is the background process. It prints the worker's first response, and ends when the worker closes the connection.
+// serveCandidate is the background process. It prints the worker's first response, and ends when
+// the worker closes the connection.
 func serveCandidate(ctx context.Context, p *cli.Program, conn net.Conn, command []string) error {
 	in, out := json.NewDecoder(conn), json.NewEncoder(conn)
 	var req stepsocket.Request

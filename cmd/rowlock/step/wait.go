@@ -42,8 +42,9 @@ func timeCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Command 
 
 var negative = regexp.MustCompile(`^-[0-9.]`)
 
-// positional parses the flags after the first argument, and returns all arguments. Unlike the flag parser, it accepts a negative duration,
-// which a script computes when it replays a sleep until a date.
+// positional parses the flags after the first argument, and returns all arguments. Unlike the flag
+// parser, it accepts a negative duration, which a script computes when it replays a sleep until a
+// date.
 func positional(cmd *cobra.Command, args []string) ([]string, error) {
 	if len(args) < 2 || cmd.ArgsLenAtDash() >= 0 {
 		return args, nil

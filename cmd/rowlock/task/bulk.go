@@ -18,8 +18,8 @@ type bulk struct {
 	call func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error)
 }
 
-// run changes the tasks in requests of at most cli.IDsPerCall IDs, and prints each result. If any task was rejected, it returns an error
-// for the first one.
+// run changes the tasks in requests of at most cli.IDsPerCall IDs, and prints each result. If any
+// task was rejected, it returns an error for the first one.
 func (b bulk) run(ctx context.Context, out *cli.Output, ids []string) error {
 	results := cli.NewList(out, render.Results(b.done))
 	var refusals refusals

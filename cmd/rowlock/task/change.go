@@ -191,9 +191,9 @@ A second --grace can only shorten the period. Without --grace, a compensation is
 		case *grace < 0:
 			return cli.Usagef("--grace %s: want 0 or more", *grace)
 		case cmd.Flags().Changed("unique-key"):
-			// With --unique-key, --queue names the key's queue and is not a selection. This case tests
-			// whether the flag was given, not its value: otherwise an empty key would leave only --queue,
-			// and the command would cancel the whole queue.
+			// With --unique-key, --queue names the key's queue and is not a selection. This case
+			// tests whether the flag was given, not its value: otherwise an empty key would leave
+			// only --queue, and the command would cancel the whole queue.
 			key.queue = change.queue
 			change.queue = ""
 			if change.hasSelection() {
@@ -343,8 +343,9 @@ and listed, except the named one, which must be sent again.`,
 
 			var notes strings.Builder
 
-			// The reason unique_key_lost warns that the task's unique key has passed to another task, and
-			// failure_stands that the retry keeps a step's failure instead of running the step again.
+			// The reason unique_key_lost warns that the task's unique key has passed to another
+			// task, and failure_stands that the retry keeps a step's failure instead of running the
+			// step again.
 			switch {
 			case step != "":
 				retry = retryStep(c, step, *onlyStep != "", &notes)

@@ -62,7 +62,8 @@ func (c *correction) value(p *cli.Program, flags *pflag.FlagSet, queue string) (
 	return out, nil
 }
 
-// retryCorrected returns a bulk change that corrects and retries tasks, as in 'task retry ID --payload'.
+// retryCorrected returns a bulk change that corrects and retries tasks, as in 'task retry ID
+// --payload'.
 func retryCorrected(c *cli.Connection, with *rowlockv1.Correction, keepDependencies bool) bulk {
 	return bulk{done: "retried", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		resp, err := c.TaskAPI.CorrectTasks(ctx, &rowlockv1.CorrectTasksRequest{
@@ -83,7 +84,8 @@ func corrections(ids []string, with *rowlockv1.Correction) []*rowlockv1.Correcti
 	return list
 }
 
-// edit implements 'dlq retry --edit', which transforms each dead letter's payload with a jq expression and retries the task.
+// edit implements 'dlq retry --edit', which transforms each dead letter's payload with a jq
+// expression and retries the task.
 type edit struct {
 	change *deadLetterChange
 	text   string
@@ -137,8 +139,8 @@ func (e *edit) compile() error {
 // errSkipped means that the expression produced no value, so the task is skipped.
 var errSkipped = errors.New("the expression returned no value")
 
-// apply returns the result of the expression for a payload, preserving the precision of numbers. If the value is unchanged, it returns the
-// original bytes and same is true.
+// apply returns the result of the expression for a payload, preserving the precision of numbers. If
+// the value is unchanged, it returns the original bytes and same is true.
 func (e *edit) apply(ctx context.Context, payload []byte) (edited []byte, same bool, err error) {
 	var value any
 	in := json.NewDecoder(bytes.NewReader(payload))
@@ -182,8 +184,8 @@ func (e *edit) result(ctx context.Context, value any) (any, error) {
 	return first, nil
 }
 
-// run edits and retries the dead letters with the given IDs. If selected is set, it first lists the selected dead letters, so that a task
-// that fails again during the run is not edited twice.
+// run edits and retries the dead letters with the given IDs. If selected is set, it first lists the
+// selected dead letters, so that a task that fails again during the run is not edited twice.
 func (e *edit) run(ctx context.Context, c *cli.Connection, out *cli.Output, ids []string, selected bool) error {
 	if selected {
 		var err error
@@ -250,7 +252,8 @@ func (e *edit) selected(ctx context.Context, c *cli.Connection) (ids []string, e
 type Edited struct {
 	ID      string          `json:"id"`
 	Payload json.RawMessage `json:"payload,omitempty"`
-	// Unchanged reports that the expression did not change the payload, so the task would be retried as it is.
+	// Unchanged reports that the expression did not change the payload, so the task would be
+	// retried as it is.
 	Unchanged bool   `json:"unchanged,omitempty"`
 	Error     string `json:"error,omitempty"`
 }
@@ -303,7 +306,8 @@ type editBatch struct {
 	refusals refusals
 }
 
-// add edits a dead letter and adds it to the batch. If the expression fails, the error is printed and the task remains a dead letter.
+// add edits a dead letter and adds it to the batch. If the expression fails, the error is printed
+// and the task remains a dead letter.
 func (w *editBatch) add(ctx context.Context, id string) error {
 	t, err := getDeadLetter(ctx, w.c, id, false)
 	var other *cli.ExitError

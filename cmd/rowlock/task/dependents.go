@@ -12,8 +12,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// warnOfFailedDependents names the workflow steps that ended because the retried task had failed: a retry does not revive them. It applies
-// to the retry of a single task. The warning is advisory, so errors are ignored.
+// warnOfFailedDependents names the workflow steps that ended because the retried task had failed: a
+// retry does not revive them. It applies to the retry of a single task. The warning is advisory, so
+// errors are ignored.
 func warnOfFailedDependents(ctx context.Context, c *cli.Connection, w io.Writer, ids []string) {
 	if len(ids) != 1 {
 		return

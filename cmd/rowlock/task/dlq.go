@@ -114,7 +114,8 @@ type deadLetterChange struct {
 	dead deadLetters
 }
 
-// runE returns the command's RunE function. It uses change if dead letters are given by ID, and starts a bulk operation otherwise.
+// runE returns the command's RunE function. It uses change if dead letters are given by ID, and
+// starts a bulk operation otherwise.
 func (d *deadLetterChange) runE(connect *cli.ClientFlags, out *cli.Output, change func(c *cli.Connection) bulk) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := d.dead.check(args); err != nil {

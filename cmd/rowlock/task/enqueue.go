@@ -100,8 +100,8 @@ command with the same --request-id and the unchanged file. The command fails if 
 		}
 
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			// Data that is piped to the command does not become the payload without --payload -, so warn
-			// if any is left unread.
+			// Data that is piped to the command does not become the payload without --payload -, so
+			// warn if any is left unread.
 			if !cmd.Flags().Changed("payload") {
 				defer p.TellUnread("the task has no payload: use --payload - to read it")
 			}

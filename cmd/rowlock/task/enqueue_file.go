@@ -130,8 +130,8 @@ type fileSender struct {
 	refused      int   // the number of tasks that the servers have rejected
 	firstRefusal error // the error of the first rejected task
 
-	// replayedTasks counts the tasks whose batch got a replayed response but is not in verified. Those
-	// lines may have changed since the earlier run, so summarize warns about them.
+	// replayedTasks counts the tasks whose batch got a replayed response but is not in verified.
+	// Those lines may have changed since the earlier run, so summarize warns about them.
 	replayedTasks int
 	// lastReplayedLine is the line number of the last task that replayedTasks counts.
 	lastReplayedLine int

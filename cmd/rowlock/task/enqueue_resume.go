@@ -23,8 +23,9 @@ func (s *fileSender) request(batch int) *rowlockv1.EnqueueRequest {
 	return request
 }
 
-// verify compares the file with what was enqueued under its request ID, before any task is sent. An edit can move lines into later batches,
-// so a difference puts all lines in doubt up to the next batch that is known to be the same.
+// verify compares the file with what was enqueued under its request ID, before any task is sent. An
+// edit can move lines into later batches, so a difference puts all lines in doubt up to the next
+// batch that is known to be the same.
 func (s *fileSender) verify(ctx context.Context) error {
 	s.verified = map[int]bool{}
 	first, last := -1, -1 // the batches in doubt

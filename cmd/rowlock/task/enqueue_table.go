@@ -15,7 +15,8 @@ import (
 	"github.com/rowlock/rowlock/internal/taskfile"
 )
 
-// tableFlags configure how --from-file reads CSV and TSV. Setting any of them marks the file as a table.
+// tableFlags configure how --from-file reads CSV and TSV. Setting any of them marks the file as a
+// table.
 type tableFlags struct {
 	delimiter  string
 	headerLine int

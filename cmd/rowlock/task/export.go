@@ -97,8 +97,8 @@ func (e *export) pass(ctx context.Context, c *cli.Connection, states []rowlockv1
 	}
 }
 
-// write writes a page of tasks with their complete journals, and returns the number written. It skips a task that is deleted before its
-// journal has been read.
+// write writes a page of tasks with their complete journals, and returns the number written. It
+// skips a task that is deleted before its journal has been read.
 func (e *export) write(ctx context.Context, c *cli.Connection, page []*rowlockv1.Task) (int, error) {
 	whole := page[:0]
 	for _, t := range page {
@@ -112,8 +112,8 @@ func (e *export) write(ctx context.Context, c *cli.Connection, page []*rowlockv1
 	return len(whole), e.lines.Write(whole)
 }
 
-// withResumeHint keeps the unfinished file and adds the cursor for resuming to err. It returns err unchanged if it is a write or usage
-// error, or if the export has made no progress.
+// withResumeHint keeps the unfinished file and adds the cursor for resuming to err. It returns err
+// unchanged if it is a write or usage error, or if the export has made no progress.
 func (e *export) withResumeHint(ctx context.Context, err error) error {
 	var writing *cli.WriteError
 	code, text := cli.Explain(ctx, err)
@@ -129,7 +129,8 @@ func (e *export) withResumeHint(ctx context.Context, err error) error {
 		text, render.Count(e.lines.Count, "task"), how, e.passes[e.passIndex].name, e.lines.Bytes, e.cursor)
 }
 
-// export writes the selected tasks as JSON lines. It lists live and finished tasks in separate passes.
+// export writes the selected tasks as JSON lines. It lists live and finished tasks in separate
+// passes.
 type export struct {
 	p       *cli.Program
 	request rowlockv1.ListTasksRequest
@@ -187,8 +188,8 @@ func (e *export) begin() error {
 	return err
 }
 
-// parseCursor parses --cursor, which has the form PASS:BYTES:CURSOR. BYTES is the size of the output so far, and CURSOR is the API's cursor
-// within the pass.
+// parseCursor parses --cursor, which has the form PASS:BYTES:CURSOR. BYTES is the size of the
+// output so far, and CURSOR is the API's cursor within the pass.
 func (e *export) parseCursor() error {
 	bad := cli.Usagef("--cursor %q: use the cursor that the interrupted export printed, with the same --state", e.from)
 	parts := strings.SplitN(e.from, ":", 3)

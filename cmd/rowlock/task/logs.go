@@ -147,7 +147,8 @@ func (l *logs) printChunk(o *client.Output) error {
 	return err
 }
 
-// breakLine ends an unterminated line of output, so that the command's own message starts on a new line.
+// breakLine ends an unterminated line of output, so that the command's own message starts on a new
+// line.
 func (l *logs) breakLine() error {
 	if !l.midLine {
 		return nil

@@ -21,8 +21,8 @@ type searchRequest interface {
 	GetStale() bool
 }
 
-// noteRetention follows a search that found nothing, so that nobody concludes that a task never ran. It prints nothing if the search
-// selects only live states.
+// noteRetention follows a search that found nothing, so that nobody concludes that a task never
+// ran. It prints nothing if the search selects only live states.
 func noteRetention(ctx context.Context, p *cli.Program, c *cli.Connection, r searchRequest) {
 	if states := r.GetStates(); len(states) > 0 && !slices.ContainsFunc(states, isFinished) {
 		return
@@ -34,8 +34,8 @@ func noteRetention(ctx context.Context, p *cli.Program, c *cli.Connection, r sea
 	fmt.Fprintln(p.Stderr, note)
 }
 
-// describeOldest says how far back a queue's finished tasks reach. It returns "" if there is no queue or the answer is unknown, because
-// the search itself has succeeded.
+// describeOldest says how far back a queue's finished tasks reach. It returns "" if there is no
+// queue or the answer is unknown, because the search itself has succeeded.
 func describeOldest(ctx context.Context, c *cli.Connection, queue string, stale bool) string {
 	if queue == "" {
 		return ""

@@ -91,8 +91,9 @@ func (r *timeRange) parse(now time.Time) (since, until time.Time, err error) {
 	return since, until, err
 }
 
-// addSearchFlags adds --search, --since and --until to each command that has --where. They become part of the filter expression, so an
-// older server rejects them instead of ignoring them and selecting too much.
+// addSearchFlags adds --search, --since and --until to each command that has --where. They become
+// part of the filter expression, so an older server rejects them instead of ignoring them and
+// selecting too much.
 func addSearchFlags(p *cli.Program, commands []*cobra.Command) {
 	for _, cmd := range commands {
 		where := cmd.Flags().Lookup("where")
@@ -121,7 +122,8 @@ func addSearchFlags(p *cli.Program, commands []*cobra.Command) {
 	}
 }
 
-// addWaitingForFlag adds --waiting-for to each command that has --where. Like --search, it becomes part of the filter expression.
+// addWaitingForFlag adds --waiting-for to each command that has --where. Like --search, it becomes
+// part of the filter expression.
 func addWaitingForFlag(commands []*cobra.Command) {
 	for _, cmd := range commands {
 		where := cmd.Flags().Lookup("where")

@@ -100,7 +100,8 @@ func (s *signalFlags) add(flags *pflag.FlagSet, noun string) {
 	flags.BoolVar(&s.raw, "raw", false, "do not validate --payload as JSON")
 }
 
-// request builds the request from the flags and arguments. usage is the command's form with a task ID.
+// request builds the request from the flags and arguments. usage is the command's form with a task
+// ID.
 func (s *signalFlags) request(p *cli.Program, args []string, usage string) (_ *rowlockv1.SignalTaskRequest, err error) {
 	request := &rowlockv1.SignalTaskRequest{Queue: s.queue, UniqueKey: s.uniqueKey, Name: args[len(args)-1], RequestId: cli.NewRequestID()}
 	switch byKey := s.uniqueKey != ""; {

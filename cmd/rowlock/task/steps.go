@@ -190,7 +190,8 @@ func isArrivedSignal(entry *rowlockv1.JournalEntry) bool {
 
 // noteRemoved lists the entries that a retry has removed from the journal.
 func noteRemoved(w io.Writer, response *rowlockv1.RetryFromStepResponse) {
-	// A replayed response means that an earlier try of the same request had already changed the journal.
+	// A replayed response means that an earlier try of the same request had already changed the
+	// journal.
 	if response.GetReplayed() {
 		return
 	}

@@ -117,8 +117,8 @@ attempt. The worker is told to stop the task, and its outcome is rejected.`,
 	return cmd
 }
 
-// resetTasks returns a bulk change that requeues running tasks. If olderThan is positive, a task that has reported progress or started a
-// new attempt since it was listed is not reset.
+// resetTasks returns a bulk change that requeues running tasks. If olderThan is positive, a task
+// that has reported progress or started a new attempt since it was listed is not reset.
 func resetTasks(c *cli.Connection, olderThan time.Duration) bulk {
 	return bulk{done: "reset", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		resp, err := c.TaskAPI.ResetTasks(ctx, &rowlockv1.ResetTasksRequest{Ids: ids, RequestId: requestID, OlderThanSeconds: olderThan.Seconds()})
@@ -126,10 +126,12 @@ func resetTasks(c *cli.Connection, olderThan time.Duration) bulk {
 	}}
 }
 
-// sweep applies a change to all listed tasks, page by page, and returns the number changed. Tasks are listed in ascending ID order, so each
-// is visited once, even if it matches the request again after the change. total is used only for the progress bar.
+// sweep applies a change to all listed tasks, page by page, and returns the number changed. Tasks
+// are listed in ascending ID order, so each is visited once, even if it matches the request again
+// after the change. total is used only for the progress bar.
 //
-// A rejected task is not an error. It means that another request changed the task, which therefore no longer matches.
+// A rejected task is not an error. It means that another request changed the task, which therefore
+// no longer matches.
 func sweep(ctx context.Context, p *cli.Program, c *cli.Connection, request *rowlockv1.ListTasksRequest, change bulk, total int64) (done int, err error) {
 	bar := p.Progress(total, change.done, "tasks")
 	defer bar.Stop()

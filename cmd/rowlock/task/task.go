@@ -194,8 +194,8 @@ exits with code 5. --all searches to the end.`,
 			request.Stale = page.Stale
 			warnOfDroppedResults(ctx, p, c, request)
 			page.Empty = func() string { return explainNoTasks(ctx, c, request) }
-			// A search may find nothing because the matching tasks have left the history. That can happen
-			// only to finished tasks, which are never listed without --state.
+			// A search may find nothing because the matching tasks have left the history. That can
+			// happen only to finished tasks, which are never listed without --state.
 			if len(request.GetStates()) > 0 && request.GetWhere() != "" {
 				page.AfterEmpty = func() { noteRetention(ctx, p, c, request) }
 			}
@@ -226,8 +226,8 @@ func warnOfDroppedResults(
 	}
 }
 
-// explainNoTasks returns the message for an empty list. It points out a queue that does not exist, and
-// that finished tasks are listed separately.
+// explainNoTasks returns the message for an empty list. It points out a queue that does not exist,
+// and that finished tasks are listed separately.
 func explainNoTasks(
 	ctx context.Context, c *cli.Connection, req *rowlockv1.ListTasksRequest,
 ) string {
@@ -400,9 +400,9 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 		if flags.Changed("delay") {
 			request.DelaySeconds = max(*delay, 0).Seconds()
 
-			// In the request, a delay of zero is the same as an omitted one, so together with --priority
-			// it would leave the run time unchanged. To run the task at once, send the current time
-			// instead.
+			// In the request, a delay of zero is the same as an omitted one, so together with
+			// --priority it would leave the run time unchanged. To run the task at once, send the
+			// current time instead.
 			if *delay <= 0 {
 				request.RunAt = timestamppb.New(p.Now())
 			}
@@ -452,9 +452,9 @@ func listTasks(
 		request.Limit = limit
 		request.Cursor = cursor
 
-		// Payloads can be large, and the table needs them only to show the commands of imported cron
-		// jobs. For a table, a page is therefore fetched without payloads, and fetched again with them
-		// if it has such a task.
+		// Payloads can be large, and the table needs them only to show the commands of imported
+		// cron jobs. For a table, a page is therefore fetched without payloads, and fetched again
+		// with them if it has such a task.
 		request.OmitPayload = out.People()
 		resp, err := c.TaskAPI.ListTasks(ctx, request)
 		if out.People() && slices.ContainsFunc(resp.GetTasks(), isCommand) {

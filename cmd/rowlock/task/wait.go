@@ -118,7 +118,8 @@ func waitForTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *c
 	return errors.Join(page.Close("No tasks."), failed)
 }
 
-// awaitEnd waits for a task to finish and returns it. With table output, it reports why the task is waiting in the meantime.
+// awaitEnd waits for a task to finish and returns it. With table output, it reports why the task is
+// waiting in the meantime.
 func awaitEnd(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string) (*rowlockv1.Task, error) {
 	waiting, stop := context.WithCancel(ctx)
 	done := make(chan struct{})
@@ -141,11 +142,12 @@ func awaitEnd(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.O
 	return resp.GetTask(), err
 }
 
-// explainInterval is the delay before the first explanation of why a task has not finished, and the interval between checks.
+// explainInterval is the delay before the first explanation of why a task has not finished, and the
+// interval between checks.
 const explainInterval = 2 * time.Second
 
-// printWaitReasons prints on stderr why a task has not finished, like 'rowlock task explain'. It prints again whenever the main reason
-// changes, until ctx is cancelled.
+// printWaitReasons prints on stderr why a task has not finished, like 'rowlock task explain'. It
+// prints again whenever the main reason changes, until ctx is cancelled.
 func printWaitReasons(ctx context.Context, p *cli.Program, c *cli.Connection, id string) {
 	tick := time.NewTicker(explainInterval)
 	defer tick.Stop()

@@ -59,7 +59,8 @@ the oldest event that the member has retained.`,
 	return cmd
 }
 
-// watchTasks prints events until ctx is cancelled or, if count is positive, until it has printed count events.
+// watchTasks prints events until ctx is cancelled or, if count is positive, until it has printed
+// count events.
 func watchTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, query client.WatchQuery, count int) error {
 	n := 0
 	for event, err := range c.Watch(ctx, query) {

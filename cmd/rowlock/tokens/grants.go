@@ -26,7 +26,8 @@ func (g *grantFlags) add(flags *pflag.FlagSet) {
 		"additional role as ROLE:QUEUES, such as 'reader:*'; a bare ROLE uses --queues (repeatable)")
 }
 
-// grants reads the flags. The API treats an empty list as all queues, so a restriction that is empty or unused is an error.
+// grants reads the flags. The API treats an empty list as all queues, so a restriction that is
+// empty or unused is an error.
 func (g *grantFlags) grants() ([]*rowlockv1.Grant, error) {
 	if len(g.roles) == 0 && len(g.more) == 0 {
 		return nil, cli.Usagef("--role is required: %s", roleNames())
@@ -66,7 +67,8 @@ func roleNames() string {
 	return strings.Join(names, ", ")
 }
 
-// rejectEmpty refuses flags that were set to an empty value, usually by an unset shell variable. Ignoring them would widen the command.
+// rejectEmpty refuses flags that were set to an empty value, usually by an unset shell variable.
+// Ignoring them would widen the command.
 func rejectEmpty(flags *pflag.FlagSet, names ...string) error {
 	for _, name := range names {
 		if flags.Changed(name) && input.Trim(flags.Lookup(name).Value.String()) == "" {

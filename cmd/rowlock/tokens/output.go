@@ -54,9 +54,11 @@ type created struct {
 // registerFunc sends the hash and ID of a new token to the cluster.
 type registerFunc func(hash, id string) (*rowlockv1.Token, error)
 
-// issue generates a token, registers it and outputs it. In table format, stdout receives only the token.
+// issue generates a token, registers it and outputs it. In table format, stdout receives only the
+// token.
 func (o *tokenOutput) issue(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, register registerFunc) error {
-	// Report bad credentials and an unreachable cluster now, while it is certain that nothing has changed.
+	// Report bad credentials and an unreachable cluster now, while it is certain that nothing has
+	// changed.
 	if _, err := c.AccessAPI.WhoAmI(ctx, &rowlockv1.WhoAmIRequest{}); err != nil {
 		return err
 	}
@@ -79,8 +81,9 @@ func (o *tokenOutput) issue(ctx context.Context, p *cli.Program, c *cli.Connecti
 	return nil
 }
 
-// generate creates and registers a token. Invariant: a token that the cluster may have accepted is never discarded. With --out, it is on
-// disk before the request is sent, so it survives even if this process is killed.
+// generate creates and registers a token. Invariant: a token that the cluster may have accepted is
+// never discarded. With --out, it is on disk before the request is sent, so it survives even if
+// this process is killed.
 func (o *tokenOutput) generate(p *cli.Program, register registerFunc) (created, error) {
 	token, id := access.NewToken()
 	hash := access.HashOf(token).String()
@@ -113,8 +116,9 @@ func (o *tokenOutput) generate(p *cli.Program, register registerFunc) (created, 
 	return created{Token: render.NewToken(t), ID: id, File: o.file}, nil
 }
 
-// rejected reports whether an error proves that the request had no effect. Unauthenticated does not: it is also the response to a retry
-// after the first attempt has rotated the caller's own token.
+// rejected reports whether an error proves that the request had no effect. Unauthenticated does
+// not: it is also the response to a retry after the first attempt has rotated the caller's own
+// token.
 func rejected(err error) bool {
 	var response *client.Error
 	if !errors.As(err, &response) {

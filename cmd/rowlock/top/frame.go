@@ -62,8 +62,8 @@ func frame(o *overview, l terminal) string {
 	return l.join(append(l.top(o, ""), l.table(o.Queues, queueView{}, len(o.Queues))...))
 }
 
-// screen renders an overview that fills the terminal. staleReason explains why the data is out of date, and is empty if it is current. keys
-// is the help line at the bottom.
+// screen renders an overview that fills the terminal. staleReason explains why the data is out of
+// date, and is empty if it is current. keys is the help line at the bottom.
 func (l terminal) screen(o *overview, staleReason string, r queueView, keys string) string {
 	lines := l.top(o, staleReason)
 	maxRows := max(l.height-len(lines)-2, 1)
@@ -140,8 +140,9 @@ func warn(yes bool, colour string) string {
 	return ""
 }
 
-// backlogTrend describes the backlog's trend over the last minute, and estimates when a shrinking backlog will be gone. It uses the
-// backlog's length rather than the enqueue and completion rates, because tasks can also fail or be scheduled for later.
+// backlogTrend describes the backlog's trend over the last minute, and estimates when a shrinking
+// backlog will be gone. It uses the backlog's length rather than the enqueue and completion rates,
+// because tasks can also fail or be scheduled for later.
 func backlogTrend(o *overview) string {
 	a := o.activity
 	if ratePerSecond(a, a.GetStarted()) == 0 {
@@ -241,7 +242,8 @@ func (r queueView) sorted() string {
 	return columns[r.order].head
 }
 
-// queues returns the queues that match the filter, in the selected order. Ties keep the order of the overview.
+// queues returns the queues that match the filter, in the selected order. Ties keep the order of
+// the overview.
 func (r queueView) queues(o *overview) []queue {
 	var found []queue
 	for i := range o.Queues {

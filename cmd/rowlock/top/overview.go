@@ -22,7 +22,8 @@ type overview struct {
 	Running              uint64  `json:"running"`
 	Scheduled            uint64  `json:"scheduled"`
 	DeadLetters          uint64  `json:"dead_letters"`
-	// The counts cover the last hour, and Failed is a subset of Ended. The durations come from the most recent step that had any attempts.
+	// The counts cover the last hour, and Failed is a subset of Ended. The durations come from the
+	// most recent step that had any attempts.
 	Ended            uint64  `json:"ended_attempts"`
 	Failed           uint64  `json:"failed_attempts"`
 	NewDeadLetters   uint64  `json:"new_dead_letters"`

@@ -58,8 +58,8 @@ reset ID' or 'rowlock workers evict'.`,
 	return cmd
 }
 
-// waitForDrain waits until a worker's session ends. A session that stays open without tasks for drainLinger also counts as drained, because
-// some workers do not exit when they are drained.
+// waitForDrain waits until a worker's session ends. A session that stays open without tasks for
+// drainLinger also counts as drained, because some workers do not exit when they are drained.
 func waitForDrain(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, w *rowlockv1.Worker, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()

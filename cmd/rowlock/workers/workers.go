@@ -49,8 +49,9 @@ func listCommand(p *cli.Program) *cobra.Command {
 	})
 }
 
-// limitedToQueues reports whether the caller may list the workers of only some queues. It depends on the caller's grants alone, and so
-// reveals nothing about hidden workers. A server without WhoAmI has no such grants.
+// limitedToQueues reports whether the caller may list the workers of only some queues. It depends
+// on the caller's grants alone, and so reveals nothing about hidden workers. A server without
+// WhoAmI has no such grants.
 func limitedToQueues(ctx context.Context, c *cli.Connection) bool {
 	who, err := c.AccessAPI.WhoAmI(ctx, &rowlockv1.WhoAmIRequest{})
 	if err != nil || !who.GetAccessControl() || len(who.GetGrants()) == 0 {
@@ -123,12 +124,14 @@ stop a healthy worker, use 'rowlock workers drain'.`,
 			w.GetSessionId(), w.GetInfo().GetWorkerId(), heartbeatAge(p, w), render.Count(int(w.GetRunning()), "task")); err != nil {
 			return err
 		}
-		// Evict by session ID, so that a session that the worker opened after the prompt is not affected.
+		// Evict by session ID, so that a session that the worker opened after the prompt is not
+		// affected.
 		gone, err := c.WorkerAPI.EvictWorker(ctx, &rowlockv1.EvictWorkerRequest{Worker: strconv.FormatUint(w.GetSessionId(), 10)})
 		switch {
 		case err == nil:
 			w = gone.GetWorker()
-		// NotFound means that the session has already ended, possibly by an attempt whose response was lost.
+		// NotFound means that the session has already ended, possibly by an attempt whose response
+		// was lost.
 		case !errors.Is(err, client.ErrNotFound):
 			return err
 		}

@@ -83,8 +83,8 @@ func submit(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Out
 	return nil
 }
 
-// awaitWorkflow waits for all tasks of a workflow to finish, and prints it. A timeout of 0 means no limit. It returns an error unless the
-// workflow completed.
+// awaitWorkflow waits for all tasks of a workflow to finish, and prints it. A timeout of 0 means no
+// limit. It returns an error unless the workflow completed.
 func awaitWorkflow(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()

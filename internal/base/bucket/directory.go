@@ -17,8 +17,9 @@ import (
 	"github.com/rowlock/rowlock/store/writeback"
 )
 
-// directory is a Bucket that stores each object as a file. Incomplete files have hidden names. As in a data directory, what root creates
-// gets the owner of its directory, so that a command under sudo leaves nothing that the server cannot read, extend or prune.
+// directory is a Bucket that stores each object as a file. Incomplete files have hidden names. As
+// in a data directory, what root creates gets the owner of its directory, so that a command under
+// sudo leaves nothing that the server cannot read, extend or prune.
 type directory struct{ root string }
 
 // tempPrefix is the name prefix of a file that is being written.
@@ -68,7 +69,8 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader) (int64, e
 	return n, disk.Sync(filepath.Dir(path))
 }
 
-// removeStale removes stale temporary files from dir. It ignores errors, because leftover files are harmless.
+// removeStale removes stale temporary files from dir. It ignores errors, because leftover files are
+// harmless.
 func removeStale(dir string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
@@ -133,8 +135,8 @@ type walk struct {
 	vanished bool // a file was removed during the walk
 }
 
-// directory visits the named directory. above holds its ancestors, to detect cycles of symbolic links. An unreadable subdirectory is listed
-// with its error, but an unreadable root ends the walk.
+// directory visits the named directory. above holds its ancestors, to detect cycles of symbolic
+// links. An unreadable subdirectory is listed with its error, but an unreadable root ends the walk.
 func (w *walk) directory(name string, above []fs.FileInfo) error {
 	path := filepath.Join(w.root, filepath.FromSlash(name))
 	self, err := os.Stat(path)
@@ -188,8 +190,8 @@ func (w *walk) entry(name string, above []fs.FileInfo) error {
 	return nil
 }
 
-// unreadable wraps err in ErrUnreadable if it is a lasting problem with this one path, as opposed to a transient one such as too many open
-// files.
+// unreadable wraps err in ErrUnreadable if it is a lasting problem with this one path, as opposed
+// to a transient one such as too many open files.
 func unreadable(path string, err error) error {
 	if !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EIO) && !errors.Is(err, syscall.ELOOP) {
 		return fmt.Errorf("read %s: %w", path, err)
@@ -238,7 +240,8 @@ func (d *directory) Probe(context.Context) error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// unwritable wraps err in ErrRefused if an operator must fix it, as opposed to a possibly transient error such as a full disk.
+// unwritable wraps err in ErrRefused if an operator must fix it, as opposed to a possibly transient
+// error such as a full disk.
 func (d *directory) unwritable(err error) error {
 	var remedy string
 	switch {

@@ -9,15 +9,15 @@ import (
 // errEnded is returned to the writer of a Stream after the destination has failed.
 var errEnded = errors.New("the destination stopped reading")
 
-// brokenSource wraps the error of a Stream's writer. Without it, Put would take an io.EOF from the writer for the normal end of the data,
-// and store a truncated object.
+// brokenSource wraps the error of a Stream's writer. Without it, Put would take an io.EOF from the
+// writer for the normal end of the data, and store a truncated object.
 type brokenSource struct{ err error }
 
 func (b *brokenSource) Error() string { return b.err.Error() }
 func (b *brokenSource) Unwrap() error { return b.err }
 
-// Stream stores the data that write produces as an object, and returns its size. The context passed to write is cancelled if the
-// destination fails. A failure never leaves a partial object.
+// Stream stores the data that write produces as an object, and returns its size. The context passed
+// to write is cancelled if the destination fails. A failure never leaves a partial object.
 //
 // Stream returns the error of write if that caused the failure, and otherwise the error of Put.
 func Stream(ctx context.Context, to Bucket, name string, write func(ctx context.Context, w io.Writer) error) (size int64, err error) {

@@ -1,7 +1,8 @@
 // Package cpuquota keeps background work within the CPU quota of the process.
 //
-// The kernel stops all threads of a cgroup that has used up its quota, until the next period begins. A period is usually 100 ms. Work that
-// takes all the CPU time it can get, such as a search, would therefore stop every request for a part of each period.
+// The kernel stops all threads of a cgroup that has used up its quota, until the next period
+// begins. A period is usually 100 ms. Work that takes all the CPU time it can get, such as a
+// search, would therefore stop every request for a part of each period.
 package cpuquota
 
 import (
@@ -11,8 +12,8 @@ import (
 )
 
 const (
-	// share is the part of the quota up to which background work may fill it. The rest absorbs work that cannot rest, such as requests and
-	// garbage collections.
+	// share is the part of the quota up to which background work may fill it. The rest absorbs work
+	// that cannot rest, such as requests and garbage collections.
 	share = 0.7
 	// memory is how far back unused or excess CPU time counts. It is short compared with a period.
 	memory = 20 * time.Millisecond
@@ -22,7 +23,8 @@ const (
 
 var process atomic.Pointer[budget]
 
-// Set declares the quota of the process, in cores. Zero means that there is none, which is the default.
+// Set declares the quota of the process, in cores. Zero means that there is none, which is the
+// default.
 func Set(cores float64) {
 	if cores <= 0 {
 		process.Store(nil)
@@ -31,8 +33,9 @@ func Set(cores float64) {
 	process.Store(&budget{cores: cores * share, at: time.Now(), used: usedTime()})
 }
 
-// Delay returns how long background work should rest before it continues. It is zero unless the process is close to its quota, and never
-// more than 20 ms, so that the work also advances when requests alone use up the quota.
+// Delay returns how long background work should rest before it continues. It is zero unless the
+// process is close to its quota, and never more than 20 ms, so that the work also advances when
+// requests alone use up the quota.
 func Delay() time.Duration {
 	b := process.Load()
 	if b == nil {
@@ -48,8 +51,8 @@ type Pacer struct {
 	resumed time.Time // when the last rest ended
 }
 
-// Rest sleeps for Delay, but lets the work run for at least a quarter of the time. Call it before each step, with no lock held. The first
-// step is not delayed.
+// Rest sleeps for Delay, but lets the work run for at least a quarter of the time. Call it before
+// each step, with no lock held. The first step is not delayed.
 func (p *Pacer) Rest() {
 	if !p.resumed.IsZero() {
 		time.Sleep(min(Delay(), restFactor*time.Since(p.resumed)))

@@ -1,13 +1,15 @@
-// Package enqueuewire is the protocol of enqueue connections, on which the Go SDK sends small Enqueue requests without the cost of
-// HTTP/2 streams. It is private to the SDK and the server; see docs/adr/0022.
+// Package enqueuewire is the protocol of enqueue connections, on which the Go SDK sends small
+// Enqueue requests without the cost of HTTP/2 streams. It is private to the SDK and the server; see
+// docs/adr/0022.
 //
-// A client connects to the API port, with TLS if gRPC uses it, and sends Hello. That is a valid HTTP/2 connection preface with one
-// experimental setting, which other servers and proxies ignore. A server that supports the protocol responds with Accept, and both
-// sides then exchange frames:
+// A client connects to the API port, with TLS if gRPC uses it, and sends Hello. That is a valid
+// HTTP/2 connection preface with one experimental setting, which other servers and proxies ignore.
+// A server that supports the protocol responds with Accept, and both sides then exchange frames:
 //
 //	kind(1) size(4, big-endian) body
 //
-// The client sends Open and waits for Ready. It then sends one Request at a time, and waits for a Response or a Status.
+// The client sends Open and waits for Ready. It then sends one Request at a time, and waits for a
+// Response or a Status.
 //
 // Any incompatible change needs a new value of the setting.
 package enqueuewire
@@ -23,19 +25,22 @@ import (
 )
 
 const (
-	// Accept is an HTTP/2 SETTINGS frame that sets the identifier 0xf10c to 1, the version of this protocol.
+	// Accept is an HTTP/2 SETTINGS frame that sets the identifier 0xf10c to 1, the version of this
+	// protocol.
 	Accept = "\x00\x00\x06\x04\x00\x00\x00\x00\x00" + "\xf1\x0c\x00\x00\x00\x01"
 	// Hello is the client's offer.
 	Hello = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + Accept
 
-	// MaxTaskBytes is the maximum total size of a request's tasks. For larger requests, the saving over gRPC is negligible.
+	// MaxTaskBytes is the maximum total size of a request's tasks. For larger requests, the saving
+	// over gRPC is negligible.
 	MaxTaskBytes = 64 << 10
 	// MaxRequest bounds the body of a Request.
 	MaxRequest = MaxTaskBytes + 4<<10
 	// MaxOpen bounds the body of Open.
 	MaxOpen = 32 << 10
 
-	// ClientIdle is how long a client keeps an unused connection, well below the idle timeouts of load balancers.
+	// ClientIdle is how long a client keeps an unused connection, well below the idle timeouts of
+	// load balancers.
 	ClientIdle = 10 * time.Second
 	// ServerIdle is the minimum time that a server waits for the next request.
 	ServerIdle = 3 * ClientIdle
@@ -102,8 +107,9 @@ func ReadFrame(r *bufio.Reader, limit int) (kind Kind, body []byte, err error) {
 	return kind, body, err
 }
 
-// Match reads from r until the input either equals want or differs from it, and returns the bytes that it read. It never waits for more
-// input after a difference, and never reads more than len(want) bytes.
+// Match reads from r until the input either equals want or differs from it, and returns the bytes
+// that it read. It never waits for more input after a difference, and never reads more than
+// len(want) bytes.
 func Match(r io.Reader, want string) (read []byte, matches bool, err error) {
 	read = make([]byte, 0, len(want))
 	for {

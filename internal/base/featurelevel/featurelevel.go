@@ -1,5 +1,6 @@
-// Package featurelevel keeps requests from servers that would ignore a part of them. A gRPC server skips the fields that it does not know,
-// so only the sender can notice: the Go client, or a member that forwards a request to the leader.
+// Package featurelevel keeps requests from servers that would ignore a part of them. A gRPC server
+// skips the fields that it does not know, so only the sender can notice: the Go client, or a member
+// that forwards a request to the leader.
 package featurelevel
 
 import (
@@ -9,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Required returns the level that the cluster must have before a request is sent, and the feature that requires it. It returns 0 if the
-// request can be sent at any level.
+// Required returns the level that the cluster must have before a request is sent, and the feature
+// that requires it. It returns 0 if the request can be sent at any level.
 func Required(request any) (level uint32, feature string) {
 	options := optionsOf(request)
 	set, _ := request.(*rowlockv1.SetQueueRequest)
@@ -37,8 +38,8 @@ func Required(request any) (level uint32, feature string) {
 	return 0, ""
 }
 
-// keepsDependencies reports whether a request changes tasks with keep_dependencies. A count needs no level: its response shows whether
-// the server knows the option.
+// keepsDependencies reports whether a request changes tasks with keep_dependencies. A count needs
+// no level: its response shows whether the server knows the option.
 func keepsDependencies(request any) bool {
 	if start, ok := request.(*rowlockv1.StartOperationRequest); ok {
 		return start.GetSelection().GetKeepDependencies()
@@ -52,14 +53,16 @@ func retriesUnfinishedOnly(request any) bool {
 	return ok && retry.GetUnfinishedOnly()
 }
 
-// Known reports whether a member's level says which features its cluster supports. A server reports 0 until it has found its cluster,
-// and 1 until it has applied the first raise. maxLevel is its --max-feature-level, which can prevent that raise.
+// Known reports whether a member's level says which features its cluster supports. A server reports
+// 0 until it has found its cluster, and 1 until it has applied the first raise. maxLevel is its
+// --max-feature-level, which can prevent that raise.
 func Known(level, maxLevel uint32) bool {
 	return level > 1 || level == 1 && maxLevel == 1
 }
 
-// WarnIgnored logs the queue settings of level 10 that a successful request has turned on, and that its response lacks. Required does
-// not cover them, because released programs send them to any server.
+// WarnIgnored logs the queue settings of level 10 that a successful request has turned on, and that
+// its response lacks. Required does not cover them, because released programs send them to any
+// server.
 func WarnIgnored(logger *slog.Logger, request, response any) {
 	set, ok := request.(*rowlockv1.SetQueueRequest)
 	if !ok || len(set.GetFields()) > 0 { // every version refuses a name that it does not know

@@ -7,7 +7,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 )
 
-// Addr takes the place of a listen address to open no port. A member reports it as the address of that port.
+// Addr takes the place of a listen address to open no port. A member reports it as the address of
+// that port.
 const Addr = "in-process:0"
 
 // buffer is the size of a connection's buffer in each direction.
@@ -31,7 +32,8 @@ func (l Listener) Accept() (net.Conn, error) {
 	return conn{c}, nil
 }
 
-// conn has its own remote address, because the API exempts a plain bufconn, which the HTTP gateway uses, from its request limits.
+// conn has its own remote address, because the API exempts a plain bufconn, which the HTTP gateway
+// uses, from its request limits.
 type conn struct{ net.Conn }
 
 func (conn) RemoteAddr() net.Addr { return address{} }

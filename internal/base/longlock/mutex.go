@@ -1,7 +1,8 @@
 // Package longlock provides a mutex whose holder may wait for the network, the log or a timer.
 //
-// A goroutine that waits for a sync.Mutex stops the fake time of testing/synctest, so such a holder's wait would never end in a simulated
-// cluster. The waiters of this mutex block on channels instead.
+// A goroutine that waits for a sync.Mutex stops the fake time of testing/synctest, so such a
+// holder's wait would never end in a simulated cluster. The waiters of this mutex block on channels
+// instead.
 package longlock
 
 import (

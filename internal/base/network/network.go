@@ -1,4 +1,5 @@
-// Package network abstracts how a server listens and connects to other members, so that a whole cluster can run on a network in memory.
+// Package network abstracts how a server listens and connects to other members, so that a whole
+// cluster can run on a network in memory.
 package network
 
 import (
@@ -15,7 +16,8 @@ type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// TCP is the operating system's network. Its fields apply to accepted and dialed connections, as in net.Dialer.
+// TCP is the operating system's network. Its fields apply to accepted and dialed connections, as in
+// net.Dialer.
 type TCP struct {
 	Control   func(network, address string, c syscall.RawConn) error
 	KeepAlive net.KeepAliveConfig

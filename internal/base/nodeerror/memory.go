@@ -1,10 +1,12 @@
 package nodeerror
 
-// HeapRemedy is the advice for a member whose heap is nearly full although the state fits in its budget.
+// HeapRemedy is the advice for a member whose heap is nearly full although the state fits in its
+// budget.
 const HeapRemedy = "wait for running checks and backups; if it persists, restart the member with more memory (--memory-limit)"
 
-// MemoryRemedy says which part of the state needs the most memory, and how to shrink it. The parts are the labels of the metric
-// rowlock_memory_backlog_bytes. queue is the largest queue, or empty if it is unknown or must not be shown.
+// MemoryRemedy says which part of the state needs the most memory, and how to shrink it. The parts
+// are the labels of the metric rowlock_memory_backlog_bytes. queue is the largest queue, or empty
+// if it is unknown or must not be shown.
 func MemoryRemedy(part, queue string) string {
 	switch part {
 	case "unique_keys":

@@ -11,13 +11,16 @@ import (
 	"time"
 )
 
-// lookupTimeout limits the local lookup of a proxied host. Hosts behind a proxy often have no route to a DNS server.
+// lookupTimeout limits the local lookup of a proxied host. Hosts behind a proxy often have no route
+// to a DNS server.
 const lookupTimeout = 2 * time.Second
 
-// numericHost matches the legacy IPv4 notations, such as 2130706433 and 0x7f.1, which many proxies accept and Go does not.
+// numericHost matches the legacy IPv4 notations, such as 2130706433 and 0x7f.1, which many proxies
+// accept and Go does not.
 var numericHost = regexp.MustCompile(`(?i)(^|\.)(\d+|0x[0-9a-f]*)\.?$`)
 
-// directKey marks the context of a request that is not proxied, so the address that is dialed is the destination.
+// directKey marks the context of a request that is not proxied, so the address that is dialed is
+// the destination.
 type directKey struct{}
 
 func (t *Transport) markDirect(r *http.Request) *http.Request {
@@ -27,7 +30,8 @@ func (t *Transport) markDirect(r *http.Request) *http.Request {
 	return r.WithContext(context.WithValue(r.Context(), directKey{}, true))
 }
 
-// checkDial applies CheckAddress to a direct connection after name resolution, so a changing DNS record cannot evade it.
+// checkDial applies CheckAddress to a direct connection after name resolution, so a changing DNS
+// record cannot evade it.
 func (t *Transport) checkDial(ctx context.Context, _, address string, _ syscall.RawConn) error {
 	if t.config.CheckAddress == nil || ctx.Value(directKey{}) == nil {
 		return nil
@@ -39,8 +43,8 @@ func (t *Transport) checkDial(ctx context.Context, _, address string, _ syscall.
 	return t.config.CheckAddress(to.Addr())
 }
 
-// chooseProxy returns the proxy for a request, if any. It applies CheckAddress as far as this host can resolve the destination; the proxy
-// decides about names that only it knows.
+// chooseProxy returns the proxy for a request, if any. It applies CheckAddress as far as this host
+// can resolve the destination; the proxy decides about names that only it knows.
 func (t *Transport) chooseProxy(r *http.Request) (*url.URL, error) {
 	proxy, err := t.proxy(r.URL)
 	if proxy == nil || t.config.CheckAddress == nil {

@@ -17,8 +17,8 @@ const (
 	connectBackoff  = 250 * time.Millisecond // doubles after each attempt
 )
 
-// Connect calls dial up to three times while it fails with a network error. Other errors, such as a wrong password, are returned at once.
-// dial must limit its own duration.
+// Connect calls dial up to three times while it fails with a network error. Other errors, such as a
+// wrong password, are returned at once. dial must limit its own duration.
 func Connect[T any](ctx context.Context, service string, dial func() (T, error)) (T, error) {
 	outage := Outage{Logger: Logger(ctx), Service: service, Grace: ConnectTimeout / 2}
 	for attempt, backoff := 1, connectBackoff; ; attempt, backoff = attempt+1, 2*backoff {

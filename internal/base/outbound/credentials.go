@@ -21,10 +21,11 @@ import (
 // minSecret is the smallest secret that the Standard Webhooks specification allows, in bytes.
 const minSecret = 24
 
-// Credentials names the files that authenticate requests to a webhook. All are optional. They are read for each request, so they can be
-// rotated. Errors never quote their content.
+// Credentials names the files that authenticate requests to a webhook. All are optional. They are
+// read for each request, so they can be rotated. Errors never quote their content.
 type Credentials struct {
-	// SecretFile has one whsec_BASE64 secret per line. A request carries a Standard Webhooks signature for each.
+	// SecretFile has one whsec_BASE64 secret per line. A request carries a Standard Webhooks
+	// signature for each.
 	SecretFile string
 	// HeaderFile has one "Name: value" per line.
 	HeaderFile string
@@ -32,7 +33,8 @@ type Credentials struct {
 	CA, Cert, Key string
 }
 
-// FileError reports that a request was not sent, because one of its credential files is unreadable or invalid.
+// FileError reports that a request was not sent, because one of its credential files is unreadable
+// or invalid.
 type FileError struct{ Err error }
 
 func (e *FileError) Error() string { return e.Err.Error() }
@@ -61,8 +63,9 @@ func (c Credentials) Transport(config Config) *Transport {
 	return NewTransport(config)
 }
 
-// Authenticate adds the headers and signatures to a request with the given body. id must be the same whenever the message is resent. It
-// returns the headers of HeaderFile, which may be confidential.
+// Authenticate adds the headers and signatures to a request with the given body. id must be the
+// same whenever the message is resent. It returns the headers of HeaderFile, which may be
+// confidential.
 func (c Credentials) Authenticate(r *http.Request, id string, body []byte, now time.Time) (http.Header, error) {
 	secrets, header, err := c.read()
 	if err != nil {
@@ -164,7 +167,8 @@ func parseHeader(text string) (http.Header, error) {
 	return header, nil
 }
 
-// WithoutURL returns the cause of an HTTP client's error. The error itself quotes the URL, which may contain a secret.
+// WithoutURL returns the cause of an HTTP client's error. The error itself quotes the URL, which
+// may contain a secret.
 func WithoutURL(err error) error {
 	var failed *url.Error
 	if errors.As(err, &failed) {

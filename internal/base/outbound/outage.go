@@ -12,8 +12,8 @@ const remindEvery = time.Minute
 
 type loggerKey struct{}
 
-// WithLogger returns a context that carries the logger for outages. It reaches clients that are created far below a command, such as
-// buckets.
+// WithLogger returns a context that carries the logger for outages. It reaches clients that are
+// created far below a command, such as buckets.
 func WithLogger(ctx context.Context, logger *slog.Logger) context.Context {
 	return context.WithValue(ctx, loggerKey{}, logger)
 }
@@ -26,8 +26,8 @@ func Logger(ctx context.Context) *slog.Logger {
 	return slog.New(slog.DiscardHandler)
 }
 
-// Outage logs the failures of one service: when they begin, once a minute while they continue, and when the service recovers. It is safe
-// for concurrent use, and a nil Outage logs nothing.
+// Outage logs the failures of one service: when they begin, once a minute while they continue, and
+// when the service recovers. It is safe for concurrent use, and a nil Outage logs nothing.
 type Outage struct {
 	Logger  *slog.Logger
 	Service string        // must not contain credentials

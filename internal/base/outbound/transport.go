@@ -18,15 +18,16 @@ import (
 
 // Config configures a Transport.
 type Config struct {
-	// StallTimeout aborts a request that makes no progress for this long, at any point up to the end of the response body. If it is 0, the
-	// caller must set a deadline.
+	// StallTimeout aborts a request that makes no progress for this long, at any point up to the
+	// end of the response body. If it is 0, the caller must set a deadline.
 	StallTimeout time.Duration
-	// CA is a PEM file with the CAs to trust. It is read for each HTTPS request, so it can be rotated. If it is empty, the system's CAs are
-	// used.
+	// CA is a PEM file with the CAs to trust. It is read for each HTTPS request, so it can be
+	// rotated. If it is empty, the system's CAs are used.
 	CA string
 	// SystemCAs trusts the system's CAs in addition to CA.
 	SystemCAs bool
-	// Cert and Key are PEM files with a client certificate and its key. They are optional, and are read like CA.
+	// Cert and Key are PEM files with a client certificate and its key. They are optional, and are
+	// read like CA.
 	Cert, Key string
 	// Direct ignores HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
 	Direct bool
@@ -36,9 +37,11 @@ type Config struct {
 	MaxIdle int
 	// HTTP2 uses HTTP/2 if an HTTPS server offers it.
 	HTTP2 bool
-	// CheckAddress can refuse the IP address of a destination. It is optional, and does not apply to the proxy's own address.
+	// CheckAddress can refuse the IP address of a destination. It is optional, and does not apply
+	// to the proxy's own address.
 	CheckAddress func(netip.Addr) error
-	// Dial opens the connections instead of TCP, and implies Direct. It is optional. With CheckAddress, destinations must be IP addresses.
+	// Dial opens the connections instead of TCP, and implies Direct. It is optional. With
+	// CheckAddress, destinations must be IP addresses.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Outage records network errors and server errors (5xx). It is optional.
 	Outage *Outage
@@ -156,7 +159,8 @@ func (t *Transport) dial(ctx context.Context, network, addr string) (net.Conn, e
 	return t.config.Dial(ctx, addr)
 }
 
-// requestBody counts each read as progress: net/http reads more only when it has sent the previous bytes.
+// requestBody counts each read as progress: net/http reads more only when it has sent the previous
+// bytes.
 type requestBody struct {
 	io.ReadCloser
 	watchdog *Watchdog
@@ -167,7 +171,8 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	return b.ReadCloser.Read(p)
 }
 
-// responseBody runs the watchdog only during a read, so a slow consumer is not mistaken for a stalled service.
+// responseBody runs the watchdog only during a read, so a slow consumer is not mistaken for a
+// stalled service.
 type responseBody struct {
 	io.ReadCloser
 	watchdog *Watchdog

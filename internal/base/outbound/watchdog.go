@@ -18,7 +18,8 @@ func (*StallError) Timeout() bool { return true }
 // Temporary returns true.
 func (*StallError) Temporary() bool { return true }
 
-// Watchdog cancels a context when an operation stops making progress. Unlike a deadline, it does not limit the size of a transfer.
+// Watchdog cancels a context when an operation stops making progress. Unlike a deadline, it does
+// not limit the size of a transfer.
 type Watchdog struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
@@ -26,8 +27,8 @@ type Watchdog struct {
 	timer   *time.Timer
 }
 
-// Watch returns a context that is cancelled if timeout passes without a call to Reset. A timeout of 0 is unlimited. The caller must call
-// Close.
+// Watch returns a context that is cancelled if timeout passes without a call to Reset. A timeout of
+// 0 is unlimited. The caller must call Close.
 func Watch(ctx context.Context, timeout time.Duration) (context.Context, *Watchdog) {
 	w := &Watchdog{timeout: timeout}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
@@ -57,7 +58,8 @@ func (w *Watchdog) Close() {
 	w.cancel(nil)
 }
 
-// Explain replaces an operation's error with a StallError if the watchdog has cancelled the operation.
+// Explain replaces an operation's error with a StallError if the watchdog has cancelled the
+// operation.
 func (w *Watchdog) Explain(err error) error {
 	var stall *StallError
 	if err != nil && errors.As(context.Cause(w.ctx), &stall) {

@@ -18,7 +18,8 @@ func FormatID(v uint64) string {
 	return string(b[:])
 }
 
-// ParseID returns the value of a task ID, or false if s is not one. It accepts lower case, O for 0, and I or L for 1.
+// ParseID returns the value of a task ID, or false if s is not one. It accepts lower case, O for 0,
+// and I or L for 1.
 func ParseID(s string) (uint64, bool) {
 	if len(s) != idLength {
 		return 0, false

@@ -1,10 +1,12 @@
 // Package stepsocket defines the messages between 'rowlock step' and the worker that runs its script.
 //
-// Each command opens a connection to the attempt's Unix socket, sends a Request as JSON and receives a Response. For a step that has to
-// run, the worker first sends a Response with Run set, and the command sends the Outcome. If the step times out, the final Response
-// arrives before that. A command that suspends the task gets no response: the worker kills the script.
+// Each command opens a connection to the attempt's Unix socket, sends a Request as JSON and
+// receives a Response. For a step that has to run, the worker first sends a Response with Run set,
+// and the command sends the Outcome. If the step times out, the final Response arrives before that.
+// A command that suspends the task gets no response: the worker kills the script.
 //
-// A candidate keeps its connection after the first Response. It then receives one with Run set for each attempt, until the worker closes it.
+// A candidate keeps its connection after the first Response. It then receives one with Run set for
+// each attempt, until the worker closes it.
 package stepsocket
 
 import "time"
@@ -18,7 +20,8 @@ const (
 	EnvKey  = "ROWLOCK_IDEMPOTENCY_KEY"
 )
 
-// Exit codes of 'rowlock step'. Like those of timeout(1), they avoid the codes that commands commonly use.
+// Exit codes of 'rowlock step'. Like those of timeout(1), they avoid the codes that commands
+// commonly use.
 const (
 	ExitCancelled   = 122
 	ExitChildFailed = 123
@@ -68,7 +71,8 @@ type Request struct {
 	Final    []int         `json:"final,omitempty"` // the exit codes that end a step's attempts
 }
 
-// Retries is the retry policy of a step. For Exec, the task provides the attempts or the backoff if they are zero.
+// Retries is the retry policy of a step. For Exec, the task provides the attempts or the backoff if
+// they are zero.
 type Retries struct {
 	MaxAttempts int             `json:"max_attempts"`
 	Initial     time.Duration   `json:"initial,omitempty"`

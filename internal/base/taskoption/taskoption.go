@@ -1,11 +1,13 @@
-// Package taskoption derives the list of task options from the API. view.Options copies them between the types that
-// represent a task.
+// Package taskoption derives the list of task options from the API. view.Options copies them
+// between the types that represent a task.
 //
-// An option is a field that the messages NewTask and Task both declare, apart from the payload and the fields that tie one task to its
-// run time or to other tasks. Every copy of a task keeps its options.
+// An option is a field that the messages NewTask and Task both declare, apart from the payload and
+// the fields that tie one task to its run time or to other tasks. Every copy of a task keeps its
+// options.
 //
-// docs/ARCHITECTURE.md lists the steps to add an option. Retries, corrections, exports, imports, schedules, the in-memory client and the
-// dashboard then keep it. TestTaskOptionsSurvive in test/e2e fails if a copy loses it.
+// docs/ARCHITECTURE.md lists the steps to add an option. Retries, corrections, exports, imports,
+// schedules, the in-memory client and the dashboard then keep it. TestTaskOptionsSurvive in
+// test/e2e fails if a copy loses it.
 package taskoption
 
 import (

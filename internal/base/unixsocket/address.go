@@ -1,4 +1,5 @@
-// Package unixsocket is the Unix socket on which an embedded server accepts the other processes of its user. Its address is unix:PATH.
+// Package unixsocket is the Unix socket on which an embedded server accepts the other processes of
+// its user. Its address is unix:PATH.
 package unixsocket
 
 import (
@@ -9,9 +10,11 @@ import (
 const (
 	// Name is the socket's name in a data directory.
 	Name = "rowlock.sock"
-	// DashboardName is the name of a second socket, which serves HTTP to the processes that have joined the server. It is as long as Name.
+	// DashboardName is the name of a second socket, which serves HTTP to the processes that have
+	// joined the server. It is as long as Name.
 	DashboardName = "rowlock.dash"
-	// JoinedHeader marks the gRPC requests of a process that has joined the server, and so may host it later.
+	// JoinedHeader marks the gRPC requests of a process that has joined the server, and so may host
+	// it later.
 	JoinedHeader = "rowlock-joined"
 	// Scheme precedes the path in an address.
 	Scheme = "unix:"

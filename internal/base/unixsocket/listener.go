@@ -48,8 +48,8 @@ func Listen(path, private string) (net.Listener, error) {
 	// The inner listener would remove the temporary path, where the socket no longer is.
 	inner.SetUnlinkOnClose(false)
 	closeOnce := sync.OnceValue(func() error {
-		// Remove the file only if it is still this socket. If this server has failed, its successor may
-		// already have put its own socket at path.
+		// Remove the file only if it is still this socket. If this server has failed, its successor
+		// may already have put its own socket at path.
 		if current, err := os.Lstat(path); err == nil && os.SameFile(created, current) {
 			_ = os.Remove(path)
 		}

@@ -1,19 +1,23 @@
-// Package view copies between the API's messages and their views, the structs that the Go SDK returns and the command line prints. A view
-// declares each field once, and needs no code to copy it.
+// Package view copies between the API's messages and their views, the structs that the Go SDK
+// returns and the command line prints. A view declares each field once, and needs no code to copy
+// it.
 //
-// A field of a view corresponds to the message's field with its JSON name, or with its Go name if JSON has none. The view may omit the
-// suffix "_seconds" and add the suffix "_base64". An embedded struct corresponds to the message itself. The tag "api" overrides these rules:
+// A field of a view corresponds to the message's field with its JSON name, or with its Go name if
+// JSON has none. The view may omit the suffix "_seconds" and add the suffix "_base64". An embedded
+// struct corresponds to the message itself. The tag "api" overrides these rules:
 //
 //	api:"limit"           another field
 //	api:"spec.time_zone"  a field of a nested message; it is not copied back to a message
 //	api:"."               the message itself
 //	api:"-"               no field
 //
-// Values of the same type are shared, not cloned. Enums correspond to their names. An absent message is copied to a pointer as nil, and to
-// a struct as an empty message. A zero value is copied to a pointer as nil. An empty list is nil, unless JSON would show it as null. Other
+// Values of the same type are shared, not cloned. Enums correspond to their names. An absent
+// message is copied to a pointer as nil, and to a struct as an empty message. A zero value is
+// copied to a pointer as nil. An empty list is nil, unless JSON would show it as null. Other
 // conversions need a Rule.
 //
-// Copy panics if a view has a field that it cannot match or convert. Package test/apifields finds the fields that a view lacks.
+// Copy panics if a view has a field that it cannot match or convert. Package test/apifields finds
+// the fields that a view lacks.
 package view
 
 import (
@@ -48,7 +52,8 @@ func Convert[To, From any](f func(From) To) Rule {
 	return r
 }
 
-// Complete returns a rule that calls f after the fields of a struct have been copied, to set those that depend on others.
+// Complete returns a rule that calls f after the fields of a struct have been copied, to set those
+// that depend on others.
 func Complete[To, From any](f func(*To, *From)) Rule {
 	return Rule{types{reflect.TypeFor[To](), reflect.TypeFor[From]()}, func(to, from reflect.Value) {
 		f(to.Addr().Interface().(*To), from.Addr().Interface().(*From))
@@ -70,7 +75,8 @@ func NewRules(rules ...Rule) *Rules {
 	return r
 }
 
-// Copy copies a message to a view, a view to a message, or a list of either. The destination must be empty.
+// Copy copies a message to a view, a view to a message, or a list of either. The destination must
+// be empty.
 func Copy[To, From any](r *Rules, to *To, from From) {
 	key := types{reflect.TypeFor[To](), reflect.TypeFor[From]()}
 	plan, ok := r.plans.Load(key)
@@ -80,8 +86,9 @@ func Copy[To, From any](r *Rules, to *To, from From) {
 	plan.(copier)(reflect.ValueOf(to).Elem(), reflect.ValueOf(&from).Elem())
 }
 
-// Options returns a function that copies every task option between two structs that represent a task. The destination's options must be
-// zero. Options panics if a struct lacks an option, or if no rule converts its type.
+// Options returns a function that copies every task option between two structs that represent a
+// task. The destination's options must be zero. Options panics if a struct lacks an option, or if
+// no rule converts its type.
 func Options[To, From any](r *Rules) func(*To, *From) {
 	var steps []step
 	for _, o := range taskoption.All() {
@@ -120,14 +127,16 @@ func (r *Rules) plan(to, from reflect.Type) copier {
 	panic(fmt.Sprintf("view: no rule converts %v to %v", from, to))
 }
 
-// assignList keeps a list that is not empty, because a view can have several forms of one field, such as JSON and base64.
+// assignList keeps a list that is not empty, because a view can have several forms of one field,
+// such as JSON and base64.
 func assignList(to, from reflect.Value) {
 	if to.Len() == 0 {
 		to.Set(from)
 	}
 }
 
-// optional copies to a pointer, which stays nil if the source is nil, or is not a pointer and converts to zero.
+// optional copies to a pointer, which stays nil if the source is nil, or is not a pointer and
+// converts to zero.
 func (r *Rules) optional(to, from reflect.Type) copier {
 	fill, present := allocate(r.plan(to.Elem(), from)), from.Kind() == reflect.Pointer
 	return func(to, from reflect.Value) {
@@ -179,7 +188,8 @@ func (r *Rules) list(to, from reflect.Type) copier {
 type step struct {
 	to, from int // the indexes of the fields, or whole
 	copy     copier
-	// keepsZero reports that a zero value is copied as zero. Most fields are zero, and skipping them halves the time.
+	// keepsZero reports that a zero value is copied as zero. Most fields are zero, and skipping
+	// them halves the time.
 	keepsZero bool
 }
 

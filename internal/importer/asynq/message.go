@@ -68,7 +68,8 @@ func unixTime(n uint64) time.Time {
 	return time.Unix(int64(n), 0)
 }
 
-// forEachField calls fn for each field of a protobuf message. text is set for length-delimited fields, and n for varints.
+// forEachField calls fn for each field of a protobuf message. text is set for length-delimited
+// fields, and n for varints.
 func forEachField(data []byte, fn func(number protowire.Number, text []byte, n uint64) error) error {
 	for len(data) > 0 {
 		number, kind, size := protowire.ConsumeTag(data)

@@ -11,7 +11,8 @@ import (
 	"github.com/gomodule/redigo/redis"
 )
 
-// maxRedirects limits how many MOVED redirects are followed. Redis Cluster nodes can disagree while keys are migrating.
+// maxRedirects limits how many MOVED redirects are followed. Redis Cluster nodes can disagree while
+// keys are migrating.
 const maxRedirects = 5
 
 // unreachableNodeError means that the Redis Cluster node that owns a key cannot be reached.
@@ -54,7 +55,8 @@ func (r *Redis) node(ctx context.Context, key string) (redis.Conn, error) {
 	return nil, fmt.Errorf("the Redis Cluster nodes do not yet agree on the owner of %s: run the command again", key)
 }
 
-// dialNode returns a cached or new connection to another cluster node, with the credentials and options of the original URL.
+// dialNode returns a cached or new connection to another cluster node, with the credentials and
+// options of the original URL.
 func (r *Redis) dialNode(ctx context.Context, address string) (redis.Conn, error) {
 	if conn := r.nodes[address]; conn != nil && conn.Err() == nil {
 		return conn, nil
@@ -72,8 +74,8 @@ func (r *Redis) dialNode(ctx context.Context, address string) (redis.Conn, error
 	return conn, nil
 }
 
-// movedTo returns the address in a redirect such as "MOVED 3999 10.0.0.7:6379". Redis may omit the host, and writes IPv6 addresses without
-// brackets.
+// movedTo returns the address in a redirect such as "MOVED 3999 10.0.0.7:6379". Redis may omit the
+// host, and writes IPv6 addresses without brackets.
 func movedTo(err error) (address string, moved bool) {
 	var redisErr redis.Error
 	if !errors.As(err, &redisErr) || !strings.HasPrefix(string(redisErr), "MOVED ") {
@@ -87,7 +89,8 @@ func movedTo(err error) (address string, moved bool) {
 	return net.JoinHostPort(strings.Trim(address[:colon], "?[]"), address[colon+1:]), true
 }
 
-// explainError adds advice to the errors caused by a cluster migration, a read-only replica or a Sentinel.
+// explainError adds advice to the errors caused by a cluster migration, a read-only replica or a
+// Sentinel.
 func explainError(ctx context.Context, conn redis.Conn, err error) error {
 	var redisErr redis.Error
 	if !errors.As(err, &redisErr) {

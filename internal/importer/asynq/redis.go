@@ -38,8 +38,8 @@ type Place struct {
 type Task struct {
 	Place
 	State State
-	// Before is the number of earlier tasks with this ID that were imported and removed. An application that chooses its own IDs can reuse
-	// an ID once the previous task is gone.
+	// Before is the number of earlier tasks with this ID that were imported and removed. An
+	// application that chooses its own IDs can reuse an ID once the previous task is gone.
 	Before int
 	*Message
 	// Problem is the error from decoding the message, if any.
@@ -48,16 +48,17 @@ type Task struct {
 	sum [sha1.Size]byte // SHA-1 of the encoded message
 }
 
-// Redis is a client for a database that asynq uses. In a Redis Cluster, all keys of a queue are on one node, because they contain the
-// queue's name as a hash tag. The node is looked up before each operation, because keys can migrate.
+// Redis is a client for a database that asynq uses. In a Redis Cluster, all keys of a queue are on
+// one node, because they contain the queue's name as a hash tag. The node is looked up before each
+// operation, because keys can migrate.
 type Redis struct {
 	url   string
 	conn  redis.Conn            // connection to the node in the URL
 	nodes map[string]redis.Conn // connections to other cluster nodes, by address
 }
 
-// Dial connects to the database at a URL such as redis://:password@host:6379/0, or rediss:// for TLS. If the URL has no password, Dial uses
-// REDISCLI_AUTH, as redis-cli does.
+// Dial connects to the database at a URL such as redis://:password@host:6379/0, or rediss:// for
+// TLS. If the URL has no password, Dial uses REDISCLI_AUTH, as redis-cli does.
 func Dial(ctx context.Context, url string) (*Redis, error) {
 	conn, err := dial(ctx, url)
 	if err != nil {
@@ -66,7 +67,8 @@ func Dial(ctx context.Context, url string) (*Redis, error) {
 	return &Redis{url, conn, map[string]redis.Conn{}}, nil
 }
 
-// commandTimeout limits each Redis command. Commands are not retried: repeating the import resumes it.
+// commandTimeout limits each Redis command. Commands are not retried: repeating the import resumes
+// it.
 const commandTimeout = time.Minute
 
 func dial(ctx context.Context, url string, options ...redis.DialOption) (redis.Conn, error) {
@@ -93,7 +95,8 @@ func (r *Redis) Close() error {
 	return err
 }
 
-// Queues returns the names of all asynq queues. If wanted is not empty, it checks that those queues exist and returns them instead.
+// Queues returns the names of all asynq queues. If wanted is not empty, it checks that those queues
+// exist and returns them instead.
 func (r *Redis) Queues(ctx context.Context, wanted []string) ([]string, error) {
 	const all = "asynq:queues"
 	conn, err := r.node(ctx, all)
@@ -123,11 +126,13 @@ func (r *Redis) Queues(ctx context.Context, wanted []string) ([]string, error) {
 // key returns the Redis key with the given name in a queue.
 func key(queue, name string) string { return "asynq:{" + queue + "}:" + name }
 
-// takenKey names the sorted set of tasks that were removed from asynq's queues but may not have been enqueued in Rowlock yet.
+// takenKey names the sorted set of tasks that were removed from asynq's queues but may not have
+// been enqueued in Rowlock yet.
 const takenKey = "rowlock"
 
-// reuseCountKey names the hash that counts, for each ID that an application chose, the tasks that were taken and enqueued. The hash expires
-// reuseCountTTLSeconds after its last update, so that it outlives the unique keys of those tasks in Rowlock.
+// reuseCountKey names the hash that counts, for each ID that an application chose, the tasks that
+// were taken and enqueued. The hash expires reuseCountTTLSeconds after its last update, so that it
+// outlives the unique keys of those tasks in Rowlock.
 const (
 	reuseCountKey        = "rowlock:again"
 	reuseCountTTLSeconds = 365 * 24 * 3600
@@ -136,8 +141,9 @@ const (
 // generatedID matches the random UUIDs that asynq assigns to tasks without an explicit ID.
 var generatedID = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 
-// Find lists the tasks of a queue, starting with those that an interrupted import had taken. It reads scheduled and retry tasks before
-// pending tasks, so a task that becomes pending in between is listed twice rather than missed.
+// Find lists the tasks of a queue, starting with those that an interrupted import had taken. It
+// reads scheduled and retry tasks before pending tasks, so a task that becomes pending in between
+// is listed twice rather than missed.
 func (r *Redis) Find(ctx context.Context, queue string) ([]Place, error) {
 	conn, err := r.node(ctx, key(queue, string(Pending)))
 	if err != nil {
@@ -183,7 +189,8 @@ func (r *Redis) Running(ctx context.Context, queue string) (int, error) {
 	return n, explainError(ctx, conn, err)
 }
 
-// Read loads the tasks at places, which must all be in one queue. It omits tasks that have since been deleted or started.
+// Read loads the tasks at places, which must all be in one queue. It omits tasks that have since
+// been deleted or started.
 func (r *Redis) Read(ctx context.Context, places []Place) ([]Task, error) {
 	if len(places) == 0 {
 		return nil, nil
@@ -220,8 +227,9 @@ func (r *Redis) Read(ctx context.Context, places []Place) ([]Task, error) {
 	return tasks, nil
 }
 
-// takeScript atomically moves tasks to the takenKey set, if their state and message have not changed since they were read. For each task,
-// it returns the reuse count of the ID, or -1 if the task was not taken.
+// takeScript atomically moves tasks to the takenKey set, if their state and message have not
+// changed since they were read. For each task, it returns the reuse count of the ID, or -1 if the
+// task was not taken.
 var takeScript = redis.NewScript(7, `
 local taken = {}
 for i = 1, #ARGV, 4 do
@@ -249,8 +257,9 @@ for i = 1, #ARGV, 4 do
 end
 return taken`)
 
-// Take removes tasks of one queue from asynq's lists, so that asynq's servers no longer see them. It returns the tasks that it took, and
-// omits any that have changed or disappeared since they were read.
+// Take removes tasks of one queue from asynq's lists, so that asynq's servers no longer see them.
+// It returns the tasks that it took, and omits any that have changed or disappeared since they were
+// read.
 func (r *Redis) Take(ctx context.Context, tasks []Task) ([]Task, error) {
 	if len(tasks) == 0 {
 		return nil, nil
@@ -281,8 +290,9 @@ func (r *Redis) Take(ctx context.Context, tasks []Task) ([]Task, error) {
 	return taken, nil
 }
 
-// forgetScript deletes taken tasks and their uniqueness locks, and increments the reuse count of IDs that an application chose. It skips a
-// task that is no longer in the takenKey set. Another import has then deleted the task, and its ID may now belong to a new task.
+// forgetScript deletes taken tasks and their uniqueness locks, and increments the reuse count of
+// IDs that an application chose. It skips a task that is no longer in the takenKey set. Another
+// import has then deleted the task, and its ID may now belong to a new task.
 var forgetScript = redis.NewScript(3, `
 for i = 2, #ARGV, 2 do
   local id, chosen = ARGV[i], ARGV[i + 1]

@@ -1,5 +1,5 @@
-// Package record reads files of exported tasks. It is separate from package taskfile, which the SDK's relay links, because the format of
-// an export belongs to the command line's output.
+// Package record reads files of exported tasks. It is separate from package taskfile, which the
+// SDK's relay links, because the format of an export belongs to the command line's output.
 package record
 
 import (
@@ -18,7 +18,8 @@ import (
 // maxRecordBytes is enough for the JSON form of any task that fits in a request of 4 MiB.
 const maxRecordBytes = 16 << 20
 
-// Each calls fn for each task in a file that 'rowlock task export' or 'rowlock backup extract' wrote, and stops at the first error.
+// Each calls fn for each task in a file that 'rowlock task export' or 'rowlock backup extract'
+// wrote, and stops at the first error.
 func Each(f *taskfile.File, fn func(line int, t *rowlockv1.Task) error) error {
 	return f.Scan(maxRecordBytes, func(number int, text []byte) error {
 		t, err := parseRecord(text)

@@ -7,8 +7,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// withoutErased removes the tasks that have been deleted but are still on disk. It also corrects the times of tasks that finished before a
-// time rewind.
+// withoutErased removes the tasks that have been deleted but are still on disk. It also corrects
+// the times of tasks that finished before a time rewind.
 func (v *View) withoutErased(tasks []task.Task) []task.Task {
 	for i := range tasks {
 		v.CorrectFinished(&tasks[i])
@@ -16,8 +16,9 @@ func (v *View) withoutErased(tasks []task.Task) []task.Task {
 	return slices.DeleteFunc(tasks, func(t task.Task) bool { return v.Erased(t.ID) })
 }
 
-// historyPage collects the tasks of one read of a queue's history, up to a count and a size. The history has two parts: tasks that finished
-// since the last checkpoint are in memory (addRecent), and older tasks are on disk (addStored).
+// historyPage collects the tasks of one read of a queue's history, up to a count and a size. The
+// history has two parts: tasks that finished since the last checkpoint are in memory (addRecent),
+// and older tasks are on disk (addStored).
 type historyPage struct {
 	view  *View
 	tasks []task.Task
@@ -27,8 +28,8 @@ type historyPage struct {
 
 func (p *historyPage) full() bool { return p.left <= 0 || p.bytes >= task.ReadBytes }
 
-// addStored adds tasks from disk until the page is full or read returns none. Each call of read must continue where the previous call
-// ended.
+// addStored adds tasks from disk until the page is full or read returns none. Each call of read
+// must continue where the previous call ended.
 func (p *historyPage) addStored(read func(disk *store.View) ([]task.Task, error)) error {
 	for !p.full() {
 		disk, err := p.view.openDisk()
@@ -62,9 +63,10 @@ func (p *historyPage) addRecent(t *task.Task) error {
 	return nil
 }
 
-// FinishedFrom returns up to limit tasks of a queue's history, oldest first, starting at sequence number from. It returns fewer if they
-// reach about task.ReadBytes. The result is empty only if the limit sequence numbers starting at from have no task. For the next page, pass
-// the last task's sequence number plus one.
+// FinishedFrom returns up to limit tasks of a queue's history, oldest first, starting at sequence
+// number from. It returns fewer if they reach about task.ReadBytes. The result is empty only if the
+// limit sequence numbers starting at from have no task. For the next page, pass the last task's
+// sequence number plus one.
 func (v *View) FinishedFrom(queue uint32, from uint64, limit int) ([]task.Task, error) {
 	from = max(from, v.historyWatermark(queue))
 	p := historyPage{view: v, left: limit}
@@ -85,8 +87,9 @@ func (v *View) FinishedFrom(queue uint32, from uint64, limit int) ([]task.Task, 
 	return p.tasks, err
 }
 
-// FinishedBefore is like FinishedFrom, but returns the tasks with sequence numbers below before, newest first. If before is 0, it starts at
-// the newest task. For the next page, pass the last task's sequence number.
+// FinishedBefore is like FinishedFrom, but returns the tasks with sequence numbers below before,
+// newest first. If before is 0, it starts at the newest task. For the next page, pass the last
+// task's sequence number.
 func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Task, error) {
 	q, ok := v.QueueByNumber(queue)
 	if !ok {
@@ -122,9 +125,10 @@ func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store
 	return v.Sift(queue, before, limit, store.Prefilter{Payload: passes})
 }
 
-// Sift is like FinishedBefore, but saves a search from decoding tasks that cannot match. Of the next limit tasks on disk, it returns those
-// that f does not reject. It also returns the oldest task that it examined, from which the caller continues; if f has rejected that task,
-// it lacks its payload. If the page starts in memory, Sift ignores f and returns every task.
+// Sift is like FinishedBefore, but saves a search from decoding tasks that cannot match. Of the
+// next limit tasks on disk, it returns those that f does not reject. It also returns the oldest
+// task that it examined, from which the caller continues; if f has rejected that task, it lacks its
+// payload. If the page starts in memory, Sift ignores f and returns every task.
 func (v *View) Sift(queue uint32, before uint64, limit int, f store.Prefilter) ([]task.Task, error) {
 	first := v.historyWatermark(queue)
 	if recent := v.RecentFinished(queue, first, 1); before <= first || len(recent) > 0 && recent[0].HistorySequence < before {
@@ -144,8 +148,9 @@ func (v *View) Sift(queue uint32, before uint64, limit int, f store.Prefilter) (
 	return p.tasks, err
 }
 
-// PassFinished calls visit with the headline of each task on disk in a queue's history whose sequence number is in [from, before), until
-// visit returns false. The order is ascending unless backwards is set.
+// PassFinished calls visit with the headline of each task on disk in a queue's history whose
+// sequence number is in [from, before), until visit returns false. The order is ascending unless
+// backwards is set.
 func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, visit func(sequence uint64, h task.Headline) (more bool)) error {
 	return v.PassEncoded(queue, from, before, backwards, func(sequence uint64, t task.EncodedTask) bool { return visit(sequence, t.Headline) })
 }

@@ -7,12 +7,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// maxChildReads limits the children that are looked up for one page of a finished task's journal, because a view blocks the application of
-// entries. Each child counts as one read, plus one for every childReadBytes of its payload and result.
+// maxChildReads limits the children that are looked up for one page of a finished task's journal,
+// because a view blocks the application of entries. Each child counts as one read, plus one for
+// every childReadBytes of its payload and result.
 const maxChildReads, childReadBytes = 1000, 16 << 10
 
-// ReadJournal returns the journal entries of a live or finished task with numbers above after, as many as fit in budget bytes. If values is
-// false, it reads only error texts from the disk.
+// ReadJournal returns the journal entries of a live or finished task with numbers above after, as
+// many as fit in budget bytes. If values is false, it reads only error texts from the disk.
 func (v *View) ReadJournal(id task.ID, after uint32, budget int, values bool) (task.JournalPage, error) {
 	page, live := v.Journal(id, after, budget)
 	if !live {
@@ -28,7 +29,8 @@ func (v *View) ReadJournal(id task.ID, after uint32, budget int, values bool) (t
 	return page, v.JournalValues(id, page.Entries)
 }
 
-// FinishedJournal is ReadJournal for a task from the history. Children that outlived the task are shown in their current state.
+// FinishedJournal is ReadJournal for a task from the history. Children that outlived the task are
+// shown in their current state.
 func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bool) (task.JournalPage, error) {
 	page, reads := t.ReadJournal(after, budget), 0
 	for i := range page.Entries {
@@ -58,7 +60,8 @@ func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bo
 	return page, nil
 }
 
-// SavedCheckpoint returns a checkpoint of a live or finished task if its entry has a number above after, and otherwise nil.
+// SavedCheckpoint returns a checkpoint of a live or finished task if its entry has a number above
+// after, and otherwise nil.
 func (v *View) SavedCheckpoint(id task.ID, name string, after uint32) (*task.JournalEntry, error) {
 	if e, live := v.NamedEntry(id, task.EntryCheckpoint, name); live {
 		if e.Number <= after {

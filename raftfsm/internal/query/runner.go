@@ -16,18 +16,21 @@ import (
 )
 
 const (
-	// runnerWait is the longest that the runner sleeps while an operation waits for its rate limit or its canary.
+	// runnerWait is the longest that the runner sleeps while an operation waits for its rate limit
+	// or its canary.
 	runnerWait = 250 * time.Millisecond
 	// runnerRetry is the delay after a step could not be built or applied.
 	runnerRetry = 200 * time.Millisecond
-	// gatherTime limits the scan for one step. The step is then proposed even if it has few tasks, to save the cursor.
+	// gatherTime limits the scan for one step. The step is then proposed even if it has few tasks,
+	// to save the cursor.
 	gatherTime = 200 * time.Millisecond
 	// stepsPerSecond is the number of steps per second for an operation with a rate limit.
 	stepsPerSecond = 10
 )
 
-// Runner advances bulk operations while this member is the leader. It scans for matching tasks and proposes one step at a time. The state
-// holds the cursor of the last step, so the next leader finds the tasks that this leader had not yet proposed.
+// Runner advances bulk operations while this member is the leader. It scans for matching tasks and
+// proposes one step at a time. The state holds the cursor of the last step, so the next leader
+// finds the tasks that this leader had not yet proposed.
 type Runner struct {
 	view   Reader
 	submit Submitter
@@ -47,7 +50,8 @@ func NewRunner(view Reader, submit Submitter, c *clock.Clock, logger *slog.Logge
 	return &Runner{view: view, submit: submit, clock: c, logger: logger, wake: make(chan struct{}, 1), filters: map[task.ID]*filter.Filter{}}
 }
 
-// Note records the ID of the newest bulk operation, and wakes the runner if the ID has changed. It is called after each log entry.
+// Note records the ID of the newest bulk operation, and wakes the runner if the ID has changed. It
+// is called after each log entry.
 func (o *Runner) Note(newest task.ID) {
 	if o.newest.Swap(uint64(newest)) == uint64(newest) {
 		return
@@ -76,8 +80,8 @@ func (o *Runner) Run(ctx context.Context) {
 	}
 }
 
-// round proposes one step for each unfinished operation that is due, and returns the delay until the next round. If more is false, no round
-// is needed until a new operation starts.
+// round proposes one step for each unfinished operation that is due, and returns the delay until
+// the next round. If more is false, no round is needed until a new operation starts.
 func (o *Runner) round(ctx context.Context) (wait time.Duration, more bool) {
 	wait = runnerWait
 	if o.suspended() {
@@ -133,7 +137,8 @@ func (o *Runner) forget(jobs []job) {
 	}
 }
 
-// advance proposes an operation's next step if it is due, and returns the delay until the operation should be checked again.
+// advance proposes an operation's next step if it is due, and returns the delay until the operation
+// should be checked again.
 func (o *Runner) advance(ctx context.Context, j *job) time.Duration {
 	early := o.clock.Until(j.NextAt)
 	if early > 0 && (j.State != task.OperationWaiting || j.open) {
@@ -155,7 +160,8 @@ func (o *Runner) advance(ctx context.Context, j *job) time.Duration {
 	return 0
 }
 
-// next builds an operation's next command. A panic in its filter stops the operation, which would otherwise crash one leader after another.
+// next builds an operation's next command. A panic in its filter stops the operation, which would
+// otherwise crash one leader after another.
 func (o *Runner) next(ctx context.Context, j *job) (c task.Command, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -177,8 +183,8 @@ func (o *Runner) next(ctx context.Context, j *job) (c task.Command, err error) {
 	return step, err
 }
 
-// filterOf returns an operation's filter, or the reason why the filter cannot be compiled. Compilation can fail if a different version
-// validated the filter.
+// filterOf returns an operation's filter, or the reason why the filter cannot be compiled.
+// Compilation can fail if a different version validated the filter.
 func (o *Runner) filterOf(op *task.Operation) (f *filter.Filter, why string) {
 	if f := o.filters[op.ID]; f != nil {
 		return f, ""
@@ -191,7 +197,8 @@ func (o *Runner) filterOf(op *task.Operation) (f *filter.Filter, why string) {
 	return f, ""
 }
 
-// gather scans for the tasks of the next step, until it has enough tasks or bytes, gatherTime has elapsed, or the scan ends.
+// gather scans for the tasks of the next step, until it has enough tasks or bytes, gatherTime has
+// elapsed, or the scan ends.
 func (o *Runner) gather(ctx context.Context, op *task.Operation, f *filter.Filter) (*task.StepOperation, error) {
 	step := &task.StepOperation{ID: op.ID, From: op.Cursor, To: op.Cursor}
 	scan := Scan{Queue: op.Queue, Kind: op.Kind, States: op.States, Below: op.ID, Filter: f, At: op.Cursor}

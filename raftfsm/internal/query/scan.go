@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// scanTasks is the most tasks that one call of Next returns. The limit is scanPayloads if payloads are included, because they may have
-	// to be read from disk.
+	// scanTasks is the most tasks that one call of Next returns. The limit is scanPayloads if
+	// payloads are included, because they may have to be read from disk.
 	scanTasks    = 512
 	scanPayloads = 64
 	// scanVisits is the most live tasks that a scan examines per acquisition of the state lock.
@@ -22,8 +22,9 @@ const (
 	quickPayload = 4 << 10
 )
 
-// Scan iterates over tasks in portions. It holds the state lock for about a millisecond at a time, regardless of the number of tasks and
-// the filter. Expensive conditions are evaluated on copies, outside the lock.
+// Scan iterates over tasks in portions. It holds the state lock for about a millisecond at a time,
+// regardless of the number of tasks and the filter. Expensive conditions are evaluated on copies,
+// outside the lock.
 //
 // The results are not a consistent snapshot, but each task is visited at most once.
 type Scan struct {
@@ -65,8 +66,9 @@ func (s *Scan) After(t *task.Task) task.OperationCursor {
 // Reader runs fn on a view of the state, as Node.Read does. A scan calls it several times.
 type Reader func(fn func(*View) error) error
 
-// Next returns up to limit matching tasks, and fewer once their weight reaches task.WorkBytes. It may return none before the scan is
-// complete, so callers must check End. A task whose payload cannot be read is returned with PayloadOnDisk set.
+// Next returns up to limit matching tasks, and fewer once their weight reaches task.WorkBytes. It
+// may return none before the scan is complete, so callers must check End. A task whose payload
+// cannot be read is returned with PayloadOnDisk set.
 func (s *Scan) Next(ctx context.Context, read Reader, limit int) (found []task.Task, err error) {
 	s.pacer.Rest()
 	limit = min(limit, scanTasks)
@@ -90,9 +92,10 @@ func (s *Scan) Next(ctx context.Context, read Reader, limit int) (found []task.T
 // weight approximates the bytes of a task, with its whole journal.
 func weight(t *task.Task) int { return t.Size() + t.Journal.Bytes }
 
-// Each advances the scan like Next, but passes the tasks to visit instead of copying them. A task is valid only during that call, and may
-// lack its rarely used fields, except for the last error and the schedule. visit should take less than a microsecond, because without a
-// filter it runs under the state lock.
+// Each advances the scan like Next, but passes the tasks to visit instead of copying them. A task
+// is valid only during that call, and may lack its rarely used fields, except for the last error
+// and the schedule. visit should take less than a microsecond, because without a filter it runs
+// under the state lock.
 func (s *Scan) Each(ctx context.Context, read Reader, visit func(t *task.Task)) error {
 	s.pacer.Rest()
 	if s.Live() && s.Filter.All() {
@@ -112,8 +115,9 @@ func (s *Scan) Each(ctx context.Context, read Reader, visit func(t *task.Task)) 
 	})
 }
 
-// Count advances the scan like Next, but only counts the matching tasks. If the summary index determines the count, the scan completes in
-// one call. A count of finished tasks alternates between the queues, so it cannot be resumed from At.
+// Count advances the scan like Next, but only counts the matching tasks. If the summary index
+// determines the count, the scan completes in one call. A count of finished tasks alternates
+// between the queues, so it cannot be resumed from At.
 func (s *Scan) Count(ctx context.Context, read Reader) (n uint64, err error) {
 	s.pacer.Rest()
 	if !s.Live() {
@@ -189,7 +193,8 @@ func (s *Scan) survey(ctx context.Context, read Reader) error {
 	return nil
 }
 
-// fill loads the next tasks into a portion. If tally is set, tasks that certainly match are counted instead of loaded.
+// fill loads the next tasks into a portion. If tally is set, tasks that certainly match are counted
+// instead of loaded.
 func (s *Scan) fill(ctx context.Context, read Reader, tally bool) (*portion, error) {
 	p := &s.portion
 	p.reset(s, tally)
@@ -220,7 +225,8 @@ func (s *Scan) search(tally bool) task.Search {
 	return f
 }
 
-// fillLive copies the next live tasks that may match into p. It runs under the state lock, so it evaluates only cheap conditions.
+// fillLive copies the next live tasks that may match into p. It runs under the state lock, so it
+// evaluates only cheap conditions.
 func (s *Scan) fillLive(ctx context.Context, v *View, p *portion) error {
 	search, judge := s.search(p.tally), s.Filter.At(s.Now, ctx.Err)
 	payload := s.Payload || s.Filter.NeedsPayload()
@@ -279,7 +285,8 @@ func (s *Scan) visitLive(v *View, visit func(t *task.Task)) {
 	}
 }
 
-// mayMatch reports whether a task may match the filter. It checks the cheapest parts first, because they rule out most tasks.
+// mayMatch reports whether a task may match the filter. It checks the cheapest parts first, because
+// they rule out most tasks.
 func mayMatch(judge *filter.Judge, t *task.Sight) bool {
 	if !judge.May(&t.Task, filter.Outline) {
 		return false

@@ -56,8 +56,8 @@ func (s *Scan) openLanes(v *View) error {
 	return nil
 }
 
-// countLane counts tasks by their headlines, or evaluates the filter if those do not suffice. At the end of the lane's queue, it moves the
-// scan to the next queue.
+// countLane counts tasks by their headlines, or evaluates the filter if those do not suffice. At
+// the end of the lane's queue, it moves the scan to the next queue.
 func (s *Scan) countLane(ctx context.Context, read Reader, l *lane) (n uint64, err error) {
 	err = read(func(v *View) (err error) {
 		n, err = s.countEncoded(ctx, v, l)
@@ -69,7 +69,8 @@ func (s *Scan) countLane(ctx context.Context, read Reader, l *lane) (n uint64, e
 	return s.countPortion(ctx, read)
 }
 
-// countEncoded counts the finished tasks on disk, and stops at the first one whose headline does not decide the filter.
+// countEncoded counts the finished tasks on disk, and stops at the first one whose headline does
+// not decide the filter.
 func (s *Scan) countEncoded(ctx context.Context, v *View, l *lane) (n uint64, err error) {
 	q, ok := v.QueueByNumber(uint32(s.At.A))
 	if !ok {

@@ -51,8 +51,9 @@ func (s *Scan) fillFinished(ctx context.Context, v *View, p *portion) error {
 	return nil
 }
 
-// fillSifted reads the next tasks on disk into p, except those that the filter rejects without decoding them. It does not advance the scan
-// if the filter cannot do that, or if none of the next tasks is on disk.
+// fillSifted reads the next tasks on disk into p, except those that the filter rejects without
+// decoding them. It does not advance the scan if the filter cannot do that, or if none of the next
+// tasks is on disk.
 func (s *Scan) fillSifted(ctx context.Context, v *View, p *portion) error {
 	pass := store.Pass{Queue: uint32(s.At.A), From: s.At.B, Before: s.At.B + scanHistory}
 	pass.Prefilter.Record, pass.Prefilter.Payload = s.Filter.At(s.Now, ctx.Err).Prefilters()

@@ -1,5 +1,5 @@
-// Package oidctest runs an OpenID Connect provider for tests, with discovery, the authorization code flow with PKCE, and signed ID tokens.
-// It signs in the configured user without a prompt.
+// Package oidctest runs an OpenID Connect provider for tests, with discovery, the authorization
+// code flow with PKCE, and signed ID tokens. It signs in the configured user without a prompt.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 package oidctest

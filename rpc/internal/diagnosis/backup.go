@@ -17,7 +17,8 @@ import (
 type BackupStatus struct {
 	To    string
 	Every time.Duration
-	// Listed is set once the member, as the leader, has read the destination. Checked is set once it has also done the work that was due.
+	// Listed is set once the member, as the leader, has read the destination. Checked is set once
+	// it has also done the work that was due.
 	Listed, Checked bool
 	// Unused is set while backups are deferred because the cluster has nothing to back up.
 	Unused bool
@@ -25,7 +26,8 @@ type BackupStatus struct {
 	Last, Verified time.Time
 	Bytes          int64
 	Took           time.Duration // how long this member's last backup took
-	// Problem describes the last failure until the failed step succeeds. FailingSince is when the series of failures began.
+	// Problem describes the last failure until the failed step succeeds. FailingSince is when the
+	// series of failures began.
 	Problem      string
 	FailingSince time.Time
 	// LogVerified and RestorableSince describe a log archive at the same destination.
@@ -33,15 +35,18 @@ type BackupStatus struct {
 }
 
 const (
-	// A backup is overdue when it is late by half its interval, within these bounds, plus the time that a backup takes.
+	// A backup is overdue when it is late by half its interval, within these bounds, plus the time
+	// that a backup takes.
 	minBackupMargin, maxBackupMargin = time.Minute, 2 * time.Hour
 	// maxArchiveLag is by how much the log archive may fall behind its interval.
 	maxArchiveLag = 5 * time.Minute
-	// archiveMargin is by how much it may fall behind before its health is unknown. A request is retried for a minute before it fails.
+	// archiveMargin is by how much it may fall behind before its health is unknown. A request is
+	// retried for a minute before it fails.
 	archiveMargin = 2 * time.Second
 )
 
-// worseOf returns the part that determines the cluster's verdict, or backups if they have the same verdict.
+// worseOf returns the part that determines the cluster's verdict, or backups if they have the same
+// verdict.
 func worseOf(backups, archive *pb.BackupHealth) *pb.BackupHealth {
 	order := []string{verdictNotConfigured, verdictOK, verdictUnknown, verdictOverdue, verdictFailing}
 	if slices.Index(order, archive.GetVerdict()) > slices.Index(order, backups.GetVerdict()) {
@@ -114,8 +119,8 @@ func knownTime(t time.Time) *timestamppb.Timestamp {
 	return message.TimestampOf(t)
 }
 
-// Backups returns the health of a leader's backups and log archive. A status is nil if its part is not configured. agreed is the cluster's
-// time, and now is the leader's.
+// Backups returns the health of a leader's backups and log archive. A status is nil if its part is
+// not configured. agreed is the cluster's time, and now is the leader's.
 func Backups(backups *BackupStatus, archive *raftfsm.ArchiveStatus, suspended bool, agreed, now time.Time) *pb.GetBackupHealthResponse {
 	out := &pb.GetBackupHealthResponse{
 		Backups: &pb.BackupHealth{Verdict: verdictNotConfigured, Reason: "The leader takes no backups: give every member --backup-to."},

@@ -12,7 +12,8 @@ import (
 // heldCode is the reason code for a task that waits for a hold to end.
 const heldCode = "held"
 
-// holdReasons returns a reason if a hold covers a task, or covers the task with the same ordered key that must run before it.
+// holdReasons returns a reason if a hold covers a task, or covers the task with the same ordered
+// key that must run before it.
 func (e explainer) holdReasons(t *task.Task) []*pb.Reason {
 	subject := "is held"
 	h, held := e.View.HoldOn(t.ID)

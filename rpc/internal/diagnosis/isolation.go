@@ -8,11 +8,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// isolated is the reason code for a pending task that may not share a worker with tasks that are running.
+// isolated is the reason code for a pending task that may not share a worker with tasks that are
+// running.
 const isolated = "isolated"
 
-// isolation returns a reason if any of a pending task's workers holds a task that it is kept apart from. It also returns the number of the
-// other workers that could take the task.
+// isolation returns a reason if any of a pending task's workers holds a task that it is kept apart
+// from. It also returns the number of the other workers that could take the task.
 func (e explainer) isolation(t *task.Task) (why *pb.Reason, others int) {
 	var history []string
 	if t.WorkerDeaths > 0 {

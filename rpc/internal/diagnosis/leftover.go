@@ -11,14 +11,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// leftover describes a run that continues as before, although its schedule has been corrected or paused.
+// leftover describes a run that continues as before, although its schedule has been corrected or
+// paused.
 type leftover struct {
 	task task.ID
 	text string // quotes no payload and no error, so that it can be logged and shown to viewers
 }
 
-// Leftovers returns a warning for each recent run that fails with an outdated definition, and one if s is paused and runs keep retrying.
-// s may be a stored schedule with another definition, as in a dry run.
+// Leftovers returns a warning for each recent run that fails with an outdated definition, and one
+// if s is paused and runs keep retrying. s may be a stored schedule with another definition, as in
+// a dry run.
 func (e *Examiner) Leftovers(s *task.Schedule) (warnings []string) {
 	x := scheduleExam{Examiner: e, pastRuns: e.past(s), schedule: s}
 	for _, l := range slices.Concat(x.outdatedRuns(), x.retriesInPause()) {
@@ -27,7 +29,8 @@ func (e *Examiner) Leftovers(s *task.Schedule) (warnings []string) {
 	return warnings
 }
 
-// PauseWarning names the runs of a paused schedule that keep retrying. It returns "" if there are none.
+// PauseWarning names the runs of a paused schedule that keep retrying. It returns "" if there are
+// none.
 func (e *Examiner) PauseWarning(s *task.Schedule) string {
 	x := scheduleExam{Examiner: e, pastRuns: e.past(s), schedule: s}
 	if found := x.retriesInPause(); len(found) > 0 {
@@ -36,8 +39,9 @@ func (e *Examiner) PauseWarning(s *task.Schedule) string {
 	return ""
 }
 
-// unfinishedRuns returns the oldest and the recent open runs, and the failed runs that are retrying again, oldest first.
-// It omits the runs that were created after createdBy, without reading their tasks.
+// unfinishedRuns returns the oldest and the recent open runs, and the failed runs that are retrying
+// again, oldest first. It omits the runs that were created after createdBy, without reading their
+// tasks.
 func (x *scheduleExam) unfinishedRuns(createdBy task.Time) (runs []*period) {
 	if x.oldest.open {
 		runs = append(runs, &x.oldest)
@@ -60,7 +64,8 @@ func (x *scheduleExam) unfinishedRuns(createdBy task.Time) (runs []*period) {
 	return runs
 }
 
-// retriesInPause describes the oldest run that keeps retrying although the schedule is paused, if there is one.
+// retriesInPause describes the oldest run that keeps retrying although the schedule is paused, if
+// there is one.
 func (x *scheduleExam) retriesInPause() []leftover {
 	if !x.schedule.Paused {
 		return nil
@@ -80,9 +85,11 @@ func (x *scheduleExam) retriesInPause() []leftover {
 	return []leftover{{id, text}}
 }
 
-// outdatedRuns describes the runs with a task that has failed or lacks a worker, and whose payload, kind or queue is outdated.
+// outdatedRuns describes the runs with a task that has failed or lacks a worker, and whose payload,
+// kind or queue is outdated.
 func (x *scheduleExam) outdatedRuns() (found []leftover) {
-	// In a run that is newer than the definition, any difference is an operator's correction of the task.
+	// In a run that is newer than the definition, any difference is an operator's correction of the
+	// task.
 	for _, run := range x.unfinishedRuns(x.schedule.UpdatedAt) {
 		drift, ok := x.View.FirstDrift(x.schedule, &run.Run, x.troubledTasks(&run.tasks))
 		if !ok {
@@ -98,13 +105,15 @@ func (x *scheduleExam) outdatedRuns() (found []leftover) {
 	return found
 }
 
-// tickMayReplace reports whether a tick can replace an outdated run. Whether it does depends on the workers at that time.
+// tickMayReplace reports whether a tick can replace an outdated run. Whether it does depends on the
+// workers at that time.
 func (x *scheduleExam) tickMayReplace(run *period, drift task.Drift) bool {
 	holdsBackTicks := run.open && x.schedule.Policy.Overlap == task.OverlapSkip
 	return holdsBackTicks && run.Group == task.NoGroup && (drift.Kind || drift.Payload || drift.Removed)
 }
 
-// troubledTasks returns the tasks of a run that have failed, have not reached their handler or lack a worker.
+// troubledTasks returns the tasks of a run that have failed, have not reached their handler or lack
+// a worker.
 func (x *scheduleExam) troubledTasks(tasks *task.RunTasks) []task.ID {
 	ids := append(slices.Clone(tasks.DeadLetters), tasks.Deferred)
 	for _, retry := range tasks.Retries {
@@ -138,7 +147,8 @@ func outdatedFields(drift task.Drift) string {
 	return strings.Join(names, " and ")
 }
 
-// remedy says how to do the work of an outdated run. A task's payload and queue can be corrected, but its kind cannot.
+// remedy says how to do the work of an outdated run. A task's payload and queue can be corrected,
+// but its kind cannot.
 func (x *scheduleExam) remedy(run *period, drift task.Drift) string {
 	if drift.Kind || drift.Removed {
 		return x.replacement(run)
@@ -156,7 +166,8 @@ func (x *scheduleExam) remedy(run *period, drift task.Drift) string {
 	return fmt.Sprintf("run '%s'", command)
 }
 
-// replacement says how to start a run again from the current definition. Only a tick of that definition can be backfilled.
+// replacement says how to start a run again from the current definition. Only a tick of that
+// definition can be backfilled.
 func (x *scheduleExam) replacement(run *period) string {
 	afterEnd := x.schedule.Spec.End != 0 && run.Nominal > x.schedule.Spec.End
 	if afterEnd || x.tickAfter(run.Nominal-1) != run.Nominal {

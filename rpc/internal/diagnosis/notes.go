@@ -6,8 +6,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// isAcknowledged reports whether an operator had seen a problem. Members disagree by a few seconds on when a wait began, so a wait is
-// compared with the time of the acknowledgement, which keeps it acknowledged under the next leader.
+// isAcknowledged reports whether an operator had seen a problem. Members disagree by a few seconds
+// on when a wait began, so a wait is compared with the time of the acknowledgement, which keeps it
+// acknowledged under the next leader.
 func (f *finding) isAcknowledged(notes *task.ScheduleNotes) bool {
 	return notes.Through != 0 && f.worsenedAt <= notes.Through && f.stuckAt <= notes.Acknowledgement.At
 }
@@ -20,8 +21,9 @@ func (x *scheduleExam) lastFailure(run task.ID, tasks *task.RunTasks) task.Time 
 	return tasks.LastFailure
 }
 
-// hasDeadlinePerAttempt reports whether the default deadline applies to each running attempt of a run instead of to the whole run. An
-// operator who acknowledges a run's retries expects it to be late, but not to hang.
+// hasDeadlinePerAttempt reports whether the default deadline applies to each running attempt of a
+// run instead of to the whole run. An operator who acknowledges a run's retries expects it to be
+// late, but not to hang.
 func (x *scheduleExam) hasDeadlinePerAttempt(run task.ID) bool {
 	return x.schedule.Policy.Deadline == 0 && x.View.RetriesAcknowledged(x.schedule.Name, run)
 }
@@ -34,7 +36,8 @@ func (x *scheduleExam) lateSince(run *task.Run) task.Time {
 	return x.deadlineOf(run)
 }
 
-// hungAttempt returns the start and the deadline of the newest running attempt that has passed its own deadline, or zeros.
+// hungAttempt returns the start and the deadline of the newest running attempt that has passed its
+// own deadline, or zeros.
 func (x *scheduleExam) hungAttempt(run *period) (started, deadline task.Time) {
 	if !x.hasDeadlinePerAttempt(run.ID) {
 		return 0, 0

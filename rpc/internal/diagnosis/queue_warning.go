@@ -19,14 +19,16 @@ const (
 	hungAfter    = task.Duration(30 * time.Minute / time.Microsecond)
 )
 
-// Symptom is a condition of a queue that becomes a warning if it lasts. It is the zero value if the condition does not hold.
+// Symptom is a condition of a queue that becomes a warning if it lasts. It is the zero value if the
+// condition does not hold.
 type Symptom struct {
 	Since   task.Time
 	Task    task.ID // the task to look at, if any
 	Warning string  // empty until the condition has lasted long enough
 }
 
-// Symptoms is the source of a queue's warnings in its health, the metrics and the webhooks. They do not affect its verdict.
+// Symptoms is the source of a queue's warnings in its health, the metrics and the webhooks. They do
+// not affect its verdict.
 type Symptoms struct {
 	Failing, Hung Symptom
 	Breaker       Symptom

@@ -4,7 +4,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// overdueRetry returns a task whose failed attempts make an open run a problem, and when that began. It returns 0 if there is none.
+// overdueRetry returns a task whose failed attempts make an open run a problem, and when that
+// began. It returns 0 if there is none.
 func (x *scheduleExam) overdueRetry(run *period) (id task.ID, since task.Time) {
 	for i := range run.tasks.Retries {
 		r := &run.tasks.Retries[i]
@@ -19,9 +20,10 @@ func (x *scheduleExam) overdueRetry(run *period) (id task.ID, since task.Time) {
 	return id, since
 }
 
-// firstRetryDue returns when a task that has failed once has used up its minute, or 0 while it waits with time left. The minute counts the
-// backoff and the running attempt. Once a retry has been postponed, for example by a 429, the task no longer shows how long its backoff
-// was, and only the running attempt counts.
+// firstRetryDue returns when a task that has failed once has used up its minute, or 0 while it
+// waits with time left. The minute counts the backoff and the running attempt. Once a retry has
+// been postponed, for example by a 429, the task no longer shows how long its backoff was, and only
+// the running attempt counts.
 func firstRetryDue(r *task.RunRetry, postponed bool) task.Time {
 	leasedSince := r.StartedAt > r.FailedAt
 	if r.State != task.Pending && !leasedSince { // the backoff continues, or a step is retried in the same lease
@@ -40,5 +42,6 @@ func firstRetryDue(r *task.RunRetry, postponed bool) task.Time {
 	return 0
 }
 
-// isPostponed reports whether a task's last lease began after its failure, and ended without using an attempt.
+// isPostponed reports whether a task's last lease began after its failure, and ended without using
+// an attempt.
 func isPostponed(r *task.RunRetry) bool { return r.State != task.Running && r.StartedAt > r.FailedAt }

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// A run is slow if it takes more than slowFactor times the usual duration, and at least usualWait longer.
+	// A run is slow if it takes more than slowFactor times the usual duration, and at least
+	// usualWait longer.
 	slowFactor = 3
 	// minUsualRuns is the number of successful runs that establish a usual duration.
 	minUsualRuns = 3
@@ -26,7 +27,8 @@ type period struct {
 
 	lost   uint32           // ticks in a series
 	latest task.LedgerEntry // the last entry of a series
-	// loss is the last entry of a series whose ticks were meant to run, and firstLoss is the first such tick, or 0 if there is none.
+	// loss is the last entry of a series whose ticks were meant to run, and firstLoss is the first
+	// such tick, or 0 if there is none.
 	loss      task.LedgerEntry
 	firstLoss task.Time
 }
@@ -49,8 +51,8 @@ func (p *period) hasEnded() bool { return p.ID != 0 && !p.open }
 type pastRuns struct {
 	periods []period   // newest first; at most task.KeptRuns
 	ended   []task.Run // the recorded runs, and the other ended runs in periods
-	// oldest is the oldest open run and outcome is the newest ended run that was not cancelled. Their IDs are 0 if there is none. Either
-	// may be older than all periods.
+	// oldest is the oldest open run and outcome is the newest ended run that was not cancelled.
+	// Their IDs are 0 if there is none. Either may be older than all periods.
 	oldest, outcome period
 	success         task.Run
 	usual           task.Duration // 0 if it is unknown
@@ -64,7 +66,8 @@ type runReader struct {
 	trimmed  bool // an unrecorded run has left the history, so older ones have too
 }
 
-// past merges a schedule's ledger, which has the ticks, with its recorded and open runs, which may be older than the ledger.
+// past merges a schedule's ledger, which has the ticks, with its recorded and open runs, which may
+// be older than the ledger.
 func (e *Examiner) past(s *task.Schedule) *pastRuns {
 	p, r := &pastRuns{}, runReader{Examiner: e, of: s}
 	r.recorded, p.success = e.View.ScheduleRuns(s.Name)
@@ -117,7 +120,8 @@ func (e *Examiner) FailedRuns(s *task.Schedule) (failed []*pb.FailedRun) {
 	return failed
 }
 
-// ledgerPeriods returns the newest periods in the ledger. A refused trigger is not a lost tick, and a queued tick has a later entry.
+// ledgerPeriods returns the newest periods in the ledger. A refused trigger is not a lost tick, and
+// a queued tick has a later entry.
 func (r *runReader) ledgerPeriods() []period {
 	periods := make([]period, 0, min(task.KeptRuns, r.of.LedgerNext))
 	for before := uint64(0); ; {
@@ -145,8 +149,8 @@ func (r *runReader) ledgerPeriods() []period {
 	}
 }
 
-// rewound reports whether the cluster's time was set back to before a lost tick: the tick is still to come, or has run since. For a range
-// of missed ticks, the first tick decides.
+// rewound reports whether the cluster's time was set back to before a lost tick: the tick is still
+// to come, or has run since. For a range of missed ticks, the first tick decides.
 func (r *runReader) rewound(e *task.LedgerEntry, newer []period) bool {
 	if e.Outcome == task.TickMissed && (e.Nominal == r.of.Next || slices.ContainsFunc(newer, func(p period) bool { return p.Nominal == e.Nominal })) {
 		return true
@@ -188,7 +192,8 @@ func (r *runReader) run(run task.Run) period {
 	return period{Run: r.unrecorded(run)}
 }
 
-// unrecorded finds out how a run ended below task.LevelScheduleHealth, as long as its task, workflow or batch is retained.
+// unrecorded finds out how a run ended below task.LevelScheduleHealth, as long as its task,
+// workflow or batch is retained.
 func (r *runReader) unrecorded(run task.Run) task.Run {
 	switch run.Group {
 	case task.WorkflowGroup:
@@ -223,7 +228,8 @@ func (r *runReader) unrecorded(run task.Run) task.Run {
 	return run
 }
 
-// groupEnd returns how a workflow or batch ended. It has unfinished tasks only if its dead letters are being retried.
+// groupEnd returns how a workflow or batch ended. It has unfinished tasks only if its dead letters
+// are being retried.
 func groupEnd(c task.Counts, cancelled bool) task.State {
 	switch {
 	case c.DeadLetter > 0 || c.Unfinished() > 0:

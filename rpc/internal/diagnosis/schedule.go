@@ -48,11 +48,12 @@ type finding struct {
 	// reason, but does not make the schedule unhealthy.
 	early bool
 
-	// worsenedAt is when the problem last got worse, by a failure, a lost tick or a missed deadline. An
-	// acknowledgement does not cover a problem that got worse after it.
+	// worsenedAt is when the problem last got worse, by a failure, a lost tick or a missed
+	// deadline. An acknowledgement does not cover a problem that got worse after it.
 	//
-	// stuckAt is when the run's obstacle had lasted for a minute, or 0. It is separate from worsenedAt
-	// because each member measures it for itself, and the results differ by a few seconds.
+	// stuckAt is when the run's obstacle had lasted for a minute, or 0. It is separate from
+	// worsenedAt because each member measures it for itself, and the results differ by a few
+	// seconds.
 	worsenedAt, stuckAt task.Time
 
 	// fingerprint identifies the task's last error without quoting it. Only Watch.Examine sets it.
@@ -116,8 +117,8 @@ type ScheduleReport struct {
 
 	notes task.ScheduleNotes
 
-	// acknowledgedReason is the reason of the main problem if every current problem is acknowledged, and
-	// otherwise empty.
+	// acknowledgedReason is the reason of the main problem if every current problem is
+	// acknowledged, and otherwise empty.
 	acknowledgedReason string
 }
 

@@ -16,7 +16,8 @@ func isLoss(e *task.LedgerEntry) bool {
 	return !isOverlap(e) && e.Code != task.SchedulePaused && e.Code != task.ScheduleEnded && e.Code != task.TickRanEarly
 }
 
-// judgeUnfired judges a tick that is due and has not fired. A new leader has a minute to fire the ticks of an outage.
+// judgeUnfired judges a tick that is due and has not fired. A new leader has a minute to fire the
+// ticks of an outage.
 func (x *scheduleExam) judgeUnfired() *finding {
 	due := min(x.schedule.Due, x.schedule.Next+x.schedule.Spec.Jitter)
 	if x.schedule.Next == 0 || x.now-due <= max(x.schedule.Policy.Grace, usualWait) || x.now-x.waits.leaderKnownSince() < usualWait {
@@ -33,7 +34,8 @@ func (x *scheduleExam) judgeUnfired() *finding {
 	return f
 }
 
-// judgeLost judges the series x.periods[i]. It is a problem if no run started within a minute before or after one of its lost ticks.
+// judgeLost judges the series x.periods[i]. It is a problem if no run started within a minute
+// before or after one of its lost ticks.
 func (x *scheduleExam) judgeLost(i int) *finding {
 	p := &x.periods[i]
 	if p.firstLoss == 0 || i == task.KeptRuns-1 { // the run before the oldest period is no longer known

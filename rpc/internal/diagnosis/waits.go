@@ -24,8 +24,8 @@ type obstacle struct {
 	cause   string
 }
 
-// findObstacle returns what keeps a task of a run from its handler, or nil. Waiting for a turn, behind
-// busy workers or a limit, is no obstacle.
+// findObstacle returns what keeps a task of a run from its handler, or nil. Waiting for a turn,
+// behind busy workers or a limit, is no obstacle.
 func (e *Examiner) findObstacle(run *task.RunTasks) *obstacle {
 	for _, id := range run.Pending {
 		if reason := e.noWorkerReason(e.liveTask(id)); reason != nil {

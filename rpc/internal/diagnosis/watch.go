@@ -162,7 +162,8 @@ func (w *Watch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem
 const (
 	// evidenceBytes limits the output that Evidence returns.
 	evidenceBytes = 4 << 10
-	// encryptedMark starts the data that a worker has encrypted with a payload key; see client/keyring.
+	// encryptedMark starts the data that a worker has encrypted with a payload key; see
+	// client/keyring.
 	encryptedMark = "\xf5rowlock"
 )
 

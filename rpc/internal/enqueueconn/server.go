@@ -1,4 +1,5 @@
-// Package enqueueconn serves enqueue connections, which share the gRPC port. Package enqueuewire defines their protocol.
+// Package enqueueconn serves enqueue connections, which share the gRPC port. Package enqueuewire
+// defines their protocol.
 package enqueueconn
 
 import (
@@ -15,7 +16,8 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Config connects a Server to the API. The functions receive the context of a unary Enqueue request, and return gRPC statuses.
+// Config connects a Server to the API. The functions receive the context of a unary Enqueue
+// request, and return gRPC statuses.
 type Config struct {
 	// Authenticate verifies the credentials of a new connection.
 	Authenticate func(ctx context.Context) error
@@ -24,7 +26,8 @@ type Config struct {
 	// Reject counts a request that could not be received, and returns its status.
 	Reject func(ctx context.Context, err error) error
 	Budget *intake.Budget
-	// MaxConns bounds the connections. Further clients are served by gRPC, and continue with unary requests.
+	// MaxConns bounds the connections. Further clients are served by gRPC, and continue with unary
+	// requests.
 	MaxConns int
 }
 
@@ -64,7 +67,8 @@ func (s *Server) Drain() {
 	}
 }
 
-// Shutdown drains the connections and waits for them. When ctx is done, it cancels the remaining requests.
+// Shutdown drains the connections and waits for them. When ctx is done, it cancels the remaining
+// requests.
 func (s *Server) Shutdown(ctx context.Context) {
 	s.Drain()
 	defer s.cancel()
@@ -99,7 +103,8 @@ func (s *Server) adopt(network net.Conn, auth credentials.AuthInfo) bool {
 	return true
 }
 
-// Credentials wraps the credentials of a gRPC server, and takes enqueue connections from it after their handshake.
+// Credentials wraps the credentials of a gRPC server, and takes enqueue connections from it after
+// their handshake.
 func (s *Server) Credentials(inner credentials.TransportCredentials) credentials.TransportCredentials {
 	return dispatcher{inner, s}
 }

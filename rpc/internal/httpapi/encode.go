@@ -47,8 +47,9 @@ import (
 type encoder struct {
 	text []byte
 
-	// embedsJSON is set if the response has fields such as payload_json and result_json filled in. Such
-	// a field shows the content of a bytes field as JSON, where the bytes field itself has base64.
+	// embedsJSON is set if the response has fields such as payload_json and result_json filled in.
+	// Such a field shows the content of a bytes field as JSON, where the bytes field itself has
+	// base64.
 	embedsJSON bool
 
 	err error // all errors so far

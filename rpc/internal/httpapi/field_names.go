@@ -36,7 +36,8 @@ var fieldNames = sync.OnceValue(func() map[string]bool {
 // isFieldName reports whether any request has a field of this name, in any spelling.
 func isFieldName(name string) bool { return fieldNames()[fold(name)] }
 
-// fold gives dry_run, dryRun, dry-run and DRY_RUN one spelling. It keeps a leading underscore, which marks the parameters of frameworks.
+// fold gives dry_run, dryRun, dry-run and DRY_RUN one spelling. It keeps a leading underscore,
+// which marks the parameters of frameworks.
 func fold(name string) string {
 	if strings.HasPrefix(name, "_") {
 		return name

@@ -15,7 +15,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/message"
 )
 
-// Hosts are the names under which browsers and proxies may reach a server that requires no credentials.
+// Hosts are the names under which browsers and proxies may reach a server that requires no
+// credentials.
 type Hosts struct {
 	all     bool
 	allowed []url.URL // without a port, an entry matches every port
@@ -41,8 +42,8 @@ func ParseHosts(entries []string) (Hosts, error) {
 
 func hostname(u *url.URL) string { return strings.ToLower(strings.TrimSuffix(u.Hostname(), ".")) }
 
-// allowsHost reports whether a Host header is safe from DNS rebinding by a foreign page. Ports are ignored, because tunnels and proxies
-// change them.
+// allowsHost reports whether a Host header is safe from DNS rebinding by a foreign page. Ports are
+// ignored, because tunnels and proxies change them.
 func (h Hosts) allowsHost(host string, own []string) bool {
 	name := hostname(&url.URL{Host: host})
 	if _, err := netip.ParseAddr(name); err == nil || name == "" || name == "localhost" || strings.HasSuffix(name, ".localhost") {
@@ -52,7 +53,8 @@ func (h Hosts) allowsHost(host string, own []string) bool {
 		slices.ContainsFunc(h.allowed, func(u url.URL) bool { return hostname(&u) == name })
 }
 
-// allowsOrigin reports whether a request with an allowed Host comes from a program or from one of the server's own pages.
+// allowsOrigin reports whether a request with an allowed Host comes from a program or from one of
+// the server's own pages.
 func (h Hosts) allowsOrigin(r *http.Request) bool {
 	header := r.Header.Get("Origin")
 	if header == "" || r.Header.Get("Sec-Fetch-Site") == "same-origin" { // pages cannot set either header
@@ -68,8 +70,9 @@ func (h Hosts) allowsOrigin(r *http.Request) bool {
 	})
 }
 
-// checkHosts keeps web pages from using a server whose only protection is that it listens on loopback. On other addresses the
-// server's names are unknown, so the check applies only if some are configured.
+// checkHosts keeps web pages from using a server whose only protection is that it listens on
+// loopback. On other addresses the server's names are unknown, so the check applies only if some
+// are configured.
 func (s *Server) checkHosts(next http.Handler) http.Handler {
 	h := s.cfg.AllowedHosts
 	if s.cfg.RequiresCredentials || h.all || !s.cfg.Loopback && len(h.allowed) == 0 {

@@ -14,7 +14,8 @@ import (
 
 const idempotencyHeader = "Idempotency-Key"
 
-// applyIdempotencyKey makes the header's value the request_id of a request that supports one and is not already deduplicated.
+// applyIdempotencyKey makes the header's value the request_id of a request that supports one and is
+// not already deduplicated.
 func applyIdempotencyKey(key string, request proto.Message) {
 	if n := len(key); n >= 2 && key[0] == '"' && key[n-1] == '"' { // the IETF draft quotes the value; most clients do not
 		key = key[1 : n-1]

@@ -11,7 +11,8 @@ import (
 // maxIgnored bounds the memory and the log lines of an ignoredLog.
 const maxIgnored = 100
 
-// An ignoredLog warns of the request parameters that are ignored, once for each method and name. It never logs a value.
+// An ignoredLog warns of the request parameters that are ignored, once for each method and name. It
+// never logs a value.
 type ignoredLog struct {
 	logger *slog.Logger
 

@@ -27,9 +27,11 @@ const (
 	MaxLiveStreams = 1000
 	// maxLiveBody is large enough for a filter of the maximum length in every call.
 	maxLiveBody = 256 << 10
-	// liveHeartbeat is how often an idle stream sends a comment, so that a browser can detect a dead connection.
+	// liveHeartbeat is how often an idle stream sends a comment, so that a browser can detect a
+	// dead connection.
 	liveHeartbeat = 5 * time.Second
-	// liveBatchDelay is how long a stream waits for further updates, so that it can send them in one write.
+	// liveBatchDelay is how long a stream waits for further updates, so that it can send them in
+	// one write.
 	liveBatchDelay = 20 * time.Millisecond
 )
 
@@ -87,8 +89,8 @@ func (r *liveRequest) read() ([]live.Call, error) {
 	return calls, nil
 }
 
-// serveLive handles POST /v1/live. It sends the responses to the given requests as server-sent events, first immediately and then whenever
-// they change.
+// serveLive handles POST /v1/live. It sends the responses to the given requests as server-sent
+// events, first immediately and then whenever they change.
 func (s *Server) serveLive(w http.ResponseWriter, r *http.Request) {
 	if err := s.checkCluster(r); err != nil {
 		refuse(w, err)
@@ -143,7 +145,8 @@ func (s *Server) serveLive(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// follow writes responses until ctx is done or the client disconnects. It passes each response through own before writing it.
+// follow writes responses until ctx is done or the client disconnects. It passes each response
+// through own before writing it.
 func (o *sseWriter) follow(ctx context.Context, f *live.Follower, own func(live.Answer, int) live.Answer) {
 	idle := time.NewTicker(liveHeartbeat)
 	defer idle.Stop()
@@ -197,7 +200,8 @@ func credentialsOf(r *http.Request) http.Header {
 	return http.Header{"Authorization": r.Header.Values("Authorization")}
 }
 
-// oneLine replaces line breaks with spaces. They can occur in a payload that is embedded verbatim, but only between JSON tokens.
+// oneLine replaces line breaks with spaces. They can occur in a payload that is embedded verbatim,
+// but only between JSON tokens.
 func oneLine(text []byte) []byte {
 	for i, c := range text {
 		if c == '\n' || c == '\r' {

@@ -9,13 +9,16 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
-// mountedStreamLife is how long a stream lasts in another HTTP server, whose Shutdown waits for every request. Clients reconnect.
+// mountedStreamLife is how long a stream lasts in another HTTP server, whose Shutdown waits for
+// every request. Clients reconnect.
 const mountedStreamLife = 3 * time.Second
 
-// Mounted returns the routes for another HTTP server, which authenticates its users itself. Every request is made with token.
+// Mounted returns the routes for another HTTP server, which authenticates its users itself. Every
+// request is made with token.
 //
-// That server's middleware may compress and redirect, so the routes do neither. A browser adds that server's cookie or password to the
-// requests of any page, so no header exempts a request from the cross-origin check.
+// That server's middleware may compress and redirect, so the routes do neither. A browser adds that
+// server's cookie or password to the requests of any page, so no header exempts a request from the
+// cross-origin check.
 func (s *Server) Mounted(token string) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	return echo(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -40,5 +43,6 @@ func (s *Server) Mounted(token string) http.Handler {
 	}))
 }
 
-// redirected reports whether the ServeMux of the routes might redirect a path: one that is not clean, or the root of a subtree.
+// redirected reports whether the ServeMux of the routes might redirect a path: one that is not
+// clean, or the root of a subtree.
 func redirected(p string) bool { return p != path.Clean("/"+p) || p == "/v1" || p == "/dashboard" }

@@ -55,7 +55,8 @@ func (rt *route) decode(w http.ResponseWriter, r *http.Request, memory *intake.R
 	return request, nil
 }
 
-// setParameter sets the field in the path, which is a string, a comma-separated list of strings or a uint64.
+// setParameter sets the field in the path, which is a string, a comma-separated list of strings or
+// a uint64.
 func (rt *route) setParameter(m protoreflect.Message, text string) error {
 	switch field := rt.parameter; {
 	case field == nil:
@@ -76,8 +77,9 @@ func (rt *route) setParameter(m protoreflect.Message, text string) error {
 	return nil
 }
 
-// readForm reads the query of a GET route, and a form in the body, which has the size limit of a query. They are ignored if the method has
-// no fields outside the path, and the path takes precedence.
+// readForm reads the query of a GET route, and a form in the body, which has the size limit of a
+// query. They are ignored if the method has no fields outside the path, and the path takes
+// precedence.
 func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.Message, log *ignoredLog) error {
 	r = r.WithContext(r.Context()) // a handler must not modify its request
 	r.Body = http.MaxBytesReader(w, r.Body, MaxHeader)
@@ -101,14 +103,15 @@ func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.
 	return err
 }
 
-// listSubscript matches the ends of states[] and states[0], which Ruby and PHP write for the elements of a list.
+// listSubscript matches the ends of states[] and states[0], which Ruby and PHP write for the
+// elements of a list.
 var listSubscript = regexp.MustCompile(`\[\d*\]$`)
 
 // A fieldPath leads from a message to one of its fields, through the fields that hold it.
 type fieldPath []protoreflect.FieldDescriptor
 
-// parseQuery sets the fields of target from query parameters, except for the ignored fields, and returns the fields that the parameters
-// name. It rejects unknown parameters.
+// parseQuery sets the fields of target from query parameters, except for the ignored fields, and
+// returns the fields that the parameters name. It rejects unknown parameters.
 func parseQuery(target proto.Message, values url.Values, ignored [][]string) (paths []fieldPath, err error) {
 	read := make(url.Values, len(values))
 	byIndex := func(a, b string) int { return cmp.Or(len(a)-len(b), strings.Compare(a, b)) } // ids[2] precedes ids[10]
@@ -140,13 +143,15 @@ func parseQuery(target proto.Message, values url.Values, ignored [][]string) (pa
 		}
 	}
 	if err := new(runtime.DefaultQueryParser).Parse(target, read, utilities.NewDoubleArray(ignored)); err != nil {
-		// The protobuf library adds a prefix to its errors, and no-break spaces that make their text unstable.
+		// The protobuf library adds a prefix to its errors, and no-break spaces that make their
+		// text unstable.
 		return nil, errors.New(strings.TrimPrefix(strings.ReplaceAll(err.Error(), "\u00a0", " "), "proto: "))
 	}
 	return paths, nil
 }
 
-// queryPath returns the field that a key such as selection.queue or labels[team] names, or nil if there is none.
+// queryPath returns the field that a key such as selection.queue or labels[team] names, or nil if
+// there is none.
 func queryPath(of protoreflect.MessageDescriptor, key string) (path fieldPath) {
 	names, subscript, found := strings.Cut(key, "[")
 	if found && (!strings.HasSuffix(subscript, "]") || strings.Contains(subscript, "[")) { // the query parser would skip such a key

@@ -34,13 +34,15 @@ func (rt *route) declaresQuery() bool {
 	return !rt.body && others > 0
 }
 
-// A shape is a path without its parameter. Every path has the form /v1/COLLECTION[/PARAMETER[/PART]][:VERB].
+// A shape is a path without its parameter. Every path has the form
+// /v1/COLLECTION[/PARAMETER[/PART]][:VERB].
 type shape struct {
 	collection, part, verb string
 	segments               int
 }
 
-// shapeOf splits a path at its last colon if withVerb is set. Otherwise, a colon is part of its segment.
+// shapeOf splits a path at its last colon if withVerb is set. Otherwise, a colon is part of its
+// segment.
 func shapeOf(path string, withVerb bool) (s shape, parameter string) {
 	path = strings.TrimPrefix(path, "/v1/")
 	if i := strings.LastIndexAny(path, ":/"); withVerb && i > 0 && path[i] == ':' && path[i-1] != '/' {
@@ -52,8 +54,8 @@ func shapeOf(path string, withVerb bool) (s shape, parameter string) {
 	return s, parameter
 }
 
-// routes returns the routes by shape and HTTP method. The table and the types are generated from the same files, so an error is a broken
-// build.
+// routes returns the routes by shape and HTTP method. The table and the types are generated from
+// the same files, so an error is a broken build.
 var routes = sync.OnceValue(func() map[shape]map[string]*route {
 	table := map[shape]map[string]*route{}
 	for _, r := range routetable.All {
@@ -82,8 +84,8 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// match returns the route for an HTTP method and a path, and the path's parameter. If there is no route, it returns the methods that
-// the path allows.
+// match returns the route for an HTTP method and a path, and the path's parameter. If there is no
+// route, it returns the methods that the path allows.
 func match(method, path string) (r *route, parameter string, allowed []string) {
 	for _, withVerb := range []bool{true, false} {
 		s, parameter := shapeOf(path, withVerb)
@@ -98,8 +100,9 @@ func match(method, path string) (r *route, parameter string, allowed []string) {
 	return nil, "", allowed
 }
 
-// findRoute returns the route of a request and its parameter, or writes an error response and returns nil. A POST of a form can stand in
-// for a GET, or for the method in X-HTTP-Method-Override.
+// findRoute returns the route of a request and its parameter, or writes an error response and
+// returns nil. A POST of a form can stand in for a GET, or for the method in
+// X-HTTP-Method-Override.
 func findRoute(w http.ResponseWriter, r *http.Request) (*route, string) {
 	method := r.Method
 	if override := r.Header.Get("X-Http-Method-Override"); override != "" && postsForm(r) {

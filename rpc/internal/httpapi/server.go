@@ -217,9 +217,9 @@ func (s *Server) serveLiveness(w http.ResponseWriter, _ *http.Request) {
 	writeText(w, http.StatusOK, "ok")
 }
 
-// serveReadiness serves the readiness probe. A member is ready if it knows a leader and is not lagging
-// behind it. A lack of disk space or memory does not make it unready, because requests go to the
-// leader anyway, and workers can still report the outcomes of their tasks.
+// serveReadiness serves the readiness probe. A member is ready if it knows a leader and is not
+// lagging behind it. A lack of disk space or memory does not make it unready, because requests go
+// to the leader anyway, and workers can still report the outcomes of their tasks.
 func (s *Server) serveReadiness(w http.ResponseWriter, _ *http.Request) {
 	status := s.cfg.Node.Status()
 	lag := status.CommitIndex - min(status.AppliedIndex, status.CommitIndex)

@@ -75,7 +75,8 @@ func (s *Server) openSession(w http.ResponseWriter, r *http.Request, req signInR
 	if err != nil {
 		return nil, err
 	}
-	// The leader creates the session. It authenticates the issuer's token as it would for any request.
+	// The leader creates the session. It authenticates the issuer's token as it would for any
+	// request.
 	ctx := issued.Context(r.Context())
 	session, err := pb.NewAccessServiceClient(s.gateway).SignIn(ctx, &pb.SignInRequest{})
 	if err != nil {
@@ -94,14 +95,15 @@ func (s *Server) closeSession(w http.ResponseWriter, r *http.Request, req signIn
 	return map[string]string{}, err
 }
 
-// cookieName returns a cookie name that is specific to this cluster, because browsers share cookies between the ports of a host.
+// cookieName returns a cookie name that is specific to this cluster, because browsers share cookies
+// between the ports of a host.
 func (s *Server) cookieName(what string) string {
 	sum := sha256.Sum256([]byte(s.cfg.Node.Status().ClusterID))
 	return "rowlock-" + what + "-" + hex.EncodeToString(sum[:4])
 }
 
-// setCookie sets a cookie that is scoped to the dashboard's path, hidden from scripts, and not sent with cross-site requests. An empty
-// value or a lifetime under a second deletes the cookie.
+// setCookie sets a cookie that is scoped to the dashboard's path, hidden from scripts, and not sent
+// with cross-site requests. An empty value or a lifetime under a second deletes the cookie.
 func (s *Server) setCookie(w http.ResponseWriter, what, value, address string, life time.Duration) {
 	at, err := url.Parse(address)
 	if err != nil { // an invalid address has no cookie to set
@@ -123,7 +125,8 @@ func (s *Server) setCookie(w http.ResponseWriter, what, value, address string, l
 var errCrossOrigin = fault.New(codes.PermissionDenied, "cross_origin",
 	"cross-origin request refused: open the dashboard directly; a proxy without TLS must forward the Host header")
 
-// fromBrowsers rejects cross-origin requests from browsers, and converts a session cookie to an Authorization header.
+// fromBrowsers rejects cross-origin requests from browsers, and converts a session cookie to an
+// Authorization header.
 func (s *Server) fromBrowsers(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -135,8 +138,8 @@ func (s *Server) fromBrowsers(next http.Handler) http.Handler {
 				byCookie = true
 			}
 		}
-		// Without Sec-Fetch-Site, the check compares Origin with Host, which proxies often rewrite. That fallback is therefore applied only
-		// to requests with a session cookie.
+		// Without Sec-Fetch-Site, the check compares Origin with Host, which proxies often rewrite.
+		// That fallback is therefore applied only to requests with a session cookie.
 		if !shown && (byCookie || r.Header.Get("Sec-Fetch-Site") != "") {
 			if err := protection.Check(r); err != nil {
 				s.deny(w, r, errCrossOrigin)
@@ -147,7 +150,8 @@ func (s *Server) fromBrowsers(next http.Handler) http.Handler {
 	})
 }
 
-// signInHandler returns a handler that decodes a signInRequest, calls do, and writes its result as JSON.
+// signInHandler returns a handler that decodes a signInRequest, calls do, and writes its result as
+// JSON.
 func (s *Server) signInHandler(do func(http.ResponseWriter, *http.Request, signInRequest) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var req signInRequest

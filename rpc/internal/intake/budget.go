@@ -15,17 +15,20 @@ import (
 )
 
 const (
-	// freeBytes is the size up to which a buffer or a request's cost is not charged, because it is smaller than the stack of the request's
-	// goroutine. Probes and most heartbeats, outcomes and reads therefore never wait.
+	// freeBytes is the size up to which a buffer or a request's cost is not charged, because it is
+	// smaller than the stack of the request's goroutine. Probes and most heartbeats, outcomes and
+	// reads therefore never wait.
 	freeBytes = 4 << 10
 	// overhead estimates the goroutine and stream of a request.
 	overhead = 16 << 10
-	// smallCost is the largest cost of a small request. Small requests have their own lane, so that they do not wait for large ones.
+	// smallCost is the largest cost of a small request. Small requests have their own lane, so that
+	// they do not wait for large ones.
 	smallCost = 128 << 10
 	// admitTimeout is how long a complete request waits for memory.
 	admitTimeout = 10 * time.Second
 
-	// A sender is slow if it has taken longer than sendGrace plus the time that its bytes take at minSendRate.
+	// A sender is slow if it has taken longer than sendGrace plus the time that its bytes take at
+	// minSendRate.
 	sendGrace   = time.Second
 	minSendRate = 1 << 20 // bytes per second
 )
@@ -39,7 +42,8 @@ var (
 		"the request arrived too slowly while this member was short of memory: retry, or send smaller requests"), time.Second)
 )
 
-// DefaultSize returns the budget of a process with the given memory limit; math.MaxInt64 means no limit.
+// DefaultSize returns the budget of a process with the given memory limit; math.MaxInt64 means no
+// limit.
 func DefaultSize(memoryLimit int64) int64 { return min(max(memoryLimit/8, 16<<20), 512<<20) }
 
 // Budget limits the memory of the requests in flight at one member.
@@ -53,7 +57,8 @@ type Budget struct {
 	refused atomic.Uint64
 }
 
-// NewBudget returns a budget of size bytes. A request that is larger than its share is admitted alone.
+// NewBudget returns a budget of size bytes. A request that is larger than its share is admitted
+// alone.
 func NewBudget(size int64) *Budget {
 	var tiers []int
 	for n := minBuffer; n <= maxPooled; n *= 2 {
@@ -100,7 +105,8 @@ type share struct {
 
 	mu       sync.Mutex // guards the fields below, and Request.account
 	buffered int
-	// overdrawn is the one request whose buffer does not count, so that a request of any valid size can make progress.
+	// overdrawn is the one request whose buffer does not count, so that a request of any valid size
+	// can make progress.
 	overdrawn *Request
 	// oldest and newest are the ends of the list of requests that are being received.
 	oldest, newest *Request
@@ -164,7 +170,8 @@ func (s *share) unlink(r *Request) {
 	s.receiving--
 }
 
-// charge adds n bytes to a request's account. It never waits: requests that wait while holding partial buffers could deadlock.
+// charge adds n bytes to a request's account. It never waits: requests that wait while holding
+// partial buffers could deadlock.
 func (s *share) charge(r *Request, n int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,8 +8,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// AdmitFilter waits for a turn to evaluate a filter, if the decoded message has one. The turn replaces the memory that the request
-// holds, so that a long scan delays only other scans. teamOf is called only if a turn is needed.
+// AdmitFilter waits for a turn to evaluate a filter, if the decoded message has one. The turn
+// replaces the memory that the request holds, so that a long scan delays only other scans. teamOf
+// is called only if a turn is needed.
 func (r *Request) AdmitFilter(ctx context.Context, m proto.Message, teamOf func() task.Team) error {
 	if !usesFilter(m) {
 		return nil

@@ -27,9 +27,10 @@ const (
 	decompressorSize = 64 << 10
 )
 
-// transportStream is the stream that grpc.ServerTransportStreamFromContext returns. RecvMsg buffers and decompresses a whole message
-// before it calls a codec or an interceptor, so the only way to charge a message as it arrives is to read it from here. grpc-go does
-// not promise these methods: if an upgrade changes them, every test that sends a request fails.
+// transportStream is the stream that grpc.ServerTransportStreamFromContext returns. RecvMsg buffers
+// and decompresses a whole message before it calls a codec or an interceptor, so the only way to
+// charge a message as it arrives is to read it from here. grpc-go does not promise these methods:
+// if an upgrade changes them, every test that sends a request fails.
 type transportStream interface {
 	ReadMessageHeader(header []byte) error
 	Read(n int) (mem.BufferSlice, error)
@@ -37,7 +38,8 @@ type transportStream interface {
 	WriteStatus(s *status.Status) error
 }
 
-// frameReader reads one length-prefixed message; see https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
+// frameReader reads one length-prefixed message; see
+// https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
 type frameReader struct {
 	stream transportStream
 	header [5]byte
@@ -74,7 +76,8 @@ func (f *frameReader) next() error {
 	return nil
 }
 
-// CheckSize refuses a message that is too large for the protocol. grpc-go's status for it, RESOURCE_EXHAUSTED, would invite a retry.
+// CheckSize refuses a message that is too large for the protocol. grpc-go's status for it,
+// RESOURCE_EXHAUSTED, would invite a retry.
 func CheckSize(size int64) error {
 	if size > message.MaxMessage {
 		return fault.New(codes.InvalidArgument, "too_large",
@@ -144,7 +147,8 @@ func (r *Request) readSingle(s *share, f *frameReader, limit int) ([]byte, error
 	return data, nil
 }
 
-// readMessage reads the message that f.next started. A compressed message is limited and charged by its uncompressed size.
+// readMessage reads the message that f.next started. A compressed message is limited and charged by
+// its uncompressed size.
 func (r *Request) readMessage(s *share, f *frameReader, limit int) ([]byte, error) {
 	if f.left > limit {
 		return nil, tooLarge(limit)
@@ -176,7 +180,8 @@ func (r *Request) readMessage(s *share, f *frameReader, limit int) ([]byte, erro
 	return data, err
 }
 
-// Stream is a server stream whose messages are read within a budget. Each holds its memory until the next one is requested.
+// Stream is a server stream whose messages are read within a budget. Each holds its memory until
+// the next one is requested.
 type Stream struct {
 	grpc.ServerStream
 	budget  *Budget

@@ -21,10 +21,12 @@ type Body struct {
 	Length, Limit int
 }
 
-// A Decoder fills a message from the text of a body, which it must not retain. It passes limit to its fields.Reader.
+// A Decoder fills a message from the text of a body, which it must not retain. It passes limit to
+// its fields.Reader.
 type Decoder func(text []byte, limit fields.Limit) error
 
-// ReadJSON reads a body, from which decode fills m. It returns io.EOF, without calling decode, if the body is blank.
+// ReadJSON reads a body, from which decode fills m. It returns io.EOF, without calling decode, if
+// the body is blank.
 func (r *Request) ReadJSON(ctx context.Context, body Body, m proto.Message, decode Decoder) error {
 	schemas := &r.budget.schemas
 	return r.readBody(ctx, body, schemas.of(m.ProtoReflect().Descriptor()).policy, func(text []byte) error {
@@ -68,8 +70,8 @@ func (r *Request) readBody(ctx context.Context, body Body, p policy, decode func
 	return decode(text)
 }
 
-// estimateWeight bounds the weight of a JSON text without parsing it: every message starts with a brace, and every further element
-// follows a comma.
+// estimateWeight bounds the weight of a JSON text without parsing it: every message starts with a
+// brace, and every further element follows a comma.
 func estimateWeight(text []byte) int {
 	const perObject, perElement = 512, 64
 	return min(perObject*bytes.Count(text, []byte("{"))+perElement*bytes.Count(text, []byte(",")), newMeter(len(text)).limit)

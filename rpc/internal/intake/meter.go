@@ -76,7 +76,8 @@ func (m *meter) scan(s *schema, data []byte, depth int) error {
 	return nil
 }
 
-// countElements returns the number of elements in a length-delimited value, which is a packed list if the elements are numbers.
+// countElements returns the number of elements in a length-delimited value, which is a packed list
+// if the elements are numbers.
 func countElements(element protowire.Type, value []byte) int {
 	switch element {
 	case protowire.Fixed64Type:

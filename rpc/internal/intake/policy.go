@@ -23,7 +23,8 @@ type policy struct {
 	class class
 	// maxSize, if not zero, replaces the protocol's size limit.
 	maxSize int
-	// longLived requests return their memory once decoded. They are small, and their number is limited elsewhere.
+	// longLived requests return their memory once decoded. They are small, and their number is
+	// limited elsewhere.
 	longLived bool
 }
 
@@ -55,7 +56,8 @@ func policyOf(d protoreflect.MessageDescriptor) policy {
 	return policy{}
 }
 
-// releaseIfWaiting applies the policy of Lease to an Exchange request that waits for tasks. Whether it waits is known only after decoding.
+// releaseIfWaiting applies the policy of Lease to an Exchange request that waits for tasks. Whether
+// it waits is known only after decoding.
 func (r *Request) releaseIfWaiting(m proto.Message, size int) error {
 	if req, ok := m.(*pb.ExchangeRequest); !ok || message.ExchangeWait(req) == 0 {
 		return nil
@@ -67,7 +69,8 @@ func (r *Request) releaseIfWaiting(m proto.Message, size int) error {
 	return nil
 }
 
-// usesFilter reports whether handling a request compiles a filter, whose memory does not depend on the request's size.
+// usesFilter reports whether handling a request compiles a filter, whose memory does not depend on
+// the request's size.
 func usesFilter(m proto.Message) bool {
 	switch m := m.(type) {
 	case *pb.SearchTasksRequest:

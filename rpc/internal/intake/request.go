@@ -19,16 +19,19 @@ const (
 	minBuffer = 256
 	maxPooled = 1 << 20
 
-	// A request is charged costPerByte times its size, for the copies from the buffer to the log entry, and costPerWeight times its
-	// decoded elements, which handlers convert to commands and results.
+	// A request is charged costPerByte times its size, for the copies from the buffer to the log
+	// entry, and costPerWeight times its decoded elements, which handlers convert to commands and
+	// results.
 	costPerByte   = 8
 	costPerWeight = 3
 )
 
-// An Aborter interrupts the reading of a request. Abort is called from another goroutine, and must not block.
+// An Aborter interrupts the reading of a request. Abort is called from another goroutine, and must
+// not block.
 type Aborter interface{ Abort() }
 
-// Request holds the memory of one request message. Release must be called when it has been handled. It is not safe for concurrent use.
+// Request holds the memory of one request message. Release must be called when it has been handled.
+// It is not safe for concurrent use.
 type Request struct {
 	account
 	budget   *Budget
@@ -65,7 +68,8 @@ func tooLarge(limit int) error {
 		"the request is too large (limit %d bytes for this method): %s", limit, fault.SplitRequest)
 }
 
-// readAll reads up to limit bytes. The expected size, if positive, only keeps the last buffer from being larger than necessary.
+// readAll reads up to limit bytes. The expected size, if positive, only keeps the last buffer from
+// being larger than necessary.
 func (r *Request) readAll(s *share, from io.Reader, expected, limit int) ([]byte, error) {
 	var buffer []byte
 	for n := 0; ; {
@@ -145,7 +149,8 @@ func (r *Request) admit(ctx context.Context, s *share, size, weight int) error {
 	return r.acquire(ctx, s, l.free, min(cost, l.size), cost)
 }
 
-// acquire takes units from a semaphore. Waiting is charged to the share, which bounds the length of the queue.
+// acquire takes units from a semaphore. Waiting is charged to the share, which bounds the length of
+// the queue.
 func (r *Request) acquire(ctx context.Context, s *share, from *semaphore.Weighted, units, cost int64) error {
 	if !from.TryAcquire(units) {
 		if err := s.charge(r, overhead); err != nil {

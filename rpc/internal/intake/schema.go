@@ -14,15 +14,17 @@ import (
 )
 
 const (
-	// MaxElements limits each list and map of a request. Handlers enforce the lower limits of individual fields.
+	// MaxElements limits each list and map of a request. Handlers enforce the lower limits of
+	// individual fields.
 	MaxElements = 10_000
 	// maxImportParents allows every task of an import to depend on tasks outside of it.
 	maxImportParents = task.MaxImportTasks * message.MaxParents
-	// maxDepth limits nested messages. Only google.protobuf.Value is recursive; it takes three levels for each JSON object.
+	// maxDepth limits nested messages. Only google.protobuf.Value is recursive; it takes three
+	// levels for each JSON object.
 	maxDepth = 1000
 
-	// The elements of a decoded request may take baseWeight bytes plus weightPerByte times its encoded size. This bounds nested
-	// lists, whose lengths multiply.
+	// The elements of a decoded request may take baseWeight bytes plus weightPerByte times its
+	// encoded size. This bounds nested lists, whose lengths multiply.
 	baseWeight    = 6 << 20
 	weightPerByte = 12
 )

@@ -14,12 +14,14 @@ const (
 	maxOwnerBytes = 4 << 10
 	// ownerlessScan bounds the search for a task of a batch that has no owner.
 	ownerlessScan = 1024
-	// memberScan bounds one read of the search for a batch's tasks, because a read blocks the state machine.
+	// memberScan bounds one read of the search for a batch's tasks, because a read blocks the state
+	// machine.
 	memberScan = 4096
 )
 
-// BatchOwner returns the owner of a batch that the caller creates. Patterns that are too long to store are replaced by all queues,
-// which leaves the batch to its creator and to unrestricted callers.
+// BatchOwner returns the owner of a batch that the caller creates. Patterns that are too long to
+// store are replaced by all queues, which leaves the batch to its creator and to unrestricted
+// callers.
 func (p *Permit) BatchOwner() task.BatchOwner {
 	if p == nil {
 		return task.BatchOwner{Queues: []string{AllQueues}}
@@ -42,8 +44,8 @@ func (p *Permit) Batch(v *raftfsm.View, id task.ID) error {
 	return p.decide(p.batchesCheck([]task.ID{id})(v))
 }
 
-// wholeBatch authorizes the method on a batch and on its unfinished tasks. A caller with access to several teams may have added tasks
-// outside the owner's queues, or moved them there.
+// wholeBatch authorizes the method on a batch and on its unfinished tasks. A caller with access to
+// several teams may have added tasks outside the owner's queues, or moved them there.
 func (p *Permit) wholeBatch(ctx context.Context, id task.ID) error {
 	for cursor := id; cursor != 0; { // a batch is older than its tasks
 		err := p.resolve(ctx, func(v *raftfsm.View) error {
@@ -76,8 +78,9 @@ func (p *Permit) wholeBatch(ctx context.Context, id task.ID) error {
 	return nil
 }
 
-// reachesBatch reports whether the method is allowed on a batch that the request names. A batch from before task.LevelBatchOwner may
-// have nothing that ties it to a queue. It stays accessible by ID, so that an upgrade does not strand the program that is filling it.
+// reachesBatch reports whether the method is allowed on a batch that the request names. A batch
+// from before task.LevelBatchOwner may have nothing that ties it to a queue. It stays accessible by
+// ID, so that an upgrade does not strand the program that is filling it.
 func (p *Permit) reachesBatch(v *raftfsm.View, b *task.Batch) bool {
 	queues := p.batchQueues(v, b)
 	return len(queues) == 0 || p.Method.coversAll(queues)

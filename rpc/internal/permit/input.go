@@ -7,9 +7,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Choosing a task's input, or making it repeat recorded work, is equivalent to enqueueing it. The caller therefore needs the right to enqueue
-// to the queue in which the task runs. That may not be the queue through which the request reaches the task: a dead letter returns to its
-// origin, and a unique key still refers to a task that has been moved. A payload also reaches the queue of the task's failure handler.
+// Choosing a task's input, or making it repeat recorded work, is equivalent to enqueueing it. The
+// caller therefore needs the right to enqueue to the queue in which the task runs. That may not be
+// the queue through which the request reaches the task: a dead letter returns to its origin, and a
+// unique key still refers to a task that has been moved. A payload also reaches the queue of the
+// task's failure handler.
 
 // runsIn checks the queue in which a task runs. A task that does not exist is left to the handler.
 func (p *Permit) runsIn(v *raftfsm.View, id task.ID) error {
@@ -28,13 +30,14 @@ func (p *Permit) handlerQueue(v *raftfsm.View, id task.ID) error {
 	return nil
 }
 
-// debounceCheck checks the task whose payload a new task replaces. That task keeps its own failure handler.
+// debounceCheck checks the task whose payload a new task replaces. That task keeps its own failure
+// handler.
 func (p *Permit) debounceCheck(t *task.NewTask) check {
 	return func(v *raftfsm.View) error { return p.handlerQueue(v, v.DebouncedBy(t)) }
 }
 
-// ScopeTemplates marks the debouncing templates of a restricted caller, because a tick or callback has no caller to authorize. A template
-// may be nil.
+// ScopeTemplates marks the debouncing templates of a restricted caller, because a tick or callback
+// has no caller to authorize. A template may be nil.
 func (p *Permit) ScopeTemplates(level uint32, templates []*task.NewTask) {
 	if p == nil || level < task.LevelTemplateScope {
 		return
@@ -93,7 +96,8 @@ func (p *Permit) collectSignal(refs *references, c *task.Signal) error {
 	return p.collectNewTask(refs, c.Start)
 }
 
-// rewindCheck checks a task that is rewound, and the live children that the rewind cancels or retries.
+// rewindCheck checks a task that is rewound, and the live children that the rewind cancels or
+// retries.
 func (p *Permit) rewindCheck(c *task.Rewind) check {
 	return func(v *raftfsm.View) error {
 		entries := v.RepeatedBy(c)

@@ -11,8 +11,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Leases reports whether a task is live and in a queue that the caller may work on. Otherwise the handler returns "not found" rather than a
-// denial, because workers stop when they are denied.
+// Leases reports whether a task is live and in a queue that the caller may work on. Otherwise the
+// handler returns "not found" rather than a denial, because workers stop when they are denied.
 func (p *Permit) Leases(v *raftfsm.View, id task.ID) bool {
 	queue := v.LiveQueue(id)
 	if p == nil {
@@ -25,8 +25,8 @@ func (p *Permit) Leases(v *raftfsm.View, id task.ID) bool {
 // errRefused makes resolve repeat a check on an up-to-date state.
 var errRefused = errors.New("refused")
 
-// JournalWrites sets refusals[i] for each write that Commands would deny, unless it is already set. A request carries the writes of many
-// tasks, and a denial would fail them all.
+// JournalWrites sets refusals[i] for each write that Commands would deny, unless it is already set.
+// A request carries the writes of many tasks, and a denial would fail them all.
 func (p *Permit) JournalWrites(ctx context.Context, writes []task.JournalWrite, refusals []error) error {
 	if p == nil {
 		return nil

@@ -29,7 +29,8 @@ type Right struct {
 // covers reports whether the right includes a queue, or every queue that a pattern matches.
 func (r Right) covers(queue string) bool { return task.MatchAnyQueue(r.Patterns, queue) }
 
-// coversAll is false for an empty list: a resource whose queues are unknown requires a grant on all queues.
+// coversAll is false for an empty list: a resource whose queues are unknown requires a grant on all
+// queues.
 func (r Right) coversAll(queues []string) bool {
 	if len(queues) == 0 {
 		return r.covers(AllQueues)
@@ -37,12 +38,14 @@ func (r Right) coversAll(queues []string) bool {
 	return !slices.ContainsFunc(queues, func(queue string) bool { return !r.covers(queue) })
 }
 
-// Denial returns the error for a caller whose right does not cover an action. It names the missing role.
+// Denial returns the error for a caller whose right does not cover an action. It names the missing
+// role.
 func (r Right) Denial(caller, action string) error {
 	return fault.New(codes.PermissionDenied, "denied", "%s may not %s: that requires %s", caller, action, r.missing("there"))
 }
 
-// missing names the role that the caller lacks. If the caller has the right on other queues, it says where the role is needed, and lists them.
+// missing names the role that the caller lacks. If the caller has the right on other queues, it
+// says where the role is needed, and lists them.
 func (r Right) missing(where string) string {
 	if len(r.Patterns) == 0 {
 		return fmt.Sprintf("the %s role", r.Role)
@@ -52,12 +55,14 @@ func (r Right) missing(where string) string {
 
 // State is the replicated state in which references are resolved.
 type State interface {
-	// Read runs fn on this member's state. With stale false, that state includes every acknowledged write, also on a follower.
+	// Read runs fn on this member's state. With stale false, that state includes every acknowledged
+	// write, also on a follower.
 	Read(ctx context.Context, stale bool, fn func(*raftfsm.View) error) error
 }
 
-// Permit holds the caller's rights for the duration of one request. The nil Permit is unrestricted: it stands for a caller whom the
-// guard has authorized for all queues, or for the server's own background work.
+// Permit holds the caller's rights for the duration of one request. The nil Permit is unrestricted:
+// it stands for a caller whom the guard has authorized for all queues, or for the server's own
+// background work.
 //
 // Its methods may be called concurrently, except for Commands and Tasks.
 type Permit struct {
@@ -128,8 +133,8 @@ func (p *Permit) checkQueue(r Right, name string) error {
 	return nil
 }
 
-// resolve runs a check in one read of this member's state. That state may lack a resource that was just created, so a failure is
-// confirmed on an up-to-date state.
+// resolve runs a check in one read of this member's state. That state may lack a resource that was
+// just created, so a failure is confirmed on an up-to-date state.
 func (p *Permit) resolve(ctx context.Context, check func(*raftfsm.View) error) error {
 	if p.State.Read(ctx, true, check) == nil {
 		return nil

@@ -20,10 +20,11 @@ type references struct {
 	wholeBatches []task.ID // batches, including their unfinished tasks
 }
 
-// accepts reports whether the right allows a reference to a resource ID. An unassigned ID is denied, because it could be assigned to
-// another team's resource before a command is applied. An assigned ID whose resource is gone is harmless, because IDs are never reused. It
-// is left to the handler, so that a retried deletion gets its recorded response and one expired parent does not fail the other tasks of a
-// request.
+// accepts reports whether the right allows a reference to a resource ID. An unassigned ID is
+// denied, because it could be assigned to another team's resource before a command is applied. An
+// assigned ID whose resource is gone is harmless, because IDs are never reused. It is left to the
+// handler, so that a retried deletion gets its recorded response and one expired parent does not
+// fail the other tasks of a request.
 func (r Right) accepts(v *raftfsm.View, id task.ID, exists, covered bool) bool {
 	return exists && covered || !exists && v.Assigned(id) || r.covers(AllQueues)
 }
@@ -123,8 +124,8 @@ func (p *Permit) operationCheck(id task.ID) check {
 	}
 }
 
-// scheduleCheck accepts an unused name. The schedule service serializes the writes to a name, so that it is still unused when the
-// command is applied.
+// scheduleCheck accepts an unused name. The schedule service serializes the writes to a name, so
+// that it is still unused when the command is applied.
 func (p *Permit) scheduleCheck(name string) check {
 	return func(v *raftfsm.View) error {
 		if s, ok := v.Schedule(name); ok && !p.Covers(s.Queues()...) {
@@ -143,7 +144,8 @@ func (p *Permit) sessionCheck(id uint64) check {
 	}
 }
 
-// leaseCheck rejects a missing task with the worker protocol's own error, because workers stop when they are denied.
+// leaseCheck rejects a missing task with the worker protocol's own error, because workers stop when
+// they are denied.
 func (p *Permit) leaseCheck(id task.ID) check {
 	return func(v *raftfsm.View) error {
 		if queue := v.LiveQueue(id); queue != "" && p.Method.covers(queue) { // without copying the payload

@@ -23,7 +23,8 @@ func (p *Permit) Queue(names ...string) error {
 	return p.decide(nil)
 }
 
-// Scope returns the queue patterns to which the handler must restrict its response; nil means all queues.
+// Scope returns the queue patterns to which the handler must restrict its response; nil means all
+// queues.
 func (p *Permit) Scope() []string {
 	if p == nil {
 		return nil
@@ -35,9 +36,9 @@ func (p *Permit) Scope() []string {
 	return append([]string{}, p.Method.Patterns...) // never nil
 }
 
-// Search authorizes a search in one queue, or in all of the caller's queues if the name is empty, and returns its Scope. A filter
-// on task contents would reveal them through its matches, so it requires the right to read them. A text search skips the
-// contents that the caller may not read.
+// Search authorizes a search in one queue, or in all of the caller's queues if the name is empty,
+// and returns its Scope. A filter on task contents would reveal them through its matches, so it
+// requires the right to read them. A text search skips the contents that the caller may not read.
 func (p *Permit) Search(queue string, f *filter.Filter) ([]string, error) {
 	if p == nil {
 		return nil, nil
@@ -58,8 +59,8 @@ func (p *Permit) Search(queue string, f *filter.Filter) ([]string, error) {
 	return p.Scope(), nil
 }
 
-// Covers reports whether the method is allowed on all the queues. Like the other Covers methods it only selects the elements of a
-// response; it neither authorizes nor denies the request.
+// Covers reports whether the method is allowed on all the queues. Like the other Covers methods it
+// only selects the elements of a response; it neither authorizes nor denies the request.
 func (p *Permit) Covers(queues ...string) bool { return p == nil || p.Method.coversAll(queues) }
 
 // Views reports whether the caller may see the tasks of a queue, regardless of the method.
@@ -68,7 +69,8 @@ func (p *Permit) Views(queue string) bool { return p == nil || p.View.covers(que
 // Reads reports whether the caller may see the contents of a queue's tasks.
 func (p *Permit) Reads(queue string) bool { return p == nil || p.Read.covers(queue) }
 
-// Task authorizes the method on a task. Like the methods for other resources, it takes the view from which the handler reads.
+// Task authorizes the method on a task. Like the methods for other resources, it takes the view
+// from which the handler reads.
 func (p *Permit) Task(v *raftfsm.View, id task.ID) error {
 	if p == nil {
 		return nil
@@ -84,7 +86,8 @@ func (p *Permit) Tasks(ctx context.Context, ids []task.ID) error {
 	return p.decide(p.authorize(ctx, &references{tasks: ids}))
 }
 
-// CoversLease reports whether a worker may learn the state of a task. A failed task may have moved to a dead letter queue.
+// CoversLease reports whether a worker may learn the state of a task. A failed task may have moved
+// to a dead letter queue.
 func (p *Permit) CoversLease(t *task.Task) bool {
 	return p == nil || p.Method.covers(t.Queue) || t.OriginQueue != "" && p.Method.covers(t.OriginQueue)
 }
@@ -113,8 +116,8 @@ func (p *Permit) CoversOperation(op *task.Operation) bool {
 	return p.Covers(op.Queue)
 }
 
-// Session authorizes the method on an open worker session. A missing session is reported as expired instead: workers rely on that
-// error to open a new one.
+// Session authorizes the method on an open worker session. A missing session is reported as expired
+// instead: workers rely on that error to open a new one.
 func (p *Permit) Session(s *task.Session) error {
 	if p == nil {
 		return nil
@@ -147,8 +150,8 @@ func (p *Permit) Workflow(v *raftfsm.View, id task.ID) error {
 	return p.decide(p.workflowCheck(id)(v))
 }
 
-// CoversWorkflow reports whether a workflow is listed for the caller. It uses the recorded queues if there are any, because reading the
-// tasks of a page of workflows would block the state machine.
+// CoversWorkflow reports whether a workflow is listed for the caller. It uses the recorded queues
+// if there are any, because reading the tasks of a page of workflows would block the state machine.
 func (p *Permit) CoversWorkflow(v *raftfsm.View, w *task.Workflow) (bool, error) {
 	if queues := v.WorkflowQueues(w.ID); len(queues) > 0 {
 		return p.Covers(queues...), nil
@@ -156,8 +159,8 @@ func (p *Permit) CoversWorkflow(v *raftfsm.View, w *task.Workflow) (bool, error)
 	return p.reachesWorkflow(v, w)
 }
 
-// reachesWorkflow reports whether the method is allowed on all remaining tasks of a workflow or, if none remain, on the queues in which
-// they were created.
+// reachesWorkflow reports whether the method is allowed on all remaining tasks of a workflow or, if
+// none remain, on the queues in which they were created.
 func (p *Permit) reachesWorkflow(v *raftfsm.View, w *task.Workflow) (bool, error) {
 	if p.Covers(AllQueues) {
 		return true, nil

@@ -19,7 +19,8 @@ const Redacted = "[redacted]"
 // ErrUnchecked reports a bug in a handler.
 var ErrUnchecked = errors.New("the response was withheld because its handler did not authorize the request")
 
-// Release must succeed before a response is sent. It removes task contents that the caller may not read.
+// Release must succeed before a response is sent. It removes task contents that the caller may not
+// read.
 func (p *Permit) Release(response any) error {
 	if p == nil {
 		return nil
@@ -42,9 +43,10 @@ func (p *Permit) Release(response any) error {
 	})
 }
 
-// redact removes task contents from a message. It selects by message type, so that it also covers new methods that return those types.
-// Error and progress messages count as contents, because a program's error message is the end of its output. So does the filter of an
-// operation, which can quote payload values.
+// redact removes task contents from a message. It selects by message type, so that it also covers
+// new methods that return those types. Error and progress messages count as contents, because a
+// program's error message is the end of its output. So does the filter of an operation, which can
+// quote payload values.
 func (p *Permit) redact(message proto.Message) {
 	switch m := message.(type) {
 	case *pb.Task:

@@ -1,5 +1,6 @@
-// Package routetable lists the HTTP routes of the API's unary methods. 'make generate' writes the list from the OpenAPI description in
-// rpc/gateway, so that a server does not parse the description.
+// Package routetable lists the HTTP routes of the API's unary methods. 'make generate' writes the
+// list from the OpenAPI description in rpc/gateway, so that a server does not parse the
+// description.
 package routetable
 
 // A Route maps an HTTP method and a path to a gRPC method.

@@ -18,14 +18,16 @@ import (
 // ResolveDelay is how long a condition must be false before its cause is resolved.
 const ResolveDelay = 2 * time.Minute
 
-// AwaitAlerts waits until the member has evaluated its alerts once more, and has sent their notifications.
+// AwaitAlerts waits until the member has evaluated its alerts once more, and has sent their
+// notifications.
 func (m *Member) AwaitAlerts() {
 	time.Sleep(alert.LookEvery - time.Since(m.Started)%alert.LookEvery + 100*time.Millisecond)
 	synctest.Wait()
 }
 
-// Hook is a webhook server that records its notifications. It uses a real socket, on which the sender checks the address, so a test must
-// start it outside its bubble. Fake time stands still during a request.
+// Hook is a webhook server that records its notifications. It uses a real socket, on which the
+// sender checks the address, so a test must start it outside its bubble. Fake time stands still
+// during a request.
 type Hook struct {
 	*httptest.Server
 	Broken atomic.Bool

@@ -18,7 +18,8 @@ func (m *Member) Joining(id string) Option {
 	}
 }
 
-// Grow adds voters to a single member until the cluster has the given size. It returns all members, with m first.
+// Grow adds voters to a single member until the cluster has the given size. It returns all members,
+// with m first.
 func (m *Member) Grow(size int, options ...Option) []*Member {
 	m.T.Helper()
 	group := []*Member{m}

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// Request sends an HTTP request. The header is a list of names and values. The response's body stays open until the test ends.
+// Request sends an HTTP request. The header is a list of names and values. The response's body
+// stays open until the test ends.
 func (m *Member) Request(method, path, body string, header ...string) *http.Response {
 	m.T.Helper()
 	req, err := http.NewRequestWithContext(m.Ctx(), method, "http://"+m.Server.HTTPAddr()+path, strings.NewReader(body))

@@ -17,7 +17,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/work"
 )
 
-// Member is a node with its API server, wired as in production, and clients for it. Its helper methods fail the test on an error.
+// Member is a node with its API server, wired as in production, and clients for it. Its helper
+// methods fail the test on an error.
 type Member struct {
 	T       testing.TB
 	Started time.Time
@@ -79,7 +80,8 @@ func (m *Member) Must(_ any, err error) {
 	m.Check(err)
 }
 
-// Until polls until ok returns true. It gives up before the TTL of a session, whose expiry would make many conditions true.
+// Until polls until ok returns true. It gives up before the TTL of a session, whose expiry would
+// make many conditions true.
 func (m *Member) Until(what string, ok func() bool) {
 	m.T.Helper()
 	Until(m.T, 25*time.Second, what, ok)

@@ -10,7 +10,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Series returns the values of a member's metrics, by name and labels. For a histogram, the value is its count.
+// Series returns the values of a member's metrics, by name and labels. For a histogram, the value
+// is its count.
 func Series(t testing.TB, from prometheus.Gatherer) map[string]float64 {
 	t.Helper()
 	families, err := from.Gather()

@@ -1,7 +1,9 @@
-// Package rpctest runs members and connects to them, for the tests of rpc and its subpackages. It works in fake time and on any network.
+// Package rpctest runs members and connects to them, for the tests of rpc and its subpackages. It
+// works in fake time and on any network.
 //
-// A [Member] is a whole server with clients and helper methods. This package does not import rpc, so that the tests inside that package
-// can use it. The tests of the packages below rpc start their members with package servertest.
+// A [Member] is a whole server with clients and helper methods. This package does not import rpc,
+// so that the tests inside that package can use it. The tests of the packages below rpc start their
+// members with package servertest.
 package rpctest
 
 import (
@@ -18,10 +20,12 @@ import (
 	"github.com/rowlock/rowlock/internal/base/network"
 )
 
-// Timeout is how long a test waits for an expected event. It is generous, because a few tests run in real time.
+// Timeout is how long a test waits for an expected event. It is generous, because a few tests run
+// in real time.
 const Timeout = 60 * time.Second
 
-// Run runs a node and its API server until the test ends or stop is called. Stop waits for both, and may be called more than once.
+// Run runs a node and its API server until the test ends or stop is called. Stop waits for both,
+// and may be called more than once.
 func Run(t testing.TB, node, api interface{ Run(context.Context) error }) (stop func()) {
 	nodeCtx, stopNode := context.WithCancel(context.Background())
 	apiCtx, stopAPI := context.WithCancel(context.Background())
@@ -61,7 +65,8 @@ func HTTP(t testing.TB, n network.Network) *http.Client {
 	return &http.Client{Transport: transport}
 }
 
-// Until polls until ok returns true, and fails the test after the timeout. The pauses grow, because each poll costs real time.
+// Until polls until ok returns true, and fails the test after the timeout. The pauses grow, because
+// each poll costs real time.
 func Until(t testing.TB, timeout time.Duration, what string, ok func() bool) {
 	t.Helper()
 	for begun := time.Now(); !ok(); time.Sleep(time.Millisecond + time.Since(begun)/16) {

@@ -11,7 +11,8 @@ import (
 // Schedules returns a client of the schedule service.
 func (m *Member) Schedules() pb.ScheduleServiceClient { return pb.NewScheduleServiceClient(m.Conn) }
 
-// OnceADay returns a daily spec that does not fire during a test. Its time is hours away, and avoids daylight saving transitions.
+// OnceADay returns a daily spec that does not fire during a test. Its time is hours away, and
+// avoids daylight saving transitions.
 func OnceADay() *pb.ScheduleSpec {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {

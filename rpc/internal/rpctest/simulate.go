@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Simulate runs a parallel test in fake time, in which computation takes no time. The test must not call t.Run.
+// Simulate runs a parallel test in fake time, in which computation takes no time. The test must not
+// call t.Run.
 func Simulate(t *testing.T, test func(*testing.T)) {
 	t.Parallel()
 	SimulateAlone(t, test)
@@ -24,7 +25,8 @@ func SimulateAlone(t *testing.T, test func(*testing.T)) {
 // Since returns the time since t, rounded to hide the delay of the network.
 func Since(t time.Time) time.Duration { return time.Since(t).Round(10 * time.Millisecond) }
 
-// SkewedClock is a clock that a test moves, to make it wrong or to skip more time than it is worth simulating.
+// SkewedClock is a clock that a test moves, to make it wrong or to skip more time than it is worth
+// simulating.
 type SkewedClock struct{ Ahead atomic.Int64 }
 
 // Now returns the clock's time.

@@ -28,7 +28,8 @@ type Config struct {
 // An Option changes a member's configuration.
 type Option func(*Config)
 
-// WithAPI changes the configuration of the API server. C must be rpc.Config, which this package cannot name.
+// WithAPI changes the configuration of the API server. C must be rpc.Config, which this package
+// cannot name.
 func WithAPI[C any](change func(*C)) Option {
 	return func(c *Config) { c.api = append(c.api, change) }
 }
@@ -75,7 +76,8 @@ type Server interface {
 // NewServer creates the API server of a node, and returns it with its worker service.
 type NewServer func(*raftfsm.Node, *Config) (Server, *work.Service, error)
 
-// Start runs a member with the default timeouts until the test ends. It keeps its data in dir, and has a new network in memory.
+// Start runs a member with the default timeouts until the test ends. It keeps its data in dir, and
+// has a new network in memory.
 func Start(t testing.TB, newServer NewServer, dir string, options ...Option) *Member {
 	t.Helper()
 	log := slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: slog.LevelWarn}))

@@ -25,8 +25,8 @@ type Node interface {
 	Lag() (entries uint64, contact time.Duration)
 }
 
-// Service implements externalscaler.ExternalScaler, through which KEDA scales workers by the tasks in their queues. Any member responds
-// from its local state.
+// Service implements externalscaler.ExternalScaler, through which KEDA scales workers by the tasks
+// in their queues. Any member responds from its local state.
 type Service struct {
 	externalscaler.UnimplementedExternalScalerServer
 	node   Node
@@ -34,7 +34,8 @@ type Service struct {
 	within func(context.Context) (context.Context, func()) // derives a context that ends when the server stops
 }
 
-// New returns the service. Streams run in a context from within, which is cancelled when the server stops.
+// New returns the service. Streams run in a context from within, which is cancelled when the server
+// stops.
 func New(n Node, guard *access.Guard, within func(context.Context) (context.Context, func())) *Service {
 	return &Service{node: n, guard: guard, within: within}
 }
@@ -46,7 +47,8 @@ const (
 	tasksPerWorker = 16
 	// pollInterval is how often StreamIsActive checks whether workers are needed.
 	pollInterval = time.Second
-	// scalerStaleness is how long a member continues to respond after its last contact with the leader.
+	// scalerStaleness is how long a member continues to respond after its last contact with the
+	// leader.
 	scalerStaleness = 10 * time.Second
 )
 
@@ -60,7 +62,8 @@ type pool struct {
 	caller *access.Principal
 }
 
-// pool parses and authorizes a trigger's metadata. It ignores unknown keys, because KEDA adds its own.
+// pool parses and authorizes a trigger's metadata. It ignores unknown keys, because KEDA adds its
+// own.
 func (s *Service) pool(ctx context.Context, ref *externalscaler.ScaledObjectRef) (*pool, error) {
 	settings := ref.GetScalerMetadata()
 	p := &pool{name: input.Trim(settings["pool"]), tasksPerWorker: tasksPerWorker}
@@ -103,7 +106,8 @@ func (s *Service) pool(ctx context.Context, ref *externalscaler.ScaledObjectRef)
 	return p, nil
 }
 
-// sees reports whether the caller may see a queue, or every queue that a pattern matches. The worker role is sufficient.
+// sees reports whether the caller may see a queue, or every queue that a pattern matches. The
+// worker role is sufficient.
 func (p *pool) sees(queue string) bool {
 	return p.caller.On(access.Observe, queue) || p.caller.On(access.Work, queue)
 }
@@ -161,7 +165,8 @@ func (p *pool) running(sessions []task.Session) (n uint64) {
 	return n
 }
 
-// IsActive implements externalscaler.ExternalScaler. Running tasks count as activity, so that scaling to zero does not interrupt them.
+// IsActive implements externalscaler.ExternalScaler. Running tasks count as activity, so that
+// scaling to zero does not interrupt them.
 func (s *Service) IsActive(ctx context.Context, ref *externalscaler.ScaledObjectRef) (*externalscaler.IsActiveResponse, error) {
 	n, err := s.demand(ctx, ref)
 	if err != nil {
@@ -170,8 +175,9 @@ func (s *Service) IsActive(ctx context.Context, ref *externalscaler.ScaledObject
 	return &externalscaler.IsActiveResponse{Result: n > 0}, nil
 }
 
-// StreamIsActive implements externalscaler.ExternalScaler. If this member is temporarily unavailable, the stream ends without an error, and
-// KEDA reconnects after two seconds. After an error, KEDA would wait longer each time, up to a minute, and never reset that delay.
+// StreamIsActive implements externalscaler.ExternalScaler. If this member is temporarily
+// unavailable, the stream ends without an error, and KEDA reconnects after two seconds. After an
+// error, KEDA would wait longer each time, up to a minute, and never reset that delay.
 func (s *Service) StreamIsActive(ref *externalscaler.ScaledObjectRef, stream grpc.ServerStreamingServer[externalscaler.IsActiveResponse]) error {
 	ctx, end := s.within(stream.Context())
 	defer end()
@@ -182,7 +188,8 @@ func (s *Service) StreamIsActive(ref *externalscaler.ScaledObjectRef, stream grp
 	return err
 }
 
-// streamActivity sends whether workers are needed, first immediately and then on every change, until ctx is done.
+// streamActivity sends whether workers are needed, first immediately and then on every change,
+// until ctx is done.
 func (s *Service) streamActivity(ctx context.Context, ref *externalscaler.ScaledObjectRef, stream grpc.ServerStreamingServer[externalscaler.IsActiveResponse]) error {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()

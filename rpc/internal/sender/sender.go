@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Sender sends the messages of one stream from its own goroutine. The goroutine exits after Close, at the latest when the handler
-// has returned and gRPC has closed the stream.
+// Sender sends the messages of one stream from its own goroutine. The goroutine exits after Close,
+// at the latest when the handler has returned and gRPC has closed the stream.
 type Sender[M any] struct {
 	messages chan M
 	sent     chan error
@@ -14,7 +14,8 @@ type Sender[M any] struct {
 	slow     error
 }
 
-// New returns a Sender that fails with slow if a call of send takes longer than timeout. Close must be called.
+// New returns a Sender that fails with slow if a call of send takes longer than timeout. Close must
+// be called.
 func New[M any](send func(M) error, timeout time.Duration, slow error) *Sender[M] {
 	s := &Sender[M]{messages: make(chan M), sent: make(chan error, 1), timeout: timeout, slow: slow}
 	go func() {
@@ -25,7 +26,8 @@ func New[M any](send func(M) error, timeout time.Duration, slow error) *Sender[M
 	return s
 }
 
-// Send returns when the stream's flow control has accepted the message. It must not be called again after an error.
+// Send returns when the stream's flow control has accepted the message. It must not be called again
+// after an error.
 func (s *Sender[M]) Send(ctx context.Context, m M) error {
 	timer := time.NewTimer(s.timeout)
 	defer timer.Stop()

@@ -1,4 +1,5 @@
-// Package servertest starts whole servers for the external tests of the packages below rpc. It adds to rpctest the part that imports rpc.
+// Package servertest starts whole servers for the external tests of the packages below rpc. It adds
+// to rpctest the part that imports rpc.
 package servertest
 
 import (
@@ -55,7 +56,8 @@ func newServer(node *raftfsm.Node, c *rpctest.Config) (rpctest.Server, *work.Ser
 	return server, workService(server), nil
 }
 
-// workService returns the server's worker service. It uses reflection, because an accessor would become part of rpc's public API.
+// workService returns the server's worker service. It uses reflection, because an accessor would
+// become part of rpc's public API.
 func workService(server *rpc.Server) *work.Service {
 	field := reflect.ValueOf(server).Elem().FieldByName("workers")
 	return reflect.NewAt(field.Type().Elem(), field.UnsafePointer()).Interface().(*work.Service)

@@ -13,7 +13,8 @@ type runID struct {
 	number uint32 // increases within the lease
 }
 
-// position is what a reader has: the first chunks of one run, in one iteration of the step's name. Without chunks, run is zero.
+// position is what a reader has: the first chunks of one run, in one iteration of the step's name.
+// Without chunks, run is zero.
 type position struct {
 	iteration uint32
 	run       runID

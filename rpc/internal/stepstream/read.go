@@ -42,7 +42,8 @@ func (s *Service) Read(ctx context.Context, req *pb.ReadStreamRequest) (*pb.Read
 	if r.at, err = parsePosition(req.GetAfter()); err != nil {
 		return nil, err
 	}
-	// The first read is linearizable. Later ones follow changes that this member has applied, so they can be stale reads.
+	// The first read is linearizable. Later ones follow changes that this member has applied, so
+	// they can be stale reads.
 	state, err := r.state(ctx, false)
 	if err != nil {
 		return nil, err
@@ -136,8 +137,8 @@ func (r *reader) liveState(v *raftfsm.View, s *stepState) error {
 	return err
 }
 
-// advance adds the events that follow the reader's position. It reads the table after the state, so it finds a result that the journal has
-// already dropped.
+// advance adds the events that follow the reader's position. It reads the table after the state, so
+// it finds a result that the journal has already dropped.
 func (r *reader) advance(s *stepState) error {
 	var has contents
 	if r.stream != nil {
@@ -171,7 +172,8 @@ func (r *reader) add(e *pb.StreamEvent) {
 	r.events = append(r.events, e)
 }
 
-// result returns the step's result, or an error if there will be none, or neither. kept is the result in the table, or nil.
+// result returns the step's result, or an error if there will be none, or neither. kept is the
+// result in the table, or nil.
 func (r *reader) result(s *stepState, kept *pb.JournalEntry) (*pb.JournalEntry, error) {
 	e, ended := &s.entry, s.task.Finished() || s.task == task.DeadLetter
 	forgotten := s.iteration != r.at.iteration
@@ -200,7 +202,8 @@ func (r *reader) noResult(reason, why string) error {
 	return fault.New(codes.FailedPrecondition, reason, "step %q of task %s has no result: %s", r.step, r.id, why)
 }
 
-// chunks returns the next chunks of a run. It stops before a chunk that the store has lost, so that the text never has a gap.
+// chunks returns the next chunks of a run. It stops before a chunk that the store has lost, so that
+// the text never has a gap.
 func (r *reader) chunks(has contents) (chunks [][]byte, err error) {
 	if behind := int(has.chunks - r.at.chunks); behind <= len(has.tail) {
 		return has.tail[len(has.tail)-behind:], nil

@@ -13,14 +13,16 @@ import (
 )
 
 const (
-	// maxStreams limits the entries of the table, and maxResultBytes the results in them. Teams share both.
+	// maxStreams limits the entries of the table, and maxResultBytes the results in them. Teams
+	// share both.
 	maxStreams     = 20_000
 	maxResultBytes = 32 << 20
-	// An entry stays for runTTL after its last chunk. Otherwise it stays for readerTTL after its result or its last reader, which covers the
-	// time between two requests of a reader.
+	// An entry stays for runTTL after its last chunk. Otherwise it stays for readerTTL after its
+	// result or its last reader, which covers the time between two requests of a reader.
 	runTTL    = 5 * time.Minute
 	readerTTL = 15 * time.Second
-	// The table has the newest chunks of a run, within these limits, so that readers that keep up need no disk.
+	// The table has the newest chunks of a run, within these limits, so that readers that keep up
+	// need no disk.
 	tailChunks = 16
 	tailBytes  = 1 << 10
 )
@@ -37,7 +39,8 @@ type contents struct {
 	chunks uint32
 	bytes  int      // what the chunks count against maxRunBytes
 	tail   [][]byte // the last chunks
-	// result is set once the run's value has been recorded. Readers need it if the journal drops the value before they read it.
+	// result is set once the run's value has been recorded. Readers need it if the journal drops
+	// the value before they read it.
 	result *pb.JournalEntry
 }
 
@@ -148,7 +151,8 @@ func (s *stream) wake() {
 	}
 }
 
-// begin makes run the stream's latest run, unless its lease has a later one, and returns the contents.
+// begin makes run the stream's latest run, unless its lease has a later one, and returns the
+// contents.
 func (t *table) begin(s *stream, run runID) contents {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -159,7 +163,8 @@ func (t *table) begin(s *stream, run runID) contents {
 	return s.contents
 }
 
-// extend adds stored chunks, which count as size bytes, to a stream. It does nothing if another request has changed it since from.
+// extend adds stored chunks, which count as size bytes, to a stream. It does nothing if another
+// request has changed it since from.
 func (t *table) extend(s *stream, from contents, chunks [][]byte, size int) {
 	tail := slices.Concat(from.tail, chunks)
 	first, room := len(tail), tailBytes
@@ -193,8 +198,9 @@ func (t *table) has(id task.ID, step string) bool {
 	return false
 }
 
-// setResult replaces the text of a step's stream, if it has one, by the result that a lease has recorded. The result counts as the lease's
-// last run, so chunks that arrive later are refused. It is kept only if there is memory for it.
+// setResult replaces the text of a step's stream, if it has one, by the result that a lease has
+// recorded. The result counts as the lease's last run, so chunks that arrive later are refused. It
+// is kept only if there is memory for it.
 func (t *table) setResult(id task.ID, n name, token uint64, result *pb.JournalEntry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -24,7 +24,8 @@ const (
 	// maxChunks limits the writes and the chunks of a request, and maxChunk the bytes of a chunk.
 	maxChunks = 1000
 	maxChunk  = 128 << 10
-	// maxRunBytes limits the text of a run, in which each chunk counts chunkOverhead bytes more, for its header and index entry.
+	// maxRunBytes limits the text of a run, in which each chunk counts chunkOverhead bytes more,
+	// for its header and index entry.
 	maxRunBytes   = 4 << 20
 	chunkOverhead = 64
 )
@@ -138,7 +139,8 @@ func admit(v *raftfsm.View, p *permit.Permit, id task.ID, token uint64) error {
 	return nil
 }
 
-// store appends the chunks of a write that continue its run, and returns how many chunks the run then has.
+// store appends the chunks of a write that continue its run, and returns how many chunks the run
+// then has.
 func (s *Service) store(team task.Team, id task.ID, w *pb.StreamWrite) (uint32, error) {
 	if s.keeper == nil {
 		return 0, errNoOutput
@@ -175,8 +177,9 @@ func (s *Service) store(team task.Team, id task.ID, w *pb.StreamWrite) (uint32, 
 	return has.chunks + uint32(len(chunks)), nil
 }
 
-// Written tells the readers of a task that a write to its journal has been applied, and has left the entry e. It must be called before the
-// worker gets the response, because the worker may then finish the task or forget the step.
+// Written tells the readers of a task that a write to its journal has been applied, and has left
+// the entry e. It must be called before the worker gets the response, because the worker may then
+// finish the task or forget the step.
 func (s *Service) Written(ctx context.Context, w *task.JournalWrite, e *task.JournalEntry) {
 	defer s.Changed(w.ID)
 	if e.Kind != task.EntryStep || e.State != task.EntryDone || !s.table.has(w.ID, e.Name) {

@@ -8,11 +8,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// leaderCheckInterval is how often, at least, the dispatcher checks that this member is still the leader.
+// leaderCheckInterval is how often, at least, the dispatcher checks that this member is still the
+// leader.
 const leaderCheckInterval = 250 * time.Millisecond
 
-// dispatcher scans each event once for all streams and waiting requests, and wakes only those that it concerns. The others cost nothing.
-// The dispatcher is idle while there are no subscriptions.
+// dispatcher scans each event once for all streams and waiting requests, and wakes only those that
+// it concerns. The others cost nothing. The dispatcher is idle while there are no subscriptions.
 type dispatcher struct {
 	node  Node
 	start chan struct{} // signalled when the first subscription is added
@@ -40,7 +41,8 @@ type news struct {
 	matched  bool          // there is one
 }
 
-// skip advances a position over the events that are known not to concern the subscription. The ring may have overwritten them by now.
+// skip advances a position over the events that are known not to concern the subscription. The ring
+// may have overwritten them by now.
 func (n news) skip(at task.Position) task.Position {
 	if at.Before(n.from) || n.to.Before(at) {
 		return at
@@ -86,7 +88,8 @@ func (d *dispatcher) collect(s *subscription) news {
 	return n
 }
 
-// notLeader returns a channel that is closed when the dispatcher next finds that this member is not the leader.
+// notLeader returns a channel that is closed when the dispatcher next finds that this member is not
+// the leader.
 func (d *dispatcher) notLeader() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()

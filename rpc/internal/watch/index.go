@@ -4,7 +4,8 @@ import "github.com/rowlock/rowlock/task"
 
 type set map[*subscription]struct{}
 
-// index finds the subscriptions that an event may concern. Each is filed under the most selective field of its filter.
+// index finds the subscriptions that an event may concern. Each is filed under the most selective
+// field of its filter.
 type index struct {
 	byID            setsBy[task.ID]
 	byQueue, byKind setsBy[string]

@@ -24,13 +24,15 @@ import (
 const (
 	// MaxStreams bounds the Watch streams of a member, apart from the reserve for other teams.
 	MaxStreams = 256
-	// watchBatch limits the events in one message, and watchScan limits the events that are scanned under the state machine's lock.
+	// watchBatch limits the events in one message, and watchScan limits the events that are scanned
+	// under the state machine's lock.
 	watchBatch = 256
 	watchScan  = 4096
-	// minReadInterval is the minimum time between two reads by a stream that is not behind. It reduces the cost of a stream on a busy
-	// member.
+	// minReadInterval is the minimum time between two reads by a stream that is not behind. It
+	// reduces the cost of a stream on a busy member.
 	minReadInterval = 5 * time.Millisecond
-	// catchUpTimeout is how long this member may take to reach a position that came from another member.
+	// catchUpTimeout is how long this member may take to reach a position that came from another
+	// member.
 	catchUpTimeout = 10 * time.Second
 	// oldest is the value of the after field that selects the oldest retained event.
 	oldest = "oldest"
@@ -60,7 +62,8 @@ type Service struct {
 	stop             context.CancelFunc
 }
 
-// New returns a service that allows at most waiting concurrent WaitTask requests. The caller must call Run.
+// New returns a service that allows at most waiting concurrent WaitTask requests. The caller must
+// call Run.
 func New(n Node, m *Metrics, waiting int) *Service {
 	s := &Service{node: n, dispatcher: newDispatcher(n), metrics: m, streams: slots.New(MaxStreams), waiters: slots.New(waiting)}
 	s.stopped, s.stop = context.WithCancel(context.Background())
@@ -96,8 +99,8 @@ func (s *Service) Within(ctx context.Context) (context.Context, func()) {
 	}
 }
 
-// Watch streams the events of the entries that this member applies. A stream is only a position in the shared event ring, so a slow
-// consumer uses no additional memory.
+// Watch streams the events of the entries that this member applies. A stream is only a position in
+// the shared event ring, so a slow consumer uses no additional memory.
 func (s *Service) Watch(req *pb.WatchRequest, stream pb.WatchService_WatchServer) error {
 	w, err := newWatch(req)
 	if err != nil {
@@ -193,8 +196,8 @@ func newWatch(req *pb.WatchRequest) (*watch, error) {
 	return w, nil
 }
 
-// authorize restricts the stream to the caller's queues. A resumed stream may name tasks that have been moved out of them since; it
-// gets no events for those.
+// authorize restricts the stream to the caller's queues. A resumed stream may name tasks that have
+// been moved out of them since; it gets no events for those.
 func (w *watch) authorize(ctx context.Context) (err error) {
 	p := permit.From(ctx)
 	if w.within, err = p.Search(w.filter.Queue, nil); err != nil || w.at != (task.Position{}) {

@@ -24,8 +24,9 @@ const (
 	SecretKey = "secret-of-the-test"
 )
 
-// Serve runs a server with an empty bucket "backups" until the test ends, and sets the credentials in the environment. It returns the
-// address of prefix in that bucket. If wrap is not nil, it wraps the server's handler.
+// Serve runs a server with an empty bucket "backups" until the test ends, and sets the credentials
+// in the environment. It returns the address of prefix in that bucket. If wrap is not nil, it wraps
+// the server's handler.
 func Serve(t *testing.T, prefix string, wrap func(http.Handler) http.Handler) string {
 	t.Helper()
 	backend := s3mem.New()
@@ -44,7 +45,8 @@ func Serve(t *testing.T, prefix string, wrap func(http.Handler) http.Handler) st
 	return fmt.Sprintf("s3://backups/%s?region=us-east-1&insecure=true&endpoint=%s", prefix, strings.TrimPrefix(server.URL, "http://"))
 }
 
-// Refuse returns a wrapper for Serve that responds with an S3 error to each request for which refused is true.
+// Refuse returns a wrapper for Serve that responds with an S3 error to each request for which
+// refused is true.
 func Refuse(status int, code string, refused func(r *http.Request) bool) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -58,7 +60,8 @@ func Refuse(status int, code string, refused func(r *http.Request) bool) func(ht
 	}
 }
 
-// unchunk decodes the signed chunked encoding that clients use without TLS. gofakes3 supports it only for single-part uploads.
+// unchunk decodes the signed chunked encoding that clients use without TLS. gofakes3 supports it
+// only for single-part uploads.
 func unchunk(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING-") {
@@ -75,7 +78,8 @@ func unchunk(next http.Handler) http.Handler {
 	})
 }
 
-// readChunks decodes a body of chunks. Each is a line "size;chunk-signature=…" followed by size bytes. A chunk of size 0 ends the body.
+// readChunks decodes a body of chunks. Each is a line "size;chunk-signature=…" followed by size
+// bytes. A chunk of size 0 ends the body.
 func readChunks(r *bufio.Reader) ([]byte, error) {
 	var out []byte
 	for {

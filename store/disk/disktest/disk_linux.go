@@ -70,8 +70,8 @@ func (d *Disk) Remount(t testing.TB) {
 	if err := syscall.Unmount(d.Dir, 0); err != nil {
 		t.Fatal(err)
 	}
-	// A mount namespace that another process has created in the meantime keeps the failed file system alive, and mount would reuse it.
-	// A copy of the image gets a loop device of its own.
+	// A mount namespace that another process has created in the meantime keeps the failed file
+	// system alive, and mount would reuse it. A copy of the image gets a loop device of its own.
 	old := d.image
 	d.image = filepath.Join(t.TempDir(), "image")
 	if out, err := exec.Command("cp", "--sparse=always", old, d.image).CombinedOutput(); err != nil {
@@ -82,7 +82,8 @@ func (d *Disk) Remount(t testing.TB) {
 	}
 }
 
-// CutPower simulates a power failure. The file system loses all unsynced data, and fails all operations until Remount.
+// CutPower simulates a power failure. The file system loses all unsynced data, and fails all
+// operations until Remount.
 func (d *Disk) CutPower(t testing.TB) {
 	t.Helper()
 	// See ext4_shutdown in Linux. The flag discards data that is not yet on disk.

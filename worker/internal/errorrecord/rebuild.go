@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Rebuild returns an error that stands for the recorded one. For a standard sentinel such as io.EOF, which programs compare with ==, it
-// returns the sentinel itself.
+// Rebuild returns an error that stands for the recorded one. For a standard sentinel such as
+// io.EOF, which programs compare with ==, it returns the sentinel itself.
 func (r *Record) Rebuild() error {
 	for _, sentinel := range registered() {
 		if len(r.Causes)+len(r.Fields) == 0 && r.Message == sentinel.Error() && r.Type == typeName(reflect.TypeOf(sentinel)) {
@@ -47,7 +47,8 @@ type joined struct{ *rebuilt }
 
 func (e *joined) Unwrap() []error { return e.causes }
 
-// Is compares a sentinel by its type, message and fields, because its address differs between processes.
+// Is compares a sentinel by its type, message and fields, because its address differs between
+// processes.
 func (e *rebuilt) Is(target error) (is bool) {
 	defer func() { _ = recover() }() // the target's methods are the program's code
 	t := reflect.TypeOf(target)
@@ -91,7 +92,8 @@ func (e *rebuilt) As(target any) bool {
 	return true
 }
 
-// build returns a value of type t with the recorded data. A field whose type has changed since stays zero.
+// build returns a value of type t with the recorded data. A field whose type has changed since
+// stays zero.
 func (e *rebuilt) build(t reflect.Type) reflect.Value {
 	if t.Kind() == reflect.Pointer {
 		return e.build(t.Elem()).Addr().Convert(t)
@@ -102,7 +104,8 @@ func (e *rebuilt) build(t reflect.Type) reflect.Value {
 		return v
 	}
 	for field, value := range v.Fields() {
-		// Unexported fields are made settable too: without its cause, an error's own methods would panic.
+		// Unexported fields are made settable too: without its cause, an error's own methods would
+		// panic.
 		value = reflect.NewAt(field.Type, value.Addr().UnsafePointer())
 		inner, recorded := e.Errors[field.Name]
 		switch data := e.Fields[field.Name]; {

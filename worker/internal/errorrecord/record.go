@@ -1,5 +1,6 @@
-// Package errorrecord describes an error as JSON, and rebuilds from that an error for which errors.Is and errors.As give the original's
-// results. A record never selects code to run: it is only compared with the types and values that the program asks for.
+// Package errorrecord describes an error as JSON, and rebuilds from that an error for which
+// errors.Is and errors.As give the original's results. A record never selects code to run: it is
+// only compared with the types and values that the program asks for.
 package errorrecord
 
 import (
@@ -22,7 +23,8 @@ const (
 type Record struct {
 	Type    string `json:"type,omitempty"`
 	Message string `json:"message"`
-	// Fields are the exported fields of a struct, except that Errors has those of type error. Value is an error that is not a struct.
+	// Fields are the exported fields of a struct, except that Errors has those of type error. Value
+	// is an error that is not a struct.
 	Fields map[string]json.RawMessage `json:"fields,omitempty"`
 	Errors map[string]*Record         `json:"error_fields,omitempty"`
 	Value  json.RawMessage            `json:"value,omitempty"`
@@ -36,7 +38,8 @@ type Record struct {
 	GRPCText  string `json:"grpc_message,omitempty"`
 }
 
-// Transient is implemented by errors that ask for something once, such as a snooze. Their type is not recorded.
+// Transient is implemented by errors that ask for something once, such as a snooze. Their type is
+// not recorded.
 type Transient interface{ Transient() }
 
 // Of describes an error. transient reports whether it wraps a Transient error.
@@ -109,7 +112,8 @@ func encodeValue(v reflect.Value) json.RawMessage {
 	return encodeScalars(reflect.Indirect(v))
 }
 
-// plain returns a value for json.Marshal. An addressable one is passed by pointer, because its MarshalJSON may have a pointer receiver.
+// plain returns a value for json.Marshal. An addressable one is passed by pointer, because its
+// MarshalJSON may have a pointer receiver.
 func plain(v reflect.Value) any {
 	if v.CanAddr() {
 		return v.Addr().Interface()
@@ -117,8 +121,8 @@ func plain(v reflect.Value) any {
 	return v.Interface()
 }
 
-// encodeScalars encodes only the numbers, strings and booleans of a struct. For an HTTP response, that is its status but not the request's
-// headers.
+// encodeScalars encodes only the numbers, strings and booleans of a struct. For an HTTP response,
+// that is its status but not the request's headers.
 func encodeScalars(v reflect.Value) json.RawMessage {
 	if v.Kind() != reflect.Struct {
 		return nil
@@ -150,8 +154,8 @@ func (r *Record) describeMethods(err error) {
 	}
 }
 
-// Shrink removes the least important data that is left: fields, then the ends of long messages, then causes. It reports whether there was
-// any. Call it with rounds from 0 up.
+// Shrink removes the least important data that is left: fields, then the ends of long messages,
+// then causes. It reports whether there was any. Call it with rounds from 0 up.
 func (r *Record) Shrink(round int) bool {
 	const rounds = 12
 	limit := maxFieldBytes >> (round + 1)

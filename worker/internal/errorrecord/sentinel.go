@@ -13,7 +13,8 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// A rebuilt error does not have the original's Is method, so its results for these sentinels are recorded.
+// A rebuilt error does not have the original's Is method, so its results for these sentinels are
+// recorded.
 var (
 	mu        sync.Mutex // guards sentinels
 	sentinels = []error{

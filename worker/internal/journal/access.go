@@ -15,8 +15,8 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// lastWriteTimeout bounds a write that starts after the attempt was cancelled. At a shutdown the lease is still held, so finished work
-// can be recorded.
+// lastWriteTimeout bounds a write that starts after the attempt was cancelled. At a shutdown the
+// lease is still held, so finished work can be recorded.
 const lastWriteTimeout = 2 * time.Second
 
 // send sends writes under the lease, and applies the accepted ones to the local view.
@@ -24,7 +24,8 @@ func (j *Journal) send(writes []*pb.JournalWrite) ([]*pb.JournalWriteResult, err
 	if len(writes) == 0 {
 		return nil, nil
 	}
-	// A write that is repeated may still be referenced by an abandoned request, so it is not modified again.
+	// A write that is repeated may still be referenced by an abandoned request, so it is not
+	// modified again.
 	for _, w := range writes {
 		if w.GetTaskId() == "" {
 			w.TaskId = j.attempt.Task.GetId()
@@ -63,7 +64,8 @@ func (j *Journal) send(writes []*pb.JournalWrite) ([]*pb.JournalWriteResult, err
 	return results, nil
 }
 
-// write sends a write that must succeed. It also removes the given entries, and frees their names except for the one that it writes.
+// write sends a write that must succeed. It also removes the given entries, and frees their names
+// except for the one that it writes.
 func (j *Journal) write(w *pb.JournalWrite, removed ...*slot) (*pb.JournalWriteResult, error) {
 	removed = slices.DeleteFunc(removed, func(s *slot) bool { return s.entry() == nil })
 	for _, s := range removed {
@@ -85,7 +87,8 @@ func (j *Journal) write(w *pb.JournalWrite, removed ...*slot) (*pb.JournalWriteR
 	return result, nil
 }
 
-// writeAndKeep is write for a value that the attempt reads from its entry. The result omits the value, so this saves reading it back.
+// writeAndKeep is write for a value that the attempt reads from its entry. The result omits the
+// value, so this saves reading it back.
 func (j *Journal) writeAndKeep(w *pb.JournalWrite, removed ...*slot) error {
 	result, err := j.write(w, removed...)
 	if e := result.GetEntry(); e.GetValueOmitted() {
@@ -117,7 +120,8 @@ func (j *Journal) removed(slots []*slot, written key) {
 	j.openFailures, j.standingFailures = slices.DeleteFunc(j.openFailures, gone), slices.DeleteFunc(j.standingFailures, gone)
 }
 
-// noRoom reports whether a write was refused because of the cluster's load, which is not the task's fault.
+// noRoom reports whether a write was refused because of the cluster's load, which is not the task's
+// fault.
 func noRoom(err error) bool {
 	if err == nil || reasonOf(err) == "too_large" || reasonOf(err) == "journal_full" {
 		return false
@@ -134,7 +138,8 @@ func refusalOf(r *pb.JournalWriteResult) error {
 	return &client.Error{Code: codes.Code(s.GetCode()), Reason: s.GetReason(), Message: s.GetMessage()}
 }
 
-// explain classifies the error of a request under the lease. If the lease is lost, it cancels the attempt.
+// explain classifies the error of a request under the lease. If the lease is lost, it cancels the
+// attempt.
 func (j *Journal) explain(action string, err error) error {
 	refusal := &client.Error{}
 	errors.As(err, &refusal)

@@ -14,8 +14,8 @@ const (
 	entryBytes = 400
 )
 
-// Cache keeps the journals that a worker has read, so that a resume reads only what has changed. It evicts the least recently used. A nil
-// Cache keeps nothing.
+// Cache keeps the journals that a worker has read, so that a resume reads only what has changed. It
+// evicts the least recently used. A nil Cache keeps nothing.
 type Cache struct {
 	limit int
 

@@ -51,8 +51,8 @@ type limit struct {
 	ofTask  bool          // the task's timeout determines it
 }
 
-// limitOf returns the limit of a step that starts now. One with its own attempts ends before the task's timeout, so that the failure counts
-// against the step and the handler can compensate.
+// limitOf returns the limit of a step that starts now. One with its own attempts ends before the
+// task's timeout, so that the failure counts against the step and the handler can compensate.
 func (j *Journal) limitOf(o Options) limit {
 	l := limit{timeout: o.Timeout, grace: abandonAfter}
 	if j.deadline.IsZero() {
@@ -110,7 +110,8 @@ type ending struct {
 	panicked any
 }
 
-// notePanic returns the result of recover, and keeps the stack of a panic that will be repeated in another goroutine.
+// notePanic returns the result of recover, and keeps the stack of a panic that will be repeated in
+// another goroutine.
 func (j *Journal) notePanic(v any) any {
 	if v != nil {
 		j.mu.Lock()
@@ -120,7 +121,8 @@ func (j *Journal) notePanic(v any) any {
 	return v
 }
 
-// PanicStack returns where a panic began that was passed on to the handler's goroutine, or else the current stack. j may be nil.
+// PanicStack returns where a panic began that was passed on to the handler's goroutine, or else the
+// current stack. j may be nil.
 func (j *Journal) PanicStack() []byte {
 	if j != nil {
 		j.mu.Lock()
@@ -142,8 +144,9 @@ func (e ending) propagate() {
 	}
 }
 
-// detach returns a context for a step that follows ctx, but ignores a cancellation with the cause ErrSuspended. An errgroup cancels its
-// context with that cause when another of its goroutines suspends the task, and the running step must still finish.
+// detach returns a context for a step that follows ctx, but ignores a cancellation with the cause
+// ErrSuspended. An errgroup cancels its context with that cause when another of its goroutines
+// suspends the task, and the running step must still finish.
 func (j *Journal) detach(ctx context.Context) (context.Context, func()) {
 	if ctx.Done() == nil || ctx.Done() == j.ctx.Done() {
 		return ctx, func() {}

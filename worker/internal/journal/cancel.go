@@ -14,7 +14,8 @@ var errStopped = fmt.Errorf("%w", ErrTaskCancelled)
 
 func isStopped(ctx context.Context) bool { return context.Cause(ctx) == errStopped } //nolint:errorlint // a wrapped one is the handler's
 
-// Shield runs fn, and delivers no graceful cancellation to the task meanwhile, even if fn suspends it.
+// Shield runs fn, and delivers no graceful cancellation to the task meanwhile, even if fn suspends
+// it.
 func Shield(ctx context.Context, fn func() error) error {
 	s, ok := ctx.Value(scopeKey{}).(*scope)
 	if !ok {
@@ -43,7 +44,8 @@ func Shield(ctx context.Context, fn func() error) error {
 	return fn()
 }
 
-// RequestCancellation tells the attempt that a graceful cancellation waits to be delivered. It may be called before Start.
+// RequestCancellation tells the attempt that a graceful cancellation waits to be delivered. It may
+// be called before Start.
 func (j *Journal) RequestCancellation() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -58,7 +60,8 @@ func (j *Journal) noteCancellation() {
 	}
 }
 
-// stopRunning cancels the contexts of the running steps, unless they may be compensations. The caller holds mu.
+// stopRunning cancels the contexts of the running steps, unless they may be compensations. The
+// caller holds mu.
 func (j *Journal) stopRunning() {
 	if len(j.running) == 0 || !j.hasLevel7() || j.activeShields > 0 || j.sawStepFailure {
 		return
@@ -70,8 +73,8 @@ func (j *Journal) stopRunning() {
 	}
 }
 
-// startRunning returns the context for the step's function. It outlives the step, as the handler's context does, until the step's entry is
-// forgotten.
+// startRunning returns the context for the step's function. It outlives the step, as the handler's
+// context does, until the step's entry is forgotten.
 func (c *stepCall) startRunning(ctx context.Context) context.Context {
 	j := c.journal
 	ctx, stop := context.WithCancelCause(ctx)
@@ -91,7 +94,8 @@ func (c *stepCall) endRunning() {
 	c.began = time.Time{}
 }
 
-// ExpectSleep delays a cancellation until the caller waits for the sleep. Call it before Timer, and defer done.
+// ExpectSleep delays a cancellation until the caller waits for the sleep. Call it before Timer, and
+// defer done.
 func ExpectSleep(ctx context.Context, name string) (done func()) {
 	return From(ctx).expectWait(key{pb.JournalEntry_sleep, name})
 }
@@ -101,8 +105,9 @@ func ExpectSignal(ctx context.Context, name string) (done func()) {
 	return From(ctx).expectWait(key{pb.JournalEntry_signal, name})
 }
 
-// expectWait delays the delivery of a cancellation until the caller waits for the entry k, finds it ready, or calls done. The delivery
-// identifies waits by entry number, and an entry has no number until its write completes. j may be nil.
+// expectWait delays the delivery of a cancellation until the caller waits for the entry k, finds it
+// ready, or calls done. The delivery identifies waits by entry number, and an entry has no number
+// until its write completes. j may be nil.
 func (j *Journal) expectWait(k key) (done func()) {
 	if j == nil {
 		return func() {}
@@ -137,8 +142,8 @@ func (j *Journal) awaitExpected() {
 	}
 }
 
-// interrupt delivers the cancellation to the step and to the other branches. Unless the step was stopped, the servers may decline, and
-// interrupt then returns nil.
+// interrupt delivers the cancellation to the step and to the other branches. Unless the step was
+// stopped, the servers may decline, and interrupt then returns nil.
 func (c *stepCall) interrupt(stopped bool) error {
 	j, k := c.journal, c.slot.key
 	w, backoff := &pb.JournalWrite{Kind: k.kind, Name: k.name, Interrupt: true, Stopped: stopped, Run: c.Run && j.hasLevel7()}, c.reachBackoff()
@@ -173,7 +178,8 @@ func (c *stepCall) interrupt(stopped bool) error {
 	return j.deliverCancellation(k)
 }
 
-// deliverCancellation returns the error for an entry at which the handler receives a graceful cancellation.
+// deliverCancellation returns the error for an entry at which the handler receives a graceful
+// cancellation.
 func (j *Journal) deliverCancellation(k key) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -181,6 +187,7 @@ func (j *Journal) deliverCancellation(k key) error {
 	return fmt.Errorf("%s: %w", k, ErrTaskCancelled)
 }
 
-// StartedStep reports whether the attempt has called the function of a step. The servers need to know that, even if nothing was recorded,
-// to decide whether a graceful cancellation may run the handler again.
+// StartedStep reports whether the attempt has called the function of a step. The servers need to
+// know that, even if nothing was recorded, to decide whether a graceful cancellation may run the
+// handler again.
 func (j *Journal) StartedStep() bool { return j.startedStep.Load() }

@@ -151,8 +151,8 @@ func (c *candidate) launch(parent *scope) {
 			c.end(branch, result)
 		}()
 
-		// A script's context has a Patience, which marks its calls as not coming from a goroutine. This
-		// branch is a goroutine, so the Patience is removed.
+		// A script's context has a Patience, which marks its calls as not coming from a goroutine.
+		// This branch is a goroutine, so the Patience is removed.
 		ctx := context.WithValue(c.ctx, scopeKey{}, branch)
 		result.value, result.err = c.call(WithPatience(ctx, nil))
 		result.returned = true
@@ -254,9 +254,9 @@ func (s *scope) driveCandidates(
 			continue
 		}
 
-		// While attempts run, the scope cannot suspend, so the servers are polled for the state of the
-		// waits: when the first is due, and at least every maxPollInterval. Two polls are at least
-		// refreshPause apart.
+		// While attempts run, the scope cannot suspend, so the servers are polled for the state of
+		// the waits: when the first is due, and at least every maxPollInterval. Two polls are at
+		// least refreshPause apart.
 		latest := lastPoll.Add(maxPollInterval)
 		if next.due.IsZero() || next.due.After(latest) {
 			next.due = latest

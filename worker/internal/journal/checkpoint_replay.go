@@ -8,10 +8,12 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A replay repeats the saves of earlier attempts. Writing them would take the checkpoint back and count as progress, so they stay in memory
-// until the replay has caught up with the stored value. All SDKs use this rule; docs/adr/0024 gives its reasons.
+// A replay repeats the saves of earlier attempts. Writing them would take the checkpoint back and
+// count as progress, so they stay in memory until the replay has caught up with the stored value.
+// All SDKs use this rule; docs/adr/0024 gives its reasons.
 
-// replayedSaves follows the saves that an attempt has made in a stored checkpoint without writing them.
+// replayedSaves follows the saves that an attempt has made in a stored checkpoint without writing
+// them.
 type replayedSaves struct {
 	slot *slot // of the checkpoint
 	next *slot // the entry that followed the stored save, or nil
@@ -20,14 +22,15 @@ type replayedSaves struct {
 	afterNewest bool // the latest save followed the journal's newest step or wait
 }
 
-// storedNumber returns the number of the stored save within the run that made it. Without one, the revision has to do, although it also
-// counts the saves of earlier runs.
+// storedNumber returns the number of the stored save within the run that made it. Without one, the
+// revision has to do, although it also counts the saves of earlier runs.
 func (r *replayedSaves) storedNumber() uint64 {
 	return cmp.Or(r.slot.entry().GetSaveNumber(), r.slot.entry().GetRevision())
 }
 
-// isWork reports whether a slot has a step or wait that the handler has created. Checkpoints and patch markers do not count, because a
-// handler often reaches them long before the place where it wrote them.
+// isWork reports whether a slot has a step or wait that the handler has created. Checkpoints and
+// patch markers do not count, because a handler often reaches them long before the place where it
+// wrote them.
 func (s *slot) isWork() bool {
 	return s.entry().GetPosition() != 0 && s.kind != pb.JournalEntry_checkpoint && s.kind != pb.JournalEntry_message && !s.isMarker()
 }
@@ -42,7 +45,8 @@ func newestWork(loaded []slot) (newest *slot) {
 	return newest
 }
 
-// entryAfter returns the first loaded step or wait that the handler reached after the entry with a number was written, or nil.
+// entryAfter returns the first loaded step or wait that the handler reached after the entry with a
+// number was written, or nil.
 func (j *Journal) entryAfter(number uint32) (first *slot) {
 	for i := range j.loaded {
 		s := &j.loaded[i]
@@ -54,8 +58,9 @@ func (j *Journal) entryAfter(number uint32) (first *slot) {
 	return first
 }
 
-// caughtUp reports whether the replay has passed the stored save. There are three signs of that. A deploy can remove or fake any one of
-// them, so two decide. No save precedes the first of a run, so a replay cannot repeat one. The caller holds saveMu and mu.
+// caughtUp reports whether the replay has passed the stored save. There are three signs of that. A
+// deploy can remove or fake any one of them, so two decide. No save precedes the first of a run, so
+// a replay cannot repeat one. The caller holds saveMu and mu.
 func (c *Checkpoint) caughtUp() bool {
 	r, j := c.replay, c.journal
 	stored := r.storedNumber()
@@ -64,22 +69,25 @@ func (c *Checkpoint) caughtUp() bool {
 	return stored <= 1 || r.sawStored && (counted || passed) || counted && passed
 }
 
-// isCurrent reports whether the latest save is the status of a handler that suspends now: the replay has passed the newest step or wait.
-// A deploy may have added that entry before the stored save, so an earlier save also needs the entry that followed the stored one. The
-// caller holds saveMu and mu.
+// isCurrent reports whether the latest save is the status of a handler that suspends now: the
+// replay has passed the newest step or wait. A deploy may have added that entry before the stored
+// save, so an earlier save also needs the entry that followed the stored one. The caller holds
+// saveMu and mu.
 func (c *Checkpoint) isCurrent() bool {
 	r, j := c.replay, c.journal
 	return r.afterNewest || j.hasPassed(j.newest) && j.hasPassed(r.next)
 }
 
-// hasPassed reports whether the handler has reached or skips an entry. s may be nil, which counts as passed. The caller holds mu.
+// hasPassed reports whether the handler has reached or skips an entry. s may be nil, which counts
+// as passed. The caller holds mu.
 func (j *Journal) hasPassed(s *slot) bool { return s == nil || s.reached || j.skips(s) }
 
-// skips reports whether an entry precedes a checkpoint from which the handler has resumed. The caller holds mu.
+// skips reports whether an entry precedes a checkpoint from which the handler has resumed. The
+// caller holds mu.
 func (j *Journal) skips(s *slot) bool { return s.entry().GetPosition() < j.checkpointHorizon }
 
-// NoteRead is called when the handler reads the value. If that is the stored one, the handler continues from there instead of repeating
-// its saves, and so do the save numbers.
+// NoteRead is called when the handler reads the value. If that is the stored one, the handler
+// continues from there instead of repeating its saves, and so do the save numbers.
 func (c *Checkpoint) NoteRead() {
 	c.saveMu.Lock()
 	defer c.saveMu.Unlock()
@@ -91,8 +99,9 @@ func (c *Checkpoint) NoteRead() {
 	}
 }
 
-// hold keeps the latest save in memory if it may repeat an earlier one, and reports whether it did. first means that it is the attempt's
-// first, and stopping that no later write may come. The caller holds saveMu.
+// hold keeps the latest save in memory if it may repeat an earlier one, and reports whether it did.
+// first means that it is the attempt's first, and stopping that no later write may come. The caller
+// holds saveMu.
 func (c *Checkpoint) hold(first, stopping bool) bool {
 	r, j := c.replay, c.journal
 	j.mu.Lock()

@@ -1,7 +1,8 @@
 package journal
 
-// This file has the frozen rules of Step, whose handler sees every error. An operation starts only after all such failures are in the
-// journal. They are provisional, and a retry decides by experiment whether later work depends on them. Run needs none of this.
+// This file has the frozen rules of Step, whose handler sees every error. An operation starts only
+// after all such failures are in the journal. They are provisional, and a retry decides by
+// experiment whether later work depends on them. Run needs none of this.
 
 import (
 	"slices"
@@ -13,7 +14,8 @@ import (
 // undecided reports whether later work alone does not make the failure stand.
 func (f *failure) undecided() bool { return f.ofStep() && !f.ofRun }
 
-// blocksScope reports whether the caller is the scope's own goroutine, or the only job of a script. An experiment would then reach nothing.
+// blocksScope reports whether the caller is the scope's own goroutine, or the only job of a script.
+// An experiment would then reach nothing.
 func (c *stepCall) blocksScope() bool {
 	patience := patienceOf(c.ctx)
 	if patience == nil {
@@ -25,8 +27,8 @@ func (c *stepCall) blocksScope() bool {
 	return alone && patience() == 0
 }
 
-// settle writes the open failures of Step. owner is the scope whose own goroutine or script starts an operation, or nil. The failures that
-// have blocked it stand.
+// settle writes the open failures of Step. owner is the scope whose own goroutine or script starts
+// an operation, or nil. The failures that have blocked it stand.
 func (j *Journal) settle(owner *scope, retried key) error {
 	j.settleMu.Lock()
 	defer j.settleMu.Unlock()
@@ -48,8 +50,8 @@ func (j *Journal) settle(owner *scope, retried key) error {
 	return j.confirm(confirmed...)
 }
 
-// recordBeforeWaits writes a step's first failure at once if another goroutine waits. In a replay, a wait that ends before the write precedes
-// the failure.
+// recordBeforeWaits writes a step's first failure at once if another goroutine waits. In a replay,
+// a wait that ends before the write precedes the failure.
 func (c *stepCall) recordBeforeWaits() error {
 	j := c.journal
 	j.mu.Lock()
@@ -65,8 +67,9 @@ func (c *stepCall) recordBeforeWaits() error {
 	return nil
 }
 
-// writePossibleCompensations ends a failed attempt. Its last failures stay unwritten, so that the retry runs those steps, unless the
-// journal has a provisional failure. They may then be its compensations, and the retry's experiment needs their entries.
+// writePossibleCompensations ends a failed attempt. Its last failures stay unwritten, so that the
+// retry runs those steps, unless the journal has a provisional failure. They may then be its
+// compensations, and the retry's experiment needs their entries.
 func (j *Journal) writePossibleCompensations() error {
 	j.settleMu.Lock()
 	defer j.settleMu.Unlock()
@@ -87,7 +90,8 @@ func (j *Journal) writePossibleCompensations() error {
 	return nil
 }
 
-// writeFailure writes an open failure, in place of any earlier one of the step. The caller holds settleMu.
+// writeFailure writes an open failure, in place of any earlier one of the step. The caller holds
+// settleMu.
 func (j *Journal) writeFailure(f *failure, stands bool) error {
 	j.mu.Lock()
 	backoff, old := j.backoffOf(f.slot.name), f.slot.entry()
@@ -113,8 +117,8 @@ func (j *Journal) writeFailure(f *failure, stands bool) error {
 	return nil
 }
 
-// confirmBefore makes the failures stand that the handler had received when a step began. That step has snoozed the task, so it may be a
-// compensation that has started and has no entry.
+// confirmBefore makes the failures stand that the handler had received when a step began. That step
+// has snoozed the task, so it may be a compensation that has started and has no entry.
 func (j *Journal) confirmBefore(begin time.Time) error {
 	return j.confirmWhere(func(f *failure) bool { return f.unwritten == nil && f.delivered.Before(begin) })
 }
@@ -134,7 +138,8 @@ func (j *Journal) supersede(s *slot) {
 
 // replayStep returns the recorded error of a Step, or nil if the step has to run.
 func (c *stepCall) replayStep(e *pb.JournalEntry, d detail) error {
-	// A handler that calls a failed step again runs it again, but not those calls that an earlier attempt has made.
+	// A handler that calls a failed step again runs it again, but not those calls that an earlier
+	// attempt has made.
 	if c.slot.failures >= max(d.Calls, 1) {
 		return nil
 	}
@@ -169,8 +174,9 @@ func (d detail) rebuild(e *pb.JournalEntry) error {
 	return d.Rebuild()
 }
 
-// experiment decides whether a reopened step runs again. It holds the call, so the handler does not see the failure. If the handler reaches
-// all later entries anyway, none of them depends on it. Otherwise the failure stands.
+// experiment decides whether a reopened step runs again. It holds the call, so the handler does not
+// see the failure. If the handler reaches all later entries anyway, none of them depends on it.
+// Otherwise the failure stands.
 func (c *stepCall) experiment(e *pb.JournalEntry, d detail) (runs bool, err error) {
 	j := c.journal
 	j.hold(1)

@@ -17,7 +17,8 @@ var (
 	ErrLeaseLost     = errors.New("worker: the lease is lost")
 )
 
-// ErrStalled ends the function of a step that depends on a wait; see Stalls. The step returns it, and records nothing.
+// ErrStalled ends the function of a step that depends on a wait; see Stalls. The step returns it,
+// and records nothing.
 var ErrStalled = errors.New("the step depends on a wait")
 
 var (
@@ -26,7 +27,8 @@ var (
 	errChanged  = errors.New("steps: a repair has changed the journal, so the task starts again")
 )
 
-// StepFailedError is the final failure of a step, or a failure that was recorded without its type. Package steps describes its fields.
+// StepFailedError is the final failure of a step, or a failure that was recorded without its type.
+// Package steps describes its fields.
 type StepFailedError struct {
 	Name, Message       string
 	Type, Code, Details string
@@ -35,7 +37,8 @@ type StepFailedError struct {
 
 func (e *StepFailedError) Error() string { return fmt.Sprintf("step %q failed: %s", e.Name, e.Message) }
 
-// Unwrap returns ErrStepTimeout or nil for Run. For Step, it returns the function's error if more than its message was recorded.
+// Unwrap returns ErrStepTimeout or nil for Run. For Step, it returns the function's error if more
+// than its message was recorded.
 func (e *StepFailedError) Unwrap() error { return e.cause }
 
 // ChildFailedError is the result of a child that was dead-lettered, cancelled or deleted.
@@ -48,8 +51,8 @@ func (e *ChildFailedError) Error() string {
 	return fmt.Sprintf("child %q (task %s) failed: %s", e.Name, e.ID, e.Message)
 }
 
-// ScriptError is the failure of a script. Its text quotes everything that the script wrote to standard error, including errors that it
-// handled, so only Escaped tells which errors ended it.
+// ScriptError is the failure of a script. Its text quotes everything that the script wrote to
+// standard error, including errors that it handled, so only Escaped tells which errors ended it.
 type ScriptError struct {
 	Err     error
 	Escaped []error
@@ -83,7 +86,8 @@ func IsPermanent(err error) bool {
 	return errors.As(err, &permanent)
 }
 
-// Pauses reports whether the error of an operation ends the attempt without failing it, so that the handler is run again later.
+// Pauses reports whether the error of an operation ends the attempt without failing it, so that the
+// handler is run again later.
 func Pauses(err error) bool {
 	_, paused := errors.AsType[*pauseError](err)
 	return paused || errors.Is(err, ErrSuspended) || errors.Is(err, errChanged)
@@ -92,7 +96,8 @@ func Pauses(err error) bool {
 // Outlived reports whether an operation has ended with err because the handler has returned.
 func Outlived(err error) bool { return errors.Is(err, errFinished) }
 
-// interruption returns the error of an operation whose context is done. It matches both the context's error and its cause.
+// interruption returns the error of an operation whose context is done. It matches both the
+// context's error and its cause.
 func interruption(ctx context.Context) error {
 	cause := context.Cause(ctx)
 	if errors.Is(cause, ctx.Err()) {

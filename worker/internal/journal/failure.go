@@ -14,8 +14,9 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 )
 
-// failure is a failed step, a failed child or a timeout that the handler has seen in this attempt. It is open while a retry could undo it.
-// Unless it is from Step, it stands once the handler starts anything new.
+// failure is a failed step, a failed child or a timeout that the handler has seen in this attempt.
+// It is open while a retry could undo it. Unless it is from Step, it stands once the handler starts
+// anything new.
 type failure struct {
 	slot  *slot
 	err   error // as the handler got it
@@ -38,7 +39,8 @@ type detail struct {
 	Cancelled bool `json:"cancelled,omitempty"`
 	// Calls is how often the handler has called the step.
 	Calls int `json:"calls,omitempty"`
-	// Elapsed is the time in seconds from the start of the step to the write, which can be long after its end.
+	// Elapsed is the time in seconds from the start of the step to the write, which can be long
+	// after its end.
 	Elapsed float64 `json:"elapsed,omitempty"`
 }
 
@@ -85,7 +87,8 @@ func (j *Journal) failureWrite(k key, run *failedRun, reopen pb.JournalWrite_Reo
 	}
 }
 
-// detailOf returns the detail of a failed step. It is zero if there is none, and partial if another SDK wrote it.
+// detailOf returns the detail of a failed step. It is zero if there is none, and partial if another
+// SDK wrote it.
 func (j *Journal) detailOf(e *pb.JournalEntry) (d detail, _ error) {
 	data, err := j.decode(e, e.GetErrorDetail())
 	if len(data) > 0 {
@@ -149,8 +152,9 @@ func (j *Journal) confirmWhere(selects func(*failure) bool) error {
 	return j.confirm(selected...)
 }
 
-// beforeRecord must precede each new entry and each effect. It confirms the failures that the handler has seen, which a repair could
-// otherwise undo. The next attempt of a step is not new, so it leaves the failures of other steps open.
+// beforeRecord must precede each new entry and each effect. It confirms the failures that the
+// handler has seen, which a repair could otherwise undo. The next attempt of a step is not new, so
+// it leaves the failures of other steps open.
 func (j *Journal) beforeRecord(isNew bool) error {
 	if err := j.confirmWhere(func(f *failure) bool { return !f.ofStep() || f.ofRun && isNew }); err != nil {
 		return err

@@ -15,8 +15,9 @@ import (
 // maxDuration is the longest sleep or timeout that the servers accept.
 const maxDuration = 100 * 365 * 24 * time.Hour
 
-// Handle is a sleep, signal, child or candidate. Its state may be stale: if it is pending, waiting for it suspends the task, and the servers
-// resume the task at once if it has become ready in the meantime.
+// Handle is a sleep, signal, child or candidate. Its state may be stale: if it is pending, waiting
+// for it suspends the task, and the servers resume the task at once if it has become ready in the
+// meantime.
 type Handle struct {
 	slot *slot
 	step *candidate // nil for the other kinds
@@ -46,7 +47,8 @@ func Timer(ctx context.Context, name string, d time.Duration, until time.Time) (
 	})
 }
 
-// Signal returns the handle of a wait for the oldest message in a mailbox. A timeout of 0 is unlimited.
+// Signal returns the handle of a wait for the oldest message in a mailbox. A timeout of 0 is
+// unlimited.
 func Signal(ctx context.Context, name, mailbox string, timeout time.Duration) (Handle, error) {
 	k := key{pb.JournalEntry_signal, name}
 	return start(ctx, k, func(j *Journal, w *pb.JournalWrite) error {
@@ -65,7 +67,8 @@ func Signal(ctx context.Context, name, mailbox string, timeout time.Duration) (H
 	})
 }
 
-// start returns the handle of a sleep or signal. If it has no entry, fill completes the write that creates it.
+// start returns the handle of a sleep or signal. If it has no entry, fill completes the write that
+// creates it.
 func start(ctx context.Context, k key, fill func(*Journal, *pb.JournalWrite) error) (Handle, error) {
 	s, err := enterLive(ctx, key{})
 	if err != nil {
@@ -91,8 +94,8 @@ func start(ctx context.Context, k key, fill func(*Journal, *pb.JournalWrite) err
 	return Handle{slot: slot}, err
 }
 
-// warnOfOlderReceive warns, once in an attempt, if a new receive has to wait behind another. The handler has probably abandoned that one,
-// which the worker cannot see.
+// warnOfOlderReceive warns, once in an attempt, if a new receive has to wait behind another. The
+// handler has probably abandoned that one, which the worker cannot see.
 func (j *Journal) warnOfOlderReceive(mailbox, name string) {
 	older := ""
 	j.mu.Lock()
@@ -107,7 +110,8 @@ func (j *Journal) warnOfOlderReceive(mailbox, name string) {
 	}
 }
 
-// All returns the values of handles, or suspends until all are ready. Its error is the first failure in list order.
+// All returns the values of handles, or suspends until all are ready. Its error is the first
+// failure in list order.
 func All(ctx context.Context, handles ...Handle) ([][]byte, error) {
 	s, err := enterLive(ctx, key{})
 	if err != nil {
@@ -168,8 +172,8 @@ func (s *scope) resultOf(ctx context.Context, h Handle) ([]byte, error) {
 	return nil, err
 }
 
-// awaitTurn holds a provisional timeout or failure of a child at the barrier. No recorded work has followed it, so it must not overtake
-// the failures that work has followed.
+// awaitTurn holds a provisional timeout or failure of a child at the barrier. No recorded work has
+// followed it, so it must not overtake the failures that work has followed.
 func (s *scope) awaitTurn(ctx context.Context, e *pb.JournalEntry) error {
 	s.journal.mu.Lock()
 	barrier := s.journal.replay.barrier

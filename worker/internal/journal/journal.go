@@ -118,7 +118,8 @@ type Attempt struct {
 	Host *Host
 }
 
-// Journal is one attempt's view of its task's journal. It allocates nothing until the first operation.
+// Journal is one attempt's view of its task's journal. It allocates nothing until the first
+// operation.
 type Journal struct {
 	// OutlivesSession is set by a handler whose task is not leased again after a worker death. The
 	// end of the session does not cancel it.

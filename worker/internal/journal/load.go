@@ -34,7 +34,8 @@ func (j *Journal) load() {
 	orderResults(loaded)
 }
 
-// readAll returns all entries by number. It reads only those that differ from the worker's cached copy.
+// readAll returns all entries by number. It reads only those that differ from the worker's cached
+// copy.
 func (j *Journal) readAll(iterations map[string]uint32) []*pb.JournalEntry {
 	id := j.attempt.Task.GetId()
 	cached := j.attempt.Cache.get(id)
@@ -65,7 +66,8 @@ func (j *Journal) readAll(iterations map[string]uint32) []*pb.JournalEntry {
 	return entries
 }
 
-// merge returns the fresh entries and the cached ones that are in an unchanged range. The lists of entries are ordered by number.
+// merge returns the fresh entries and the cached ones that are in an unchanged range. The lists of
+// entries are ordered by number.
 func merge(cached []*pb.JournalEntry, unchanged []*pb.NumberRange, fresh []*pb.JournalEntry) []*pb.JournalEntry {
 	slices.SortFunc(unchanged, func(a, b *pb.NumberRange) int { return cmp.Compare(a.GetFirst(), b.GetFirst()) })
 	entries := make([]*pb.JournalEntry, 0, len(cached)+len(fresh))

@@ -10,14 +10,16 @@ import (
 // maxMissed is the number of missed steps that the servers keep.
 const maxMissed = 10
 
-// Missed returns the names of the first recorded steps that the handler did not reach, if the attempt has suspended or completed.
+// Missed returns the names of the first recorded steps that the handler did not reach, if the
+// attempt has suspended or completed.
 func (j *Journal) Missed() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.missed
 }
 
-// reportMissed finds the missed steps, and warns of them. A deploy may have renamed them, which repeats their work.
+// reportMissed finds the missed steps, and warns of them. A deploy may have renamed them, which
+// repeats their work.
 func (j *Journal) reportMissed() {
 	var missed []*slot
 	j.mu.Lock()

@@ -9,12 +9,14 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// maxTurn is the longest time for which a result waits for the handler to react to the previous one. It shrinks while the handler does not
-// react, so that the results of a large fan-out are not delayed for long.
+// maxTurn is the longest time for which a result waits for the handler to react to the previous
+// one. It shrinks while the handler does not react, so that the results of a large fan-out are not
+// delayed for long.
 const maxTurn = 50 * time.Millisecond
 
-// turns returns results to concurrent goroutines in their recorded order, and lets the handler react to each. It cannot see the goroutines
-// themselves, so it waits for them only briefly. First does not depend on it.
+// turns returns results to concurrent goroutines in their recorded order, and lets the handler
+// react to each. It cannot see the goroutines themselves, so it waits for them only briefly. First
+// does not depend on it.
 type turns struct {
 	now     time.Time // the servers' time, as far as results have shown it
 	waiting []*turn   // latest first
@@ -35,8 +37,8 @@ type turn struct {
 	ready        chan struct{}
 }
 
-// orderResults sets the order of the recorded results. A worker learns of a signal or a child only between attempts, so one that ended
-// while a step ran follows that step.
+// orderResults sets the order of the recorded results. A worker learns of a signal or a child only
+// between attempts, so one that ended while a step ran follows that step.
 func orderResults(loaded []slot) {
 	var results []*slot
 	for i := range loaded {
@@ -63,13 +65,15 @@ func orderResults(loaded []slot) {
 
 func (s *slot) started() time.Time { return s.entry().GetStartedAt().AsTime() }
 
-// follows reports whether the call of a slot can be a reaction to the last result: it was made after that result had been returned. A
-// recorded start is late by the time that its write took, so it can prove that two calls overlapped, but never that they did not.
+// follows reports whether the call of a slot can be a reaction to the last result: it was made
+// after that result had been returned. A recorded start is late by the time that its write took, so
+// it can prove that two calls overlapped, but never that they did not.
 func (t *turns) follows(s *slot) bool {
 	return s.calledAfter == t.count && !s.started().Before(t.ended)
 }
 
-// noteCall ends the turn of the last result if the handler's call follows from it. The caller holds mu.
+// noteCall ends the turn of the last result if the handler's call follows from it. The caller holds
+// mu.
 func (j *Journal) noteCall(s *slot) {
 	t := &j.turns
 	if t.returned {
@@ -81,7 +85,8 @@ func (j *Journal) noteCall(s *slot) {
 	}
 }
 
-// takeTurn returns when the handler may receive the results of slots. The handler's own goroutine does not race, so it never waits.
+// takeTurn returns when the handler may receive the results of slots. The handler's own goroutine
+// does not race, so it never waits.
 func (s *scope) takeTurn(ctx context.Context, slots ...*slot) {
 	j, next := s.journal, turn{asked: time.Now()}
 	t := &j.turns
@@ -116,7 +121,8 @@ func (s *scope) takeTurn(ctx context.Context, slots ...*slot) {
 	j.mu.Lock()
 }
 
-// awaitTimers waits for the parked waits whose deadlines precede a result, because a replay returns them first. The caller holds mu.
+// awaitTimers waits for the parked waits whose deadlines precede a result, because a replay returns
+// them first. The caller holds mu.
 func (j *Journal) awaitTimers(ctx context.Context, ended time.Time) {
 	if ended.After(j.turns.now) {
 		j.turns.now = ended
@@ -144,7 +150,8 @@ func (j *Journal) awaitTimers(ctx context.Context, ended time.Time) {
 
 func (t *turn) followsUntaken() bool { return t.after != nil && !t.after.taken }
 
-// delay returns how much longer a result waits: for the handler to ask for the previous result, or to react to it.
+// delay returns how much longer a result waits: for the handler to ask for the previous result, or
+// to react to it.
 func (t *turns) delay(next *turn) (limit time.Duration) {
 	switch {
 	case next.followsUntaken():

@@ -9,7 +9,8 @@ import (
 // group is one call of Parallel.
 type group struct {
 	running int // branches that have not returned and are not at the barrier
-	// replayed means that a branch has failed as in an earlier attempt, in which Parallel has therefore returned.
+	// replayed means that a branch has failed as in an earlier attempt, in which Parallel has
+	// therefore returned.
 	replayed bool
 }
 
@@ -22,8 +23,9 @@ func (s *scope) atBarrier(calls int) {
 	}
 }
 
-// abandoned reports whether the scope was waiting in a call of Parallel that has returned an error. The handler may have compensated, so it
-// must not continue. undecided means that another branch may still replay such an error. The caller holds mu.
+// abandoned reports whether the scope was waiting in a call of Parallel that has returned an error.
+// The handler may have compensated, so it must not continue. undecided means that another branch
+// may still replay such an error. The caller holds mu.
 func (s *scope) abandoned() (abandoned, undecided bool) {
 	resumed := false
 	for own := 0; s.group != nil; s, own = s.parent, 1 { // only the innermost group does not count the caller as running
@@ -44,8 +46,8 @@ func (s *scope) passed() {
 	}
 }
 
-// Parallel runs branches concurrently, each until it returns or suspends. If any failed, it returns their errors. Otherwise, the caller
-// is suspended if any branch is.
+// Parallel runs branches concurrently, each until it returns or suspends. If any failed, it returns
+// their errors. Otherwise, the caller is suspended if any branch is.
 func Parallel(ctx context.Context, branches []func(context.Context) error) error {
 	s, err := enterLive(ctx, key{})
 	if err != nil {

@@ -9,15 +9,17 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// patchSuffix ends the name of a patch marker: a step whose value is the answer of Patched, as JSON. All SDKs use this form.
+// patchSuffix ends the name of a patch marker: a step whose value is the answer of Patched, as
+// JSON. All SDKs use this form.
 const patchSuffix = " (patch)"
 
 func (k key) isMarker() bool {
 	return k.kind == pb.JournalEntry_step && strings.HasSuffix(k.name, patchSuffix)
 }
 
-// Patched returns the recorded answer for a patch. Without one, it records whether the handler has reached all of its entries. A marker has
-// no effect, so unlike new work it confirms no failure, writes no held save, and is not interrupted by a graceful cancellation.
+// Patched returns the recorded answer for a patch. Without one, it records whether the handler has
+// reached all of its entries. A marker has no effect, so unlike new work it confirms no failure,
+// writes no held save, and is not interrupted by a graceful cancellation.
 func Patched(ctx context.Context, name string) (bool, error) {
 	s, _, err := startOperation(ctx)
 	if err != nil {
@@ -58,7 +60,8 @@ func Patched(ctx context.Context, name string) (bool, error) {
 	return patched, nil
 }
 
-// hasReachedAll reports whether the handler has reached every entry that it created in earlier attempts.
+// hasReachedAll reports whether the handler has reached every entry that it created in earlier
+// attempts.
 func (j *Journal) hasReachedAll() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()

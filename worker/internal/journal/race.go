@@ -15,9 +15,10 @@ type winner struct {
 	Name string `json:"name"`
 }
 
-// First returns the index of the handle that became ready first, or suspends until one is. The others are cancelled unless keep is set.
-// The servers normally decide the race. If the race includes steps or the feature level is below 6, the worker decides it and records the
-// winner as a step.
+// First returns the index of the handle that became ready first, or suspends until one is. The
+// others are cancelled unless keep is set. The servers normally decide the race. If the race
+// includes steps or the feature level is below 6, the worker decides it and records the winner as a
+// step.
 func First(ctx context.Context, name string, handles []Handle, keep bool) (int, error) {
 	s, err := enterLive(ctx, key{})
 	if err != nil {
@@ -137,7 +138,8 @@ func (s *scope) decideLocally(ctx context.Context, k key, handles []Handle, keep
 	return s.journal.recordWinner(k, best, pendingNumbers(handles))
 }
 
-// recordWinner writes a race that the worker has decided, and cancels and removes other entries in the same write.
+// recordWinner writes a race that the worker has decided, and cancels and removes other entries in
+// the same write.
 func (j *Journal) recordWinner(k key, won *pb.JournalEntry, cancel []uint32, removed ...*slot) error {
 	value, _ := json.Marshal(winner{won.GetKind().String(), won.GetName()}) // two strings always encode
 	w, err := j.valueWrite(k, value)

@@ -7,8 +7,9 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// The servers know nothing of a running step, so the worker decides a race that has steps, and records the winner as a step with the
-// race's name. The race's other handles take part through a race entry with that name. All SDKs use this form.
+// The servers know nothing of a running step, so the worker decides a race that has steps, and
+// records the winner as a step with the race's name. The race's other handles take part through a
+// race entry with that name. All SDKs use this form.
 
 // stepRace is an undecided race that has steps.
 type stepRace struct {
@@ -116,7 +117,8 @@ func (r *stepRace) earliest() (best *pb.JournalEntry, _ error) {
 	return best, nil
 }
 
-// record writes the winner. Unless the losers are kept, the write also cancels them, and removes the retries of the steps.
+// record writes the winner. Unless the losers are kept, the write also cancels them, and removes
+// the retries of the steps.
 func (r *stepRace) record(won *pb.JournalEntry) error {
 	j := r.journal
 	if r.keep {
@@ -147,8 +149,8 @@ func (r *stepRace) record(won *pb.JournalEntry) error {
 	return r.rereadInner()
 }
 
-// settleSteps applies a race's result to its steps, in the same way in every attempt. A loser has no result unless the handler already
-// has it.
+// settleSteps applies a race's result to its steps, in the same way in every attempt. A loser has
+// no result unless the handler already has it.
 func (j *Journal) settleSteps(handles []Handle, won Handle, keep bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

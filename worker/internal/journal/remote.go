@@ -17,15 +17,16 @@ import (
 
 const (
 	maxInFlight = 2
-	// A request has up to maxRequestWrites writes. It exceeds maxRequestBytes only if it has one write.
+	// A request has up to maxRequestWrites writes. It exceeds maxRequestBytes only if it has one
+	// write.
 	maxRequestWrites = 1_000
 	maxRequestBytes  = 1 << 20
 	// retryPause follows a request for which the client has exhausted its own retries.
 	retryPause = 250 * time.Millisecond
 )
 
-// Remote is the Store of a cluster. It coalesces the writes of all of a worker's tasks: a write is sent at once unless maxInFlight
-// requests are in progress, and otherwise joins the next request.
+// Remote is the Store of a cluster. It coalesces the writes of all of a worker's tasks: a write is
+// sent at once unless maxInFlight requests are in progress, and otherwise joins the next request.
 type Remote struct {
 	steps   pb.StepServiceClient
 	tasks   pb.TaskServiceClient
@@ -187,7 +188,8 @@ func transient(err error) bool {
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOverloaded)
 }
 
-// divisible reports whether a request may have been refused for its size or for one write, which must not fail the other tasks.
+// divisible reports whether a request may have been refused for its size or for one write, which
+// must not fail the other tasks.
 func divisible(err error) bool {
 	return errors.Is(err, client.ErrInvalid) || errors.Is(err, client.ErrDenied) || reasonOf(err) == "too_large"
 }

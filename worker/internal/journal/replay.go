@@ -7,13 +7,15 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// A replay that makes no progress for this long, plus twice what the first run took, is not going to reach the remaining entries.
+// A replay that makes no progress for this long, plus twice what the first run took, is not going
+// to reach the remaining entries.
 const (
 	minReplayWait = time.Second
 	maxReplayWait = 30 * time.Second
 )
 
-// replay tracks how far the handler has replayed the journal, for the calls that must not overtake it.
+// replay tracks how far the handler has replayed the journal, for the calls that must not overtake
+// it.
 type replay struct {
 	progress int       // increases when an entry is reached or a held call continues
 	held     int       // calls in an experiment
@@ -30,8 +32,9 @@ func (j *Journal) reach(s *slot) {
 	s.reached = true
 }
 
-// firstFailure returns the first failure that the handler may have acted on, or nil. A later checkpoint takes its place, because the
-// handler may skip the entries before that. The caller holds mu.
+// firstFailure returns the first failure that the handler may have acted on, or nil. A later
+// checkpoint takes its place, because the handler may skip the entries before that. The caller
+// holds mu.
 func (j *Journal) firstFailure() (first *slot) {
 	for i := range j.loaded {
 		s := &j.loaded[i]
@@ -48,8 +51,8 @@ func (j *Journal) firstFailure() (first *slot) {
 	return first
 }
 
-// unreached returns the entries from a failure on that the handler has not reached. saved reports whether a checkpoint was saved after the
-// failure.
+// unreached returns the entries from a failure on that the handler has not reached. saved reports
+// whether a checkpoint was saved after the failure.
 func (j *Journal) unreached(failure *pb.JournalEntry) (later []*slot, saved bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -79,11 +82,13 @@ type replayWatch struct {
 	failure *pb.JournalEntry
 	detail  detail
 	later   []*slot // the entries that remain
-	// These are called with mu held, and may be nil. stop ends the wait early, and extend continues it beyond its bound.
+	// These are called with mu held, and may be nil. stop ends the wait early, and extend continues
+	// it beyond its bound.
 	stop, extend func() bool
 }
 
-// await reports whether the handler has reached all entries. It gives up when the replay stops making progress, or ctx is done.
+// await reports whether the handler has reached all entries. It gives up when the replay stops
+// making progress, or ctx is done.
 func (j *Journal) await(ctx context.Context, w *replayWatch) bool {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -123,17 +128,20 @@ func (s *scope) mayContinue() error {
 	return s.refusal()
 }
 
-// awaitCancellation delays the replay of a step that the handler cancelled until it does so again, so that errors arrive in the same order.
+// awaitCancellation delays the replay of a step that the handler cancelled until it does so again,
+// so that errors arrive in the same order.
 func (c *stepCall) awaitCancellation(e *pb.JournalEntry, d detail) {
 	j := c.journal
-	// The wait lasts for its whole bound, and outlasts an experiment with the failure that cancelled the step.
+	// The wait lasts for its whole bound, and outlasts an experiment with the failure that
+	// cancelled the step.
 	never := &slot{}
 	never.current.Store(&pb.JournalEntry{StartedAt: e.GetFinishedAt()})
 	j.await(c.ctx, &replayWatch{failure: e, detail: d, later: []*slot{never}, extend: func() bool { return j.replay.held > 0 }})
 }
 
-// awaitBarrier holds new work until the handler has replayed what it did about earlier failures. A branch that such a failure stopped is
-// then stopped again, instead of continuing after its compensation.
+// awaitBarrier holds new work until the handler has replayed what it did about earlier failures. A
+// branch that such a failure stopped is then stopped again, instead of continuing after its
+// compensation.
 func (s *scope) awaitBarrier(ctx context.Context) error {
 	j := s.journal
 	j.mu.Lock()
@@ -173,8 +181,9 @@ func (s *scope) awaitBarrier(ctx context.Context) error {
 	return nil
 }
 
-// awaitReaction delays new work shortly after the barrier, if the handler may still stop the branch: the last entry may be the failure
-// itself, whose error is on its way to an errgroup or Parallel. It returns ErrSuspended if Parallel has abandoned the branch.
+// awaitReaction delays new work shortly after the barrier, if the handler may still stop the
+// branch: the last entry may be the failure itself, whose error is on its way to an errgroup or
+// Parallel. It returns ErrSuspended if Parallel has abandoned the branch.
 func (s *scope) awaitReaction(ctx context.Context) error {
 	j := s.journal
 	j.mu.Lock()
@@ -193,7 +202,8 @@ func (s *scope) awaitReaction(ctx context.Context) error {
 	return nil
 }
 
-// isStopped waits up to d while the branch could be cancelled or abandoned, and suspends it if it is abandoned.
+// isStopped waits up to d while the branch could be cancelled or abandoned, and suspends it if it
+// is abandoned.
 func (s *scope) isStopped(ctx context.Context, d time.Duration, cancellable bool) bool {
 	j := s.journal
 	s.atBarrier(1)

@@ -196,7 +196,8 @@ func (c *stepCall) giveUp(cause error, run *failedRun, late bool) error {
 		return err
 	}
 
-	// Suspend, so that the replay delivers the failure with a whole timeout left for the compensation.
+	// Suspend, so that the replay delivers the failure with a whole timeout left for the
+	// compensation.
 	if late {
 		return c.suspend(c.ctx, yield)
 	}

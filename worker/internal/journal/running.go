@@ -10,7 +10,8 @@ func (c *stepCall) markBegun() time.Time {
 	return c.began
 }
 
-// OldestRunning returns the step whose function has run the longest, and when that call began. The name is empty if none is running.
+// OldestRunning returns the step whose function has run the longest, and when that call began. The
+// name is empty if none is running.
 func (j *Journal) OldestRunning() (name string, began time.Time) {
 	if !j.StartedStep() {
 		return "", time.Time{}

@@ -7,10 +7,12 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// pollSignals notices signals while work outside steps delays a suspension. It reports whether the parked wait w is the next to end.
+// pollSignals notices signals while work outside steps delays a suspension. It reports whether the
+// parked wait w is the next to end.
 //
-// A replay orders results by the servers' times, so a signal must not overtake an earlier result. One request therefore refreshes all
-// waits of the scope, and they return in the order in which they ended.
+// A replay orders results by the servers' times, so a signal must not overtake an earlier result.
+// One request therefore refreshes all waits of the scope, and they return in the order in which
+// they ended.
 func (s *scope) pollSignals(w *wait) bool {
 	j, now := s.journal, time.Now()
 	j.mu.Lock()
@@ -61,8 +63,9 @@ func (j *Journal) signalsContinue() bool {
 	return time.Now().Before(j.continuesUntil)
 }
 
-// pollableSlots returns the slots of the parked waits that a signal can end. It returns none if a wait may have ended unseen: a child's
-// entry cannot be refreshed, and only a replay delivers a cancellation to other branches. The caller holds mu.
+// pollableSlots returns the slots of the parked waits that a signal can end. It returns none if a
+// wait may have ended unseen: a child's entry cannot be refreshed, and only a replay delivers a
+// cancellation to other branches. The caller holds mu.
 func (s *scope) pollableSlots() (slots []*slot) {
 	for _, w := range s.parked {
 		if s.journal.cancelDelivered || w.has(pb.JournalEntry_child) {

@@ -22,7 +22,8 @@ func keyOf(e *pb.JournalEntry) key { return key{e.GetKind(), e.GetName()} }
 
 func (k key) String() string { return fmt.Sprintf("%s %q", k.kind, k.name) }
 
-// slot is what an attempt knows about one name. Entries are shared with the cache, so they are replaced and never modified.
+// slot is what an attempt knows about one name. Entries are shared with the cache, so they are
+// replaced and never modified.
 type slot struct {
 	key
 	current atomic.Pointer[pb.JournalEntry]

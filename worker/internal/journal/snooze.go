@@ -15,8 +15,9 @@ func (j *Journal) setSnoozed(step string, snoozed bool) {
 	}
 }
 
-// reportCaughtSnooze warns if a suspended handler has returned err instead of a step's snooze. A snooze is not recorded, so the replay
-// runs that step again, although the handler may have done its work in another way.
+// reportCaughtSnooze warns if a suspended handler has returned err instead of a step's snooze. A
+// snooze is not recorded, so the replay runs that step again, although the handler may have done
+// its work in another way.
 func (j *Journal) reportCaughtSnooze(err error) {
 	j.mu.Lock()
 	steps := slices.Clone(j.snoozedSteps)

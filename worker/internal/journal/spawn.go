@@ -17,8 +17,8 @@ type Child struct {
 	Task client.NewTask
 }
 
-// Spawn returns the handles of children, and enqueues each child that has no journal entry yet. If it fails, all the names can be used
-// again.
+// Spawn returns the handles of children, and enqueues each child that has no journal entry yet. If
+// it fails, all the names can be used again.
 func Spawn(ctx context.Context, children []Child) ([]Handle, error) {
 	s, err := enterLive(ctx, key{})
 	if err != nil {
@@ -52,7 +52,8 @@ func Spawn(ctx context.Context, children []Child) ([]Handle, error) {
 	return handles, nil
 }
 
-// enqueue writes children. It leaves a refusal such as a closed batch to the handler, which may try again.
+// enqueue writes children. It leaves a refusal such as a closed batch to the handler, which may try
+// again.
 func (s *scope) enqueue(ctx context.Context, writes []*pb.JournalWrite) error {
 	j := s.journal
 	if err := s.beforeWork(ctx, true); err != nil {

@@ -289,9 +289,10 @@ func (c *stepCall) handleError(err error, begin time.Time, cancelled, late bool)
 	case c.Run && cancelled:
 		return c.giveUp(err, run, false /* late */)
 	case c.Policy == nil || cancelled:
-		// The step is not retried, so the handler gets the error at once. The failure is written later,
-		// because the handler may still call the step again. If another goroutine is waiting, the write
-		// cannot be put off: a replay would put a wait that ends meanwhile before the failure.
+		// The step is not retried, so the handler gets the error at once. The failure is written
+		// later, because the handler may still call the step again. If another goroutine is
+		// waiting, the write cannot be put off: a replay would put a wait that ends meanwhile
+		// before the failure.
 		err = c.deliver(&failure{err: err, unwritten: run}, false /* final */)
 		if cancelled || run.snoozed {
 			return err

@@ -16,8 +16,8 @@ type StepRun struct {
 
 // Streams receives the text that steps stream.
 type Streams interface {
-	// OpenStream returns the writer of a run, which is closed when the run ends and must then ignore writes. Neither OpenStream nor the
-	// writer may block or use the journal.
+	// OpenStream returns the writer of a run, which is closed when the run ends and must then
+	// ignore writes. Neither OpenStream nor the writer may block or use the journal.
 	OpenStream(t *pb.LeasedTask, run StepRun) io.WriteCloser
 }
 

@@ -277,8 +277,8 @@ func (s *scope) park(ctx context.Context, wait *wait, isOwner bool) bool {
 	for ctx.Err() == nil {
 		stalled := countStalls(ctx)
 
-		// The scope is busy while it has an operation that is neither parked nor stalled behind a wait.
-		// The idle period starts over whenever the scope is busy or has started an operation.
+		// The scope is busy while it has an operation that is neither parked nor stalled behind a
+		// wait. The idle period starts over whenever the scope is busy or has started an operation.
 		j.mu.Lock()
 		busy := s.activeOps > len(s.parked)+stalled
 		refused := s.refusal() != nil
@@ -411,8 +411,9 @@ func combineWaits(waits []wait) wait {
 		if w.first {
 			numbers = append(numbers, w.numbers...)
 		} else {
-			// This wait needs all its entries, so it lasts at least as long as any one of them. Only one
-			// is named, because the combined wait would resume the task for each entry that it names.
+			// This wait needs all its entries, so it lasts at least as long as any one of them.
+			// Only one is named, because the combined wait would resume the task for each entry
+			// that it names.
 			numbers = append(numbers, w.numbers[len(w.numbers)-1])
 		}
 	}

@@ -9,13 +9,15 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 )
 
-// A step whose value cannot be stored fails its task, because the handler would otherwise act as if the step had no effect. The worker
-// records a failure that is reopened at once: no handler gets it, and an operator can supply a value in its place. All SDKs use this form.
+// A step whose value cannot be stored fails its task, because the handler would otherwise act as if
+// the step had no effect. The worker records a failure that is reopened at once: no handler gets
+// it, and an operator can supply a value in its place. All SDKs use this form.
 
 // unstoredAdvice ends the error of that failure.
 const unstoredAdvice = "; the step has run: supply a value with 'rowlock task complete-step', or retry the task to run it again"
 
-// UnencodableError is what the function of a step returns if it has succeeded, but its value has no encoding.
+// UnencodableError is what the function of a step returns if it has succeeded, but its value has no
+// encoding.
 type UnencodableError struct{ Err error }
 
 func (e *UnencodableError) Error() string { return e.Err.Error() }
@@ -41,7 +43,8 @@ func (c *stepCall) record(value []byte, begin time.Time) error {
 	return err
 }
 
-// unstored fails the attempt with cause, and for Run, records that the step's value could not be stored.
+// unstored fails the attempt with cause, and for Run, records that the step's value could not be
+// stored.
 func (c *stepCall) unstored(cause error, begin time.Time) error {
 	j := c.journal
 	err := j.fail(cause)

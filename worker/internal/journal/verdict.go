@@ -62,8 +62,8 @@ func (j *Journal) Verdict(err error) Verdict {
 	return Verdict{Err: j.explainStanding(err)}
 }
 
-// suspends reports whether a scope that has returned err is suspended. What the waiting goroutine returns does not matter, but the error of
-// another goroutine does.
+// suspends reports whether a scope that has returned err is suspended. What the waiting goroutine
+// returns does not matter, but the error of another goroutine does.
 func (s *scope) suspends(err error) (suspended bool) {
 	j := s.journal
 	j.mu.Lock()
@@ -82,8 +82,8 @@ func (s *scope) suspends(err error) (suspended bool) {
 	return !forked || errors.Is(err, ErrSuspended) || errors.Is(err, context.Canceled) || strings.Contains(err.Error(), ErrSuspended.Error())
 }
 
-// escaped returns the latest failure in one of the journal's lists that err wraps, or nil. A context's errors have too many other sources
-// to identify one.
+// escaped returns the latest failure in one of the journal's lists that err wraps, or nil. A
+// context's errors have too many other sources to identify one.
 func (j *Journal) escaped(list *[]*failure, err error) *failure {
 	j.mu.Lock()
 	failures := slices.Clone(*list)
@@ -97,7 +97,8 @@ func (j *Journal) escaped(list *[]*failure, err error) *failure {
 	return nil
 }
 
-// explainStanding makes err permanent if it is a failure that every retry would replay, and says how to repair the task.
+// explainStanding makes err permanent if it is a failure that every retry would replay, and says
+// how to repair the task.
 func (j *Journal) explainStanding(err error) error {
 	f := j.escaped(&j.standingFailures, err)
 	if f == nil || !f.ofStep() || j.ctx.Err() != nil {
@@ -160,7 +161,8 @@ func (j *Journal) drain(ctx context.Context) {
 	}
 }
 
-// Abort is called when the handler has failed. It refuses further operations, and lets running steps end and be recorded.
+// Abort is called when the handler has failed. It refuses further operations, and lets running
+// steps end and be recorded.
 func (j *Journal) Abort() {
 	j.stop()
 	ctx, cancel := context.WithTimeout(j.ctx, maxDrain)
@@ -216,8 +218,8 @@ func (j *Journal) Finish(err error) {
 	}
 }
 
-// keepOutcome makes a last request on which nothing depends, such as the write of failures that no operation has followed. The outcome
-// holds even if the request fails.
+// keepOutcome makes a last request on which nothing depends, such as the write of failures that no
+// operation has followed. The outcome holds even if the request fails.
 func (j *Journal) keepOutcome(request func()) {
 	j.mu.Lock()
 	broken := j.fatalErr

@@ -1,5 +1,5 @@
-// Command deprecate is a protoc plugin that runs protoc-gen-grpc-gateway and marks the functions that it exports as deprecated. That
-// generator has no option for it.
+// Command deprecate is a protoc plugin that runs protoc-gen-grpc-gateway and marks the functions
+// that it exports as deprecated. That generator has no option for it.
 package main
 
 import (

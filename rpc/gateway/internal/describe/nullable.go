@@ -6,8 +6,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// markNullable marks the fields for which unset differs from zero: those that have explicit presence and are not required. Otherwise a
-// generator gives them a type that always has a value, and its client sends the year 1, priority 0 or every alternative of a oneof.
+// markNullable marks the fields for which unset differs from zero: those that have explicit
+// presence and are not required. Otherwise a generator gives them a type that always has a value,
+// and its client sends the year 1, priority 0 or every alternative of a oneof.
 func markNullable(schemas object) {
 	messages := map[protoreflect.MessageDescriptor]bool{}
 	for _, method := range methods() {

@@ -1,4 +1,5 @@
-// Package describe builds the OpenAPI 3 description of the HTTP API. It runs in `make generate`, and the server embeds the result.
+// Package describe builds the OpenAPI 3 description of the HTTP API. It runs in `make generate`,
+// and the server embeds the result.
 package describe
 
 import (
@@ -11,8 +12,9 @@ import (
 
 type object = map[string]any
 
-// OpenAPI3 converts the generated Swagger 2 description, and adds what the generator does not know: errors, authentication, the routes
-// without a gRPC method, the fields that every response has, and those that are nullable.
+// OpenAPI3 converts the generated Swagger 2 description, and adds what the generator does not know:
+// errors, authentication, the routes without a gRPC method, the fields that every response has, and
+// those that are nullable.
 func OpenAPI3(swagger []byte) ([]byte, error) {
 	api, err := convert(swagger)
 	if err != nil {
@@ -54,7 +56,8 @@ func convert(swagger []byte) (api object, err error) {
 	return api, err
 }
 
-// errorSchema describes the body of every response whose status is not 2xx. The generator does not know this type.
+// errorSchema describes the body of every response whose status is not 2xx. The generator does not
+// know this type.
 var errorSchema = object{
 	"type": "object", "required": []any{"code", "status", "message"},
 	"properties": object{

@@ -10,8 +10,9 @@ import (
 	_ "github.com/rowlock/rowlock/rpc/rowlockv1" // registers the descriptors
 )
 
-// requireResponseFields marks the fields that every response has: those without explicit presence. It skips messages that are also
-// used in requests, whose required fields are listed in openapi.yaml.
+// requireResponseFields marks the fields that every response has: those without explicit presence.
+// It skips messages that are also used in requests, whose required fields are listed in
+// openapi.yaml.
 func requireResponseFields(schemas object) {
 	requests, responses := map[protoreflect.MessageDescriptor]bool{}, map[protoreflect.MessageDescriptor]bool{}
 	for _, method := range methods() {
@@ -58,7 +59,8 @@ func collect(set map[protoreflect.MessageDescriptor]bool, m protoreflect.Message
 	}
 }
 
-// schemaOf finds the schema of a message, whose name is the shortest unique suffix of the message's full name.
+// schemaOf finds the schema of a message, whose name is the shortest unique suffix of the message's
+// full name.
 func schemaOf(schemas object, name string) object {
 	for name != "" && schemas[name] == nil {
 		_, name, _ = strings.Cut(name, ".")

@@ -1,6 +1,7 @@
 package describe
 
-// signIn adds the browser sign-in paths. They set cookies, so they do not map directly to gRPC methods.
+// signIn adds the browser sign-in paths. They set cookies, so they do not map directly to gRPC
+// methods.
 func signIn(paths object) {
 	texts := func(names ...string) object {
 		properties := object{}
