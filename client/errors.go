@@ -126,7 +126,7 @@ func (e *Error) GRPCStatus() *status.Status { return status.New(e.Code, e.Messag
 func (e *Error) Is(target error) bool {
 	switch target {
 	case ErrInvalid:
-		return e.Code == codes.InvalidArgument || e.Code == codes.OutOfRange && e.Reason != reasonPositionLost
+		return e.Code == codes.InvalidArgument || (e.Code == codes.OutOfRange && e.Reason != reasonPositionLost)
 	case ErrPositionLost:
 		return e.Reason == reasonPositionLost
 	case ErrQueueFull:

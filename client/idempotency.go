@@ -113,7 +113,7 @@ func (c namedConn) Invoke(ctx context.Context, method string, args, reply any, o
 		GetRequestId() string
 	})
 	preview, ok := args.(interface{ GetDryRun() bool })
-	if id := givenID(ctx); id == "" || !named || req.GetRequestId() != id || ok && preview.GetDryRun() {
+	if id := givenID(ctx); id == "" || !named || req.GetRequestId() != id || (ok && preview.GetDryRun()) {
 		return c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
 	}
 	return c.pool.callNamed(ctx, digestOf(proto.Clone(req)), func() (bool, error) {

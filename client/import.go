@@ -130,7 +130,7 @@ func (c *Client) Import(ctx context.Context, tasks []*TaskInfo, options ...Impor
 		for _, t := range tasks {
 			p := t.proto()
 			size += proto.Size(p) + 8
-			if len(req.Tasks) == maxTasksPerChange || len(req.Tasks) > 0 && size > maxImportBytes {
+			if len(req.Tasks) == maxTasksPerChange || (len(req.Tasks) > 0 && size > maxImportBytes) {
 				break
 			}
 			req.Tasks = append(req.Tasks, p)

@@ -62,7 +62,7 @@ func optionName(field string) string {
 func regularName(path string) (name string) {
 	first, _, nested := strings.Cut(path, ".")
 	f := view.Field(first, &rowlockv1.NewTask{}, &rowlockv1.QueueSettings{})
-	if _, listed := optionNames[first]; listed || f == nil || nested && (f.Message() == nil || f.IsMap()) {
+	if _, listed := optionNames[first]; listed || f == nil || (nested && (f.Message() == nil || f.IsMap())) {
 		return ""
 	}
 	for word := range strings.SplitSeq(strings.ReplaceAll(strings.TrimSuffix(path, "_seconds"), ".", "._"), "_") {
@@ -86,7 +86,7 @@ func withOptionNames(err error) error {
 		end := 0
 		for _, at := range fieldWord.FindAllStringIndex(parts[i], -1) {
 			word := parts[i][at[0]:at[1]]
-			if name := optionName(word); name != "" && (strings.ContainsAny(word, "_.") || i == 0 && at[0] == 0) {
+			if name := optionName(word); name != "" && (strings.ContainsAny(word, "_.") || (i == 0 && at[0] == 0)) {
 				text.WriteString(parts[i][end:at[0]] + name)
 				end = at[1]
 			}

@@ -291,7 +291,7 @@ func (p *pool) failOverIfAtFault(ctx context.Context, ep *endpoint, e *Error) {
 // failed fails over from an unavailable endpoint.
 func (p *pool) failed(ep *endpoint, e *Error) {
 	unavailable := e.Code == codes.Unavailable
-	if e.stay || !unavailable && e.leader == "" {
+	if e.stay || (!unavailable && e.leader == "") {
 		return
 	}
 	if next := p.leave(ep, e.leader); next != nil {

@@ -190,7 +190,7 @@ func (p *producer) ready() bool {
 	case 0:
 		return false
 	case 1:
-		return p.sending == 0 || p.queue[0].large() || p.slow >= slowRequests && p.outage == nil
+		return p.sending == 0 || p.queue[0].large() || (p.slow >= slowRequests && p.outage == nil)
 	}
 	return true // all but the last are full
 }

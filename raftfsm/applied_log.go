@@ -39,7 +39,7 @@ func (a *appliedLog) read(after uint64, bytes int, take func(LogEntry) error) (l
 	for last = after; last < to && bytes > 0; {
 		var l raft.Log
 		err := a.log.LogStore.GetLog(last+1, &l)
-		if errors.Is(err, raft.ErrLogNotFound) || err == nil && isPlaceholder(&l) {
+		if errors.Is(err, raft.ErrLogNotFound) || (err == nil && isPlaceholder(&l)) {
 			return last, fmt.Errorf("%w: entry %d is missing", ErrLogGap, last+1)
 		}
 		if err != nil {

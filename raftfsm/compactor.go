@@ -163,7 +163,7 @@ func (p *archivePin) from(end uint64) uint64 {
 	var now task.Time
 	p.replica.read(func(m *task.Machine) { archived, now = m.Archived(), m.Now() })
 	next := archived.Index + 1
-	if archived.Index == 0 || next >= end || p.config.Archive == nil && now-archived.At > archiveWait {
+	if archived.Index == 0 || next >= end || (p.config.Archive == nil && now-archived.At > archiveWait) {
 		return end
 	}
 	if archived.Index == p.abandoned {

@@ -72,7 +72,7 @@ func (t *transport) quorumAcked(voters []raft.Server, term uint64, from time.Tim
 	votes := 0
 	for _, v := range voters {
 		p := t.peers[v.ID]
-		if v.ID == t.receiver.self || p != nil && p.term == term && !p.ackedSentAt.Before(from) {
+		if v.ID == t.receiver.self || (p != nil && p.term == term && !p.ackedSentAt.Before(from)) {
 			votes++
 		}
 	}

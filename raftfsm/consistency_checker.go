@@ -74,7 +74,7 @@ func (j *consistencyChecker) run(ctx context.Context) {
 			triggered = true
 		}
 		changed := triggered || j.position() > j.own.last()
-		if !changed && !unpublished || !triggered && len(j.voters()) < 2 || j.level() < task.LevelChecksum {
+		if (!changed && !unpublished) || (!triggered && len(j.voters()) < 2) || j.level() < task.LevelChecksum {
 			continue
 		}
 		if !j.propose(ctx, verdict) {
@@ -93,7 +93,7 @@ func (j *consistencyChecker) run(ctx context.Context) {
 		if j.fatal.get() != nil {
 			return
 		}
-		unpublished = changed || published.Agreed < changedAt && verdict.Agreed >= changedAt
+		unpublished = changed || (published.Agreed < changedAt && verdict.Agreed >= changedAt)
 		if triggered && verdict.Agreed != 0 && j.propose(ctx, verdict) {
 			unpublished = false
 		}

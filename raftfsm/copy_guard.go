@@ -159,7 +159,7 @@ func (r *receiver) checkCandidate(h raft.RPCHeader) error {
 	}
 	v := r.voterPolls.all()[raft.ServerID(h.ID)]
 	address, processID, identified := strings.Cut(string(h.Addr), " ")
-	if v.ok && (address != v.address || identified && processID != v.processID) {
+	if v.ok && (address != v.address || (identified && processID != v.processID)) {
 		return fmt.Errorf("no vote for %s: %w", address, &nodeerror.CopyError{NodeID: identity.NodeOf(raft.ServerID(h.ID)), Address: v.address})
 	}
 	return nil

@@ -62,7 +62,7 @@ func (n *Node) deadVoter(voters []raft.Server) (dead raft.Server, ok bool) {
 func (n *Node) hasReplacement(servers []raft.Server) bool {
 	standby := false
 	for _, s := range servers {
-		standby = standby || s.Suffrage != raft.Voter && !(pilot{n}).held(s.ID)
+		standby = standby || (s.Suffrage != raft.Voter && !(pilot{n}).held(s.ID))
 	}
 	return hasSpare(len(votersOf(servers)), n.config.MaxVoters, standby)
 }

@@ -49,7 +49,7 @@ func (p *lagTracker) behind(own uint64, now time.Time) time.Duration {
 // because it may be far behind without knowing.
 func (p *lagTracker) keepsUp(own uint64, now time.Time) bool {
 	reached := !p.since.IsZero() && own >= p.target
-	return p.caughtUp && reached && now.Sub(p.since) <= followTimeout || p.onTime(reached, now)
+	return (p.caughtUp && reached && now.Sub(p.since) <= followTimeout) || p.onTime(reached, now)
 }
 
 // onTime reports whether the current target is recent, and the member has reached either it or, in

@@ -225,7 +225,7 @@ func (d *leaderHealth) successor(voters []raft.Server, reason string) *raft.Serv
 		}
 		// A leader that is out of space also accepts an unfit successor that has space, because a
 		// slow leader is better than a full one.
-		if c := status.Condition; c != nil && (c.Full || c.Behind > lagTimeout/2 || c.Unfit != "" && !short) {
+		if c := status.Condition; c != nil && (c.Full || c.Behind > lagTimeout/2 || (c.Unfit != "" && !short)) {
 			continue
 		}
 		if best == nil || status.LastIndex > length {

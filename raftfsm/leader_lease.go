@@ -109,7 +109,7 @@ func (l *leaderLease) keep(ctx context.Context, lastIndex func() uint64) {
 	var seen uint64
 	for pause := time.Duration(0); sleep(ctx, pause); {
 		last := lastIndex()
-		if l.alone() || last == seen && l.ackedWithin(l.length/2) {
+		if l.alone() || (last == seen && l.ackedWithin(l.length/2)) {
 			pause = aligned.Next(l.length / 2)
 			continue
 		}

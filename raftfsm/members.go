@@ -290,7 +290,7 @@ func (n *Node) checkLagWithout(remaining []raft.Server, without raft.ServerID) e
 	}
 	votes := len(current)
 	at, index, _ := n.transport.lastAccepted(without)
-	if without == identity.ServerID(n.identity) || at.After(began) && index >= n.raft.CommitIndex() {
+	if without == identity.ServerID(n.identity) || (at.After(began) && index >= n.raft.CommitIndex()) {
 		votes++
 	}
 	if err == nil || votes <= (len(remaining)+1)/2 {

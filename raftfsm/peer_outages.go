@@ -24,13 +24,13 @@ func (r peerOutages) update(n *Node, now time.Time) peerOutages {
 	next := peerOutages{}
 	for _, s := range n.servers() {
 		status := n.peerMonitor.status(s.ID)
-		if s.ID == identity.ServerID(n.identity) || status.at.IsZero() && status.since.IsZero() { // this member, or not polled yet
+		if s.ID == identity.ServerID(n.identity) || (status.at.IsZero() && status.since.IsZero()) { // this member, or not polled yet
 			continue
 		}
 		before, wasDown := r[s.ID]
 		isDown, why := status.unavailable()
 		switch {
-		case wasDown && (isDown && status.since.IsZero() == !before.silent || !isDown && !status.since.IsZero()):
+		case wasDown && ((isDown && status.since.IsZero() == !before.silent) || (!isDown && !status.since.IsZero())):
 			next[s.ID] = before
 		case isDown && !status.since.IsZero():
 			next[s.ID] = outage{since: now, silent: true}
@@ -52,5 +52,5 @@ func (s *peerStatus) unavailable() (bool, error) {
 	if !s.since.IsZero() {
 		return s.silent() > freshFor, s.err
 	}
-	return s.log.behind(s.LastIndex, time.Now()) > followTimeout || s.Condition != nil && s.Condition.Behind > followTimeout, nil
+	return s.log.behind(s.LastIndex, time.Now()) > followTimeout || (s.Condition != nil && s.Condition.Behind > followTimeout), nil
 }

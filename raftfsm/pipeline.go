@@ -159,7 +159,7 @@ func (p *pipeline) send(args *raft.AppendEntriesRequest) (raft.AppendFuture, err
 // so a pipeline that is deeper than necessary only keeps raft from batching.
 func (p *pipeline) full(size int64) bool {
 	n := p.requests.Load()
-	return n > p.transport.inFlight.Load() || n > 0 && p.bytes.Load()+size > maxPipelinedBytes
+	return n > p.transport.inFlight.Load() || (n > 0 && p.bytes.Load()+size > maxPipelinedBytes)
 }
 
 func (p *pipeline) release(request *raft.AppendEntriesRequest) {

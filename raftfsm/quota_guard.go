@@ -402,7 +402,7 @@ func (r *quotaRequest) mayExceed(d *task.QuotaNeed, s *quotaShare, e task.QuotaE
 		e.Used += s.others.Of(e.Limit) + s.use.Of(e.Limit)
 	}
 	// Ticks and signals hold no room while they wait, so they need no pace.
-	return !StepsTakeTurnsIn(&e) || d.Parent != 0 && r.keepsPace(d, &e)
+	return !StepsTakeTurnsIn(&e) || (d.Parent != 0 && r.keepsPace(d, &e))
 }
 
 // delayTicks wraps the source of due schedule ticks, and marks those that must wait for a quota.

@@ -86,7 +86,7 @@ func (t *quotaTurn) take(m *task.Machine, id task.ID, full *task.QuotaError, now
 	}
 	held, _ := m.QuotaCharge(t.holder)
 	state := m.LiveState(t.holder)
-	if state == task.Running || state != task.None && t.start.ahead(held.Of(full.Limit)+t.spawned, full.Max, now) {
+	if state == task.Running || (state != task.None && t.start.ahead(held.Of(full.Limit)+t.spawned, full.Max, now)) {
 		return false
 	}
 	use, _ := m.QuotaCharge(id)

@@ -41,7 +41,7 @@ var slogLevels = map[hclog.Level]slog.Level{
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := slogLevels[level]
 	routine := level == hclog.Info || isFirstElection(msg, args) || peerFailureMessages[msg] || isLocalClose(args)
-	if routine || to >= slog.LevelWarn && l.recent.repeated(msg, args) {
+	if routine || (to >= slog.LevelWarn && l.recent.repeated(msg, args)) {
 		to = slog.LevelDebug
 	}
 	if !l.logger.Enabled(context.Background(), to) {

@@ -293,7 +293,7 @@ func (r *receiver) clampAppend(q *raft.AppendEntriesRequest) {
 		return
 	}
 	first, err := r.log.FirstIndex()
-	if err != nil || first > 0 && first <= max(q.PrevLogEntry, 1) {
+	if err != nil || (first > 0 && first <= max(q.PrevLogEntry, 1)) {
 		return // the log has the preceding entry, so raft can check it
 	}
 	p := r.replica.at()

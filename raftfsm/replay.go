@@ -268,7 +268,7 @@ func (p *replayer) pastTarget(e logarchive.Entry) bool {
 // Later entries may then precede the target in real time.
 func (p *replayer) warnOfJump(e logarchive.Entry) {
 	h, err := task.ReadHeader(e.Data)
-	if at := time.UnixMicro(h.Time); err == nil && at.Sub(p.config.Plan.Covers.To.Time) > ClockAlarm || time.Until(at) > ClockAlarm {
+	if at := time.UnixMicro(h.Time); (err == nil && at.Sub(p.config.Plan.Covers.To.Time) > ClockAlarm) || time.Until(at) > ClockAlarm {
 		p.config.Logger.Warn("the cluster's clock jumped ahead before the target time, so later changes are missing: use --to-index to get them",
 			"state_time", time.UnixMicro(p.now).UTC(), "next_index", e.Index, "next_time", at.UTC())
 	}

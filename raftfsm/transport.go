@@ -307,7 +307,7 @@ func (t *transport) verifyIdentity(id raft.ServerID, target raft.ServerAddress, 
 // acknowledge records that the peer has accepted request q, and so accepts this server as the
 // leader of the request's term.
 func (p *peer) acknowledge(q *raft.AppendEntriesRequest, sent, now time.Time) {
-	if q.Term > p.term || q.Term == p.term && sent.After(p.ackedSentAt) {
+	if q.Term > p.term || (q.Term == p.term && sent.After(p.ackedSentAt)) {
 		p.term, p.ackedSentAt = q.Term, sent
 	}
 	if last := q.PrevLogEntry + uint64(len(q.Entries)); last > 0 {
@@ -377,7 +377,7 @@ func (t *transport) restoringFrom(goal uint64, since time.Time) (lowest uint64, 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.peers {
-		advances := p.advanced.After(since) || p.responded.After(since) && t.layer.SentAfter(since)
+		advances := p.advanced.After(since) || (p.responded.After(since) && t.layer.SentAfter(since))
 		p.restoring = p.restoring && p.index < goal
 		if p.restoring && advances && (!ok || p.index < lowest) {
 			lowest, ok = p.index, true

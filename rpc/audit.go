@@ -41,7 +41,7 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 		for i := range part {
 			r := &part[i]
 			at = r.Sequence
-			if visible != nil && !visible(r) || !auditMatches(req, r) {
+			if (visible != nil && !visible(r)) || !auditMatches(req, r) {
 				continue
 			}
 			record := message.ViewAudit(r)

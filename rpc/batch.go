@@ -110,7 +110,7 @@ func (s *batchService) propose(ctx context.Context, id task.ID, requestID string
 		return task.Item{}, &fault.Batch{ID: id, Code: code}
 	case err != nil:
 		return task.Item{}, err
-	case len(res.Items) != 1 || res.Items[0].Code != task.OK || id != 0 && res.Items[0].ID != id:
+	case len(res.Items) != 1 || res.Items[0].Code != task.OK || (id != 0 && res.Items[0].ID != id):
 		return task.Item{}, fault.ErrMixedUp
 	}
 	return res.Items[0], nil

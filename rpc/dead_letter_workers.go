@@ -41,7 +41,7 @@ func readKnownWorkers(p *permit.Permit, v *raftfsm.View) knownWorkers {
 func (k knownWorkers) sessionOf(e *task.AttemptError) (found *task.ClosedSession) {
 	for _, s := range k[e.Worker] {
 		switch {
-		case e.At < s.OpenedAt || s.ClosedAt != 0 && e.At > s.ClosedAt:
+		case e.At < s.OpenedAt || (s.ClosedAt != 0 && e.At > s.ClosedAt):
 		case found == nil:
 			found = s
 		case !maps.Equal(labelsOf(found), labelsOf(s)):

@@ -93,7 +93,7 @@ func changeLimits(l task.QuotaLimits, in *pb.QuotaLimits, fields []string) (task
 	var known []string
 	changes := func(limit task.QuotaLimit, set bool) bool {
 		known = append(known, string(limit))
-		return slices.Contains(fields, string(limit)) || len(fields) == 0 && set
+		return slices.Contains(fields, string(limit)) || (len(fields) == 0 && set)
 	}
 	copyAmount := func(limit task.QuotaLimit, to *uint64, value uint64) {
 		if changes(limit, value != 0) {
@@ -262,7 +262,7 @@ func quotaParts(limit task.QuotaError) map[string]uint64 {
 
 // explainQuota returns the reason why a quota delays the steps and children of a task, if it does.
 func explainQuota(ctx context.Context, n node.State, t *task.Task) []*pb.Reason {
-	if t.State != task.Scheduled || t.Reason.Suspended() || t.Attempt == 0 && t.Token == 0 {
+	if t.State != task.Scheduled || t.Reason.Suspended() || (t.Attempt == 0 && t.Token == 0) {
 		return nil
 	}
 	var full task.QuotaError

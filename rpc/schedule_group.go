@@ -10,7 +10,7 @@ import (
 // group validates and converts the workflow or batch that each tick creates.
 func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest) (err error) {
 	w, b := req.GetWorkflow(), req.GetBatch()
-	if req.GetTask() != nil || w != nil && b != nil {
+	if req.GetTask() != nil || (w != nil && b != nil) {
 		return fault.Invalid("task, workflow and batch are mutually exclusive")
 	}
 	g := &task.TaskGroup{Kind: task.WorkflowGroup, Name: w.GetName()}

@@ -257,7 +257,7 @@ func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
 	if parsed, err := cron.Stored(&s.Spec); err == nil {
 		out.Description = parsed.Describe() + describeLiterals(s)
 	}
-	viewTemplates(out, s, whole || s.Group == nil && s.Template.Kind == "command" && len(s.Template.Payload) <= maxListedCommand)
+	viewTemplates(out, s, whole || (s.Group == nil && s.Template.Kind == "command" && len(s.Template.Payload) <= maxListedCommand))
 	for i, id := range s.Live {
 		if !whole {
 			break

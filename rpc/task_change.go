@@ -103,7 +103,7 @@ func (c *change) auditLive(ctx context.Context, n node.Reader, only task.State) 
 	err := n.Read(ctx, true, func(v *raftfsm.View) error {
 		live = slices.ContainsFunc(c.ids, func(id task.ID) bool {
 			t, ok, err := v.Task(id)
-			return err != nil || !ok || !t.State.Finished() || only != task.None && t.State != only
+			return err != nil || !ok || !t.State.Finished() || (only != task.None && t.State != only)
 		})
 		return nil
 	})
@@ -376,7 +376,7 @@ func (s *taskService) DeleteTasks(ctx context.Context, req *pb.DeleteTasksReques
 		return nil, err
 	}
 	only, known := message.ParseState(req.GetOnlyState())
-	if !known && req.GetOnlyState() != pb.Task_unspecified || only == task.Running {
+	if (!known && req.GetOnlyState() != pb.Task_unspecified) || only == task.Running {
 		return nil, fault.Invalid("only_state must be scheduled, blocked, pending, completed, cancelled or dead_letter: running tasks aren't deleted")
 	}
 	if err := c.propose(c.auditLive(ctx, s.node, only), s.node, &task.Delete{IDs: c.ids, Only: only}); err != nil {

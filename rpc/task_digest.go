@@ -31,7 +31,7 @@ func (s *taskService) checkDigest(ctx context.Context, req *pb.EnqueueRequest) (
 			if isOtherInput(items, req.GetDigest()) {
 				return fault.ErrMixedUp
 			}
-			same = same || len(items) > 0 && items[0].Other != 0
+			same = same || (len(items) > 0 && items[0].Other != 0)
 		}
 		return nil
 	})

@@ -53,7 +53,7 @@ const clockStep task.Duration = 61_803_399
 // enqueued in the same microsecond, allowing for shiftToPast, or if t's enqueue time is unknown.
 func isSame(t *task.ImportedTask, there *task.Task) bool {
 	ahead := t.EnqueuedAt - there.EnqueuedAt
-	return t.EnqueuedAt == 0 || ahead >= 0 && ahead%clockStep == 0
+	return t.EnqueuedAt == 0 || (ahead >= 0 && ahead%clockStep == 0)
 }
 
 // shiftToPast subtracts a multiple of clockStep from t so that it is not after now. The state

@@ -19,7 +19,7 @@ func (c *importCall) prepareJournal(k *parentResolver, t *task.ImportedTask, mov
 	t.LimitTo(k.FeatureLevel())
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		if e.Child == 0 || e.State != task.EntryPending && e.State != task.EntryFailed {
+		if e.Child == 0 || (e.State != task.EntryPending && e.State != task.EntryFailed) {
 			continue
 		}
 		if _, known := c.enqueuedAt[e.Child]; !known { // it may be in another request

@@ -74,7 +74,7 @@ func (s *taskService) listTasks(ctx context.Context, req *pb.ListTasksRequest) (
 	}
 	l.now = s.now().UnixMicro()
 	out := &pb.ListTasksResponse{Lag: node.Lag(s.node, req)}
-	if l.newest && l.finished || !l.filter.All() {
+	if (l.newest && l.finished) || !l.filter.All() {
 		p := &page{listing: l, until: searchUntil(ctx)}
 		read := p.readWhere
 		if l.newest && l.finished {
@@ -381,7 +381,7 @@ func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 			return !full && !s.scan.End && (!s.began || !p.full())
 		}
 		took := time.Since(begin)
-		return !full && !s.scan.End && (!s.began || (s.visited < maxScan && took < slowPage || took < pageTime) && !p.pastDeadline())
+		return !full && !s.scan.End && (!s.began || (((s.visited < maxScan && took < slowPage) || took < pageTime) && !p.pastDeadline()))
 	}
 	for keepScanning() {
 		err := s.chunk(ctx, within, p.limit-len(p.tasks), func(t *task.Task) bool {
@@ -404,11 +404,11 @@ func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 
 // selects applies the conditions that raftfsm.Scan does not support.
 func (p *page) selects(t *task.Task, now task.Time) bool {
-	if p.worker != "" && (t.Worker != p.worker || t.State != task.Running && !t.State.Finished()) {
+	if p.worker != "" && (t.Worker != p.worker || (t.State != task.Running && !t.State.Finished())) {
 		return false
 	}
 	if p.batch != 0 && t.Batch != p.batch {
 		return false
 	}
-	return p.quiet == 0 || t.State == task.Running && max(t.StartedAt, t.Progress.At) < now-p.quiet
+	return p.quiet == 0 || (t.State == task.Running && max(t.StartedAt, t.Progress.At) < now-p.quiet)
 }

@@ -82,7 +82,7 @@ func readPosition(tx *bbolt.Tx) (Position, error) {
 	if err != nil {
 		return Position{}, err
 	}
-	if len(format) != 1 || format[0] != formatVersion && format[0] != formatGarbage {
+	if len(format) != 1 || (format[0] != formatVersion && format[0] != formatGarbage) {
 		return Position{}, fmt.Errorf("%w: state file has format %x, but this version supports %d", ErrFormat, format, formatVersion)
 	}
 	return positionOf(meta)

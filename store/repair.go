@@ -318,7 +318,7 @@ func (r *repair) copyLog(to *raftboltdb.BoltStore) (term uint64, err error) {
 			return term, nil
 		}
 	}
-	if l == nil || l.segments == nil && l.bolt == nil {
+	if l == nil || (l.segments == nil && l.bolt == nil) {
 		return term, fmt.Errorf("read the log: %w", err)
 	}
 	defer func() { _ = l.closeFiles() }() // opened read-only

@@ -150,7 +150,7 @@ func (x *scrub) chunk(v *View, a *arena, key, value []byte) ([]byte, error) {
 		end = binary.BigEndian.Uint64(x.next[4:])
 	}
 	mark, err := v.mark(queue)
-	if err != nil || first >= mark && !v.someDeleted(queue, first, end) {
+	if err != nil || (first >= mark && !v.someDeleted(queue, first, end)) {
 		return nil, err
 	}
 	x.read += int64(len(value))

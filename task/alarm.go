@@ -45,7 +45,7 @@ type alarms = heap[alarm, *alarm]
 // deadline. From LevelFeatures on, such an alarm counts as early even if both times have passed.
 // The caller then sets a new alarm, so that records are always handled in deadline order.
 func (m *Machine) firedEarly(at, deadline Time) bool {
-	return deadline > m.now || m.level >= LevelFeatures && deadline > at
+	return deadline > m.now || (m.level >= LevelFeatures && deadline > at)
 }
 
 // stepAlarms handles due alarms until the budget is used up. Only an alarm that has an effect

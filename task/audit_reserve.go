@@ -80,7 +80,7 @@ func (m *Machine) trimAudit(count, bytes int) {
 	a := &m.audit
 	first := a.firstSequence
 	full := m.dropAudits(count, bytes)
-	if len(a.kept) == 0 || a.firstSequence == first && a.keptUntil() > m.now {
+	if len(a.kept) == 0 || (a.firstSequence == first && a.keptUntil() > m.now) {
 		return
 	}
 	if full {

@@ -401,7 +401,7 @@ func (m *Machine) batchOf(r *record) ID {
 
 // isInBatch reports whether a batch counts a task.
 func (m *Machine) isInBatch(r *record, batch ID) bool {
-	return m.batchOf(r) == batch || r.flags&flagJoined != 0 && slices.Contains(m.coldOf(r).joined, batch)
+	return m.batchOf(r) == batch || (r.flags&flagJoined != 0 && slices.Contains(m.coldOf(r).joined, batch))
 }
 
 // batchesOf returns the batches that count a task: its own, followed by the batches that it joined.
@@ -485,7 +485,7 @@ const maxJoined = 1000
 // It also returns true if mode would not return the holder in place of the new task.
 func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
 	s := m.index.get(m.unique[key].holder)
-	return s == 0 || mode != UniqueReturn && mode != UniqueDebounce || m.tasks.at(s).flags&flagJoined == 0 || len(m.coldOf(m.tasks.at(s)).joined) < maxJoined
+	return s == 0 || (mode != UniqueReturn && mode != UniqueDebounce) || m.tasks.at(s).flags&flagJoined == 0 || len(m.coldOf(m.tasks.at(s)).joined) < maxJoined
 }
 
 // joinBatch adds the existing task that a unique key returned to the batch of the requested task,

@@ -146,7 +146,7 @@ func (m *Machine) scheduleCallbackRetry(b *batch, c *callback) {
 	wait := min(callbackBackoff<<min(c.tries, 6), maxCallbackBackoff)
 	c.tries++
 	delayed := c.code == QuotaExceeded && m.level >= LevelQuotaDelays
-	if c.code == Existing || c.code == Invalid || !delayed && m.now >= after(c.since, CallbackTTL) {
+	if c.code == Existing || c.code == Invalid || (!delayed && m.now >= after(c.since, CallbackTTL)) {
 		return
 	}
 	c.state, c.next = CallbackRefused, after(m.now, wait)

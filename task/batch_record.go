@@ -76,7 +76,7 @@ func (b *batch) readTags(r *reader) {
 				queue:    uint32(r.uintMax(maxQueueNumbers)),
 				sequence: r.uint(),
 			}
-			if n := len(b.holds); h.queue == 0 || n > 0 && h.queue <= b.holds[n-1].queue {
+			if n := len(b.holds); h.queue == 0 || (n > 0 && h.queue <= b.holds[n-1].queue) {
 				r.fail()
 			}
 			b.holds = append(b.holds, h)

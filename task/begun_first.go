@@ -63,7 +63,7 @@ func (m *Machine) toBegunAt(s slot, r *record, at Time) {
 func (j journal) isAnswered(numbers []uint32, leased Time) bool {
 	var awaited []uint32
 	for _, e := range j.all() {
-		if containsSorted(numbers, e.number()) || len(numbers) == 0 && e.ended() >= leased {
+		if containsSorted(numbers, e.number()) || (len(numbers) == 0 && e.ended() >= leased) {
 			awaited = append(awaited, e.number())
 			awaited = append(awaited, e.candidates()...)
 		}

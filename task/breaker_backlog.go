@@ -26,7 +26,7 @@ type WaitingTask struct {
 
 // keepOlder replaces w with a task that was enqueued earlier.
 func (w *WaitingTask) keepOlder(m *Machine, rec *record) {
-	if w.ID == 0 || rec.enqueued < w.enqueued || rec.enqueued == w.enqueued && rec.id < w.ID {
+	if w.ID == 0 || rec.enqueued < w.enqueued || (rec.enqueued == w.enqueued && rec.id < w.ID) {
 		since := first(m.tasks.extra(rec).ready, rec.enqueued)
 		*w = WaitingTask{ID: rec.id, Since: since, enqueued: rec.enqueued}
 	}

@@ -188,7 +188,7 @@ func (c *checker) history(part string, h *history) {
 	for i, b := range h.blocks {
 		tasks += b.count
 		bytes += b.bytes
-		if b.count == 0 || b.start > b.last || i > 0 && h.blocks[i-1].last > b.last {
+		if b.count == 0 || b.start > b.last || (i > 0 && h.blocks[i-1].last > b.last) {
 			c.report(part, 0, "block %d of the history is out of order", i)
 		}
 	}
@@ -266,7 +266,7 @@ func (c *checker) documents() {
 		for i, d := range s.sorted {
 			number++
 			bytes += d.size()
-			if d.Space != space || m.documents.byKey[documentKey(space, d.Name)] != d || i > 0 && s.sorted[i-1].Name >= d.Name {
+			if d.Space != space || m.documents.byKey[documentKey(space, d.Name)] != d || (i > 0 && s.sorted[i-1].Name >= d.Name) {
 				c.report("documents", 0, "document %q isn't found by its name", d.Name)
 			}
 			if d.Revision > m.lastToken {
@@ -332,7 +332,7 @@ func (c *checker) producers() {
 		if p.id != id || id > m.lastProducer {
 			c.report("producers", 0, "producer %d isn't found, or wasn't opened yet", id)
 		}
-		if len(p.responses) > maxResponses || bytes > maxResponseBytes && len(p.responses) > 1 {
+		if len(p.responses) > maxResponses || (bytes > maxResponseBytes && len(p.responses) > 1) {
 			c.report("producers", 0, "producer %d has %d responses of %d bytes, which exceeds the limit", id, len(p.responses), bytes)
 		}
 		if at, there := alarms[id]; !there || at > after(p.lastUsed, ProducerTTL) {

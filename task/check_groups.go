@@ -61,7 +61,7 @@ func (c *checker) batchAlarms() {
 			c.report("batches", id, "it has no expiry alarm")
 		}
 		first, there := earliest[id]
-		if t := b.expiresAt(); t != 0 && (!there || first > t) || b.idleArmed && !there {
+		if t := b.expiresAt(); (t != 0 && (!there || first > t)) || (b.idleArmed && !there) {
 			c.report("batches", id, "its idle alarm is missing or late")
 		}
 		for i := range b.callbacks {
@@ -111,13 +111,13 @@ func (c *checker) schedules() {
 		if !s.runs.isValid() {
 			c.report("schedule "+s.name, 0, "its recorded runs are out of order, or do not match its last success")
 		}
-		if x.byName[s.name] != s || x.byID[s.id] != s || i > 0 && x.sorted[i-1].name >= s.name {
+		if x.byName[s.name] != s || x.byID[s.id] != s || (i > 0 && x.sorted[i-1].name >= s.name) {
 			c.report("schedule "+s.name, 0, "it isn't found by its name")
 		}
-		if s.paused && s.next != 0 || (s.next != 0) != (s.heapPosition != 0) || s.heapPosition != 0 && x.due[s.heapPosition-1] != s {
+		if (s.paused && s.next != 0) || (s.next != 0) != (s.heapPosition != 0) || (s.heapPosition != 0 && x.due[s.heapPosition-1] != s) {
 			c.report("schedule "+s.name, 0, "its next tick is missing from the heap or misplaced")
 		}
-		if t := s.progress; t.ended != NotEnded && s.next != 0 || t.ended == NotEnded && (reachedLimit(t.runs, s.policy.MaxRuns) || reachedLimit(t.failures, s.policy.MaxFailures)) {
+		if t := s.progress; (t.ended != NotEnded && s.next != 0) || (t.ended == NotEnded && (reachedLimit(t.runs, s.policy.MaxRuns) || reachedLimit(t.failures, s.policy.MaxFailures))) {
 			c.report("schedule "+s.name, 0, "its end state does not match its limits or its next tick")
 		}
 		for _, id := range s.live {

@@ -28,7 +28,7 @@ func (c *checker) leases() {
 			runs[m.tasks.shape(r).queue]++
 			byRisk[m.tasks.riskOf(r)]++
 			digest ^= LeaseDigest(m.tasks.extra(r).token)
-			if r.state != Running || r.owner != place || r.prev != previous || previous != 0 && m.tasks.extra(m.tasks.at(previous)).token >= m.tasks.extra(r).token {
+			if r.state != Running || r.owner != place || r.prev != previous || (previous != 0 && m.tasks.extra(m.tasks.at(previous)).token >= m.tasks.extra(r).token) {
 				c.report("sessions", r.id, "it is misplaced among the leases of session %d", id)
 			}
 		}
@@ -43,7 +43,7 @@ func (c *checker) leases() {
 			c.report("sessions", 0, "session %d has wrong per-queue lease counts", id)
 		}
 		for i := range s.queues {
-			if sq := &s.queues[i]; sq.isPattern != (sq.pattern != nil) || sq.isPattern && sq.pattern != m.patterns.all[sq.name] {
+			if sq := &s.queues[i]; sq.isPattern != (sq.pattern != nil) || (sq.isPattern && sq.pattern != m.patterns.all[sq.name]) {
 				c.report("sessions", 0, "the pattern %q of session %d isn't known", sq.name, id)
 			}
 		}
@@ -259,7 +259,7 @@ func (c *checker) journals() {
 	c.each(func(_ slot, r *record) {
 		cold := m.coldOf(r)
 		j, x := cold.journal, m.tasks.extra(r)
-		if (j != nil) != (r.flags&flagJournal != 0) || (cold.spawner != 0) != (r.flags&flagChild != 0) || j != nil && !j.valid() {
+		if (j != nil) != (r.flags&flagJournal != 0) || (cold.spawner != 0) != (r.flags&flagChild != 0) || (j != nil && !j.valid()) {
 			c.report("journals", r.id, "its journal or its flags are inconsistent")
 			return
 		}
@@ -287,7 +287,7 @@ func (c *checker) journals() {
 			c.expect("journals", r.id, "the number of awaited entries", int64(awaited+remaining), 0)
 			return
 		}
-		if why, at := j.waitsFor(); remaining == 0 || remaining > awaited || why != x.reason || at != x.at || r.state != Scheduled && r.state != Blocked {
+		if why, at := j.waitsFor(); remaining == 0 || remaining > awaited || why != x.reason || at != x.at || (r.state != Scheduled && r.state != Blocked) {
 			c.report("journals", r.id, "it is %v and %v, which does not match the %d entries that it waits for", r.state, x.reason, awaited)
 		}
 	})
@@ -303,7 +303,7 @@ func (c *checker) stepRules(r *record, cold *cold, alarms map[ID]Time) {
 	if st.childFailureUndone && r.state != Running {
 		c.report("journals", r.id, "it has an undone failure, but no lease")
 	}
-	if missed, _ := st.missed.decode(); len(missed) > MaxMissedSteps || len(missed) > 0 && j == nil {
+	if missed, _ := st.missed.decode(); len(missed) > MaxMissedSteps || (len(missed) > 0 && j == nil) {
 		c.report("journals", r.id, "it has %d missed steps, which its journal cannot explain", len(missed))
 	}
 	if j == nil {
@@ -312,7 +312,7 @@ func (c *checker) stepRules(r *record, cold *cold, alarms map[ID]Time) {
 	held, origins := map[string]bool{}, map[uint32]bool{}
 	for _, e := range j.all() {
 		plain := e.kind() == EntrySleep && e.has(entryExtended)
-		if plain && !NamesBackoff(e.kind(), string(e.name())) || e.mark() == markSupplied && (e.kind() != EntryStep || e.state() != EntryDone) {
+		if (plain && !NamesBackoff(e.kind(), string(e.name()))) || (e.mark() == markSupplied && (e.kind() != EntryStep || e.state() != EntryDone)) {
 			c.report("journals", r.id, "entry %d has a mark that does not apply to it", e.number())
 		}
 		if e.kind() == EntryMessage {

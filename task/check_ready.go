@@ -157,7 +157,7 @@ func (c *checker) lane(q *queue, class, share, lane uint32) int64 {
 	for s := l.head; s != 0 && tasks <= int64(l.count); previous, s = s, m.tasks.at(s).next {
 		tasks++
 		r := m.tasks.at(s)
-		if r.prev != previous || previous != 0 && m.tasks.at(previous).order >= r.order {
+		if r.prev != previous || (previous != 0 && m.tasks.at(previous).order >= r.order) {
 			c.report("lanes", r.id, "it is out of order in its lane")
 		}
 		if !c.belongs(q, class, share, lane, r) {
@@ -278,7 +278,7 @@ func (c *checker) singletons() {
 		part := "singleton key " + g.at.key + " of queue " + m.queues[g.at.queue].name
 		c.expect(part, 0, "the number of running tasks", int64(g.running), running[g.at])
 		c.expect(part, 0, "the number of pending tasks that keep the order", int64(g.ordered), ordered[g.at])
-		if g.holder != holders[g.at] || g.ordered > 0 && g.next != next[g.at] {
+		if g.holder != holders[g.at] || (g.ordered > 0 && g.next != next[g.at]) {
 			c.report(part, g.holder, "it is another task's turn")
 		}
 		if m.singletons.byKey[g.at] != g.number {

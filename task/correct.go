@@ -71,7 +71,7 @@ func (c *Correct) apply(m *Machine) Result {
 			return code
 		}
 		m.applyCorrection(s, r, q, c)
-		if suspended := m.isSuspended(r); c.Retry && (r.state != Blocked && !suspended || suspended && m.hasStepToRetry(r)) {
+		if suspended := m.isSuspended(r); c.Retry && ((r.state != Blocked && !suspended) || (suspended && m.hasStepToRetry(r))) {
 			return m.retryNow(s, r)
 		}
 		return OK

@@ -199,7 +199,7 @@ func (m *Machine) readParent(id ID, b []byte) error {
 	var o ParentOutcome
 	o.read(&r)
 	if r.done() != nil || version != recordVersion || o.ID != id || len(o.Result) > maxPayload ||
-		o.State != None && o.State != DeadLetter && !o.State.Finished() {
+		(o.State != None && o.State != DeadLetter && !o.State.Finished()) {
 		return errCorrupt
 	}
 	p := &parent{omitted: o.Omitted}

@@ -127,7 +127,7 @@ func (s *Session) Satisfies(require []Label) bool { return matchesLabels(s.Label
 
 func matchesLabels(labels []Label, pool string, require []Label) bool {
 	for _, l := range require {
-		if l == namedKind || l.Key == poolLabel && l.Value == pool {
+		if l == namedKind || (l.Key == poolLabel && l.Value == pool) {
 			continue
 		}
 		if !slices.Contains(labels, l) {

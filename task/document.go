@@ -170,8 +170,8 @@ func (c *PutDocument) apply(m *Machine) Result {
 	if d != nil {
 		grows -= d.size()
 	}
-	if len(c.Body) > maxDocumentBody || d == nil && len(m.documents.byKey) >= m.bounds.documents ||
-		grows > 0 && m.documents.bytes+grows > m.bounds.documentBytes {
+	if len(c.Body) > maxDocumentBody || (d == nil && len(m.documents.byKey) >= m.bounds.documents) ||
+		(grows > 0 && m.documents.bytes+grows > m.bounds.documentBytes) {
 		return Result{Items: []Item{{Code: DocumentsFull}}}
 	}
 	if d == nil {
@@ -232,7 +232,7 @@ func (d *document) refuse() Result {
 }
 
 func isDocumentName(name string) bool {
-	control := func(r rune) bool { return r < ' ' || 0x7f <= r && r < 0xa0 }
+	control := func(r rune) bool { return r < ' ' || (0x7f <= r && r < 0xa0) }
 	return len(name) > 0 && len(name) <= maxDocumentName && utf8.ValidString(name) && !strings.ContainsFunc(name, control)
 }
 

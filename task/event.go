@@ -231,13 +231,13 @@ type EventFilter struct {
 
 // Matches reports whether the filter selects an event.
 func (f *EventFilter) Matches(e *Event) bool {
-	if f.Queue != "" && f.Queue != e.Queue && f.Queue != e.FromQueue || f.TaskKind != "" && f.TaskKind != e.TaskKind {
+	if (f.Queue != "" && f.Queue != e.Queue && f.Queue != e.FromQueue) || (f.TaskKind != "" && f.TaskKind != e.TaskKind) {
 		return false
 	}
 	if e.Kind == EventCheckpoint && !f.Checkpoints {
 		return false
 	}
-	if e.Kind == EventProgress && !f.Progress || len(f.States) > 0 && !slices.Contains(f.States, e.To) {
+	if (e.Kind == EventProgress && !f.Progress) || (len(f.States) > 0 && !slices.Contains(f.States, e.To)) {
 		return false
 	}
 	_, listed := f.IDs[e.ID]

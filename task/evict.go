@@ -38,7 +38,7 @@ type evictable struct {
 type byAge struct{}
 
 func (byAge) less(a, b *evictable) bool {
-	return a.since < b.since || a.since == b.since && a.id < b.id
+	return a.since < b.since || (a.since == b.since && a.id < b.id)
 }
 func (byAge) setPosition(e *evictable, place int) { e.place = place }
 

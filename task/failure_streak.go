@@ -85,7 +85,7 @@ func (m *Machine) extendStreak(r *record, c *cold) {
 	}
 	// A lone straggler may have failed for hours, which must not make the first failure of a new
 	// task look like an outage.
-	if f.tasks == 0 || f.isLoneStraggler() && !ref.straggler {
+	if f.tasks == 0 || (f.isLoneStraggler() && !ref.straggler) {
 		f.failures = 0
 		f.since = m.now
 	}

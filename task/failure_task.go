@@ -185,7 +185,7 @@ func (m *Machine) applyHandlerLimits(r *record, s *shape, q *queue) {
 // r.
 func (m *Machine) hasRoom(name string, r *record) bool {
 	if q := m.queueNames[name]; q != nil {
-		return q == m.queueOf(r) && r.state == Blocked || q.mode != QueueDraining && q.admits(int(r.payloadLen), nil)
+		return (q == m.queueOf(r) && r.state == Blocked) || (q.mode != QueueDraining && q.admits(int(r.payloadLen), nil))
 	}
 	return m.admitsQueue(name, nil) && m.canAddQueues(1, func(string) bool { return false })
 }

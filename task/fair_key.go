@@ -291,7 +291,7 @@ func (m *Machine) limitFairKey(t *fairKey) {
 	closed := false
 	if t.at.key != "" {
 		limit, rate := t.maxRunning(q), t.rate(q)
-		closed = limit > 0 && t.running >= limit || !t.limit.allows(rate, m.now) || q.isPaused(BreakerKey, t.at.key)
+		closed = (limit > 0 && t.running >= limit) || !t.limit.allows(rate, m.now) || q.isPaused(BreakerKey, t.at.key)
 		if t.arm(m, wake{queue: t.at.queue, key: t.at.key, fairKey: t.number}, rate) {
 			m.touchFairKey(t)
 		}

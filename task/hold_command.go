@@ -97,7 +97,7 @@ func (*LiftHold) needs(*needWalk)   {}
 // isNoOp reports whether the target has neither a hold nor an open breaker.
 func (c *LiftHold) isNoOp(m *Machine) bool {
 	queue, ok := m.queueNames[c.Queue]
-	return !ok || queue.holds.get(c.Target) == nil && queue.openBreakerOf(c.Target) == nil
+	return !ok || (queue.holds.get(c.Target) == nil && queue.openBreakerOf(c.Target) == nil)
 }
 
 // apply ends the target's hold, whether an operator or a handler has placed it.

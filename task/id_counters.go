@@ -94,7 +94,7 @@ func (*AdvanceCounters) needs(*needWalk)   {}
 
 func (c *AdvanceCounters) apply(m *Machine) Result {
 	hasLeast := c.Least != Counters{}
-	if c.Spare > maxSpare || hasLeast && m.level < LevelClockIDs {
+	if c.Spare > maxSpare || (hasLeast && m.level < LevelClockIDs) {
 		return Result{Code: Invalid}
 	}
 	m.raiseCounters(m.Counters().plus(c.Spare), c.Now)

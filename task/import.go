@@ -257,7 +257,7 @@ func (m *Machine) setImportedState(s slot, r *record, t *ImportedTask, blocked b
 	if t.State == Pending {
 		at = 0
 	}
-	if at > m.now || t.ExpiresAt != 0 && m.level >= LevelJumps {
+	if at > m.now || (t.ExpiresAt != 0 && m.level >= LevelJumps) {
 		m.noteBasis(r, 0, basisAbsolute)
 	}
 	if blocked {

@@ -47,7 +47,7 @@ func (m *Machine) mayReplace(c *ImportTasks, r *record) Code {
 
 // admitID refuses an implausibly high ID, because importing it would use up all lower IDs.
 func (m *Machine) admitID(id ID) Code {
-	if id == 0 || id >= m.nextID && id > ID(m.now/second)<<20+importSlack {
+	if id == 0 || (id >= m.nextID && id > ID(m.now/second)<<20+importSlack) {
 		return IDOutOfRange
 	}
 	return OK
@@ -59,7 +59,7 @@ func (m *Machine) IsAhead(id ID) bool { return id != 0 && id < 1<<52 && m.admitI
 
 // admitImport validates the task's own fields and checks that its queues can accept it.
 func (m *Machine) admitImport(t *ImportedTask, admit queueAdmission) Code {
-	if len(t.Payload) > maxPayload || !t.validSteps(&m.bounds) || !importable(t.State) || t.State == DeadLetter && t.Reason == NoReason {
+	if len(t.Payload) > maxPayload || !t.validSteps(&m.bounds) || !importable(t.State) || (t.State == DeadLetter && t.Reason == NoReason) {
 		return Invalid
 	}
 	q := m.queueNames[t.Queue]

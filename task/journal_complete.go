@@ -57,7 +57,7 @@ func (c *CompleteStep) apply(m *Machine) Result {
 		if r.state != DeadLetter {
 			m.noteProgress(s, r, EntryStep)
 		}
-		if r.state == Blocked || r.state == DeadLetter && len(m.journalOf(r).completable()) > 0 {
+		if r.state == Blocked || (r.state == DeadLetter && len(m.journalOf(r).completable()) > 0) {
 			return OK
 		}
 		return m.retry(s, r)

@@ -226,8 +226,8 @@ func (m *Machine) StandingFailures(id ID, limit int) (failures []StandingFailure
 	var found []entry
 	for _, e := range j.all() {
 		switch step := e.kind() == EntryStep; {
-		case !e.failed() || containsSorted(last, e.number()) || step && retrying[string(e.name())]:
-		case !j.provisional(e) || step && e.number() < j.get(journalFurthest):
+		case !e.failed() || containsSorted(last, e.number()) || (step && retrying[string(e.name())]):
+		case !j.provisional(e) || (step && e.number() < j.get(journalFurthest)):
 			found = append(found, e)
 		}
 	}
@@ -242,7 +242,7 @@ func (m *Machine) StandingFailures(id ID, limit int) (failures []StandingFailure
 // together with the next step.
 func (j journal) reachedAfter(failure entry) JournalEntry {
 	for _, e := range j.all() {
-		follows := e.started() >= failure.ended() || e.kind() == EntryStep && failure.mark() == unmarked
+		follows := e.started() >= failure.ended() || (e.kind() == EntryStep && failure.mark() == unmarked)
 		if e.number() > failure.number() && e.position() != 0 && follows {
 			return j.view(e)
 		}
@@ -260,6 +260,6 @@ func (m *Machine) RetryProspects(id ID, since Time) []JournalEntry {
 	}
 	j := m.journalOf(m.tasks.at(s))
 	return j.views(union(j.unmarkedFailures(), j.numbers(func(e entry) bool {
-		return j.provisional(e) || e.kind() == EntryChild && e.state() == EntryDone && e.ended() > since
+		return j.provisional(e) || (e.kind() == EntryChild && e.state() == EntryDone && e.ended() > since)
 	})))
 }

@@ -22,7 +22,7 @@ func (t *NewTask) validSteps(b *bounds) bool {
 	usage := journalUsage{bytes: journalHeader + maxInlineJournal}
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		if !e.valid() || names[identity{e.Kind, e.Name}] || e.Child != 0 && children[e.Child] {
+		if !e.valid() || names[identity{e.Kind, e.Name}] || (e.Child != 0 && children[e.Child]) {
 			return false
 		}
 		size := entryHeader + len(e.Name) + extensionSize(len(e.extension(nil)))
@@ -38,7 +38,7 @@ func (t *NewTask) validSteps(b *bounds) bool {
 }
 
 func (e *JournalEntry) valid() bool {
-	ends := e.Kind == EntrySignal || e.Kind == EntryChild || e.Kind == EntryRace || e.Kind == EntrySleep && e.Deadline > 0
+	ends := e.Kind == EntrySignal || e.Kind == EntryChild || e.Kind == EntryRace || (e.Kind == EntrySleep && e.Deadline > 0)
 	if e.State == EntryPending && !ends {
 		return false // the pending entry could never finish
 	}
@@ -48,10 +48,10 @@ func (e *JournalEntry) valid() bool {
 
 func (e *JournalEntry) validRules() bool {
 	return (len(e.Candidates) > 0) == (e.Kind == EntryRace) && (e.Kind != EntryMessage || e.State == EntryDone) &&
-		(e.Mailbox == "" || e.Kind == EntrySignal && len(e.Mailbox) <= MaxEntryName) &&
+		(e.Mailbox == "" || (e.Kind == EntrySignal && len(e.Mailbox) <= MaxEntryName)) &&
 		e.Attempt <= MaxStepAttempt && (!e.PlainSleep || NamesBackoff(e.Kind, e.Name)) &&
-		(!e.Supplied || e.Kind == EntryStep && e.State == EntryDone) && (e.SaveNumber == 0 || e.Kind == EntryCheckpoint) &&
-		(e.DetailLen == 0 && !e.Run && e.Attempt == 0 || e.Kind == EntryStep && e.State == EntryFailed && int(e.DetailLen) < max(len(e.Value), 1))
+		(!e.Supplied || (e.Kind == EntryStep && e.State == EntryDone)) && (e.SaveNumber == 0 || e.Kind == EntryCheckpoint) &&
+		((e.DetailLen == 0 && !e.Run && e.Attempt == 0) || (e.Kind == EntryStep && e.State == EntryFailed && int(e.DetailLen) < max(len(e.Value), 1)))
 }
 
 // extension returns the extension of the entry when it is added to j.
@@ -59,7 +59,7 @@ func (e *JournalEntry) extension(j journal) []byte {
 	switch {
 	case e.Kind == EntryRace:
 		return encodeCandidates(e.Candidates)
-	case e.Kind == EntryMessage || e.Kind == EntrySignal && (e.Mailbox != "" || e.Digest != 0 || e.Starts):
+	case e.Kind == EntryMessage || (e.Kind == EntrySignal && (e.Mailbox != "" || e.Digest != 0 || e.Starts)):
 		return newEnvelope(0, e.Digest, e.Starts, e.Mailbox)
 	case e.DetailLen != 0:
 		return j.errorStart(e.Value[:len(e.Value)-int(e.DetailLen)])

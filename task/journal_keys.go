@@ -97,7 +97,7 @@ func (t iterationTable) advanced(prefix string) iterationTable {
 // w.ForgetPrefix. An empty prefix looks the same as a missing one. It therefore counts as a prefix
 // only in a checkpoint from a worker that follows the rules of LevelStepRules.
 func (w *JournalWrite) forgetsPrefix() bool {
-	return w.ForgetPrefix != "" || w.ConfirmsFailures && w.Kind == EntryCheckpoint && len(w.Forget) > 0
+	return w.ForgetPrefix != "" || (w.ConfirmsFailures && w.Kind == EntryCheckpoint && len(w.Forget) > 0)
 }
 
 func (m *Machine) nextIteration(r *record, prefix string) {

@@ -95,7 +95,7 @@ func (e entry) isReceived() bool { return e.kind() == EntrySignal && e.state() =
 
 // isUnreceived reports whether the entry holds a signal or message that the handler has not reached.
 func (e entry) isUnreceived() bool {
-	return e.kind() == EntryMessage || e.isReceived() && e.position() == 0
+	return e.kind() == EntryMessage || (e.isReceived() && e.position() == 0)
 }
 
 func (j journal) unreceived() (n uint32) {
@@ -214,7 +214,7 @@ func (m *Machine) newReturns(r *record) returns {
 func (t *returns) take(j journal, offset int, removed bool) journal {
 	e := j.at(offset)
 	message := newEntry(EntryMessage, string(e.mailbox()), 0, e.ended(), 0).carrying(e)
-	if t.usage.lastNumber == math.MaxUint32 || !removed && !t.usage.fitsSizes(&t.m.bounds, len(message)+maxRaceBytes, 0) {
+	if t.usage.lastNumber == math.MaxUint32 || (!removed && !t.usage.fitsSizes(&t.m.bounds, len(message)+maxRaceBytes, 0)) {
 		return j
 	}
 	t.usage.entries++

@@ -58,7 +58,7 @@ func (c *Finish) readMissedSteps(r *reader) {
 // noteMissedSteps replaces a task's missed steps by those of a completion or suspension. It ignores
 // names that the journal does not have.
 func (m *Machine) noteMissedSteps(s slot, r *record, o *Outcome) {
-	if r.flags&flagJournal == 0 || m.level < LevelStepRepairs || o.Kind != OutcomeComplete && o.Kind != OutcomeSuspend {
+	if r.flags&flagJournal == 0 || m.level < LevelStepRepairs || (o.Kind != OutcomeComplete && o.Kind != OutcomeSuspend) {
 		return
 	}
 	st, missed := m.stepStateOf(r), newNameList(m.journalOf(r).recorded(o.MissedSteps[:min(len(o.MissedSteps), MaxMissedSteps)]))

@@ -63,7 +63,7 @@ func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
 func (t *Task) continuedCancellation(name string, removed []JournalEntry) Cancellation {
 	c := Cancellation{Reason: t.Cancellation.Reason, Delivered: t.Cancellation.Delivered}
 	precedes := func(e JournalEntry) bool { return e.Name == name && e.Position < c.Delivered }
-	if c.Delivered == 0 || name == "" && !t.CompensationUnfinished() || slices.ContainsFunc(removed, precedes) {
+	if c.Delivered == 0 || (name == "" && !t.CompensationUnfinished()) || slices.ContainsFunc(removed, precedes) {
 		return Cancellation{}
 	}
 	return c
@@ -75,8 +75,8 @@ func (t *Task) continuedCancellation(name string, removed []JournalEntry) Cancel
 // races are repeated.
 func (j journal) undoneWithCancellation(from uint32) []uint32 {
 	ended := j.numbers(func(e entry) bool {
-		cancelledChild := e.kind() == EntryChild && (e.state() == EntryPending || j.provisional(e) && e.mark() == unmarked)
-		return from == 0 && e.mark() == markInterrupted || e.number() >= from && cancelledChild
+		cancelledChild := e.kind() == EntryChild && (e.state() == EntryPending || (j.provisional(e) && e.mark() == unmarked))
+		return (from == 0 && e.mark() == markInterrupted) || (e.number() >= from && cancelledChild)
 	})
 	return union(ended, j.numbers(func(e entry) bool {
 		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return containsSorted(ended, n) })

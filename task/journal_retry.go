@@ -46,7 +46,7 @@ func (m *Machine) reopenFailures(s slot, r *record) {
 	failed := j.unmarkedFailures()
 	m.removeEntries(r, func(e entry) bool { // j stays valid during the callbacks
 		unspawned := e.kind() == EntryChild && e.child() == 0 && m.level >= LevelStepRules // its unique key was taken
-		return containsSorted(failed, e.number()) || (e.state() == EntryTimedOut || unspawned && e.failed()) && j.unhandled(e)
+		return containsSorted(failed, e.number()) || ((e.state() == EntryTimedOut || (unspawned && e.failed())) && j.unhandled(e))
 	})
 	m.reopenSteps(s, r, markByOperator)
 	for _, id := range dead {
@@ -233,8 +233,8 @@ func (j journal) rewound(name string, only bool) (removed []uint32, from uint32)
 	losers := map[Time][]uint32{} // cancelled entries, by cancellation time, which is when the step that records the winner ended
 	backoff, raced := name+protocol.RetrySuffix, j.raced()
 	for _, e := range j.all() {
-		named := string(e.name()) == name && e.kind() != EntryMessage || e.isBackoff() && string(e.name()) == backoff
-		remove := named || e.lastReached() >= from && (e.kind() != EntrySignal || e.state() != EntryDone)
+		named := (string(e.name()) == name && e.kind() != EntryMessage) || (e.isBackoff() && string(e.name()) == backoff)
+		remove := named || (e.lastReached() >= from && (e.kind() != EntrySignal || e.state() != EntryDone))
 		if remove {
 			removed = append(removed, e.number())
 		} else if e.state() == EntryCancelled && e.mark() != markInterrupted && !containsSorted(raced, e.number()) {

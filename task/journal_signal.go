@@ -63,7 +63,7 @@ func (c *Signal) apply(m *Machine) Result {
 	item := Item{ID: m.recipient(c)}
 	s := m.index.get(item.ID)
 	switch {
-	case !validEntry(c.Name, c.Payload) || c.isMessage() && (m.level < LevelStepRules || c.Start != nil && !c.Start.canBeChild()):
+	case !validEntry(c.Name, c.Payload) || (c.isMessage() && (m.level < LevelStepRules || (c.Start != nil && !c.Start.canBeChild()))):
 		item.Code = Invalid
 	case item.ID == 0 && c.Start != nil:
 		item = m.startWith(c)

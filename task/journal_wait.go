@@ -35,8 +35,8 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 			awaited = append(awaited, e)
 		}
 	}
-	ready := len(awaited) == 0 || o.First && len(awaited) < len(numbers)
-	if ready || !o.Shielded && m.interruptWait(s, r, numbers) {
+	ready := len(awaited) == 0 || (o.First && len(awaited) < len(numbers))
+	if ready || (!o.Shielded && m.interruptWait(s, r, numbers)) {
 		if ready && j.isAnswered(numbers, x.started) {
 			m.placeBegun(r)
 		} else {

@@ -155,7 +155,7 @@ func (m *Machine) BusiestKeys(queue string, from *FairKey, limit int) (list []Fa
 }
 
 func (t *fairKey) isListed(q *queue) bool {
-	hasTasks := t.pending > 0 || t.running > 0 || t.at.key == "" && q.runningWithoutKey() > 0
+	hasTasks := t.pending > 0 || t.running > 0 || (t.at.key == "" && q.runningWithoutKey() > 0)
 	return hasTasks || t.held || t.own != nil || q.openBreaker(BreakerKey, t.at.key) != nil
 }
 

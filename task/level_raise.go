@@ -30,7 +30,7 @@ func (c *RaiseFeatureLevel) apply(m *Machine) Result {
 		m.wakeStartable()
 		m.protectUniqueWindows()
 	}
-	if was < LevelScheduleHealth && m.level >= LevelScheduleHealth || was < levelGrownRuns && m.level >= levelGrownRuns {
+	if (was < LevelScheduleHealth && m.level >= LevelScheduleHealth) || (was < levelGrownRuns && m.level >= levelGrownRuns) {
 		m.endStaleRuns()
 	}
 	if was < LevelQuotas && m.level >= LevelQuotas {

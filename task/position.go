@@ -34,7 +34,7 @@ func (p Position) IsEnd() bool { return p.Ordinal == entryEnd }
 
 // Before reports whether p comes before o. It ignores their marks.
 func (p Position) Before(o Position) bool {
-	return p.Index < o.Index || p.Index == o.Index && p.Ordinal < o.Ordinal
+	return p.Index < o.Index || (p.Index == o.Index && p.Ordinal < o.Ordinal)
 }
 
 // String returns the text that ParsePosition reads: "17" is the end of entry 17, and "17.3" is

@@ -42,7 +42,7 @@ func (m *Machine) surplusProducer() *producer {
 	owner, least := oldest.owner, len(m.producerOwners[oldest.owner].heap)
 	most := least
 	for name, q := range m.producerOwners { // the result does not depend on the order
-		if n := len(q.heap); n > most || n == most && n > least && name < owner {
+		if n := len(q.heap); n > most || (n == most && n > least && name < owner) {
 			owner, most = name, n
 		}
 	}

@@ -151,7 +151,7 @@ func (t *tree) less(a, b uint32) bool {
 
 // better returns the node that is served first. Either node may be 0, for none.
 func (t *tree) better(a, b uint32) uint32 {
-	if a == 0 || b != 0 && t.less(b, a) {
+	if a == 0 || (b != 0 && t.less(b, a)) {
 		return b
 	}
 	return a

@@ -66,7 +66,7 @@ func (m *Machine) aheadInLane(q *queue, lane uint32, r *record, age func(*record
 			if leaseOrder(o.order) >= leaseOrder(r.order) {
 				return n
 			}
-		} else if age(o) < age(r) || age(o) == age(r) && p < priority {
+		} else if age(o) < age(r) || (age(o) == age(r) && p < priority) {
 			return n
 		}
 		s = o.next

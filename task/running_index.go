@@ -47,7 +47,7 @@ func (m *Machine) QuietTasks(queue string, after Time) (found QuietTasks) {
 		if at > after || m.tasks.shape(r).timeout != 0 {
 			return QuietTasks{}
 		}
-		if at > found.Since || at == found.Since && r.id < found.ID {
+		if at > found.Since || (at == found.Since && r.id < found.ID) {
 			found = QuietTasks{ID: r.id, Since: at}
 		}
 	}

@@ -9,7 +9,7 @@ package task
 // pauseTicks clears a schedule's next tick. It keeps the ticks that a quota has delayed for
 // resumeTicks.
 func (m *Machine) pauseTicks(s *schedule) {
-	delayed := s.next <= m.now && s.due > s.next+s.spec.Jitter || len(s.pauseGaps) > 0
+	delayed := (s.next <= m.now && s.due > s.next+s.spec.Jitter) || len(s.pauseGaps) > 0
 	switch {
 	case s.next == 0 || !delayed || m.level < LevelQuotaDelays:
 		m.resolveDueTick(s, 0, 0)
@@ -49,5 +49,5 @@ func (m *Machine) RunsBlockTick(name string) bool {
 	if s == nil || s.policy.Overlap >= OverlapTerminate {
 		return false
 	}
-	return len(s.live) >= MaxScheduleLive || len(s.live) > 0 && s.policy.Overlap != OverlapAllow
+	return len(s.live) >= MaxScheduleLive || (len(s.live) > 0 && s.policy.Overlap != OverlapAllow)
 }

@@ -57,7 +57,7 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 	switch {
 	case m.isClusterSuspended(), s.next == 0 || s.next != t.Nominal || s.revision != t.Revision || s.due > m.now:
 		return Item{Code: WrongState}
-	case !isNominalTime(t.Next) || t.Next != 0 && t.Next <= last || last < t.Nominal || !isNominalTime(last):
+	case !isNominalTime(t.Next) || (t.Next != 0 && t.Next <= last) || last < t.Nominal || !isNominalTime(last):
 		return Item{Code: Invalid}
 	case t.Missed > 0 && m.now-last <= s.policy.Grace:
 		return Item{Code: WrongState}
@@ -69,7 +69,7 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 	defer m.skipGaps(s)
 	m.touchSchedule(s)
 	late := m.now - o.due
-	if t.Missed > 0 || late > s.policy.Grace && s.policy.Misfire == MisfireSkip {
+	if t.Missed > 0 || (late > s.policy.Grace && s.policy.Misfire == MisfireSkip) {
 		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: max(t.Missed, 1), Last: last})
 		return Item{}
 	}
@@ -152,7 +152,7 @@ func (c *BackfillSchedule) offset(i int) ZoneOffset {
 
 // applyOverlapPolicy fires, queues or skips a tick according to the overlap policy.
 func (m *Machine) applyOverlapPolicy(s *schedule, o occurrence) Item {
-	if len(s.live) == 0 && (s.queued.nominal == 0 || m.isHeldByPause(s, s.queued) && !m.isHeldByPause(s, o)) {
+	if len(s.live) == 0 && (s.queued.nominal == 0 || (m.isHeldByPause(s, s.queued) && !m.isHeldByPause(s, o))) {
 		return m.makeTask(s, o)
 	}
 	if s.policy.Overlap == OverlapReplaceWaiting {
@@ -403,7 +403,7 @@ func (m *Machine) endSchedule(s *schedule, why ScheduleEnd) {
 // or the ledger records why it did not. next is the first tick of the new definition. If next is no
 // later than the old tick, next takes the old tick's place and resolveDueTick does nothing.
 func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
-	if m.level < levelDueTickSurvivesUpdate || s.next == 0 || s.next > m.now || next != 0 && next <= s.next {
+	if m.level < levelDueTickSurvivesUpdate || s.next == 0 || s.next > m.now || (next != 0 && next <= s.next) {
 		return
 	}
 	o := occurrence{nominal: s.next, due: min(s.due, m.now), origin: FromTick, offset: offset}
@@ -413,7 +413,7 @@ func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
 		m.skip(s, o, Item{Code: SchedulePaused})
 	case s.earlyTicks.has(o.nominal):
 		m.skip(s, o, Item{Code: TickRanEarly})
-	case m.isClusterSuspended() || late > s.policy.Grace && s.policy.Misfire == MisfireSkip:
+	case m.isClusterSuspended() || (late > s.policy.Grace && s.policy.Misfire == MisfireSkip):
 		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: 1, Last: o.nominal})
 	default:
 		m.applyOverlapPolicy(s, o)

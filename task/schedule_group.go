@@ -78,7 +78,7 @@ func (g *TaskGroup) valid() bool {
 	for i := range g.Tasks {
 		t := &g.Tasks[i]
 		outside := func(e Edge) bool { return e.Parent != 0 || e.Member == 0 || int(e.Member) > i }
-		if !t.isTemplate() || t.Batch != 0 || t.UniqueMode == UniqueDebounce || slices.ContainsFunc(t.Edges, outside) || g.Kind == BatchGroup && len(t.Edges) > 0 {
+		if !t.isTemplate() || t.Batch != 0 || t.UniqueMode == UniqueDebounce || slices.ContainsFunc(t.Edges, outside) || (g.Kind == BatchGroup && len(t.Edges) > 0) {
 			return false
 		}
 	}

@@ -74,7 +74,7 @@ func (p replacement) isOutdated(r *record, template *NewTask) bool {
 // sessions count.
 func (t *sessionTable) serve(queue, kind string) (served, taken bool) {
 	for _, s := range t.all {
-		if s != nil && slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.name == queue || q.isPattern && MatchQueue(q.name, queue) }) {
+		if s != nil && slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.name == queue || (q.isPattern && MatchQueue(q.name, queue)) }) {
 			served = true
 			if s.takes(kind) {
 				return true, true

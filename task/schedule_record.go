@@ -192,7 +192,7 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	s, ok := m.schedules.byID[id]
 	r := reader{b: value}
 	version := r.byte()
-	if !ok || version != recordVersion && version != taggedScheduleState {
+	if !ok || (version != recordVersion && version != taggedScheduleState) {
 		return errCorrupt
 	}
 	if version == taggedScheduleState {
@@ -229,7 +229,7 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 		return errCorrupt
 	}
 	stopped := s.paused || s.progress.ended != NotEnded
-	if stopped && next != 0 || !isNominalTime(next) || due < next {
+	if (stopped && next != 0) || !isNominalTime(next) || due < next {
 		return errCorrupt
 	}
 	s.runs = runs

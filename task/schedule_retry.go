@@ -63,7 +63,7 @@ func (m *Machine) addedAttempts(r *record) (added uint16, builtIn bool) {
 	}
 	c := m.coldOf(r)
 	s, q := m.schedules.byName[c.tick.schedule], m.queueNames[first(c.origin, m.queueOf(r).name)]
-	if s == nil || s.groupSize == 0 && s.unexpandedTask().MaxAttempts != 0 || q != nil && q.settings.MaxAttempts != 0 {
+	if s == nil || (s.groupSize == 0 && s.unexpandedTask().MaxAttempts != 0) || (q != nil && q.settings.MaxAttempts != 0) {
 		return 0, false
 	}
 	return limit - defaultMaxAttempts, true

@@ -162,7 +162,7 @@ func (m *Machine) selectCohorts(s *Search) (ch selection) {
 	ch.of = make([]Chance, c.cohorts.top()<<markStates)
 	for n := range c.cohorts.top() {
 		group := c.cohorts.at(uint32(n))
-		if queue != 0 && group.queue != queue || kind != 0 && group.kind != kind || !within.has(group.queue) {
+		if (queue != 0 && group.queue != queue) || (kind != 0 && group.kind != kind) || !within.has(group.queue) {
 			continue
 		}
 		for st, live := range group.live {
@@ -208,7 +208,7 @@ func (m *Machine) selectLazily(s *Search) (ch selection) {
 	}
 	within := m.queuesWithin(s.Within)
 	for q := range m.allQueues() {
-		if only != nil && q != only || !within.has(q.number) {
+		if (only != nil && q != only) || !within.has(q.number) {
 			continue
 		}
 		for st := Scheduled; st < stateCount; st++ {
@@ -219,7 +219,7 @@ func (m *Machine) selectLazily(s *Search) (ch selection) {
 	}
 	ch.lazy = func(k mark) Chance {
 		queue := m.summaryIndex.cohorts.at(uint32(k >> markStates)).queue
-		if only != nil && queue != only.number || !within.has(queue) || states&(1<<(k&(1<<markStates-1))) == 0 {
+		if (only != nil && queue != only.number) || !within.has(queue) || states&(1<<(k&(1<<markStates-1))) == 0 {
 			return leftOut
 		}
 		return max(s.Other, SomeChance)
@@ -253,7 +253,7 @@ func (m *Machine) search(s *Search, look func(r *record) (more bool)) (cursor ID
 	t.visit = func(i slot, chance Chance) {
 		s.Visited++
 		switch {
-		case chance == NoChance || bits != 0 && !m.summaryIndex.mayHave(i, bits):
+		case chance == NoChance || (bits != 0 && !m.summaryIndex.mayHave(i, bits)):
 		case chance == FullChance && tally:
 			s.Sure++
 		default:

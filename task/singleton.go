@@ -119,7 +119,7 @@ func (m *Machine) updateLanes(g *singleton) {
 // keepOrder updates which task of an ordered key is next, after r has entered (+1) or left (-1) one
 // of the key's lanes.
 func (m *Machine) keepOrder(g *singleton, r *record, change int) {
-	if g == nil || g.ordered == 0 && r.flags&flagOrdered == 0 {
+	if g == nil || (g.ordered == 0 && r.flags&flagOrdered == 0) {
 		return
 	}
 	before, was := g.ordered > 0, g.next

@@ -142,7 +142,7 @@ func (c *summaryIndex) setLabels(s slot, bits labelBits) {
 // mayHave reports whether the task in a slot may have the labels that bits represents.
 func (c *summaryIndex) mayHave(s slot, bits labelBits) bool {
 	chunk := c.labels[s>>summaryBits]
-	return bits == 0 || chunk != nil && chunk[s&(summaryChunk-1)]&bits == bits
+	return bits == 0 || (chunk != nil && chunk[s&(summaryChunk-1)]&bits == bits)
 }
 
 // eachLabel calls fn for each label of a task, until fn returns false. The labels alias the arena.

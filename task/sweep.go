@@ -77,7 +77,7 @@ func (m *Machine) rank(r *record) ID {
 // task from a purge in progress in its queue. If a retried dead letter becomes blocked, the new
 // rank also protects it from cascades that are still pending for the previous end of its parents.
 func (m *Machine) needsNewRank(r *record, from, to State) bool {
-	return m.level >= levelAtomicSweeps && !waits(from) && waits(to) && (r.id < m.queueOf(r).purgeMark || from == DeadLetter && to == Blocked)
+	return m.level >= levelAtomicSweeps && !waits(from) && waits(to) && (r.id < m.queueOf(r).purgeMark || (from == DeadLetter && to == Blocked))
 }
 
 // waitsSince returns the rank at which a blocked task started waiting for its parents. A cascade

@@ -105,7 +105,7 @@ func (m *Machine) TakeTally() Tally {
 
 // tallyTransition counts a change of a task's state.
 func (m *Machine) tallyTransition(q *queue, r *record, x *extra, from, to State) {
-	if m.events.tally == nil || from != None && from != Running && to != Running && to != Completed && (to != DeadLetter || from == to) {
+	if m.events.tally == nil || (from != None && from != Running && to != Running && to != Completed && (to != DeadLetter || from == to)) {
 		return
 	}
 	c := m.tallyCount(q, r)

@@ -39,7 +39,7 @@ func (s shift) moveDeadlinesLevel6(r *record, x *extra, j journal) {
 func (s shift) movesRunTime(r *record, x *extra) bool {
 	switch {
 	case x.basis != basisNone:
-		return x.basis == basisLater || x.basis == basisEnqueue && r.enqueued > s.to
+		return x.basis == basisLater || (x.basis == basisEnqueue && r.enqueued > s.to)
 	case x.token != 0: // a backoff or snooze, unless the task was rescheduled
 		return x.at%second != 0 || x.started%second == 0
 	}

@@ -133,7 +133,7 @@ func (s shift) moveDeadlines(r *record, x *extra, j journal) {
 	// start is the event from which the run time and the time to live were counted, or 0 if they
 	// must not move.
 	start, waits := r.enqueued, x.at != 0 && (r.state == Scheduled || r.state == Blocked)
-	if x.basis == basisAbsolute || waits && x.basis == basisNone {
+	if x.basis == basisAbsolute || (waits && x.basis == basisNone) {
 		start = 0
 	} else if waits && (x.basis == basisReady || x.basis == basisBackoff) {
 		start = x.ready

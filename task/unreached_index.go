@@ -70,7 +70,7 @@ func (m *Machine) UnreachedTasks(queue string, now Time) (found UnreachedTasks) 
 		r := m.tasks.at(s)
 		x := m.tasks.extra(r)
 		recent := now-x.started < UnreachedGrace
-		failing = failing || recent && r.state != Running
+		failing = failing || (recent && r.state != Running)
 		if _, held := m.HoldOn(r.id); held {
 			continue
 		}
@@ -92,7 +92,7 @@ func (u *UnreachedTasks) add(o UnreachedTasks) {
 	if u.ID == 0 {
 		*u = o
 	}
-	if o.Since < u.Since || o.Since == u.Since && o.ID < u.ID {
+	if o.Since < u.Since || (o.Since == u.Since && o.ID < u.ID) {
 		u.ID, u.Since = o.ID, o.Since
 	}
 	u.OldestAt = min(u.OldestAt, o.OldestAt)

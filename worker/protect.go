@@ -154,7 +154,7 @@ func formatValue(v any) (text string) {
 	if at.Kind() == reflect.Pointer {
 		at = at.Elem()
 	}
-	if err, ok := v.(error); ok && endless(err) || !isSmall(at, &left) {
+	if err, ok := v.(error); (ok && endless(err)) || !isSmall(at, &left) {
 		return fmt.Sprintf("a %T", v)
 	}
 	return clip(fmt.Sprint(v), maxErrorBytes)

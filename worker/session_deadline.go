@@ -89,7 +89,7 @@ func (h *sessionDeadline) overdue(now time.Time) bool {
 		return false
 	}
 	since, limit := now.Sub(h.sent[0].at), h.ttl/3
-	return since > 2*limit || since > limit && now.Sub(h.receivedAt) > limit
+	return since > 2*limit || (since > limit && now.Sub(h.receivedAt) > limit)
 }
 
 // interval returns the time between heartbeats. At least three must fit into the TTL. ttl is set

@@ -38,7 +38,7 @@ func (k *storedTask) startGiveUpPeriod() {
 // holder returns the task that holds t's unique key, or nil. It may have ended within its window.
 func (s *store) holder(t *rowlockv1.NewTask) *storedTask {
 	k := s.keys[[2]string{t.GetQueue(), t.GetUniqueKey()}]
-	if k == nil || k.ended() && time.Since(k.task.GetEnqueuedAt().AsTime()) >= duration(k.request.GetUniqueWindowSeconds()) {
+	if k == nil || (k.ended() && time.Since(k.task.GetEnqueuedAt().AsTime()) >= duration(k.request.GetUniqueWindowSeconds())) {
 		return nil
 	}
 	return k
@@ -60,7 +60,7 @@ func (s *store) admit(t *rowlockv1.NewTask) (holder *storedTask, refusal *rowloc
 	}
 	holder = s.holder(t)
 	debounced := t.GetUniqueMode() == rowlockv1.UniqueMode_debounce
-	if holder == nil || t.GetUniqueMode() == rowlockv1.UniqueMode_replace || debounced && (holder.ended() || holder.task.GetKind() != t.GetKind()) {
+	if holder == nil || t.GetUniqueMode() == rowlockv1.UniqueMode_replace || (debounced && (holder.ended() || holder.task.GetKind() != t.GetKind())) {
 		return nil, nil
 	}
 	return holder, nil
@@ -174,7 +174,7 @@ func (s *store) parents(t *rowlockv1.NewTask, workflow string) (waits, failed bo
 			return k.ended() && (isMember || k.task.GetId() == d.GetTaskId())
 		})
 		waits = waits || !ended
-		failed = failed || ended && d.GetWhen() != rowlockv1.Dependency_failure && d.GetWhen() != rowlockv1.Dependency_any
+		failed = failed || (ended && d.GetWhen() != rowlockv1.Dependency_failure && d.GetWhen() != rowlockv1.Dependency_any)
 	}
 	return waits, failed
 }

@@ -121,7 +121,7 @@ func (k *storedTask) deliver(req *rowlockv1.SignalTaskRequest) (*rowlockv1.Signa
 	id := req.GetMessageId()
 	kind := rowlockv1.JournalEntry_message
 	finished := k.task.GetState() == rowlockv1.Task_cancelled
-	resp.Duplicate = id == "" && slices.ContainsFunc(entries, named) || slices.Contains(k.messageIDs, id)
+	resp.Duplicate = (id == "" && slices.ContainsFunc(entries, named)) || slices.Contains(k.messageIDs, id)
 	if id == "" && !resp.GetDuplicate() {
 		kind = rowlockv1.JournalEntry_signal
 	}
@@ -158,7 +158,7 @@ func (s stepService) ListSteps(_ context.Context, req *rowlockv1.ListStepsReques
 	journal := proto.CloneOf(k.task.GetJournal())
 	finished := k.task.GetState() == rowlockv1.Task_completed || k.task.GetState() == rowlockv1.Task_cancelled
 	for _, e := range journal.GetEntries() {
-		if size := len(e.GetValue()); req.GetOmitValues() && size > 0 || finished && size > maxFinishedValue {
+		if size := len(e.GetValue()); (req.GetOmitValues() && size > 0) || (finished && size > maxFinishedValue) {
 			e.Value, e.ValueOmitted = nil, true
 		}
 	}

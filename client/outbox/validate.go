@@ -57,9 +57,9 @@ func validate(t *rowlockv1.NewTask) error {
 func giveUpAndCost(t *rowlockv1.NewTask) error {
 	period := t.GetGiveUpAfterSeconds()
 	return cmp.Or(
-		require(t.GiveUpAfterSeconds == nil || period > 0 && period <= maxSeconds,
+		require(t.GiveUpAfterSeconds == nil || (period > 0 && period <= maxSeconds),
 			"give_up_after_seconds must be more than 0 and at most 100 years"),
-		require(t.Cost == nil || t.GetCost() >= 1 && t.GetCost() <= 1_000_000, "cost must be 1 to 1,000,000"),
+		require(t.Cost == nil || (t.GetCost() >= 1 && t.GetCost() <= 1_000_000), "cost must be 1 to 1,000,000"),
 	)
 }
 
@@ -110,7 +110,7 @@ func unique(t *rowlockv1.NewTask) error {
 	return cmp.Or(
 		durations("unique_window_seconds", window), durations("debounce_max_seconds", limit),
 		require(rowlockv1.UniqueMode_name[int32(mode)] != "", "unique_mode is unknown: reject, return, replace or debounce"),
-		require(t.GetUniqueKey() != "" || mode == 0 && window == 0, "unique_key is required with unique_mode or unique_window_seconds"),
+		require(t.GetUniqueKey() != "" || (mode == 0 && window == 0), "unique_key is required with unique_mode or unique_window_seconds"),
 		require(!debounced || t.GetDelaySeconds() != 0, "delay_seconds is required with unique_mode debounce"),
 		require(!debounced || window == 0, "unique_window_seconds cannot be combined with unique_mode debounce"),
 		require(debounced || limit == 0, "debounce_max_seconds requires unique_mode debounce"),

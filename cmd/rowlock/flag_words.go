@@ -107,7 +107,7 @@ func replaceFieldNames(cmd *cobra.Command, text string) string {
 // partOfWord reports whether a match is part of a longer word, such as a flag or a path.
 func partOfWord(text string, at []int) bool {
 	const joins = "-/_@"
-	return at[0] > 0 && strings.ContainsRune(joins, rune(text[at[0]-1])) || at[1] < len(text) && strings.ContainsRune(joins, rune(text[at[1]]))
+	return (at[0] > 0 && strings.ContainsRune(joins, rune(text[at[0]-1]))) || (at[1] < len(text) && strings.ContainsRune(joins, rune(text[at[1]])))
 }
 
 // flagForField returns the flag or argument of cmd that sets an API field, or "" if there is none.

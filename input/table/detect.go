@@ -138,7 +138,7 @@ func findHeader(records []record) int {
 		if r.extent() >= width {
 			break
 		}
-		if i == start && (r.extent() == 1 || strings.HasPrefix(r.cells[0], "#")) || records[i+1].afterEmpty {
+		if (i == start && (r.extent() == 1 || strings.HasPrefix(r.cells[0], "#"))) || records[i+1].afterEmpty {
 			start = i + 1
 		}
 	}

@@ -207,7 +207,7 @@ func (f *File) writeBookmark() {
 func (f *File) lastRotated() (render.AuditRecord, error) {
 	marked, _ := lastOf(f.bookmark()) // without a bookmark, records are repeated but not lost
 	rotated, err := lastOf(f.Path + ".1")
-	if marked.Sequence == 0 || err == nil && cmp.Or(rotated.At.Compare(marked.At), cmp.Compare(rotated.Sequence, marked.Sequence)) > 0 {
+	if marked.Sequence == 0 || (err == nil && cmp.Or(rotated.At.Compare(marked.At), cmp.Compare(rotated.Sequence, marked.Sequence)) > 0) {
 		return rotated, err
 	}
 	return marked, nil

@@ -105,7 +105,7 @@ func Find(ctx context.Context, open Opener, from, which, cluster string, keys ar
 	var found []string
 	for _, o := range objects {
 		n, ok := archive.ParseName(o.Name)
-		if o.Name == which || path.Base(o.Name) == which || ok && n.Kind == archive.Full && fmt.Sprint(n.Index) == which {
+		if o.Name == which || path.Base(o.Name) == which || (ok && n.Kind == archive.Full && fmt.Sprint(n.Index) == which) {
 			found = append(found, o.Name)
 		}
 	}

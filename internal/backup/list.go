@@ -256,7 +256,7 @@ func markOf(name string) (string, bool) {
 // later one, shows that the backup is unusable. Pruning then does not rely on the backup, and the
 // leader tests it again if it is the newest. Credentials that cannot delete overwrite the record.
 func Unmark(ctx context.Context, b bucket.Bucket, name string, m archive.Manifest, err error) error {
-	if m.Name().String() != name || !errors.Is(err, archive.ErrDamaged) && !errors.Is(err, ErrUnsound) {
+	if m.Name().String() != name || (!errors.Is(err, archive.ErrDamaged) && !errors.Is(err, ErrUnsound)) {
 		return nil
 	}
 	if err = b.Remove(ctx, markName(name)); errors.Is(err, bucket.ErrRefused) { // a mark without a digest applies to no backup

@@ -29,7 +29,7 @@ func (s *Schedule) nextLogCheck(now time.Time) time.Time {
 //
 // The log after the newest full backup is verified together with the next backup.
 func (s *Schedule) verifyLog(ctx context.Context) (done bool, err error) {
-	if s.cannotDecrypt() || len(s.Keys.Identities) == 0 && s.LogEncrypted {
+	if s.cannotDecrypt() || (len(s.Keys.Identities) == 0 && s.LogEncrypted) {
 		return true, nil // the metric shows that the log is unverified
 	}
 	lines, err := logarchive.Request{ClusterID: s.ClusterID(), Timeline: s.verifiedManifest.Timeline}.Lines(ctx, s.To)

@@ -103,7 +103,7 @@ func (s *Schedule) noteSuccess(ctx context.Context, step string) {
 // has those steps.
 func (s *Schedule) notePass(ctx context.Context) {
 	f := s.Status().Failure
-	if lasts := f.Step == stepVerifyLog && s.Log || f.Step == stepPrune && !s.Policy.IsZero(); !lasts {
+	if lasts := (f.Step == stepVerifyLog && s.Log) || (f.Step == stepPrune && !s.Policy.IsZero()); !lasts {
 		f = Failure{}
 	}
 	s.setFailure(ctx, f)

@@ -161,7 +161,7 @@ func (c *Converter) Result() (schedules []Schedule, notes []string) {
 			base = s.qualifier + "." + base
 		}
 		name := base
-		for n := 2; taken[name] || name != base && count[name] > 0; n++ {
+		for n := 2; taken[name] || (name != base && count[name] > 0); n++ {
 			name = fmt.Sprintf("%s-%d", base, n)
 		}
 		taken[name], s.Name = true, c.Prefix+name

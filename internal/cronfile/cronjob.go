@@ -195,6 +195,6 @@ func convertPod(pod *podSpec) (out Container, dropped []string) {
 func droppedFields(other map[string]any) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(other)), func(name string) bool {
 		fields, isMap := other[name].(map[string]any)
-		return slices.Contains(irrelevant, name) || other[name] == nil || isMap && len(fields) == 0
+		return slices.Contains(irrelevant, name) || other[name] == nil || (isMap && len(fields) == 0)
 	})
 }

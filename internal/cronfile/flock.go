@@ -73,7 +73,7 @@ func parseFlock(args []string) (f flock) {
 		for i, option := range options {
 			if option != 'w' && option != 'E' {
 				f.nonblock = f.nonblock || option == 'n'
-				f.shared = option == 's' || f.shared && option != 'x' && option != 'e'
+				f.shared = option == 's' || (f.shared && option != 'x' && option != 'e')
 				continue
 			}
 			value := options[i+1:]

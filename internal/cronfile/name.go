@@ -79,9 +79,9 @@ func skipLaunchers(words []string) []string {
 		switch {
 		case slices.Contains(valueOptions[last], word):
 			i++
-		case launcher.MatchString(program) || runner.MatchString(word) || path.Base(path.Dir(word)) == "bin" && runner.MatchString(program):
+		case launcher.MatchString(program) || runner.MatchString(word) || (path.Base(path.Dir(word)) == "bin" && runner.MatchString(program)):
 			last, lock = program, program == "flock"
-		case word[0] == '-' || strings.Contains(word, "=") || last != "" && word[0] >= '0' && word[0] <= '9':
+		case word[0] == '-' || strings.Contains(word, "=") || (last != "" && word[0] >= '0' && word[0] <= '9'):
 		case lock:
 			lock = false
 		default:

@@ -84,7 +84,7 @@ func (from source) names(s *rowlockv1.Schedule) bool {
 func (from source) owns(s *rowlockv1.Schedule) bool {
 	label := sourceLabel(s.GetTask())
 	return s.GetTask().GetQueue() == from.queue &&
-		(label == cmp.Or(from.label, labelOf("", from.prefix)) || label == "" && from.names(s))
+		(label == cmp.Or(from.label, labelOf("", from.prefix)) || (label == "" && from.names(s)))
 }
 
 // Match gives converted entries the names and settings of their stored schedules.

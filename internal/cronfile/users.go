@@ -66,5 +66,5 @@ func possibleUser(command string) string {
 // IsSystem reports whether a crontab has a column of users, by its path or its text.
 func IsSystem(path string, text []byte) bool {
 	full, err := filepath.Abs(path)
-	return err == nil && path != "-" && (full == "/etc/crontab" || filepath.Base(filepath.Dir(full)) == "cron.d") || NamesUsers(text)
+	return (err == nil && path != "-" && (full == "/etc/crontab" || filepath.Base(filepath.Dir(full)) == "cron.d")) || NamesUsers(text)
 }

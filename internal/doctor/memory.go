@@ -15,7 +15,7 @@ const memoryWarning = 0.8
 // memoryFull reports whether the member refuses new tasks for lack of memory.
 func (m *member) memoryFull() bool {
 	s := m.status.GetCondition().GetMemory()
-	return s.GetHeapFull() || s.GetClusterBudgetBytes() > 0 && s.GetUsedBytes() >= s.GetClusterBudgetBytes()
+	return s.GetHeapFull() || (s.GetClusterBudgetBytes() > 0 && s.GetUsedBytes() >= s.GetClusterBudgetBytes())
 }
 
 // reportsMemory reports whether the memory check already covers a member's reason for being degraded.

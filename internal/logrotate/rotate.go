@@ -43,7 +43,7 @@ func Disturbed(file *os.File, path string, size int64) bool {
 	if err != nil {
 		return errors.Is(err, os.ErrNotExist)
 	}
-	return !os.SameFile(opened, named) || named.Mode().IsRegular() && named.Size() < size
+	return !os.SameFile(opened, named) || (named.Mode().IsRegular() && named.Size() < size)
 }
 
 // File is a log file that rotates itself, and follows a rotation by another program. A single write
@@ -105,7 +105,7 @@ func (f *File) Write(p []byte) (int, error) {
 	if Disturbed(f.file, f.Path, f.size) {
 		_ = f.open() // on failure, the old file remains open
 	}
-	full := f.size > 0 && (f.size+int64(len(p)) > f.Size || f.Age > 0 && f.Now().Sub(f.begun) >= f.Age)
+	full := f.size > 0 && (f.size+int64(len(p)) > f.Size || (f.Age > 0 && f.Now().Sub(f.begun) >= f.Age))
 	if full && Turn(f.Path, f.Keep) == nil {
 		_ = f.open() // on failure, the old file remains open under its new name
 	}

@@ -111,7 +111,7 @@ func Plain(s string) string {
 		s = string(dropControlSequences([]byte(s)))
 	}
 	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) || r >= '\u202a' && r <= '\u202e' || r >= '\u2066' && r <= '\u2069' {
+		if unicode.IsControl(r) || (r >= '\u202a' && r <= '\u202e') || (r >= '\u2066' && r <= '\u2069') {
 			return ' '
 		}
 		return r

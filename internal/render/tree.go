@@ -72,7 +72,7 @@ func (t *Tree) Around(id string) *Tree {
 		}
 	}
 	for _, e := range t.Edges {
-		if keep[e.Parent] && keep[e.Child] || down[e.Parent] && down[e.Child] {
+		if (keep[e.Parent] && keep[e.Child]) || (down[e.Parent] && down[e.Child]) {
 			part.Edges = append(part.Edges, e)
 		}
 	}

@@ -83,7 +83,7 @@ func (s *Server) refuseJoin(reason error) error {
 func (c *Config) recordAuthRequired() {
 	var err error
 	switch {
-	case c.requiresCertificates() || c.hasCredentials() && !c.API.Anonymous:
+	case c.requiresCertificates() || (c.hasCredentials() && !c.API.Anonymous):
 		err = store.SetAuthRequired(c.Node.DataDir, true)
 	case c.Insecure:
 		err = store.SetAuthRequired(c.Node.DataDir, false)

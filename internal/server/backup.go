@@ -52,7 +52,7 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 		s.Log, s.LogEncrypted = true, len(log.Options.Recipients) > 0
 		s.LogStarting = func() bool {
 			a, _ := n.Archive()
-			return !a.Active || a.Index == 0 && a.Problem == "" // a failing archive must not stop the backups
+			return !a.Active || (a.Index == 0 && a.Problem == "") // a failing archive must not stop the backups
 		}
 	}
 	return s.Register(r)

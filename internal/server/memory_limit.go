@@ -13,7 +13,7 @@ func (c MemoryConfig) effectiveLimit(runtimeLimit, available int64) int64 {
 	if c.KeepLimit && runtimeLimit != math.MaxInt64 {
 		limit = runtimeLimit
 	}
-	if limit == 0 || available > 0 && limit > available {
+	if limit == 0 || (available > 0 && limit > available) {
 		limit = available / 4 * 3 // the rest is for the program, the kernel and the page cache
 	}
 	if limit == 0 {

@@ -40,7 +40,7 @@ func memoryUse(root fs.FS) int64 {
 // are unknown.
 func availableMemory(root fs.FS) int64 {
 	limit, all := cgroupLimit(root), cmp.Or(kilobytes(root, "proc/meminfo", "MemTotal:"), kernelMemory())
-	if limit == 0 || all != 0 && all < limit {
+	if limit == 0 || (all != 0 && all < limit) {
 		return all
 	}
 	return limit

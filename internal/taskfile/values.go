@@ -80,7 +80,7 @@ type splitter struct {
 func (s *splitter) skip() (byte, error) {
 	for {
 		c, err := s.in.ReadByte()
-		if err != nil || c != ' ' && c != '\t' && c != '\r' && c != '\n' {
+		if err != nil || (c != ' ' && c != '\t' && c != '\r' && c != '\n') {
 			return c, err
 		}
 		if c == '\n' {

@@ -101,7 +101,7 @@ func (j *setAsideJob) changeFiles(ctx context.Context) (changed bool, err error)
 		return false, err
 	}
 	defer func() { err = errors.Join(err, j.log.Close()) }()
-	if err := j.plan(ctx); err != nil || !j.replay.Changed() && !resuming {
+	if err := j.plan(ctx); err != nil || (!j.replay.Changed() && !resuming) {
 		return false, err
 	}
 	if err := j.Confirm(j.report); err != nil {

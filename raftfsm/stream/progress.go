@@ -87,7 +87,7 @@ func (c *raftConn) Read(b []byte) (int, error) {
 }
 
 func (c *raftConn) Write(b []byte) (n int, err error) {
-	if !c.dialed() || c.answered.Swap(false) && !c.reading.Load() { // a pipeline keeps reading until all requests are answered
+	if !c.dialed() || (c.answered.Swap(false) && !c.reading.Load()) { // a pipeline keeps reading until all requests are answered
 		c.unanswered.Store(0)
 	}
 	if c.dialed() {
@@ -119,7 +119,7 @@ func (c *raftConn) explain(err error) error {
 // waits reports whether this side is waiting for the peer. An acceptor that reads between two
 // requests is idle.
 func (c *raftConn) waits() bool {
-	return c.writing.Load() || c.reading.Load() && (c.dialed() || c.unanswered.Load() > 0)
+	return c.writing.Load() || (c.reading.Load() && (c.dialed() || c.unanswered.Load() > 0))
 }
 
 // extension returns how long the connection may be quiet beyond the stall timeout. responds reports

@@ -175,7 +175,7 @@ func isProbe(method string) bool {
 // first message. Worker methods are exempt unless they open a session, so that heartbeats and
 // outcomes are never delayed.
 func (p *Principal) checkRate(method string, req any) error {
-	if p.rate == nil || rules[method].action == Work && !opensSession(req) {
+	if p.rate == nil || (rules[method].action == Work && !opensSession(req)) {
 		return nil
 	}
 	return p.TakeRate()
@@ -222,7 +222,7 @@ func (g *Guard) permit(p *Principal, method string) *permit.Permit {
 	if r.action == Enqueue { // the enqueuer role covers only the new tasks; any other resource needs the producer role
 		r.action, enqueue = Produce, Enqueue
 	}
-	if r.scope != named && r.scope != listed && r.scope != served || p.Everywhere(r.action) && (r.action == Work || p.Everywhere(Read)) {
+	if (r.scope != named && r.scope != listed && r.scope != served) || (p.Everywhere(r.action) && (r.action == Work || p.Everywhere(Read))) {
 		return nil
 	}
 	return &permit.Permit{

@@ -57,7 +57,7 @@ func (g *Guard) Revoked(credential string) bool {
 	d := g.current()
 	for source := range strings.FieldsSeq(sources) {
 		name, epoch, _ := strings.Cut(source, ":")
-		if r := d.records[name]; r == nil || r.Epoch != epoch && !r.admits(id) {
+		if r := d.records[name]; r == nil || (r.Epoch != epoch && !r.admits(id)) {
 			return true
 		}
 	}

@@ -56,7 +56,7 @@ func (g *Guard) synchronize(ctx context.Context) error {
 	defer cancel()
 	for {
 		start := g.cfg.Now()
-		if g.cfg.Node.Serving() || g.cfg.Node.OtherLeader() != "" && g.cfg.CatchUp(ctx) == nil {
+		if g.cfg.Node.Serving() || (g.cfg.Node.OtherLeader() != "" && g.cfg.CatchUp(ctx) == nil) {
 			g.synchronized.Store(&start)
 			return nil
 		}

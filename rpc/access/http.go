@@ -73,7 +73,7 @@ func (v *Visit) Close() { v.close() }
 // see only some queues.
 func (v *Visit) Sight(own bool) string {
 	sight := fmt.Sprintf("%q", v.caller.allowed)
-	if own || v.caller.rate != nil || v.caller.Somewhere(Observe) && !v.caller.Everywhere(Observe) { // batches are listed by their owner's name
+	if own || v.caller.rate != nil || (v.caller.Somewhere(Observe) && !v.caller.Everywhere(Observe)) { // batches are listed by their owner's name
 		sight += " " + v.caller.Name + " " + v.caller.TokenID
 	}
 	return sight

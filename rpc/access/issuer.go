@@ -266,7 +266,7 @@ func (i *Issuer) RoundTrip(r *http.Request) (*http.Response, error) {
 	if own, err := url.Parse(i.URL); err != nil || r.URL.Host != own.Host {
 		response, err := i.send(r)
 		if known := i.known.Load(); err != nil || known == nil || r.URL.String() != known.KeysURL ||
-			response.StatusCode != http.StatusUnauthorized && response.StatusCode != http.StatusForbidden {
+			(response.StatusCode != http.StatusUnauthorized && response.StatusCode != http.StatusForbidden) {
 			return response, err
 		}
 		response.Body.Close()

@@ -126,7 +126,7 @@ func (d *directory) stillGrants(p *Principal, now time.Time) bool {
 		h := d.principals[p]
 		return h != nil && h.valid(now)
 	}
-	if len(p.holders) == 0 && !valid(p) || slices.ContainsFunc(p.holders, func(h *holder) bool { return !valid(h.Principal) }) {
+	if (len(p.holders) == 0 && !valid(p)) || slices.ContainsFunc(p.holders, func(h *holder) bool { return !valid(h.Principal) }) {
 		return false
 	}
 	if p.keyWithdrawn() {

@@ -124,7 +124,7 @@ func (r *Record) Rotate(next Secret, overlap time.Duration, keepLifetime bool) {
 
 // earlier returns the earlier of two expiry times, where zero means never.
 func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
 	}
 	return a

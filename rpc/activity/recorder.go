@@ -149,7 +149,7 @@ func (r *Recorder) save(now int64) {
 // that this member is behind.
 func (r *Recorder) upToDate() bool {
 	s := r.config.Member.Status()
-	return s.Serving || s.LeaderID != "" && s.Follows && time.Since(s.LastContact) < contactTimeout
+	return s.Serving || (s.LeaderID != "" && s.Follows && time.Since(s.LastContact) < contactTimeout)
 }
 
 // Flush records the newest entries now, instead of within a second.

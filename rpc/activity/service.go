@@ -49,7 +49,7 @@ func (r *Recorder) GetActivity(ctx context.Context, req *pb.GetActivityRequest) 
 			return false
 		}
 		if s.end() > now {
-			return req.GetIncludeCurrent() && (s.start < until || s.start == now && until == now)
+			return req.GetIncludeCurrent() && (s.start < until || (s.start == now && until == now))
 		}
 		return s.start < until
 	})), nil

@@ -114,7 +114,7 @@ func (o *overflow) divide(r *Record, found []Cause) (named []Cause, keys []strin
 // replaced precedes its successor.
 func (r *Record) aggregate(key string) *Cause {
 	for i := range slices.Backward(r.Causes) {
-		if c := &r.Causes[i]; c.ID == key && c.isGroup() || key == omitted && c.isSummary() {
+		if c := &r.Causes[i]; (c.ID == key && c.isGroup()) || (key == omitted && c.isSummary()) {
 			return c
 		}
 	}

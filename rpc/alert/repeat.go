@@ -39,7 +39,7 @@ func (r *Record) repeat(found []Cause, now time.Time) (due bool) {
 		if c.Condition == omitted { // announce reports new members, and a reminder gives the count
 			c.New = again
 		} else if r.Format == FormatPagerDuty {
-			again = again || f.Latest > c.Latest && quiet >= retriggerEvery
+			again = again || (f.Latest > c.Latest && quiet >= retriggerEvery)
 			c.New = again
 		}
 		due = due || again

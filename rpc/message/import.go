@@ -151,7 +151,7 @@ func importedCounts(out *ImportItem, t *pb.Task) error {
 	out.Deaths = uint8(t.GetWorkerDeaths())
 	// A pending task with a start time may be a retried dead letter, which has released its ordered
 	// key.
-	out.Started = out.State == task.Running || out.State == task.Scheduled && t.GetStartedAt() != nil
+	out.Started = out.State == task.Running || (out.State == task.Scheduled && t.GetStartedAt() != nil)
 	return nil
 }
 

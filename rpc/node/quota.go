@@ -39,7 +39,7 @@ func admitted(ctx context.Context, n Writer, cs []task.Command, submit func() ([
 	results, err := submit()
 	if admission != nil {
 		applied := slices.ContainsFunc(results, func(r task.Result) bool { return hadEffect(r) && !r.Replayed })
-		admission.Release(err == nil && !applied || isRejection(err))
+		admission.Release((err == nil && !applied) || isRejection(err))
 	}
 	return results, err
 }

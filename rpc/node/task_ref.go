@@ -66,7 +66,7 @@ func ChangeTask(ctx context.Context, n Writer, ref message.TaskRef, requestID st
 	var item task.Item
 	for lookups := range maxLookups {
 		id, err := findTask(ctx, n, ref, false, request)
-		if err != nil || lookups > 0 && id == item.ID {
+		if err != nil || (lookups > 0 && id == item.ID) {
 			return item, err
 		}
 		res, err := Propose(ctx, n, Once(requestID, command(id)), false)

@@ -168,7 +168,7 @@ func merge(parts []*pb.ReadOutputResponse, bytes int, last bool) (chunks []*pb.O
 	for i, c := range chunks {
 		beyond := slices.ContainsFunc(ends, func(end position) bool { return direction*positionOf(c).compare(end) > 0 })
 		bytes -= len(c.GetData())
-		if beyond || bytes < 0 && i > 0 {
+		if beyond || (bytes < 0 && i > 0) {
 			chunks, more = chunks[:i], true
 			break
 		}

@@ -289,7 +289,7 @@ func (d *dispatcher) granted(t *leaseRequester, requested int, res task.Result, 
 		d.losses.granted(res.Items, t.heard.Load())
 	}
 	t.updatePayloadSize(res.Leased)
-	t.concluded = t.concluded || !t.counted && (len(res.Leased) > 0 || err != nil)
+	t.concluded = t.concluded || (!t.counted && (len(res.Leased) > 0 || err != nil))
 	if !t.counted && len(res.Leased) > 0 { // a unary request returns with its first tasks
 		t.retired = true
 		t.replayed.Store(res.Replayed)

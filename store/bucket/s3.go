@@ -118,7 +118,7 @@ func chooseEndpoint(q url.Values) (host string, secure bool, err error) {
 			continue
 		}
 		u, err := url.Parse(value)
-		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
+		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
 			return "", false, fmt.Errorf("%s: want a URL without a path or credentials, such as https://minio.example.com:9000", name)
 		}
 		if u.Scheme == "http" && q.Get("insecure") == "false" {

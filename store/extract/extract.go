@@ -187,7 +187,7 @@ func (s *Source) selects(sel *Selection, t *task.Task) (bool, error) {
 	for _, st := range sel.States {
 		state = state || st == t.State
 	}
-	if !state || sel.Queue != "" && sel.Queue != t.Queue || sel.Kind != "" && sel.Kind != t.Kind {
+	if !state || (sel.Queue != "" && sel.Queue != t.Queue) || (sel.Kind != "" && sel.Kind != t.Kind) {
 		return false, nil
 	}
 	if sel.Match == nil {

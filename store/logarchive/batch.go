@@ -127,7 +127,7 @@ func (l *Link) advance(e Entry) {
 	if e.Type != raft.LogCommand {
 		return
 	}
-	if h, err := task.ReadHeader(e.Data); err == nil && (h.Time > l.StateTime || h.Time < l.StateTime && task.StepsRewindTime(e.Data)) {
+	if h, err := task.ReadHeader(e.Data); err == nil && (h.Time > l.StateTime || (h.Time < l.StateTime && task.StepsRewindTime(e.Data))) {
 		if h.Time < l.StateTime {
 			l.Rewound = e.Index
 		}

@@ -140,7 +140,7 @@ func (c *Chain) join(ctx context.Context, m archive.Manifest, entries []Entry) (
 		}
 		fresh = fresh[1:]
 		known, ok := c.sums[e.Index]
-		if ok && known != sum(e) || e.Index == c.at.Index && c.at.Term != 0 && e.Term != c.at.Term {
+		if (ok && known != sum(e)) || (e.Index == c.at.Index && c.at.Term != 0 && e.Term != c.at.Term) {
 			return nil, fmt.Errorf("%w: entry %d differs from the previous archive", ErrDiverged, e.Index)
 		}
 	}

@@ -127,7 +127,7 @@ func (r Request) Lines(ctx context.Context, b bucket.Bucket) ([]Line, error) {
 		return nil, err
 	}
 	lines = slices.DeleteFunc(lines, func(l Line) bool {
-		return len(l.Fulls) == 0 || r.Timeline != "" && l.Timeline != r.Timeline
+		return len(l.Fulls) == 0 || (r.Timeline != "" && l.Timeline != r.Timeline)
 	})
 	var clusters []string
 	for _, l := range lines {

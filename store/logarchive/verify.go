@@ -85,7 +85,7 @@ func findPredecessor(ctx context.Context, b bucket.Bucket, m archive.Manifest, k
 		case errors.Is(err, bucket.ErrUnreadable): // this says nothing about the archive that follows it
 		case err != nil:
 			other = errors.Join(other, err)
-		case m.PrevTerm != 0 && p.Term != m.PrevTerm || m.PrevSHA256 != "" && p.Body.PlainSHA256 != m.PrevSHA256:
+		case (m.PrevTerm != 0 && p.Term != m.PrevTerm) || (m.PrevSHA256 != "" && p.Body.PlainSHA256 != m.PrevSHA256):
 			other = errors.Join(other, fmt.Errorf("%w: %s ends where it begins, but is not the archive that it was written after", ErrDiverged, name))
 		default:
 			return name, nil

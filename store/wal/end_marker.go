@@ -54,7 +54,7 @@ func (l *Log) checkEnd() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("open log: %w", err)
 	}
-	if m, s := decodeEndMarker(b), l.active(); s.number < m.segment || s.number == m.segment && s.end < m.offset {
+	if m, s := decodeEndMarker(b), l.active(); s.number < m.segment || (s.number == m.segment && s.end < m.offset) {
 		return fmt.Errorf("%w: %s: readable records end at offset %d, but the log was closed at offset %d of segment %d",
 			ErrCorrupt, s.path, s.end, m.offset, m.segment)
 	}

@@ -121,7 +121,7 @@ func (s *segment) writeHeader(d *fileOps, next uint64) error {
 func (l *Log) startMaintenance(now bool) {
 	s := l.active()
 	due := l.prepared == nil && (now || s.end >= s.prepareAt)
-	if l.maintenance != nil || !due && len(l.obsolete) == 0 {
+	if l.maintenance != nil || (!due && len(l.obsolete) == 0) {
 		return
 	}
 	c := &segmentMaintenance{ops: &l.backgroundOps, dir: l.dir, hasSpare: l.hasSpare, obsolete: l.obsolete}
@@ -167,7 +167,7 @@ func (l *Log) waitForNextSegment() error {
 // it blocks if wait is true and otherwise does nothing. A full disk is not an error; it only
 // postpones the next segment.
 func (l *Log) finishMaintenance(wait bool) error {
-	if l.maintenance == nil || !wait && len(l.maintenance) == 0 {
+	if l.maintenance == nil || (!wait && len(l.maintenance) == 0) {
 		return nil
 	}
 	c := <-l.maintenance

@@ -160,7 +160,7 @@ func describeDays(s *netcron.SpecSchedule) string {
 	monthDays, weekdays := members(s.Dom), members(s.Dow)
 	anyMonthDay, anyWeekday := len(monthDays) == dayField.cycle(), len(weekdays) == weekdayField.cycle()
 	both := (s.Dom|s.Dow)&star != 0
-	if anyMonthDay && anyWeekday || !both && (anyMonthDay || anyWeekday) {
+	if (anyMonthDay && anyWeekday) || (!both && (anyMonthDay || anyWeekday)) {
 		return ""
 	}
 	ofMonth := runs(monthDays, " to ", ordinal)

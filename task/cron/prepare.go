@@ -166,7 +166,7 @@ func (p *preparation) every(line, interval string) string {
 	days, inDays := cutDays(interval)
 	length, _ := time.ParseDuration(strings.TrimSpace(interval)) // Read reports errors
 	switch utc := p.zone == time.UTC; {
-	case inDays && (days < 1 || days > int(maxEvery/day) || !utc && p.level >= task.LevelScheduleCalendar):
+	case inDays && (days < 1 || days > int(maxEvery/day) || (!utc && p.level >= task.LevelScheduleCalendar)):
 	case inDays:
 		if !utc {
 			p.warn(line, "the time zone has no effect on this interval until the cluster reaches feature level %d: "+

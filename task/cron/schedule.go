@@ -76,7 +76,7 @@ func (s *Schedule) Next(after time.Time) (time.Time, bool) {
 		after = first
 	}
 	at := s.rule.next(after)
-	if at.IsZero() || !s.spec.End.IsZero() && at.After(s.spec.End) {
+	if at.IsZero() || (!s.spec.End.IsZero() && at.After(s.spec.End)) {
 		return time.Time{}, false
 	}
 	return at.UTC(), true

@@ -76,7 +76,7 @@ func sameRule(a, b rule) bool {
 func Shown(stored *task.ScheduleSpec) string {
 	s := new(*stored)
 	s.Expression = withoutStrayCommas(s.Expression)
-	if s.Dialect != task.DialectFirst || !strings.Contains(s.Expression, "*/") && !strings.Contains(s.Expression, "?") {
+	if s.Dialect != task.DialectFirst || (!strings.Contains(s.Expression, "*/") && !strings.Contains(s.Expression, "?")) {
 		return s.Expression
 	}
 	today := *s

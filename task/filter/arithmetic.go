@@ -52,7 +52,7 @@ func compileMixed(env *cel.Env, text string, issues *cel.Issues) *cel.Ast {
 	tree, exprs := parsed.NativeRep(), ast.NewExprFactory()
 	id := ast.MaxID(tree)
 	ast.PostOrderVisit(tree.Expr(), ast.NewExprVisitor(func(e ast.Expr) {
-		if e.Kind() != ast.CallKind || arithmetic[e.AsCall().FunctionName()] == nil && !isEquality(e.AsCall().FunctionName()) {
+		if e.Kind() != ast.CallKind || (arithmetic[e.AsCall().FunctionName()] == nil && !isEquality(e.AsCall().FunctionName())) {
 			return
 		}
 		for _, arg := range e.AsCall().Args() {
@@ -78,7 +78,7 @@ func isNumber(v ref.Val) bool { return v.Type() == types.IntType || v.Type() == 
 // hasArithmetic reports whether an expression contains an arithmetic operator.
 func hasArithmetic(e ast.Expr) (found bool) {
 	ast.PreOrderVisit(e, ast.NewExprVisitor(func(e ast.Expr) {
-		found = found || e.Kind() == ast.CallKind && arithmetic[e.AsCall().FunctionName()] != nil
+		found = found || (e.Kind() == ast.CallKind && arithmetic[e.AsCall().FunctionName()] != nil)
 	}))
 	return found
 }

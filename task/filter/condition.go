@@ -415,7 +415,7 @@ func (p *compiler) search(function string, in, what ast.Expr) condition {
 			return nil
 		}
 		pattern, err := p.patterns.get(string(part))
-		if err != nil || p.sort && pattern.steps > maxSortSteps {
+		if err != nil || (p.sort && pattern.steps > maxSortSteps) {
 			return nil
 		}
 		p.work = 2 * maxWork

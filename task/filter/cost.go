@@ -164,7 +164,7 @@ func checkTypeGrowth(root ast.Expr) error {
 			}
 		}
 	}))
-	if nesting > maxNesting || macros > 0 && doubling > maxDoubling {
+	if nesting > maxNesting || (macros > 0 && doubling > maxDoubling) {
 		return fmt.Errorf("the filter is too complex: use at most %d computed lists, maps and types, and at most %d maps without constant keys",
 			maxNesting, maxDoubling)
 	}

@@ -35,7 +35,7 @@ func reasonNames() (names []string) {
 func checkNames(expression *ast.AST) error {
 	for _, call := range ast.MatchDescendants(ast.NavigateAST(expression), ast.KindMatcher(ast.CallKind)) {
 		args := call.AsCall().Args()
-		if name := call.AsCall().FunctionName(); name != operators.Equals && name != operators.NotEquals && name != operators.In || len(args) != 2 {
+		if name := call.AsCall().FunctionName(); (name != operators.Equals && name != operators.NotEquals && name != operators.In) || len(args) != 2 {
 			continue
 		}
 		for i, arg := range args {
@@ -63,7 +63,7 @@ func checkNamed(field string, with ast.Expr) error {
 		return nil
 	}
 	name, ok := with.AsLiteral().Value().(string)
-	if !ok || slices.Contains(enumFields[field], name) || name == "" && field == "reason" {
+	if !ok || slices.Contains(enumFields[field], name) || (name == "" && field == "reason") {
 		return nil
 	}
 	return fmt.Errorf("unknown %s %q: use one of %s", field, name, strings.Join(enumFields[field], ", "))

@@ -208,7 +208,7 @@ func scheme(text string, kept, i int) int {
 	for from > kept && classes[text[from-1]]&(letter|hexLetter) != 0 {
 		from--
 	}
-	if from > 0 && !canPrecedePath(text[from-1]) || drive && from != i-1 {
+	if (from > 0 && !canPrecedePath(text[from-1])) || (drive && from != i-1) {
 		return i
 	}
 	return from
@@ -242,11 +242,11 @@ func pathLength(s string) int {
 // of the first word of s.
 func uuid(s string, first int) int {
 	const length = 36
-	if first != 8 || len(s) < length || s[first] != '-' || len(s) > length && isWord(s[length]) {
+	if first != 8 || len(s) < length || s[first] != '-' || (len(s) > length && isWord(s[length])) {
 		return 0
 	}
 	for i := range length {
-		if dash := i == 8 || i == 13 || i == 18 || i == 23; dash != (s[i] == '-') || !dash && !isHex(s[i]) {
+		if dash := i == 8 || i == 13 || i == 18 || i == 23; dash != (s[i] == '-') || (!dash && !isHex(s[i])) {
 			return 0
 		}
 	}

@@ -105,7 +105,7 @@ func (s *subject) computedPattern(text string) (*pattern, error) {
 	}
 	p, err := s.computed.get(text)
 	// An invalid pattern is not cached, so each attempt to parse it is charged.
-	if errors.Is(err, errPatternSize) || err != nil && !s.build(len(text)*maxBuilt/maxPatternSize) {
+	if errors.Is(err, errPatternSize) || (err != nil && !s.build(len(text)*maxBuilt/maxPatternSize)) {
 		s.stopErr = ErrCost
 	}
 	return p, err
@@ -133,7 +133,7 @@ type interruptible struct {
 // ReadRune implements io.RuneReader.
 func (t *interruptible) ReadRune() (rune, int, error) {
 	t.read++
-	if t.read%t.every == 0 && !t.subject.spend(t.every*t.steps) || t.text == "" {
+	if (t.read%t.every == 0 && !t.subject.spend(t.every*t.steps)) || t.text == "" {
 		return 0, 0, io.EOF
 	}
 	r, size := utf8.DecodeRuneInString(t.text)

@@ -95,7 +95,7 @@ func parseSearch(text string) (search textSearch, err error) {
 		switch {
 		case r == '"':
 			quoted = !quoted
-		case r == 0 || unicode.IsSpace(r) && !quoted:
+		case r == 0 || (unicode.IsSpace(r) && !quoted):
 			if len(bytes.TrimSpace(word)) > 0 {
 				search = append(search, newTerm(word, equals))
 			}
@@ -152,7 +152,7 @@ func (t *searchTerm) matches(in *task.Task, document []byte) bool {
 }
 
 func isWordByte(c byte) bool {
-	return isDigit(c) || c >= 'a' && c <= 'z' || c == '_' || c == '-' || c >= utf8.RuneSelf
+	return isDigit(c) || (c >= 'a' && c <= 'z') || c == '_' || c == '-' || c >= utf8.RuneSelf
 }
 
 // containsWhole reports whether part occurs in document with no byte of the given class next to it.

@@ -26,7 +26,7 @@ func newSieve(search textSearch) (s sieve) {
 	// and value are stored without the =, and fold cannot match a non-ASCII letter in its other
 	// case.
 	splits := func(r rune) bool {
-		return r == '=' || r == utf8.RuneError || r >= utf8.RuneSelf && unicode.SimpleFold(r) != r
+		return r == '=' || r == utf8.RuneError || (r >= utf8.RuneSelf && unicode.SimpleFold(r) != r)
 	}
 	for _, term := range search {
 		if term.id != 0 { // IDs are not stored as text

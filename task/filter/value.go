@@ -123,13 +123,13 @@ var calculations = map[string]func(a, b int64) (int64, bool){
 		return c, c/b == a && (a != -1 || b != math.MinInt64) && (b != -1 || a != math.MinInt64)
 	},
 	operators.Divide: func(a, b int64) (int64, bool) {
-		if b == 0 || a == math.MinInt64 && b == -1 {
+		if b == 0 || (a == math.MinInt64 && b == -1) {
 			return 0, false
 		}
 		return a / b, true
 	},
 	operators.Modulo: func(a, b int64) (int64, bool) {
-		if b == 0 || a == math.MinInt64 && b == -1 {
+		if b == 0 || (a == math.MinInt64 && b == -1) {
 			return 0, false
 		}
 		return a % b, true

@@ -83,7 +83,7 @@ func adoptsOrphans() bool {
 	var subreaper int32
 	//nolint:gosec // prctl writes through the pointer
 	_, _, errno := syscall.Syscall(syscall.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, uintptr(unsafe.Pointer(&subreaper)), 0)
-	return os.Getpid() == 1 || errno == 0 && subreaper != 0
+	return os.Getpid() == 1 || (errno == 0 && subreaper != 0)
 }
 
 // recheckSpared is the interval at which a spared zombie is checked. No signal says that its owner

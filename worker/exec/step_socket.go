@@ -126,7 +126,7 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 	}
 	c.stoppable = req.Op == stepsocket.Exec || isCandidate
 	output, err := s.script.do(ctx, req, c.run)
-	if pauses := journal.Pauses(err); pauses || errors.Is(err, journal.ErrStalled) || journal.Outlived(err) && c.is(waiting) {
+	if pauses := journal.Pauses(err); pauses || errors.Is(err, journal.ErrStalled) || (journal.Outlived(err) && c.is(waiting)) {
 		// The command stays blocked until it is killed, so that the script cannot continue after
 		// it, and its output does not end.
 		c.set(paused)

@@ -81,7 +81,7 @@ func (o *stepOptions) inherit(t *rowlockv1.LeasedTask) {
 
 func optionsOf(ctx context.Context, run bool, options []StepOption) (out journal.Options) {
 	j := journal.From(ctx)
-	out.Run = j != nil && run || j.StepAsRun()
+	out.Run = (j != nil && run) || j.StepAsRun()
 	if !out.Run && len(options) == 0 {
 		return out
 	}

@@ -240,7 +240,7 @@ func verifyCluster(ctx context.Context, conn *cli.Connection) (c *auditlog.Chain
 		if page.GetPartial() {
 			return cli.Exitf(cli.ExitRefused, "verifying the audit log requires the admin role, because this token sees only some records")
 		}
-		trimmed, first = trimmed || first != 0 && first != page.GetFirst(), page.GetFirst()
+		trimmed, first = trimmed || (first != 0 && first != page.GetFirst()), page.GetFirst()
 		list := render.NewAuditRecords(page.GetRecords())
 		if _, count := c.Verified(); count == 0 && slices.ContainsFunc(list, func(r render.AuditRecord) bool { return r.Sequence == first }) {
 			c.Begin(page.GetHashBeforeFirst())

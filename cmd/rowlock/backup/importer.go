@@ -176,7 +176,7 @@ func (i *importer) sendAll(ctx context.Context, tasks rowlockv1.TaskServiceClien
 		if i.labelOrigin {
 			originOf(t).label(t)
 		}
-		if size := proto.Size(t) + 8; len(b.tasks) == cli.IDsPerCall || len(b.tasks) > 0 && b.bytes+size > importBatchBytes {
+		if size := proto.Size(t) + 8; len(b.tasks) == cli.IDsPerCall || (len(b.tasks) > 0 && b.bytes+size > importBatchBytes) {
 			if err := i.send(ctx, tasks, &b, dry); err != nil {
 				return err
 			}

@@ -204,7 +204,7 @@ func (f *restoreSourceFlags) replayPastDamage(ctx context.Context, c raftfsm.Rep
 	var damage, first error
 	for {
 		made, err := f.replay(ctx, c)
-		if full := (*raftfsm.FullBackupError)(nil); !errors.As(err, &full) || !logarchive.Unusable(err) && !errors.Is(err, archive.ErrKey) {
+		if full := (*raftfsm.FullBackupError)(nil); !errors.As(err, &full) || (!logarchive.Unusable(err) && !errors.Is(err, archive.ErrKey)) {
 			c.Plan.Skipped = errors.Join(c.Plan.Skipped, damage)
 			return c.Plan, made, err
 		}

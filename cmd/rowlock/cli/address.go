@@ -55,7 +55,7 @@ func CheckAPIAddr(addr string) error {
 			return errors.New("want host[:port]")
 		}
 	}
-	if host == "" && err != nil || strings.ContainsAny(host, " /") {
+	if (host == "" && err != nil) || strings.ContainsAny(host, " /") {
 		return errors.New("want host[:port]")
 	}
 	return checkPort(port, 1)

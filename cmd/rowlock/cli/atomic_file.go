@@ -85,7 +85,7 @@ func copyOwner(f *os.File, other os.FileInfo) error {
 	}
 	from, ok := info.Sys().(*syscall.Stat_t)
 	to, known := other.Sys().(*syscall.Stat_t)
-	if !ok || !known || from.Uid == to.Uid && from.Gid == to.Gid {
+	if !ok || !known || (from.Uid == to.Uid && from.Gid == to.Gid) {
 		return nil
 	}
 	if err := f.Chown(int(to.Uid), int(to.Gid)); err != nil {

@@ -36,7 +36,7 @@ func TaskID(arg string) (string, error) {
 func parseID(arg string) (task.ID, error) {
 	const length = 13
 	if len(arg) < length && arg != "" {
-		if strings.ContainsAny(arg, "iIlLoOuU") || arg[0] == '0' || strings.ToUpper(arg) != arg && !strings.ContainsAny(arg, "0123456789") {
+		if strings.ContainsAny(arg, "iIlLoOuU") || arg[0] == '0' || (strings.ToUpper(arg) != arg && !strings.ContainsAny(arg, "0123456789")) {
 			return 0, task.ErrBadID
 		}
 		arg = strings.Repeat("0", length-len(arg)) + arg

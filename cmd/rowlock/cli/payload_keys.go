@@ -45,7 +45,7 @@ func (f *ClientFlags) PayloadKeys(flags *pflag.FlagSet) { f.payloadKeys.Add(flag
 // configured. The servers cannot read encrypted payloads, so the filter would silently fail to
 // match them.
 func (f *ClientFlags) warnEncryptedFilter(request any) {
-	if f.warnedEncrypted || f.payloadKeys.file == "" && f.p.Getenv(EnvName(payloadKeys)) == "" {
+	if f.warnedEncrypted || (f.payloadKeys.file == "" && f.p.Getenv(EnvName(payloadKeys)) == "") {
 		return
 	}
 	where := ""

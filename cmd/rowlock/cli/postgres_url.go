@@ -81,7 +81,7 @@ func hostLists(parameters []string, hasDriver bool) []string {
 			hosts, ports = append(hosts, host), append(ports, port)
 		}
 	}
-	if len(hosts) == 0 || !hasDriver && ports[len(ports)-1] == "" {
+	if len(hosts) == 0 || (!hasDriver && ports[len(ports)-1] == "") {
 		return nil
 	}
 	lists := []string{"host=" + strings.Join(hosts, ",")}

@@ -117,7 +117,7 @@ func (e *export) write(ctx context.Context, c *cli.Connection, page []*rowlockv1
 func (e *export) withResumeHint(ctx context.Context, err error) error {
 	var writing *cli.WriteError
 	code, text := cli.Explain(ctx, err)
-	if errors.As(err, &writing) || code == cli.ExitUsage || e.lines.Count == 0 && e.cursor == "" {
+	if errors.As(err, &writing) || code == cli.ExitUsage || (e.lines.Count == 0 && e.cursor == "") {
 		return err
 	}
 	e.lines.Keep = true

@@ -43,7 +43,7 @@ changes, pass the number that was shown as --after. The exit code is 1 if the ta
 		switch named := cmd.Flags().Changed("checkpoint"); {
 		case err != nil:
 			return err
-		case named && (*checkpoint == "" || len(ids) != 1 && key.uniqueKey == ""):
+		case named && (*checkpoint == "" || (len(ids) != 1 && key.uniqueKey == "")):
 			return cli.Usagef("--checkpoint requires a name, and exactly one task")
 		case !named && cmd.Flags().Changed("after"):
 			return cli.Usagef("--after requires --checkpoint")

@@ -110,7 +110,7 @@ func createOIDCGrant(ctx context.Context, c *cli.Connection, out *cli.Output, re
 		// A cluster that has just been bootstrapped is still at the base level. Its leader makes
 		// the request wait.
 		level := status.GetFeatureLevel()
-		if status.GetSupportedLevel() < task.LevelOIDCGrants || level > task.BaseLevel && level < task.LevelOIDCGrants {
+		if status.GetSupportedLevel() < task.LevelOIDCGrants || (level > task.BaseLevel && level < task.LevelOIDCGrants) {
 			return cli.Exitf(cli.ExitRefused, "--group, and --ttl with --subject, require feature level %d: upgrade all members first",
 				task.LevelOIDCGrants)
 		}

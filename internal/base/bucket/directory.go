@@ -161,7 +161,7 @@ func (w *walk) directory(name string, above []fs.FileInfo) error {
 			return w.ctx.Err()
 		}
 		below := strings.TrimPrefix(name+"/"+e.Name(), "/")
-		if strings.HasPrefix(e.Name(), ".") || !strings.HasPrefix(below, w.prefix) && !strings.HasPrefix(w.prefix, below+"/") {
+		if strings.HasPrefix(e.Name(), ".") || (!strings.HasPrefix(below, w.prefix) && !strings.HasPrefix(w.prefix, below+"/")) {
 			continue
 		}
 		if err := w.entry(below, above); err != nil {

@@ -57,7 +57,7 @@ func retriesUnfinishedOnly(request any) bool {
 // 0 until it has found its cluster, and 1 until it has applied the first raise. maxLevel is its
 // --max-feature-level, which can prevent that raise.
 func Known(level, maxLevel uint32) bool {
-	return level > 1 || level == 1 && maxLevel == 1
+	return level > 1 || (level == 1 && maxLevel == 1)
 }
 
 // WarnIgnored logs the queue settings of level 10 that a successful request has turned on, and that

@@ -42,6 +42,6 @@ func Connect[T any](ctx context.Context, service string, dial func() (T, error))
 func isNetworkError(err error) bool {
 	var op *net.OpError
 	var dns *net.DNSError
-	return errors.As(err, &op) || errors.As(err, &dns) && !dns.IsNotFound ||
+	return errors.As(err, &op) || (errors.As(err, &dns) && !dns.IsNotFound) ||
 		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }

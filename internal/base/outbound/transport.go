@@ -113,7 +113,7 @@ func (t *Transport) send(r *http.Request, watchdog *Watchdog) (*http.Response, e
 func (t *Transport) baseFor(u *url.URL) (*http.Transport, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.config.CA == "" && t.config.Cert == "" || u.Scheme != "https" {
+	if (t.config.CA == "" && t.config.Cert == "") || u.Scheme != "https" {
 		return t.base, nil
 	}
 	pem, err := t.config.readPEM()

@@ -237,7 +237,7 @@ func (r *Rules) steps(to, from reflect.Type) (steps []step) {
 	}
 	for f := range view.Fields() {
 		path := pathOf(f)
-		if f.Tag.Get("api") == "-" || toMessage && len(path) > 1 {
+		if f.Tag.Get("api") == "-" || (toMessage && len(path) > 1) {
 			continue
 		}
 		other := reflect.StructField{Type: message, Index: []int{whole}}

@@ -131,7 +131,7 @@ func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store
 // payload. If the page starts in memory, Sift ignores f and returns every task.
 func (v *View) Sift(queue uint32, before uint64, limit int, f store.Prefilter) ([]task.Task, error) {
 	first := v.historyWatermark(queue)
-	if recent := v.RecentFinished(queue, first, 1); before <= first || len(recent) > 0 && recent[0].HistorySequence < before {
+	if recent := v.RecentFinished(queue, first, 1); before <= first || (len(recent) > 0 && recent[0].HistorySequence < before) {
 		return v.FinishedBefore(queue, before, limit)
 	}
 	from, p := before-min(before-first, uint64(limit)), historyPage{view: v, left: limit}

@@ -31,7 +31,7 @@ func (e explainer) withBreaker(t *task.Task, reasons []*pb.Reason) []*pb.Reason 
 
 	// Probes do not follow the queue's order, and the workers may be idle between them.
 	reasons = slices.DeleteFunc(reasons, func(r *pb.Reason) bool {
-		return r.GetCode() == waitsForTurn || r.GetCode() == workersBusy && breaker.NextProbe != 0
+		return r.GetCode() == waitsForTurn || (r.GetCode() == workersBusy && breaker.NextProbe != 0)
 	})
 	if t.State == task.Pending {
 		for i, r := range reasons {

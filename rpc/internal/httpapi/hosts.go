@@ -75,7 +75,7 @@ func (h Hosts) allowsOrigin(r *http.Request) bool {
 // are configured.
 func (s *Server) checkHosts(next http.Handler) http.Handler {
 	h := s.cfg.AllowedHosts
-	if s.cfg.RequiresCredentials || h.all || !s.cfg.Loopback && len(h.allowed) == 0 {
+	if s.cfg.RequiresCredentials || h.all || (!s.cfg.Loopback && len(h.allowed) == 0) {
 		return next
 	}
 	remedy := "if it is the address of your proxy, add its host name to --http-allowed-hosts"

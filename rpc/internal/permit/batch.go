@@ -92,7 +92,7 @@ func (p *Permit) CoversBatch(v *raftfsm.View, b *task.Batch) bool {
 		return true
 	}
 	queues := p.batchQueues(v, b)
-	return len(queues) == 0 && p.created(b) || p.Method.coversAll(queues)
+	return (len(queues) == 0 && p.created(b)) || p.Method.coversAll(queues)
 }
 
 func (p *Permit) created(b *task.Batch) bool { return b.Owner.Name != "" && b.Owner.Name == p.Caller }

@@ -26,7 +26,7 @@ type references struct {
 // handler, so that a retried deletion gets its recorded response and one expired parent does not
 // fail the other tasks of a request.
 func (r Right) accepts(v *raftfsm.View, id task.ID, exists, covered bool) bool {
-	return exists && covered || !exists && v.Assigned(id) || r.covers(AllQueues)
+	return (exists && covered) || (!exists && v.Assigned(id)) || r.covers(AllQueues)
 }
 
 // check resolves and authorizes one reference.
@@ -137,7 +137,7 @@ func (p *Permit) scheduleCheck(name string) check {
 
 func (p *Permit) sessionCheck(id uint64) check {
 	return func(v *raftfsm.View) error {
-		if s, ok := v.Session(id); ok && !p.CoversSession(&s) || !ok && !v.SessionAssigned(id) {
+		if s, ok := v.Session(id); (ok && !p.CoversSession(&s)) || (!ok && !v.SessionAssigned(id)) {
 			return p.denyResource(p.Method, "worker session", id)
 		}
 		return nil

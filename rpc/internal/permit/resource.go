@@ -89,7 +89,7 @@ func (p *Permit) Tasks(ctx context.Context, ids []task.ID) error {
 // CoversLease reports whether a worker may learn the state of a task. A failed task may have moved
 // to a dead letter queue.
 func (p *Permit) CoversLease(t *task.Task) bool {
-	return p == nil || p.Method.covers(t.Queue) || t.OriginQueue != "" && p.Method.covers(t.OriginQueue)
+	return p == nil || p.Method.covers(t.Queue) || (t.OriginQueue != "" && p.Method.covers(t.OriginQueue))
 }
 
 // Schedule authorizes the method on a schedule.
@@ -139,7 +139,7 @@ func (p *Permit) Sessions(v *raftfsm.View) []task.Session {
 // CoversSession reports whether the method is allowed on every queue that a session serves.
 func (p *Permit) CoversSession(s *task.Session) bool {
 	foreign := func(q task.QueueWeight) bool { return !p.Method.covers(q.Queue) }
-	return p == nil || len(s.Queues) > 0 && !slices.ContainsFunc(s.Queues, foreign)
+	return p == nil || (len(s.Queues) > 0 && !slices.ContainsFunc(s.Queues, foreign))
 }
 
 // Workflow authorizes the method on a workflow.
@@ -168,7 +168,7 @@ func (p *Permit) reachesWorkflow(v *raftfsm.View, w *task.Workflow) (bool, error
 	found := false
 	for id := w.ID; id < w.ID+task.ID(w.Tasks); id++ {
 		queue, err := queueOf(v, id)
-		if err != nil || queue != "" && !p.Method.covers(queue) {
+		if err != nil || (queue != "" && !p.Method.covers(queue)) {
 			return false, err
 		}
 		found = found || queue != ""

@@ -104,7 +104,7 @@ func (p *Pool) release(team task.Team, n int) {
 func (p *Pool) next() (team task.Team, place *list.Element) {
 	arrival := func(e *list.Element) uint64 { return e.Value.(*waiter).arrival }
 	for t, queue := range p.waiting {
-		if e := queue.Front(); place == nil || p.held[t] < p.held[team] || p.held[t] == p.held[team] && arrival(e) < arrival(place) {
+		if e := queue.Front(); place == nil || p.held[t] < p.held[team] || (p.held[t] == p.held[team] && arrival(e) < arrival(place)) {
 			team, place = t, e
 		}
 	}

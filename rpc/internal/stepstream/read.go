@@ -152,11 +152,11 @@ func (r *reader) advance(s *stepState) error {
 		return err
 	}
 	running := has.run.token == s.token && has.chunks > 0
-	if r.at.chunks > 0 && (r.at.run.token != s.token || running && has.run.number > r.at.run.number) {
+	if r.at.chunks > 0 && (r.at.run.token != s.token || (running && has.run.number > r.at.run.number)) {
 		r.at = position{iteration: r.at.iteration}
 		r.add(&pb.StreamEvent{Type: pb.StreamEvent_restart})
 	}
-	if !running || r.at.chunks > 0 && r.at.run != has.run || r.at.chunks >= has.chunks {
+	if !running || (r.at.chunks > 0 && r.at.run != has.run) || r.at.chunks >= has.chunks {
 		return nil
 	}
 	chunks, err := r.chunks(has)
@@ -178,7 +178,7 @@ func (r *reader) result(s *stepState, kept *pb.JournalEntry) (*pb.JournalEntry, 
 	e, ended := &s.entry, s.task.Finished() || s.task == task.DeadLetter
 	forgotten := s.iteration != r.at.iteration
 	switch exists := e.Kind == task.EntryStep; {
-	case kept != nil && (forgotten || e.Omitted && e.Number == kept.GetNumber()):
+	case kept != nil && (forgotten || (e.Omitted && e.Number == kept.GetNumber())):
 		return kept, nil
 	case forgotten:
 		return nil, r.noResult("step_forgotten", "a checkpoint has forgotten the steps with its prefix; "+
@@ -190,7 +190,7 @@ func (r *reader) result(s *stepState, kept *pb.JournalEntry) (*pb.JournalEntry, 
 		return message.ViewEntry(e), nil
 	case exists && e.State == task.EntryCancelled:
 		return nil, r.noResult("step_cancelled", "the task's cancellation has interrupted it")
-	case exists && !s.backoff && (ended || !e.Reopened && (!e.Provisional || e.ByOperator)):
+	case exists && !s.backoff && (ended || (!e.Reopened && (!e.Provisional || e.ByOperator))):
 		return nil, r.noResult("step_failed", "it has failed: "+message.ViewEntry(e).GetError())
 	case ended:
 		return nil, r.noResult("task_ended", "the task has ended as "+s.task.String())

@@ -129,7 +129,7 @@ func encodeScalars(v reflect.Value) json.RawMessage {
 	}
 	scalars := map[string]any{}
 	for field, value := range v.Fields() {
-		if value.CanInterface() && (value.Kind() <= reflect.Float64 || value.Kind() == reflect.String && value.Len() <= maxMessageBytes) {
+		if value.CanInterface() && (value.Kind() <= reflect.Float64 || (value.Kind() == reflect.String && value.Len() <= maxMessageBytes)) {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			scalars[cmp.Or(name, field.Name)] = value.Interface()
 		}

@@ -9,7 +9,7 @@ import (
 // noteAttemptsLeft takes the servers' count from the result of a write. Concurrent writes may
 // return in any order, but only one that forgets entries can lower the count. The caller holds mu.
 func (j *Journal) noteAttemptsLeft(w *pb.JournalWrite, r *pb.JournalWriteResult) {
-	if left := r.GetAttemptsLeft(); left > j.attemptsLeft.Load() || left > 0 && len(w.GetForget()) > 0 {
+	if left := r.GetAttemptsLeft(); left > j.attemptsLeft.Load() || (left > 0 && len(w.GetForget()) > 0) {
 		j.attemptsLeft.Store(left)
 	}
 }

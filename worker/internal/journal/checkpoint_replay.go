@@ -66,7 +66,7 @@ func (c *Checkpoint) caughtUp() bool {
 	stored := r.storedNumber()
 	counted := c.saveNumber >= stored || j.checkpointHorizon > 0 // a handler that resumes from a cursor skips saves
 	passed := j.hasPassed(r.next)
-	return stored <= 1 || r.sawStored && (counted || passed) || counted && passed
+	return stored <= 1 || (r.sawStored && (counted || passed)) || (counted && passed)
 }
 
 // isCurrent reports whether the latest save is the status of a handler that suspends now: the
@@ -75,7 +75,7 @@ func (c *Checkpoint) caughtUp() bool {
 // saveMu and mu.
 func (c *Checkpoint) isCurrent() bool {
 	r, j := c.replay, c.journal
-	return r.afterNewest || j.hasPassed(j.newest) && j.hasPassed(r.next)
+	return r.afterNewest || (j.hasPassed(j.newest) && j.hasPassed(r.next))
 }
 
 // hasPassed reports whether the handler has reached or skips an entry. s may be nil, which counts

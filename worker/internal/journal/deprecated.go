@@ -77,7 +77,7 @@ func (j *Journal) writePossibleCompensations() error {
 	j.mu.Lock()
 	open := slices.Clone(j.openFailures)
 	for _, s := range j.slots {
-		undecided = undecided || s.kind == pb.JournalEntry_step && s.entry().GetProvisional()
+		undecided = undecided || (s.kind == pb.JournalEntry_step && s.entry().GetProvisional())
 	}
 	j.mu.Unlock()
 	for _, f := range open {
@@ -97,7 +97,7 @@ func (j *Journal) writeFailure(f *failure, stands bool) error {
 	backoff, old := j.backoffOf(f.slot.name), f.slot.entry()
 	j.mu.Unlock()
 	reopen := pb.JournalWrite_by_retry
-	if stands || old != nil && backoff == nil && !old.GetProvisional() {
+	if stands || (old != nil && backoff == nil && !old.GetProvisional()) {
 		reopen = pb.JournalWrite_never
 	}
 	w, err := j.failureWrite(f.slot.key, f.unwritten, reopen)

@@ -156,7 +156,7 @@ func (j *Journal) confirmWhere(selects func(*failure) bool) error {
 // handler has seen, which a repair could otherwise undo. The next attempt of a step is not new, so
 // it leaves the failures of other steps open.
 func (j *Journal) beforeRecord(isNew bool) error {
-	if err := j.confirmWhere(func(f *failure) bool { return !f.ofStep() || f.ofRun && isNew }); err != nil {
+	if err := j.confirmWhere(func(f *failure) bool { return !f.ofStep() || (f.ofRun && isNew) }); err != nil {
 		return err
 	}
 	return j.saveHeld(atNewWork)

@@ -78,7 +78,7 @@ func start(ctx context.Context, k key, fill func(*Journal, *pb.JournalWrite) err
 	j := s.journal
 	slot, err := j.claim(k)
 	// A signal that arrived early is written too, which records where the handler reached it.
-	if e := slot.entry(); err != nil || e != nil && (k.kind != pb.JournalEntry_signal || e.GetPosition() != 0) {
+	if e := slot.entry(); err != nil || (e != nil && (k.kind != pb.JournalEntry_signal || e.GetPosition() != 0)) {
 		return Handle{slot: slot}, err
 	}
 	w := &pb.JournalWrite{Kind: k.kind, Name: k.name}

@@ -42,7 +42,7 @@ func (j *Journal) reportMissed() {
 
 // reportUnused is reportMissed for a handler that has completed without using its journal.
 func (j *Journal) reportUnused() {
-	if page := j.attempt.Task.GetJournal(); j.Delegated.Load() || len(page.GetEntries()) == 0 && !page.GetMore() {
+	if page := j.attempt.Task.GetJournal(); j.Delegated.Load() || (len(page.GetEntries()) == 0 && !page.GetMore()) {
 		return
 	}
 	j.keepOutcome(func() { j.loadOnce.Do(j.load) })

@@ -104,7 +104,7 @@ func (s *scope) takeTurn(ctx context.Context, slots ...*slot) {
 		slot.taken = slot != next.slot
 	}
 	j.awaitTimers(ctx, next.ended)
-	if len(t.waiting) == 0 && t.delay(&next) == 0 || s == &j.root && s.isOwner(ctx) {
+	if (len(t.waiting) == 0 && t.delay(&next) == 0) || (s == &j.root && s.isOwner(ctx)) {
 		t.give(&next)
 		j.giveTurns()
 		return
@@ -130,7 +130,7 @@ func (j *Journal) awaitTimers(ctx context.Context, ended time.Time) {
 	for notified := false; ctx.Err() == nil; notified = true {
 		due := false
 		for w := range j.waits {
-			due = due || !w.due.IsZero() && w.due.Before(ended)
+			due = due || (!w.due.IsZero() && w.due.Before(ended))
 		}
 		if !due {
 			return

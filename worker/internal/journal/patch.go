@@ -67,7 +67,7 @@ func (j *Journal) hasReachedAll() bool {
 	defer j.mu.Unlock()
 	for i := range j.loaded {
 		s := &j.loaded[i]
-		sent := s.kind == pb.JournalEntry_message || s.kind == pb.JournalEntry_signal && s.entry().GetPosition() == 0
+		sent := s.kind == pb.JournalEntry_message || (s.kind == pb.JournalEntry_signal && s.entry().GetPosition() == 0)
 		if !s.reached && !sent {
 			return false
 		}

@@ -137,7 +137,7 @@ func (r *stepRace) record(won *pb.JournalEntry) error {
 	if r.inner != nil && won.GetKind() == pb.JournalEntry_step {
 		cancel = append(cancel, r.inner.entry().GetNumber())
 		for _, h := range r.others {
-			if e := h.Entry(); pending(e) || e.GetMailbox() != "" && !h.slot.given { // its message returns to the mailbox
+			if e := h.Entry(); pending(e) || (e.GetMailbox() != "" && !h.slot.given) { // its message returns to the mailbox
 				cancel = append(cancel, e.GetNumber())
 			}
 		}

@@ -97,8 +97,8 @@ func (j *Journal) await(ctx context.Context, w *replayWatch) bool {
 		for len(w.later) > 0 && w.later[0].reached {
 			w.later = w.later[1:]
 		}
-		progressed := progress != j.replay.progress || expired && w.extend != nil && w.extend()
-		over := len(w.later) == 0 || j.fatalErr != nil || j.finished || expired && !progressed || w.stop != nil && w.stop()
+		progressed := progress != j.replay.progress || (expired && w.extend != nil && w.extend())
+		over := len(w.later) == 0 || j.fatalErr != nil || j.finished || (expired && !progressed) || (w.stop != nil && w.stop())
 		changes := j.changes()
 		progress, expired = j.replay.progress, false
 		j.mu.Unlock()
@@ -218,7 +218,7 @@ func (s *scope) isStopped(ctx context.Context, d time.Duration, cancellable bool
 		}
 		changes := j.changes()
 		j.mu.Unlock()
-		if abandoned || !undecided && !cancellable || ctx.Err() != nil {
+		if abandoned || (!undecided && !cancellable) || ctx.Err() != nil {
 			return abandoned
 		}
 		select {

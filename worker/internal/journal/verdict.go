@@ -116,7 +116,7 @@ func (j *Journal) explainStanding(err error) error {
 			next = e
 		}
 	}
-	if slices.ContainsFunc(j.openFailures, (*failure).ofStep) || next == nil && IsPermanent(f.err) {
+	if slices.ContainsFunc(j.openFailures, (*failure).ofStep) || (next == nil && IsPermanent(f.err)) {
 		return err
 	}
 	work, flag := "other work", "--only-step"
