@@ -49,7 +49,8 @@ func (f *Files) recordChain(conn net.Conn, chain []*x509.Certificate) {
 // closeUntrusted closes the connections whose certificates would fail a new handshake. Each
 // distinct chain is verified once.
 func (f *Files) closeUntrusted(log *slog.Logger) {
-	chains, conns := map[string][]*x509.Certificate{}, map[string][]*clientConn{}
+	chains := map[string][]*x509.Certificate{}
+	conns := map[string][]*clientConn{}
 	f.clientsMu.Lock()
 	for c, chain := range f.clients {
 		if len(chain) == 0 {
@@ -59,7 +60,8 @@ func (f *Files) closeUntrusted(log *slog.Logger) {
 		for _, link := range chain {
 			key.Write(link.Raw)
 		}
-		chains[key.String()], conns[key.String()] = chain, append(conns[key.String()], c)
+		chains[key.String()] = chain
+		conns[key.String()] = append(conns[key.String()], c)
 	}
 	f.clientsMu.Unlock()
 	for key, chain := range chains {

@@ -90,7 +90,8 @@ func (f *Files) Reload() (bool, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.content, f.state = content, next
+	f.content = content
+	f.state = next
 	close(f.changed)
 	f.changed = make(chan struct{})
 	return true, nil

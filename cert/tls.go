@@ -38,7 +38,8 @@ func (f *Files) Server(required bool, admit Admit, protocols ...string) *tls.Con
 		// Disable session resumption, which would skip verification against the current CAs.
 		config.SessionTicketsDisabled = true
 		if s.roots != nil {
-			config.ClientCAs, config.ClientAuth = s.roots, tls.VerifyClientCertIfGiven
+			config.ClientCAs = s.roots
+			config.ClientAuth = tls.VerifyClientCertIfGiven
 		}
 		if required {
 			if s.roots == nil {

@@ -46,7 +46,8 @@ func New(config Config) (*Client, error) {
 		return nil, err
 	}
 	c := new(Client)
-	own, full := levelConn{p.withCodec(false), c}, levelConn{p.withCodec(true), c}
+	own := levelConn{p.withCodec(false), c}
+	full := levelConn{p.withCodec(true), c}
 	*c = Client{
 		config:   config,
 		warnings: firstLogger,

@@ -53,7 +53,8 @@ type enqueueConn struct {
 
 // open connects and authenticates. The caller must call close, also after an error.
 func (c *enqueueConn) open(ctx context.Context, authorization func() (string, error)) (err error) {
-	c.wait, c.route = c.endpoint.liveness.newCall(ctx), c.endpoint.route.Load()
+	c.wait = c.endpoint.liveness.newCall(ctx)
+	c.route = c.endpoint.route.Load()
 	if c.route == nil {
 		return errDeclined
 	}

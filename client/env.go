@@ -45,14 +45,16 @@ func ConfigFromEnv() (Config, error) {
 	}
 	config.Addrs = addrs
 	files := cert.Config{CA: setting("ROWLOCK_TLS_CA"), Cert: setting("ROWLOCK_TLS_CERT"), Key: setting("ROWLOCK_TLS_KEY")}
-	tokenFile, token := setting("ROWLOCK_TOKEN_FILE"), setting("ROWLOCK_TOKEN")
+	tokenFile := setting("ROWLOCK_TOKEN_FILE")
+	token := setting("ROWLOCK_TOKEN")
 	if os.Getenv("ROWLOCK_TASK_ID") != "" { // under a worker, ROWLOCK_TOKEN holds the lease's fencing token
 		token = ""
 	}
 	if dir := setting("ROWLOCK_CREDENTIALS_DIR"); dir != "" {
 		files.CA = cmp.Or(files.CA, existing(dir, "ca.crt"))
 		if files.Cert == "" && files.Key == "" {
-			files.Cert, files.Key = existing(dir, "tls.crt"), existing(dir, "tls.key")
+			files.Cert = existing(dir, "tls.crt")
+			files.Key = existing(dir, "tls.key")
 		}
 		if token == "" {
 			tokenFile = cmp.Or(tokenFile, existing(dir, "token"))

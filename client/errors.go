@@ -197,7 +197,8 @@ func fromError(err error) *Error {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
 			e.Reason = d.GetReason()
-			e.leader, e.stay = d.GetMetadata()[metadataLeader], d.GetMetadata()[metadataRetry] == "here"
+			e.leader = d.GetMetadata()[metadataLeader]
+			e.stay = d.GetMetadata()[metadataRetry] == "here"
 			if e.Code == codes.AlreadyExists {
 				e.ExistingID = d.GetMetadata()[metadataExisting]
 			}

@@ -171,9 +171,11 @@ func (l *livenessMonitor) hasUrgentCall() bool {
 // patience returns the silence after which the call wants a probe, and how long it waits for the
 // response.
 func (p *pendingCall) patience(slowest time.Duration) (silence, timeout time.Duration) {
-	silence, timeout = suspectAfter, minProbeTimeout
+	silence = suspectAfter
+	timeout = minProbeTimeout
 	if p.urgent {
-		silence, timeout = urgentSuspectAfter, urgentProbeTimeout
+		silence = urgentSuspectAfter
+		timeout = urgentProbeTimeout
 	}
 	return silence, min(max(timeout, slowFactor*slowest), maxProbeTimeout)
 }
@@ -185,7 +187,8 @@ func (l *livenessMonitor) probe() {
 		_ = recover() // the program's interceptors and credentials must not crash this goroutine
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.probing, l.slowest = false, max(l.slowest, took)
+		l.probing = false
+		l.slowest = max(l.slowest, took)
 	}()
 	ctx, cancel := context.WithTimeout(context.Background(), frozenAfter)
 	defer cancel()

@@ -74,7 +74,8 @@ func (c *Client) Output(ctx context.Context, q OutputQuery) iter.Seq2[*Output, e
 				ended = time.Time{}
 			}
 			more := answer.GetMore() && !request.GetLast()
-			request.After, request.Last = answer.GetPosition(), false
+			request.After = answer.GetPosition()
+			request.Last = false
 			switch {
 			case more:
 				continue
@@ -114,7 +115,8 @@ func lastLines(pieces []*Output, lines int) []*Output {
 			}
 			lines--
 			if lines == 0 {
-				p.Data, p.DroppedBytes = p.Data[at+1:], 0
+				p.Data = p.Data[at+1:]
+				p.DroppedBytes = 0
 				return pieces[i:]
 			}
 		}

@@ -124,7 +124,8 @@ func (p *pool) dial(addr string) (*endpoint, error) {
 	if err != nil {
 		return nil, fmt.Errorf("client: address %q: %w", addr, err)
 	}
-	e.conn, e.liveness.check = conn, healthOf(conn)
+	e.conn = conn
+	e.liveness.check = healthOf(conn)
 	return e, nil
 }
 

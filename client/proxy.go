@@ -52,7 +52,8 @@ func (p *pool) ofProxy(status int, original *Error) *Error {
 	e := &Error{Code: codes.Unavailable, Message: original.Message, proxy: true}
 	switch {
 	case status == http.StatusRequestEntityTooLarge:
-		e.Code, e.Reason = codes.InvalidArgument, reasonTooLarge
+		e.Code = codes.InvalidArgument
+		e.Reason = reasonTooLarge
 		e.Message = "the request is too large for the proxy: " + e.Message
 	case status == http.StatusUnauthorized:
 		e.Code = codes.Unauthenticated

@@ -100,7 +100,8 @@ func OnMisfire(m Misfire) ScheduleOption {
 // CatchUp fires the latest n missed ticks, 1 to 1,000.
 func CatchUp(n int) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error {
-		r.Misfire.Policy, r.Misfire.CatchUpTicks = rowlockv1.Misfire_catch_up, bounded(n)
+		r.Misfire.Policy = rowlockv1.Misfire_catch_up
+		r.Misfire.CatchUpTicks = bounded(n)
 		return nil
 	}
 }

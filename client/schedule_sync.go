@@ -70,7 +70,8 @@ func (s Schedules) putDeclared(ctx context.Context, d DeclaredSchedule, preview,
 		if r.GetDryRun() {
 			return fmt.Errorf("%w: use SyncOptions.DryRun instead of PreviewOnly", ErrInvalid)
 		}
-		r.DryRun, r.SkipIfEnded = preview, true
+		r.DryRun = preview
+		r.SkipIfEnded = true
 		return nil
 	})
 	var info *ScheduleInfo

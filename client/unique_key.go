@@ -60,7 +60,8 @@ func (c *Client) RescheduleByKey(ctx context.Context, queue, uniqueKey string, s
 		return "", err
 	}
 	req := s.request(ctx)
-	req.Queue, req.UniqueKey = queue, uniqueKey
+	req.Queue = queue
+	req.UniqueKey = uniqueKey
 	resp, err := c.tasks.RescheduleTask(ctx, req)
 	return resp.GetTaskId(), err
 }

@@ -71,7 +71,8 @@ type WatchQuery struct {
 //     disconnected or too slow. List the tasks, and watch from the position of the list.
 //   - ErrUnavailable: no member was reachable for Config.RetryFor.
 func (c *Client) Watch(ctx context.Context, q WatchQuery) iter.Seq2[*Event, error] {
-	q.IDs, q.States = slices.Clone(q.IDs), slices.Clone(q.States)
+	q.IDs = slices.Clone(q.IDs)
+	q.States = slices.Clone(q.States)
 	return func(yield func(*Event, error) bool) {
 		w := &watcher{client: c, query: q, request: convert[rowlockv1.WatchRequest](&q)}
 		if err := w.filterLocally(); err != nil {
@@ -110,7 +111,8 @@ func (w *watcher) filterLocally() error {
 	if len(w.query.IDs) <= maxWatchIDs {
 		return nil
 	}
-	w.request.Ids, w.ids = nil, make(map[string]bool, len(w.query.IDs))
+	w.request.Ids = nil
+	w.ids = make(map[string]bool, len(w.query.IDs))
 	for i, given := range w.query.IDs {
 		id, ok := protocol.ParseID(given)
 		if !ok {

@@ -49,7 +49,8 @@ func (c *Client) Workers(ctx context.Context) ([]*WorkerInfo, error) {
 }
 
 func (w *WorkerInfo) complete(p *rowlockv1.Worker) {
-	w.Queues, w.MaxRunning = map[string]int{}, map[string]int{}
+	w.Queues = map[string]int{}
+	w.MaxRunning = map[string]int{}
 	for _, q := range p.GetInfo().GetQueues() {
 		w.Queues[q.GetQueue()] = int(q.GetWeight())
 		if n := q.GetMaxRunning(); n > 0 {

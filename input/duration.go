@@ -76,7 +76,8 @@ func durationPart(s string) (part time.Duration, rest string, err error) {
 	if end < 0 {
 		return 0, "", errUnitless
 	}
-	number, rest := s[:end], strings.TrimLeft(s[end:], " ")
+	number := s[:end]
+	rest = strings.TrimLeft(s[end:], " ")
 	end = strings.IndexFunc(rest, func(r rune) bool { return !unicode.IsLetter(r) })
 	if end < 0 {
 		end = len(rest)
@@ -87,10 +88,12 @@ func durationPart(s string) (part time.Duration, rest string, err error) {
 	}
 	// Let time.ParseDuration scale the number, because it handles fractions without rounding
 	// errors. It has no days or weeks, so parse those as hours and multiply.
-	base, factor := strings.TrimLeft(length.String(), "0123456789"), time.Duration(1) // "1s" gives "s".
+	base := strings.TrimLeft(length.String(), "0123456789")
+	factor := time.Duration(1) // "1s" gives "s".
 	switch {
 	case length >= time.Hour:
-		base, factor = "h", length/time.Hour
+		base = "h"
+		factor = length / time.Hour
 	case length == time.Minute: // A minute prints as "1m0s".
 		base = "m"
 	}

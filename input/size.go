@@ -26,7 +26,8 @@ func Size(s string) (uint64, error) {
 	if end < 0 {
 		end = len(s)
 	}
-	number, name := s[:end], strings.TrimSpace(s[end:])
+	number := s[:end]
+	name := strings.TrimSpace(s[end:])
 	if len(name) == 1 && strings.ContainsAny(name, "kmgtKMGT") && number != "" {
 		upper := strings.ToUpper(name)
 		return 0, errors.New(upper + " is ambiguous: write " + number + upper + "iB (" + binaryWord[upper] + ") or " + number + strings.Replace(upper, "K", "k", 1) + "B (" + decimalWord[upper] + ")")

@@ -58,12 +58,16 @@ func writeArchive(w io.Writer, from io.Reader, o archive.Options, m archive.Mani
 // archive the log. If it is not, only Index and At are set.
 func (n *Node) Archive() (ArchiveStatus, bool) {
 	var s ArchiveStatus
-	n.replica.read(func(m *task.Machine) { s.Index, s.At = m.Archived().Index, m.Archived().At })
+	n.replica.read(func(m *task.Machine) {
+		s.Index = m.Archived().Index
+		s.At = m.Archived().At
+	})
 	a := n.leadership.archiver
 	if a == nil {
 		return s, false
 	}
-	s.To, s.Every = a.config.Bucket.String(), a.config.Every
+	s.To = a.config.Bucket.String()
+	s.Every = a.config.Every
 	c := &a.condition
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,7 +82,8 @@ func (n *Node) Archive() (ArchiveStatus, bool) {
 	recorded := s.At
 	// Use the archiver's own position, because the replicated position may refer to a full backup
 	// that is not yet written.
-	s.Index, s.At = c.end.Index, c.end.StateTime
+	s.Index = c.end.Index
+	s.At = c.end.StateTime
 	switch {
 	case c.end.Index != 0 && c.end.Index >= n.Applied():
 	case s.At != 0:
@@ -93,7 +98,8 @@ func (n *Node) Archive() (ArchiveStatus, bool) {
 
 // newArchiver returns nil if archiving is not configured.
 func (n *Node) newArchiver(clk *clock.Clock, hold func(index uint64) (release func(linger bool))) *archiver {
-	c, counters := n.config.Archive, n.metrics.archive()
+	c := n.config.Archive
+	counters := n.metrics.archive()
 	if c == nil {
 		return nil
 	}

@@ -159,7 +159,8 @@ func (a *archiver) recheck(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.fresh, a.wrote = false, nil
+	a.fresh = false
+	a.wrote = nil
 	a.located = time.Now()
 	if f.gap == nil && f.end.Index >= a.end.Index {
 		return nil
@@ -250,7 +251,8 @@ func (a *archiver) resume(ctx context.Context, end *logarchive.Link) error {
 	if err != nil {
 		return err
 	}
-	a.end, a.pieces = end, logarchive.Pieces{}
+	a.end = end
+	a.pieces = logarchive.Pieces{}
 	a.fresh = true
 	a.resumedAt = end.Index
 	a.wrote = nil
@@ -262,7 +264,8 @@ func (a *archiver) resume(ctx context.Context, end *logarchive.Link) error {
 // startOver starts a new chain with a full backup, and makes the members keep the entries that
 // follow the backup. oldEnd is the last index of the previous chain, or 0.
 func (a *archiver) startOver(ctx context.Context, oldEnd uint64, why error) error {
-	a.end, a.pieces = nil, logarchive.Pieces{}
+	a.end = nil
+	a.pieces = logarchive.Pieces{}
 	if errors.Is(why, ErrLogGap) && a.lastGap != oldEnd { // report each gap once, even if the full backup is retried
 		a.lastGap = oldEnd
 		a.metrics.gaps.Inc()

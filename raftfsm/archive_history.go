@@ -90,7 +90,8 @@ func epochIn(m archive.Manifest) (e store.Epoch) {
 		return e
 	}
 	copy(e.Sum[:], sum)
-	e.Term, e.First = m.Epoch.Term, m.Epoch.FirstIndex
+	e.Term = m.Epoch.Term
+	e.First = m.Epoch.FirstIndex
 	return e
 }
 

@@ -69,7 +69,8 @@ func (c *archiveCondition) fail(err error) {
 	if c.problem == "" {
 		c.failing = time.Now()
 	}
-	c.problem, c.foreign = err.Error(), errors.Is(err, ErrOtherHistory)
+	c.problem = err.Error()
+	c.foreign = errors.Is(err, ErrOtherHistory)
 }
 
 func (c *archiveCondition) sawOtherHistory() bool {

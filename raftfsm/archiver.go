@@ -259,7 +259,10 @@ func (a *archiver) due() bool {
 func (a *archiver) maybeAnnounce(ctx context.Context) error {
 	var known task.Archived
 	var level uint32
-	a.read(func(m *task.Machine) { known, level = m.Archived(), m.FeatureLevel() })
+	a.read(func(m *task.Machine) {
+		known = m.Archived()
+		level = m.FeatureLevel()
+	})
 	switch {
 	case level < task.LevelFeatures || known.Index > a.end.Index:
 		return nil

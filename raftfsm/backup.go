@@ -131,9 +131,12 @@ func (b *Backup) describe(m *task.Machine, p store.Position) {
 	b.Index = p.Index
 	b.Term = p.Term
 	b.Epoch = epochOf(p, p.Index)
-	b.Hash, b.Timeline = m.Hash(), m.Timeline().ID
-	b.FeatureLevel, b.StateTime = m.FeatureLevel(), m.Now()
-	b.LiveTasks, b.Queues = m.LiveTasks(), m.QueueCount()
+	b.Hash = m.Hash()
+	b.Timeline = m.Timeline().ID
+	b.FeatureLevel = m.FeatureLevel()
+	b.StateTime = m.Now()
+	b.LiveTasks = m.LiveTasks()
+	b.Queues = m.QueueCount()
 }
 
 // TimelineName returns the name that archives use for the timeline of m.

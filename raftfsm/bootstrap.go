@@ -61,7 +61,8 @@ func (n *Node) findCluster(p store.Position) (Founding, error) {
 	if err := n.reserveCluster(f.ClusterID); err != nil {
 		return Founding{}, err
 	}
-	n.config.Bootstrap, n.config.Founders = f.Bootstrap, f.Founders
+	n.config.Bootstrap = f.Bootstrap
+	n.config.Founders = f.Founders
 	return f, nil
 }
 

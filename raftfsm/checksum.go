@@ -59,7 +59,8 @@ func (c *checksums) list() []Checksum {
 func (c *checksums) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.kept, c.agreed = nil, Checksum{}
+	c.kept = nil
+	c.agreed = Checksum{}
 }
 
 // last returns the index of the newest hash, or 0 if there is none.

@@ -180,7 +180,8 @@ func (s *ClockStatus) problems() (list []string) {
 }
 
 func clockProblem(v clock.Verdict, offset time.Duration) string {
-	size, side := offset.Abs().Round(time.Second), "ahead of"
+	size := offset.Abs().Round(time.Second)
+	side := "ahead of"
 	if offset < 0 {
 		side = "behind"
 	}

@@ -77,7 +77,8 @@ func (c *compactor) pinned() (lowest uint64, ok bool) {
 			continue
 		}
 		if !ok || p.index < lowest {
-			lowest, ok = p.index, true
+			lowest = p.index
+			ok = true
 		}
 	}
 	return lowest, ok
@@ -161,7 +162,10 @@ type archivePin struct {
 func (p *archivePin) from(end uint64) uint64 {
 	var archived task.Archived
 	var now task.Time
-	p.replica.read(func(m *task.Machine) { archived, now = m.Archived(), m.Now() })
+	p.replica.read(func(m *task.Machine) {
+		archived = m.Archived()
+		now = m.Now()
+	})
 	next := archived.Index + 1
 	if archived.Index == 0 || next >= end || (p.config.Archive == nil && now-archived.At > archiveWait) {
 		return end

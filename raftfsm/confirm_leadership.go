@@ -29,7 +29,8 @@ type raftState interface {
 // that was sent after the call began. This proves that no later leader had been elected when the
 // call began. Calls must not overlap.
 func (t *transport) confirmLeadership(node raftState) error {
-	start, term := time.Now(), node.CurrentTerm()
+	start := time.Now()
+	term := node.CurrentTerm()
 	poll := time.NewTicker(readyPoll)
 	defer poll.Stop()
 	for {
@@ -60,7 +61,8 @@ func (t *transport) confirmLeadership(node raftState) error {
 // ackedWithin reports whether this member leads, and a quorum has accepted requests of its term
 // that were sent at most d ago.
 func (t *transport) ackedWithin(node raftState, d time.Duration) bool {
-	term, voters := node.CurrentTerm(), votersOf(node.GetConfiguration().Configuration().Servers)
+	term := node.CurrentTerm()
+	voters := votersOf(node.GetConfiguration().Configuration().Servers)
 	return node.State() == raft.Leader && t.quorumAcked(voters, term, time.Now().Add(-d))
 }
 

@@ -182,7 +182,8 @@ type hashVerdict struct {
 func tallyHashes(reports [][]Checksum) hashVerdict {
 	majority := len(reports)/2 + 1
 	for _, index := range indexes(reports) {
-		votes, reporters := map[uint64]int{}, 0
+		votes := map[uint64]int{}
+		reporters := 0
 		for _, report := range reports {
 			if hash, ok := hashAt(report, index); ok {
 				votes[hash]++
@@ -195,7 +196,8 @@ func tallyHashes(reports [][]Checksum) hashVerdict {
 		r := hashVerdict{index: index, states: len(votes)}
 		for hash, n := range votes {
 			if n >= majority {
-				r.agreed, r.hash = true, hash
+				r.agreed = true
+				r.hash = hash
 			}
 		}
 		return r

@@ -132,7 +132,8 @@ func (r *receiver) withProcessID(q *raft.RequestPreVoteRequest) *raft.RequestPre
 // checkMove returns an error if a member must keep its registered address, because the new address
 // belongs to a copy. Only the leader may call it.
 func (n *Node) checkMove(ctx context.Context, c raft.Configuration, member raft.Server, address string) error {
-	running, responds := n.Describe(), true
+	running := n.Describe()
+	responds := true
 	own := member.ID == n.peerMonitor.self
 	switch {
 	case own && address == running.Address && len(c.Servers) == 1:

@@ -48,7 +48,8 @@ func (n *Node) deadVoter(voters []raft.Server) (dead raft.Server, ok bool) {
 		case silent < deadAfter && n.healthOf(v.ID) != nil:
 			return dead, false
 		case silent >= deadAfter && silent > polls[dead.ID].silent:
-			dead, ok = v, true
+			dead = v
+			ok = true
 		}
 	}
 	if ok {

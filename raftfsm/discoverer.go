@@ -73,6 +73,7 @@ func (n *Node) Describe() Description {
 	}
 	_, d.LastContact = n.Lag()
 	c := n.condition()
-	d.Condition, d.WallTime = &c, n.config.Now()
+	d.Condition = &c
+	d.WallTime = n.config.Now()
 	return d
 }

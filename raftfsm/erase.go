@@ -140,7 +140,10 @@ func (n *Node) neededByMembers(last uint64) error {
 func (n *Node) neededByArchive(ctx context.Context, last uint64) error {
 	var archived task.Archived
 	var now task.Time
-	n.replica.read(func(m *task.Machine) { archived, now = m.Archived(), m.Now() })
+	n.replica.read(func(m *task.Machine) {
+		archived = m.Archived()
+		now = m.Now()
+	})
 	switch a := n.leadership.archiver; {
 	case archived.Index > last:
 		return nil

@@ -38,7 +38,8 @@ func (h *hydrator) hydrate(results []task.Result) {
 	defer disk.close()
 	for i := range results {
 		leased := results[i].Leased
-		kept, size := leased[:0], 0
+		kept := leased[:0]
+		size := 0
 		for k, l := range leased {
 			if size >= hydrateBytes {
 				h.releaseExcess(leased[k:])
@@ -48,7 +49,8 @@ func (h *hydrator) hydrate(results []task.Result) {
 				h.releaseLease(l, err)
 				continue
 			}
-			kept, size = append(kept, l), size+l.Size()-l.Unread
+			kept = append(kept, l)
+			size = size + l.Size() - l.Unread
 		}
 		clear(leased[len(kept):])
 		results[i].Leased = kept
@@ -59,7 +61,8 @@ func (h *hydrator) hydrate(results []task.Result) {
 // task.Leased.Unread. The sender reads them just before it needs them, so that waiting tasks take
 // no memory. A task is left out if its lease has ended, or as described for hydrate.
 func (n *Node) ReadPayloads(leased []task.Leased) []task.Leased {
-	h, read := n.payloads, make([]task.Leased, 0, len(leased))
+	h := n.payloads
+	read := make([]task.Leased, 0, len(leased))
 	for _, l := range leased {
 		if l.PayloadOnDisk {
 			var err error
@@ -67,7 +70,8 @@ func (n *Node) ReadPayloads(leased []task.Leased) []task.Leased {
 				h.releaseLease(l, err)
 				continue
 			}
-			l.PayloadOnDisk, l.Unread = false, 0
+			l.PayloadOnDisk = false
+			l.Unread = 0
 			if !h.isHeld(&l) { // the payload may have been edited since
 				continue
 			}

@@ -30,7 +30,8 @@ func (p *lagTracker) observe(own, target uint64, now time.Time) {
 	reached := !p.since.IsZero() && own >= p.target
 	p.caughtUp = own >= target || p.onTime(reached, now)
 	if reached || p.since.IsZero() {
-		p.target, p.since = target, now
+		p.target = target
+		p.since = now
 	}
 }
 

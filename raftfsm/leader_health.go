@@ -120,7 +120,8 @@ func (d *leaderHealth) check(now time.Time) {
 		return
 	}
 	if d.leaderSince.IsZero() {
-		d.leaderSince, d.reached = now, now
+		d.leaderSince = now
+		d.reached = now
 	}
 	d.outages = d.outages.update(d.node, now)
 	if !d.since.IsZero() && d.node.transport.advancedAfter(d.since) { // a follower that the quorum needs may be catching up
@@ -229,7 +230,8 @@ func (d *leaderHealth) successor(voters []raft.Server, reason string) *raft.Serv
 			continue
 		}
 		if best == nil || status.LastIndex > length {
-			best, length = &v, status.LastIndex
+			best = &v
+			length = status.LastIndex
 		}
 	}
 	return best
@@ -250,7 +252,8 @@ func (d *leaderHealth) reachableSuccessor(voters []raft.Server, reach reachabili
 	var length uint64
 	for _, v := range n.otherVoters(voters) {
 		if last := n.peerMonitor.status(v.ID).LastIndex; reach.connected(v.ID) && (best == nil || last > length) {
-			best, length = &v, last
+			best = &v
+			length = last
 		}
 	}
 	return best
@@ -289,7 +292,8 @@ func (d *leaderHealth) stalled(now time.Time, commit, last uint64) bool {
 		if commit > d.committed && !d.since.IsZero() {
 			d.stallTimeout = d.firstStall
 		}
-		d.committed, d.since = commit, now
+		d.committed = commit
+		d.since = now
 		return false
 	}
 	return now.Sub(d.since) > d.stallTimeout

@@ -342,7 +342,8 @@ func (n *Node) Members() ([]MemberState, error) {
 			x.Healthy = x.Condition.Follows
 		} else {
 			status := n.peerMonitor.status(raft.ServerID(m.ServerID))
-			x.Description, x.Silent = status.Description, status.silent()
+			x.Description = status.Description
+			x.Silent = status.silent()
 			if status.err != nil {
 				x.Problem = status.err.Error()
 			}
@@ -360,7 +361,8 @@ func (n *Node) Serving() bool { return n.leadership.serving() }
 // the time since it last heard from the leader. contact is 0 on the leader, and negative if there
 // has been no contact.
 func (n *Node) Lag() (entries uint64, contact time.Duration) {
-	commit, applied := n.raft.CommitIndex(), n.replica.applied.index.Load()
+	commit := n.raft.CommitIndex()
+	applied := n.replica.applied.index.Load()
 	at := n.raft.LastContact()
 	switch {
 	case n.leadership.serving():

@@ -36,7 +36,8 @@ func (s MemoryStatus) StepsTakeTurns() bool {
 }
 
 func (n *Node) memoryStatus() MemoryStatus {
-	c, heapFull := n.memory.cluster.Load(), n.config.Memory.HeapFull
+	c := n.memory.cluster.Load()
+	heapFull := n.config.Memory.HeapFull
 	return MemoryStatus{
 		Used: n.replica.footprint.Load(), Budget: n.config.memoryBudget(), ClusterBudget: c.budget, LimitedBy: c.limitedBy,
 		HeapFull: heapFull != nil && heapFull(),
@@ -70,7 +71,8 @@ func (m *memoryMonitor) run(ctx context.Context) {
 // that the result survives an election.
 func (m *memoryMonitor) survey() *clusterMemory {
 	n := m.node
-	known, own := *n.memory.cluster.Load(), n.memoryStatus()
+	known := *n.memory.cluster.Load()
+	own := n.memoryStatus()
 	if _, leader := n.raft.LeaderWithID(); n.raft.State() != raft.Leader {
 		if peer := n.peerMonitor.status(leader); peer.err == nil && peer.Condition != nil {
 			known = clusterMemory{budget: peer.Condition.Memory.ClusterBudget, limitedBy: peer.Condition.Memory.LimitedBy, surveyed: true}
@@ -79,7 +81,8 @@ func (m *memoryMonitor) survey() *clusterMemory {
 	next := &clusterMemory{surveyed: true}
 	next.include(n.identity.NodeID, own)
 	for _, s := range n.servers() {
-		id, peer := identity.NodeOf(s.ID), n.peerMonitor.status(s.ID)
+		id := identity.NodeOf(s.ID)
+		peer := n.peerMonitor.status(s.ID)
 		if id == n.identity.NodeID {
 			continue
 		}
@@ -99,7 +102,8 @@ func (m *memoryMonitor) survey() *clusterMemory {
 
 func (c *clusterMemory) include(nodeID string, s MemoryStatus) {
 	if s.Budget != 0 && (c.budget == 0 || s.Budget < c.budget) {
-		c.budget, c.limitedBy = s.Budget, nodeID
+		c.budget = s.Budget
+		c.limitedBy = nodeID
 	}
 	if s.HeapFull {
 		c.heapFull = nodeID
@@ -109,11 +113,13 @@ func (c *clusterMemory) include(nodeID string, s MemoryStatus) {
 // evict proposes the eviction of records of finished work while memory is short, so that those
 // records do not block new tasks. It returns after at most memoryInterval.
 func (m *memoryMonitor) evict(ctx context.Context) {
-	n, c := m.node, m.node.memory.cluster.Load()
+	n := m.node
+	c := m.node.memory.cluster.Load()
 	ctx, cancel := context.WithTimeout(ctx, memoryInterval)
 	defer cancel()
 	for c.budget != 0 && n.leadership.serving() && n.replica.footprint.Load() >= c.percent(evictPercent) {
-		command, possible := &task.EvictFinished{KeepBytes: c.percent(keepPercent), MaxRequestBytes: c.percent(requestsPercent)}, false
+		command := &task.EvictFinished{KeepBytes: c.percent(keepPercent), MaxRequestBytes: c.percent(requestsPercent)}
+		possible := false
 		now := n.leadership.clock.Now()
 		n.replica.read(func(machine *task.Machine) { possible = machine.CanEvict(command, now) })
 		if !possible {

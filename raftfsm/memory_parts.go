@@ -13,7 +13,8 @@ func partSizes(f task.Footprint) [len(memoryParts)]uint64 {
 // storeFootprint copies what admission needs of a machine's memory footprint.
 func (r *replica) storeFootprint(m *task.Machine) {
 	f := m.MemoryFootprint()
-	sizes, largest := partSizes(f), 0
+	sizes := partSizes(f)
+	largest := 0
 	for i, size := range sizes {
 		if size > sizes[largest] {
 			largest = i

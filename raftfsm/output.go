@@ -48,7 +48,8 @@ const (
 // openOutput opens the stores of output and of streams. They are separate, so that streams never
 // displace output.
 func (n *Node) openOutput() {
-	dir, bytes := store.Dir(n.config.DataDir), n.config.Output.Bytes
+	dir := store.Dir(n.config.DataDir)
+	bytes := n.config.Output.Bytes
 	if bytes < 0 {
 		return
 	}

@@ -193,7 +193,8 @@ func (l *peerMonitor) poll(ctx context.Context, d Discoverer, s raft.Server) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.polling, s.ID)
-	old, now := l.statuses[s.ID], time.Now()
+	old := l.statuses[s.ID]
+	now := time.Now()
 	old.err = err
 	if err == nil {
 		old.Description = response
@@ -201,7 +202,8 @@ func (l *peerMonitor) poll(ctx context.Context, d Discoverer, s raft.Server) {
 		old.since = time.Time{}
 		l.trackLag(&old, now)
 	} else if old.since.IsZero() {
-		old.since, old.applied = now, lagTracker{} // the member must catch up again when it returns
+		old.since = now
+		old.applied = lagTracker{} // the member must catch up again when it returns
 	}
 	l.statuses[s.ID] = old
 }
@@ -225,7 +227,8 @@ func (l *peerMonitor) trackLeaderLag() {
 	if l.raft.State() != raft.Leader {
 		return
 	}
-	own, last := l.progress(), l.raft.LastIndex()
+	own := l.progress()
+	last := l.raft.LastIndex()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.own.observe(own, last, time.Now())

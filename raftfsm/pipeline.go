@@ -125,11 +125,13 @@ func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
 	if len(args.Entries) > 0 {
 		return false
 	}
-	now, update := time.Now(), commitUpdate{previous: args.PrevLogEntry, commit: p.transport.commitIndex(args), failures: p.transport.failures.Load()}
+	now := time.Now()
+	update := commitUpdate{previous: args.PrevLogEntry, commit: p.transport.commitIndex(args), failures: p.transport.failures.Load()}
 	if update == p.update && now.Sub(p.updatedAt) < repeatInterval && p.transport.awaitingAcks.Load() == 0 {
 		return true
 	}
-	p.update, p.updatedAt = update, now
+	p.update = update
+	p.updatedAt = now
 	return false
 }
 
@@ -236,7 +238,8 @@ func split(q *raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesRequest] {
 	return func(yield func(*raft.AppendEntriesRequest) bool) {
 		rest := *q
 		for {
-			n, size := 0, 0
+			n := 0
+			size := 0
 			for ; n < len(rest.Entries); n++ {
 				size += len(rest.Entries[n].Data)
 				if size > maxRequestBytes && n > 0 {
@@ -247,8 +250,10 @@ func split(q *raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesRequest] {
 				yield(&rest)
 				return
 			}
-			part, last := rest, rest.Entries[n-1]
-			part.Entries, part.LeaderCommitIndex = rest.Entries[:n], min(rest.LeaderCommitIndex, last.Index)
+			part := rest
+			last := rest.Entries[n-1]
+			part.Entries = rest.Entries[:n]
+			part.LeaderCommitIndex = min(rest.LeaderCommitIndex, last.Index)
 			if !yield(&part) {
 				return
 			}

@@ -154,7 +154,8 @@ func (g *quotaGuard) admit(cs []task.Command) (_ *QuotaAdmission, delays []task.
 		g.reserve(s.key, s.use)
 		if s.tasks > 0 {
 			b := &s.bucket
-			b.full, b.spawned = b.after(b.full, r.now, s.tasks), b.after(b.spawned, r.now, s.spawned)
+			b.full = b.after(b.full, r.now, s.tasks)
+			b.spawned = b.after(b.spawned, r.now, s.spawned)
 			g.rates[s.key] = s.bucket
 		}
 	}
@@ -183,7 +184,8 @@ func (a *QuotaAdmission) Release(unused bool) {
 	for _, s := range a.shares {
 		g.reserve(s.key, s.use.Negated())
 		if b := g.rates[s.key]; unused && s.tasks > 0 && b.rate == s.bucket.rate {
-			b.full, b.spawned = b.full.Add(-b.span(s.tasks)), b.spawned.Add(-b.span(s.spawned))
+			b.full = b.full.Add(-b.span(s.tasks))
+			b.spawned = b.spawned.Add(-b.span(s.spawned))
 			g.rates[s.key] = b
 		}
 	}
@@ -379,7 +381,8 @@ func (r *quotaRequest) check(d *task.QuotaNeed, quota *task.Quota) (task.QuotaEr
 		return task.QuotaError{}, false
 	}
 	e := quota.Describe(task.LimitRate)
-	e.Used, e.RetryAfter = uint64((bucket.full.Sub(r.now)-1)/bucket.interval())+1, max(wait, time.Millisecond)
+	e.Used = uint64((bucket.full.Sub(r.now)-1)/bucket.interval()) + 1
+	e.RetryAfter = max(wait, time.Millisecond)
 	return e, true
 }
 

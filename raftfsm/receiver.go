@@ -308,5 +308,6 @@ func (r *receiver) clampAppend(q *raft.AppendEntriesRequest) {
 		return
 	}
 	q.Entries = q.Entries[min(applied, uint64(len(q.Entries))):]
-	q.PrevLogEntry, q.PrevLogTerm = 0, 0
+	q.PrevLogEntry = 0
+	q.PrevLogTerm = 0
 }

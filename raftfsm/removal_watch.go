@@ -63,7 +63,8 @@ func (n *Node) listedInNewest(listed bool) bool {
 	newest := rank{term: n.lastTerm(), index: n.raft.LastIndex()}
 	for _, v := range n.voterPolls.all() {
 		if len(v.members) > 0 && v.log.above(newest) {
-			newest, listed = v.log, slices.Contains(v.members, string(n.peerMonitor.self))
+			newest = v.log
+			listed = slices.Contains(v.members, string(n.peerMonitor.self))
 		}
 	}
 	return listed

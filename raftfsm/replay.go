@@ -278,7 +278,8 @@ func (p *replayer) warnOfJump(e logarchive.Entry) {
 // position is unchanged but the machine is unusable.
 func (p *replayer) step(e logarchive.Entry) error {
 	before := p.position
-	p.position.Index, p.position.Term = e.Index, e.Term
+	p.position.Index = e.Index
+	p.position.Term = e.Term
 	err := p.applyEntry(e)
 	if want, known := p.config.Hashes[e.Index]; err == nil && known {
 		if own := archive.HashText(p.machine.Hash()); own != want {
@@ -286,7 +287,8 @@ func (p *replayer) step(e logarchive.Entry) error {
 		}
 	}
 	if err != nil {
-		p.position, p.failed = before, true
+		p.position = before
+		p.failed = true
 		return err
 	}
 	p.result.Entries++
@@ -298,7 +300,8 @@ func (p *replayer) step(e logarchive.Entry) error {
 func (p *replayer) applyEntry(e logarchive.Entry) error {
 	switch e.Type {
 	case raft.LogConfiguration:
-		p.position.Configuration, p.position.ConfigurationIndex = e.Data, e.Index
+		p.position.Configuration = e.Data
+		p.position.ConfigurationIndex = e.Index
 	case raft.LogCommand:
 		return p.apply(e)
 	default: // raft's internal entries do not change the state
@@ -313,7 +316,8 @@ func (p *replayer) applyCommands(l *raft.Log) (effects task.Effects, err error) 
 		return effects, err
 	}
 	if effects, err = p.aside.Apply(p.machine, l, p.file); p.aside.Changed() {
-		effects.Checksums, p.config.Hashes = nil, nil // these hashes describe a state that includes the omitted command
+		effects.Checksums = nil
+		p.config.Hashes = nil // these hashes describe a state that includes the omitted command
 	}
 	return effects, err
 }
@@ -372,7 +376,8 @@ func (p *replayer) finish() (Replayed, error) {
 		return Replayed{}, err
 	}
 	r := p.reachedState()
-	r.Path, r.Level = store.Dir(p.config.Dir).State(), p.machine.FeatureLevel()
+	r.Path = store.Dir(p.config.Dir).State()
+	r.Level = p.machine.FeatureLevel()
 	r.Audit = p.machine.AuditBefore(0, math.MaxInt32)
 	return r, nil
 }
@@ -380,9 +385,11 @@ func (p *replayer) finish() (Replayed, error) {
 // reachedState describes the state after the last entry that was applied successfully.
 func (p *replayer) reachedState() Replayed {
 	r := p.result
-	r.Position, r.StateTime = p.position, time.UnixMicro(p.now).UTC()
+	r.Position = p.position
+	r.StateTime = time.UnixMicro(p.now).UTC()
 	if !p.failed {
-		r.Hash, r.LiveTasks = p.machine.Hash(), p.machine.LiveTasks()
+		r.Hash = p.machine.Hash()
+		r.LiveTasks = p.machine.LiveTasks()
 	}
 	return r
 }

@@ -130,8 +130,10 @@ func positionAfter(p store.Position, l *raft.Log) store.Position {
 func (r *replica) configure(l *raft.Log) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.position.Index, r.position.Term = l.Index, l.Term
-	r.position.Configuration, r.position.ConfigurationIndex = l.Data, l.Index
+	r.position.Index = l.Index
+	r.position.Term = l.Term
+	r.position.Configuration = l.Data
+	r.position.ConfigurationIndex = l.Index
 }
 
 // replace swaps in the state of an installed snapshot.

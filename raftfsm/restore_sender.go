@@ -38,7 +38,8 @@ func sendWithProgress(
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	reads, done := make(chan struct{}, 1), make(chan error, 1)
+	reads := make(chan struct{}, 1)
+	done := make(chan error, 1)
 	go func() {
 		done <- send(ctx, guardedReader{image, func() bool {
 			select {

@@ -95,7 +95,8 @@ func (n *Node) markGuard() {
 
 // noteForeignDial records a connection from a member of another cluster.
 func (n *Node) noteForeignDial(clusterID string, from net.Addr) {
-	d, now := &n.foreignDials, time.Now()
+	d := &n.foreignDials
+	now := time.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if now.Sub(d.last) < foreignDialWindow {

@@ -26,7 +26,8 @@ func (s *sessionShare) admits(m *task.Machine, team task.Team, limit uint64) boo
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.refused == nil || time.Since(s.since) > refusalLife {
-		s.refused, s.since = map[task.Team]bool{}, time.Now()
+		s.refused = map[task.Team]bool{}
+		s.since = time.Now()
 	}
 	s.refused[team] = s.refused[team] || !m.AdmitsSession(team, limit)
 	return !s.refused[team]

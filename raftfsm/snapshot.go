@@ -206,7 +206,8 @@ func (s *sink) Write(b []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		s.file, s.began = f, time.Now()
+		s.file = f
+		s.began = time.Now()
 	}
 	return s.file.Write(b)
 }

@@ -72,7 +72,10 @@ func (n *Node) Status() Status {
 			NodeID: identity.NodeOf(m.ID), ServerID: string(m.ID), Address: string(m.Address), Voter: m.Suffrage == raft.Voter, Leader: m.ID == leader,
 		})
 	}
-	n.replica.read(func(m *task.Machine) { s.StateTime, s.FeatureLevel = m.Now(), m.FeatureLevel() })
+	n.replica.read(func(m *task.Machine) {
+		s.StateTime = m.Now()
+		s.FeatureLevel = m.FeatureLevel()
+	})
 	return s
 }
 

@@ -54,7 +54,8 @@ func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
 	} else if !ok {
 		return jitteredPause(), nil
 	}
-	c, used := s.guard.cluster.Load(), s.guard.replica.footprint.Load()
+	c := s.guard.cluster.Load()
+	used := s.guard.replica.footprint.Load()
 	if c.budget == 0 || used < c.percent(journalPercent) {
 		return 0, nil
 	}
@@ -72,7 +73,8 @@ func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
 // pauseLeases sets StepPause in the lease of each task that gets no turn, so that its worker starts
 // no steps. Tasks that use no steps are not affected.
 func (s *stepTurns) pauseLeases(results []task.Result) {
-	c, used := s.guard.cluster.Load(), s.guard.replica.footprint.Load()
+	c := s.guard.cluster.Load()
+	used := s.guard.replica.footprint.Load()
 	clusterFull := c.budget != 0 && used >= c.percent(journalPercent)
 	if !clusterFull && !s.guard.replica.metered.Load() {
 		return
@@ -107,7 +109,8 @@ func (s *stepTurns) take(scarce bool, id task.ID, resumed bool) (had, has bool) 
 		has = m.LiveState(id) == task.Running
 		s.turns = slices.DeleteFunc(s.turns, func(t stepTurn) bool {
 			if t.id == id {
-				had, resumed = true, t.resumed
+				had = true
+				resumed = t.resumed
 			}
 			return t.id == id || t.ended(m, now, scarce)
 		})

@@ -156,7 +156,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 			return err
 		}
 		var response raft.AppendEntriesResponse
-		sent, via := time.Now(), t.NetworkTransport
+		sent := time.Now()
+		via := t.NetworkTransport
 		if sizeOf(request.Entries) > stream.MinBulk {
 			via = t.bulk
 		}
@@ -208,7 +209,8 @@ func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, 
 	if err := checkResponder(id, resp.RPCHeader); err != nil {
 		return err
 	}
-	now, accepted := time.Now(), resp.Success && resp.Term == args.Term
+	now := time.Now()
+	accepted := resp.Success && resp.Term == args.Term
 	t.mu.Lock()
 	p := t.peer(id)
 	p.responded = now
@@ -237,7 +239,8 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	if err := t.storeTerm(args.Term); err != nil {
 		return err
 	}
-	request, sent := *args, time.Now()
+	request := *args
+	sent := time.Now()
 	*targetField(&request) = encodeTarget(id)
 	var response raft.RequestVoteResponse
 	err := t.NetworkTransport.RequestVote(id, target, &request, &response)
@@ -308,13 +311,15 @@ func (t *transport) verifyIdentity(id raft.ServerID, target raft.ServerAddress, 
 // leader of the request's term.
 func (p *peer) acknowledge(q *raft.AppendEntriesRequest, sent, now time.Time) {
 	if q.Term > p.term || (q.Term == p.term && sent.After(p.ackedSentAt)) {
-		p.term, p.ackedSentAt = q.Term, sent
+		p.term = q.Term
+		p.ackedSentAt = sent
 	}
 	if last := q.PrevLogEntry + uint64(len(q.Entries)); last > 0 {
 		if last > p.index {
 			p.advanced = now
 		}
-		p.accepted, p.index = now, last
+		p.accepted = now
+		p.index = last
 	}
 }
 
@@ -380,7 +385,8 @@ func (t *transport) restoringFrom(goal uint64, since time.Time) (lowest uint64, 
 		advances := p.advanced.After(since) || (p.responded.After(since) && t.layer.SentAfter(since))
 		p.restoring = p.restoring && p.index < goal
 		if p.restoring && advances && (!ok || p.index < lowest) {
-			lowest, ok = p.index, true
+			lowest = p.index
+			ok = true
 		}
 	}
 	return lowest, ok

@@ -64,7 +64,8 @@ func (n *Node) Vacuum(ctx context.Context, file string, o VacuumOptions) (Vacuum
 	if errors.Is(err, store.ErrNoSpace) && file == StateFile && !o.Erase { // Reclaim needs no space for a copy
 		before := n.store.Allocated()
 		if reclaimed, failed := n.store.Reclaim(ctx); failed == nil && reclaimed > 0 {
-			r, err = VacuumResult{Before: before, After: before - reclaimed}, nil
+			r = VacuumResult{Before: before, After: before - reclaimed}
+			err = nil
 		}
 	}
 	if err != nil {

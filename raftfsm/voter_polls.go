@@ -42,11 +42,13 @@ func (p *voterPolls) record(id raft.ServerID, response *Description, led bool) {
 	switch {
 	case response != nil:
 		v = voterPoll{members: response.Members, log: rank{term: response.LastTerm, index: response.LastIndex}}
-		v.address, v.processID = response.Address, response.ProcessID
+		v.address = response.Address
+		v.processID = response.ProcessID
 	case known && !v.ok && led:
 		v.silent += min(now.Sub(v.at), peerTimeout+clockPollInterval)
 	}
-	v.at, v.ok = now, response != nil
+	v.at = now
+	v.ok = response != nil
 	if p.voters == nil {
 		p.voters = map[raft.ServerID]voterPoll{}
 	}

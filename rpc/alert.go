@@ -46,7 +46,8 @@ func (s *alertService) PutAlert(ctx context.Context, req *pb.PutAlertRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	revision, count := task.NoRevision, 0
+	revision := task.NoRevision
+	count := 0
 	old, err := s.readRecord(ctx, r.Name)
 	switch {
 	case err == nil:

@@ -21,7 +21,8 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 	if err != nil {
 		return nil, err
 	}
-	out, visible := &pb.ListAuditResponse{}, auditScope(ctx)
+	out := &pb.ListAuditResponse{}
+	visible := auditScope(ctx)
 	if visible != nil {
 		out.Partial = new(true)
 	}
@@ -31,7 +32,8 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 			part = readAudit(v, req, at, req.GetIncludeKept() || out.GetPartial())
 			if !out.GetPartial() {
 				first, before := v.AuditChain()
-				out.First, out.HashBeforeFirst = first, before[:]
+				out.First = first
+				out.HashBeforeFirst = before[:]
 			}
 			return nil
 		})
@@ -46,7 +48,8 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 			}
 			record := message.ViewAudit(r)
 			if out.GetPartial() {
-				record.Hash, record.PreviousHash = nil, nil
+				record.Hash = nil
+				record.PreviousHash = nil
 			}
 			out.Records = append(out.Records, record)
 			if len(out.Records) == limit {

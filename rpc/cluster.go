@@ -66,9 +66,11 @@ func (s *clusterService) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.G
 		}
 	}
 	s.node.Machine(func(m *task.Machine) {
-		out.LiveTasks, out.Timeline = m.LiveTasks(), viewTimeline(m.Timeline())
+		out.LiveTasks = m.LiveTasks()
+		out.Timeline = viewTimeline(m.Timeline())
 		if why, suspended := m.Suspended(); suspended {
-			out.SuspendedSince, out.SuspendedWhy = message.Timestamp(why.Since), why.Why
+			out.SuspendedSince = message.Timestamp(why.Since)
+			out.SuspendedWhy = why.Why
 		}
 	})
 	out.Archive = archiveStatus(s.node)
@@ -95,7 +97,8 @@ func (s *clusterService) ListMembers(ctx context.Context, _ *pb.ListMembersReque
 	for i := range list {
 		m := &list[i]
 		if m.Member.ServerID == own {
-			m.API, m.Version = s.api, s.version
+			m.API = s.api
+			m.Version = s.version
 		}
 		out.Members = append(out.Members, &pb.MemberState{
 			Member:    viewMember(m.Member),

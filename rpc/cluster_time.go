@@ -25,7 +25,10 @@ func (s *clusterService) RewindTime(ctx context.Context, req *pb.RewindTimeReque
 		return nil, err
 	}
 	out := &pb.RewindTimeResponse{ClusterTime: timestamppb.New(lead.Cluster), AgreedTime: timestamppb.New(lead.Agreed), Ahead: lead.Ahead}
-	s.node.Machine(func(m *task.Machine) { out.LiveTasks, out.Schedules = m.LiveTasks(), uint64(m.ScheduleCount()) })
+	s.node.Machine(func(m *task.Machine) {
+		out.LiveTasks = m.LiveTasks()
+		out.Schedules = uint64(m.ScheduleCount())
+	})
 	if !lead.Ahead || req.GetDryRun() {
 		return out, nil
 	}

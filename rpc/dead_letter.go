@@ -64,7 +64,8 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 	if err != nil {
 		return nil, err
 	}
-	out.GroupsTotal, out.Groups = uint64(len(g.by)), g.largest(limit)
+	out.GroupsTotal = uint64(len(g.by))
+	out.Groups = g.largest(limit)
 	return out, nil
 }
 
@@ -102,7 +103,8 @@ func (g *groups) add(t *task.Task) {
 		if len(g.by) == maxGroups {
 			return
 		}
-		x, key.schedule = &group{first: t.FinishedAt}, strings.Clone(key.schedule)
+		x = &group{first: t.FinishedAt}
+		key.schedule = strings.Clone(key.schedule)
 		g.by[key] = x
 	}
 	x.tasks++

@@ -108,7 +108,8 @@ func (g *groupWorkers) describe(out *pb.DeadLetterGroup) {
 		return cmp.Or(cmp.Compare(b.GetTasks(), a.GetTasks()), cmp.Compare(a.GetWorkerId(), b.GetWorkerId()),
 			cmp.Compare(a.GetSessionId(), b.GetSessionId()))
 	})
-	out.WorkersTotal, out.Workers = uint32(len(g.tasks)), out.GetWorkers()[:min(len(g.tasks), shownGroupWorkers)]
+	out.WorkersTotal = uint32(len(g.tasks))
+	out.Workers = out.GetWorkers()[:min(len(g.tasks), shownGroupWorkers)]
 	if !g.overflow {
 		out.WorkerLabels = common
 	}

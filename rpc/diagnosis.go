@@ -41,7 +41,8 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 		}
 		out.Task = message.ViewTask(&t, true)
 		if !permit.From(ctx).Reads(t.Queue) {
-			found.Errors, found.Unreached = nil, task.Unreached{} // explanations would quote them
+			found.Errors = nil
+			found.Unreached = task.Unreached{} // explanations would quote them
 		}
 		out.Reasons = diagnosis.Task(v, s.node.Sessions(), &found, permit.From(ctx).Reads)
 		ahead = diagnosis.OperationsAhead(v, &t)

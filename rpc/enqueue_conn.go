@@ -19,7 +19,8 @@ const enqueueConnShare = 4
 // Enqueue requests.
 func (s *Server) newEnqueueConns(i *interceptor) *enqueueconn.Server {
 	const method = pb.TaskService_Enqueue_FullMethodName
-	info, tasks := &grpc.UnaryServerInfo{FullMethod: method}, s.newTaskService()
+	info := &grpc.UnaryServerInfo{FullMethod: method}
+	tasks := s.newTaskService()
 	handler := func(ctx context.Context, req any) (any, error) { return tasks.Enqueue(ctx, req.(*pb.EnqueueRequest)) }
 	reject := func(ctx context.Context, err error) error { return i.reject(ctx, method, i.now(), err) }
 	limit := math.MaxInt

@@ -31,7 +31,8 @@ func (c *callerLeases) usable(by *pb.BatchMember) task.LeaseRef {
 		return task.LeaseRef{}
 	}
 	if id != c.last {
-		c.last, c.allowed = id, c.mayRun(id)
+		c.last = id
+		c.allowed = c.mayRun(id)
 	}
 	if !c.allowed {
 		return task.LeaseRef{}

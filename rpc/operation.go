@@ -232,7 +232,8 @@ func setCanary(plan *task.OperationPlan, in *pb.Canary) error {
 	if !(share >= 0 && share <= 100) {
 		return fault.Invalid("canary.max_failed_percent must be 0 to 100")
 	}
-	plan.CanaryWait, plan.CanaryFailures = task.Duration(wait*1e6), uint16(math.Round(share*10))
+	plan.CanaryWait = task.Duration(wait * 1e6)
+	plan.CanaryFailures = uint16(math.Round(share * 10))
 	return nil
 }
 

@@ -157,7 +157,8 @@ func (p visiblePage[T]) read(ctx context.Context, n node.Reader, req pageRequest
 	if err != nil {
 		return "", err
 	}
-	step, last := left, at
+	step := left
+	last := at
 	if permit.From(ctx).Scope() != nil {
 		step = max(step, message.DefaultPage)
 	}
@@ -173,7 +174,8 @@ func (p visiblePage[T]) read(ctx context.Context, n node.Reader, req pageRequest
 					return err
 				case !visible:
 				case p.add(&items[i]):
-					last, left = at, left-1
+					last = at
+					left--
 				default:
 					left = 0
 				}

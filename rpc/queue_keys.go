@@ -34,7 +34,8 @@ func (s *queueService) SetKeyLimits(ctx context.Context, req *pb.SetKeyLimitsReq
 	case n > maxLimitedKeys:
 		return nil, fault.OverLimit("keys", n, "keys", maxLimitedKeys, "use several requests")
 	}
-	cmd, seen := &task.SetKeyLimits{Queue: req.GetName(), Team: access.From(ctx).TeamIn(req.GetName())}, map[string]bool{}
+	cmd := &task.SetKeyLimits{Queue: req.GetName(), Team: access.From(ctx).TeamIn(req.GetName())}
+	seen := map[string]bool{}
 	for i, in := range req.GetKeys() {
 		change, err := keyChange(fmt.Sprintf("keys[%d].", i), in)
 		if err != nil {
@@ -43,7 +44,8 @@ func (s *queueService) SetKeyLimits(ctx context.Context, req *pb.SetKeyLimitsReq
 		if seen[change.Key] {
 			return nil, fault.Invalid("keys has the fair_key %q twice", message.Clip(change.Key))
 		}
-		cmd.Keys, seen[change.Key] = append(cmd.Keys, change), true
+		cmd.Keys = append(cmd.Keys, change)
+		seen[change.Key] = true
 	}
 	_, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), cmd), false)
 	return &pb.SetKeyLimitsResponse{}, err
@@ -98,7 +100,8 @@ func (s *queueService) ListKeys(ctx context.Context, req *pb.ListKeysRequest) (o
 		if len(keys) <= limit {
 			return false, nil
 		}
-		at.a, at.name = keys[limit].Pending, keys[limit].Key
+		at.a = keys[limit].Pending
+		at.name = keys[limit].Key
 		return true, nil
 	})
 	if err != nil {

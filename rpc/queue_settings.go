@@ -139,7 +139,8 @@ const (
 // setQueueLimits validates and converts a queue's concurrency limits, rate limits and fair key
 // weights.
 func setQueueLimits(out *task.QueueSettings, in *pb.QueueSettings) (err error) {
-	out.MaxRunning, out.KeyMaxRunning = in.GetMaxRunning(), in.GetKeyMaxRunning()
+	out.MaxRunning = in.GetMaxRunning()
+	out.KeyMaxRunning = in.GetKeyMaxRunning()
 	if out.Rate, err = rate("settings.rate", in.GetRate()); err != nil {
 		return err
 	}

@@ -155,7 +155,8 @@ func overlapsScope(scope []string, pattern string) bool {
 }
 
 func (s *quotaService) ListQuotas(ctx context.Context, req *pb.ListQuotasRequest) (*pb.ListQuotasResponse, error) {
-	scope, queue := permit.From(ctx).Scope(), req.GetQueue()
+	scope := permit.From(ctx).Scope()
+	queue := req.GetQueue()
 	if queue != "" {
 		if err := message.CheckQueue("", "queue", queue); err != nil {
 			return nil, err
@@ -174,7 +175,8 @@ func (s *quotaService) ListQuotas(ctx context.Context, req *pb.ListQuotasRequest
 				if len(found) == limit {
 					return true, nil
 				}
-				found, at.name = append(found, quota), quota.Pattern
+				found = append(found, quota)
+				at.name = quota.Pattern
 			}
 		}
 		return false, nil
@@ -221,7 +223,8 @@ func (s *quotaService) DeleteQuota(ctx context.Context, req *pb.DeleteQuotaReque
 }
 
 func (s *quotaService) view(q *task.Quota) *pb.Quota {
-	l, u := &q.Limits, &q.Use
+	l := &q.Limits
+	u := &q.Use
 	out := &pb.Quota{
 		Pattern: q.Pattern, ChangedAt: message.TimestampOf(time.UnixMicro(q.ChangedAt)), ManagedBy: q.ManagedBy,
 		MemoryParts: quotaParts(q.Describe(task.LimitMemory)), PayloadParts: quotaParts(q.Describe(task.LimitPayloads)),
@@ -285,7 +288,8 @@ func largestTurnHolder(ctx context.Context, n node.State, full *task.QuotaError,
 	n.Machine(func(m *task.Machine) {
 		for _, id := range holders {
 			if size := m.JournalFootprint(id); id != except && size > bytes && permit.From(ctx).Views(m.LiveQueue(id)) {
-				largest, bytes = id, size
+				largest = id
+				bytes = size
 			}
 		}
 	})

@@ -30,7 +30,8 @@ func (s *scheduleService) BackfillSchedule(ctx context.Context, req *pb.Backfill
 	var v task.Schedule
 	var history firedTicks
 	err = s.withSchedule(ctx, req.GetName(), false, func(view *raftfsm.View, found *task.Schedule) {
-		v, history = *found, readFiredTicks(view, found, now)
+		v = *found
+		history = readFiredTicks(view, found, now)
 	})
 	if err != nil {
 		return nil, err

@@ -9,15 +9,19 @@ import (
 
 // group validates and converts the workflow or batch that each tick creates.
 func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest) (err error) {
-	w, b := req.GetWorkflow(), req.GetBatch()
+	w := req.GetWorkflow()
+	b := req.GetBatch()
 	if req.GetTask() != nil || (w != nil && b != nil) {
 		return fault.Invalid("task, workflow and batch are mutually exclusive")
 	}
 	g := &task.TaskGroup{Kind: task.WorkflowGroup, Name: w.GetName()}
-	holder, in := "workflow.", w.GetTasks()
+	holder := "workflow."
+	in := w.GetTasks()
 	if b != nil {
-		g.Kind, g.Name = task.BatchGroup, b.GetName()
-		holder, in = "batch.", b.GetTasks()
+		g.Kind = task.BatchGroup
+		g.Name = b.GetName()
+		holder = "batch."
+		in = b.GetTasks()
 	}
 	if err := message.CheckLength(holder, "name", g.Name, message.MaxName); err != nil {
 		return err

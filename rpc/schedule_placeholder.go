@@ -120,7 +120,8 @@ func templatesOf(single *task.NewTask, g *task.TaskGroup) []*task.NewTask {
 
 // longestExpansion returns a copy of a template with the longest values for its placeholders.
 func longestExpansion(t *task.NewTask, schedule string) *task.NewTask {
-	expanded, policy := *t, task.SchedulePolicy{ExpandAll: true}
+	expanded := *t
+	policy := task.SchedulePolicy{ExpandAll: true}
 	policy.Expand(&expanded, schedule, time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC).UnixMicro(), 0)
 	return &expanded
 }

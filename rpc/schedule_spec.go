@@ -55,7 +55,8 @@ func unpackSchedule(req *pb.PutScheduleRequest) error {
 	if s.GetRedacted() {
 		return fault.Invalid("schedule is redacted and lacks its payloads: get it with a token that has the reader role")
 	}
-	req.Workflow, req.Batch = s.GetWorkflow(), s.GetBatch()
+	req.Workflow = s.GetWorkflow()
+	req.Batch = s.GetBatch()
 	req.Spec = s.GetSpec()
 	req.Task = s.GetTask()
 	req.Misfire = s.GetMisfire()
@@ -94,7 +95,8 @@ func (s *scheduleService) put(req *pb.PutScheduleRequest, level uint32) (*task.P
 }
 
 func scheduleSpec(out *task.ScheduleSpec, in *pb.ScheduleSpec) (err error) {
-	out.Expression, out.TimeZone = in.GetExpression(), input.Zone(in.GetTimeZone())
+	out.Expression = in.GetExpression()
+	out.TimeZone = input.Zone(in.GetTimeZone())
 	if out.Jitter, err = message.Microseconds("spec.", "jitter_seconds", in.GetJitterSeconds()); err != nil {
 		return err
 	}
@@ -158,8 +160,10 @@ func schedulePolicy(out *task.SchedulePolicy, req *pb.PutScheduleRequest) (err e
 	if overlap == task.OverlapReplaceWaiting && (req.GetWorkflow() != nil || req.GetBatch() != nil) {
 		return fault.Invalid("overlap replace_waiting requires a task, not a workflow or batch")
 	}
-	out.Overlap, out.Ledger = overlap, req.GetHistoryTicks()
-	out.MaxRuns, out.MaxFailures = req.GetMaxRuns(), req.GetMaxFailures()
+	out.Overlap = overlap
+	out.Ledger = req.GetHistoryTicks()
+	out.MaxRuns = req.GetMaxRuns()
+	out.MaxFailures = req.GetMaxFailures()
 	if out.Ledger > task.MaxScheduleLedger {
 		return fault.Invalid("history_ticks must be 1 to %d, not %d", task.MaxScheduleLedger, out.Ledger)
 	}

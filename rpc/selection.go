@@ -127,7 +127,8 @@ type search struct {
 // newSearch returns a search that evaluates f at the wall clock time now. State time is not enough,
 // because it does not advance in an idle cluster.
 func newSearch(n node.Reader, scan raftfsm.Scan, f *filter.Filter, now time.Time) *search {
-	scan.Filter, scan.Now = f, now.UnixMicro()
+	scan.Filter = f
+	scan.Now = now.UnixMicro()
 	return &search{node: n, scan: scan}
 }
 
@@ -138,12 +139,14 @@ func (s *search) step(ctx context.Context, next func(read raftfsm.Reader) error)
 		return s.node.Read(ctx, s.stale || s.began, func(v *raftfsm.View) error {
 			s.scan.Now = max(s.scan.Now, v.Now())
 			if !s.began {
-				s.began, s.from = true, v.WatchPosition()
+				s.began = true
+				s.from = v.WatchPosition()
 			}
 			return fn(v)
 		})
 	})
-	s.visited, s.failed = s.scan.Visited, s.failed+uint64(len(s.scan.Failed))
+	s.visited = s.scan.Visited
+	s.failed += uint64(len(s.scan.Failed))
 	s.scan.Failed = s.scan.Failed[:0]
 	return err
 }
@@ -158,7 +161,8 @@ func (s *search) chunk(ctx, within context.Context, limit int, take func(t *task
 	})
 	for i := range tasks {
 		if err == nil && !take(&tasks[i]) && i < len(tasks)-1 {
-			s.scan.At, s.scan.End = s.scan.After(&tasks[i]), false
+			s.scan.At = s.scan.After(&tasks[i])
+			s.scan.End = false
 			break
 		}
 	}

@@ -170,7 +170,8 @@ func keepCompletedChild(v *raftfsm.View, t *task.Task, c *task.Rewind, again *ta
 	if err != nil || child.State != task.Completed || !child.IsChildOf(t.ID) {
 		return err
 	}
-	e.Provisional, e.Confirmed = false, false
+	e.Provisional = false
+	e.Confirmed = false
 	e.Follow(&child, 0) // workers read an omitted result from the history
 	at, _ := slices.BinarySearchFunc(again.Steps, e.Number, func(e task.JournalEntry, n uint32) int { return cmp.Compare(e.Number, n) })
 	again.Steps = slices.Insert(again.Steps, at, e)

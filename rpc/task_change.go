@@ -47,9 +47,11 @@ func (c *change) parentsFirst() {
 		order[i] = i
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(c.ids[a], c.ids[b]) })
-	ids, results := slices.Clone(c.ids), slices.Clone(c.results)
+	ids := slices.Clone(c.ids)
+	results := slices.Clone(c.results)
 	for to, from := range order {
-		c.ids[to], c.results[to] = ids[from], results[from]
+		c.ids[to] = ids[from]
+		c.results[to] = results[from]
 	}
 }
 
@@ -337,7 +339,8 @@ func (s *taskService) RetryTasks(ctx context.Context, req *pb.RetryTasksRequest)
 			c.refuse(i, fault.Invalid("the request would retry over %d bytes of finished tasks: retry fewer at once", message.MaxMessage))
 			return
 		}
-		again, indexes = append(again, n), append(indexes, i)
+		again = append(again, n)
+		indexes = append(indexes, i)
 	})
 	if err != nil {
 		return nil, err
@@ -362,9 +365,11 @@ func (s *taskService) retryFinished(ctx context.Context, c *change, again []task
 			return err
 		}
 		for k, r := range reply {
-			c.results[indexes[k]].NewId, c.results[indexes[k]].Error = r.GetTaskId(), r.GetError()
+			c.results[indexes[k]].NewId = r.GetTaskId()
+			c.results[indexes[k]].Error = r.GetError()
 		}
-		again, indexes = again[n:], indexes[n:]
+		again = again[n:]
+		indexes = indexes[n:]
 	}
 	return nil
 }

@@ -10,7 +10,8 @@ import (
 // state of the existing task with that ID, if any. It returns false if unrelated tasks have all the
 // candidate IDs.
 func assignID(v *raftfsm.View, t *task.ImportedTask) (bool, error) {
-	own, free := t.ID, task.ID(0)
+	own := t.ID
+	free := task.ID(0)
 	for n := 0; n <= task.Places; n++ {
 		if n == 1 && free != 0 && !v.HasPlaces() {
 			break
@@ -21,7 +22,8 @@ func assignID(v *raftfsm.View, t *task.ImportedTask) (bool, error) {
 		case err != nil:
 			return false, err
 		case ok && isSame(t, &there):
-			t.ID, t.Found = id, there.State
+			t.ID = id
+			t.Found = there.State
 			return true, nil
 		case ok && n == 0:
 			t.Found = there.State
@@ -30,7 +32,8 @@ func assignID(v *raftfsm.View, t *task.ImportedTask) (bool, error) {
 		}
 	}
 	if free != 0 {
-		t.ID, t.Found = free, task.None
+		t.ID = free
+		t.Found = task.None
 	}
 	return free != 0, nil
 }

@@ -232,7 +232,8 @@ func (p *page) scannedEnough() bool {
 func (p *page) add(t *task.Task) {
 	if p.preview > 0 {
 		short := *t
-		short.Payload, short.Result = slices.Clone(t.Payload[:min(len(t.Payload), p.preview)]), nil
+		short.Payload = slices.Clone(t.Payload[:min(len(t.Payload), p.preview)])
+		short.Result = nil
 		t = &short
 	}
 	p.tasks = append(p.tasks, message.ViewTask(t, p.omit))
@@ -244,7 +245,8 @@ func (p *page) add(t *task.Task) {
 
 func (p *page) setNext(a, b uint64) {
 	c := p.at
-	c.a, c.b = a, b
+	c.a = a
+	c.b = b
 	p.next = c.String()
 }
 
@@ -371,11 +373,16 @@ func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 		scan.At = task.BackwardsFrom(task.ID(p.before()))
 	}
 	s := &search{node: n, scan: scan, stale: stale}
-	s.scan.Filter, s.scan.Now = p.filter, p.now
-	defer func() { p.from, p.seen = s.from, int(s.visited) }()
+	s.scan.Filter = p.filter
+	s.scan.Now = p.now
+	defer func() {
+		p.from = s.from
+		p.seen = int(s.visited)
+	}()
 	within, cancel := context.WithDeadline(ctx, p.until)
 	defer cancel()
-	full, begin := false, time.Now()
+	full := false
+	begin := time.Now()
 	keepScanning := func() bool {
 		if !p.yield.IsZero() {
 			return !full && !s.scan.End && (!s.began || !p.full())

@@ -70,7 +70,8 @@ func (p *page) park(h *historyCursor) {
 // parked. It then restores the heap's order.
 func (p *page) advance(ctx context.Context, n node.Reader, open *historyHeap) error {
 	h := (*open)[0]
-	h.tasks, h.parked = h.tasks[1:], false
+	h.tasks = h.tasks[1:]
+	h.parked = false
 	if len(h.tasks) == 0 {
 		if err := p.readMore(ctx, n, h, h.nextBatch()); err != nil {
 			return err
@@ -123,7 +124,8 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 	begin := time.Now()
 	var all []*historyCursor
 	if err := n.Read(ctx, stale, func(v *raftfsm.View) error {
-		p.from, p.now = v.WatchPosition(), max(p.now, v.Now())
+		p.from = v.WatchPosition()
+		p.now = max(p.now, v.Now())
 		for _, q := range v.Queues("", math.MaxInt) {
 			if q.History.Next > q.History.First && p.selectsQueue(q.Name) {
 				all = append(all, &historyCursor{queue: q.Number, first: q.History.First, before: q.History.Next})
@@ -252,7 +254,8 @@ func (p *page) readMore(ctx context.Context, n node.Reader, h *historyCursor, co
 		h.tasks = nil // an empty slice would keep the last read in memory
 	}
 	size := task.SizeOfAll(h.tasks)
-	p.held, h.bytes = p.held+size-h.bytes, size
+	p.held = p.held + size - h.bytes
+	h.bytes = size
 	return nil
 }
 

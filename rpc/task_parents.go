@@ -23,7 +23,8 @@ func newParentResolver(v *raftfsm.View, budget int) *parentResolver {
 // resolve records in t the outcomes of its finished parents. It returns a refusal if a parent does
 // not exist or can no longer complete.
 func (k *parentResolver) resolve(t *task.NewTask) (refusal, err error) {
-	t.ParentsDone, t.Ended = nil, nil
+	t.ParentsDone = nil
+	t.Ended = nil
 	for i, id := range t.DependsOn {
 		if refusal, err := k.parent(t, id, task.OnSuccess, "depends_on[%d]: no task %s", i); refusal != nil || err != nil {
 			return refusal, err
@@ -66,7 +67,8 @@ func (k *parentResolver) completed(t *task.NewTask, parent *task.Task) {
 	}
 	o := task.ParentOutcome{ID: parent.ID, Ref: parent.Ref, State: parent.State, Result: parent.Result}
 	if len(o.Result) > k.resultBudget {
-		o.Result, o.Omitted = nil, true
+		o.Result = nil
+		o.Omitted = true
 	}
 	k.resultBudget -= len(o.Result)
 	t.Ended = append(t.Ended, o)
@@ -84,7 +86,8 @@ func (k *parentResolver) importedParent(t *task.NewTask, id task.ID) (there bool
 	case parent.State == task.Completed:
 		o := task.ParentOutcome{ID: id, Ref: parent.Ref, State: parent.State, Result: parent.Result}
 		if len(o.Result) > k.resultBudget {
-			o.Result, o.Omitted = nil, true
+			o.Result = nil
+			o.Omitted = true
 		}
 		k.resultBudget -= len(o.Result)
 		t.Ended = append(t.Ended, o)

@@ -16,7 +16,8 @@ import (
 // corrected copy replaces the task. It refuses tasks that would lose a relationship that way.
 func (s *taskService) planReplacement(v *raftfsm.View, t *task.Task, edit *task.Correct) (correction, error) {
 	level := v.FeatureLevel()
-	atomic, dead := level >= task.LevelReplace, t.State == task.DeadLetter
+	atomic := level >= task.LevelReplace
+	dead := t.State == task.DeadLetter
 	switch {
 	case t.State == task.None:
 		return correction{}, &fault.Task{ID: edit.ID, Code: task.NotLive}

@@ -61,7 +61,8 @@ func (s *taskService) SearchTasks(ctx context.Context, req *pb.SearchTasksReques
 		return nil, err
 	}
 	p := &page{listing: q.listing, until: searchUntil(ctx), yield: time.Now().Add(searchPageTime), preview: int(req.GetPayloadPreviewBytes())}
-	p.finishedSince, p.finishedUntil = q.since, q.until
+	p.finishedSince = q.since
+	p.finishedUntil = q.until
 	for phase := q.phase; phase < len(q.phases) && p.next == ""; phase++ {
 		p.states = q.phases[phase]
 		p.seen = 0
@@ -83,7 +84,8 @@ func (s *taskService) SearchTasks(ctx context.Context, req *pb.SearchTasksReques
 		}
 		out.Visited += uint64(p.seen + p.skipped)
 	}
-	out.Tasks, out.NextCursor = p.tasks, p.next
+	out.Tasks = p.tasks
+	out.NextCursor = p.next
 	if !p.omit && p.preview == 0 {
 		if err := addJournals(ctx, s.node, out.GetTasks()...); err != nil {
 			return nil, err

@@ -38,7 +38,8 @@ func (c *teamCalls) limited(method string, handler grpc.UnaryHandler) grpc.Unary
 		return handler
 	}
 	return func(ctx context.Context, req any) (any, error) {
-		pool, team := c.others, access.From(ctx).Team()
+		pool := c.others
+		team := access.From(ctx).Team()
 		if team == "" || team == access.Everything {
 			return handler(ctx, req)
 		}

@@ -152,7 +152,8 @@ func (s *accessService) newSecret(ctx context.Context, req interface {
 		return secret, "", err
 	}
 	secret.CreatedAt = s.now().UTC().Truncate(time.Second)
-	secret.CreatedBy, secret.CreatedVia = cmp.Or(access.From(ctx).Name, "anonymous"), access.From(ctx).AdminGroups()
+	secret.CreatedBy = cmp.Or(access.From(ctx).Name, "anonymous")
+	secret.CreatedVia = access.From(ctx).AdminGroups()
 	secret.Live(life)
 	if req.GetHash() == "" {
 		text, secret.ID = access.NewToken()
@@ -309,7 +310,8 @@ func viewToken(r *access.Record) *pb.Token {
 		Name: r.Name, Description: r.Description, Grants: viewGrants(r.Grants), CreatedAt: message.TimestampOf(r.CreatedAt),
 		CreatedBy: r.CreatedBy, MaxRate: r.Rate, Subject: r.Subject,
 	}
-	t.Group, t.ExpiresAt = r.Group, message.TimestampOf(r.ExpiresAt)
+	t.Group = r.Group
+	t.ExpiresAt = message.TimestampOf(r.ExpiresAt)
 	for i := range r.Tokens {
 		s := &r.Tokens[i]
 		t.Secrets = append(t.Secrets, &pb.TokenSecret{

@@ -23,7 +23,8 @@ func (a *arena) make(n int) []byte {
 		return make([]byte, n)
 	}
 	if len(a.slabs) == 0 || a.used+n > arenaSlab {
-		a.slabs, a.used = append(a.slabs, spareSlabs.Get().(*slab)), 0
+		a.slabs = append(a.slabs, spareSlabs.Get().(*slab))
+		a.used = 0
 	}
 	b := a.slabs[len(a.slabs)-1][a.used : a.used+n : a.used+n]
 	a.used += n
@@ -36,5 +37,6 @@ func (a *arena) reset() {
 		spareSlabs.Put(s)
 	}
 	clear(a.slabs)
-	a.slabs, a.used = a.slabs[:0], 0
+	a.slabs = a.slabs[:0]
+	a.used = 0
 }

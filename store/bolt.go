@@ -74,7 +74,8 @@ func boltOptions(reserve int) *bbolt.Options {
 // renames the file.
 func unsyncedOptions() *bbolt.Options {
 	o := boltOptions(0)
-	o.NoSync, o.NoGrowSync = true, true
+	o.NoSync = true
+	o.NoGrowSync = true
 	return o
 }
 

@@ -141,7 +141,8 @@ func (c *check) identity(dir string) {
 	}
 	text, marked, err := Divergence(dir)
 	if err != nil {
-		text, marked = err.Error(), true
+		text = err.Error()
+		marked = true
 	}
 	if marked {
 		c.add(Finding{File: "diverged", Part: "state", Text: "the state differs from the one that the cluster agreed on: " + text, Grave: true})
@@ -245,7 +246,8 @@ func (c *check) machine(file string, v *View) error {
 
 // history checks that the stored chunks cover the history range that the state records for q.
 func (c *check) history(file string, q *task.Queue) {
-	first, next := q.History.First, q.History.Next
+	first := q.History.First
+	next := q.History.Next
 	if s := c.chunks[q.Number]; first < next && (s.first > first || s.next < next) {
 		c.add(Finding{File: file, Part: bucketHistory, Text: fmt.Sprintf(
 			"queue %s has the finished tasks %d to %d, but the file has %d to %d", q.Name, first, next-1, s.first, max(s.next, 1)-1)})
@@ -343,7 +345,8 @@ func verifyIndex(tx *bbolt.Tx, k, v []byte) error {
 	if err != nil {
 		return err
 	}
-	queue, run := binary.BigEndian.Uint32(k[8:]), binary.BigEndian.Uint64(k[12:])
+	queue := binary.BigEndian.Uint32(k[8:])
+	run := binary.BigEndian.Uint64(k[12:])
 	view := &View{tx: tx}
 	last := run + uint64(x.largest)
 	c, ok, err := view.historyOf(queue, lookUp, false).atOrBefore(last)
@@ -456,7 +459,8 @@ func (c *check) log(d Dir) error {
 	if err != nil {
 		return c.structural(logFile, err)
 	}
-	first, last := l.sizes.first, l.sizes.last()
+	first := l.sizes.first
+	last := l.sizes.last()
 	if last == 0 {
 		return nil
 	}

@@ -62,11 +62,13 @@ func decodeChunk(key, b []byte) (chunk, error) {
 		entries: b[chunkHead : chunkHead+count*chunkEntry],
 	}
 	rest := b[chunkHead+len(c.entries):]
-	recordsEnd, payloadsEnd := uint64(c.recordEnd(c.count()-1)), uint64(c.payloadEnd(c.count()-1))
+	recordsEnd := uint64(c.recordEnd(c.count() - 1))
+	payloadsEnd := uint64(c.payloadEnd(c.count() - 1))
 	if recordsEnd+payloadsEnd != uint64(len(rest)) {
 		return bad("chunk's sizes don't add up")
 	}
-	c.records, c.payloads = rest[:recordsEnd], rest[recordsEnd:]
+	c.records = rest[:recordsEnd]
+	c.payloads = rest[recordsEnd:]
 	if binary.BigEndian.Uint32(b) != checksum(key, b[crcSize:len(b)-len(c.payloads)]) {
 		return bad("checksum doesn't match")
 	}
@@ -139,7 +141,8 @@ func (t chunkTask) size() int { return chunkEntry + len(t.record) + len(t.payloa
 
 // encodeChunk returns the value of a chunk that contains tasks.
 func encodeChunk(a *arena, key []byte, run uint64, tasks []chunkTask) []byte {
-	records, payloads := 0, 0
+	records := 0
+	payloads := 0
 	for _, t := range tasks {
 		records += len(t.record)
 		payloads += len(t.payload)
@@ -148,7 +151,8 @@ func encodeChunk(a *arena, key []byte, run uint64, tasks []chunkTask) []byte {
 	b := a.make(head + records + payloads)
 	binary.BigEndian.PutUint64(b[crcSize:], run)
 	binary.BigEndian.PutUint32(b[crcSize+8:], uint32(len(tasks)))
-	r, p := 0, 0
+	r := 0
+	p := 0
 	for i, t := range tasks {
 		r += copy(b[head+r:], t.record)
 		p += copy(b[head+records+p:], t.payload)

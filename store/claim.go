@@ -107,7 +107,8 @@ func (c *Claim) inspect() error {
 	if err != nil {
 		return fmt.Errorf("read the data directory: %w", err)
 	}
-	state, identity := false, false
+	state := false
+	identity := false
 	for _, e := range entries {
 		switch filepath.Join(string(c.Dir), e.Name()) {
 		case c.Dir.Restoring() + disk.New: // a restore crashed while writing its marker

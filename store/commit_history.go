@@ -293,7 +293,8 @@ func (w *writer) trimChunks(queue uint32, before uint64, budget int) ([][]byte, 
 		}
 
 		keys = append(keys, key)
-		key, value = next, nextValue
+		key = next
+		value = nextValue
 	}
 	return keys, nil
 }

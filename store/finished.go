@@ -78,7 +78,8 @@ func (v *View) lookUp(id task.ID) ([]stored, error) {
 			return nil, err
 		}
 		if distance, ok := x.find(id); ok {
-			queue, run := binary.BigEndian.Uint32(k[8:]), binary.BigEndian.Uint64(k[12:])
+			queue := binary.BigEndian.Uint32(k[8:])
+			run := binary.BigEndian.Uint64(k[12:])
 			found, err := v.finishedAt(queue, run+uint64(distance), id)
 			if err != nil || len(found) > 0 {
 				return found, err

@@ -89,7 +89,8 @@ func (v *View) walkChunk(p *Pass, e *Encoded, look func(*Encoded) (bool, error))
 
 // someDeleted reports whether any task of queue with a sequence number in [from, before) was deleted.
 func (v *View) someDeleted(queue uint32, from, before uint64) bool {
-	first, end := historyKey(queue, from), historyKey(queue, before)
+	first := historyKey(queue, from)
+	end := historyKey(queue, before)
 	k, _ := v.tx.Bucket([]byte(bucketHistoryDeleted)).Cursor().Seek(first[:])
 	return k != nil && bytes.Compare(k, end[:]) < 0
 }

@@ -52,7 +52,8 @@ func decodeGarbage(b []byte) (g garbage, err error) {
 		return s
 	}
 	for buckets := dataBuckets(); len(b) > 0; {
-		i, key := slices.Index(buckets, next()), next()
+		i := slices.Index(buckets, next())
+		key := next()
 		if i < 0 || key == "" {
 			return nil, corrupt(bucketMeta, keyGarbage, "the list cannot be decoded")
 		}
@@ -76,9 +77,11 @@ func readGarbage(tx *bbolt.Tx) (garbage, error) {
 // putGarbage replaces the list, and sets the file's format accordingly.
 func putGarbage(tx *bbolt.Tx, a *arena, g garbage) error {
 	meta := tx.Bucket([]byte(bucketMeta))
-	format, err := byte(formatVersion), meta.Delete(keyGarbage)
+	format := byte(formatVersion)
+	err := meta.Delete(keyGarbage)
 	if err == nil && len(g) > 0 {
-		format, err = formatGarbage, meta.Put(keyGarbage, frame(a, keyGarbage, g.encode()))
+		format = formatGarbage
+		err = meta.Put(keyGarbage, frame(a, keyGarbage, g.encode()))
 	}
 	if err != nil {
 		return err

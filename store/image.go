@@ -135,7 +135,8 @@ func (s *Store) Replace(path string) error {
 	s.trims = trims
 	s.mu.Lock()
 	s.handle.retire()
-	s.handle, s.position = h, pos
+	s.handle = h
+	s.position = pos
 	s.mu.Unlock()
 	if err := disk.Sync(filepath.Dir(s.dir.State())); err != nil {
 		s.failed = fmt.Errorf("replace state file: %w", err)

@@ -71,7 +71,8 @@ const (
 // loadTasks passes the live tasks to l. A separate goroutine reads, verifies and decodes them ahead
 // of the loader.
 func (v *View) loadTasks(l loader) error {
-	decoded, spare := make(chan []task.LoadedTask, loadAhead), make(chan []task.LoadedTask, loadAhead+2)
+	decoded := make(chan []task.LoadedTask, loadAhead)
+	spare := make(chan []task.LoadedTask, loadAhead+2)
 	for range cap(spare) {
 		spare <- make([]task.LoadedTask, 0, loadBatch)
 	}

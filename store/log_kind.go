@@ -214,7 +214,8 @@ func (l *LogStore) eachStep(take func([]*raft.Log) error) error {
 		if err := take(logs); err != nil {
 			return err
 		}
-		logs, size = nil, 0
+		logs = nil
+		size = 0
 	}
 	return nil
 }

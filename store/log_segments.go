@@ -47,7 +47,8 @@ func (l *LogStore) storeRecords(logs []*raft.Log) error {
 // deleteRecords deletes the entries in [from, to] from the segments. The range must be a prefix or
 // suffix of the log.
 func (l *LogStore) deleteRecords(from, to uint64) error {
-	first, last := l.segments.First(), l.segments.Last()
+	first := l.segments.First()
+	last := l.segments.Last()
 	switch {
 	case last == 0 || to < first || from > last:
 		return nil

@@ -89,7 +89,8 @@ func (s *logSizes) delete(from, to uint64) {
 		// and each call deletes few.
 		s.dropped += int(n)
 		if s.dropped > len(s.ends) {
-			s.ends, s.dropped = append(make([]uint64, 0, len(s.ends)+1024), s.ends...), 0
+			s.ends = append(make([]uint64, 0, len(s.ends)+1024), s.ends...)
+			s.dropped = 0
 		}
 	default:
 		s.ends = s.ends[:from-s.first]

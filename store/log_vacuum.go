@@ -39,7 +39,8 @@ func (l *LogStore) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResul
 	if l.segments != nil {
 		return l.trimSegments()
 	}
-	before, live := int64(fileSize(l.dir.Log())), int64(l.Bytes())
+	before := int64(fileSize(l.dir.Log()))
+	live := int64(l.Bytes())
 	if err := checkSpaceForCopy(string(l.dir), 2*live, o.MinFree); err != nil { // pages may be half full
 		return VacuumResult{}, err
 	}
@@ -142,7 +143,8 @@ func (v *logVacuum) catchUp(ctx context.Context, durably func() error) error {
 // previous call.
 func (v *logVacuum) discardStale() error {
 	v.log.writeMu.Lock()
-	rewound, failed := v.log.rewound, v.log.failed
+	rewound := v.log.rewound
+	failed := v.log.failed
 	v.log.rewound = math.MaxUint64
 	v.log.writeMu.Unlock()
 	if failed != nil {
@@ -162,7 +164,8 @@ func (v *logVacuum) rewind(to uint64) error {
 	last := min(v.last, to-1) // last entry that is unchanged
 	if first == 0 || last < max(first, v.first) {
 		err := v.remove(v.first, v.last)
-		v.first, v.last = 0, 0
+		v.first = 0
+		v.last = 0
 		return err
 	}
 	if last < v.last {
@@ -270,7 +273,8 @@ func (v *logVacuum) swap(ctx context.Context) (err error) {
 		return err
 	}
 	l.fileMu.Lock()
-	unused, l.bolt = l.bolt, v.fresh
+	unused = l.bolt
+	l.bolt = v.fresh
 	l.fileMu.Unlock()
 	if err := disk.Sync(filepath.Dir(l.dir.Log())); err != nil {
 		l.failed = err

@@ -42,7 +42,8 @@ func (s *Store) Reclaim(ctx context.Context) (int64, error) {
 		case err != nil:
 			return 0, fmt.Errorf("release free pages: %w", err)
 		default:
-			from, tries = next, 0
+			from = next
+			tries = 0
 		}
 		select {
 		case <-ctx.Done():

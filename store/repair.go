@@ -159,7 +159,8 @@ func ClearDiverged(dir string) error {
 // build creates the repaired state file at path.
 func (r *repair) build(path string) (err error) {
 	options := boltOptions(0)
-	options.PageSize, options.NoSync = statePage, true
+	options.PageSize = statePage
+	options.NoSync = true
 	err = guard(func() (err error) {
 		r.fresh, err = bbolt.Open(path, 0o600, options)
 		return err
@@ -222,7 +223,8 @@ func (r *repair) write(cp *task.Checkpoint) error {
 }
 
 func (r *repair) writeTasks(tx *bbolt.Tx, a *arena, changes []task.TaskChange) error {
-	tasks, payloads := tx.Bucket([]byte(bucketTask)), tx.Bucket([]byte(bucketPayload))
+	tasks := tx.Bucket([]byte(bucketTask))
+	payloads := tx.Bucket([]byte(bucketPayload))
 	for i := range changes {
 		c := &changes[i]
 		key := taskKey(c.ID)
@@ -277,7 +279,8 @@ func (r *repair) digests() error {
 // returns "".
 func (r *repair) log() (string, error) {
 	c := newCheck(r.ctx, CheckOptions{})
-	c.Position, c.Loaded = r.position, true
+	c.Position = r.position
+	c.Loaded = true
 	if err := c.log(r.dir); err != nil {
 		return "", err
 	}
@@ -369,7 +372,8 @@ func newQuarantine(d Dir, now time.Time) (*quarantine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create the quarantine directory: %w", disk.NoSpace(err))
 	}
-	q.file, q.out = f, bufio.NewWriter(f)
+	q.file = f
+	q.out = bufio.NewWriter(f)
 	return q, nil
 }
 

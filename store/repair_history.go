@@ -18,7 +18,8 @@ func (r *repair) histories() error {
 	for {
 		queues := r.machine.Queues(after, 1000)
 		for i := range queues {
-			known[queues[i].Number], after = queues[i].History, queues[i].Name
+			known[queues[i].Number] = queues[i].History
+			after = queues[i].Name
 		}
 		if len(queues) < 1000 {
 			break
@@ -127,7 +128,8 @@ func (h *historyRepair) fill(to uint64) error {
 }
 
 func (h *historyRepair) tombstone(sequence uint64, id task.ID) error {
-	key, value := historyKey(h.queue, sequence), taskKey(id)
+	key := historyKey(h.queue, sequence)
+	value := taskKey(id)
 	return h.tx.Bucket([]byte(bucketHistoryDeleted)).Put(key[:], frame(&h.arena, key[:], value[:]))
 }
 
@@ -150,7 +152,8 @@ func (h *historyRepair) chunk(x chunk, k, v []byte) error {
 		payload, err := x.payload(i)
 		tasks[i].payload = payload
 		if err != nil {
-			tasks[i].payload, tasks[i].payloadCRC = nil, checksum(id[:], nil)
+			tasks[i].payload = nil
+			tasks[i].payloadCRC = checksum(id[:], nil)
 			damaged = append(damaged, x.id(i))
 			if err := h.tombstone(sequence, x.id(i)); err != nil {
 				return err

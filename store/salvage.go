@@ -115,7 +115,8 @@ func verifyStandalone(bucket string, k, v []byte) ([]task.ID, error) {
 // tasks quarantines tasks whose payload is lost, and payloads whose task is lost.
 func (r *repair) tasks() error {
 	return r.fresh.Update(func(tx *bbolt.Tx) error {
-		tasks, payloads := tx.Bucket([]byte(bucketTask)), tx.Bucket([]byte(bucketPayload))
+		tasks := tx.Bucket([]byte(bucketTask))
+		payloads := tx.Bucket([]byte(bucketPayload))
 		wanted := map[task.ID]struct{}{}
 		var lost [][]byte
 		err := tasks.ForEach(func(k, v []byte) error {

@@ -34,7 +34,10 @@ func hasLargeValues(bucket string) bool {
 
 func (c *txCost) full() bool { return c.bytes >= c.limit }
 
-func (c *txCost) reset() { c.bytes, c.copied = 0, nil }
+func (c *txCost) reset() {
+	c.bytes = 0
+	c.copied = nil
+}
 
 // change counts a change of key to value, which is nil for a deletion. It must precede the change.
 // c may be nil.

@@ -197,7 +197,8 @@ func (v *vacuum) begin() error {
 	if err != nil {
 		return err
 	}
-	v.from, s.changed = h, newChangedKeys()
+	v.from = h
+	s.changed = newChangedKeys()
 	return nil
 }
 
@@ -362,7 +363,8 @@ func (t *changedKeys) add(bucket string, key []byte) {
 		return
 	}
 	if t.n >= maxChangedKeys {
-		t.full, t.keys = true, nil
+		t.full = true
+		t.keys = nil
 		return
 	}
 	set := t.keys[bucket]

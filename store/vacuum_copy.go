@@ -187,7 +187,8 @@ func (v *vacuum) redoSome(from, to *bbolt.Tx, bucket string, keys [][]byte) (res
 	if err != nil || old == nil {
 		return nil, 0, err
 	}
-	b, cost := to.Bucket([]byte(bucket)), txCost{limit: v.store.options.transactionBytes()}
+	b := to.Bucket([]byte(bucket))
+	cost := txCost{limit: v.store.options.transactionBytes()}
 	b.FillPercent = copyFill(bucket)
 	for i, k := range keys {
 		if i == redoStep || cost.full() {

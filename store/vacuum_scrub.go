@@ -34,7 +34,8 @@ type scrub struct {
 
 // scrub rewrites the chunks in small transactions, between which commits continue.
 func (s *Store) scrub(ctx context.Context, o VacuumOptions) error {
-	x, pace := &scrub{store: s, next: []byte{0}}, newPace(VacuumOptions{BytesPerSecond: o.BytesPerSecond}, 0)
+	x := &scrub{store: s, next: []byte{0}}
+	pace := newPace(VacuumOptions{BytesPerSecond: o.BytesPerSecond}, 0)
 	for x.next != nil {
 		if s.Stats().PendingPageN*statePage > scrubPinned { // each step grows the file
 			if err := checkSpaceForCopy(string(s.dir), scrubPinned, o.MinFree); err != nil {
@@ -159,7 +160,8 @@ func (x *scrub) chunk(v *View, a *arena, key, value []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	tasks, removed := make([]chunkTask, c.count()), 0
+	tasks := make([]chunkTask, c.count())
+	removed := 0
 	for i := range tasks {
 		sequence := first + uint64(i)
 		gone, err := v.deleted(queue, sequence)

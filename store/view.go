@@ -214,7 +214,8 @@ func valueReader(get func(key []byte) []byte, damaged func(error)) task.ValueRea
 //
 // It returns ErrNotFound if no live task depends on it, and ErrCorrupt if the record is damaged.
 func (v *View) ParentResult(id task.ID) (result []byte, err error) {
-	name, idKey := bucketOf(task.KindParent), taskKey(id)
+	name := bucketOf(task.KindParent)
+	idKey := taskKey(id)
 	key := recordKey(task.KindParent, idKey[:])
 	err = guard(func() error {
 		framed := v.framed(name, key)

@@ -230,7 +230,8 @@ func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueM
 		})
 		if t := q.timings; t != nil {
 			last := &to[len(to)-1]
-			last.Waited, last.Ran = t.waited, t.ran
+			last.Waited = t.waited
+			last.Ran = t.ran
 		}
 	}
 	return to, 0
@@ -248,7 +249,8 @@ func (t *QueueTotals) Add(now, before *QueueTotals) {
 	t.Enqueued += grown(now.Enqueued, before.Enqueued)
 	t.Completed += grown(now.Completed, before.Completed)
 	t.Failures += grown(now.Failures, before.Failures)
-	waited, ran := now.Waited.Since(&before.Waited), now.Ran.Since(&before.Ran)
+	waited := now.Waited.Since(&before.Waited)
+	ran := now.Ran.Since(&before.Ran)
 	t.Waited.Add(&waited)
 	t.Ran.Add(&ran)
 }

@@ -94,7 +94,8 @@ func (a *arena) alloc(n int) (ref, []byte) {
 func (c *arenaClass) grow(size int) uint32 {
 	var k uint32
 	if n := len(c.vacant); n > 0 {
-		k, c.vacant = c.vacant[n-1], c.vacant[:n-1]
+		k = c.vacant[n-1]
+		c.vacant = c.vacant[:n-1]
 	} else {
 		k = uint32(len(c.chunks))
 		c.chunks = append(c.chunks, arenaChunk{})

@@ -159,7 +159,8 @@ func (m *Machine) trimReserve() {
 		h := byTeam[e.team]
 		if h == nil {
 			h = &holder{}
-			byTeam[e.team], holders = h, append(holders, h)
+			byTeam[e.team] = h
+			holders = append(holders, h)
 		}
 		h.cost += e.cost()
 		h.entries = append(h.entries, e)
@@ -207,7 +208,8 @@ func readKept(entries []keptEntry) (found []AuditRecord) {
 		if err != nil {
 			panic("task: an audit record in memory doesn't decode")
 		}
-		r.Hash, r.PreviousHash = entries[i].hash, before
+		r.Hash = entries[i].hash
+		r.PreviousHash = before
 		found = append(found, r)
 	}
 	return found

@@ -148,7 +148,8 @@ func (c *CreateBatch) needs(w *needWalk) {
 	}
 	for _, t := range c.Callbacks {
 		if t != nil {
-			names, size = append(names, t.Queue), size+len(t.Payload)
+			names = append(names, t.Queue)
+			size += len(t.Payload)
 		}
 	}
 	d := QuotaNeed{Quotas: w.m.quotasOfAll(names), Adds: QuotaUse{MemoryBytes: uint64(size)}, templates: c.Callbacks[:]}
@@ -347,7 +348,8 @@ func (c *CancelBatch) apply(m *Machine) Result {
 	}
 	m.markBatchClosed(b)
 	if n > 0 {
-		b.mark, b.cursor = m.nextID, b.id // all tasks of the batch have higher IDs than the batch
+		b.mark = m.nextID
+		b.cursor = b.id // all tasks of the batch have higher IDs than the batch
 		insertID(&m.batches.cancelling, b.id)
 	}
 	return Result{Items: []Item{{ID: b.id, Other: n}}}
@@ -357,7 +359,8 @@ func (c *CancelBatch) apply(m *Machine) Result {
 // complete.
 func (m *Machine) stepBatchCancel() bool {
 	b := m.batches.byID[m.batches.cancelling[0]]
-	scan, planned := m.bounds.scan, 0
+	scan := m.bounds.scan
+	planned := 0
 	var targets []slot
 	finished := true
 	m.index.after(b.cursor, func(s slot) bool {
@@ -382,7 +385,8 @@ func (m *Machine) stepBatchCancel() bool {
 		_ = m.cancel(s, m.tasks.at(s)) // cannot fail for a live task
 	}
 	if finished {
-		b.mark, b.cursor = 0, 0
+		b.mark = 0
+		b.cursor = 0
 		removeID(&m.batches.cancelling, b.id)
 	}
 	m.touchBatch(b)

@@ -120,12 +120,14 @@ func (m *Machine) enqueueCallback(b *batch, k CallbackKind) {
 	m.touchBatch(b)
 	m.waiterLeft(c)
 	t := c.newTask()
-	t.callbackOf, t.callback = b.id, k
+	t.callbackOf = b.id
+	t.callback = k
 	item := m.accept(&t)
 	c.state = CallbackDone
 	c.at = m.now
 	c.next = 0
-	c.task, c.code = item.ID, item.Code
+	c.task = item.ID
+	c.code = item.Code
 	if c.code != OK {
 		m.effects.RefusedCallbacks++
 		m.scheduleCallbackRetry(b, c)
@@ -149,7 +151,8 @@ func (m *Machine) scheduleCallbackRetry(b *batch, c *callback) {
 	if c.code == Existing || c.code == Invalid || (!delayed && m.now >= after(c.since, CallbackTTL)) {
 		return
 	}
-	c.state, c.next = CallbackRefused, after(m.now, wait)
+	c.state = CallbackRefused
+	c.next = after(m.now, wait)
 	m.armCallbackRetry(b, c)
 }
 
@@ -168,7 +171,8 @@ func (m *Machine) callbackAlarm(id ID, firedAt Time) bool {
 	found := false
 	for i := range b.callbacks {
 		if c := &b.callbacks[i]; c.state == CallbackRefused && c.next == firedAt {
-			c.state, found = CallbackDue, true
+			c.state = CallbackDue
+			found = true
 			m.waiterLeft(c)
 			insertID(&m.batches.due, id)
 			m.touchBatch(b)
@@ -311,7 +315,8 @@ func (m *Machine) resumeWaiters() {
 // cluster's level allows that. The batch does not wait for t, and may already have been removed.
 func (t *NewTask) KeepCallback(of *Task, level uint32) {
 	if level >= levelCallbackCopies {
-		t.callbackOf, t.callback = of.CallbackOf, of.Callback
+		t.callbackOf = of.CallbackOf
+		t.callback = of.Callback
 	}
 }
 

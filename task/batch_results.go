@@ -161,7 +161,8 @@ func (m *Machine) dropBrokenLinks(b *batch) bool {
 	broken := b.size() != before
 	for i := range b.callbacks {
 		if c := &b.callbacks[i]; c.live && m.index.get(c.task) == 0 {
-			c.live, broken = false, true
+			c.live = false
+			broken = true
 		}
 	}
 	return broken

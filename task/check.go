@@ -71,14 +71,16 @@ func (c *checker) each(fn func(s slot, r *record)) {
 
 // tasks checks the task index and each task's own fields.
 func (c *checker) tasks() {
-	m, x := c.m, &c.m.index
+	m := c.m
+	x := &c.m.index
 	total := uint64(0)
 	resident := 0
 	last := uint64(0)
 	for b, block := range x.blocks {
 		empty := 0
 		for i := range block.pages {
-			page, base := &block.pages[i], block.bases[i]
+			page := &block.pages[i]
+			base := block.bases[i]
 			used := uint32(0)
 			for k, s := range page.slots {
 				if s == 0 {
@@ -123,7 +125,8 @@ func (c *checker) tasks() {
 
 // task checks the fields of one task.
 func (c *checker) task(id ID, r *record) {
-	m, queue := c.m, c.m.tasks.shape(r).queue
+	m := c.m
+	queue := c.m.tasks.shape(r).queue
 	switch {
 	case id >= m.nextID:
 		c.report("tasks", id, "its ID has not been assigned: the next one is %v", m.nextID)
@@ -153,7 +156,8 @@ func (c *checker) queues() {
 			}
 		}
 	})
-	named, feeders := int64(0), map[string]int{}
+	named := int64(0)
+	feeders := map[string]int{}
 	for q := range m.allQueues() {
 		named++
 		part := "queue " + q.name
@@ -184,7 +188,8 @@ func (c *checker) queues() {
 }
 
 func (c *checker) history(part string, h *history) {
-	tasks, bytes := uint64(0), uint64(0)
+	tasks := uint64(0)
+	bytes := uint64(0)
 	for i, b := range h.blocks {
 		tasks += b.count
 		bytes += b.bytes
@@ -204,8 +209,10 @@ func (c *checker) history(part string, h *history) {
 // names checks the reference counts of shapes, kinds and dispatch keys.
 func (c *checker) names() {
 	m := c.m
-	kinds, keySets := make([]int64, m.kinds.held.top()), make([]int64, m.dispatchKeys.top())
-	shapes, extras := make([]int64, m.tasks.shapes.held.top()), int64(0)
+	kinds := make([]int64, m.kinds.held.top())
+	keySets := make([]int64, m.dispatchKeys.top())
+	shapes := make([]int64, m.tasks.shapes.held.top())
+	extras := int64(0)
 	c.each(func(_ slot, r *record) {
 		extras += int64(b2i(r.extra != 0))
 		shapes[r.shape]++
@@ -261,7 +268,8 @@ func (c *checker) requests() {
 // documents checks the indexes, order and total size of the documents.
 func (c *checker) documents() {
 	m := c.m
-	bytes, number := 0, 0
+	bytes := 0
+	number := 0
 	for space, s := range m.documents.spaces {
 		for i, d := range s.sorted {
 			number++
@@ -366,7 +374,8 @@ func (c *checker) summaryIndex() {
 			c.report("census", r.id, "it is missing from the index")
 			return
 		}
-		n, state := x.at(s)>>markStates, State(x.at(s)&(1<<markStates-1))
+		n := x.at(s) >> markStates
+		state := State(x.at(s) & (1<<markStates - 1))
 		if int(n) >= x.cohorts.top() || x.cohorts.at(uint32(n)).cohortKey != c.m.cohortOf(r) || state != r.state {
 			c.report("census", r.id, "it is counted in the wrong cohort")
 			return

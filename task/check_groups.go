@@ -8,7 +8,8 @@ import (
 
 // batches checks the counts of the batches against their tasks.
 func (c *checker) batches() {
-	m, bs := c.m, &c.m.batches
+	m := c.m
+	bs := &c.m.batches
 	counted := m.countBatches()
 	bytes := 0
 	for id, b := range bs.byID {
@@ -105,9 +106,11 @@ func (c *checker) workflows() {
 // schedules checks the schedules' indexes, their live tasks and the heap of due ticks.
 func (c *checker) schedules() {
 	x := &c.m.schedules
-	bytes, runs := 0, 0
+	bytes := 0
+	runs := 0
 	for i, s := range x.sorted {
-		bytes, runs = bytes+s.size(), runs+len(s.runs.ended)
+		bytes += s.size()
+		runs += len(s.runs.ended)
 		if !s.runs.isValid() {
 			c.report("schedule "+s.name, 0, "its recorded runs are out of order, or do not match its last success")
 		}
@@ -219,7 +222,8 @@ func (c *checker) waiters() {
 // operations checks the counts and progress of the bulk operations.
 func (c *checker) operations() {
 	m := c.m
-	unfinished, ended := 0, 0
+	unfinished := 0
+	ended := 0
 	for id, o := range m.operations.all {
 		if o.State.Ended() {
 			ended++

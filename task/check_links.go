@@ -191,7 +191,8 @@ func (c *checker) unique() {
 // sticky checks the table of sticky keys against the sessions.
 func (c *checker) sticky() {
 	m := c.m
-	sum, stuck := uint64(0), map[uint64]int64{}
+	sum := uint64(0)
+	stuck := map[uint64]int64{}
 	for key, e := range m.sticky.byKey {
 		sum += e.hash(key)
 		stuck[e.session]++
@@ -254,11 +255,13 @@ func (c *checker) windows() {
 
 // journals checks each journal against its task's state, its children and the cached values.
 func (c *checker) journals() {
-	m, cached := c.m, int64(0)
+	m := c.m
+	cached := int64(0)
 	alarms := firstAlarms(m, alarmCancel, func(a *alarm) ID { return ID(a.id) })
 	c.each(func(_ slot, r *record) {
 		cold := m.coldOf(r)
-		j, x := cold.journal, m.tasks.extra(r)
+		j := cold.journal
+		x := m.tasks.extra(r)
 		if (j != nil) != (r.flags&flagJournal != 0) || (cold.spawner != 0) != (r.flags&flagChild != 0) || (j != nil && !j.valid()) {
 			c.report("journals", r.id, "its journal or its flags are inconsistent")
 			return
@@ -296,7 +299,8 @@ func (c *checker) journals() {
 
 // stepRules checks a task's mailboxes, races and graceful cancellation.
 func (c *checker) stepRules(r *record, cold *cold, alarms map[ID]Time) {
-	st, j := cold.stepState(), cold.journal
+	st := cold.stepState()
+	j := cold.journal
 	if at, armed := alarms[r.id]; st.cancel.At != 0 && (r.state != DeadLetter || st.cancel.At > c.m.now) && (!armed || at > st.cancel.At) {
 		c.report("journals", r.id, "its graceful cancellation has no alarm")
 	}
@@ -309,7 +313,8 @@ func (c *checker) stepRules(r *record, cold *cold, alarms map[ID]Time) {
 	if j == nil {
 		return
 	}
-	held, origins := map[string]bool{}, map[uint32]bool{}
+	held := map[string]bool{}
+	origins := map[uint32]bool{}
 	for _, e := range j.all() {
 		plain := e.kind() == EntrySleep && e.has(entryExtended)
 		if (plain && !NamesBackoff(e.kind(), string(e.name()))) || (e.mark() == markSupplied && (e.kind() != EntryStep || e.state() != EntryDone)) {

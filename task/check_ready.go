@@ -6,7 +6,8 @@ import "cmp"
 // each node's position and count must match its children.
 func (c *checker) lanes() {
 	m := c.m
-	nodes, pending := 1, int64(0)
+	nodes := 1
+	pending := int64(0)
 	for q := range m.allQueues() {
 		ready := map[uint32]*[riskCount]uint64{}
 		open := map[uint32]int{}
@@ -126,7 +127,8 @@ func (c *checker) parentNode(q *queue, i uint32, closed bool) {
 	t := &c.m.tree
 	n := t.at(i)
 	children := t.children(i)
-	open, count := 0, uint32(0)
+	open := 0
+	count := uint32(0)
 	for _, k := range children {
 		open += b2i(t.at(k).place != 0)
 		count += t.contribution(k)
@@ -186,7 +188,8 @@ func (c *checker) belongs(q *queue, class, share, lane uint32, r *record) bool {
 	n := m.tree.at(class)
 	s := m.tasks.shape(r)
 	f := m.keysOf(r)
-	t, g := m.fairKeys.get(m.tree.at(share).key), m.singletons.of(m.tree.at(lane))
+	t := m.fairKeys.get(m.tree.at(share).key)
+	g := m.singletons.of(m.tree.at(lane))
 	single := ""
 	if g != nil {
 		single = g.at.key
@@ -199,7 +202,8 @@ func (c *checker) belongs(q *queue, class, share, lane uint32, r *record) bool {
 // fairKeys checks the counts of the fair keys.
 func (c *checker) fairKeys() {
 	m := c.m
-	pending, running := map[queueKey]int64{}, map[queueKey]int64{}
+	pending := map[queueKey]int64{}
+	running := map[queueKey]int64{}
 	c.each(func(_ slot, r *record) {
 		key := queueKey{m.tasks.shape(r).queue, m.keysOf(r).fairKey}
 		switch {

@@ -343,8 +343,10 @@ func (m *Machine) capture(rec *record) {
 
 	// The copies must be released with the frozen checkpoint, so copyBytes is switched to the frozen
 	// generation's chunks while it makes them.
-	currentChunk, currentChunks := dirty.chunk, dirty.chunks
-	dirty.chunk, dirty.chunks = dirty.lastFrozenChunk(), dirty.frozenChunks
+	currentChunk := dirty.chunk
+	currentChunks := dirty.chunks
+	dirty.chunk = dirty.lastFrozenChunk()
+	dirty.chunks = dirty.frozenChunks
 	change := TaskChange{ID: rec.id}
 	change.Record = dirty.copyBytes(m.scratch)
 	switch {
@@ -358,7 +360,8 @@ func (m *Machine) capture(rec *record) {
 	}
 	dirty.storeCurrentChunk()
 	dirty.frozenChunks = dirty.chunks
-	dirty.chunk, dirty.chunks = currentChunk, currentChunks
+	dirty.chunk = currentChunk
+	dirty.chunks = currentChunks
 
 	rec.flags |= flagOnDisk
 	if rec.payloadLen > 0 {

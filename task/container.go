@@ -22,7 +22,8 @@ func (h *heap[T, P]) push(v T) {
 
 func (h *heap[T, P]) pop() T {
 	s := *h
-	top, v := s[0], s[len(s)-1]
+	top := s[0]
+	v := s[len(s)-1]
 	s = s[:len(s)-1]
 	for i := 0; len(s) > 0; {
 		c := 2*i + 1
@@ -90,7 +91,8 @@ func (h indexed[T, K]) fix(k K, i int) {
 
 // up moves the item at index i toward the root, and reports whether it moved.
 func (h indexed[T, K]) up(k K, i int) bool {
-	v, from := h[i], i
+	v := h[i]
+	from := i
 	for i > 0 {
 		parent := (i - 1) / indexedArity
 		if !k.less(v, h[parent]) {
@@ -179,7 +181,8 @@ func (l *series[T]) shift() {
 	l.offset++
 	if l.offset == seriesChunk {
 		l.chunks[0] = nil
-		l.chunks, l.offset = l.chunks[1:], 0
+		l.chunks = l.chunks[1:]
+		l.offset = 0
 	}
 }
 

@@ -91,7 +91,8 @@ func (m *Machine) admitCorrection(r *record, c *Correct) (*queue, Code) {
 	if c.SetPayload {
 		size = len(c.Payload)
 	}
-	moves, dead := q.name != home, r.state == DeadLetter
+	moves := q.name != home
+	dead := r.state == DeadLetter
 	switch {
 	case moves && q.mode == QueueDraining:
 		return nil, Draining

@@ -45,7 +45,8 @@ func (e *deadLetterExpiry) plan(at Time) {
 // step starts or continues a pass, within the limits of one Tick.
 func (e *deadLetterExpiry) step(m *Machine) {
 	if e.cursor == 0 && e.due != 0 && e.due <= m.now {
-		e.cursor, e.due = 1, 0
+		e.cursor = 1
+		e.due = 0
 	}
 	if e.cursor == 0 {
 		return
@@ -69,7 +70,8 @@ func (e *deadLetterExpiry) step(m *Machine) {
 		if at := m.expiresAt(r); at == 0 || at > m.now || m.isStillNeeded(r) {
 			e.watch(m, r)
 		} else {
-			expired, planned = append(expired, id), planned+m.transitionBytes(r, None)
+			expired = append(expired, id)
+			planned += m.transitionBytes(r, None)
 		}
 		return true
 	})

@@ -103,7 +103,8 @@ func (m *Machine) keepOutcome(id ID, state State, name string, result []byte) {
 	p.state = state
 	p.ref = strings.Clone(name)
 	if n := len(result); n > 0 && n <= maxPayload {
-		p.result, p.length = m.arena.put(result), uint32(n)
+		p.result = m.arena.put(result)
+		p.length = uint32(n)
 		m.resident += n
 		m.parents.cached += n
 	}
@@ -167,7 +168,8 @@ func (m *Machine) outcomes(r *record, copies map[ID][]byte) []ParentOutcome {
 			}
 		}
 		if len(o.Result) > remaining {
-			o.Result, o.Omitted = nil, true
+			o.Result = nil
+			o.Omitted = true
 		}
 		if n := len(o.Result); n > 0 {
 			remaining -= n

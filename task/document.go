@@ -179,7 +179,8 @@ func (c *PutDocument) apply(m *Machine) Result {
 		m.enterDocument(key, d)
 	}
 	m.documents.bytes += grows
-	d.Body, d.ChangedAt = bytes.Clone(c.Body), m.now
+	d.Body = bytes.Clone(c.Body)
+	d.ChangedAt = m.now
 	d.Revision = m.touchDocument(key, c.Space)
 	m.documents.hashes.changed(d)
 	m.dirty.bytes += d.size()

@@ -90,7 +90,10 @@ func (m *Machine) KeepEvents(number int, since uint64) {
 
 // BeginEntry sets the log index of the entry that is applied next, for the positions of its events
 // and audit records. It must be called before each Apply, or the members' states diverge.
-func (m *Machine) BeginEntry(index uint64) { m.events.index, m.events.ordinal = index, 0 }
+func (m *Machine) BeginEntry(index uint64) {
+	m.events.index = index
+	m.events.ordinal = 0
+}
 
 // EventsSince returns the index of the entry after which this machine has seen all events. The
 // value changes when a snapshot replaces the machine.
@@ -182,7 +185,8 @@ func (m *Machine) nextEvent(r *record, x *extra) *eventRecord {
 	e.queue = shape.queue
 	e.taskKind = shape.kind
 	e.fromQueue = 0
-	e.attempt, e.failures = x.attempt, x.failures
+	e.attempt = x.attempt
+	e.failures = x.failures
 	l.total++
 	return e
 }
@@ -303,7 +307,8 @@ func (l *eventLog) rememberDeleted(q *queue) {
 				}
 			}
 		}
-		l.deletedQueues, l.pruneAt = kept, 2*len(kept)+maxQueues
+		l.deletedQueues = kept
+		l.pruneAt = 2*len(kept) + maxQueues
 	}
 	l.deletedQueues[q.number] = q.name
 }

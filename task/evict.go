@@ -160,7 +160,8 @@ func (m *Machine) CanEvict(c *EvictFinished, now Time) bool {
 // nextEviction returns the function that evicts the next record, or nil if there is none. The least
 // valuable kinds come first.
 func (m *Machine) nextEviction(c *EvictFinished, now Time) func(*Machine) {
-	keepBytes, requestBytes := c.KeepBytes, uint64(m.requests.bytes)
+	keepBytes := c.KeepBytes
+	requestBytes := uint64(m.requests.bytes)
 	switch {
 	case m.level < LevelEviction:
 	case uint64(m.workflows.finished.bytes) > keepBytes:
@@ -229,7 +230,8 @@ func (m *Machine) Usage() []Usage {
 			refuses("batches", len(m.batches.byID), maxBatches),
 			refuses("callback_bytes", m.batches.bytes, maxCallbackBytes))
 	}
-	workflows, batches := &m.workflows.finished, &m.batches.finished
+	workflows := &m.workflows.finished
+	batches := &m.batches.finished
 	return append(all,
 		evicts("producers", len(m.producers), m.bounds.producers, m.producersByUse.oldest().since),
 		evicts("finished_workflows", len(workflows.heap), m.bounds.finished, workflows.oldest().since),

@@ -136,7 +136,8 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 	if n := len(of.errors); n > 0 && !expiredByTTL && failure.Reason != ReasonDependency {
 		failure.Error = of.errors[n-1].Message
 	}
-	q, name := from, first(of.handler.Queue, from.name)
+	q := from
+	name := first(of.handler.Queue, from.name)
 	if name != from.name && (m.isAwaited(name) || !m.hasRoom(name, dead)) {
 		failure.WaitingForQueue = name
 	} else {
@@ -148,9 +149,11 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 	}
 
 	s, r := m.tasks.alloc()
-	r.id, r.enqueued = m.nextID, m.now
+	r.id = m.nextID
+	r.enqueued = m.now
 	m.nextID++
-	r.payloadLen, r.payloadSum = dead.payloadLen, dead.payloadSum
+	r.payloadLen = dead.payloadLen
+	r.payloadSum = dead.payloadSum
 	if dead.payload != 0 {
 		m.takePayload(r, m.arena.get(dead.payload, int(dead.payloadLen)))
 	}
@@ -177,7 +180,8 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 // made the dead letter expire must not also discard the report.
 func (m *Machine) applyHandlerLimits(r *record, s *shape, q *queue) {
 	settings := q.settings
-	settings.TTL, s.timeout = 0, 0
+	settings.TTL = 0
+	s.timeout = 0
 	m.applyLimits(r, s, &NewTask{}, &settings)
 }
 

@@ -105,7 +105,8 @@ func (ts *fairKeyTable) of(q *queue) iter.Seq[*fairKey] {
 // link inserts a key at the front of the list for its size.
 func (ts *fairKeyTable) link(q *queue, t *fairKey) {
 	head := &q.keysBySize[t.size()]
-	t.prev, t.next = 0, *head
+	t.prev = 0
+	t.next = *head
 	if t.next != 0 {
 		ts.get(t.next).prev = t.number
 	}
@@ -146,7 +147,8 @@ func (m *Machine) fairKeyFor(q *queue, key string) *fairKey {
 	}
 	t := &fairKey{at: queueKey{q.number, strings.Clone(key)}, weight: q.settings.weightOf(key), stored: makeUniqueKey(q.number, key)}
 	t.number = ts.add(t)
-	ts.byKey[t.at], ts.byStored[t.stored] = t.number, t.number
+	ts.byKey[t.at] = t.number
+	ts.byStored[t.stored] = t.number
 	ts.link(q, t)
 	if key == "" {
 		q.emptyKey = t.number
@@ -229,7 +231,8 @@ func (m *Machine) removePending(q *queue, t *fairKey) {
 	q.activeKeys--
 	m.updateStanding(q, t)
 	if t.turn != 0 || t.used != 0 {
-		t.turn, t.used = 0, 0
+		t.turn = 0
+		t.used = 0
 		m.touchFairKey(t)
 	}
 	m.dropFairKeyIfUnused(t)
@@ -290,7 +293,8 @@ func (m *Machine) limitFairKey(t *fairKey) {
 	q := m.queues[t.at.queue]
 	closed := false
 	if t.at.key != "" {
-		limit, rate := t.maxRunning(q), t.rate(q)
+		limit := t.maxRunning(q)
+		rate := t.rate(q)
 		closed = (limit > 0 && t.running >= limit) || !t.limit.allows(rate, m.now) || q.isPaused(BreakerKey, t.at.key)
 		if t.arm(m, wake{queue: t.at.queue, key: t.at.key, fairKey: t.number}, rate) {
 			m.touchFairKey(t)

@@ -106,7 +106,8 @@ func (m *Machine) LargestQueue() (name string, bytes uint64) {
 	for q := range m.allQueues() {
 		n := (q.quotaTasks()+q.live[DeadLetter])*taskFootprint + uint64(m.tasks.cold.byQueue.of(q.number)+m.tasks.shared.of(q.number))
 		if n > bytes {
-			name, bytes = q.name, n
+			name = q.name
+			bytes = n
 		}
 	}
 	return name, bytes

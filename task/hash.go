@@ -168,7 +168,8 @@ func (s *hashSum) changed(x hashed) {
 func (s *hashSum) drop(x hashed) {
 	p := x.part()
 	s.sum -= p.hash
-	p.hash, p.gone = 0, true
+	p.hash = 0
+	p.gone = true
 }
 
 // total rehashes all stale records and returns the sum.

@@ -6,7 +6,8 @@ import "maps"
 // controls.
 func (c *checker) holds() {
 	m := c.m
-	heldTasks, withKey := map[*queue]int64{}, map[*queue]int64{}
+	heldTasks := map[*queue]int64{}
+	withKey := map[*queue]int64{}
 	c.each(func(_ slot, r *record) {
 		_, held := m.HoldOn(r.id)
 		heldTasks[m.queueOf(r)] += int64(b2i(held && r.state == Pending))
@@ -52,7 +53,8 @@ func (c *checker) holds() {
 // heldClass checks the mark of a class, and the numbers of tasks that it and its shares keep.
 func (c *checker) heldClass(q *queue, class uint32) {
 	t := &c.m.tree
-	n, unheld := t.at(class), int64(0)
+	n := t.at(class)
+	unheld := int64(0)
 	if n.children == nil { // reported by lanes
 		return
 	}
@@ -60,7 +62,8 @@ func (c *checker) heldClass(q *queue, class uint32) {
 		c.report("lanes", 0, "a class of queue %s has a wrong held flag", q.name)
 	}
 	for _, share := range t.children(class) {
-		s, tasks := t.at(share), int64(0)
+		s := t.at(share)
+		tasks := int64(0)
 		if s.children == nil || int(s.key) >= c.m.fairKeys.top() || c.m.fairKeys.get(s.key) == nil {
 			continue
 		}

@@ -25,7 +25,8 @@ func (t *fairKey) markHeld(m *Machine, q *queue, held bool) {
 	m.fairKeys.controlled += sign * b2i(t.own == nil)
 	for _, i := range t.shares {
 		share := m.tree.at(i)
-		class, tasks := m.tree.at(share.parent), sign*int(share.children.tasks)
+		class := m.tree.at(share.parent)
+		tasks := sign * int(share.children.tasks)
 		class.children.tasks -= uint32(tasks)
 		if !class.held {
 			q.heldTasks += tasks

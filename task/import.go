@@ -249,7 +249,8 @@ func (m *Machine) clearParentOutcome(id ID) {
 func (m *Machine) setImportedState(s slot, r *record, t *ImportedTask, blocked bool) {
 	if t.State == DeadLetter {
 		x := m.tasks.extend(r)
-		x.at, x.reason = notLater(t.DiedAt, m.now), t.Reason
+		x.at = notLater(t.DiedAt, m.now)
+		x.reason = t.Reason
 		m.transit(s, r, DeadLetter)
 		return
 	}

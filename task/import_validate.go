@@ -13,7 +13,8 @@ func (m *Machine) validateImport(c *ImportTasks, t *ImportedTask, admit queueAdm
 		item.State = m.tasks.at(s).state
 		item.Code = m.mayReplace(c, m.tasks.at(s))
 	case t.Found.Finished():
-		item.State, item.Code = t.Found, TaskExists
+		item.State = t.Found
+		item.Code = TaskExists
 	default:
 		item.Code = m.admitID(t.ID)
 	}
@@ -63,7 +64,8 @@ func (m *Machine) admitImport(t *ImportedTask, admit queueAdmission) Code {
 		return Invalid
 	}
 	q := m.queueNames[t.Queue]
-	missing, planned := b2i(q == nil), newQueues{}
+	missing := b2i(q == nil)
+	planned := newQueues{}
 	allowed := q != nil || m.admitsQueue(t.Queue, planned)
 	if t.State == DeadLetter && t.Origin != "" && t.Origin != t.Queue && m.queueNames[t.Origin] == nil {
 		missing++

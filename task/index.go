@@ -95,7 +95,8 @@ func (x *index) insert(b, i int, base uint64) (int, int) {
 		x.insertBlock(0, &indexBlock{})
 	case len(x.blocks[b].pages) < blockPages:
 	case i == blockPages: // appending: leave the block full and start a new one
-		b, i = b+1, 0
+		b++
+		i = 0
 		x.insertBlock(b, &indexBlock{})
 	default:
 		x.relieve(b)
@@ -113,7 +114,8 @@ func (x *index) insert(b, i int, base uint64) (int, int) {
 // relieve frees space in a full block by dropping its empty pages or, if there are none, by
 // splitting it.
 func (x *index) relieve(b int) {
-	k, end := x.blocks[b], blockPages
+	k := x.blocks[b]
+	end := blockPages
 	if k.empty == 0 {
 		end /= 2
 		x.insertBlock(b+1, newIndexBlock(k.bases[end:], k.pages[end:]))
@@ -129,11 +131,13 @@ func (x *index) insertBlock(b int, k *indexBlock) {
 	if len(k.bases) > 0 {
 		first = k.bases[0]
 	}
-	x.blocks, x.firsts = slices.Insert(x.blocks, b, k), slices.Insert(x.firsts, b, first)
+	x.blocks = slices.Insert(x.blocks, b, k)
+	x.firsts = slices.Insert(x.firsts, b, first)
 }
 
 func (x *index) deleteBlock(b int) {
-	x.blocks, x.firsts = slices.Delete(x.blocks, b, b+1), slices.Delete(x.firsts, b, b+1)
+	x.blocks = slices.Delete(x.blocks, b, b+1)
+	x.firsts = slices.Delete(x.firsts, b, b+1)
 }
 
 // newIndexBlock returns a block with copies of the nonempty pages.
@@ -141,7 +145,8 @@ func newIndexBlock(bases []uint64, pages []indexPage) *indexBlock {
 	k := &indexBlock{}
 	for i := range pages {
 		if pages[i].used > 0 {
-			k.bases, k.pages = append(k.bases, bases[i]), append(k.pages, pages[i])
+			k.bases = append(k.bases, bases[i])
+			k.pages = append(k.pages, pages[i])
 		}
 	}
 	return k
@@ -174,14 +179,16 @@ func (x *index) compact(b int) {
 	k := newIndexBlock(x.blocks[b].bases, x.blocks[b].pages)
 	if b > 0 && len(x.blocks[b-1].pages)+len(k.pages) <= blockPages/2 {
 		before := x.blocks[b-1]
-		before.bases, before.pages = append(before.bases, k.bases...), append(before.pages, k.pages...)
+		before.bases = append(before.bases, k.bases...)
+		before.pages = append(before.pages, k.pages...)
 		k.pages = nil
 	}
 	if len(k.pages) == 0 {
 		x.deleteBlock(b)
 		return
 	}
-	x.blocks[b], x.firsts[b] = k, k.bases[0]
+	x.blocks[b] = k
+	x.firsts[b] = k.bases[0]
 }
 
 // after calls fn for every task with an ID greater than id, in ascending order, until fn returns
@@ -194,7 +201,8 @@ func (x *index) after(id ID, fn func(slot) bool) {
 // descending order, until fn returns false. If below is 0, there is no upper bound. It reports
 // whether it visited the whole range.
 func (x *index) between(above, below ID, backwards bool, fn func(ID, slot) bool) bool {
-	first, last := uint64(above)+1, uint64(below)-1 // below == 0 wraps to the largest ID
+	first := uint64(above) + 1
+	last := uint64(below) - 1 // below == 0 wraps to the largest ID
 	if above == ^ID(0) || len(x.blocks) == 0 {
 		return true
 	}
@@ -219,7 +227,8 @@ func (x *index) between(above, below ID, backwards bool, fn func(ID, slot) bool)
 				i = len(x.blocks[b].pages) - 1
 			}
 		}
-		p, id := &x.blocks[b].pages[i], x.blocks[b].bases[i]<<pageBits
+		p := &x.blocks[b].pages[i]
+		id := x.blocks[b].bases[i] << pageBits
 		if id > last || id+pageSize-1 < first {
 			return true
 		}

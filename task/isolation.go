@@ -102,7 +102,8 @@ type Quarantine struct {
 // list; see leave.
 func (m *Machine) quarantine(s slot, r *record, worker string) {
 	x := m.tasks.extend(r)
-	x.at, x.reason = m.now, ReasonPoison
+	x.at = m.now
+	x.reason = ReasonPoison
 	c := m.coldOf(r)
 	m.extendStreak(r, &c)
 	m.setCold(r, c)

@@ -93,7 +93,8 @@ func (m *Machine) admitResult(j journal, c *CompleteStep) (replaced []uint32, co
 // depend. A worker confirms a failure written with JournalWrite.Run before it continues. For any
 // other final failure, only the absence of later entries proves that.
 func (j journal) completable() []uint32 {
-	retrying, numbers := j.stepNamesWithBackoff(), j.unmarkedFailures()
+	retrying := j.stepNamesWithBackoff()
+	numbers := j.unmarkedFailures()
 	for _, r := range j.stepRetries() {
 		numbers = append(numbers, r.step.number())
 	}

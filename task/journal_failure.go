@@ -133,7 +133,8 @@ func (m *Machine) reopenSteps(s slot, r *record, limit entryMark) {
 		return
 	}
 	m.touch(s, r)
-	retrying, last := j.stepNamesWithBackoff(), uint32(0)
+	retrying := j.stepNamesWithBackoff()
+	last := uint32(0)
 	undecided := j.numbers(func(e entry) bool { return e.kind() == EntryStep && j.provisional(e) && !retrying[string(e.name())] })
 	for _, e := range open {
 		if !retrying[string(e.name())] {

@@ -56,7 +56,8 @@ func (j journal) keptValues(keepSteps bool) (numbers []uint32) {
 	room := maxKeptValues
 	for _, e := range candidates {
 		if e.valueLen() <= room {
-			numbers, room = append(numbers, e.number()), room-e.valueLen()
+			numbers = append(numbers, e.number())
+			room -= e.valueLen()
 		}
 	}
 	slices.Sort(numbers)

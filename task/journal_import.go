@@ -18,7 +18,8 @@ func (t *NewTask) validSteps(b *bounds) bool {
 		kind EntryKind
 		name string
 	}
-	names, children := map[identity]bool{}, map[ID]bool{}
+	names := map[identity]bool{}
+	children := map[ID]bool{}
 	usage := journalUsage{bytes: journalHeader + maxInlineJournal}
 	for i := range t.Steps {
 		e := &t.Steps[i]
@@ -29,7 +30,8 @@ func (t *NewTask) validSteps(b *bounds) bool {
 		if !usage.fitsSizes(b, size, len(e.Value)) {
 			return false
 		}
-		names[identity{e.Kind, e.Name}], children[e.Child] = e.Kind != EntryMessage, true
+		names[identity{e.Kind, e.Name}] = e.Kind != EntryMessage
+		children[e.Child] = true
 		usage.entries++
 		usage.bytes += size
 		usage.valueBytes += len(e.Value)
@@ -107,7 +109,8 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 			j.set(journalLastNumber, e.Number-1)
 		}
 		j, offset := m.appendEntry(r, e.Kind, e.Name, e.StartedAt, e.ref(), e.extension(m.journalOf(r)))
-		position, sent := e.Position, e.State == EntryDone && (e.Kind == EntrySignal || e.Kind == EntryMessage)
+		position := e.Position
+		sent := e.State == EntryDone && (e.Kind == EntrySignal || e.Kind == EntryMessage)
 		if position == 0 && !sent {
 			position = j.get(journalLastNumber)
 		} else if e.Kind == EntryMessage {
@@ -157,7 +160,8 @@ func (t *NewTask) LimitTo(level uint32) {
 		if e.Attempt != 0 && !e.Omitted {
 			e.Value = append([]byte(AttemptPrefix(e.Attempt)), e.Value...)
 		}
-		e.Attempt, e.Run = 0, e.Run && level >= LevelRun
+		e.Attempt = 0
+		e.Run = e.Run && level >= LevelRun
 		if level < LevelStepRules {
 			e.Provisional = false
 			e.ByOperator = false
@@ -195,7 +199,8 @@ func (m *Machine) childrenAreStale(c *ImportTasks, t *ImportedTask) bool {
 // deadline for the import of its other pending children. The task's journal must have the entries
 // of steps, in the same order.
 func (m *Machine) rejoinChildren(s slot, r *record, steps []JournalEntry) {
-	j, offset := m.journalOf(r), journalHeader
+	j := m.journalOf(r)
+	offset := journalHeader
 	for i := range steps {
 		e := &steps[i]
 		if child := m.index.get(j.at(offset).child()); child != 0 {
@@ -290,7 +295,8 @@ func (e *JournalEntry) Follow(child *Task, maxBytes int) {
 	case Completed:
 		e.end(EntryDone, child.FinishedAt, child.Result)
 		if len(e.Value) > maxBytes {
-			e.Value, e.Omitted = nil, true
+			e.Value = nil
+			e.Omitted = true
 		}
 	case Cancelled:
 		e.end(EntryCancelled, child.FinishedAt, nil)
@@ -320,11 +326,14 @@ func (e *JournalEntry) EndWith(t *Task) {
 	switch {
 	case e.State != EntryPending || e.Kind == EntryChild:
 	case e.Deadline == 0 || e.Deadline > t.FinishedAt:
-		e.State, e.FinishedAt = EntryCancelled, t.FinishedAt
+		e.State = EntryCancelled
+		e.FinishedAt = t.FinishedAt
 	case e.Kind == EntrySleep:
-		e.State, e.FinishedAt = EntryDone, e.Deadline
+		e.State = EntryDone
+		e.FinishedAt = e.Deadline
 	default:
-		e.State, e.FinishedAt = EntryTimedOut, e.Deadline
+		e.State = EntryTimedOut
+		e.FinishedAt = e.Deadline
 	}
 }
 

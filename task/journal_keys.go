@@ -158,7 +158,8 @@ func (st *stepState) childDigest(name string) uint64 {
 // replace remembers the children among removed entries. If a name has been replaced before, the key
 // prefix of its first child is kept.
 func (st *stepState) replace(removed []JournalEntry) {
-	list, known := st.replaced.list(), map[uint64]bool{}
+	list := st.replaced.list()
+	known := map[uint64]bool{}
 	for _, c := range list {
 		known[c.Digest] = true
 	}

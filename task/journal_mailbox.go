@@ -131,7 +131,8 @@ func (j journal) openMailbox(name string, now Time) (v mailboxView) {
 	for offset, e := range j.all() {
 		v.racing = v.racing || e.isOpenRace()
 		if e.kind() == EntryMessage {
-			v.messages, v.messageBytes = v.messages+1, v.messageBytes+e.storedBytes()
+			v.messages++
+			v.messageBytes += e.storedBytes()
 		} else if e.kind() != EntrySignal {
 			continue
 		} else if string(e.name()) == name {
@@ -174,8 +175,10 @@ func (m *Machine) match(s slot, r *record, mailbox string) (changed bool) {
 			return changed
 		}
 		m.touch(s, r)
-		message, receiver := j.at(v.oldest), j.at(v.receiver)
-		received, progress := receiver.carrying(message), j.countEnd(r, receiver, EntryDone)
+		message := j.at(v.oldest)
+		receiver := j.at(v.receiver)
+		received := receiver.carrying(message)
+		progress := j.countEnd(r, receiver, EntryDone)
 		j.add(journalCount, -1)
 		j = m.spliceJournal(r, j, v.oldest, len(message), nil)
 		if v.oldest < v.receiver {
@@ -291,7 +294,8 @@ func (m *Machine) keepForMessages(s slot, r *record) bool {
 	m.removeEntries(r, func(e entry) bool { return !e.isUnreceived() })
 	m.clearLostLeases(r)
 	x := m.tasks.extend(r)
-	x.attempt, x.deaths = 0, 0
+	x.attempt = 0
+	x.deaths = 0
 	m.resetFailures(r)
 	m.placeBegun(r)
 	m.transit(s, r, Pending)
@@ -301,7 +305,8 @@ func (m *Machine) keepForMessages(s slot, r *record) bool {
 // returnUntold returns messages to their mailboxes if pending entries received them during the
 // attempt, but the worker never saw them.
 func (m *Machine) returnUntold(s slot, r *record) {
-	j, returns := m.journalOf(r), m.newReturns(r)
+	j := m.journalOf(r)
+	returns := m.newReturns(r)
 	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
 		e := j.at(offset)
 		if e.isReceived() && e.position() != 0 && e.envelope() != nil && !e.envelopeHas(envelopeTold) && e.ended() > m.tasks.extra(r).started {

@@ -61,7 +61,8 @@ func (m *Machine) noteMissedSteps(s slot, r *record, o *Outcome) {
 	if r.flags&flagJournal == 0 || m.level < LevelStepRepairs || (o.Kind != OutcomeComplete && o.Kind != OutcomeSuspend) {
 		return
 	}
-	st, missed := m.stepStateOf(r), newNameList(m.journalOf(r).recorded(o.MissedSteps[:min(len(o.MissedSteps), MaxMissedSteps)]))
+	st := m.stepStateOf(r)
+	missed := newNameList(m.journalOf(r).recorded(o.MissedSteps[:min(len(o.MissedSteps), MaxMissedSteps)]))
 	if !bytes.Equal(missed, st.missed) {
 		m.touch(s, r)
 		st.missed = missed

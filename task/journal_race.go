@@ -43,10 +43,12 @@ func (k EntryKind) canRace() bool { return k == EntrySleep || k == EntrySignal |
 // admitsRace reports whether all candidates exist and can race, and at least one can win.
 func (j journal) admitsRace(candidates []uint32) bool {
 	numbers := slices.Compact(slices.Sorted(slices.Values(candidates)))
-	found, open := 0, false
+	found := 0
+	open := false
 	for _, e := range j.all() {
 		if e.kind().canRace() && containsSorted(numbers, e.number()) {
-			found, open = found+1, open || e.state() != EntryCancelled
+			found++
+			open = open || e.state() != EntryCancelled
 		}
 	}
 	return open && found == len(numbers)
@@ -261,7 +263,8 @@ func (m *Machine) raceResult(r *record, race entry) (candidates []JournalEntry) 
 	if race.kind() != EntryRace || race.state() == EntryPending {
 		return nil
 	}
-	j, numbers := m.journalOf(r), slices.Sorted(slices.Values(race.candidates()))
+	j := m.journalOf(r)
+	numbers := slices.Sorted(slices.Values(race.candidates()))
 	for _, e := range j.all() {
 		if !containsSorted(numbers, e.number()) {
 			continue

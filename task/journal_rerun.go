@@ -20,8 +20,10 @@ type Rerun struct {
 // If the new task must finish or repeat a compensation, it inherits the graceful cancellation,
 // without a deadline.
 func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
-	j, st := t.journal, decodeStepState(t.steps)
-	removed, from := []uint32(nil), uint32(math.MaxUint32)
+	j := t.journal
+	st := decodeStepState(t.steps)
+	removed := []uint32(nil)
+	from := uint32(math.MaxUint32)
 	switch {
 	case c.Name != "":
 		removed, from = j.repeated(c)

@@ -99,7 +99,8 @@ func (c *Rewind) apply(m *Machine) Result {
 // handler will reach the other signals from a position on again.
 func (m *Machine) removeForRepair(r *record, removed []uint32, from uint32) {
 	if m.level >= LevelStepRules {
-		st, entries := m.stepStateOf(r), m.journalOf(r).views(removed)
+		st := m.stepStateOf(r)
+		entries := m.journalOf(r).views(removed)
 		st.replace(entries)
 		if slices.ContainsFunc(entries, func(e JournalEntry) bool { return e.Interrupted }) {
 			st.cancel.Delivered = 0 // the handler would not see the cancellation otherwise
@@ -221,7 +222,8 @@ func (j journal) rewound(name string, only bool) (removed []uint32, from uint32)
 	from = math.MaxUint32
 	for _, e := range j.all() {
 		if string(e.name()) == name && e.kind() != EntryMessage {
-			found, from = true, min(from, cmp.Or(e.position(), from))
+			found = true
+			from = min(from, cmp.Or(e.position(), from))
 		}
 	}
 	if !found {
@@ -231,7 +233,8 @@ func (j journal) rewound(name string, only bool) (removed []uint32, from uint32)
 		from = math.MaxUint32
 	}
 	losers := map[Time][]uint32{} // cancelled entries, by cancellation time, which is when the step that records the winner ended
-	backoff, raced := name+protocol.RetrySuffix, j.raced()
+	backoff := name + protocol.RetrySuffix
+	raced := j.raced()
 	for _, e := range j.all() {
 		named := (string(e.name()) == name && e.kind() != EntryMessage) || (e.isBackoff() && string(e.name()) == backoff)
 		remove := named || (e.lastReached() >= from && (e.kind() != EntrySignal || e.state() != EntryDone))

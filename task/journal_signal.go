@@ -39,8 +39,10 @@ func (m *Machine) keepKey(r *record) {
 	if m.level < LevelRun || r.flags&flagHoldsUnique == 0 || r.flags&flagJournal == 0 {
 		return
 	}
-	key, st := makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey), m.stepStateOf(r)
-	m.keptKeys[key], st.keptKey = r.id, key[:]
+	key := makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey)
+	st := m.stepStateOf(r)
+	m.keptKeys[key] = r.id
+	st.keptKey = key[:]
 	m.setStepState(r, &st)
 }
 
@@ -100,9 +102,11 @@ func (m *Machine) startWith(c *Signal) Item {
 	}
 	s := m.index.get(item.ID)
 	r := m.tasks.at(s)
-	item.Code, item.Other = m.post(s, r, c, mailboxView{}), SignalStarted
+	item.Code = m.post(s, r, c, mailboxView{})
+	item.Other = SignalStarted
 	st := m.stepStateOf(r)
-	st.messagesAtStart, st.lastMessageAtStart = 1, m.journalOf(r).get(journalLastNumber)
+	st.messagesAtStart = 1
+	st.lastMessageAtStart = m.journalOf(r).get(journalLastNumber)
 	m.setStepState(r, &st)
 	return item
 }

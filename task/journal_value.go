@@ -142,7 +142,8 @@ func (e *JournalEntry) SetValue(record []byte) error {
 	if len(record) != 1+int(e.ValueLen) || record[0] != recordVersion || crc32.Checksum(record[1:], castagnoli) != e.sum {
 		return errCorrupt
 	}
-	e.Value, e.OnDisk = slices.Clone(record[1:]), false
+	e.Value = slices.Clone(record[1:])
+	e.OnDisk = false
 	return nil
 }
 
@@ -190,12 +191,14 @@ func (l *Loader) linkValues(r *record) (changed bool, err error) {
 	if l.repair == nil {
 		return false, fmt.Errorf("%w: the value of journal entry %d is missing", errCorrupt, missing[0])
 	}
-	j, stopped := m.journalOf(r), false
+	j := m.journalOf(r)
+	stopped := false
 	for _, e := range j.all() {
 		if containsSorted(missing, e.number()) {
 			l.repair.note("task %v has lost the value of its journal entry %q", r.id, e.name())
 			if !stopped && e.kind() != EntryChild && m.level >= LevelStepRules {
-				l.repair.stopped, stopped = append(l.repair.stopped, lostStep{r.id, string(e.name())}), true
+				l.repair.stopped = append(l.repair.stopped, lostStep{r.id, string(e.name())})
+				stopped = true
 			}
 			j.add(journalValueBytes, -e.storedBytes())
 			e.omitValue()

@@ -147,7 +147,8 @@ func (j journal) view(e entry) JournalEntry {
 		out.FinishedAt = 0
 	}
 	if e.kind() == EntryCheckpoint {
-		out.Revision, out.SaveNumber = e.ref(), e.saveNumber()
+		out.Revision = e.ref()
+		out.SaveNumber = e.saveNumber()
 	}
 	if e.failed() {
 		out.DetailLen = uint32(e.detailLen())
@@ -158,10 +159,12 @@ func (j journal) view(e entry) JournalEntry {
 		out.ByOperator = out.Provisional && e.mark() == markByOperator
 		out.Reopened = out.Provisional && e.kind() == EntryStep && e.has(entryReopened)
 	}
-	out.Interrupted, out.Supplied = e.mark() == markInterrupted, e.mark() == markSupplied
+	out.Interrupted = e.mark() == markInterrupted
+	out.Supplied = e.mark() == markSupplied
 	if e.has(entryExtended) {
 		out.PlainSleep = e.kind() == EntrySleep
-		out.Candidates, out.Keep = e.candidates(), e.kind() == EntryRace && e.ref() != 0
+		out.Candidates = e.candidates()
+		out.Keep = e.kind() == EntryRace && e.ref() != 0
 		out.Digest = e.digest()
 		out.Starts = e.envelopeHas(envelopeStarts)
 		out.origin = e.origin()
@@ -175,7 +178,8 @@ func (j journal) view(e entry) JournalEntry {
 // copyValue adds the value to an entry of a live task, from the cache if it is external.
 func (m *Machine) copyValue(out *JournalEntry, id ID, e entry) {
 	if m.level < LevelStepRules {
-		out.Provisional, out.Confirmed = false, false
+		out.Provisional = false
+		out.Confirmed = false
 	}
 	if e.has(entryExternal) {
 		out.fill(e, m.cachedValue(valueKey{id, e.origin()}))
@@ -190,7 +194,8 @@ func (e *JournalEntry) fill(stored entry, value []byte) {
 	if len(value) > 0 {
 		e.Value = slices.Clone(value)
 	} else if stored.has(entryExternal) {
-		e.OnDisk, e.sum = true, stored.valueSum()
+		e.OnDisk = true
+		e.sum = stored.valueSum()
 	}
 }
 
@@ -304,7 +309,8 @@ func (t *Task) ReadJournal(after uint32, budget int) JournalPage {
 			out.ValueLen = uint32(len(e.extension()))
 			out.DetailLen = 0
 		default:
-			out.Omitted, out.DetailLen = true, 0
+			out.Omitted = true
+			out.DetailLen = 0
 		}
 	})
 	p.addState(decodeStepState(t.steps), after)

@@ -26,9 +26,11 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 	m.setShielded(r, o.Shielded)
 	x := m.tasks.extend(r)
 	x.attempt--
-	x.deaths, x.expires = 0, 0
+	x.deaths = 0
+	x.expires = 0
 
-	j, numbers := m.journalOf(r), slices.Compact(slices.Sorted(slices.Values(o.Await)))
+	j := m.journalOf(r)
+	numbers := slices.Compact(slices.Sorted(slices.Values(o.Await)))
 	var awaited []entry
 	for _, e := range j.all() {
 		if e.state() == EntryPending && (len(numbers) == 0 || containsSorted(numbers, e.number())) {
@@ -126,7 +128,8 @@ func (m *Machine) endSuspension(r *record) {
 func (m *Machine) finishEntry(s slot, r *record, j journal, offset int, state EntryState, value []byte) journal {
 	m.touch(s, r)
 	e := j.at(offset)
-	progress, undone := j.countEnd(r, e, state), e[entryFlags]&entryReopened
+	progress := j.countEnd(r, e, state)
+	undone := e[entryFlags] & entryReopened
 	ended := m.now
 	if d := e.deadline(); d != 0 { // the deadline may be noticed late, and the end time decides the winner of a race
 		ended = min(ended, d)
@@ -164,7 +167,8 @@ func (m *Machine) finishEntries(s slot, r *record, outcome func(entry) (EntrySta
 		if e := j.at(offset); e.state() == EntryPending {
 			racing = racing || e.kind() == EntryRace
 			if state, text := outcome(e); state != EntryPending {
-				j, changed = m.finishEntry(s, r, j, offset, state, []byte(text)), true
+				j = m.finishEntry(s, r, j, offset, state, []byte(text))
+				changed = true
 			}
 		}
 	}
@@ -176,10 +180,12 @@ func (m *Machine) finishEntries(s slot, r *record, outcome func(entry) (EntrySta
 // expireEntries decides races, and ends the entries whose deadlines have passed. Only watched
 // entries have a timer, so the others are checked whenever their state matters.
 func (m *Machine) expireEntries(s slot, r *record) {
-	due, racing := false, false
+	due := false
+	racing := false
 	for _, e := range m.journalOf(r).all() {
 		if e.state() == EntryPending {
-			due, racing = due || e.endBy(m.now) != 0, racing || e.kind() == EntryRace
+			due = due || e.endBy(m.now) != 0
+			racing = racing || e.kind() == EntryRace
 		}
 	}
 	if racing { // a loser is cancelled, even if its deadline has passed since

@@ -17,7 +17,8 @@ func (m *Machine) HoldOn(id ID) (last ActiveHold, held bool) {
 	r := m.tasks.at(s)
 	for _, target := range [...]HoldTarget{{HoldKey, m.keysOf(r).fairKey}, {HoldKind, m.kindOf(r)}, {Scope: HoldQueue}} {
 		if h := m.queueOf(r).holds.get(target); h != nil && (!held || h.end() > last.end()) {
-			last, held = h.ActiveHold, true
+			last = h.ActiveHold
+			held = true
 		}
 	}
 	return last, held
@@ -77,7 +78,8 @@ func (m *Machine) keyView(q *queue, key string) FairKey {
 	t := m.fairKeys.get(m.fairKeys.byKey[queueKey{q.number, key}])
 	v := FairKey{Key: key, Limits: t.ownLimits()}
 	if t != nil {
-		v.Pending, v.Running = uint64(t.pending), uint64(t.running)
+		v.Pending = uint64(t.pending)
+		v.Running = uint64(t.running)
 	}
 	if key == "" {
 		v.Running = q.runningWithoutKey()
@@ -133,7 +135,8 @@ func (m *Machine) BusiestKeys(queue string, from *FairKey, limit int) (list []Fa
 	}
 	start := &fairKey{pending: math.MaxUint32}
 	if from != nil {
-		start.pending, start.at.key = uint32(min(from.Pending, math.MaxUint32)), from.Key
+		start.pending = uint32(min(from.Pending, math.MaxUint32))
+		start.at.key = from.Key
 	}
 	var found []*fairKey
 	for size := start.size(); size >= 0 && len(found) < limit; size-- {

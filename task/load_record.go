@@ -56,7 +56,8 @@ func (l *Loader) session(key, value []byte) error {
 }
 
 func (l *Loader) producer(key, value []byte) error {
-	m, id := l.m, storedID(key)
+	m := l.m
+	id := storedID(key)
 	p, err := readProducer(id, value)
 	if err == nil {
 		m.producers[id] = p

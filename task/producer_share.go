@@ -39,11 +39,13 @@ func (m *Machine) surplusProducer() *producer {
 	if m.level < levelTeams {
 		return oldest
 	}
-	owner, least := oldest.owner, len(m.producerOwners[oldest.owner].heap)
+	owner := oldest.owner
+	least := len(m.producerOwners[oldest.owner].heap)
 	most := least
 	for name, q := range m.producerOwners { // the result does not depend on the order
 		if n := len(q.heap); n > most || (n == most && n > least && name < owner) {
-			owner, most = name, n
+			owner = name
+			most = n
 		}
 	}
 	for {

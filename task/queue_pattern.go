@@ -45,7 +45,8 @@ func PatternsOverlap(a, b string) bool {
 	// The stars of each pattern can match everything between the other's first and last star.
 	headA, _, _ := strings.Cut(a, "*")
 	headB, _, _ := strings.Cut(b, "*")
-	tailA, tailB := a[strings.LastIndexByte(a, '*')+1:], b[strings.LastIndexByte(b, '*')+1:]
+	tailA := a[strings.LastIndexByte(a, '*')+1:]
+	tailB := b[strings.LastIndexByte(b, '*')+1:]
 	return (strings.HasPrefix(headA, headB) || strings.HasPrefix(headB, headA)) &&
 		(strings.HasSuffix(tailA, tailB) || strings.HasSuffix(tailB, tailA))
 }

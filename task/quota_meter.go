@@ -71,10 +71,12 @@ type sharedShape struct{ account, shape, shapeBytes uint32 }
 func (c charge) use() QuotaUse {
 	use := QuotaUse{MemoryBytes: uint64(c.memory), PayloadBytes: uint64(c.payload)}
 	if c.journal&deadCharge != 0 {
-		use.parts[partDead], use.parts[partDeadPayloads] = use.MemoryBytes, use.PayloadBytes
+		use.parts[partDead] = use.MemoryBytes
+		use.parts[partDeadPayloads] = use.PayloadBytes
 	}
 	if c.journal&outsideCharge != 0 { // the task may be the only one of its shape
-		use.parts[partOutside], use.parts[partOutsidePayloads] = use.MemoryBytes+uint64(c.shapeBytes), use.PayloadBytes
+		use.parts[partOutside] = use.MemoryBytes + uint64(c.shapeBytes)
+		use.parts[partOutsidePayloads] = use.PayloadBytes
 	}
 	return use
 }
@@ -164,7 +166,8 @@ func (m *Machine) settleMeter() {
 	for _, key := range t.changedItems {
 		m.meterItem(key)
 	}
-	t.changedTasks, t.changedItems = t.changedTasks[:0], t.changedItems[:0]
+	t.changedTasks = t.changedTasks[:0]
+	t.changedItems = t.changedItems[:0]
 }
 
 func (m *Machine) meterEverything() {
@@ -189,9 +192,11 @@ func (m *Machine) acquireAccount(name string) uint32 {
 	n := t.byName[name]
 	if n == 0 {
 		if last := len(t.free) - 1; last >= 0 {
-			n, t.free = t.free[last], t.free[:last]
+			n = t.free[last]
+			t.free = t.free[:last]
 		} else {
-			n, t.accounts = uint32(len(t.accounts)), append(t.accounts, nil)
+			n = uint32(len(t.accounts))
+			t.accounts = append(t.accounts, nil)
 		}
 		t.accounts[n] = &account{name: strings.Clone(name), quotas: m.quotasOf(name)}
 		t.byName[t.accounts[n].name] = n
@@ -205,7 +210,8 @@ func (t *meter) releaseAccount(n uint32) {
 	a.refs--
 	if a.refs == 0 {
 		delete(t.byName, a.name)
-		t.accounts[n], t.free = nil, append(t.free, n)
+		t.accounts[n] = nil
+		t.free = append(t.free, n)
 	}
 }
 
@@ -299,8 +305,10 @@ func (t *meter) setCharge(s slot, c charge) {
 
 // meterTask replaces the charge of a slot with that of the task that is in it now, if any.
 func (m *Machine) meterTask(s slot) {
-	t, r := &m.meter, m.tasks.at(s)
-	was, now := t.chargeOf(s), charge{}
+	t := &m.meter
+	r := m.tasks.at(s)
+	was := t.chargeOf(s)
+	now := charge{}
 	if (t.mode == meterAll || r.flags&flagJournal != 0) && m.index.get(r.id) == s {
 		var queue string
 		queue, now = m.measureTask(r)
@@ -388,20 +396,24 @@ func (m *Machine) meteredItems() iter.Seq[itemKey] {
 
 // measureItem returns the use of a record, or false if it is gone or can be evicted.
 func (m *Machine) measureItem(key itemKey) (use QuotaUse, live bool) {
-	size, part := 0, partGroups
+	size := 0
+	part := partGroups
 	switch id := ID(key.id); key.kind {
 	case KindQueue:
 		if q := m.queues[id]; q != m.tombstone {
-			part, size = partQueues, queueFootprint+weightsFootprint(q.settings.FairWeights)+q.controlBytes
+			part = partQueues
+			size = queueFootprint + weightsFootprint(q.settings.FairWeights) + q.controlBytes
 		}
 	case KindSession:
 		if s, ok := m.sessions.get(key.id); ok {
-			part, size = partSessions, s.footprint()
+			part = partSessions
+			size = s.footprint()
 			use.SessionBytes = uint64(size)
 		}
 	case KindSchedule:
 		if s := m.schedules.byID[id]; s != nil {
-			part, size = partSchedules, scheduleFootprint+s.size()+len(s.ledger.blocks)*ledgerFootprint+len(s.runs.ended)*runFootprint
+			part = partSchedules
+			size = scheduleFootprint + s.size() + len(s.ledger.blocks)*ledgerFootprint + len(s.runs.ended)*runFootprint
 			use.Schedules = 1
 		}
 	case KindWorkflow:
@@ -413,7 +425,8 @@ func (m *Machine) measureItem(key itemKey) (use QuotaUse, live bool) {
 			size = b.size()
 		}
 	}
-	use.MemoryBytes, use.parts[part] = uint64(size), uint64(size)
+	use.MemoryBytes = uint64(size)
+	use.parts[part] = uint64(size)
 	return use, size != 0
 }
 

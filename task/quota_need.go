@@ -540,7 +540,8 @@ func (m *Machine) ByteLimits(name string) iter.Seq[QuotaError] {
 func (m *Machine) FullestQuota(queue string) (fullest QuotaError, ok bool) {
 	for limit := range m.ByteLimits(queue) {
 		if !ok || limit.Percent() > fullest.Percent() {
-			fullest, ok = limit, true
+			fullest = limit
+			ok = true
 		}
 	}
 	return fullest, ok

@@ -35,7 +35,8 @@ func (m *Machine) enterLane(s slot, r *record, n uint32) {
 	r.prev = 0
 	switch {
 	case l.head == 0:
-		l.head, l.tail = s, s
+		l.head = s
+		l.tail = s
 	case r.order < m.tasks.at(l.head).order:
 		r.next = l.head
 		m.tasks.at(l.head).prev = s
@@ -44,7 +45,8 @@ func (m *Machine) enterLane(s slot, r *record, n uint32) {
 		r.next = m.successor(n, r.order)
 		m.lastInserted = s
 		r.prev = m.tasks.at(r.next).prev
-		m.tasks.at(r.prev).next, m.tasks.at(r.next).prev = s, s
+		m.tasks.at(r.prev).next = s
+		m.tasks.at(r.next).prev = s
 	default:
 		r.prev = l.tail
 		m.tasks.at(l.tail).next = s
@@ -93,8 +95,10 @@ func (m *Machine) unlink(r *record) {
 	r.owner = 0
 	r.next = 0
 	r.prev = 0
-	q, share := m.queueOf(r), m.tree.at(l.parent)
-	t, g := m.fairKeys.get(share.key), m.singletons.of(l)
+	q := m.queueOf(r)
+	share := m.tree.at(l.parent)
+	t := m.fairKeys.get(share.key)
+	g := m.singletons.of(l)
 	m.tree.countInShare(q, t, share, -1)
 	m.updateNode(n, was)
 	if l.count == 0 {
@@ -154,7 +158,8 @@ func (m *Machine) isLaneFor(lane uint32, q *queue, t *fairKey, session uint64, r
 	if share.parent == 0 || l.children != nil || l.key != 0 {
 		return false
 	}
-	n, shape := m.tree.at(share.parent), m.tasks.shape(r)
+	n := m.tree.at(share.parent)
+	shape := m.tasks.shape(r)
 	return n.head == q.number && n.index == shape.kind && n.priority == shape.priority && n.risk == m.tasks.riskOf(r) && share.key == t.number &&
 		m.stages.all[n.key].key == stageKey{m.dispatchKeys.at(shape.keys).requirement, isBegun(r.order), session}
 }
@@ -210,7 +215,8 @@ func (m *Machine) updateNode(i uint32, was uint32) {
 		parent := n.parent
 		before := tr.contribution(parent)
 		tr.at(parent).count += tr.contribution(i) - was
-		i, was = parent, before
+		i = parent
+		was = before
 	}
 }
 

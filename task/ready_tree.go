@@ -66,7 +66,8 @@ func newTree() tree { return tree{numbered: newNumbered[node](), classes: map[cl
 // addParent adds a share or class.
 func (t *tree) addParent(n node) uint32 {
 	if last := len(t.spare) - 1; last >= 0 {
-		n.children, t.spare = t.spare[last], t.spare[:last]
+		n.children = t.spare[last]
+		t.spare = t.spare[:last]
 	} else {
 		n.children = &nodeChildren{}
 	}
@@ -136,7 +137,8 @@ func (t *tree) first(i uint32) uint32 {
 // less reports whether node a is served before node b. Loads and readings are 0 unless the queue
 // shares time.
 func (t *tree) less(a, b uint32) bool {
-	x, y := t.at(a), t.at(b)
+	x := t.at(a)
+	y := t.at(b)
 	if x.load != y.load {
 		return x.load < y.load
 	}
@@ -176,7 +178,8 @@ func (t *tree) arrange(h *nodes, i uint32, open bool) {
 
 // removeFromList removes node i from a list in which each node's index field is its position.
 func (t *tree) removeFromList(list *[]uint32, i uint32) {
-	at, last := t.at(i).index, len(*list)-1
+	at := t.at(i).index
+	last := len(*list) - 1
 	moved := (*list)[last]
 	(*list)[at] = moved
 	t.at(moved).index = at
@@ -253,7 +256,8 @@ func (m *Machine) newStage(q *queue, key stageKey, require []Label) *stage {
 	s := &stage{key: key, require: cloneLabels(require)}
 	t := &m.stages
 	if last := len(t.free) - 1; last >= 0 {
-		s.number, t.free = t.free[last], t.free[:last]
+		s.number = t.free[last]
+		t.free = t.free[:last]
 		t.all[s.number] = s
 	} else {
 		s.number = uint32(len(t.all))

@@ -139,7 +139,8 @@ func (m *Machine) Hold(id ID) (h Hold) {
 		}
 	}
 	if s, ok := m.sessions.get(m.reservedFor(r)); ok {
-		h.ReservedFor, h.ReservedUntil = s.worker, m.tasks.extra(r).at
+		h.ReservedFor = s.worker
+		h.ReservedUntil = m.tasks.extra(r).at
 	}
 	return h
 }

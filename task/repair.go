@@ -33,7 +33,8 @@ func (d *repair) note(format string, args ...any) {
 // Repaired returns descriptions of the repairs and the checkpoint that writes them, which may have
 // no changes. Call it after Machine.
 func (l *Loader) Repaired() (notes []string, cp *Checkpoint) {
-	m, d := l.m, l.repair
+	m := l.m
+	d := l.repair
 	m.Freeze()
 	for !m.Capture(1 << 20) {
 	}
@@ -120,7 +121,8 @@ func (l *Loader) repairParents() {
 			l.repair.note("dropped the stored outcome of task %v, which has no dependents", id)
 		case live && p.ended:
 			m.parents.sum -= p.hash
-			p.ended, p.hash = false, 0
+			p.ended = false
+			p.hash = 0
 			l.repair.note("task %v is live: dropped its stored outcome", id)
 		case !live && !p.ended:
 			m.keepOutcome(id, None, "", nil)
@@ -268,7 +270,8 @@ func (d *repair) finish(m *Machine) {
 	m.clearAnnounced()
 	for t := range m.fairKeys.each {
 		if t.pending == 0 && (t.turn != 0 || t.used != 0) { // the fair key's tasks are lost
-			t.turn, t.used = 0, 0
+			t.turn = 0
+			t.used = 0
 			m.touchFairKey(t)
 			m.dropFairKeyIfUnused(t)
 		}

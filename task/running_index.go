@@ -17,9 +17,11 @@ func (x *runningIndex) add(tasks *slab, s slot) {
 }
 
 func (x *runningIndex) remove(tasks *slab, r *record) {
-	at, last := tasks.extra(r).running, len(*x)-1
+	at := tasks.extra(r).running
+	last := len(*x) - 1
 	moved := (*x)[last]
-	(*x)[at], tasks.extend(tasks.at(moved)).running = moved, at
+	(*x)[at] = moved
+	tasks.extend(tasks.at(moved)).running = at
 	*x = (*x)[:last]
 	if last == 0 && cap(*x) > maxIdleRunningIndex {
 		*x = nil

@@ -389,7 +389,8 @@ func (m *Machine) countEnd(s *schedule, to State) {
 }
 
 func (m *Machine) endSchedule(s *schedule, why ScheduleEnd) {
-	s.progress.ended, s.pauseGaps = why, nil
+	s.progress.ended = why
+	s.pauseGaps = nil
 	m.schedules.setNextTick(s, 0, 0)
 	if q := s.queued; q.nominal != 0 && q.origin == FromTick {
 		s.queued = occurrence{}

@@ -262,16 +262,19 @@ func (m *Machine) isLive(s *schedule, id ID) bool {
 // endOf reports whether the run id has ended, and in which state, after one of its tasks entered
 // state to.
 func (m *Machine) endOf(id ID, to State) (as State, ended bool) {
-	counts, cancelled := Counts{}, false
+	counts := Counts{}
+	cancelled := false
 	switch m.groupOf(id) {
 	case NoGroup:
 		return to, true
 	case WorkflowGroup:
 		w := m.workflows.byID[id]
-		counts, cancelled = w.counts, w.cancelled
+		counts = w.counts
+		cancelled = w.cancelled
 	case BatchGroup:
 		b := m.batches.byID[id]
-		counts, cancelled = b.counts, b.cancelled
+		counts = b.counts
+		cancelled = b.cancelled
 	}
 	switch {
 	case counts.Unfinished() > 0:

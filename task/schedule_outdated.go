@@ -17,7 +17,8 @@ type replacement struct {
 // applies reports whether the tick o replaces the runs. A tick whose task would be refused replaces
 // nothing.
 func (p replacement) applies(o occurrence) bool {
-	m, s := p.m, p.s
+	m := p.m
+	s := p.s
 	keeps := func(id ID) bool { return p.keeps(id, o.origin) }
 	return m.level >= levelTickReplacesOutdated && s.policy.Overlap == OverlapSkip && len(s.live) > 0 && !m.isHeldByPause(s, o) &&
 		!slices.ContainsFunc(s.live, keeps) && m.wouldAccept(s, o)

@@ -62,7 +62,8 @@ func (m *Machine) addedAttempts(r *record) (added uint16, builtIn bool) {
 		return 0, false
 	}
 	c := m.coldOf(r)
-	s, q := m.schedules.byName[c.tick.schedule], m.queueNames[first(c.origin, m.queueOf(r).name)]
+	s := m.schedules.byName[c.tick.schedule]
+	q := m.queueNames[first(c.origin, m.queueOf(r).name)]
 	if s == nil || (s.groupSize == 0 && s.unexpandedTask().MaxAttempts != 0) || (q != nil && q.settings.MaxAttempts != 0) {
 		return 0, false
 	}

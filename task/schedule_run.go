@@ -101,7 +101,8 @@ func lastFailureAndRecovery(byEnd []Run) (failure, recovery ID) {
 	for _, run := range byEnd {
 		switch {
 		case run.State == DeadLetter || run.Superseded:
-			failure, recovery = run.ID, 0
+			failure = run.ID
+			recovery = 0
 		case run.State == Completed && failure != 0 && run.ID > failure:
 			recovery = first(recovery, run.ID)
 		}

@@ -64,7 +64,8 @@ func (m *Machine) Poll(f *ListFilter) *Poll {
 		if chance == leftOut {
 			continue
 		}
-		n, st := k>>markStates, State(k&(1<<markStates-1))
+		n := k >> markStates
+		st := State(k & (1<<markStates - 1))
 		group := c.cohorts.at(uint32(n))
 		p.keys[n] = group.cohortKey
 		p.sorts = append(p.sorts, pollEntry{
@@ -157,7 +158,8 @@ func (m *Machine) selectCohorts(s *Search) (ch selection) {
 			return ch
 		}
 	}
-	c, states := &m.summaryIndex, statesOf(s.States)
+	c := &m.summaryIndex
+	states := statesOf(s.States)
 	within := m.queuesWithin(s.Within)
 	ch.of = make([]Chance, c.cohorts.top()<<markStates)
 	for n := range c.cohorts.top() {
@@ -202,7 +204,8 @@ func statesOf(list []State) uint16 {
 // selectLazily is selectCohorts without the pass over all cohorts. With very many cohorts, that
 // pass takes longer than a typical search, which encounters few of them.
 func (m *Machine) selectLazily(s *Search) (ch selection) {
-	only, states := m.queueNames[s.Queue], statesOf(s.States)
+	only := m.queueNames[s.Queue]
+	states := statesOf(s.States)
 	if only == nil && s.Queue != "" {
 		return ch
 	}
@@ -246,7 +249,8 @@ func (m *Machine) search(s *Search, look func(r *record) (more bool)) (cursor ID
 	if ch.tasks == 0 {
 		return 0
 	}
-	bits, tally := labelBits(0), s.Tally && s.bySummary()
+	bits := labelBits(0)
+	tally := s.Tally && s.bySummary()
 	if s.Label.Key != "" {
 		bits = s.Label.bits()
 	}
@@ -397,7 +401,8 @@ func (t *Sight) FillLastError() {
 	if b == nil {
 		return
 	}
-	rd, c := reader{b: b}, cold{labels: t.labels}
+	rd := reader{b: b}
+	c := cold{labels: t.labels}
 	last, ok := c.readLastError(&rd)
 	if rd.bad {
 		panic("task: cold fields in memory don't decode")
@@ -415,10 +420,12 @@ func (t *Sight) FillLastError() {
 // FillPayload sets Payload, or PayloadOnDisk if the payload is not in memory.
 func (t *Sight) FillPayload() {
 	if t.m == nil {
-		t.Payload, t.PayloadOnDisk = t.payload, t.payload == nil && t.PayloadLen > 0
+		t.Payload = t.payload
+		t.PayloadOnDisk = t.payload == nil && t.PayloadLen > 0
 		return
 	}
-	t.Payload, t.PayloadOnDisk = nil, t.r.payload == 0 && t.r.payloadLen > 0
+	t.Payload = nil
+	t.PayloadOnDisk = t.r.payload == 0 && t.r.payloadLen > 0
 	if t.r.payload != 0 {
 		t.Payload = t.m.arena.get(t.r.payload, int(t.r.payloadLen))
 	}

@@ -24,7 +24,8 @@ const maxClosedSessions = 256
 func (m *Machine) countFailure(r *record) {
 	o := &m.sessions.all[r.owner].outcomes
 	o.Failed++
-	o.LastFailed, o.LastFailedAt = r.id, m.now
+	o.LastFailed = r.id
+	o.LastFailedAt = m.now
 	m.noteSessionFailure(r)
 }
 

@@ -57,7 +57,8 @@ func NewTeams(patterns []string) *Teams {
 	t := &Teams{byPrefix: map[string][]string{}}
 	for _, pattern := range slices.Compact(slices.Sorted(slices.Values(patterns))) {
 		prefix, _, _ := strings.Cut(pattern, "*")
-		t.byPrefix[prefix], t.lengths = append(t.byPrefix[prefix], pattern), append(t.lengths, len(prefix))
+		t.byPrefix[prefix] = append(t.byPrefix[prefix], pattern)
+		t.lengths = append(t.lengths, len(prefix))
 	}
 	for _, list := range t.byPrefix {
 		slices.SortStableFunc(list, func(a, b string) int { return len(b) - len(a) })

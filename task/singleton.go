@@ -122,7 +122,8 @@ func (m *Machine) keepOrder(g *singleton, r *record, change int) {
 	if g == nil || (g.ordered == 0 && r.flags&flagOrdered == 0) {
 		return
 	}
-	before, was := g.ordered > 0, g.next
+	before := g.ordered > 0
+	was := g.next
 	if r.flags&flagHoldsSingleton == 0 && r.flags&flagOrdered != 0 {
 		g.ordered = uint32(int(g.ordered) + change)
 	}
@@ -152,7 +153,8 @@ func (m *Machine) releaseSingleton(r *record, to State) {
 	free := r.state == Pending && (g.ordered > 0 || r.flags&flagOrdered != 0)
 	if r.flags&flagHoldsSingleton != 0 && !waits(to) {
 		r.flags &^= flagHoldsSingleton
-		g.holder, free = 0, true
+		g.holder = 0
+		free = true
 		m.updateLanes(g)
 	}
 	if free && len(g.lanes) > 0 {

@@ -61,7 +61,8 @@ func (c *summaryIndex) at(s slot) mark { return c.marks[s>>summaryBits][s&(summa
 func (m *Machine) updateSummary(s slot, r *record, to State) {
 	c := &m.summaryIndex
 	for int(s>>summaryBits) >= len(c.marks) {
-		c.marks, c.labels = append(c.marks, make([]mark, summaryChunk)), append(c.labels, nil)
+		c.marks = append(c.marks, make([]mark, summaryChunk))
+		c.labels = append(c.labels, nil)
 	}
 	p := &c.marks[s>>summaryBits][s&(summaryChunk-1)]
 	n := uint32(*p >> markStates)

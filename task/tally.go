@@ -97,8 +97,10 @@ func (m *Machine) TakeTally() Tally {
 		return Tally{}
 	}
 	taken := t.Tally
-	taken.Index, taken.Now = m.events.index, m.now
-	t.Counts, t.byKey = nil, nil
+	taken.Index = m.events.index
+	taken.Now = m.now
+	t.Counts = nil
+	t.byKey = nil
 	clear(t.cache[:])
 	return taken
 }
@@ -159,7 +161,8 @@ func addDuration(d *Durations, took Duration) *Durations {
 func (m *Machine) tallyCount(q *queue, r *record) *TallyCount {
 	t := m.events.tally
 	if m.now >= t.stepEnd {
-		t.stepEnd, t.byKey = m.now-m.now%TallyStep+TallyStep, nil
+		t.stepEnd = m.now - m.now%TallyStep + TallyStep
+		t.byKey = nil
 		clear(t.cache[:])
 		if len(t.Counts) >= maxTallyCounts {
 			t.Tally = Tally{Since: m.events.index - 1, SinceTime: t.stepEnd - TallyStep}
@@ -192,6 +195,7 @@ func (t *tallier) find(key tallyKey, queue, kind string) *TallyCount {
 		return t.find(tallyKey{0, otherKind}, "", "")
 	}
 	c := &TallyCount{Step: t.stepEnd - TallyStep, Queue: queue, Kind: kind, Other: key.kind == otherKind}
-	t.byKey[key], t.Counts = c, append(t.Counts, c)
+	t.byKey[key] = c
+	t.Counts = append(t.Counts, c)
 	return c
 }

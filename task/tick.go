@@ -140,7 +140,8 @@ func (m *Machine) NextTimer() (Time, bool) {
 			continue
 		}
 		if at, ok := kind.next(m); ok && (!found || at < next) {
-			next, found = at, true
+			next = at
+			found = true
 		}
 	}
 	return next, found

@@ -22,7 +22,8 @@ func (s shift) moveDeadlinesLevel6(r *record, x *extra, j journal) {
 		x.at = s.deadline(x.at)
 	case r.state == DeadLetter, x.at == 0:
 	case s.movesRunTime(r, x):
-		x.at, expiryMoves = s.deadline(x.at), true
+		x.at = s.deadline(x.at)
+		expiryMoves = true
 	case x.at > r.enqueued: // the time to live counts from the run time
 		expiryMoves = false
 	}

@@ -14,9 +14,11 @@ func (m *Machine) queueKeys() (keys []uniqueKey) {
 }
 
 func (m *Machine) rewindQueue(key uniqueKey) {
-	w, q := &m.timeRewind, m.queues[keyNumber(key)]
+	w := &m.timeRewind
+	q := m.queues[keyNumber(key)]
 	m.touchQueue(q)
-	q.keysUntil, q.limit = w.deadline(q.keysUntil), bucket(w.deadline(Time(q.limit)))
+	q.keysUntil = w.deadline(q.keysUntil)
+	q.limit = bucket(w.deadline(Time(q.limit)))
 	q.streak.since = w.past(q.streak.since)
 	q.breakers.since = w.past(q.breakers.since)
 	m.limitQueue(q)
@@ -46,7 +48,8 @@ func (m *Machine) rewindHistory(h *history) {
 	}
 	for k := range h.blocks {
 		b := &h.blocks[k]
-		b.start, b.last = c.apply(b.start), c.apply(b.last)
+		b.start = c.apply(b.start)
+		b.last = c.apply(b.last)
 	}
 	h.corrections = slices.DeleteFunc(h.corrections, func(c historyCorrection) bool { return c.below <= h.first })
 	h.corrections = append(h.corrections, historyCorrection{c, h.next})
@@ -92,7 +95,8 @@ func (m *Machine) rewindWindow(key uniqueKey) {
 
 func (m *Machine) rewindSession(index uint32) {
 	s := m.sessions.all[index]
-	s.openedAt, s.silentSince = m.timeRewind.past(s.openedAt), m.timeRewind.deadline(s.silentSince)
+	s.openedAt = m.timeRewind.past(s.openedAt)
+	s.silentSince = m.timeRewind.deadline(s.silentSince)
 	m.timeRewind.events(&s.outcomes.Since, &s.outcomes.LastFailedAt, &s.failedAt)
 	m.touchSession(s)
 }
@@ -110,7 +114,8 @@ func (m *Machine) rewindProducer(p *producer) {
 // rewindRequests corrects the times of request IDs within the budget, keeping them in order. It
 // reports whether it has reached the last one.
 func (m *Machine) rewindRequests() bool {
-	w, l := &m.timeRewind, &m.requests
+	w := &m.timeRewind
+	l := &m.requests
 	sequence := max(keyNumber(w.cursor)+1, l.first)
 	for ; sequence < l.end() && m.budget > 0; sequence++ {
 		i := int(sequence - l.first)
@@ -123,7 +128,8 @@ func (m *Machine) rewindRequests() bool {
 			m.dirty.markID(KindRequest, sequence)
 			m.dirty.bytes += e.size()
 		}
-		e.at, w.cursor = at, numberKey(sequence)
+		e.at = at
+		w.cursor = numberKey(sequence)
 		m.budget -= 1 + len(e.items)/rewindBytes
 	}
 	return sequence >= l.end()

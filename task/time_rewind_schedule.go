@@ -45,7 +45,8 @@ func (e *tickRanges) read(r *reader) {
 // rewindSchedules corrects schedules in the order of their names, as far as ticks covers them. The
 // cursor is their number.
 func (m *Machine) rewindSchedules(ticks []FirstTick) bool {
-	w, all := &m.timeRewind, m.schedules.sorted
+	w := &m.timeRewind
+	all := m.schedules.sorted
 	done := keyNumber(w.cursor)
 	for _, t := range ticks {
 		if done >= uint64(len(all)) || all[done].name != t.Schedule || !isNominalTime(t.Next) || m.budget <= 0 {
@@ -88,7 +89,8 @@ func (m *Machine) rewindSchedule(s *schedule, t FirstTick) {
 func (m *Machine) noteEarlyTicks(s *schedule) {
 	w := &m.timeRewind
 	early := slices.DeleteFunc(s.earlyTicks, func(r tickRange) bool { return r.last <= w.to })
-	open, trimmed := false, len(s.ledger.blocks) > 0 && s.ledger.blocks[0].first > 1
+	open := false
+	trimmed := len(s.ledger.blocks) > 0 && s.ledger.blocks[0].first > 1
 	for i := range s.ledger.blocks {
 		entries, err := s.ledger.blocks[i].entries()
 		if err != nil {
@@ -103,9 +105,11 @@ func (m *Machine) noteEarlyTicks(s *schedule) {
 			case open && e.Nominal >= early[last].first:
 				early[last].last = max(early[last].last, e.Nominal)
 			case trimmed:
-				early, open = append(early, tickRange{min(e.Nominal, max(w.wrongSince-w.wrongSince%second, s.created)), e.Nominal}), true
+				early = append(early, tickRange{min(e.Nominal, max(w.wrongSince-w.wrongSince%second, s.created)), e.Nominal})
+				open = true
 			default:
-				early, open = append(early, tickRange{e.Nominal, e.Nominal}), true
+				early = append(early, tickRange{e.Nominal, e.Nominal})
+				open = true
 			}
 			trimmed = false
 		}

@@ -41,7 +41,8 @@ func (m *Machine) noteBasis(r *record, delay Duration, delayed runBasis) {
 func (m *Machine) noteDelayStart(r *record) {
 	if m.level >= LevelJumps {
 		x := m.tasks.extend(r)
-		x.basis, x.ready = basisReady, m.now
+		x.basis = basisReady
+		x.ready = m.now
 	}
 }
 
@@ -72,7 +73,8 @@ func (m *Machine) rewindTask(s slot, r *record) {
 	enqueued := w.past(r.enqueued)
 	if r.extra != 0 || r.cold != 0 || enqueued != r.enqueued {
 		m.touch(s, r)
-		x, c := *m.tasks.extra(r), m.coldOf(r)
+		x := *m.tasks.extra(r)
+		c := m.coldOf(r)
 		w.moveDeadlines(r, &x, c.journal) // must run before the events' times are corrected
 		before := m.undo.before[r.id]
 		if before.basis != basisAbsolute {
@@ -112,7 +114,8 @@ func (m *Machine) rewindTask(s slot, r *record) {
 		}
 	}
 	if r.flags&flagHoldsUnique != 0 { // recompute the unique window, as loading the task does
-		c, q := m.coldOf(r), m.queueOf(r)
+		c := m.coldOf(r)
+		q := m.queueOf(r)
 		m.takeKey(q, makeUniqueKey(q.number, c.uniqueKey), r.id, c.windowEnd(r.enqueued)-m.now)
 	}
 }
@@ -132,7 +135,8 @@ func (s shift) moveDeadlines(r *record, x *extra, j journal) {
 	}
 	// start is the event from which the run time and the time to live were counted, or 0 if they
 	// must not move.
-	start, waits := r.enqueued, x.at != 0 && (r.state == Scheduled || r.state == Blocked)
+	start := r.enqueued
+	waits := x.at != 0 && (r.state == Scheduled || r.state == Blocked)
 	if x.basis == basisAbsolute || (waits && x.basis == basisNone) {
 		start = 0
 	} else if waits && (x.basis == basisReady || x.basis == basisBackoff) {
@@ -165,7 +169,8 @@ func (c *cold) visitEvents(fn func(Time) Time) {
 	}
 	for i := range c.interruptions {
 		v := &c.interruptions[i]
-		v.StartedAt, v.EndedAt = fn(v.StartedAt), fn(v.EndedAt)
+		v.StartedAt = fn(v.StartedAt)
+		v.EndedAt = fn(v.EndedAt)
 	}
 	if c.journal == nil {
 		return

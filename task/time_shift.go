@@ -129,6 +129,7 @@ func (m *Machine) CorrectFinished(t *Task) {
 		t.FinishedAt = c.apply(t.FinishedAt)
 		fields := cold{errors: t.Errors, interruptions: t.Interruptions, progress: t.Progress, journal: t.journal}
 		fields.visitEvents(c.apply)
-		t.Progress, t.Journal = fields.progress, fields.journal.summary()
+		t.Progress = fields.progress
+		t.Journal = fields.journal.summary()
 	}
 }

@@ -61,7 +61,8 @@ func (m *Machine) UnreachedTasks(queue string, now Time) (found UnreachedTasks) 
 		return found
 	}
 	var pending UnreachedTasks
-	failing, left := q.live[Running] == 0, maxLanesSeen
+	failing := q.live[Running] == 0
+	left := maxLanesSeen
 	for s, since := range q.unreached.since {
 		left--
 		if left < 0 {
@@ -93,7 +94,8 @@ func (u *UnreachedTasks) add(o UnreachedTasks) {
 		*u = o
 	}
 	if o.Since < u.Since || (o.Since == u.Since && o.ID < u.ID) {
-		u.ID, u.Since = o.ID, o.Since
+		u.ID = o.ID
+		u.Since = o.Since
 	}
 	u.OldestAt = min(u.OldestAt, o.OldestAt)
 }

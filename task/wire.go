@@ -42,7 +42,10 @@ type reader struct {
 
 // fail marks the input as corrupt and discards the rest, which ends every loop over it. It is one
 // statement, because with two, uintMax would exceed the compiler's budget for inlining.
-func (r *reader) fail() { r.bad, r.b = true, nil }
+func (r *reader) fail() {
+	r.bad = true
+	r.b = nil
+}
 
 func (r *reader) uint() uint64 {
 	if len(r.b) > 0 && r.b[0] < 0x80 { // fast path: a varint of one byte

@@ -143,7 +143,8 @@ func (c *CancelWorkflow) apply(m *Machine) Result {
 			i, _ := slices.BinarySearch(m.workflows.cancelling, w.id)
 			m.workflows.cancelling = slices.Insert(m.workflows.cancelling, i, w.id)
 		}
-		w.cursor, w.cancelled = w.id+ID(w.members), true
+		w.cursor = w.id + ID(w.members)
+		w.cancelled = true
 		m.touchWorkflow(w)
 	}
 	return Result{Items: []Item{{ID: w.id, Other: open}}}

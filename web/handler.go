@@ -96,9 +96,11 @@ func WithPrefix(ctx context.Context, prefix string) context.Context {
 type handler map[string]*file
 
 func (files handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	name, cache := r.URL.Path, "public, max-age=31536000, immutable" // asset names change with their content
+	name := r.URL.Path
+	cache := "public, max-age=31536000, immutable" // asset names change with their content
 	if name == "/" {
-		name, cache = "/index.html", "no-cache"
+		name = "/index.html"
+		cache = "no-cache"
 	}
 	f := files[name]
 	if f == nil {
@@ -113,12 +115,15 @@ func (files handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Add("Vary", "Accept-Encoding")
-	content, tag := f.content, f.tag()
+	content := f.content
+	tag := f.tag()
 	if prefix, ok := r.Context().Value(prefixKey{}).(string); ok && name == "/index.html" {
-		content, tag = bytes.ReplaceAll(content, []byte(`="./`), []byte(`="`+html.EscapeString(prefix)+"/")), tag+"-prefix"
+		content = bytes.ReplaceAll(content, []byte(`="./`), []byte(`="`+html.EscapeString(prefix)+"/"))
+		tag += "-prefix"
 	} else if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		h.Set("Content-Encoding", "gzip")
-		content, tag = f.compressed(), tag+"-gzip"
+		content = f.compressed()
+		tag += "-gzip"
 	}
 	h.Set("ETag", `"`+tag+`"`)
 	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))

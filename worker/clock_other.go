@@ -24,7 +24,8 @@ func (c *clock) now() time.Time {
 	defer c.mu.Unlock()
 	now := time.Now()
 	if c.last.IsZero() {
-		c.last, c.at = now, now.Round(0)
+		c.last = now
+		c.at = now.Round(0)
 	}
 	c.at = c.at.Add(max(now.Sub(c.last), now.Round(0).Sub(c.last.Round(0)), 0))
 	c.last = now

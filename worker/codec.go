@@ -56,7 +56,8 @@ func (c coder) wrap(next HandlerFunc) HandlerFunc {
 
 // decode decodes the task's payload and its parents' results in place.
 func (c coder) decode(ctx context.Context, t *RawTask) (err error) {
-	kind, declared := t.Kind, c.failureKinds[t.Kind]
+	kind := t.Kind
+	declared := c.failureKinds[t.Kind]
 	if t.Failure != nil && declared {
 		kind = t.Failure.Kind
 	}

@@ -79,7 +79,8 @@ func (c Config) withDefaults() (Config, error) {
 	if len(c.Queues) == 0 {
 		c.Queues = map[string]int{client.DefaultQueue: 1}
 	}
-	c.Queues, c.Labels = maps.Clone(c.Queues), maps.Clone(c.Labels) // the caller may modify its maps later
+	c.Queues = maps.Clone(c.Queues)
+	c.Labels = maps.Clone(c.Labels) // the caller may modify its maps later
 	for name, weight := range c.Queues {
 		if name == "" {
 			return c, errors.New("worker: a queue has no name")

@@ -43,7 +43,8 @@ func (t *RawTask) keepWithFallback(result, beginning []byte, total int64) {
 	}
 	long := t.result
 	t.resultErr = t.keep(t.cutResult(beginning, total, MaxResultBytes))
-	t.result, t.shortResult = long, t.result
+	t.shortResult = t.result
+	t.result = long
 }
 
 // cutResult returns the beginning of a result followed by the mark. The encoded form fits within

@@ -184,7 +184,8 @@ func (m *outputSender) fill(now time.Time) bool {
 		}
 		for _, c := range chunks {
 			size += len(c.GetData())
-			m.batch.chunks, m.batch.from = append(m.batch.chunks, c), append(m.batch.from, pending[0])
+			m.batch.chunks = append(m.batch.chunks, c)
+			m.batch.from = append(m.batch.from, pending[0])
 		}
 	}
 	m.list(append(later, pending...)...)

@@ -107,7 +107,8 @@ func (lt *leaseTable) pauseLeasing(cause pauseCause, d time.Duration) {
 		lt.pause.since = time.Now()
 		lt.logLater(func() { lt.logger.Warn("leasing is paused", "why", cause.reason) })
 	}
-	lt.pause.pauseCause, lt.pause.interval = cause, d
+	lt.pause.pauseCause = cause
+	lt.pause.interval = d
 	lt.probeAfter(d)
 	lt.releaseQueued()
 }

@@ -150,7 +150,8 @@ func formatValue(v any) (text string) {
 			text = fmt.Sprintf("a %T", v)
 		}
 	}()
-	at, left := reflect.ValueOf(v), maxWrapped
+	at := reflect.ValueOf(v)
+	left := maxWrapped
 	if at.Kind() == reflect.Pointer {
 		at = at.Elem()
 	}

@@ -97,11 +97,13 @@ func (w *Worker) fetchParents(next HandlerFunc) HandlerFunc {
 			result, err := w.journals.Result(ctx, p.ID)
 			switch {
 			case errors.Is(err, client.ErrNotFound), errors.Is(err, client.ErrDenied):
-				missing, cause = append(missing, p.ID), err
+				missing = append(missing, p.ID)
+				cause = err
 			case err != nil:
 				return fmt.Errorf("fetching the result of task %s, on which it depends: %w", p.ID, err)
 			default:
-				p.Result, p.ResultOmitted = result, len(result) == 0
+				p.Result = result
+				p.ResultOmitted = len(result) == 0
 			}
 		}
 		if missing != nil {

@@ -88,7 +88,8 @@ func (h *sessionDeadline) overdue(now time.Time) bool {
 	if len(h.sent) == 0 {
 		return false
 	}
-	since, limit := now.Sub(h.sent[0].at), h.ttl/3
+	since := now.Sub(h.sent[0].at)
+	limit := h.ttl / 3
 	return since > 2*limit || (since > limit && now.Sub(h.receivedAt) > limit)
 }
 

@@ -69,7 +69,8 @@ func (s *stream) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	n := min(len(p), streamBytes-len(s.text), allStreamBytes-m.held)
-	s.text, s.stopped = append(s.text, p[:n]...), n < len(p)
+	s.text = append(s.text, p[:n]...)
+	s.stopped = n < len(p)
 	m.held += n
 	s.list()
 	return len(p), nil
@@ -96,7 +97,8 @@ func (s *stream) discard() {
 // list adds the stream to the sender's pending list.
 func (s *stream) list() {
 	if m := s.sender; !s.pending {
-		s.pending, m.pending = true, append(m.pending, s)
+		s.pending = true
+		m.pending = append(m.pending, s)
 		signal(m.wake)
 	}
 }
@@ -182,7 +184,8 @@ func (m *streamSender) sendPending(ctx context.Context) bool {
 func (m *streamSender) fill(req *rowlockv1.WriteStreamRequest, streams []*stream) (from, rest []*stream) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	size, chunks := 0, 0
+	size := 0
+	chunks := 0
 	room := func() bool { return size < outputBatchBytes && chunks < outputBatchChunks }
 	for ; len(streams) > 0 && room(); streams = streams[1:] {
 		s := streams[0]
@@ -201,7 +204,8 @@ func (m *streamSender) fill(req *rowlockv1.WriteStreamRequest, streams []*stream
 			size += len(chunk)
 			chunks++
 		}
-		req.Writes, from = append(req.Writes, w), append(from, s)
+		req.Writes = append(req.Writes, w)
+		from = append(from, s)
 	}
 	return from, streams
 }

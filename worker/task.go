@@ -129,7 +129,8 @@ func (t *RawTask) keep(result []byte) (err error) {
 	if len(result) > ResultLimit {
 		return unstorable(fmt.Errorf("%w: %d bytes: store it elsewhere; see %s", ErrResultTooLarge, len(result), largevalue.Guide))
 	}
-	t.result, t.shortResult = result, nil
+	t.result = result
+	t.shortResult = nil
 	return nil
 }
 

@@ -85,7 +85,8 @@ func (s *store) enqueue(t *rowlockv1.NewTask) *rowlockv1.EnqueueResult {
 
 func (k *storedTask) taken() *rowlockv1.EnqueueResult {
 	r := refuse(codes.AlreadyExists, "unique_taken", "the unique key is taken by task "+k.task.GetId())
-	r.TaskId, r.Existing = k.task.GetId(), true
+	r.TaskId = k.task.GetId()
+	r.Existing = true
 	return r
 }
 
@@ -103,7 +104,8 @@ func (s *store) debounce(k *storedTask, t *rowlockv1.NewTask) {
 		labels = maps.Clone(k.task.GetLabels())
 		maps.DeleteFunc(labels, func(key, _ string) bool { return strings.HasPrefix(key, "rowlock.types") })
 	}
-	k.request.Payload, k.request.Labels = t.GetPayload(), labels
+	k.request.Payload = t.GetPayload()
+	k.request.Labels = labels
 	k.task.Payload = t.GetPayload()
 	k.task.PayloadBytes = uint32(len(t.GetPayload()))
 	k.task.Labels = labels
@@ -114,7 +116,8 @@ func (s *store) debounce(k *storedTask, t *rowlockv1.NewTask) {
 		k.task.GiveUpAfterSeconds = t.GiveUpAfterSeconds
 	}
 
-	delay, before := duration(t.GetDelaySeconds()), max(time.Until(k.runAt), 0)
+	delay := duration(t.GetDelaySeconds())
+	before := max(time.Until(k.runAt), 0)
 	if limit := t.GetDebounceMaxSeconds(); limit > 0 {
 		delay = max(min(delay, duration(limit)-time.Since(k.task.GetEnqueuedAt().AsTime())), 0)
 	}
@@ -196,7 +199,8 @@ func (s *store) update(k *storedTask) {
 	case waits:
 		k.task.State = rowlockv1.Task_blocked
 	case k.runAt.After(now):
-		k.task.State, k.task.RunAt = rowlockv1.Task_scheduled, timestamppb.New(k.runAt)
+		k.task.State = rowlockv1.Task_scheduled
+		k.task.RunAt = timestamppb.New(k.runAt)
 	default:
 		k.task.State = rowlockv1.Task_pending
 	}

@@ -24,7 +24,8 @@ type Task[A client.Args] struct {
 // Cancelled tasks are excluded.
 func Enqueued[A client.Args](tb TB, m *Memory, options ...client.Option) []Task[A] {
 	tb.Helper()
-	kind, want := kindOf[A](), &rowlockv1.NewTask{}
+	kind := kindOf[A]()
+	want := &rowlockv1.NewTask{}
 	for _, o := range options {
 		o(want)
 	}

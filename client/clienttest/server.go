@@ -41,7 +41,8 @@ func Start(binary string, args ...string) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("clienttest: %w", err)
 	}
-	s.process.Stdout, s.process.Stderr = writer, writer
+	s.process.Stdout = writer
+	s.process.Stderr = writer
 	err = s.process.Start()
 	_ = writer.Close() // the child process has its own copy
 	if err != nil {
@@ -91,7 +92,8 @@ func (s *Server) read(log io.ReadCloser, ready chan<- error) {
 	for lines.Scan() {
 		var line struct{ Msg, API, HTTP string }
 		if json.Unmarshal(lines.Bytes(), &line) == nil && line.Msg == "ready" {
-			s.Addr, s.HTTPAddr = line.API, line.HTTP
+			s.Addr = line.API
+			s.HTTPAddr = line.HTTP
 			ready <- nil
 			_, _ = io.Copy(io.Discard, log)
 			return

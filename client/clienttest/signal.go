@@ -102,7 +102,8 @@ func (s *store) recipient(req *rowlockv1.SignalTaskRequest) (k *storedTask, star
 		return nil, false, notFound("task", req.GetTaskId()+req.GetUniqueKey())
 	}
 	start := proto.CloneOf(req.GetStart())
-	start.Queue, start.UniqueKey = req.GetQueue(), req.GetUniqueKey()
+	start.Queue = req.GetQueue()
+	start.UniqueKey = req.GetUniqueKey()
 	result := s.enqueue(start)
 	if result.GetError() != nil {
 		return nil, false, errorOf(result)
@@ -115,7 +116,8 @@ const maxMessages = 1_000
 
 // deliver adds a signal or message to the task's journal, unless it is a duplicate.
 func (k *storedTask) deliver(req *rowlockv1.SignalTaskRequest) (*rowlockv1.SignalTaskResponse, error) {
-	resp, entries := &rowlockv1.SignalTaskResponse{TaskId: k.task.GetId()}, k.task.GetJournal().GetEntries()
+	resp := &rowlockv1.SignalTaskResponse{TaskId: k.task.GetId()}
+	entries := k.task.GetJournal().GetEntries()
 	named := func(e *rowlockv1.JournalEntry) bool { return e.GetName() == req.GetName() }
 	same := func(e *rowlockv1.JournalEntry) bool { return named(e) && bytes.Equal(e.GetValue(), req.GetPayload()) }
 	id := req.GetMessageId()
@@ -137,8 +139,10 @@ func (k *storedTask) deliver(req *rowlockv1.SignalTaskRequest) (*rowlockv1.Signa
 	case id != "":
 		k.messageIDs = append(k.messageIDs, id)
 	}
-	number, now := uint32(len(entries)+1), timestamppb.Now()
-	k.task.Unreceived, k.task.Journal = number, &rowlockv1.Journal{Total: number, Entries: append(entries, &rowlockv1.JournalEntry{
+	number := uint32(len(entries) + 1)
+	now := timestamppb.Now()
+	k.task.Unreceived = number
+	k.task.Journal = &rowlockv1.Journal{Total: number, Entries: append(entries, &rowlockv1.JournalEntry{
 		Number: number, Kind: kind, Name: req.GetName(), State: rowlockv1.JournalEntry_done,
 		Value: req.GetPayload(), ValueBytes: uint32(len(req.GetPayload())), StartedAt: now, FinishedAt: now,
 	})}
@@ -159,7 +163,8 @@ func (s stepService) ListSteps(_ context.Context, req *rowlockv1.ListStepsReques
 	finished := k.task.GetState() == rowlockv1.Task_completed || k.task.GetState() == rowlockv1.Task_cancelled
 	for _, e := range journal.GetEntries() {
 		if size := len(e.GetValue()); (req.GetOmitValues() && size > 0) || (finished && size > maxFinishedValue) {
-			e.Value, e.ValueOmitted = nil, true
+			e.Value = nil
+			e.ValueOmitted = true
 		}
 	}
 	return &rowlockv1.ListStepsResponse{Journal: journal}, nil

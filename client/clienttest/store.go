@@ -297,6 +297,7 @@ func (b batchService) CloseBatch(_ context.Context, req *rowlockv1.CloseBatchReq
 	if batch == nil {
 		return nil, notFound("batch", req.GetId())
 	}
-	batch.State, batch.ClosedAt = rowlockv1.Batch_closed, timestamppb.Now()
+	batch.State = rowlockv1.Batch_closed
+	batch.ClosedAt = timestamppb.Now()
 	return &rowlockv1.CloseBatchResponse{Batch: b.store.counted(batch)}, nil
 }

@@ -118,6 +118,7 @@ func (k *Keyring) refresh(age time.Duration) {
 		return
 	}
 	if keys, err := parse(text); err == nil {
-		k.keys, k.text = keys, text
+		k.keys = keys
+		k.text = text
 	}
 }

@@ -96,7 +96,8 @@ func (k *Key) seal(subject string, data []byte) []byte {
 // open decrypts data. The caller has checked its key ID and minimum length.
 func (k *Key) open(subject string, data []byte) ([]byte, error) {
 	associated := append(bytes.Clone(data[:headerBytes]), subject...)
-	nonce, sealed := data[headerBytes:headerBytes+chacha20poly1305.NonceSizeX], data[headerBytes+chacha20poly1305.NonceSizeX:]
+	nonce := data[headerBytes : headerBytes+chacha20poly1305.NonceSizeX]
+	sealed := data[headerBytes+chacha20poly1305.NonceSizeX:]
 	plain, err := k.cipher.Open(nil, nonce, sealed, associated)
 	if err != nil {
 		return nil, ErrAltered

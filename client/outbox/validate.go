@@ -134,7 +134,8 @@ func parents(t *rowlockv1.NewTask) error {
 	add := func(text string) (isNew bool) {
 		id, ok := protocol.ParseID(text)
 		err = cmp.Or(err, require(ok, "the parent %.80q is not a task ID", text))
-		isNew, listed[id] = !listed[id], true
+		isNew = !listed[id]
+		listed[id] = true
 		return isNew
 	}
 	for _, id := range t.GetDependsOn() { // may repeat an ID

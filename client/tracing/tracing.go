@@ -68,7 +68,8 @@ func Context(ctx context.Context) client.Option {
 }
 
 func start(ctx context.Context, tracer trace.Tracer, tasks []client.NewTask) (context.Context, trace.Span) {
-	name, attributes := "enqueue", []attribute.KeyValue{
+	name := "enqueue"
+	attributes := []attribute.KeyValue{
 		attribute.String("messaging.system", "rowlock"),
 		attribute.String("messaging.operation.name", "enqueue"),
 		attribute.String("messaging.operation.type", "send"),

@@ -103,9 +103,11 @@ func completeFromServer(p *cli.Program, cmd *cobra.Command, names nameLister, ty
 // matchPrefix returns the names that start with typed. If typed is a comma-separated list, it
 // completes the last item.
 func matchPrefix(names []string, typed string) []string {
-	before, last := "", typed
+	before := ""
+	last := typed
 	if i := strings.LastIndexByte(typed, ','); i >= 0 {
-		before, last = typed[:i+1], typed[i+1:]
+		before = typed[:i+1]
+		last = typed[i+1:]
 	}
 	var out []string
 	for _, name := range names {

@@ -34,7 +34,8 @@ The exit code is 1 if any finding is rated bad. Warnings do not affect it.`,
 		Example: "  rowlock doctor --addr rowlock-0.rowlock:7300\n  rowlock doctor --client-only\n  rowlock doctor --data-dir /var/lib/rowlock -o json",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	dir := cmd.Flags().String("data-dir", "", "also check this local data directory")
 	clientOnly := cmd.Flags().Bool("client-only", false, "check only DNS, API ports, TLS, health, versions and clocks")
@@ -45,7 +46,8 @@ The exit code is 1 if any finding is rated bad. Warnings do not affect it.`,
 		if err != nil {
 			return err
 		}
-		d.DataDir, d.ClientOnly = *dir, *clientOnly
+		d.DataDir = *dir
+		d.ClientOnly = *clientOnly
 		d.Examine(cmd.Context())
 		return printFindings(p, out, d)
 	}
@@ -63,7 +65,8 @@ func printFindings(p *cli.Program, out *cli.Output, d *doctor.Doctor) error {
 	}); err != nil {
 		return err
 	}
-	bad, warnings := d.Count(doctor.Bad), d.Count(doctor.Warning)
+	bad := d.Count(doctor.Bad)
+	warnings := d.Count(doctor.Warning)
 	if out.People() {
 		printFixes(p.Stdout, d.Findings)
 		fmt.Fprintf(p.Stdout, "\n%s, %s, %s\n", render.Count(len(d.Findings), "finding"), render.Count(warnings, "warning"), fmt.Sprintf("%d bad", bad))

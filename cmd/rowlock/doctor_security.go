@@ -34,7 +34,8 @@ is rated bad. Warnings do not affect it.`,
 		Example: "  rowlock doctor security --token-file admin.token --tls-ca ca.pem\n  rowlock doctor security --search /srv/app -o json",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	more := cmd.Flags().StringSlice("search", nil, "additional local paths to search for tokens and keys")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

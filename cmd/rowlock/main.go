@@ -24,7 +24,8 @@ func main() {
 // Main runs one command and returns the exit code. When ctx is cancelled, a server or worker shuts
 // down gracefully, and any other command is aborted.
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, env []string) int {
-	stdout, stderr = render.NewGuard(stdout), render.NewGuard(stderr)
+	stdout = render.NewGuard(stdout)
+	stderr = render.NewGuard(stderr)
 	p := &cli.Program{Stdin: stdin, Stdout: stdout, Stderr: stderr, Env: env, Now: wallClock, Version: version().Version}
 	root := rootCommand(p)
 	if args == nil {

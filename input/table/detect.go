@@ -40,9 +40,11 @@ type layout struct {
 
 // detect chooses the layout that fits the start of a file best.
 func detect(sample []byte, options Options) (layout, error) {
-	candidates, first := []byte(delimiters), max(options.HeaderLine, 1)
+	candidates := []byte(delimiters)
+	first := max(options.HeaderLine, 1)
 	if declared := sepLine.FindSubmatch(sample); declared != nil {
-		candidates, first = declared[1], max(first, 2)
+		candidates = declared[1]
+		first = max(first, 2)
 	}
 	if options.Delimiter != 0 {
 		candidates = []byte{options.Delimiter}
@@ -111,7 +113,8 @@ func try(sample []byte, delimiter byte, first int, fixed bool) layout {
 		start = findHeader(records)
 	}
 	header := records[start]
-	l.headerLine, l.width = header.line, header.extent()
+	l.headerLine = header.line
+	l.width = header.extent()
 	l.doubtful = start > 0 && header.padded && !header.afterEmpty && len(records[start-1].cells) == 1
 	l.units = startsWithUnits(records[start+1:])
 	for _, r := range records[start:] {
@@ -148,7 +151,8 @@ func findHeader(records []record) int {
 // usualWidth returns the number of columns in the table. It takes the records with the most common
 // number of cells, and returns the width of the widest one, not counting trailing blank cells.
 func usualWidth(records []record) int {
-	count, extent := map[int]int{}, map[int]int{}
+	count := map[int]int{}
+	extent := map[int]int{}
 	usual := 0
 	for i, r := range records {
 		n := len(r.cells)

@@ -58,7 +58,8 @@ func (c *Chain) Add(list ...render.AuditRecord) error {
 				return err
 			}
 		}
-		c.hash, c.last = r.Hash, []task.AuditRecord{r}
+		c.hash = r.Hash
+		c.last = []task.AuditRecord{r}
 		c.count++
 	}
 	return nil

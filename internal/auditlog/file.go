@@ -122,7 +122,8 @@ func (f *File) Write() (err error) {
 		if err := f.file.Sync(); err != nil {
 			return err
 		}
-		f.last, f.size = list[len(list)-1], f.size+int64(text.Len())
+		f.last = list[len(list)-1]
+		f.size += int64(text.Len())
 		if f.size >= f.Size {
 			if err := f.rotate(); err != nil {
 				return err
@@ -137,7 +138,10 @@ func (f *File) Write() (err error) {
 func (f *File) next() (part []task.AuditRecord, continues bool) {
 	last := f.last.Sequence
 	var newest []task.AuditRecord
-	f.Machine(func(m *task.Machine) { part, newest = m.Audit(last-min(last, 1), filePart), m.AuditBefore(0, 1) })
+	f.Machine(func(m *task.Machine) {
+		part = m.Audit(last-min(last, 1), filePart)
+		newest = m.AuditBefore(0, 1)
+	})
 	switch {
 	case len(part) == 0: // a member that only lags has no record that is later than the file's
 		return nil, len(newest) == 0 || last == 0 || newest[0].Time <= f.last.At.UnixMicro()
@@ -198,7 +202,8 @@ func (f *File) writeBookmark() {
 	if err != nil && !f.bookmarkFailed {
 		f.Logger.Warn("cannot save the position in the audit file; a restart after logrotate may repeat records", "file", f.Path, "error", err)
 	}
-	f.bookmarked, f.bookmarkFailed = f.last.Hash, err != nil
+	f.bookmarked = f.last.Hash
+	f.bookmarkFailed = err != nil
 }
 
 // lastRotated returns the last record of the rotated files. They may have any name or be

@@ -69,7 +69,8 @@ func Diff(ctx context.Context, a, b *extract.Source, limit int) (Difference, err
 		if err := errors.Join(errA, errB); err != nil {
 			return Difference{}, err
 		}
-		first, second := moreA && (!moreB || was.ID <= is.ID), moreB && (!moreA || is.ID <= was.ID)
+		first := moreA && (!moreB || was.ID <= is.ID)
+		second := moreB && (!moreA || is.ID <= was.ID)
 		if err := d.compare(ctx, was, is, first, second); err != nil {
 			return Difference{}, err
 		}

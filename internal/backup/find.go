@@ -165,7 +165,8 @@ func latest(ctx context.Context, b bucket.Bucket, objects []bucket.Info, keys ar
 		if newest != nil {
 			o, err := OpenAt(ctx, b, newest.Name, keys)
 			if err == nil {
-				o.Clusters, o.Skipped = clusters, problemsAfter(list, newest)
+				o.Clusters = clusters
+				o.Skipped = problemsAfter(list, newest)
 			}
 			return o, err
 		}

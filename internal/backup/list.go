@@ -60,7 +60,8 @@ func (e *Entry) writtenWith(o archive.Options) bool {
 
 // sameKeys reports whether two full backups have the same recipients and signer.
 func sameKeys(a, b *Entry) bool {
-	x, y := &a.Manifest.Body, &b.Manifest.Body
+	x := &a.Manifest.Body
+	y := &b.Manifest.Body
 	return a.Signer == b.Signer && x.Encryption == y.Encryption && x.RecipientsSHA256 == y.RecipientsSHA256
 }
 
@@ -162,7 +163,8 @@ func (e *Entry) read(ctx context.Context, b bucket.Bucket, keys archive.Keys) er
 	switch {
 	case err == nil:
 		defer func() { _ = o.Close() }() // the object was only read
-		e.Manifest, e.Signer = o.Manifest(), archive.KeyText(o.Signer())
+		e.Manifest = o.Manifest()
+		e.Signer = archive.KeyText(o.Signer())
 		if o.Manifest().Name().String() != e.Name {
 			e.Err = fmt.Errorf("%w: its manifest identifies it as %s", archive.ErrDamaged, o.Manifest().Name())
 		}

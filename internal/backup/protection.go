@@ -107,7 +107,8 @@ func CheckReplacement(ctx context.Context, b bucket.Bucket, name archive.Name, o
 	if err := old.read(ctx, b, archive.Keys{}); err != nil || old.Err != nil {
 		return nil //nolint:nilerr // there is none, or the credentials can only write
 	}
-	p, body := ProtectionOf(o), old.Manifest.Body
+	p := ProtectionOf(o)
+	body := old.Manifest.Body
 	known := !body.Encrypted() || body.RecipientsSHA256 != ""
 	locksOut := len(o.Recipients) > 0 && known && !o.SameRecipients(body)
 	if !locksOut && (old.Signer == "" || old.Signer == archive.KeyText(p.Signer)) {

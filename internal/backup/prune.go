@@ -103,13 +103,15 @@ func planCluster(list []Entry, p Policy) []Decision {
 	}
 	for _, d := range fulls {
 		if d.Why == "" {
-			d.Remove, d.Why = true, "outside the retention policy"
+			d.Remove = true
+			d.Why = "outside the retention policy"
 		}
 	}
 	keepLogs(out, p)
 	keepLogsOfUnverifiable(out)
 	if u := slices.IndexFunc(fulls, func(d *Decision) bool { return d.Good() && !d.Manifest.Body.Encrypted() }); p.Unencrypted && u >= 0 && fulls[u].Remove {
-		fulls[u].Remove, fulls[u].Why = false, "the newest unencrypted backup: pass the --identity of the newer ones to remove it"
+		fulls[u].Remove = false
+		fulls[u].Why = "the newest unencrypted backup: pass the --identity of the newer ones to remove it"
 	}
 	return out
 }

@@ -24,7 +24,8 @@ func keepLogs(all []Decision, p Policy) {
 	oldest := oldestKept(all)
 	base := windowBase(all, p.Moments)
 	if base != nil && base.Remove {
-		base.Remove, base.Why = false, "the recovery window starts from it"
+		base.Remove = false
+		base.Why = "the recovery window starts from it"
 	}
 	if base != nil && (p.Bounded || inOrder(base.Entry, oldest.Entry) < 0) {
 		oldest = base
@@ -44,7 +45,8 @@ func keepLogs(all []Decision, p Policy) {
 				line(d).fulls = append(line(d).fulls, d)
 			}
 		case inOrder(d.Entry, oldest.Entry) <= 0:
-			d.Remove, d.Why = true, "outside the recovery window"
+			d.Remove = true
+			d.Why = "outside the recovery window"
 		default:
 			d.Why = "follows a retained full backup"
 			if d.Timeline != oldest.Timeline {
@@ -93,10 +95,12 @@ func windowBase(all []Decision, length time.Duration) (base *Decision) {
 	}
 	slices.SortFunc(list, func(a, b *Decision) int { return inOrder(b.Entry, a.Entry) })
 	var unagreed *Decision // the newest backup that is old enough, used only if no good one is
-	age, since := time.Duration(0), list[0].Modified
+	age := time.Duration(0)
+	since := list[0].Modified
 	for _, d := range list {
 		if d.Modified.Before(since) {
-			age, since = age+min(since.Sub(d.Modified), maxArchiveGap), d.Modified
+			age += min(since.Sub(d.Modified), maxArchiveGap)
+			since = d.Modified
 		}
 		switch {
 		case d.Kind != archive.Full || d.Err != nil:
@@ -122,10 +126,12 @@ func (l *timelineArchives) keepBases() {
 	for _, d := range l.fulls {
 		reach := l.reach(d.Index)
 		if d.Remove && reach > d.Index && (base == nil || d.Index > covered || !sameKeys(d.Entry, base)) {
-			d.Remove, d.Why = false, "retained log archives start from it"
+			d.Remove = false
+			d.Why = "retained log archives start from it"
 		}
 		if !d.Remove {
-			base, covered = d.Entry, max(covered, reach)
+			base = d.Entry
+			covered = max(covered, reach)
 		}
 	}
 }

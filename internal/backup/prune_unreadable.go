@@ -18,15 +18,18 @@ import (
 // may also have other keys or return from cold storage, so an archive is removed only if it is
 // unnecessary in both cases.
 func planCautiously(list []Entry, p Policy) []Decision {
-	plan, recovered := planCluster(list, p), slices.Clone(list)
+	plan := planCluster(list, p)
+	recovered := slices.Clone(list)
 	for i := range recovered {
 		if e := &recovered[i]; e.unverifiable() != nil {
-			e.Err, e.Manifest.Agreed = nil, &archive.Agreed{}
+			e.Err = nil
+			e.Manifest.Agreed = &archive.Agreed{}
 		}
 	}
 	for i, d := range planCluster(recovered, p) {
 		if plan[i].Remove && !d.Remove {
-			plan[i].Remove, plan[i].Why = false, "needed if a backup that cannot be verified is valid"
+			plan[i].Remove = false
+			plan[i].Why = "needed if a backup that cannot be verified is valid"
 		}
 	}
 	return plan
@@ -47,7 +50,8 @@ func keepLogsOfUnverifiable(all []Decision) {
 		}
 		for i := range all {
 			if d := &all[i]; d.Remove && d.Kind == archive.Log && d.Timeline == f.Timeline && d.Index > f.Index && d.First <= next {
-				d.Remove, d.Why = false, "follows a backup that cannot be verified"
+				d.Remove = false
+				d.Why = "follows a backup that cannot be verified"
 			}
 		}
 	}

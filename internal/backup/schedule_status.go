@@ -69,7 +69,8 @@ func (s *Schedule) Status() Status {
 	st.Last = m.last
 	st.Verified = m.lastVerified
 	st.Bytes = m.bytes
-	st.LogVerified, st.RestorableSince = m.lastLogVerified, m.restorableSince
+	st.LogVerified = m.lastLogVerified
+	st.RestorableSince = m.restorableSince
 	return st
 }
 

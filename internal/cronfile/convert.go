@@ -140,8 +140,10 @@ func (c *Converter) add(where, dialect string, s Schedule) error {
 	for _, w := range warnings {
 		c.note("%s: %s", where, w)
 	}
-	s.Spec.Expression, s.Task.Queue = expression, c.Queue
-	s.ImportPrefix, s.Task.Labels = c.Prefix, map[string]string{task.ImportLabel: labelOf(c.Source, c.Prefix)}
+	s.Spec.Expression = expression
+	s.Task.Queue = c.Queue
+	s.ImportPrefix = c.Prefix
+	s.Task.Labels = map[string]string{task.ImportLabel: labelOf(c.Source, c.Prefix)}
 	c.schedules = append(c.schedules, s)
 	return nil
 }
@@ -149,7 +151,8 @@ func (c *Converter) add(where, dialect string, s Schedule) error {
 // Result returns the schedules with unique names, and the notes.
 func (c *Converter) Result() (schedules []Schedule, notes []string) {
 	c.noteLocks()
-	count, taken := map[string]int{}, map[string]bool{}
+	count := map[string]int{}
+	taken := map[string]bool{}
 	for _, s := range c.schedules {
 		count[s.Name]++
 	}
@@ -164,7 +167,8 @@ func (c *Converter) Result() (schedules []Schedule, notes []string) {
 		for n := 2; taken[name] || (name != base && count[name] > 0); n++ {
 			name = fmt.Sprintf("%s-%d", base, n)
 		}
-		taken[name], s.Name = true, c.Prefix+name
+		taken[name] = true
+		s.Name = c.Prefix + name
 	}
 	return schedules, c.notes
 }

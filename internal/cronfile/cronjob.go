@@ -131,7 +131,8 @@ func (c *Converter) addCronJob(o *object) error {
 	if err := o.Spec.Decode(&spec); err != nil {
 		return err
 	}
-	where, job := "CronJob "+o.Metadata.Name, &spec.JobTemplate.Spec
+	where := "CronJob " + o.Metadata.Name
+	job := &spec.JobTemplate.Spec
 	s := Schedule{
 		Name: o.Metadata.Name, Spec: Spec{Expression: strings.TrimSpace(spec.Schedule), TimeZone: spec.TimeZone},
 		Task:    Task{Kind: o.Metadata.Name, MaxAttempts: defaultBackoffLimit + 1, TimeoutSeconds: job.ActiveDeadlineSeconds},

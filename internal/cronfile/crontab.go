@@ -92,14 +92,16 @@ func cutWords(line string, n int) (words []string, rest string) {
 		if end < 0 {
 			end = len(rest)
 		}
-		words, rest = append(words, rest[:end]), strings.TrimLeftFunc(rest[end:], unicode.IsSpace)
+		words = append(words, rest[:end])
+		rest = strings.TrimLeftFunc(rest[end:], unicode.IsSpace)
 	}
 	return words, rest
 }
 
 // cutTimes splits an entry after its time fields.
 func cutTimes(line string) (expression, rest string) {
-	line, n := strings.TrimPrefix(line, "-"), 5 // in cronie, a leading hyphen turns off logging
+	line = strings.TrimPrefix(line, "-")
+	n := 5 // in cronie, a leading hyphen turns off logging
 	if strings.HasPrefix(line, "@") {
 		n = 1
 	}
@@ -139,7 +141,8 @@ func (t *crontab) entry(where, line string) error {
 		t.note("%s: as in cron, the text after %% is the command's standard input; write \\%% for a percent sign", where)
 	}
 	payload.Command = t.script(command, stdin)
-	overlap, lock := "replace_waiting", flockOf(command)
+	overlap := "replace_waiting"
+	lock := flockOf(command)
 	if lock.skipsOverlaps() {
 		overlap = "skip"
 	}

@@ -78,11 +78,13 @@ func parseFlock(args []string) (f flock) {
 			}
 			value := options[i+1:]
 			if value == "" && len(args) > 0 {
-				value, args = args[0], args[1:]
+				value = args[0]
+				args = args[1:]
 			}
 			number, err := strconv.ParseFloat(value, 64)
 			if zero := err == nil && number == 0; option == 'w' {
-				f.timeout, f.nonblock = true, f.nonblock || zero
+				f.timeout = true
+				f.nonblock = f.nonblock || zero
 			} else {
 				f.succeeds = zero
 			}

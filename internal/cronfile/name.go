@@ -73,14 +73,17 @@ func simpleCommands(command string) (parts [][]string) {
 
 // skipLaunchers drops the words before the program.
 func skipLaunchers(words []string) []string {
-	last, lock := "", false
+	last := ""
+	lock := false
 	for i := 0; i < len(words); i++ {
-		word, program := words[i], strings.ToLower(path.Base(words[i]))
+		word := words[i]
+		program := strings.ToLower(path.Base(words[i]))
 		switch {
 		case slices.Contains(valueOptions[last], word):
 			i++
 		case launcher.MatchString(program) || runner.MatchString(word) || (path.Base(path.Dir(word)) == "bin" && runner.MatchString(program)):
-			last, lock = program, program == "flock"
+			last = program
+			lock = program == "flock"
 		case word[0] == '-' || strings.Contains(word, "=") || (last != "" && word[0] >= '0' && word[0] <= '9'):
 		case lock:
 			lock = false

@@ -231,7 +231,8 @@ func (e Entry) NeedsLevel() bool {
 
 // Downgrade gives an entry the settings with which version 0.5 limited late runs.
 func (e Entry) Downgrade() {
-	e.Overlap, e.Task.TtlSeconds = rowlockv1.Overlap_allow, cmp.Or(e.GetTask().GetTtlSeconds(), earlierTTL)
+	e.Overlap = rowlockv1.Overlap_allow
+	e.Task.TtlSeconds = cmp.Or(e.GetTask().GetTtlSeconds(), earlierTTL)
 }
 
 // exceptLine starts the excluded dates of an expression.
@@ -260,8 +261,10 @@ func (p *Plan) keepSettings(e Entry, stored *rowlockv1.Schedule) {
 	fillUnset(e.Spec.ProtoReflect(), stored.GetSpec().ProtoReflect())
 	fillUnset(e.Task.ProtoReflect(), template.ProtoReflect())
 	p.noteOutdated(e, stored)
-	e.HistoryTicks, e.DeadlineSeconds = cmp.Or(e.HistoryTicks, stored.GetHistoryTicks()), cmp.Or(e.DeadlineSeconds, stored.GetDeadlineSeconds())
-	e.MaxRuns, e.MaxFailures = cmp.Or(e.MaxRuns, stored.GetMaxRuns()), cmp.Or(e.MaxFailures, stored.GetMaxFailures())
+	e.HistoryTicks = cmp.Or(e.HistoryTicks, stored.GetHistoryTicks())
+	e.DeadlineSeconds = cmp.Or(e.DeadlineSeconds, stored.GetDeadlineSeconds())
+	e.MaxRuns = cmp.Or(e.MaxRuns, stored.GetMaxRuns())
+	e.MaxFailures = cmp.Or(e.MaxFailures, stored.GetMaxFailures())
 }
 
 // noteOutdated lists an updated crontab entry if it keeps a setting that a new import would not

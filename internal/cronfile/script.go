@@ -58,6 +58,7 @@ func unwrap(script string) (command, stdin string) {
 		if match == nil {
 			return command, stdin
 		}
-		command, stdin = plain(match[2]), stdin+plain(match[1])
+		command = plain(match[2])
+		stdin += plain(match[1])
 	}
 }

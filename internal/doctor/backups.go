@@ -17,7 +17,8 @@ const maxVerifiedAge = 50 * time.Hour
 func (d *Doctor) maxGauge(name string) (value float64, known bool) {
 	for _, m := range d.members {
 		if v, ok := m.metrics.gauge(name); ok {
-			value, known = max(value, v), true
+			value = max(value, v)
+			known = true
 		}
 	}
 	return value, known

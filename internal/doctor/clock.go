@@ -13,7 +13,8 @@ const leadAlarm = time.Minute
 // checkAgreedTime reports a member whose clock the other voters contradict, and a cluster whose
 // time is ahead of the clocks.
 func (d *Doctor) checkAgreedTime(m *member) {
-	id, c := m.status.GetNodeId(), m.status.GetCondition().GetClock()
+	id := m.status.GetNodeId()
+	c := m.status.GetCondition().GetClock()
 	switch {
 	case c.GetWrong():
 		d.add(Bad, "clock", id, "correct its clock with NTP or chrony: the cluster ignores that clock, and the member does not lead",

@@ -243,7 +243,8 @@ func (d *Doctor) checkSuspended() {
 
 // checkQuorum reports how many more voters can fail without the loss of quorum.
 func (d *Doctor) checkQuorum() {
-	voters, healthy := 0, 0
+	voters := 0
+	healthy := 0
 	for _, m := range d.listedMembers {
 		if m.GetMember().GetRole() == "voter" {
 			voters++

@@ -42,7 +42,8 @@ func (d *Doctor) largestHistory(ctx context.Context, conn *grpc.ClientConn) (que
 	defer cancel()
 	_ = eachQueue(ctx, conn, false, func(q *rowlockv1.Queue) { // The advice is still useful without a queue.
 		if q.GetHistoryBytes() > bytes {
-			queue, bytes = q.GetName(), q.GetHistoryBytes()
+			queue = q.GetName()
+			bytes = q.GetHistoryBytes()
 		}
 	})
 	return queue, bytes
@@ -58,7 +59,8 @@ func mebibytes(n uint64) string {
 // diagnoseUnhealthy adds a finding for a member that responds, but that the leader reports as
 // unhealthy.
 func (d *Doctor) diagnoseUnhealthy(m *rowlockv1.MemberState) {
-	id, c := m.GetMember().GetId(), m.GetCondition()
+	id := m.GetMember().GetId()
+	c := m.GetCondition()
 	const again = "wait while its applied index rises in rowlock cluster members. Otherwise restart it, check its log and disk, " +
 		"or rebuild it: rowlock cluster rebuild --help"
 	switch contact := m.GetLastContactSeconds(); {

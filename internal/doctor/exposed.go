@@ -27,7 +27,8 @@ func exposed(path string, volume bool) string {
 	if err != nil || !worldTraversable(filepath.Dir(real)) {
 		return ""
 	}
-	found, walked := "", 0
+	found := ""
+	walked := 0
 	_ = filepath.WalkDir(real, func(name string, e fs.DirEntry, err error) error { // Unreadable paths are not public.
 		if err != nil {
 			return nil //nolint:nilerr // see above

@@ -122,7 +122,8 @@ func (d *Doctor) reportBackupVerdict(check, subject string, health *rowlockv1.Ba
 // operator may wonder why those ticks created no task.
 func (d *Doctor) checkSchedules(ctx context.Context, conn *grpc.ClientConn) error {
 	var unhealthy unhealthySchedules
-	skipping, paused := 0, 0
+	skipping := 0
+	paused := 0
 	req := &rowlockv1.ListSchedulesRequest{Limit: 1000}
 	for {
 		page, err := rowlockv1.NewScheduleServiceClient(conn).ListSchedules(ctx, req)

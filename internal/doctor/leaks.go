@@ -20,7 +20,8 @@ var secretPattern = regexp.MustCompile(`rowlock_([a-z2-7]{10})_[a-z2-7]{52}|rowl
 // leaks searches the world-readable files in d.Search, such as service settings and shell profiles,
 // for tokens and keys.
 func (d *Doctor) leaks() {
-	searched, before := 0, len(d.Findings)
+	searched := 0
+	before := len(d.Findings)
 	for _, pattern := range d.Search {
 		places, err := filepath.Glob(pattern)
 		if err != nil {

@@ -85,7 +85,8 @@ func (d *Doctor) limits(ctx context.Context) {
 }
 
 func (d *Doctor) clusterLimits(values metrics) {
-	used, limits := values.byLimit("rowlock_limit_used"), values.byLimit("rowlock_limit_max")
+	used := values.byLimit("rowlock_limit_used")
+	limits := values.byLimit("rowlock_limit_max")
 	oldest := values.byLimit("rowlock_limit_oldest_timestamp_seconds")
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		if used[name] < nearLimit*limits[name] {

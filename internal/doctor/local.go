@@ -68,7 +68,8 @@ func timeFsync(dir string) (took time.Duration, err error) {
 // permissions checks that other users cannot read the data directory, and that user owns all files
 // in it. Root examines the directory on behalf of its owner.
 func (d *Doctor) permissions(dir string, user int) {
-	open, foreign := "", ""
+	open := ""
+	foreign := ""
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err

@@ -116,7 +116,8 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 
 // checkRoundTrip reports the latency from this machine to a member.
 func (d *Doctor) checkRoundTrip(member *member, trip time.Duration) {
-	grade, fix := Good, ""
+	grade := Good
+	fix := ""
 	if trip > slowRoundTrip {
 		grade = Warning
 		fix = "latency from this host is high: run workers and producers closer to the servers, and members close to each other"

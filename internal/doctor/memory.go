@@ -26,8 +26,10 @@ func (d *Doctor) reportsMemory(degraded string) bool {
 // memory compares the backlog with the member's budget. The largest queue comes from the metrics,
 // if the caller may read them.
 func (d *Doctor) memory(m *member) {
-	id, s := m.status.GetNodeId(), m.status.GetCondition().GetMemory()
-	used, budget := s.GetUsedBytes(), s.GetClusterBudgetBytes()
+	id := m.status.GetNodeId()
+	s := m.status.GetCondition().GetMemory()
+	used := s.GetUsedBytes()
+	budget := s.GetClusterBudgetBytes()
 	if s != nil && s.GetBudgetBytes() == 0 {
 		d.add(Warning, "memory", id, "restart the member with --memory-limit",
 			"its memory limit is unknown, so new tasks will not be refused before its memory runs out")
@@ -69,7 +71,8 @@ func (m metrics) largest(name string) (label string, value uint64) {
 	var best *dto.Metric
 	for _, x := range m[name].GetMetric() {
 		if len(x.GetLabel()) == 1 && x.GetGauge().GetValue() > best.GetGauge().GetValue() {
-			best, label = x, x.GetLabel()[0].GetValue()
+			best = x
+			label = x.GetLabel()[0].GetValue()
 		}
 	}
 	return label, uint64(best.GetGauge().GetValue())

@@ -65,7 +65,8 @@ func (m metrics) mean(name, label, value string) (time.Duration, bool) {
 // checkMetrics fetches a member's metrics, and checks its disk usage, fsync latency and state
 // consistency.
 func (d *Doctor) checkMetrics(ctx context.Context, m *member) {
-	id, addr := m.status.GetNodeId(), dialableAddr(m.status.GetHttpAddress(), m.addr)
+	id := m.status.GetNodeId()
+	addr := dialableAddr(m.status.GetHttpAddress(), m.addr)
 	if addr == "" {
 		d.add(Unknown, "port", "HTTP of "+id, "", "the member runs an older version that does not report its address")
 		return

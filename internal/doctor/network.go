@@ -145,7 +145,8 @@ func (d *Doctor) checkCertificate(check, subject string, cert *x509.Certificate)
 // checkExpiry adds a finding for a certificate that expires at end.
 func (d *Doctor) checkExpiry(check, subject string, end time.Time) {
 	left := end.Sub(d.Now())
-	grade, fix := Good, ""
+	grade := Good
+	fix := ""
 	switch {
 	case left < expiryBad:
 		grade = Bad

@@ -14,7 +14,8 @@ type queueWarnings struct {
 }
 
 func (w *queueWarnings) add(d *Doctor, q *rowlockv1.Queue) {
-	name, h := q.GetName(), q.GetHealth()
+	name := q.GetName()
+	h := q.GetHealth()
 	if text := h.GetFailingWarning(); text != "" {
 		w.failing++
 		if w.failing <= maxNamed {

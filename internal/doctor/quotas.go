@@ -34,7 +34,8 @@ func (d *Doctor) quotas(ctx context.Context, conn *grpc.ClientConn) error {
 // quota reports the limits of a quota that are nearly reached, and a memory limit that is too large
 // to protect the other queues.
 func (d *Doctor) quota(q *rowlockv1.Quota, budget uint64) {
-	use, limits := q.GetUse(), q.GetLimits()
+	use := q.GetUse()
+	limits := q.GetLimits()
 	for _, l := range []struct {
 		name, flag string
 		used, max  uint64

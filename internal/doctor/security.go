@@ -22,7 +22,8 @@ import (
 // ExamineSecurity checks for unintended access. It probes the members without a token, reads the
 // security settings that they report to admins, and searches local files for secrets. Call it once.
 func (d *Doctor) ExamineSecurity(ctx context.Context) {
-	d.resolvedHosts, d.examinedAddrs = map[string]bool{}, map[string]bool{}
+	d.resolvedHosts = map[string]bool{}
+	d.examinedAddrs = map[string]bool{}
 	d.settings = map[string]memberSettings{}
 	d.probes = map[string]authProbe{}
 	addrs := d.probeMembers(ctx)
@@ -159,7 +160,8 @@ func (d *Doctor) probeAuth(ctx context.Context, addr string, transport credentia
 func (d *Doctor) anonymousTLS() credentials.TransportCredentials {
 	if d.TLS != nil {
 		config := d.TLS.Clone()
-		config.Certificates, config.GetClientCertificate = nil, nil // In a member's pod, the certificate is a credential.
+		config.Certificates = nil
+		config.GetClientCertificate = nil // In a member's pod, the certificate is a credential.
 		return credentials.NewTLS(config)
 	}
 	return credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true})
@@ -173,7 +175,8 @@ func (d *Doctor) checkProtection(ctx context.Context, addr string) bool {
 			"which does not show how ports are protected")
 		return false
 	}
-	plain, encrypted := d.probes[addr].plain, d.probes[addr].encrypted
+	plain := d.probes[addr].plain
+	encrypted := d.probes[addr].encrypted
 	m := d.findMember(func(m *member) bool { return m.addr == addr })
 	subject := addr
 	if m != nil {
@@ -291,9 +294,11 @@ func (d *Doctor) checkSettings(subject string, own *rowlockv1.GetSecurityRespons
 			"can read or modify %s", f.GetExposed())
 	}
 	for _, c := range own.GetCopies() {
-		what, flag := "backups are", "--backup-recipient"
+		what := "backups are"
+		flag := "--backup-recipient"
 		if c.GetKind() == "archive" {
-			what, flag = "the archived log is", "--archive-recipient"
+			what = "the archived log is"
+			flag = "--archive-recipient"
 		}
 		if c.GetEncrypted() {
 			d.good("backups", subject, "%s encrypted", what)

@@ -54,10 +54,12 @@ func (d *Doctor) tokenExpiry(ctx context.Context, _ *grpc.ClientConn) error {
 	list, err := d.listTokens(ctx)
 	for _, t := range list {
 		d.checkTokenOrigin(t)
-		end, fix := t.GetExpiresAt(), "if it is still needed, revoke the grant and create it again"
+		end := t.GetExpiresAt()
+		fix := "if it is still needed, revoke the grant and create it again"
 		for _, s := range t.GetSecrets() {
 			if !s.GetSession() {
-				end, fix = s.GetExpiresAt(), fmt.Sprintf("if it is still needed: rowlock token rotate %s --out FILE", t.GetName())
+				end = s.GetExpiresAt()
+				fix = fmt.Sprintf("if it is still needed: rowlock token rotate %s --out FILE", t.GetName())
 			}
 		}
 		switch left := end.AsTime().Sub(d.Now()); {
@@ -112,9 +114,11 @@ func (d *Doctor) checkToken(t *rowlockv1.Token) {
 		return // All its secrets have expired or been revoked.
 	}
 	const check = "token"
-	name, now := t.GetName(), d.Now()
+	name := t.GetName()
+	now := d.Now()
 	newest := t.GetSecrets()[len(t.GetSecrets())-1]
-	made, life := newest.GetCreatedAt().AsTime(), time.Duration(0) // life is 0 if the secret never expires.
+	made := newest.GetCreatedAt().AsTime()
+	life := time.Duration(0) // life is 0 if the secret never expires.
 	if newest.GetExpiresAt() != nil {
 		life = newest.GetExpiresAt().AsTime().Sub(made)
 	}

@@ -32,11 +32,13 @@ func (d *Doctor) diagnoseRequestError(ctx context.Context, addr string, err erro
 	denied := s.Code() == codes.Unauthenticated || s.Code() == codes.PermissionDenied
 	switch {
 	case s.Code() == codes.Unavailable && strings.Contains(s.Message(), "cannot verify tokens"): // Its reason is that of any request without a leader.
-		d.causeReported, d.tokenRefusedAt = true, append(d.tokenRefusedAt, addr)
+		d.causeReported = true
+		d.tokenRefusedAt = append(d.tokenRefusedAt, addr)
 		d.add(Bad, "token", addr, fixUnverifiedToken,
 			"the member refuses the token, because it has no record of it and no leader to ask: its data directory may be empty")
 	case denied && !strings.Contains(s.Message(), "unexpected HTTP status code"): // gRPC also gives these codes to plain HTTP responses.
-		d.causeReported, d.tokenRefusedAt = true, append(d.tokenRefusedAt, addr)
+		d.causeReported = true
+		d.tokenRefusedAt = append(d.tokenRefusedAt, addr)
 		if d.Credentials == nil {
 			d.add(Bad, "token", addr, "pass a token with --token-file or ROWLOCK_TOKEN", "the server requires a token: %s", s.Message())
 			return

@@ -39,7 +39,8 @@ func open(ctx context.Context, c settings) (*Server, error) {
 	attempt := start
 	_, waits := ctx.Deadline()
 	if c.Join {
-		attempt, waits = join, true
+		attempt = join
+		waits = true
 	}
 	s, err := attempt(ctx, c)
 	for waits && errors.Is(err, nodeerror.ErrLocked) {

@@ -140,7 +140,8 @@ func (m *Asynq) moveChunk(ctx context.Context, places []asynq.Place) error {
 			if err := m.send(ctx, batch); err != nil {
 				return err
 			}
-			batch, size = nil, len(t.Payload)
+			batch = nil
+			size = len(t.Payload)
 		}
 		batch = append(batch, asynqTask{t, next})
 	}
@@ -181,10 +182,12 @@ func (m *Asynq) convert(t asynq.Task) (*rowlockv1.NewTask, error) {
 	switch t.State {
 	case asynq.Scheduled, asynq.Retry:
 		if due := time.Unix(t.At, 0); due.After(from) {
-			next.RunAt, from = message.TimestampOf(due), due
+			next.RunAt = message.TimestampOf(due)
+			from = due
 		}
 	case asynq.Archived:
-		next.RunAt, next.MaxAttempts = timestamppb.New(asynqParked), uint32(max(t.Retry, 0)+1) // Retry was decoded from 32 bits.
+		next.RunAt = timestamppb.New(asynqParked)
+		next.MaxAttempts = uint32(max(t.Retry, 0) + 1) // Retry was decoded from 32 bits.
 	case asynq.Pending:
 	}
 	if !t.Deadline.IsZero() && t.State != asynq.Archived {

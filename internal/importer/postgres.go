@@ -141,7 +141,8 @@ func Send(
 	ctx context.Context, tasks rowlockv1.TaskServiceClient, file *taskfile.File, progress func(tasks int), inRows func(error, []int) error,
 ) (done *Imported, err error) {
 	done = &Imported{}
-	id, batches := rand.Text(), 0
+	id := rand.Text()
+	batches := 0
 	return done, file.Batches(func(b taskfile.Batch) error {
 		resp, err := tasks.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: b.Tasks, RequestId: fmt.Sprintf("%s/%d", id, batches)})
 		if err != nil {

@@ -32,7 +32,8 @@ type Client struct {
 
 // InPod returns the client for the variables and files that Kubernetes gives to a container.
 func InPod(getenv func(string) string, timeout time.Duration) (*Client, error) {
-	host, port := getenv("KUBERNETES_SERVICE_HOST"), getenv("KUBERNETES_SERVICE_PORT")
+	host := getenv("KUBERNETES_SERVICE_HOST")
+	port := getenv("KUBERNETES_SERVICE_PORT")
 	if host == "" || port == "" {
 		return nil, errors.New("not running in a pod: KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set")
 	}

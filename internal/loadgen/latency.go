@@ -43,7 +43,8 @@ func (b *bench) latency(ctx context.Context) error {
 func tripTimes(trips []trip) (pickup, ack *Percentiles) {
 	var pickups, acks []time.Duration
 	for _, t := range trips[latencyWarmUp:] {
-		pickups, acks = append(pickups, t.started.Sub(t.sent)), append(acks, t.acked.Sub(t.sent))
+		pickups = append(pickups, t.started.Sub(t.sent))
+		acks = append(acks, t.acked.Sub(t.sent))
 	}
 	return PercentilesOf(pickups), PercentilesOf(acks)
 }

@@ -91,7 +91,8 @@ func (b *bench) produce(ctx context.Context, n, batch int) (float64, error) {
 	p := &producers{bench: b, limit: int64(b.Tasks), batch: batch}
 	spent := b.meter(ctx)
 	isOver := timeIsUp(time.Now().Add(b.Duration))
-	stop, finished := make(chan struct{}), make(chan struct{})
+	stop := make(chan struct{})
+	finished := make(chan struct{})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		defer close(finished)

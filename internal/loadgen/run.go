@@ -56,7 +56,8 @@ func runMode(ctx context.Context, config Config, mode Mode, report *Report) (err
 		}
 	}()
 	settings := server.Client()
-	settings.Name, settings.Logger = "rowlock-bench", config.Logger
+	settings.Name = "rowlock-bench"
+	settings.Logger = config.Logger
 	for range config.Clients {
 		c, err := client.New(settings)
 		if err != nil {

@@ -67,7 +67,8 @@ func rate(samples []sample) (float64, error) {
 	if len(samples) < 3 {
 		return 0, errTooShort
 	}
-	first, last := samples[0], samples[len(samples)-1]
+	first := samples[0]
+	last := samples[len(samples)-1]
 	skip := min(time.Duration(float64(last.at.Sub(first.at))*warmUp), maxWarmUp)
 	start := first
 	for _, s := range samples {

@@ -66,7 +66,8 @@ type backlog struct {
 func (b *backlog) put(e *entry, queue string, sleep time.Duration, now time.Time) {
 	e.seen = now
 	if b.byKey == nil {
-		b.byKey, b.lanes = map[key]*list{}, map[laneName]*lane{}
+		b.byKey = map[key]*list{}
+		b.lanes = map[laneName]*lane{}
 	}
 	if e.state != parked {
 		e.lane = b.laneFor(laneName{queue, e.state == oversized})
@@ -209,6 +210,7 @@ func (t *timers) Push(x any)        { *t = append(*t, x.(timer)) }
 func (t *timers) Pop() any {
 	n := len(*t) - 1
 	last := (*t)[n]
-	(*t)[n], *t = timer{}, (*t)[:n]
+	(*t)[n] = timer{}
+	*t = (*t)[:n]
 	return last
 }

@@ -57,7 +57,8 @@ func (g *gaps) count(names [][]string) {
 			writers[name] = cmp.Or(g.writers[name], g.censuses)
 		}
 	}
-	g.writers, g.countAt = writers, time.Now().Add(time.Second)
+	g.writers = writers
+	g.countAt = time.Now().Add(time.Second)
 }
 
 // fill takes the given sorted positions out of their gaps.
@@ -114,7 +115,8 @@ func (x *index) readGaps(ctx context.Context) error {
 	}
 	var firsts, lasts []int64
 	for _, g := range x.gaps.open {
-		firsts, lasts = append(firsts, g.first), append(lasts, g.last)
+		firsts = append(firsts, g.first)
+		lasts = append(lasts, g.last)
 	}
 	// ORDER BY keeps the planner from joining the gaps with a scan of the whole table.
 	found, err := x.positions(ctx, fmt.Sprintf(`SELECT position FROM unnest('{%s}'::bigint[], '{%s}'::bigint[]) AS gap(low, high),

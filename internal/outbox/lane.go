@@ -46,7 +46,8 @@ func (l *lane) push(e *entry) {
 	} else if e.inDoubt {
 		kind = doubtful
 	}
-	l.heads[kind], e.queued = append(l.heads[kind], e), true
+	l.heads[kind] = append(l.heads[kind], e)
+	e.queued = true
 }
 
 // pop returns the next queued row that is still a head, or nil. Without room, it returns only fresh
@@ -97,7 +98,8 @@ func (l *lane) adjust(accepted, refused int, now time.Time) {
 	case refused == 0:
 		l.window = max(l.window, 2*accepted)
 	case accepted == 0:
-		l.window, l.probeAt = 1, now.Add(probeInterval)
+		l.window = 1
+		l.probeAt = now.Add(probeInterval)
 	default:
 		l.window = 2 * accepted
 	}

@@ -34,7 +34,8 @@ func (l *list) insert(e *entry) {
 	}
 	chunk, i := l.find(e.position)
 	if chunk == len(l.chunks) {
-		chunk, i = chunk-1, len(l.chunks[chunk-1])
+		i = len(l.chunks[chunk-1])
+		chunk--
 	}
 	c := slices.Insert(l.chunks[chunk], i, e)
 	l.chunks[chunk] = c

@@ -69,7 +69,8 @@ func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxR
 	}
 	ownMark := map[string]string{} // by row ID, the sent_at that this claim has set, or ""
 	for _, row := range marked {
-		id, sentAt := row[0], row[1]
+		id := row[0]
+		sentAt := row[1]
 		ownMark[id] = sentAt
 	}
 

@@ -25,7 +25,8 @@ func (o *sqlite) check(ctx context.Context) error {
 
 func (o *sqlite) stopRetries(context.Context) error {
 	now := time.Now()
-	o.now, o.probing = func() time.Time { return now }, false
+	o.now = func() time.Time { return now }
+	o.probing = false
 	return nil
 }
 
@@ -49,7 +50,8 @@ func (o *sqlite) claim(ctx context.Context, ids []string) (map[string]*outboxRow
 	claimed := map[string]*outboxRow{}
 	for _, row := range rows {
 		l := claimedRow(row[0], row[1], row[2], row[3] == "1" && row[2] == strconv.FormatInt(o.claimedAt, 10), row[4] == "1")
-		l.claimCount, claimed[l.id] = row[3], l
+		l.claimCount = row[3]
+		claimed[l.id] = l
 	}
 	return claimed, err
 }

@@ -56,7 +56,8 @@ func (x *index) sweepRejected(ctx context.Context, n int) error {
 		if err != nil {
 			return err
 		}
-		x.sweep.rejected, n = entries[len(entries)-1].position, n-len(entries)
+		x.sweep.rejected = entries[len(entries)-1].position
+		n -= len(entries)
 	}
 	return nil
 }

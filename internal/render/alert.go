@@ -119,7 +119,8 @@ func Alerts(now time.Time) func(*Table, []Alert) {
 	return func(table *Table, list []Alert) {
 		table.Head("name", "queues", "when", "state", "last sent", "webhook", "problem")
 		for i := range list {
-			a, sent := &list[i], "never"
+			a := &list[i]
+			sent := "never"
 			if a.SentAt != nil {
 				sent = Clock(a.SentAt, now)
 			}

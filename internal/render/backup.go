@@ -48,10 +48,12 @@ func NewBackup(name string, size int64, m archive.Manifest, signer string) Backu
 		SignedBy: signer, BodySHA256: m.Body.SHA256,
 	}
 	if m.Kind == archive.Full {
-		b.LiveTasks, b.Queues = &m.LiveTasks, &m.Queues
+		b.LiveTasks = &m.LiveTasks
+		b.Queues = &m.Queues
 	}
 	if m.Agreed != nil {
-		b.Agreed, b.AgreedIndex = true, m.Agreed.Index
+		b.Agreed = true
+		b.AgreedIndex = m.Agreed.Index
 	}
 	return b
 }

@@ -47,10 +47,12 @@ func dropControlSequences(text []byte) (out []byte) {
 		if at < 0 {
 			return append(out, text...)
 		}
-		out, text = append(out, text[:at]...), text[at:]
+		out = append(out, text[:at]...)
+		text = text[at:]
 		n := sequence(text)
 		if n == 0 || bytes.ContainsFunc(text[len(controlIntroducer):n-1], notParameter) {
-			out, n = append(out, controlIntroducer...), len(controlIntroducer)
+			out = append(out, controlIntroducer...)
+			n = len(controlIntroducer)
 		}
 		text = text[n:]
 	}

@@ -33,7 +33,8 @@ func Unguarded(w io.Writer) io.Writer {
 func (g *Guard) Write(p []byte) (int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	text, out := p, make([]byte, 0, len(p))
+	text := p
+	out := make([]byte, 0, len(p))
 	if len(g.left) > 0 {
 		text = append(g.left, p...)
 	}

@@ -140,7 +140,8 @@ func (h ScheduleHealth) recent() string {
 	for i, r := range h.RecentRuns {
 		n += max(r.Ticks, 1)
 		if i+1 == len(h.RecentRuns) || h.RecentRuns[i+1].Outcome != r.Outcome {
-			parts, n = append(parts, fmt.Sprint(n, " ", r.Outcome)), 0
+			parts = append(parts, fmt.Sprint(n, " ", r.Outcome))
+			n = 0
 		}
 	}
 	return strings.Join(parts, ", ")

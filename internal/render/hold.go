@@ -113,7 +113,8 @@ func FairKeys(now time.Time) func(*Table, []FairKey) {
 				most = fmt.Sprint(k.MaxRunning)
 			}
 			if k.Hold != nil {
-				held, reason = k.Hold.remaining(now), k.Hold.Reason
+				held = k.Hold.remaining(now)
+				reason = k.Hold.Reason
 			}
 			t.Row(cmp.Or(k.Key, "(no key)"), k.Pending, k.Running, orDash(most), orDash(k.Rate.text()), orDash(held), orDash(reason))
 		}

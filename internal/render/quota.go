@@ -62,7 +62,8 @@ func (q *Quota) cells() []string {
 		return format(used) + " of " + format(limit)
 	}
 	count := func(n uint64) string { return strconv.FormatUint(n, 10) }
-	l, u := &q.Limits, &q.Use
+	l := &q.Limits
+	u := &q.Use
 	return []string{
 		q.Pattern, of(Size, u.MemoryBytes, l.MemoryBytes), of(Size, u.PayloadBytes, l.PayloadBytes), of(Size, u.HistoryBytes, l.HistoryBytes),
 		of(count, u.Queues, l.Queues), of(count, u.Schedules, l.Schedules), l.Rate.text(), strings.Join(q.Reached, ", "),

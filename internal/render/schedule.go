@@ -373,7 +373,8 @@ func NewBackfill(list []*rowlockv1.BackfillResult) []Backfilled { return all[Bac
 func Backfill(t *Table, page []Backfilled) {
 	t.Head("nominal time", createdKind(page, func(r Backfilled) (string, string) { return r.Workflow, r.Batch }), "result", "history")
 	for _, r := range page {
-		result, id := "", cmp.Or(r.TaskID, r.Workflow, r.Batch)
+		result := ""
+		id := cmp.Or(r.TaskID, r.Workflow, r.Batch)
 		switch {
 		case r.Error != nil:
 			result = r.Error.Message

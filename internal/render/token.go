@@ -90,7 +90,8 @@ func Tokens(now time.Time) func(*Table, []Token) {
 		table.Head("name", "may", "token", "last used", "ends", "description")
 		for _, t := range list {
 			for _, s := range t.Tokens {
-				used, ends := "never", "never"
+				used := "never"
+				ends := "never"
 				if s.LastUsedAt != nil {
 					used = Clock(s.LastUsedAt, now)
 				}

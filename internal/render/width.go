@@ -70,7 +70,8 @@ func (t *Table) layOut(line int) {
 	}
 	style := t.writer.Style()
 	style.Box.PaddingRight = strings.Repeat(" ", padding)
-	configs, head := make([]table.ColumnConfig, len(t.columns)), make(table.Row, len(t.columns))
+	configs := make([]table.ColumnConfig, len(t.columns))
+	head := make(table.Row, len(t.columns))
 	for i, c := range t.columns {
 		// The pages of one list line up where the values allow it.
 		configs[i] = table.ColumnConfig{Number: i + 1, WidthMin: text.LongestLineLen(c.name), WidthMax: c.width, WidthMaxEnforcer: cut}
@@ -103,7 +104,8 @@ func (t *Table) breakHead() {
 	for i := range t.columns {
 		c := &t.columns[i]
 		if broken := strings.ReplaceAll(c.name, " ", "\n"); c.width == text.StringWidth(c.name) && broken != c.name {
-			c.name, c.width = broken, max(text.LongestLineLen(broken), c.cells)
+			c.name = broken
+			c.width = max(text.LongestLineLen(broken), c.cells)
 		}
 	}
 }

@@ -21,7 +21,8 @@ const backupAgreementTimeout = 30 * time.Second
 // attachBackups connects the backup schedule to the node. The schedule also verifies a log archive
 // that shares its destination.
 func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
-	s, log := c.Backups, c.Node.Archive
+	s := c.Backups
+	log := c.Node.Archive
 	configured := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "rowlock_backup_configured", Help: "1 if the member has `--backup-to`, " +
 			"so that it backs up the cluster while it is the leader.",
@@ -47,9 +48,11 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 	s.Failures = backupFailures{n}
 	s.SameHistory = n.SameHistory
 	s.Pace = n.BackupPacer()
-	s.Now, s.Logger = n.Now, c.Logger
+	s.Now = n.Now
+	s.Logger = c.Logger
 	if log != nil && bucket.Same(log.Bucket, s.To) {
-		s.Log, s.LogEncrypted = true, len(log.Options.Recipients) > 0
+		s.Log = true
+		s.LogEncrypted = len(log.Options.Recipients) > 0
 		s.LogStarting = func() bool {
 			a, _ := n.Archive()
 			return !a.Active || (a.Index == 0 && a.Problem == "") // a failing archive must not stop the backups
@@ -78,7 +81,8 @@ func protectBackups(c *Config) {
 			})
 		}
 	}
-	full, log := c.Backups, c.Node.Archive
+	full := c.Backups
+	log := c.Node.Archive
 	if full != nil {
 		full.Admit = admit(full.To, full.Archive)
 	}

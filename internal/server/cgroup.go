@@ -72,7 +72,8 @@ func findCgroup(root fs.FS, controller string) (mount, group string) {
 		case slices.Contains(strings.Split(controllers, ","), controller): // version 1
 			return "sys/fs/cgroup/" + controller, name
 		case controllers == "":
-			mount, group = "sys/fs/cgroup", name
+			mount = "sys/fs/cgroup"
+			group = name
 		}
 	}
 	return mount, group

@@ -33,8 +33,10 @@ func (s *Server) InProcessClient(c client.Config) (*client.Client, error) {
 // dial.
 func Through(c client.Config, dial func(context.Context) (net.Conn, error)) client.Config {
 	dialer := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx) })
-	c.Addrs, c.DialOptions = []string{inprocess.Addr}, append([]grpc.DialOption{dialer}, c.DialOptions...)
-	c.TransportCredentials, c.CallCredentials = nil, nil
+	c.Addrs = []string{inprocess.Addr}
+	c.DialOptions = append([]grpc.DialOption{dialer}, c.DialOptions...)
+	c.TransportCredentials = nil
+	c.CallCredentials = nil
 	return c
 }
 
@@ -48,15 +50,18 @@ func (s *Server) Token() string { return s.credentials.token }
 // token. Routers add and remove trailing slashes, so every path is served with and without one.
 func (s *Server) Handler(prefix string) http.Handler {
 	prefix = strings.TrimSuffix("/"+strings.Trim(prefix, "/"), "/")
-	routes, escaped := s.api.Handler(s.credentials.token), (&url.URL{Path: prefix}).EscapedPath()
+	routes := s.api.Handler(s.credentials.token)
+	escaped := (&url.URL{Path: prefix}).EscapedPath()
 	return http.StripPrefix(prefix, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r = r.Clone(r.Context())
 		switch u := r.URL; u.Path {
 		case "":
-			u.Path, r = "/", r.WithContext(web.WithPrefix(r.Context(), escaped))
+			u.Path = "/"
+			r = r.WithContext(web.WithPrefix(r.Context(), escaped))
 		case "/":
 		default:
-			u.Path, u.RawPath = strings.TrimSuffix(u.Path, "/"), strings.TrimSuffix(u.RawPath, "/")
+			u.Path = strings.TrimSuffix(u.Path, "/")
+			u.RawPath = strings.TrimSuffix(u.RawPath, "/")
 		}
 		routes.ServeHTTP(w, r)
 	}))

@@ -80,7 +80,8 @@ func ForwardDashboard(running context.Context, dir store.Dir, prefix string, log
 	}
 	return &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.Out.URL.Scheme, r.Out.URL.Host = "http", "localhost" // the Host header stays, for the cross-origin check
+			r.Out.URL.Scheme = "http"
+			r.Out.URL.Host = "localhost" // the Host header stays, for the cross-origin check
 			r.Out.Header.Set(prefixHeader, url.PathEscape(prefix))
 			r.Out.Header.Set(remoteHeader, r.In.RemoteAddr)
 			if r.Out.Header.Get("Idempotency-Key") == "" { // a retry must not repeat a change
@@ -128,7 +129,8 @@ func (t retryingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	for t.running.Err() == nil {
 		attempt := r.Clone(r.Context())
 		if r.Body != nil { // if the body is too large, the host gets enough of it to refuse it
-			attempt.Body, attempt.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+			attempt.Body = io.NopCloser(bytes.NewReader(body))
+			attempt.ContentLength = int64(len(body))
 		}
 		response, err := t.next.RoundTrip(attempt)
 		if err == nil {

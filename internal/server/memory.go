@@ -151,7 +151,8 @@ func (h *heap) update(live, allocated uint64) {
 	} else {
 		h.idle = 0
 	}
-	h.live, h.allocated = live, allocated
+	h.live = live
+	h.allocated = allocated
 }
 
 // percent returns the GOGC value for the current live heap.

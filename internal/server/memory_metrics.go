@@ -39,7 +39,8 @@ func memoryUse(root fs.FS) int64 {
 // availableMemory returns the smaller of the cgroup limit and the machine's memory, or 0 if both
 // are unknown.
 func availableMemory(root fs.FS) int64 {
-	limit, all := cgroupLimit(root), cmp.Or(kilobytes(root, "proc/meminfo", "MemTotal:"), kernelMemory())
+	limit := cgroupLimit(root)
+	all := cmp.Or(kilobytes(root, "proc/meminfo", "MemTotal:"), kernelMemory())
 	if limit == 0 || (all != 0 && all < limit) {
 		return all
 	}

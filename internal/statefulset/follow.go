@@ -43,7 +43,8 @@ func (s *Set) Follow(ctx context.Context, n Node, log *slog.Logger) {
 				lastWarning = ""
 			case ctx.Err() != nil, errors.As(err, &moved): // the next leader continues
 			case err.Error() != lastWarning || time.Since(at) > warnEvery:
-				lastWarning, at = err.Error(), time.Now()
+				lastWarning = err.Error()
+				at = time.Now()
 				log.Warn("cannot read the StatefulSet's replica count; retrying", "statefulset", s.Namespace+"/"+s.Name, "error", err)
 			}
 		}

@@ -43,7 +43,8 @@ func (c *cache) add(line int, t *rowlockv1.NewTask) {
 	if c.partial {
 		return
 	}
-	c.pending, c.waiting = b, c.waiting+1
+	c.pending = b
+	c.waiting++
 	if len(b) >= bufferBytes {
 		c.flush()
 	}
@@ -56,7 +57,8 @@ func (c *cache) flush() {
 		c.tasks += c.waiting
 	}
 	c.room -= len(c.pending)
-	c.pending, c.waiting = c.pending[:0], 0
+	c.pending = c.pending[:0]
+	c.waiting = 0
 }
 
 // each calls fn with each task that was flushed.

@@ -57,7 +57,8 @@ func newParser(defaults *rowlockv1.NewTask, defaultQueue string) *parser {
 
 // parse replaces t with the task in text, and validates it. t may share values with the defaults.
 func (p *parser) parse(text []byte, t *rowlockv1.NewTask) error {
-	*t, p.zeroed = rowlockv1.NewTask{}, p.zeroed[:0]
+	*t = rowlockv1.NewTask{}
+	p.zeroed = p.zeroed[:0]
 	if err := p.reader.Read(text, t); err != nil {
 		return explainFieldError(err)
 	}

@@ -60,5 +60,6 @@ func (s *summarizer) add(line int, t *rowlockv1.NewTask) {
 	last := &s.summaries[len(s.summaries)-1]
 	binary.BigEndian.PutUint64(s.input, last.Digest)
 	sum := sha256.Sum256(s.input)
-	last.LastLine, last.Digest = line, max(binary.BigEndian.Uint64(sum[:]), 1)
+	last.LastLine = line
+	last.Digest = max(binary.BigEndian.Uint64(sum[:]), 1)
 }

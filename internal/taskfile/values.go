@@ -36,7 +36,8 @@ func Values(r io.Reader, longest int, fn func(line int, text []byte) error) erro
 // commas. A syntax error is returned as an *input.LineError.
 func values(r io.Reader, longest int, fn func(line int, text []byte) error) error {
 	s := splitter{in: bufio.NewReaderSize(input.NewReader(r), bufferBytes), line: 1, maxBytes: longest}
-	list, closed := 0, false // list is the line on which the enclosing array starts, or 0.
+	list := 0
+	closed := false // list is the line on which the enclosing array starts, or 0.
 	for first := true; ; first = false {
 		c, err := s.skip()
 		switch {
@@ -119,15 +120,19 @@ func (s *splitter) value(c byte) ([]byte, error) {
 			case len(s.text)+n >= s.maxBytes:
 				return nil, &LineError{Line: begin, Err: fmt.Errorf("the line is longer than %d bytes", s.maxBytes)}
 			case quoted:
-				quoted, escaped = c != '"', c == '\\'
+				quoted = c != '"'
+				escaped = c == '\\'
 			case c == '\n':
 				s.line++
 			case c == '{' || c == '[':
-				depth, last = depth+1, c
+				depth++
+				last = c
 			case c == '}' || c == ']':
-				depth, last = depth-1, c
+				depth--
+				last = c
 			case c != ' ' && c != '\t' && c != '\r':
-				quoted, last = c == '"', c
+				quoted = c == '"'
+				last = c
 			}
 		}
 		s.text = append(s.text, chunk[:n]...)

@@ -39,7 +39,8 @@ func (x *Expander) split(mapping *yaml.Node) (own []Entry, sources []*yaml.Node,
 	lines := make(map[spelling]int, len(mapping.Content)/2)
 	own = make([]Entry, 0, len(mapping.Content)/2)
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
-		key, value := mapping.Content[i], mapping.Content[i+1]
+		key := mapping.Content[i]
+		value := mapping.Content[i+1]
 		name, merges := x.readKey(key)
 		if !merges || !x.Lenient {
 			written := spelling{key.Value, key.Kind == yaml.AliasNode && !x.Lenient}

@@ -43,7 +43,10 @@ func (s *Scheduler) Commands() []task.Command {
 	var due []task.DueSchedule
 	now := s.now()
 	var level uint32
-	s.read(func(m *task.Machine) { due, level = m.DueSchedules(now, fireBatch+len(s.broken)), m.FeatureLevel() })
+	s.read(func(m *task.Machine) {
+		due = m.DueSchedules(now, fireBatch+len(s.broken))
+		level = m.FeatureLevel()
+	})
 	var fire task.FireSchedules
 	for i := range due {
 		d := &due[i]

@@ -91,7 +91,8 @@ func (a *Agreement) Ahead() bool { return a.known.Load() && a.wall().Sub(a.Now()
 // Measure records the time that ask obtains from a voter. The zero time means that the voter does
 // not report its clock.
 func (a *Agreement) Measure(voter string, ask func() (wall time.Time, ok bool)) {
-	sent, local := a.mono(), a.own().high
+	sent := a.mono()
+	local := a.own().high
 	wall, ok := ask()
 	if !ok {
 		return
@@ -123,7 +124,8 @@ type poll struct {
 // poll collects the recent readings. Voters that report no clock count toward the majority that
 // must respond. If the others are then fewer than a majority, they decide unanimously.
 func (a *Agreement) poll(own reading) (p poll) {
-	responded, now := 0, a.mono()
+	responded := 0
+	now := a.mono()
 	for _, voter := range a.voters {
 		r, ok := a.readings[voter]
 		if voter == a.self {
@@ -147,7 +149,8 @@ func (a *Agreement) poll(own reading) (p poll) {
 func (p poll) bounds() (floor, possible, ceiling task.Duration) {
 	var lows, highs []task.Duration
 	for _, r := range p.clocks {
-		lows, highs = append(lows, r.low), append(highs, r.high)
+		lows = append(lows, r.low)
+		highs = append(highs, r.high)
 	}
 	slices.Sort(lows)
 	slices.Sort(highs)
@@ -246,7 +249,8 @@ const (
 func (a *Agreement) Judge() (Verdict, time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	own, tolerance := a.own(), Tolerance.Microseconds()
+	own := a.own()
+	tolerance := Tolerance.Microseconds()
 	p := a.poll(own)
 	if p.quorum == 0 || !a.known.Load() {
 		return Unknown, 0

@@ -40,7 +40,8 @@ func New(agreed func() time.Time) *Clock {
 func (c *Clock) Start(state task.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.at, c.jump = state, 0
+	c.at = state
+	c.jump = 0
 	c.advance(c.agreed().UnixMicro())
 	c.last = c.mono()
 }

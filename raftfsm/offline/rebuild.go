@@ -39,7 +39,8 @@ func Rebuild(dataDir, nodeID, clusterID string, leave func(Rebuilding) error) (_
 	}
 	r := Rebuilding{NodeID: nodeID, ClusterID: clusterID}
 	if known {
-		r.NodeID, r.OldServerID = id.NodeID, string(identity.ServerID(id))
+		r.NodeID = id.NodeID
+		r.OldServerID = string(identity.ServerID(id))
 		if id.ClusterID != "" && id.ClusterID != clusterID {
 			return r, fmt.Errorf("%w: the directory belongs to cluster %q, but the reachable members belong to %q",
 				identity.ErrOtherNode, id.ClusterID, clusterID)

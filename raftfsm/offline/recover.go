@@ -73,7 +73,8 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	if !ok || r.LastIndex == 0 {
 		return fmt.Errorf("%w: the data directory holds no state to recover", ErrRefused)
 	}
-	own, former := "", "" // former is the address found by node ID, in case the identity was lost and recreated
+	own := ""
+	former := "" // former is the address found by node ID, in case the identity was lost and recreated
 	for _, m := range members.Servers {
 		r.Members = append(r.Members, identity.NodeOf(m.ID))
 		switch {
@@ -101,7 +102,8 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	if err := log.StoreLogs(r.entries(alone, machine.FeatureLevel())); err != nil {
 		return err
 	}
-	id.ClusterID, id.Standby = r.NewClusterID, false
+	id.ClusterID = r.NewClusterID
+	id.Standby = false
 	return store.SaveIdentity(dataDir, id)
 }
 
@@ -129,7 +131,8 @@ func (r *Recovery) entries(alone raft.Configuration, level uint32) []*raft.Log {
 	if level >= task.LevelClockIDs {
 		// The leader raises the IDs. This entry has no time, so IDs that it raised would seem to
 		// have been ahead since the last entry.
-		c.Now, c.Least.LastToken = 0, task.Counters{}.After(c.Now, c.Now).LastToken
+		c.Least.LastToken = task.Counters{}.After(c.Now, c.Now).LastToken
+		c.Now = 0
 	}
 	if level < task.LevelOf(c) {
 		return list
@@ -172,7 +175,8 @@ func (r *Recovery) read(log *store.LogStore, p store.Position, machine *task.Mac
 			}
 			replaced = effects.Image.Timeline != 0
 		}
-		r.LastIndex, r.LastTerm = entry.Index, entry.Term
+		r.LastIndex = entry.Index
+		r.LastTerm = entry.Term
 	}
 	return nil
 }

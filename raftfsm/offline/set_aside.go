@@ -169,9 +169,11 @@ func (j *setAsideJob) pass(ctx context.Context) (err error) {
 			return fmt.Errorf("%w: %s: entry %d shows that a leader continued past it. If the other members are serving, run 'rowlock cluster rebuild' on this one. Otherwise start the version that applied the entry, or pass --new-cluster on one member",
 				ErrRefused, j.replay.Summary().Panics[0], l.Index)
 		}
-		p.Index, p.Term = l.Index, l.Term
+		p.Index = l.Index
+		p.Term = l.Term
 		if l.Type == raft.LogConfiguration {
-			p.Configuration, p.ConfigurationIndex = l.Data, l.Index
+			p.Configuration = l.Data
+			p.ConfigurationIndex = l.Index
 		}
 		if l.Type != raft.LogCommand || restored {
 			continue

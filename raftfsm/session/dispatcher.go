@@ -87,7 +87,8 @@ func (s *Keeper) postpone(id uint64, delay time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if x := s.sessions[id]; x != nil && x.expiryInFlight { // in a later term, the session has a new record
-		x.expiryInFlight, x.deadline = false, time.Now().Add(delay)
+		x.expiryInFlight = false
+		x.deadline = time.Now().Add(delay)
 		s.wakeRun()
 	}
 }

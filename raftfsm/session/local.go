@@ -77,7 +77,8 @@ func (s *Keeper) ExpireLocal() {
 	defer s.mu.Unlock()
 	for i := range open {
 		if x := s.sessions[open[i].ID]; x != nil && slices.Contains(listed, hostLine(&open[i])) {
-			x.expiring, x.deadline = true, time.Now()
+			x.expiring = true
+			x.deadline = time.Now()
 		}
 	}
 	s.wakeRun()

@@ -21,7 +21,8 @@ func (s *Keeper) SetPause(id uint64, reason string, limit bool) {
 	if x.pause.Reason == "" {
 		x.pause.Since = time.Now()
 	}
-	x.pause.Reason, x.pause.Limit = reason, limit
+	x.pause.Reason = reason
+	x.pause.Limit = limit
 }
 
 // AnyPaused reports whether any session is paused.

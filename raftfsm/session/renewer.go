@@ -35,7 +35,8 @@ func (s *Keeper) SetCredentials(c Credentials) {
 // the session.
 func (s *Keeper) SetRenewer(ctx context.Context, id uint64) error {
 	s.mu.Lock()
-	x, credentials := s.sessions[id], s.credentials
+	x := s.sessions[id]
+	credentials := s.credentials
 	needed := x != nil && credentials != nil && (x.fullTTL > s.member.TTL || x.renewer != "")
 	s.mu.Unlock()
 	if !needed {
@@ -44,7 +45,8 @@ func (s *Keeper) SetRenewer(ctx context.Context, id uint64) error {
 	renewer := credentials.Credential(ctx)
 	s.mu.Lock()
 	if x.renewer != renewer && !x.expiring {
-		x.renewer, x.ttl = renewer, x.fullTTL
+		x.renewer = renewer
+		x.ttl = x.fullTTL
 		x.renew(time.Now())
 	}
 	s.mu.Unlock()

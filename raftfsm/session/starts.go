@@ -21,7 +21,8 @@ func (s *Keeper) SaveStarts(ctx context.Context, id uint64) error {
 	var saved []uint64
 	s.member.Read(func(m *task.Machine) {
 		if x.local {
-			leases, saved = m.SessionLeases(id), m.RecordedStarts(id)
+			leases = m.SessionLeases(id)
+			saved = m.RecordedStarts(id)
 		} else {
 			leases = m.UnrecordedLeases(id)
 		}

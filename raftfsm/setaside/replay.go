@@ -80,7 +80,8 @@ func (r *Replay) Apply(m *task.Machine, l *raft.Log, file io.Writer) (task.Effec
 	if err != nil {
 		return task.Effects{}, err
 	}
-	data, before := task.AppendHeader(nil, h), len(r.summary.Panics)
+	data := task.AppendHeader(nil, h)
+	before := len(r.summary.Panics)
 	_, effects, err := apply(m, l, false, func(position int, c task.Command, execute func(task.Command) task.Result) task.Result {
 		record := func(c task.Command, reason Reason, text string) {
 			r.write(file, Record{
@@ -200,7 +201,8 @@ func (r *Replay) matchLeases(m *task.Machine, c *task.Finish) (withheld []task.O
 		if r.uncertain(o.ID) {
 			withheld = append(withheld, o)
 		} else if session, token, ok := m.LeaseOf(o.ID); ok && o.Token > r.lastToken {
-			c.Outcomes[i].Session, c.Outcomes[i].Token = session, token
+			c.Outcomes[i].Session = session
+			c.Outcomes[i].Token = token
 		}
 	}
 	c.Outcomes = slices.DeleteFunc(c.Outcomes, func(o task.Outcome) bool { return r.uncertain(o.ID) })

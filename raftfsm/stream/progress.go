@@ -165,7 +165,8 @@ func (s *Layer) checkProgress(silences map[string]time.Duration) {
 	}
 	for key := range s.watched.Range {
 		c, _ := key.(*raftConn)
-		before, now := c.last, progress{read: c.read.Load(), written: c.written.Load(), queued: measure(c.socket).queued}
+		before := c.last
+		now := progress{read: c.read.Load(), written: c.written.Load(), queued: measure(c.socket).queued}
 		c.last = now
 		switch {
 		case c.dialed() && now.read != before.read:

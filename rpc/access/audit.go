@@ -66,7 +66,8 @@ func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method str
 	t.collect(m)
 	note.Target = g.target(ctx, t)
 	if g.On() && g.supportsTeams() {
-		note.Team, note.Queues = p.Team(), g.auditQueues(ctx, p, r, t)
+		note.Team = p.Team()
+		note.Queues = g.auditQueues(ctx, p, r, t)
 	}
 	if f := m.Descriptor().Fields().ByName("action"); f != nil && f.Enum() != nil { // the action of a bulk operation
 		if v := f.Enum().Values().ByNumber(m.Get(f).Enum()); v != nil {

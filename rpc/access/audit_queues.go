@@ -24,7 +24,8 @@ func (g *Guard) auditQueues(ctx context.Context, p *Principal, r rule, t *target
 	_ = g.cfg.Node.Read(ctx, true, func(v *raftfsm.View) error { // a failed read leaves the queues unknown
 		for _, res := range t.resources {
 			found, ok := res.queues(v)
-			queues, known = append(queues, found...), known && ok
+			queues = append(queues, found...)
+			known = known && ok
 		}
 		return nil
 	})

@@ -37,7 +37,8 @@ func (g *Guard) target(ctx context.Context, t *targets) string {
 	for _, name := range t.names {
 		text, isTask := strings.CutPrefix(name, taskPrefix)
 		if id, err := task.ParseID(text); isTask && err == nil && len(ids) < message.MaxIDs { // a request with more is rejected
-			tasks, ids = append(tasks, taskPrefix+id.String()), append(ids, id)
+			tasks = append(tasks, taskPrefix+id.String())
+			ids = append(ids, id)
 		} else {
 			others = append(others, name)
 		}
@@ -86,7 +87,8 @@ func (g *Guard) queuesOf(ctx context.Context, ids []task.ID) []string {
 	_ = g.cfg.Node.Read(ctx, true, func(v *raftfsm.View) error {
 		for _, id := range ids {
 			t, _ := v.PeekTask(id)
-			queues[t.Queue], queues[t.OriginQueue] = true, true
+			queues[t.Queue] = true
+			queues[t.OriginQueue] = true
 		}
 		return nil
 	})

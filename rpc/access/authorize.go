@@ -218,9 +218,11 @@ func forbidden(p *Principal, a Action, queues string) error {
 // permit returns the permit that confines an admitted request, or nil if the caller may access
 // everything that the method can reach.
 func (g *Guard) permit(p *Principal, method string) *permit.Permit {
-	r, enqueue := rules[method], Produce
+	r := rules[method]
+	enqueue := Produce
 	if r.action == Enqueue { // the enqueuer role covers only the new tasks; any other resource needs the producer role
-		r.action, enqueue = Produce, Enqueue
+		r.action = Produce
+		enqueue = Enqueue
 	}
 	if (r.scope != named && r.scope != listed && r.scope != served) || (p.Everywhere(r.action) && (r.action == Work || p.Everywhere(Read))) {
 		return nil

@@ -137,7 +137,8 @@ func (g *Guard) rebuild() *directory {
 	}
 	var records []task.Document
 	g.cfg.Node.Machine(func(m *task.Machine) {
-		next.revision, records = m.DocumentsRevision(task.SpaceToken), m.Documents(task.SpaceToken, "", maxRecords)
+		next.revision = m.DocumentsRevision(task.SpaceToken)
+		records = m.Documents(task.SpaceToken, "", maxRecords)
 	})
 	if known != nil && known.revision == next.revision {
 		return known
@@ -160,14 +161,16 @@ func (g *Guard) rebuild() *directory {
 func (d *directory) add(r *Record, previous *directory) {
 	d.records[r.Name] = r
 	enter := func(s Secret) *holder {
-		key, h := holderKey{r.Name, s.Hash}, newHolder(r, s)
+		key := holderKey{r.Name, s.Hash}
+		h := newHolder(r, s)
 		if old := previous.holders[key]; old != nil {
 			h.used.Store(old.used.Load())
 			if old.TokenID == h.TokenID && old.oidc == h.oidc && old.perSecond == h.perSecond && equalGrants(old.Grants, h.Grants) {
 				h.Principal = old.Principal
 			}
 		}
-		d.holders[key], d.principals[h.Principal] = h, h
+		d.holders[key] = h
+		d.principals[h.Principal] = h
 		return h
 	}
 	if r.Subject != "" {
@@ -217,7 +220,8 @@ func newHolder(r *Record, s Secret) *holder {
 func combine(name string, holders []*holder) *Principal {
 	if len(holders) == 1 {
 		p := *holders[0].Principal
-		p.Name, p.holders = name, holders
+		p.Name = name
+		p.holders = holders
 		return &p
 	}
 	var grants []Grant
@@ -229,7 +233,8 @@ func combine(name string, holders []*holder) *Principal {
 		}
 	}
 	p := newPrincipal(name, holders[0].TokenID, grants)
-	p.holders, p.rate = holders, limiter
+	p.holders = holders
+	p.rate = limiter
 	return p
 }
 

@@ -24,20 +24,23 @@ func (p *Principal) AdminGroups() string {
 // names have issued in turn. It omits the name's own token with the ID except.
 func (g *Guard) IssuedBy(name, except string) *pb.IssuedTokens {
 	byCreator := g.current().byCreator(g.cfg.Now())
-	out, seen := &pb.IssuedTokens{}, map[*pb.IssuedToken]bool{}
+	out := &pb.IssuedTokens{}
+	seen := map[*pb.IssuedToken]bool{}
 	for creators := []string{name}; len(creators) > 0; creators = creators[1:] {
 		for _, t := range byCreator[creators[0]] {
 			if seen[t.IssuedToken] {
 				continue
 			}
-			seen[t.IssuedToken], creators = true, append(creators, t.GetName())
+			seen[t.IssuedToken] = true
+			creators = append(creators, t.GetName())
 			if t.valid && (except == "" || t.GetName() != name || t.GetId() != except) {
 				out.Tokens = append(out.Tokens, t.IssuedToken)
 			}
 		}
 		delete(byCreator, creators[0])
 	}
-	out.Total, out.Tokens = uint32(len(out.Tokens)), out.Tokens[:min(len(out.Tokens), maxIssued)]
+	out.Total = uint32(len(out.Tokens))
+	out.Tokens = out.Tokens[:min(len(out.Tokens), maxIssued)]
 	return out
 }
 

@@ -238,7 +238,8 @@ func (i *Issuer) discover(ctx context.Context) (*discovery, error) {
 		err = provider.Claims(known)
 	}
 	if err != nil {
-		i.failedAt, i.failure = time.Now(), i.unavailable(err)
+		i.failedAt = time.Now()
+		i.failure = i.unavailable(err)
 		return nil, i.failure
 	}
 	known.Algorithms = slices.DeleteFunc(known.Algorithms, func(name string) bool {

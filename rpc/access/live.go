@@ -73,7 +73,8 @@ func (g *Guard) Run(ctx context.Context) {
 	for _, issuer := range g.cfg.Issuers {
 		background.Go(func() { issuer.keepKeysCurrent(ctx) })
 	}
-	watch, note := time.NewTicker(revocationCheckInterval), time.NewTicker(lastUseInterval)
+	watch := time.NewTicker(revocationCheckInterval)
+	note := time.NewTicker(lastUseInterval)
 	defer watch.Stop()
 	defer note.Stop()
 	for {

@@ -64,7 +64,8 @@ func (h *Hash) UnmarshalText(text []byte) error {
 
 // Live sets the token's lifetime and expiry. A lifetime of 0 means that it never expires.
 func (s *Secret) Live(life time.Duration) {
-	s.Life, s.ExpiresAt = life, time.Time{}
+	s.Life = life
+	s.ExpiresAt = time.Time{}
 	if life > 0 {
 		s.ExpiresAt = s.CreatedAt.Add(life)
 	}

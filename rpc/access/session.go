@@ -32,7 +32,8 @@ func SignIn(ctx context.Context, n node.Writer, now time.Time, life time.Duratio
 	for _, h := range p.holders {
 		s.ExpiresAt = earlier(s.ExpiresAt, h.expiresAt)
 		if h.oidc.group != "" {
-			s.User, s.Parts = p.Name, len(p.holders)
+			s.User = p.Name
+			s.Parts = len(p.holders)
 		}
 	}
 	for _, h := range p.holders {

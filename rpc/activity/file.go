@@ -86,7 +86,8 @@ func parseRecord(data []byte) *step {
 	if len(data) < recordHeader || !bytes.HasPrefix(data, []byte(recordMarker)) {
 		return nil
 	}
-	size, checksum := binary.LittleEndian.Uint32(data[recordHeader-8:]), binary.LittleEndian.Uint32(data[recordHeader-4:])
+	size := binary.LittleEndian.Uint32(data[recordHeader-8:])
+	checksum := binary.LittleEndian.Uint32(data[recordHeader-4:])
 	data = data[recordHeader:]
 	if int64(size) > int64(min(len(data), tiers[0].stepBytes)) || crc32.Checksum(data[:size], castagnoli) != checksum {
 		return nil

@@ -74,7 +74,8 @@ func (h *history) put(s *step) bool {
 	if old := h.steps[s.interval]; old != nil && !s.version.exceeds(old.version) {
 		return false
 	}
-	h.steps[s.interval], h.unsaved[s.interval] = s, true
+	h.steps[s.interval] = s
+	h.unsaved[s.interval] = true
 	if next := tierOf(s.length) + 1; next < len(tiers) {
 		h.stale[containing(tiers[next].length, s.start)] = true
 	}

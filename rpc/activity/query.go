@@ -61,7 +61,8 @@ func (q *query) groupOf(r *row) series {
 
 // chooseGroups adds the groups to the response, and lengthens the steps to fit.
 func (q *query) chooseGroups(steps []*step, out *pb.GetActivityResponse) {
-	first, last := steps[0].start, steps[len(steps)-1].start
+	first := steps[0].start
+	last := steps[len(steps)-1].start
 	for _, length := range groupedLengths {
 		if length > q.length && last/q.length-first/q.length >= maxGroupedSteps {
 			q.length = length
@@ -90,7 +91,8 @@ func (q *query) chooseGroups(steps []*step, out *pb.GetActivityResponse) {
 	q.groups = map[series]*group{}
 	for _, name := range names {
 		g := &group{out: &pb.ActivityGroup{Name: name.queue + name.kind, Other: name.other}}
-		q.groups[name.series], out.Groups = g, append(out.Groups, g.out)
+		q.groups[name.series] = g
+		out.Groups = append(out.Groups, g.out)
 	}
 }
 
@@ -110,7 +112,8 @@ func (q *query) run(steps []*step) *pb.GetActivityResponse {
 		q.addStep(out, i, steps[:n], &total)
 		steps = steps[n:]
 	}
-	out.StepSeconds, out.Total = float64(q.length), total.view()
+	out.StepSeconds = float64(q.length)
+	out.Total = total.view()
 	for _, g := range q.groups {
 		g.out.Total = g.total.view()
 	}
@@ -139,12 +142,14 @@ func (q *query) addStep(out *pb.GetActivityResponse, i interval, steps []*step, 
 		}
 		observed += stored.observed
 		if stored.samples > 0 && q.kind == nil {
-			last, sampled = s.backlog, true
+			last = s.backlog
+			sampled = true
 		}
 	}
 	out.At = append(out.At, &timestamppb.Timestamp{Seconds: i.end()})
 	out.ObservedSeconds = append(out.ObservedSeconds, float64(observed))
-	out.BacklogKnown, out.Truncated = append(out.BacklogKnown, sampled), append(out.Truncated, truncated)
+	out.BacklogKnown = append(out.BacklogKnown, sampled)
+	out.Truncated = append(out.Truncated, truncated)
 	appendCounts(out, &s)
 	appendBacklog(out, &last)
 	for _, g := range q.groups {
@@ -165,7 +170,8 @@ func (q *query) addToGroup(r *row) {
 }
 
 func (g *group) endStep() {
-	s, out := &g.step, g.out
+	s := &g.step
+	out := g.out
 	out.Completed = append(out.Completed, narrow(s.completed))
 	out.FailedAttempts = append(out.FailedAttempts, narrow(s.failed))
 	out.Ended = append(out.Ended, narrow(s.ended))

@@ -218,7 +218,8 @@ func (r *Recorder) draft(start int64) *draft {
 	}
 	d = &draft{header: header{interval: interval{shortStep, start}}}
 	if s := r.history.get(d.interval); s != nil && s.index <= r.tally.Index {
-		d.header, d.inherited = s.header, s.observed
+		d.header = s.header
+		d.inherited = s.observed
 		for row := range s.rows() {
 			d.rows = append(d.rows, *row)
 		}

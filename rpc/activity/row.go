@@ -86,7 +86,8 @@ func combine(rows []row) []row {
 	slices.SortFunc(rows, func(a, b row) int { return a.series.compare(b.series) })
 	out := rows[:0]
 	for i := 0; i < len(rows); {
-		r, end := rows[i], i+1
+		r := rows[i]
+		end := i + 1
 		for end < len(rows) && rows[end].series == r.series {
 			end++
 		}

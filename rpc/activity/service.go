@@ -36,7 +36,8 @@ func (r *Recorder) GetActivity(ctx context.Context, req *pb.GetActivityRequest) 
 	if req.GetUntil() != nil {
 		until = min(req.GetUntil().GetSeconds(), now)
 	}
-	from, tier := until-int64(math.Ceil(cmp.Or(req.GetSeconds(), hour))), 0
+	from := until - int64(math.Ceil(cmp.Or(req.GetSeconds(), hour)))
+	tier := 0
 	if req.GetQueue() != "" && q.kind == nil && q.groupBy == "" {
 		tier = 1
 	}

@@ -103,11 +103,13 @@ func encode(h header, rows []row) []byte {
 	}
 	queue := ""
 	for i := range rows {
-		r, flags := &rows[i], len(b)
+		r := &rows[i]
+		flags := len(b)
 		b = append(b, 0)
 		if r.queue != queue {
 			b[flags] |= rowQueue
-			b, queue = appendString(b, r.queue), r.queue
+			b = appendString(b, r.queue)
+			queue = r.queue
 		}
 		if r.other {
 			b[flags] |= rowOther
@@ -203,7 +205,8 @@ func (d *decoder) string() (s string) {
 		*d = decoder{failed: true}
 		return ""
 	}
-	s, d.rest = d.rest[:n], d.rest[n:]
+	s = d.rest[:n]
+	d.rest = d.rest[n:]
 	return s
 }
 
@@ -222,7 +225,8 @@ func (d *decoder) row(r *row) {
 		for _, f := range r.counts.fields() {
 			*f = d.uint()
 		}
-		r.waited, r.ran = histogram(d.string()), histogram(d.string())
+		r.waited = histogram(d.string())
+		r.ran = histogram(d.string())
 	}
 	if flags&rowBacklog != 0 {
 		for _, f := range r.backlog.fields() {

@@ -57,7 +57,8 @@ func (r *Recorder) pullAll(ctx context.Context) {
 // pull copies the steps of which a member has a more complete version.
 func (r *Recorder) pull(ctx context.Context, address string) error {
 	for {
-		now, req := r.record(), &pb.ReadActivityRequest{}
+		now := r.record()
+		req := &pb.ReadActivityRequest{}
 		for _, s := range r.history.all() {
 			req.Have = append(req.Have, &pb.ActivityVersion{
 				StepSeconds: uint32(s.length), Start: s.start,

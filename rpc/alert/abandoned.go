@@ -30,7 +30,8 @@ func (k *Keeper) remember(r *Record, at time.Time) {
 func (k *Keeper) takeOpen() (open []incidents) {
 	k.openMu.Lock()
 	defer k.openMu.Unlock()
-	open, k.openIncidents = k.openIncidents, nil
+	open = k.openIncidents
+	k.openIncidents = nil
 	return open
 }
 

@@ -25,7 +25,8 @@ func (k *Keeper) lookAtBackups(ctx context.Context) {
 	}
 	backups, archive, err := k.backups(ctx)
 	if err != nil {
-		backups, archive = BackupVerdict{Unknown: true}, BackupVerdict{Unknown: true}
+		backups = BackupVerdict{Unknown: true}
+		archive = BackupVerdict{Unknown: true}
 	}
 	k.backupVerdicts = map[string]BackupVerdict{Backup: backups, Archive: archive}
 }

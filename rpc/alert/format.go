@@ -103,7 +103,8 @@ func (m *message) alertmanager() (alerts []any) {
 		add(map[string]string{"test": "true"}, m.Text, m.dashboard, m.At, m.At.Add(testFor))
 	}
 	for _, c := range m.allCauses {
-		text, end := m.Text, m.At.Add(firingFor)
+		text := m.Text
+		end := m.At.Add(firingFor)
 		if c.ID != "" {
 			text = c.String()
 		}

@@ -64,7 +64,8 @@ func (o *overflow) admit(r *Record, found []Cause, now task.Time) (admitted []Ca
 			if before.aggregates[key] == nil && c.Members == stored.Members && !ended {
 				a.joined = min(stored.Latest, now)
 			}
-			c.ID, c.Latest = stored.ID, a.joined
+			c.ID = stored.ID
+			c.Latest = a.joined
 			changed = stored.follow(&c) || changed
 		}
 		admitted = append(admitted, c)
@@ -77,7 +78,8 @@ func (o *overflow) admit(r *Record, found []Cause, now task.Time) (admitted []Ca
 // outage opens no incidents.
 func (o *overflow) divide(r *Record, found []Cause) (named []Cause, keys []string) {
 	was := o.place
-	o.place, o.aggregates = map[string]string{}, map[string]*aggregate{}
+	o.place = map[string]string{}
+	o.aggregates = map[string]*aggregate{}
 	room := maxCauses - len(filterCauses(r.Causes, func(c Cause) bool { return c.Queue != "" && !c.isGroup() }))
 	groupRoom := r.groupLimit() - len(filterCauses(r.Causes, func(c Cause) bool { return c.isGroup() }))
 	for i := range found {
@@ -102,7 +104,8 @@ func (o *overflow) divide(r *Record, found []Cause) (named []Cause, keys []strin
 			key = omitted
 		}
 		if o.aggregates[key] == nil {
-			o.aggregates[key], keys = &aggregate{}, append(keys, key)
+			o.aggregates[key] = &aggregate{}
+			keys = append(keys, key)
 		}
 		o.place[c.ID] = key
 		o.aggregates[key].members = append(o.aggregates[key].members, c)
@@ -131,14 +134,16 @@ func (r *Record) groupLimit() int {
 // last first.
 func (a *aggregate) track(key string, before *overflow, now task.Time) {
 	if old := before.aggregates[key]; old != nil {
-		a.joined, a.newest = min(old.joined, now), old.newest
+		a.joined = min(old.joined, now)
+		a.newest = old.newest
 	}
 	slices.SortStableFunc(a.members, func(x, y *Cause) int { return cmp.Compare(y.Latest, x.Latest) })
 	var joining, recent, others []*Cause
 	for _, c := range a.members {
 		switch {
 		case before.place[c.ID] != key:
-			joining, a.joined = append(joining, c), now
+			joining = append(joining, c)
+			a.joined = now
 		case slices.Contains(a.newest, c.ID):
 			recent = append(recent, c)
 		default:
@@ -146,7 +151,8 @@ func (a *aggregate) track(key string, before *overflow, now task.Time) {
 		}
 	}
 	slices.SortFunc(recent, func(x, y *Cause) int { return slices.Index(a.newest, x.ID) - slices.Index(a.newest, y.ID) })
-	a.members, a.newest = slices.Concat(joining, recent, others), nil
+	a.members = slices.Concat(joining, recent, others)
+	a.newest = nil
 	for _, c := range a.members[:min(len(a.members), maxMembersNamed)] {
 		a.newest = append(a.newest, c.ID)
 	}
@@ -158,13 +164,15 @@ func (a *aggregate) cause(key string) Cause {
 	first := a.members[0]
 	c := Cause{ID: key, Condition: omitted, Since: first.Since, TaskID: first.TaskID, Latest: a.joined}
 	if key != omitted {
-		c.Queue, c.Verdict = first.Queue, first.Verdict
+		c.Queue = first.Queue
+		c.Verdict = first.Verdict
 	}
 	var sum uint64
 	for _, member := range a.members {
 		c.endedAt = max(c.endedAt, member.endedAt)
 		if member.endedAt == 0 {
-			c.Value, sum = c.Value+1, sum+xxhash.Sum64String(member.ID)
+			c.Value++
+			sum += xxhash.Sum64String(member.ID)
 		}
 	}
 	if c.Value > 0 {
@@ -193,7 +201,8 @@ func (c *Cause) follow(found *Cause) bool {
 		members = ""
 	}
 	changed := c.Value != found.Value || c.Members != members
-	c.Value, c.Members = found.Value, members
+	c.Value = found.Value
+	c.Members = members
 	return changed
 }
 

@@ -31,7 +31,8 @@ func (r *Record) repeat(found []Cause, now time.Time) (due bool) {
 			continue
 		}
 		if c.Latest <= f.acknowledgedThrough && f.acknowledgedThrough < f.Latest && f.acknowledgedThrough != 0 { // acknowledged and failed again between two evaluations
-			c.New, due = true, true
+			c.New = true
+			due = true
 			continue
 		}
 		quiet := now.Sub(cmp.Or(c.SentAt, r.SentAt)).Abs() // 0.5.0 did not record the time for each cause

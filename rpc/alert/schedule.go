@@ -84,7 +84,8 @@ func (k *Keeper) lookAtSchedules(ctx context.Context, documents []task.Document)
 	var checked task.Time
 	k.node.Machine(func(m *task.Machine) { checked = m.Now() })
 	if !wanted || k.schedules == nil {
-		k.scheduleProblems, k.acknowledged = nil, nil
+		k.scheduleProblems = nil
+		k.acknowledged = nil
 	} else if problems, err := k.schedules.Unhealthy(ctx); err == nil {
 		k.scheduleProblems = problems
 		k.problemsReadAt = checked
@@ -142,7 +143,8 @@ func (k *Keeper) addEvidence(ctx context.Context, r *Record) {
 			lastError, output := k.schedules.Evidence(ctx, c.TaskID)
 			c.Error = quote(lastError)
 			if left > 0 {
-				c.Output, left = quote(output), left-1
+				c.Output = quote(output)
+				left--
 			}
 		}
 	}

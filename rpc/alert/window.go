@@ -52,7 +52,8 @@ func (s samples) failureRate(q *task.QueueMeter, breakerTasks uint64) (float64, 
 	if q.Completed < before.completed || q.Failures < before.failed {
 		return 0, false
 	}
-	completed, failed := q.Completed-before.completed, q.Failures-before.failed
+	completed := q.Completed - before.completed
+	failed := q.Failures - before.failed
 	failed += breakerTasks
 	if completed+failed < minAttempts {
 		return 0, false

@@ -72,7 +72,8 @@ func resolve(ctx context.Context, addrs []string) (targets, problems []string) {
 	for _, addr := range addrs {
 		host, port, err := net.SplitHostPort(addr)
 		if err != nil {
-			host, port = strings.Trim(addr, "[]"), defaultAPIPort
+			host = strings.Trim(addr, "[]")
+			port = defaultAPIPort
 		}
 		ips, err := net.DefaultResolver.LookupHost(ctx, host)
 		if err != nil {

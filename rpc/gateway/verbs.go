@@ -40,7 +40,8 @@ func Slashes(next http.Handler) http.Handler {
 		}
 		if found && (last == 1 || last == 2) && verbs()[shape] {
 			url := *r.URL
-			url.Path, url.RawPath = prefix+strings.Join(parts[:last], "/")+":"+parts[last], ""
+			url.Path = prefix + strings.Join(parts[:last], "/") + ":" + parts[last]
+			url.RawPath = ""
 			r = r.WithContext(r.Context())
 			r.URL = &url
 		}

@@ -163,7 +163,8 @@ func (f *Follower) Changed() map[int]Answer {
 		if c.seen == 0 {
 			f.initialized++
 		}
-		out[i], c.seen = c.state.answer, c.state.done
+		out[i] = c.state.answer
+		c.seen = c.state.done
 	}
 	return out
 }
@@ -228,7 +229,8 @@ func (h *Hub) publish(s *callState, a Answer) {
 	changed := s.done == 0 || s.answer.Status != a.Status || !bytes.Equal(s.answer.Body, a.Body)
 	s.done = s.begun
 	if changed {
-		s.answer, s.changed = a, s.done
+		s.answer = a
+		s.changed = s.done
 	}
 	for _, f := range s.followers {
 		if changed || f.initialized < len(f.calls) {

@@ -15,7 +15,8 @@ import (
 // Versions up to 0.3.0 report their clock only through GetStatus, which may require a token. A
 // member that refuses that request is not asked again.
 func (p *Peers) wallTime(ctx context.Context, c *Lanes, d *pb.DescribeResponse) time.Time {
-	at, id := d.GetWallTime(), d.GetSelf().GetServerId()
+	at := d.GetWallTime()
+	id := d.GetSelf().GetServerId()
 	if _, refused := p.clockless.Load(id); at == nil && !refused {
 		s, err := pb.NewClusterServiceClient(c).GetStatus(ctx, &pb.GetStatusRequest{})
 		if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied || code == codes.Unimplemented {

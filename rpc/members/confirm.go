@@ -26,11 +26,14 @@ func (p *Peers) Confirm(ctx context.Context, list []raftfsm.MemberState) {
 		calls.Go(func() {
 			switch d, err := p.Describe(ctx, m.Member.Address); {
 			case err != nil:
-				m.Healthy, m.Problem = false, err.Error()
+				m.Healthy = false
+				m.Problem = err.Error()
 			case d.ServerID != m.Member.ServerID:
-				m.Healthy, m.Problem = false, "a different member responds at its address"
+				m.Healthy = false
+				m.Problem = "a different member responds at its address"
 			case d.Condition != nil && !d.Condition.Follows:
-				m.Healthy, m.Condition = false, d.Condition
+				m.Healthy = false
+				m.Condition = d.Condition
 			}
 		})
 	}

@@ -116,7 +116,8 @@ func (l *Lanes) release(at *lane, team task.Team) {
 func (l *Lanes) Close() error {
 	l.mu.Lock()
 	long := l.long
-	l.long, l.closed = nil, true
+	l.long = nil
+	l.closed = true
 	l.mu.Unlock()
 	err := l.short.Close()
 	for _, at := range long { // without mu, because each ending request calls release

@@ -70,7 +70,8 @@ func (l Limits) NewGraph(in []*pb.NewTask) ([]task.NewTask, error) {
 	if err != nil {
 		return nil, err
 	}
-	tasks, payload := make([]task.NewTask, len(in)), 0
+	tasks := make([]task.NewTask, len(in))
+	payload := 0
 	for i, t := range in {
 		if err := l.newMember(&tasks[i], t, refs); err != nil {
 			return nil, inGraph(t.GetRef(), err)

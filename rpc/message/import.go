@@ -215,7 +215,8 @@ func importedAttempts(out *ImportItem, field string, list []*pb.TaskError) error
 func Resume(t *task.ImportedTask) {
 	switch t.State {
 	case task.Running: // its lease does not exist here, so the attempt is not counted
-		t.State, t.Attempt = task.Pending, t.Attempt-min(t.Attempt, 1)
+		t.State = task.Pending
+		t.Attempt -= min(t.Attempt, 1)
 	case task.Completed, task.Cancelled:
 		t.State = task.Pending
 		t.Attempt = 0

@@ -14,7 +14,8 @@ import (
 func adoptAttempt(w *task.JournalWrite) {
 	if w.Failed && w.Attempt == 0 && w.Reopen == task.ReopenNever && len(w.Detail) == 0 {
 		attempt, text := task.CutAttemptPrefix(string(w.Value))
-		w.Attempt, w.Value = attempt, []byte(text)
+		w.Attempt = attempt
+		w.Value = []byte(text)
 	}
 }
 

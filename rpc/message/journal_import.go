@@ -28,7 +28,8 @@ func importedJournal(out *ImportItem, t *pb.Task) (err error) {
 	}
 	for _, why := range []task.Reason{task.ReasonSleeping, task.ReasonWaitingForSignal, task.ReasonWaitingForChildren} {
 		if t.GetReason() == why.String() && (out.State == task.Scheduled || out.State == task.Blocked) {
-			out.State, out.RunAt = task.Pending, 0
+			out.State = task.Pending
+			out.RunAt = 0
 			out.Started = true
 		}
 	}
@@ -54,7 +55,8 @@ func importedJournal(out *ImportItem, t *pb.Task) (err error) {
 // importedInheritance converts the keys of an exported task and, unless it has finished, its
 // message IDs and graceful cancellation.
 func importedInheritance(out *ImportItem, t *pb.Task) (err error) {
-	in, j := task.Inheritance{KeyPrefix: t.GetKeyPrefix()}, t.GetJournal()
+	in := task.Inheritance{KeyPrefix: t.GetKeyPrefix()}
+	j := t.GetJournal()
 	if err := CheckLength("", "key_prefix", in.KeyPrefix, task.MaxKeyPrefix); err != nil {
 		return err
 	}
@@ -90,7 +92,8 @@ func importedInheritance(out *ImportItem, t *pb.Task) (err error) {
 
 func importedEntry(in *pb.JournalEntry) (e task.JournalEntry, err error) {
 	e = task.JournalEntry{Name: in.GetName(), Value: in.GetValue(), Omitted: in.GetValueOmitted(), Revision: in.GetRevision()}
-	e.Number, e.Position = in.GetNumber(), in.GetPosition()
+	e.Number = in.GetNumber()
+	e.Position = in.GetPosition()
 	e.Provisional = in.GetProvisional()
 	e.ByOperator = in.GetByOperator()
 	e.Reopened = in.GetReopened()
@@ -102,14 +105,16 @@ func importedEntry(in *pb.JournalEntry) (e task.JournalEntry, err error) {
 	e.Keep = in.GetKeep()
 	e.Interrupted = in.GetInterrupted()
 	e.Run = in.GetRun()
-	e.Attempt, e.SaveNumber = in.GetAttempt(), in.GetSaveNumber()
+	e.Attempt = in.GetAttempt()
+	e.SaveNumber = in.GetSaveNumber()
 	if e.Kind, err = parseEntryKind(in.GetKind()); err != nil {
 		return e, err
 	}
 	if err = CheckEntryName(e.Name); err != nil {
 		return e, err
 	}
-	e.PlainSleep, e.Supplied = isPlainSleep(e.Kind, e.Name, in.Backoff), in.GetSupplied()
+	e.PlainSleep = isPlainSleep(e.Kind, e.Name, in.Backoff)
+	e.Supplied = in.GetSupplied()
 	state := slices.Index(entryStates[:], in.GetState())
 	e.State = task.EntryState(max(state, 0))
 	switch {
@@ -118,7 +123,8 @@ func importedEntry(in *pb.JournalEntry) (e task.JournalEntry, err error) {
 	case e.Omitted && e.Kind != task.EntryChild:
 		return e, fault.Invalid("value is missing: the task was read without its values")
 	case e.State == task.EntryFailed:
-		e.Value, e.DetailLen = append([]byte(CutText(in.GetError(), MaxErrorText)), in.GetErrorDetail()...), uint32(len(in.GetErrorDetail()))
+		e.Value = append([]byte(CutText(in.GetError(), MaxErrorText)), in.GetErrorDetail()...)
+		e.DetailLen = uint32(len(in.GetErrorDetail()))
 	}
 	if in.GetChildId() != "" {
 		if e.Child, err = TaskID("child_id", in.GetChildId()); err != nil {

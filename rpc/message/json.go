@@ -17,7 +17,8 @@ func IsPortableJSON(value []byte) bool {
 	if !json.Valid(value) || !utf8.Valid(value) {
 		return false
 	}
-	depth, digits := 0, 0
+	depth := 0
+	digits := 0
 	for i := 0; i < len(value); i++ {
 		switch c := value[i]; c {
 		case '"':

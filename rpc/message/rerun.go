@@ -33,7 +33,8 @@ func Rerun(t *task.Task, c *task.Rewind, now task.Time, level uint32) (task.NewT
 					"'rowlock task retry %s --from-step %q'; %s", t.ID, t.State, e.Name, e.ValueLen, t.ID, e.Name, whyValueNotKept)
 		}
 	}
-	n.Steps, n.Inherits = plan.Steps, plan.Inherits
+	n.Steps = plan.Steps
+	n.Inherits = plan.Inherits
 	n.LimitTo(level)
 	return n, plan.Removed, nil
 }

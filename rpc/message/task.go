@@ -63,10 +63,12 @@ func ViewTask(t *task.Task, omitPayload bool) *pb.Task {
 		}
 	}
 	if t.Workflow != 0 {
-		out.WorkflowId, out.Ref = t.Workflow.String(), t.Ref
+		out.WorkflowId = t.Workflow.String()
+		out.Ref = t.Ref
 	}
 	if !omitPayload {
-		out.Payload, out.Result = t.Payload, t.Result
+		out.Payload = t.Payload
+		out.Result = t.Result
 	}
 	if len(t.Errors) > 0 || t.State == task.DeadLetter {
 		out.Fingerprint = filter.Fingerprint(t).String()
@@ -200,8 +202,10 @@ func setSteps(t *task.Task, out *pb.Task) {
 	out.Unreceived = t.Unreceived
 	out.KeyPrefix = ifSet(t.KeyPrefix)
 	out.WaitingFor = t.WaitingFor[:min(len(t.WaitingFor), maxWaitingFor)]
-	out.MissedSteps, out.StepRetryAt = t.MissedSteps, Timestamp(t.StepRetryAt)
-	out.CancelAt, out.CancelDelivered = Timestamp(t.Cancellation.At), ifSet(t.Cancellation.Delivered != 0)
+	out.MissedSteps = t.MissedSteps
+	out.StepRetryAt = Timestamp(t.StepRetryAt)
+	out.CancelAt = Timestamp(t.Cancellation.At)
+	out.CancelDelivered = ifSet(t.Cancellation.Delivered != 0)
 	if e, ok := t.FailingStep(); ok {
 		out.FailingStep = ViewError(&e)
 	}
@@ -213,7 +217,8 @@ func setBatch(t *task.Task, out *pb.Task) {
 		out.BatchId = t.Batch.String()
 	}
 	if t.CallbackOf != 0 {
-		out.CallbackOf, out.Callback = t.CallbackOf.String(), t.Callback.String()
+		out.CallbackOf = t.CallbackOf.String()
+		out.Callback = t.Callback.String()
 	}
 }
 

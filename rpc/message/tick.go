@@ -39,14 +39,16 @@ func ViewTick(schedule string, e *task.LedgerEntry) *pb.ScheduleTick {
 		*IDField(e.Group, &out.TaskId, &out.WorkflowId, &out.BatchId) = e.Task.String()
 	}
 	if e.Outcome == task.TickMissed {
-		out.MissedTicks, out.LastNominalAt = e.Missed, Timestamp(e.Last)
+		out.MissedTicks = e.Missed
+		out.LastNominalAt = Timestamp(e.Last)
 	}
 	if e.Outcome == task.TickFired && e.Code == task.ScheduleOverlap {
 		out.Message = "replaced a waiting run: its kind or payload was outdated"
 	}
 	if e.Outcome == task.TickSkipped {
 		why := fault.Part(TickError(schedule, task.Item{ID: e.Task, Code: e.Code, Other: uint64(e.Group)}))
-		out.Reason, out.Message = why.GetReason(), why.GetMessage()
+		out.Reason = why.GetReason()
+		out.Message = why.GetMessage()
 		if e.Code == task.ScheduleOverlap { // the tick already identifies the task and the schedule
 			out.Message = e.Code.Error()
 		}

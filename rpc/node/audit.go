@@ -86,7 +86,8 @@ func SubmitGrouped(ctx context.Context, n Writer, cs []task.Command) (results []
 		if err != nil {
 			return nil, err
 		}
-		results, cs = append(results, part...), cs[size:]
+		results = append(results, part...)
+		cs = cs[size:]
 	}
 	return results, nil
 }

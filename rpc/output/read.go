@@ -93,7 +93,8 @@ func (s *Service) GetOutput(ctx context.Context, req *pb.GetOutputRequest) (*pb.
 	chunks, more := merge(parts, int(ask.GetBytes()), ask.GetLast())
 	out := &pb.GetOutputResponse{Chunks: chunks, More: more, MissingMembers: missing, State: message.States[t.State], Position: req.GetAfter()}
 	for _, c := range chunks {
-		c.TaskId, c.Queue = id.String(), t.Queue
+		c.TaskId = id.String()
+		c.Queue = t.Queue
 		out.Position = positionOf(c).String()
 	}
 	return out, nil
@@ -169,7 +170,8 @@ func merge(parts []*pb.ReadOutputResponse, bytes int, last bool) (chunks []*pb.O
 		beyond := slices.ContainsFunc(ends, func(end position) bool { return direction*positionOf(c).compare(end) > 0 })
 		bytes -= len(c.GetData())
 		if beyond || (bytes < 0 && i > 0) {
-			chunks, more = chunks[:i], true
+			chunks = chunks[:i]
+			more = true
 			break
 		}
 	}

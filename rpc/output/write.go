@@ -206,7 +206,8 @@ func (s *Service) evictWriters(now time.Time) {
 func (s *Service) storeChunk(id task.ID, w *writer, c *pb.OutputChunk) error {
 	kept := &pb.OutputChunk{At: c.GetAt(), DroppedBytes: c.GetDroppedBytes(), Data: c.GetData()}
 	if !w.limiter.AllowN(s.now(), len(c.GetData())) {
-		kept.DroppedBytes, kept.Data = kept.GetDroppedBytes()+uint64(len(c.GetData())), nil
+		kept.DroppedBytes = kept.GetDroppedBytes() + uint64(len(c.GetData()))
+		kept.Data = nil
 	}
 	if len(kept.GetData()) == 0 && kept.GetDroppedBytes() == 0 {
 		return nil

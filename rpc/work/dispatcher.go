@@ -400,7 +400,8 @@ func (d *dispatcher) Leadership(leader bool) {
 func (d *dispatcher) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.leader, d.stopped = false, true
+	d.leader = false
+	d.stopped = true
 	d.endAll(fault.ErrStopping)
 }
 

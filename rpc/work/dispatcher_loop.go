@@ -49,14 +49,16 @@ func (d *dispatcher) plan(m *task.Machine) (asks []leaseProposal) {
 	d.loads.recount(m)
 	for examined := 0; len(d.dirty) > 0 && examined < maxCandidates; examined++ {
 		t := d.dirty[0]
-		d.dirty, t.queued = d.dirty[1:], false
+		d.dirty = d.dirty[1:]
+		t.queued = false
 		if t.available() > 0 {
 			asks = t.ask(asks, t.look(m, t.replaying), nil)
 		}
 	}
 	for examined := 0; len(d.dirtyLists) > 0 && examined < maxCandidates; examined++ {
 		l := d.dirtyLists[0]
-		d.dirtyLists, l.queued = d.dirtyLists[1:], false
+		d.dirtyLists = d.dirtyLists[1:]
+		l.queued = false
 		if !m.PendingIn(l.name) { // the usual case, because a companion Lease command has already leased the tasks
 			continue
 		}

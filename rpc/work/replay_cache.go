@@ -161,7 +161,8 @@ func (c *replayCache) forget(sessions []uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if sessions == nil {
-		c.sessions, c.bytes = nil, 0
+		c.sessions = nil
+		c.bytes = 0
 	}
 	for _, id := range sessions {
 		if s := c.sessions[id]; s != nil {

@@ -75,6 +75,7 @@ type Stats struct {
 // Stats returns the dispatcher's current state.
 func (s *Service) Stats() Stats {
 	out := s.dispatch.stats()
-	out.Retries, out.ReplayBytes = int(s.retries.Load()), s.replays.size()
+	out.Retries = int(s.retries.Load())
+	out.ReplayBytes = s.replays.size()
 	return out
 }

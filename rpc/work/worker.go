@@ -56,7 +56,8 @@ func (s *Service) viewWorker(t *task.Session) *pb.Worker {
 		w.HeartbeatAt = message.Timestamp(beat.UnixMicro())
 	}
 	if pause := s.node.Sessions().Pause(t.ID); pause.Reason != "" {
-		w.PausedReason, w.PausedSince = pause.Reason, message.Timestamp(pause.Since.UnixMicro())
+		w.PausedReason = pause.Reason
+		w.PausedSince = message.Timestamp(pause.Since.UnixMicro())
 	}
 	return w
 }

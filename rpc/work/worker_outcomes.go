@@ -20,13 +20,15 @@ func viewOutcomes(p *permit.Permit, v *raftfsm.View, session uint64) *pb.WorkerO
 	if err != nil || t.ID == 0 || !p.Views(t.Queue) { // one unreadable task must not fail the list
 		return out
 	}
-	out.LastFailedTaskId, out.LastFailedQueue = t.ID.String(), t.Queue
+	out.LastFailedTaskId = t.ID.String()
+	out.LastFailedQueue = t.Queue
 	for _, e := range t.Errors {
 		if e.At != o.LastFailedAt {
 			continue
 		}
 		out.LastError = message.ViewError(&e)
-		out.LastError.Message, out.LastError.Summary = "", nil
+		out.LastError.Message = ""
+		out.LastError.Summary = nil
 		if p.Reads(t.Queue) {
 			out.LastError.Message = filter.ErrorSummary(e.Message)
 		}

@@ -243,7 +243,8 @@ func (b *body) classify(err error) error {
 func (b *body) Close() error {
 	if b.zstd != nil {
 		releaseDecoder(b.zstd)
-		b.zstd, b.end = nil, fs.ErrClosed
+		b.zstd = nil
+		b.end = fs.ErrClosed
 	}
 	return nil
 }

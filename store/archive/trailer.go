@@ -65,7 +65,8 @@ func decodeTrailer(b []byte) (trailer, error) {
 	t := trailer{length: int64(binary.BigEndian.Uint32(b))}
 	copy(t.digest[:], b[trailerDigest:])
 	if key := b[trailerKey:trailerSignature]; !bytes.Equal(key, make([]byte, len(key))) {
-		t.key, t.signature = bytes.Clone(key), bytes.Clone(b[trailerSignature:trailerCRC])
+		t.key = bytes.Clone(key)
+		t.signature = bytes.Clone(b[trailerSignature:trailerCRC])
 	}
 	if t.length == 0 || t.length > maxManifest+1 {
 		return trailer{}, damaged("a manifest of %d bytes", t.length)

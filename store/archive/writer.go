@@ -161,12 +161,14 @@ func (a *Writer) finish(m Manifest) (Manifest, error) {
 	m.Format = Format
 	m.Body = Body{PlainSize: a.plain.n, PlainSHA256: a.plain.hex(), Compression: CompressionZstd}
 	if a.age != nil {
-		m.Body.Encryption, m.Body.RecipientsSHA256 = EncryptionAge, a.recipients
+		m.Body.Encryption = EncryptionAge
+		m.Body.RecipientsSHA256 = a.recipients
 		if err := a.age.Close(); err != nil {
 			return m, err
 		}
 	}
-	m.Body.Size, m.Body.SHA256 = a.body.n, a.body.hex()
+	m.Body.Size = a.body.n
+	m.Body.SHA256 = a.body.hex()
 	b, err := encodeManifest(m)
 	if err != nil {
 		return m, err

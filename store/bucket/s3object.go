@@ -81,7 +81,8 @@ func (o *s3Object) seek(off int64) error {
 	if err != nil {
 		return err
 	}
-	o.stream, o.at = stream, off
+	o.stream = stream
+	o.at = off
 	return nil
 }
 

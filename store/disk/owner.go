@@ -26,12 +26,14 @@ func foreignParent(path string) *foreignDir {
 	if err != nil { // the caller's own operation reports it
 		return nil
 	}
-	d, info := &foreignDir{fd: fd}, unix.Stat_t{}
+	d := &foreignDir{fd: fd}
+	info := unix.Stat_t{}
 	if unix.Fstat(fd, &info) != nil || info.Uid == 0 {
 		d.close()
 		return nil
 	}
-	d.uid, d.gid = int(info.Uid), int(info.Gid)
+	d.uid = int(info.Uid)
+	d.gid = int(info.Gid)
 	return d
 }
 
@@ -49,7 +51,8 @@ func (d *foreignDir) openFile(path string, flag int, perm os.FileMode) (*os.File
 	switch {
 	case err == nil:
 		if err = unlessForbidden(unix.Fchown(fd, d.uid, d.gid)); err != nil {
-			_, _ = unix.Close(fd), unix.Unlinkat(d.fd, name, 0)
+			_ = unix.Close(fd)
+			_ = unix.Unlinkat(d.fd, name, 0)
 		}
 	case errors.Is(err, unix.EEXIST) && flag&os.O_EXCL == 0:
 		fd, err = openAt(d.fd, name, flag&^os.O_CREATE|unix.O_NOFOLLOW, 0)
@@ -65,7 +68,8 @@ func (d *foreignDir) openFile(path string, flag int, perm os.FileMode) (*os.File
 
 // adopt leaves the entry alone if a link or a file has taken the place of the directory or socket.
 func (d *foreignDir) adopt(path string) error {
-	name, info := filepath.Base(path), unix.Stat_t{}
+	name := filepath.Base(path)
+	info := unix.Stat_t{}
 	fd, err := openAt(d.fd, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
 	if err == nil {
 		err = unlessForbidden(unix.Fchown(fd, d.uid, d.gid))

@@ -140,7 +140,8 @@ func (p *Pacer) sample(now time.Time) {
 		share := min(float64(seen-p.lastBusy)/float64(span), 1)
 		p.share = max(share, (p.share+share)/2)
 	}
-	p.sampledAt, p.lastBusy = now, seen
+	p.sampledAt = now
+	p.lastBusy = seen
 }
 
 // PacedTo returns a writer that p throttles, and that fails once ctx is done. It may write speed

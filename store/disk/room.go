@@ -190,7 +190,8 @@ func (r *Room) refresh() bool {
 	if age := now.Sub(r.checkedAt); !r.checkedAt.IsZero() && age >= 0 && age < statfsMaxAge {
 		return false
 	}
-	r.checkedAt, r.admitted = now, 0
+	r.checkedAt = now
+	r.admitted = 0
 	r.free, r.total, r.failed = r.statfs(r.dir)
 	if r.failed != nil {
 		r.failed = fmt.Errorf("check free space of %s: %w", r.dir, r.failed)

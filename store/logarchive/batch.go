@@ -73,7 +73,8 @@ func (b *Batch) Add(e Entry) error {
 	}
 	b.end.advance(e)
 	if b.first.Index == 0 {
-		b.first, b.begins = Entry{Index: e.Index, Term: e.Term}, b.end.StateTime
+		b.first = Entry{Index: e.Index, Term: e.Term}
+		b.begins = b.end.StateTime
 	}
 	return nil
 }
@@ -99,7 +100,8 @@ func (b *Batch) Seal(about archive.Manifest) (object []byte, m archive.Manifest,
 	m.PrevIndex = b.base.Index
 	m.PrevTerm = b.base.Term
 	m.PrevSHA256 = b.base.SHA256
-	m.StateTime, m.Rewound = timeOf(b.end.StateTime), b.end.Rewound
+	m.StateTime = timeOf(b.end.StateTime)
+	m.Rewound = b.end.Rewound
 	if m, err = b.writer.Close(m); err != nil {
 		return nil, m, err
 	}

@@ -93,7 +93,8 @@ func (l *Line) spans(ctx context.Context, b bucket.Bucket, keys archive.Keys) (s
 			s.Fulls = 1
 			s.Bytes = first.Size
 			s.Problem = err.Error()
-			spans, i = append(spans, s), i+1
+			spans = append(spans, s)
+			i++
 			continue
 		}
 		reach, end := l.Reach(first.Index)
@@ -149,7 +150,8 @@ func (s *Span) readTimes(ctx context.Context, b bucket.Bucket, first, last strin
 		}
 		return nil
 	}
-	s.From.Time, s.To.Time = from.Moment(), to.Moment()
+	s.From.Time = from.Moment()
+	s.To.Time = to.Moment()
 	if to.Rewound > s.From.Index {
 		s.Rewound = to.Rewound
 	}

@@ -34,10 +34,12 @@ func (h *Holdoff) Active(ctx context.Context, b bucket.Bucket, cluster string, u
 	var own, others bool
 	for _, o := range objects {
 		if name, ok := archive.ParseName(o.Name); ok && name.Kind == archive.Full {
-			own, others = own || name.ClusterID == cluster, others || name.ClusterID != cluster
+			own = own || name.ClusterID == cluster
+			others = others || name.ClusterID != cluster
 		}
 	}
-	h.checked, h.foreign = true, others && !own
+	h.checked = true
+	h.foreign = others && !own
 	if h.foreign {
 		logger.Info(HoldoffMessage, "to", b.String())
 	}

@@ -78,7 +78,8 @@ func (l *Line) Reach(from uint64) (last uint64, end *Segment) {
 			break
 		}
 		if s.Last > last {
-			last, end = s.Last, s
+			last = s.Last
+			end = s
 		}
 	}
 	return last, end

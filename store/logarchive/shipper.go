@@ -25,7 +25,8 @@ type Log func(ctx context.Context, behind Link, bytes int, take func(Entry) erro
 // Has returns ErrGap if the log ends before the archive does. Other errors come from the log.
 func (l Log) Has(ctx context.Context, m archive.Manifest) (bool, error) {
 	var body digest
-	size, last := int64(0), m.PrevIndex
+	size := int64(0)
+	last := m.PrevIndex
 	err := l(ctx, Link{Index: m.PrevIndex}, int(min(m.Body.PlainSize, maxSegment)), func(e Entry) error {
 		body.add(e)
 		size += int64(len(e.Data))

@@ -127,7 +127,8 @@ func (s *segment) readTrailer() bool {
 	if _, err := s.file.ReadAt(b, s.size-trailerSize); err != nil || string(b[24:]) != sealMagic || binary.BigEndian.Uint32(b) != crc32.Checksum(b[4:], castagnoli) {
 		return false
 	}
-	s.count, s.end = int(binary.BigEndian.Uint32(b[4:])), int64(binary.BigEndian.Uint64(b[8:]))
+	s.count = int(binary.BigEndian.Uint32(b[4:]))
+	s.end = int64(binary.BigEndian.Uint64(b[8:]))
 	s.until = time.Unix(0, int64(binary.BigEndian.Uint64(b[16:])))
 	s.sealed = s.end+int64(s.count)*entrySize+trailerSize == s.size
 	return s.sealed
@@ -183,7 +184,8 @@ func (s *segment) append(k key, data []byte, now time.Time) error {
 	}
 	s.entries = append(s.entries, entry{k, uint32(s.end), uint32(len(data))})
 	s.end += int64(len(b))
-	s.size, s.until = max(s.size, s.end), now
+	s.size = max(s.size, s.end)
+	s.until = now
 	return nil
 }
 

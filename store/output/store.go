@@ -141,7 +141,8 @@ func (s *Store) last(team uint32) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	segment.team, s.segments = team, append(s.segments, segment)
+	segment.team = team
+	s.segments = append(s.segments, segment)
 	s.next++
 	return segment, nil
 }

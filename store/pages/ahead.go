@@ -79,7 +79,8 @@ func (a *Ahead) inLeaf(key []byte) bool {
 // next, or 0 if there is none, without touching that leaf.
 func (a *Ahead) enter(key []byte) (leaf page, next uint64) {
 	a.entered = true
-	a.low, a.high = nil, nil
+	a.low = nil
+	a.high = nil
 	p := a.page(a.Root)
 	for depth := 0; p.flags == pageBranch && depth < maxDepth; depth++ {
 		after := sort.Search(p.count, func(i int) bool { return bytes.Compare(p.key(i), key) > 0 })

@@ -126,7 +126,8 @@ func (c *checker) check() error {
 	if err != nil {
 		return err
 	}
-	c.pageSize, c.end = int(m.pageSize), m.end
+	c.pageSize = int(m.pageSize)
+	c.end = m.end
 	if m.end > uint64(info.Size())/uint64(c.pageSize) {
 		return fmt.Errorf("%w: the file is truncated: it has %d bytes and needs %d pages of %d", ErrCorrupt, info.Size(), m.end, c.pageSize)
 	}
@@ -148,7 +149,8 @@ func (c *checker) readMeta(size int64) (meta, error) {
 	found := false
 	first, ok := c.metaAt(0, size)
 	if ok {
-		best, found = first, true
+		best = first
+		found = true
 	}
 	sizes := []int64{int64(first.pageSize)}
 	if !ok {
@@ -160,7 +162,8 @@ func (c *checker) readMeta(size int64) (meta, error) {
 	for _, at := range sizes {
 		m, ok := c.metaAt(at, size)
 		if ok && int64(m.pageSize) == at && (!found || m.txid > best.txid) {
-			best, found = m, true
+			best = m
+			found = true
 		}
 	}
 	if !found {
@@ -308,7 +311,8 @@ func (c *checker) elements(r pageRef, p page) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		key, head := head[:e.keySize], head[e.keySize:]
+		key := head[:e.keySize]
+		head = head[e.keySize:]
 		if (i > 0 && bytes.Compare(previous, key) >= 0) || bytes.Compare(key, r.low) < 0 || (r.high != nil && bytes.Compare(key, r.high) >= 0) {
 			return 0, badPage(r.id, "element %d is out of order", i)
 		}
@@ -426,7 +430,8 @@ func (c *checker) checkFreelist(id uint64) error {
 	if err := c.read(b, id, 0); err != nil {
 		return err
 	}
-	overflow, count := uint64(native.Uint32(b[12:])), uint64(native.Uint16(b[10:]))
+	overflow := uint64(native.Uint32(b[12:]))
+	count := uint64(native.Uint16(b[10:]))
 	if native.Uint64(b) != id || native.Uint16(b[8:]) != pageFreelist {
 		return badPage(id, "not a freelist page")
 	}
@@ -439,7 +444,8 @@ func (c *checker) checkFreelist(id uint64) error {
 	}
 	list := b[pageHeader:]
 	if count == 0xFFFF { // the real count follows
-		count, list = native.Uint64(list), list[8:]
+		count = native.Uint64(list)
+		list = list[8:]
 	}
 	if count > uint64(len(list)/8) {
 		return badPage(id, "too many free pages")

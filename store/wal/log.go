@@ -500,7 +500,8 @@ func (l *Log) cutFront(first uint64) {
 	// minutes.
 	l.dropped += int(n)
 	if l.dropped > len(l.locations) {
-		l.locations, l.dropped = append(make([]location, 0, len(l.locations)+1024), l.locations...), 0
+		l.locations = append(make([]location, 0, len(l.locations)+1024), l.locations...)
+		l.dropped = 0
 	}
 }
 

@@ -73,7 +73,8 @@ func (c *segmentMaintenance) recycle(path string, room int64) error {
 // name only when it is complete and synced, so a crash never leaves a partial segment. The next
 // index in the header is not known yet; roll writes it.
 func (c *segmentMaintenance) createSegment() (*segment, error) {
-	spare, path := filepath.Join(c.dir, spareName), filepath.Join(c.dir, segmentName(c.number))
+	spare := filepath.Join(c.dir, spareName)
+	path := filepath.Join(c.dir, segmentName(c.number))
 	f, err := disk.OpenFile(spare, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("create %s: %w", path, disk.NoSpace(err))
@@ -126,10 +127,12 @@ func (l *Log) startMaintenance(now bool) {
 	}
 	c := &segmentMaintenance{ops: &l.backgroundOps, dir: l.dir, hasSpare: l.hasSpare, obsolete: l.obsolete}
 	if due {
-		c.number, c.size = s.number+1, l.nextSize(s.size)
+		c.number = s.number + 1
+		c.size = l.nextSize(s.size)
 	}
 	done := make(chan *segmentMaintenance, 1)
-	l.obsolete, l.maintenance = nil, done
+	l.obsolete = nil
+	l.maintenance = done
 	go func() {
 		c.run()
 		done <- c
@@ -171,7 +174,8 @@ func (l *Log) finishMaintenance(wait bool) error {
 		return nil
 	}
 	c := <-l.maintenance
-	l.maintenance, l.hasSpare = nil, c.hasSpare
+	l.maintenance = nil
+	l.hasSpare = c.hasSpare
 	if c.created != nil {
 		l.prepared = c.created
 	}

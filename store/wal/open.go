@@ -190,7 +190,8 @@ func (l *Log) replay(s *segment, b []byte) (sealed bool, err error) {
 			at += uint32(records[i].length())
 			sealed = sealed || records[i].kind == kindSeal
 		}
-		s.lastBatch, s.end = s.end, int64(at)
+		s.lastBatch = s.end
+		s.end = int64(at)
 	}
 	return true, nil
 }
@@ -202,7 +203,8 @@ func (l *Log) replay(s *segment, b []byte) (sealed bool, err error) {
 // batch follows, this one was synced and acknowledged, so it must not be dropped. It is accepted,
 // and Read reports the damaged entry as corrupt.
 func (s *segment) readBatch(b []byte) (records []recordHeader, ok bool) {
-	at, whole := s.end, true
+	at := s.end
+	whole := true
 	for {
 		if at+headerSize > int64(len(b)) {
 			return nil, false
@@ -281,7 +283,8 @@ func (s *segment) rewriteTail(d *fileOps) error {
 	if err != nil {
 		return fmt.Errorf("open log: %w", err)
 	}
-	from, to := s.lastBatch, s.end
+	from := s.lastBatch
+	to := s.end
 	for at := s.end; at+headerSize <= int64(len(b)); at += 8 {
 		if _, ok := decodeRecordHeader(b[at:], s.salt, uint32(at)); ok {
 			to = at + headerSize

@@ -17,7 +17,8 @@ func (s *Schedule) Describe() string {
 	if !ok {
 		rules = ruleUnion{s.rule}
 	}
-	text, local := rules.describe(), slices.ContainsFunc(rules, func(r rule) bool { _, elapsed := r.(every); return !elapsed })
+	text := rules.describe()
+	local := slices.ContainsFunc(rules, func(r rule) bool { _, elapsed := r.(every); return !elapsed })
 	if e, ok := rules[0].(*except); ok { // all lines share the dates
 		text += ", except on " + e.dates.describe()
 	}
@@ -71,7 +72,8 @@ func (e every) describe() string {
 		length time.Duration
 	}{{"hour", time.Hour}, {"minute", time.Minute}, {"second", time.Second}} {
 		if n := int(rest / unit.length); n > 0 {
-			parts, rest = append(parts, counted(n, unit.name)), rest%unit.length
+			parts = append(parts, counted(n, unit.name))
+			rest = rest % unit.length
 		}
 	}
 	if len(parts) == 1 {
@@ -128,7 +130,8 @@ func describeTimes(seconds, minutes, hours []int) (text string, fixed bool) {
 			text = within + " of " + strings.TrimPrefix(text, "at ")
 		}
 	}
-	first, last := hours[0], hours[len(hours)-1]
+	first := hours[0]
+	last := hours[len(hours)-1]
 	if !repeats {
 		text += " of every hour"
 	}
@@ -136,7 +139,8 @@ func describeTimes(seconds, minutes, hours []int) (text string, fixed bool) {
 	case len(hours) == hourField.cycle():
 		return text, false
 	case last-first+1 == len(hours):
-		from, to := clock(first, minutes[0], seconds[0]), clock(last, slices.Max(minutes), slices.Max(seconds))
+		from := clock(first, minutes[0], seconds[0])
+		to := clock(last, slices.Max(minutes), slices.Max(seconds))
 		return text + " from " + from + " to " + to, false
 	}
 	return strings.TrimSuffix(text, " of every hour") + " in hours " + listed(hours, strconv.Itoa), false
@@ -157,8 +161,10 @@ func describeUnit(values []int, f field) (text string, repeats bool) {
 
 // describeDays describes the two day fields. It is empty if they match every day.
 func describeDays(s *netcron.SpecSchedule) string {
-	monthDays, weekdays := members(s.Dom), members(s.Dow)
-	anyMonthDay, anyWeekday := len(monthDays) == dayField.cycle(), len(weekdays) == weekdayField.cycle()
+	monthDays := members(s.Dom)
+	weekdays := members(s.Dow)
+	anyMonthDay := len(monthDays) == dayField.cycle()
+	anyWeekday := len(weekdays) == weekdayField.cycle()
 	both := (s.Dom|s.Dow)&star != 0
 	if (anyMonthDay && anyWeekday) || (!both && (anyMonthDay || anyWeekday)) {
 		return ""

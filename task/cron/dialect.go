@@ -168,7 +168,8 @@ func (t *translation) fields(list []string) (string, error) {
 	case restricted && t.either == nil:
 		return "", errors.New("it restricts both the day of the month and the day of the week: one of them must be ?")
 	case either && !restricted: // one field matches every day, so the union of both does too
-		out[atDay], out[atWeekday] = "*", "*"
+		out[atDay] = "*"
+		out[atWeekday] = "*"
 	case either:
 		out[atDay] = strings.ReplaceAll(out[atDay], "*", "1-31")
 	case restricted && out[atDay][0] != '*':
@@ -195,7 +196,8 @@ func (t *translation) field(position int, text string) (string, error) {
 	foreign := native
 	foreign.anyStep = true
 	if position == atWeekday {
-		foreign.min, foreign.max = t.sunday, t.lastWeekday
+		foreign.min = t.sunday
+		foreign.max = t.lastWeekday
 	}
 	var items []string
 	var all uint64
@@ -228,7 +230,8 @@ func (t *translation) field(position int, text string) (string, error) {
 		} else if _, err := native.parseItem(item); err != nil {
 			item = formatRuns(members(set), strconv.Itoa)
 		}
-		items, all = append(items, item), all|set
+		items = append(items, item)
+		all = all | set
 	}
 	if len(members(all)) == native.cycle() {
 		return "*", nil
@@ -297,7 +300,8 @@ func pick(pattern *regexp.Regexp, item string, position int, seed string) (_ str
 		return item, nil
 	}
 	f := nativeFields[position]
-	first, last := f.min, f.min+f.cycle()-1
+	first := f.min
+	last := f.min + f.cycle() - 1
 	if position == atDay {
 		last = 28 // the last day that exists in every month
 	}
@@ -308,7 +312,8 @@ func pick(pattern *regexp.Regexp, item string, position int, seed string) (_ str
 			}
 		}
 	}
-	count, step := last-first+1, 1
+	count := last - first + 1
+	step := 1
 	if match[3] != "" {
 		step, _ = strconv.Atoi(match[3]) // an overflow is refused below
 	}

@@ -138,7 +138,8 @@ func (e *except) next(after time.Time) time.Time {
 		last, dated := e.dates.dated(date)
 		switch {
 		case dated:
-			date, limit = last, time.Time{}
+			date = last
+			limit = time.Time{}
 		case !e.dates.yearly[time.Date(leapYear, month, monthDay, 0, 0, 0, 0, time.UTC).YearDay()]:
 			return at
 		case limit.IsZero():

@@ -85,7 +85,8 @@ func parseFields(text string, dialect task.ScheduleDialect) (*netcron.SpecSchedu
 	// With time.Local, go-cron uses the location of the time that is passed to Next.
 	s := &netcron.SpecSchedule{Location: time.Local, MaxSearchYears: searchYears, DowOrDom: true}
 	if rest, ok := strings.CutPrefix(list[5], bothDays); ok && rest != "" && dialect == task.DialectCalendar {
-		list[5], s.Dow = rest, star
+		list[5] = rest
+		s.Dow = star
 	}
 	for i, x := range []struct {
 		field field
@@ -217,7 +218,8 @@ func (f field) parseItem(item string) (set uint64, err error) {
 func (f field) stride(item string) (s stride, err error) {
 	body, stepText, stepped := strings.Cut(item, "/")
 	from, to, isRange := strings.Cut(body, "-")
-	first, last := f.min, f.max
+	first := f.min
+	last := f.max
 	switch {
 	case body == "?" && !f.day:
 		return s, fmt.Errorf("%s %q: ? is only allowed in the two day fields: use *", f.name, item)

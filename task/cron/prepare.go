@@ -63,12 +63,14 @@ var (
 
 // line returns the native form of a line.
 func (p *preparation) line(text string) (native string, err error) {
-	dialect, body := "", text
+	dialect := ""
+	body := text
 	switch prefix := dialectPrefix.FindStringSubmatch(text); {
 	case text == "" || IsExclusion(text) || len(text) > maxExpression || strings.Contains(text, "TZ="):
 		return text, nil // Read checks it
 	case prefix != nil:
-		dialect, body = strings.ToLower(prefix[1]), prefix[2]
+		dialect = strings.ToLower(prefix[1])
+		body = prefix[2]
 	case awsCall.MatchString(text):
 		dialect = EventBridge
 	case jenkinsHash.MatchString(text):
@@ -143,7 +145,8 @@ func isYear(text string) bool {
 // wholeSteps replaces items whose step is the length of their range, such as */24 for hours, with
 // the one value that they select. Older members refuse such steps.
 func wholeSteps(list []string, fields []field) {
-	monthDay, weekday := len(fields)-3, len(fields)-1
+	monthDay := len(fields) - 3
+	weekday := len(fields) - 1
 	starred := func() bool { return list[monthDay][0] == '*' || list[weekday][0] == '*' }
 	both := starred()
 	for i, f := range fields {

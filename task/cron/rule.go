@@ -114,7 +114,8 @@ func parseFirstDialect(text string) (*netcron.SpecSchedule, error) {
 	if !ok {
 		return nil, errors.New(grammar)
 	}
-	fields.MaxSearchYears, fields.DowOrDom = searchYears, true
+	fields.MaxSearchYears = searchYears
+	fields.DowOrDom = true
 	return fields, nil
 }
 

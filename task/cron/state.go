@@ -87,7 +87,8 @@ func Shown(stored *task.ScheduleSpec) string {
 	if len(fields) < 5 {
 		return s.Expression
 	}
-	days, weekdays := len(fields)-3, len(fields)-1
+	days := len(fields) - 3
+	weekdays := len(fields) - 1
 	for i, f := range fields {
 		switch {
 		case i == days && strings.HasPrefix(f, "*/"):

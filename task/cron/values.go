@@ -22,7 +22,8 @@ func runs(values []int, separator string, name func(int) string) (items []string
 		}
 		item := name(values[i])
 		if end-i >= 2 {
-			item, i = item+separator+name(values[end]), end
+			item = item + separator + name(values[end])
+			i = end
 		}
 		items = append(items, item)
 	}

@@ -49,7 +49,8 @@ func compileMixed(env *cel.Env, text string, issues *cel.Issues) *cel.Ast {
 	if failed.Err() != nil {
 		return nil
 	}
-	tree, exprs := parsed.NativeRep(), ast.NewExprFactory()
+	tree := parsed.NativeRep()
+	exprs := ast.NewExprFactory()
 	id := ast.MaxID(tree)
 	ast.PostOrderVisit(tree.Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() != ast.CallKind || (arithmetic[e.AsCall().FunctionName()] == nil && !isEquality(e.AsCall().FunctionName())) {
@@ -92,12 +93,15 @@ func mixedArithmetic(i interpreter.InterpretableV2) (interpreter.InterpretableV2
 	}
 	name := call.Function()
 	return interpreter.NewCall(call.ID(), name, call.OverloadID(), call.Args(), func(args ...ref.Val) ref.Val {
-		a, b := args[0], args[1]
+		a := args[0]
+		b := args[1]
 		switch {
 		case name == operators.Modulo: // defined only for integers
-			a, b = toInt(a), toInt(b)
+			a = toInt(a)
+			b = toInt(b)
 		case isDouble(a) != isDouble(b):
-			a, b = toDouble(a), toDouble(b)
+			a = toDouble(a)
+			b = toDouble(b)
 			if name == operators.Divide && b.Equal(types.Double(0)) == types.True { // an error, as in integer division
 				return types.NewErr("division by zero")
 			}

@@ -60,10 +60,12 @@ type conditions struct {
 const maxWork = 16
 
 func conditionsOf(e ast.Expr, long bool, constant patterns) (c conditions) {
-	full, work := compiler{long: long, patterns: constant}, 0
+	full := compiler{long: long, patterns: constant}
+	work := 0
 	c.complete = true
 	for _, term := range terms(e) {
-		full.part, full.work = Outline, 0
+		full.part = Outline
+		full.work = 0
 		one, ok := full.condition(term)
 		if stored := storedForm(term); stored != nil {
 			c.inRecord = append(c.inRecord, stored)

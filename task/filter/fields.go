@@ -206,7 +206,8 @@ func (s *subject) failureTimes() any {
 func (s *subject) label(key string) (value string, ok bool) {
 	for i := range s.task.Labels {
 		if l := &s.task.Labels[i]; l.Key == key {
-			value, ok = l.Value, true
+			value = l.Value
+			ok = true
 		}
 	}
 	return value, ok

@@ -55,12 +55,14 @@ func normalize(b []byte, text string) []byte {
 			}
 		case c&pathStart != 0:
 			if isPath(text, i) {
-				mask, n = pathMask, pathLength(text[i:])
+				mask = pathMask
+				n = pathLength(text[i:])
 			}
 		case text[i] == ':':
 			from = scheme(text, kept, i)
 			if from < i {
-				mask, n = pathMask, pathLength(text[from:])
+				mask = pathMask
+				n = pathLength(text[from:])
 			}
 		default: // a hyphen, possibly in a UUID that begins with eight letters
 			from = wordStart(text, kept, i)
@@ -128,14 +130,16 @@ var classes = func() (of [256]class) {
 	set(hexLetter, 'A', 'F')
 	set(digit, '0', '9')
 	set(space, '\t', '\r')
-	of['_'], of[' '] = underscore, space
+	of['_'] = underscore
+	of[' '] = space
 	for _, c := range []byte("\"'`") {
 		of[c] = quote
 	}
 	for _, c := range []byte(`/.~\`) {
 		of[c] = pathStart
 	}
-	of[':'], of['-'] = joiner, joiner
+	of[':'] = joiner
+	of['-'] = joiner
 	return of
 }()
 

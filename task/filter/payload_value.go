@@ -173,7 +173,8 @@ func formOf(payload []byte) verdict {
 		case c == '\\':
 			return undecided
 		case c == '"':
-			isText, digits = !isText, 0
+			isText = !isText
+			digits = 0
 		case isText:
 			isWide = isWide || c >= utf8.RuneSelf
 		case '0' <= c && c <= '9':

@@ -90,7 +90,8 @@ type searchTerm struct {
 
 func parseSearch(text string) (search textSearch, err error) {
 	var word []byte
-	quoted, equals := false, -1
+	quoted := false
+	equals := -1
 	for _, r := range text + "\x00" {
 		switch {
 		case r == '"':
@@ -99,7 +100,8 @@ func parseSearch(text string) (search textSearch, err error) {
 			if len(bytes.TrimSpace(word)) > 0 {
 				search = append(search, newTerm(word, equals))
 			}
-			word, equals = nil, -1
+			word = nil
+			equals = -1
 		default:
 			if r == '=' && !quoted && equals < 0 {
 				equals = len(word)
@@ -122,7 +124,8 @@ func newTerm(word []byte, equals int) searchTerm {
 		t.id = id
 	}
 	if equals > 0 && equals < len(word)-1 {
-		t.key, t.value = fmt.Appendf(nil, `"%s"`, word[:equals]), word[equals+1:]
+		t.key = fmt.Appendf(nil, `"%s"`, word[:equals])
+		t.value = word[equals+1:]
 		t.label = fmt.Appendf(nil, "\x00%s\x00", word)
 	}
 	return t
@@ -162,7 +165,8 @@ func containsWhole(document, part []byte, class func(byte) bool) bool {
 		if i < 0 {
 			return false
 		}
-		start, end := from+i, from+i+len(part)
+		start := from + i
+		end := from + i + len(part)
 		if (start == 0 || !class(document[start-1])) && (end == len(document) || !class(document[end])) {
 			return true
 		}
@@ -247,17 +251,21 @@ func appendUnescaped(b, payload []byte) []byte {
 		if i < 0 || i == len(payload)-1 {
 			return append(b, payload...)
 		}
-		b, payload = append(b, payload[:i]...), payload[i:]
+		b = append(b, payload[:i]...)
+		payload = payload[i:]
 		if k := strings.IndexByte(escapes, payload[1]); k >= 0 {
-			b, payload = append(b, decoded[k]), payload[2:]
+			b = append(b, decoded[k])
+			payload = payload[2:]
 		} else if r, ok := unicodeEscape(payload); ok {
 			payload = payload[len(`\u0000`):]
 			if low, ok := unicodeEscape(payload); ok && utf16.DecodeRune(r, low) != unicode.ReplacementChar {
-				r, payload = utf16.DecodeRune(r, low), payload[len(`\u0000`):]
+				r = utf16.DecodeRune(r, low)
+				payload = payload[len(`\u0000`):]
 			}
 			b = utf8.AppendRune(b, r)
 		} else {
-			b, payload = append(b, '\\'), payload[1:]
+			b = append(b, '\\')
+			payload = payload[1:]
 		}
 	}
 }

@@ -37,7 +37,8 @@ func causeLine(lines []string) string {
 	// 'rowlock worker --exec' reports the exit status, followed by the end of the program's output.
 	output := false
 	if status, rest, ok := strings.Cut(lines[0], ": "); ok && strings.HasPrefix(status, "exit status ") {
-		lines[0], output = rest, true
+		lines[0] = rest
+		output = true
 	}
 	// Python: the exception follows the last frame.
 	if i := lastIndex(lines, func(l string) bool { return strings.HasPrefix(l, `  File "`) }); i >= 0 {

@@ -60,7 +60,8 @@ func (c Config) withPipes(cmd *exec.Cmd, printed *capture, run func() error) err
 		return err
 	}
 	defer problems.close()
-	cmd.Stdout, cmd.Stderr = out.write, problems.write
+	cmd.Stdout = out.write
+	cmd.Stderr = problems.write
 	return run()
 }
 

@@ -79,7 +79,8 @@ func readProcess(pid int) *process {
 // readStat parses "PID (name) state parent …". fields starts with the state.
 func readStat(pid int) (name string, fields []string) {
 	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat") // empty if the process has exited
-	start, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
+	start := bytes.IndexByte(stat, '(')
+	end := bytes.LastIndexByte(stat, ')')
 	if start < 0 || end < start {
 		return "", nil
 	}
@@ -129,7 +130,8 @@ func killTogether(list func() []int) {
 		more = false
 		for _, pid := range list() {
 			if !stopped[pid] && syscall.Kill(pid, syscall.SIGSTOP) == nil {
-				stopped[pid], more = true, true
+				stopped[pid] = true
+				more = true
 			}
 		}
 	}

@@ -107,7 +107,8 @@ func (r *reaper) reapAll() <-chan time.Time {
 		}
 		if group, err := syscall.Getpgid(pid); err == nil && group == syscall.Getpgrp() {
 			if pid != r.spared {
-				r.spared, r.until = pid, time.Now().Add(r.patience)
+				r.spared = pid
+				r.until = time.Now().Add(r.patience)
 			}
 			if time.Now().Before(r.until) {
 				return time.After(recheckSpared)

@@ -104,7 +104,8 @@ func parseSnooze(text string, now time.Time) (time.Duration, error) {
 	}
 	d, err := input.Duration(value)
 	if s, number := strconv.ParseFloat(value, 64); number == nil && s <= maxSnooze.Seconds() {
-		d, err = time.Duration(s*float64(time.Second)), nil
+		d = time.Duration(s * float64(time.Second))
+		err = nil
 	}
 	if err == nil && d >= 0 {
 		return min(d, maxSnooze), nil

@@ -75,7 +75,8 @@ func (j *jobs) enter(pid int) *command {
 // it: it is about to begin one, or to get its response.
 func (c *command) snapshot() (all processes, blocked []int) {
 	c.mu.Lock()
-	leader, commands := c.leader, slices.Collect(maps.Keys(c.commands))
+	leader := c.leader
+	commands := slices.Collect(maps.Keys(c.commands))
 	for pid, other := range c.commands {
 		if pid == c.pid || other.state != active || slices.Contains(c.candidates, pid) {
 			blocked = append(blocked, pid)
@@ -90,7 +91,8 @@ func (c *command) snapshot() (all processes, blocked []int) {
 			if p == nil {
 				break
 			}
-			all[pid], pid = p, p.parent
+			all[pid] = p
+			pid = p.parent
 		}
 	}
 	return all, blocked

@@ -101,7 +101,8 @@ func (s *stepSocket) watcher() groupWatcher {
 func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 	defer conn.Close()
 	defer context.AfterFunc(s.closed, func() { conn.Close() })()
-	in, out := json.NewDecoder(io.LimitReader(conn, maxConnectionBytes)), json.NewEncoder(conn)
+	in := json.NewDecoder(io.LimitReader(conn, maxConnectionBytes))
+	out := json.NewEncoder(conn)
 	var req stepsocket.Request
 	if err := in.Decode(&req); err != nil {
 		_ = out.Encode(stepsocket.Response{Code: stepsocket.ExitError, Error: "the worker cannot read the request: " + err.Error()})

@@ -66,7 +66,8 @@ func (all processes) feeds(sources []int, reader int) bool {
 				if pid == reader {
 					return true
 				}
-				seen[pid], writers = true, append(writers, p)
+				seen[pid] = true
+				writers = append(writers, p)
 			}
 		}
 	}
@@ -97,7 +98,8 @@ func (c *command) watchInput() *inputWatch {
 // check updates the command's state, and kills its program if the input's source is paused. It
 // repeats that until end is called, because the program may not have started yet.
 func (w *inputWatch) check() {
-	c, state := w.command, active
+	c := w.command
+	state := active
 	if sources := c.inState(waiting, paused); len(sources) > 0 {
 		all := allProcesses()
 		w.stopped = w.stopped || all.feeds(c.inState(paused), c.pid)

@@ -32,7 +32,8 @@ func Register(r prometheus.Registerer, w *worker.Worker) error {
 	}
 	w.Use(func(next worker.HandlerFunc) worker.HandlerFunc {
 		return func(ctx context.Context, t *worker.RawTask) error {
-			begin, kind := time.Now(), worker.Failed // the outcome if the handler panics
+			begin := time.Now()
+			kind := worker.Failed // the outcome if the handler panics
 			defer func() { seconds.WithLabelValues(kind.String()).Observe(time.Since(begin).Seconds()) }()
 			err := next(ctx, t)
 			kind = worker.OutcomeOf(ctx, t, err).Kind

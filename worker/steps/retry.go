@@ -43,13 +43,19 @@ func KeyName(old string) StepOption { return func(o *stepOptions) { o.keyName = 
 // MaxAttempts gives a step n attempts, instead of as many as its task has. They do not count
 // towards the task's.
 func MaxAttempts(n int) StepOption {
-	return func(o *stepOptions) { o.maxAttempts, o.limited = n, true }
+	return func(o *stepOptions) {
+		o.maxAttempts = n
+		o.limited = true
+	}
 }
 
 // Backoff sets the delays between a step's attempts, instead of the task's.
 func Backoff(p client.BackoffPolicy) StepOption {
 	p.Delays = slices.Clone(p.Delays)
-	return func(o *stepOptions) { o.backoff, o.delayed = p, true }
+	return func(o *stepOptions) {
+		o.backoff = p
+		o.delayed = true
+	}
 }
 
 // Final ends a step's attempts at an error that matches one of the targets, as by errors.Is.
@@ -71,7 +77,8 @@ func (o *stepOptions) inherit(t *rowlockv1.LeasedTask) {
 	}
 	if b := t.GetBackoff(); !o.delayed && b != nil {
 		seconds := func(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
-		o.backoff.Initial, o.backoff.Maximum = seconds(b.GetInitialSeconds()), seconds(b.GetMaximumSeconds())
+		o.backoff.Initial = seconds(b.GetInitialSeconds())
+		o.backoff.Maximum = seconds(b.GetMaximumSeconds())
 		o.backoff.Multiplier = b.GetMultiplier()
 		for _, s := range b.GetDelaysSeconds() {
 			o.backoff.Delays = append(o.backoff.Delays, seconds(s))
@@ -92,7 +99,8 @@ func optionsOf(ctx context.Context, run bool, options []StepOption) (out journal
 	if out.Run {
 		o.inherit(j.Task())
 	}
-	out.Timeout, out.KeyName = o.timeout, o.keyName
+	out.Timeout = o.timeout
+	out.KeyName = o.keyName
 	if out.Run || o.limited || o.delayed {
 		out.Policy = o.decide
 		out.MaxAttempts = o.maxAttempts

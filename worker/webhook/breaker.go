@@ -50,7 +50,8 @@ func (b *breaker) observe(w pauser, id string, seen observation, began, now time
 		return false
 	case working:
 		if began.After(b.since) { // a slow request that began before the outage does not show that the outage is over
-			b.since, b.failed = time.Time{}, nil
+			b.since = time.Time{}
+			b.failed = nil
 			b.resume(w)
 		}
 		return false

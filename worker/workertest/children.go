@@ -79,7 +79,8 @@ func (j *Journal) start(s *spawn) {
 	raw.ID = s.id
 	applyOptions(&raw, s.task)
 	s.journal.keyPrefix = j.replacedChild(j.machine.childLeases[s.standIn].KeyPrefix)
-	s.started, s.run = true, &execution{task: &raw, journal: &s.journal, backoff: s.task.GetBackoff()}
+	s.started = true
+	s.run = &execution{task: &raw, journal: &s.journal, backoff: s.task.GetBackoff()}
 	s.wake = j.machine.elapsed + time.Duration(s.task.GetDelaySeconds()*float64(time.Second))
 	if at := s.task.GetRunAt(); at != nil {
 		s.wake = max(s.wake, at.AsTime().Sub(j.machine.start))
@@ -104,7 +105,8 @@ func (s *spawn) cancel(parent *machine) {
 		s.run = nil
 		return
 	}
-	s.cancelling, s.wake = true, parent.elapsed
+	s.cancelling = true
+	s.wake = parent.elapsed
 	s.journal.skipTo(parent.elapsed - s.offset)
 	s.journal.Cancel(grace)
 }
@@ -128,12 +130,14 @@ func (a *attempt) runChild(tb TB, j *Journal, s *spawn, limit time.Duration) {
 	case worker.Completed:
 		s.journal.machine = nil // only a child that failed can run again
 	case worker.Failed, worker.FailedForGood:
-		o.Kind, o.Data = task.OutcomeFailPermanent, []byte(outcome.Err.Error())
+		o.Kind = task.OutcomeFailPermanent
+		o.Data = []byte(outcome.Err.Error())
 	default:
 		return
 	}
 	j.scheduleEvent(left, func() {
-		o.Token, s.failed = j.machine.childLeases[s.standIn].Token, o.Kind != task.OutcomeComplete
+		o.Token = j.machine.childLeases[s.standIn].Token
+		s.failed = o.Kind != task.OutcomeComplete
 		j.machine.apply(&task.Finish{Outcomes: []task.Outcome{o}})
 	})
 }

@@ -44,7 +44,8 @@ func newMachine(start time.Time) *machine {
 		return uint64(m.apply(&task.OpenSession{Worker: "workertest", Queues: []task.QueueWeight{{Queue: queue, Weight: 1}}}).Items[0].ID)
 	}
 	m.id = m.apply(&task.Enqueue{Tasks: []task.NewTask{{Queue: ownQueue, Kind: "test", MaxAttempts: math.MaxUint16}}}).Items[0].ID
-	m.own, m.children = session(ownQueue), session(childQueue)
+	m.own = session(ownQueue)
+	m.children = session(childQueue)
 	m.leaseAll()
 	// The task starts with one failure, so that progress shows as a reset of the count; see
 	// Journal.attemptsLeft.
@@ -81,7 +82,8 @@ func (m *machine) live() bool { return m.LiveState(m.id) != task.None }
 // report ends the lease, applies commands to the task while it has none, and leases it again.
 func (m *machine) report(o task.Outcome, then ...task.Command) (last task.Result) {
 	m.last = m.page()
-	o.ID, o.Token = m.id, m.lease.Token
+	o.ID = m.id
+	o.Token = m.lease.Token
 	last = m.apply(&task.Finish{Outcomes: []task.Outcome{o}})
 	for _, c := range then {
 		last = m.apply(c)
@@ -125,9 +127,11 @@ func (m *machine) readyAt(s *pb.Suspension) task.Time {
 		}
 		return at
 	}
-	first, all := task.Time(math.MaxInt64), task.Time(0)
+	first := task.Time(math.MaxInt64)
+	all := task.Time(0)
 	for _, number := range s.GetEntries() {
-		first, all = min(first, end(entries[number])), max(all, end(entries[number]))
+		first = min(first, end(entries[number]))
+		all = max(all, end(entries[number]))
 	}
 	if s.GetFirst() {
 		return first
@@ -187,7 +191,8 @@ func statusOf(code task.Code) *pb.Status {
 		task.JournalFull: "journal_full", task.JournalChanged: "journal_changed", task.StaleToken: "stale_token", task.NotLive: "stale_token",
 	}
 	if reason := reasons[code]; reason != "" {
-		s.Code, s.Reason = int32(codes.FailedPrecondition), reason
+		s.Code = int32(codes.FailedPrecondition)
+		s.Reason = reason
 	}
 	return s
 }

@@ -63,7 +63,8 @@ func (j *Journal) repair(o task.Outcome, command task.Command) task.Code {
 	code := m.report(o, command).Items[0].Code
 	for _, s := range j.children {
 		if s.failed && m.LiveState(s.standIn) == task.Running {
-			s.started, s.failed = false, false
+			s.started = false
+			s.failed = false
 			s.journal.Retry()
 		}
 	}

@@ -138,12 +138,14 @@ func (a *attempt) run(tb TB, handler worker.HandlerFunc, e *execution, limit tim
 			}
 			e.task.Token++
 		}
-		t, view := *e.task, &journal.Journal{}
+		t := *e.task
+		view := &journal.Journal{}
 		lease := j.lease(&t, e.backoff, view)
 		if lease == nil {
 			return worker.Outcome{Kind: worker.Suspended}, never
 		}
-		ctx, cancel := a.ctx, func() {}
+		ctx := a.ctx
+		cancel := func() {}
 		if t.Timeout > 0 {
 			ctx, cancel = journal.WithDeadline(ctx, time.Now().Add(t.Timeout))
 		}

@@ -146,7 +146,8 @@ func newTask(kind string, payload []byte) worker.RawTask {
 // applyOptions sets the options that a handler sees. The others decide whether and when an attempt
 // starts.
 func applyOptions(t *worker.RawTask, request *pb.NewTask) {
-	t.Queue, t.MaxAttempts = cmp.Or(request.GetQueue(), t.Queue), cmp.Or(int(request.GetMaxAttempts()), t.MaxAttempts)
+	t.Queue = cmp.Or(request.GetQueue(), t.Queue)
+	t.MaxAttempts = cmp.Or(int(request.GetMaxAttempts()), t.MaxAttempts)
 	t.Labels = request.GetLabels()
 	t.TraceContext = request.GetTraceContext()
 	t.FairKey = request.GetFairKey()

@@ -45,7 +45,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock audit list --action purge --target billing\n  rowlock audit list --who ada --since 2030-01-31T08:00:00Z",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	limit := cmd.Flags().Int("limit", 100, "maximum number of results")
 	all := cmd.Flags().Bool("all", false, "list all records")
 	who := cmd.Flags().String("who", "", "filter by a substring of the caller's name")
@@ -164,7 +165,8 @@ func tailStart(ctx context.Context, c *cli.Connection, lines int) (uint64, error
 		if len(page.GetRecords()) > lines {
 			return page.GetRecords()[lines].GetSequence(), nil
 		}
-		lines, req.Before = lines-len(page.GetRecords()), page.GetNext()
+		lines -= len(page.GetRecords())
+		req.Before = page.GetNext()
 		if req.Before == 0 {
 			return 0, nil
 		}
@@ -240,7 +242,8 @@ func verifyCluster(ctx context.Context, conn *cli.Connection) (c *auditlog.Chain
 		if page.GetPartial() {
 			return cli.Exitf(cli.ExitRefused, "verifying the audit log requires the admin role, because this token sees only some records")
 		}
-		trimmed, first = trimmed || (first != 0 && first != page.GetFirst()), page.GetFirst()
+		trimmed = trimmed || (first != 0 && first != page.GetFirst())
+		first = page.GetFirst()
 		list := render.NewAuditRecords(page.GetRecords())
 		if _, count := c.Verified(); count == 0 && slices.ContainsFunc(list, func(r render.AuditRecord) bool { return r.Sequence == first }) {
 			c.Begin(page.GetHashBeforeFirst())

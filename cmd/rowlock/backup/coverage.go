@@ -69,7 +69,8 @@ func printRecoveryWindows(p *cli.Program, spans []logarchive.Span) {
 
 func printRecoveryWindow(p *cli.Program, spans []logarchive.Span) {
 	last := spans[len(spans)-1]
-	from, to := logarchive.Point{Time: logarchive.Since(spans)}, last.To
+	from := logarchive.Point{Time: logarchive.Since(spans)}
+	to := last.To
 	for _, s := range slices.Backward(spans) {
 		if s.Rewound != 0 {
 			fmt.Fprintf(p.Stdout, "\ncluster %s can be restored to any --to-index in these ranges. Its time was set back at entry %d, so "+

@@ -58,7 +58,8 @@ func (d deletion) concerns(queue string) bool {
 
 func (d deletion) String() string {
 	const maxTarget = 60
-	target, by := []rune(cli.OneLine(d.Target)), ""
+	target := []rune(cli.OneLine(d.Target))
+	by := ""
 	if len(target) > maxTarget {
 		target = append(target[:maxTarget], '…')
 	}

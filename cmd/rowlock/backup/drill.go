@@ -35,7 +35,8 @@ the backup. The exit code is 1 on a mismatch, so you can run it from cron.`,
 	var read readFlags
 	seal.add(cmd.Flags(), "")
 	read.add(cmd.Flags(), "")
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		d := drill{p: p, temp: *temp, to: *to}
 		var err error
@@ -131,7 +132,8 @@ func (d *drill) run(ctx context.Context, cmd *cobra.Command, c *cli.Connection) 
 	v.AgreedIndex = m.Agreed.Index
 	v.LiveTasks = m.LiveTasks
 	v.Queues = m.Queues
-	v.StateBytes, v.BackupBytes = m.Body.PlainSize, saved.Size
+	v.StateBytes = m.Body.PlainSize
+	v.BackupBytes = saved.Size
 	if d.to != "" {
 		v.KeptAs = saved.Name
 		err = backup.Mark(ctx, dest, saved.Name, m, d.p.Now())
@@ -161,13 +163,15 @@ func addTemporaryKey(o *archive.Options, keys *archive.Keys) error {
 	if _, hybrid := o.Recipients[0].(*age.HybridRecipient); hybrid { // age does not mix post-quantum and classic recipients.
 		id, err := age.GenerateHybridIdentity()
 		if err == nil {
-			o.Recipients, keys.Identities = append(o.Recipients, id.Recipient()), []age.Identity{id}
+			o.Recipients = append(o.Recipients, id.Recipient())
+			keys.Identities = []age.Identity{id}
 		}
 		return err
 	}
 	id, err := age.GenerateX25519Identity()
 	if err == nil {
-		o.Recipients, keys.Identities = append(o.Recipients, id.Recipient()), []age.Identity{id}
+		o.Recipients = append(o.Recipients, id.Recipient())
+		keys.Identities = []age.Identity{id}
 	}
 	return err
 }

@@ -90,15 +90,18 @@ const extractPage, extractBytes = 256, 2 << 20
 // extract writes the selected tasks.
 func (b *backupTasks) extract(ctx context.Context, sink taskSink) error {
 	var page []*rowlockv1.Task
-	count, size := 0, 0
+	count := 0
+	size := 0
 	flush := func() error {
 		count += len(page)
 		err := sink.Write(page)
-		page, size = nil, 0
+		page = nil
+		size = 0
 		return err
 	}
 	missing, err := b.each(ctx, func(t *rowlockv1.Task) error {
-		page, size = append(page, t), size+proto.Size(t)
+		page = append(page, t)
+		size += proto.Size(t)
 		if len(page) < extractPage && size < extractBytes {
 			return nil
 		}

@@ -53,7 +53,8 @@ import, even after a crash, therefore creates no duplicates. --on-conflict selec
   rowlock task export --queue mail --addr old:7300 | rowlock backup import - --yes`,
 		Args: cli.Args(0, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	i := &importer{p: p, confirm: p.YesFlag(cmd)}
 	i.add(cmd.Flags())
 	b := &backupTasks{p: p}

@@ -169,7 +169,8 @@ func (i *importer) sendAll(ctx context.Context, tasks rowlockv1.TaskServiceClien
 	i.known = map[string]bool{}
 	i.counts = importCounts{skipped: map[string]int{}, refused: map[string]int{}, warned: map[string]int{}}
 	i.bar = i.p.Progress(int64(i.total), "imported", "tasks")
-	i.out, i.tableOutput = cli.NewList(out, i.table), out.People()
+	i.out = cli.NewList(out, i.table)
+	i.tableOutput = out.People()
 	defer i.bar.Stop()
 	b := importBatch{}
 	err := i.source(func(line int, t *rowlockv1.Task) error {
@@ -408,7 +409,8 @@ func (i *importer) originNote() string {
 	if n == 0 {
 		return ""
 	}
-	was, kept := "were", "--label-origin records the origin in labels"
+	was := "were"
+	kept := "--label-origin records the origin in labels"
 	if n == 1 {
 		was = "was"
 	}

@@ -64,7 +64,8 @@ func (w *backupSelector) open(cmd *cobra.Command, args []string) (*backup.Opened
 }
 
 func (w *backupSelector) find(cmd *cobra.Command, args []string, keys archive.Keys) (*backup.Opened, error) {
-	from, name := w.from, backup.Latest
+	from := w.from
+	name := backup.Latest
 	switch {
 	case from != "" && len(args) > 0:
 		name = args[0]

@@ -193,7 +193,8 @@ func writeKeys(dir string, files []keyFile) error {
 func moveKeys(dir string, files []keyFile) error {
 	readyDir := filepath.Join(dir, keysReadyDir)
 	for _, f := range slices.Backward(files) { // Move the public encryption key last.
-		from, to := filepath.Join(readyDir, f.name), filepath.Join(dir, f.name)
+		from := filepath.Join(readyDir, f.name)
+		to := filepath.Join(dir, f.name)
 		if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

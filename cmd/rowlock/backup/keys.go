@@ -44,7 +44,8 @@ func (s *sealFlags) hasRecipients() bool { return len(s.recipients) > 0 || s.rec
 
 // sources returns the flags that supply the recipients and the signing key.
 func (s *sealFlags) sources() (encryption, signing *sealFlags) {
-	encryption, signing = s, s
+	encryption = s
+	signing = s
 	if s.defaults != nil && !s.hasRecipients() {
 		encryption = s.defaults
 	}

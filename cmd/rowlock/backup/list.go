@@ -107,13 +107,17 @@ func backupTable(t *render.Table, page []render.Backup, now time.Time) {
 	}
 	for i := range page {
 		b := &page[i]
-		tasks, agreed := "-", "-"
+		tasks := "-"
+		agreed := "-"
 		if b.LiveTasks != nil {
-			tasks, agreed = fmt.Sprint(*b.LiveTasks), yes(b.Agreed)
+			tasks = fmt.Sprint(*b.LiveTasks)
+			agreed = yes(b.Agreed)
 		}
-		encrypted, signed := yes(b.Encrypted), yes(b.SignedBy != "")
+		encrypted := yes(b.Encrypted)
+		signed := yes(b.SignedBy != "")
 		if b.Unread {
-			encrypted, signed = "-", "-"
+			encrypted = "-"
+			signed = "-"
 		} else if b.UnknownSigner {
 			signed = "unknown key"
 		}

@@ -368,7 +368,8 @@ func (l *logShipper) readEntries(
 			if err != nil {
 				return err
 			}
-			end.Index, end.Term = entry.GetIndex(), entry.GetTerm()
+			end.Index = entry.GetIndex()
+			end.Term = entry.GetTerm()
 			bytesLeft -= len(entry.GetData())
 		}
 

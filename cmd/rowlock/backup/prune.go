@@ -167,7 +167,8 @@ func (m *recoveryWindowFlag) add(flags *pflag.FlagSet) {
 func (m *recoveryWindowFlag) given() bool { return m.flag != nil && m.flag.Changed }
 
 func (m *recoveryWindowFlag) set(p *backup.Policy) {
-	p.Moments, p.Bounded = time.Duration(m.length), m.given()
+	p.Moments = time.Duration(m.length)
+	p.Bounded = m.given()
 }
 
 func checkPolicy(prefix string, p backup.Policy) error {

@@ -220,7 +220,8 @@ func restore(p *cli.Program, cmd *cobra.Command, f *restoreFlags, members []offl
 	}
 	done = s.summary(r)
 	if f.dryRun {
-		done.DryRun, done.Timeline = true, ""
+		done.DryRun = true
+		done.Timeline = ""
 		return done, nil
 	}
 	return done, restoreOnline(p, cmd, f, s, done, connect, confirm)
@@ -268,7 +269,8 @@ func (f *restoreFlags) offlineMembers() ([]offline.Member, error) {
 func restoreOffline(p *cli.Program, f *restoreFlags, members []offline.Member, s *stagedState, logger *slog.Logger, confirm *cli.Confirmation) (*restored, error) {
 	var names, dirs []string
 	for _, m := range members {
-		names, dirs = append(names, m.NodeID), append(dirs, m.Dir)
+		names = append(names, m.NodeID)
+		dirs = append(dirs, m.Dir)
 	}
 	done := &restored{}
 	r := offline.Restore{
@@ -336,7 +338,8 @@ func upload(ctx context.Context, p *cli.Program, c *cli.Connection, path string,
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	header.Size, header.Sha256 = uint64(size), h.Sum(nil)
+	header.Size = uint64(size)
+	header.Sha256 = h.Sum(nil)
 	stream, err := rowlockv1.NewRestoreServiceClient(c.Conn()).RestoreCluster(ctx)
 	if err != nil {
 		return nil, err

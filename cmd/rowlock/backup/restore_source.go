@@ -84,7 +84,8 @@ func (f *restoreSourceFlags) stage(ctx context.Context, p *cli.Program, logger *
 	if err != nil {
 		return nil, err
 	}
-	s.dir, s.remove = temp.Path(), temp.Remove
+	s.dir = temp.Path()
+	s.remove = temp.Remove
 	switch {
 	case name == "":
 		err = s.replay(ctx, b, f, target, keys, logger)
@@ -208,7 +209,8 @@ func (f *restoreSourceFlags) replayPastDamage(ctx context.Context, c raftfsm.Rep
 			c.Plan.Skipped = errors.Join(c.Plan.Skipped, damage)
 			return c.Plan, made, err
 		}
-		damage, first = errors.Join(damage, err), cmp.Or(first, err)
+		damage = errors.Join(damage, err)
+		first = cmp.Or(first, err)
 		if err := os.RemoveAll(c.Dir); err != nil { // a replay needs an empty directory
 			return c.Plan, made, errors.Join(damage, err)
 		}

@@ -50,7 +50,8 @@ credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/creden
 	cmd.Flags().Var(&rate, "rate", "maximum bytes of state per second (default: the member's rate)")
 	var seal sealFlags
 	seal.add(cmd.Flags(), "")
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *to == "" {
 			return cli.Usagef("--to is required: the backup destination")

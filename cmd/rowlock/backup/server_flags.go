@@ -40,7 +40,8 @@ func (s *ScheduleFlags) Add(flags *pflag.FlagSet, log *ArchiveFlags) {
 	log.seal.defaults = &s.seal
 	log.prune = &s.prune
 	log.seal.trusted = &s.read.verify
-	s.flags, s.policy = flags, backup.Policy{Daily: 7, Weekly: 8}
+	s.flags = flags
+	s.policy = backup.Policy{Daily: 7, Weekly: 8}
 	flags.StringVar(&s.to, "backup-to", "", "directory or bucket for scheduled backups; use the same value on all members")
 	flags.DurationVar(&s.every, "backup-every", 24*time.Hour, "interval between backups, at least 1m")
 	flags.StringVar(&s.tempDir, "backup-temp-dir", "", "directory for test restores (default: system temporary directory)")

@@ -120,7 +120,8 @@ func (b *backupTasks) unpack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.name, b.remove = b.from.from, file.Close
+	b.name = b.from.from
+	b.remove = file.Close
 	bar := b.p.Progress(file.Manifest().Body.PlainSize, "copied", "B")
 	defer bar.Stop()
 	copied := int64(0)
@@ -138,7 +139,8 @@ func (b *backupTasks) stage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.name, b.remove = made.name, made.remove
+	b.name = made.name
+	b.remove = made.remove
 	b.deletions = slices.DeleteFunc(made.deletions, func(d deletion) bool { return !d.concerns(b.queue) })
 	b.source, err = extract.OpenState(made.path, made.time)
 	return err

@@ -37,7 +37,8 @@ func (b *backupTasks) whyEmpty(ctx context.Context) (string, error) {
 	if b.queue != "" && !slices.ContainsFunc(b.source.Queues(), func(q task.Queue) bool { return q.Name == b.queue }) {
 		return fmt.Sprintf("it has no queue %q", b.queue), nil
 	}
-	finished, unfiltered := b.sel, extract.Selection{IDs: b.sel.IDs, Queue: b.queue}
+	finished := b.sel
+	unfiltered := extract.Selection{IDs: b.sel.IDs, Queue: b.queue}
 	finished.States = []task.State{task.Completed, task.Cancelled}
 	for _, try := range []struct {
 		sel extract.Selection

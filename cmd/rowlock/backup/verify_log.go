@@ -143,7 +143,8 @@ func (r replayView) table(t *render.Table) {
 // restored.
 func verifyTimeline(p *cli.Program, cmd *cobra.Command, w *backupSelector, f *verifyLogFlags, temp string, mark bool, args []string, out *cli.Output) error {
 	if w.from == "" && len(args) == 1 {
-		w.from, args = args[0], nil
+		w.from = args[0]
+		args = nil
 	}
 	if _, name, err := backup.Target(cmd.Context(), bucket.Open, w.from); err == nil && name != "" {
 		return cli.Usagef("%s is a single archive: --log requires the destination that also contains the log", w.from)
@@ -167,10 +168,12 @@ func verifyTimeline(p *cli.Program, cmd *cobra.Command, w *backupSelector, f *ve
 			return cli.Usagef("%s is a log archive: with --log, specify the full backup to start from, or omit it", args[0])
 		}
 		if o.ClusterID == "" && o.Timeline == "" {
-			o.ClusterID, o.Timeline = m.ClusterID, m.Timeline
+			o.ClusterID = m.ClusterID
+			o.Timeline = m.Timeline
 		}
 	}
-	bytes, entries := p.Phases("B"), p.Phases("entries")
+	bytes := p.Phases("B")
+	entries := p.Phases("entries")
 	defer bytes.Stop()
 	defer entries.Stop()
 	o.Unpacking = func(done, total int64) { bytes.Show("reading the full backup", done, total) }

@@ -39,7 +39,8 @@ func printBatch(p *cli.Program, out *cli.Output, b *rowlockv1.Batch) error {
 // batch.
 func batchCall(p *cli.Program, cmd *cobra.Command, call func(ctx context.Context, c *cli.Connection, id string) (*rowlockv1.Batch, error)) *cobra.Command {
 	cmd.Args = cli.Args(1, 1)
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := cli.BatchID(args[0])
 		if err != nil {
@@ -130,7 +131,8 @@ func waitCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock batch wait 000000000001A --wait-timeout 1h",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	timeout := cli.WaitOnlyTimeout(cmd.Flags(), "the batch continues")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.CheckWaitTimeout(*timeout, true); err != nil {

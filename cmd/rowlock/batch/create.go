@@ -34,7 +34,8 @@ An open batch closes automatically if it has no waiting or running tasks and non
   rowlock batch create --on-complete '{"queue":"ops","kind":"clean-up","payload":{"dir":"/tmp/x"}}'`,
 		Args: cli.Args(0, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	callbacks := map[string]*string{}
 	for flag, when := range map[string]string{

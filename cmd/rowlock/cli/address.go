@@ -50,7 +50,8 @@ func CheckAPIAddr(addr string) error {
 	}
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		host, port = strings.Trim(addr, "[]"), defaultAPIPort
+		host = strings.Trim(addr, "[]")
+		port = defaultAPIPort
 		if strings.Contains(host, ":") && net.ParseIP(host) == nil {
 			return errors.New("want host[:port]")
 		}

@@ -51,7 +51,8 @@ func StageFile(path string, text []byte, mode os.FileMode, replace bool) (*Stage
 	}
 	_, err = f.Write(text)
 	if err == nil && replace && old != nil {
-		mode, err = old.Mode().Perm(), copyOwner(f, old)
+		mode = old.Mode().Perm()
+		err = copyOwner(f, old)
 	}
 	if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close(), disk.Sync(filepath.Dir(path))); err != nil {
 		return nil, errors.Join(err, os.Remove(f.Name()))

@@ -92,7 +92,8 @@ func (f *ClientFlags) findCredentials() error {
 	}
 	files := map[string]*string{CredentialCA: &f.tls.ca}
 	if f.tls.cert == "" && f.tls.key == "" {
-		files[CredentialCert], files[CredentialKey] = &f.tls.cert, &f.tls.key
+		files[CredentialCert] = &f.tls.cert
+		files[CredentialKey] = &f.tls.key
 	}
 	if f.token() == nil {
 		files[CredentialToken] = &f.tokenFile

@@ -60,9 +60,11 @@ func FlagGroups(cmd *cobra.Command) (groups []FlagGroup) {
 	if cmd.Flags().Lookup("raft-addr") != nil {
 		sections = serverSections
 	}
-	all, names := make([]FlagGroup, len(sections)), make([]*regexp.Regexp, len(sections))
+	all := make([]FlagGroup, len(sections))
+	names := make([]*regexp.Regexp, len(sections))
 	for i, s := range sections {
-		all[i], names[i] = FlagGroup{s.title, pflag.NewFlagSet("", pflag.ContinueOnError)}, regexp.MustCompile("^("+s.names+")$")
+		all[i] = FlagGroup{s.title, pflag.NewFlagSet("", pflag.ContinueOnError)}
+		names[i] = regexp.MustCompile("^(" + s.names + ")$")
 	}
 	add := func(flag *pflag.Flag) {
 		section := slices.IndexFunc(names, func(n *regexp.Regexp) bool { return n.MatchString(flag.Name) })

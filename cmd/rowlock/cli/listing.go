@@ -90,7 +90,8 @@ func List[T any](p *Program, l *Listing, out *Output, table func(*render.Table, 
 			return err
 		}
 		left -= len(page)
-		lag, cursor = resp.GetLag(), resp.GetNextCursor()
+		lag = resp.GetLag()
+		cursor = resp.GetNextCursor()
 		if cursor == "" {
 			break
 		}

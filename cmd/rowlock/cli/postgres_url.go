@@ -32,7 +32,8 @@ func libpqURL(dsn string) (string, error) {
 	address := match[2]
 	query := match[3]
 	if driver != "" { // SQLAlchemy's encodings of a space
-		address, query = strings.ReplaceAll(address, " ", "%20"), strings.NewReplacer(" ", "%20", "+", "%20").Replace(query)
+		address = strings.ReplaceAll(address, " ", "%20")
+		query = strings.NewReplacer(" ", "%20", "+", "%20").Replace(query)
 	}
 	given := strings.Split(query, "&")
 	var kept []string
@@ -76,9 +77,11 @@ func hostLists(parameters []string, hasDriver bool) []string {
 		if host, ok := strings.CutPrefix(parameter, "host="); ok {
 			port := ""
 			if match := hostAndPort.FindStringSubmatch(host); match != nil {
-				host, port = match[1], match[2]
+				host = match[1]
+				port = match[2]
 			}
-			hosts, ports = append(hosts, host), append(ports, port)
+			hosts = append(hosts, host)
+			ports = append(ports, port)
 		}
 	}
 	if len(hosts) == 0 || (!hasDriver && ports[len(ports)-1] == "") {

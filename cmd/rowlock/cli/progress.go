@@ -72,7 +72,8 @@ func (g *Phases) Show(phase string, done, total int64) {
 		if total == 0 {
 			total = -1
 		}
-		g.phase, g.bar = phase, g.p.Progress(total, phase, g.unit)
+		g.phase = phase
+		g.bar = g.p.Progress(total, phase, g.unit)
 	}
 	if g.bar.bar != nil {
 		_ = g.bar.bar.Set64(done)

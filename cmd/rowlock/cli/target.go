@@ -44,7 +44,8 @@ func (f *TargetFlags) Given() string {
 // Reach checks that the servers at addrs accept the credentials. It returns a client configuration
 // in which only the addresses and the credentials are set.
 func (f *TargetFlags) Reach(cmd *cobra.Command, addrs []string) (client.Config, error) {
-	f.client.addrs, f.client.addrFlag = addrs, nil
+	f.client.addrs = addrs
+	f.client.addrFlag = nil
 	config := client.Config{Addrs: addrs}
 	err := f.client.Run(cmd, func(ctx context.Context, c *Connection) error {
 		_, err := c.Status(ctx)

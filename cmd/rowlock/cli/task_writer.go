@@ -113,7 +113,8 @@ func (l *TaskWriter) begin(file *os.File) error {
 	if _, err := file.Seek(l.Bytes, io.SeekStart); err != nil {
 		return err
 	}
-	l.file, l.w = file, bufio.NewWriterSize(file, 64<<10)
+	l.file = file
+	l.w = bufio.NewWriterSize(file, 64<<10)
 	return nil
 }
 

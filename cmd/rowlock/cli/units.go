@@ -56,7 +56,8 @@ func (d *Days) String() string {
 	}
 	text := ""
 	if n := rest / day; n > 0 {
-		text, rest = fmt.Sprintf("%dd", n), rest%day
+		text = fmt.Sprintf("%dd", n)
+		rest = rest % day
 	}
 	if rest != 0 {
 		text += rest.String()

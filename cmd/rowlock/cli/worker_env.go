@@ -83,9 +83,11 @@ func (f *ClientFlags) inheritCredentials() {
 		f.tls.ca = f.workerSetting("TLS_CA")
 	}
 	if f.tls.cert == "" && f.tls.key == "" {
-		f.tls.cert, f.tls.key = f.workerSetting("TLS_CERT"), f.workerSetting("TLS_KEY")
+		f.tls.cert = f.workerSetting("TLS_CERT")
+		f.tls.key = f.workerSetting("TLS_KEY")
 	}
 	if f.token() == nil {
-		f.tokenFile, f.workerToken = f.workerSetting("TOKEN_FILE"), f.workerSetting("TOKEN")
+		f.tokenFile = f.workerSetting("TOKEN_FILE")
+		f.workerToken = f.workerSetting("TOKEN")
 	}
 }

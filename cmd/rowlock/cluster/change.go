@@ -54,7 +54,8 @@ outside the cluster and rejoins if it is restarted.`,
 // roleCommand completes a command that promotes or demotes a member.
 func roleCommand(p *cli.Program, cmd *cobra.Command, done string, change func(ctx context.Context, c *cli.Connection, id string) error) *cobra.Command {
 	cmd.Args = cli.Args(1, 1)
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			if err := change(ctx, c, args[0]); err != nil {
@@ -99,7 +100,8 @@ func transferCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock cluster transfer-leader rowlock-1",
 		Args:    cli.Args(0, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			req := &rowlockv1.TransferLeadershipRequest{}
@@ -134,7 +136,8 @@ ADDR is the server's API address. To add a new server, start it with --join inst
 		Example: "  rowlock cluster join rowlock-2.rowlock-members:7300",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.CheckAPIAddr(args[0]); err != nil {
 			return cli.Usagef("ADDR %q: %s", args[0], err)

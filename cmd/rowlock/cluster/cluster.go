@@ -32,7 +32,8 @@ func statusCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock cluster status -o json | jq .leader_id",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			resp, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
@@ -57,7 +58,8 @@ while there are fewer than --max-voters voters, unless they were demoted.`,
 		Example: "  rowlock cluster members",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			resp, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{})

@@ -114,7 +114,8 @@ func removeFromCluster(ctx context.Context, c *cli.Connection, id string) error 
 	if err != nil {
 		return err
 	}
-	others, isMember := 0, false
+	others := 0
+	isMember := false
 	for _, m := range members {
 		if m.GetMember().GetId() == id {
 			isMember = true

@@ -106,7 +106,8 @@ delete their data directories and start them with --join.`,
 // destination that fails must not prevent a recovery.
 func compareArchives(ctx context.Context, w io.Writer, r offline.Recovery, destinations ...string) (newer string) {
 	destinations = slices.Compact(slices.DeleteFunc(destinations, func(to string) bool { return to == "" }))
-	newest, compared := logarchive.Link{Index: r.LastIndex, Term: r.LastTerm}, len(destinations) > 0
+	newest := logarchive.Link{Index: r.LastIndex, Term: r.LastTerm}
+	compared := len(destinations) > 0
 	for _, to := range destinations {
 		end, err := archiveEnd(ctx, to, r)
 		if err != nil {
@@ -116,7 +117,8 @@ func compareArchives(ctx context.Context, w io.Writer, r offline.Recovery, desti
 		}
 		fmt.Fprintf(w, "%s has the log up to entry %d of term %d.\n", to, end.Index, end.Term)
 		if cmp.Or(cmp.Compare(end.Term, newest.Term), cmp.Compare(end.Index, newest.Index)) > 0 { // Raft orders logs in this way.
-			newest, newer = end, to
+			newest = end
+			newer = to
 		}
 	}
 	switch {

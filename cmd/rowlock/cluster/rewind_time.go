@@ -33,7 +33,8 @@ func newTimeRewind(r *rowlockv1.RewindTimeResponse, change string) *timeRewind {
 		LiveTasks: r.GetLiveTasks(), Schedules: r.GetSchedules(),
 	}
 	if r.GetAhead() {
-		v.Change, v.AheadSeconds = change, v.ahead().Seconds()
+		v.Change = change
+		v.AheadSeconds = v.ahead().Seconds()
 	}
 	return v
 }

@@ -30,7 +30,8 @@ previously active tasks, and always after an interruption.`,
   rowlock import asynq --from email:urgent --queue email-urgent`,
 		Args: cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	var m importer.Asynq
 	var url string

@@ -52,7 +52,8 @@ PGDATABASE and the other psql environment variables.`,
   rowlock import postgres --query @tasks.sql --dry-run`,
 		Args: cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	var from importer.Postgres
 	var dsn string

@@ -103,7 +103,8 @@ func (g *generator) certificates(ctx context.Context, names secretNames) error {
 		if err != nil {
 			return err
 		}
-		ca.Data[cli.CredentialCert], ca.Data[cli.CredentialKey] = pair.Cert, pair.Key
+		ca.Data[cli.CredentialCert] = pair.Cert
+		ca.Data[cli.CredentialKey] = pair.Key
 		if err := g.write(ctx, ca); err != nil {
 			return err
 		}
@@ -156,7 +157,8 @@ func (g *generator) issue(ctx context.Context, name string, ca cert.Pair, reques
 	if err != nil {
 		return fmt.Errorf("issue the certificate for Secret %s: %w", name, err)
 	}
-	secret.Data[cli.CredentialCert], secret.Data[cli.CredentialKey] = pair.Cert, pair.Key
+	secret.Data[cli.CredentialCert] = pair.Cert
+	secret.Data[cli.CredentialKey] = pair.Key
 	return g.write(ctx, secret)
 }
 

@@ -79,8 +79,10 @@ The exit code is 1 if a problem is found.`,
 	flags.StringVar(&members.member, "member", "", "check only the member with this node ID")
 	flags.StringVar(&dataDir, "data-dir", "", "check the files of a stopped member")
 	fix.add(flags)
-	connect, out := p.ClientFlags(flags), p.OutputFlag(cmd)
-	log, confirm := p.LogFlags(cmd), p.YesFlag(cmd)
+	connect := p.ClientFlags(flags)
+	out := p.OutputFlag(cmd)
+	log := p.LogFlags(cmd)
+	confirm := p.YesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case fix.repair && dataDir == "":
@@ -180,7 +182,8 @@ func compareHashes(all []*checkResult) {
 
 // printChecks prints the results, and returns an error if there are any findings.
 func printChecks(p *cli.Program, out *cli.Output, all []*checkResult) error {
-	total, first := 0, ""
+	total := 0
+	first := ""
 	for _, r := range all {
 		total += r.Total
 		if first == "" && len(r.Findings) > 0 {

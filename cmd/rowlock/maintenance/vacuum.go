@@ -74,7 +74,8 @@ automatically when half of a file is free (see the server's --vacuum-free).`,
 	flags.BoolVar(&v.erase, "erase", false, "also remove deleted tasks from the log and from task output")
 	flags.Var(&v.rate, "rate", "maximum bytes to copy per second (default: 32MiB)")
 	flags.StringVar(&v.dataDir, "data-dir", "", "data directory of a stopped member")
-	connect, out := p.ClientFlags(flags), p.OutputFlag(cmd)
+	connect := p.ClientFlags(flags)
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := v.members.check(); err != nil {
 			return err

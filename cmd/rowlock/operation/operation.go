@@ -33,7 +33,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock operation list\n  rowlock operation list --limit 5 -o json",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	limit := cmd.Flags().Int("limit", 100, "maximum number of results")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *limit < 1 {
@@ -50,7 +51,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 				if err := page.Page(ops); err != nil {
 					return err
 				}
-				left, cursor = left-len(ops), next
+				left -= len(ops)
+				cursor = next
 				if next == "" {
 					break
 				}
@@ -68,7 +70,8 @@ func getCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock operation get 000000000001A\n  rowlock operation get 000000000001A --wait",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	wait := cmd.Flags().Bool("wait", false, "wait for the operation to finish")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := operationID(args[0])
@@ -111,7 +114,8 @@ func abortCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock operation abort 000000000001A",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := operationID(args[0])
 		if err != nil {

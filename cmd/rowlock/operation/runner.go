@@ -206,7 +206,8 @@ func follow(ctx context.Context, p *cli.Program, c *cli.Connection, id string, e
 	if total == 0 {
 		total = -1
 	}
-	bar, last := p.Progress(total, "operation "+id, "tasks"), uint64(0)
+	bar := p.Progress(total, "operation "+id, "tasks")
+	last := uint64(0)
 	defer bar.Stop()
 	op, err := c.Operations().Wait(ctx, id, func(op *client.OperationInfo) {
 		bar.Add(int(op.Matched - last))

@@ -34,7 +34,8 @@ func serveMetrics(ctx context.Context, addr string, o *outbox.Relay) (stop func(
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	web, ended := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}, make(chan error, 1)
+	web := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
+	ended := make(chan error, 1)
 	o.Log.Info("serving metrics", "http", listener.Addr().String())
 	go func() { ended <- web.Serve(listener) }()
 	return func() error {

@@ -79,9 +79,11 @@ func listKeys(ctx context.Context, p *cli.Program, c *cli.Connection, page *cli.
 	var breakers render.Table
 	approximate := false
 	err := cli.List(p, page, out, render.FairKeys(p.Now()), "No fair keys.", func(limit uint32, cursor string) ([]render.FairKey, cli.PageAnswer, error) {
-		request.Limit, request.Cursor = limit, cursor
+		request.Limit = limit
+		request.Cursor = cursor
 		resp, err := c.QueueAPI.ListKeys(ctx, request)
-		holds, approximate = append(holds, resp.GetHolds()...), approximate || resp.GetApproximate()
+		holds = append(holds, resp.GetHolds()...)
+		approximate = approximate || resp.GetApproximate()
 		noted := resp.GetBreakers() // the other formats list each key's breaker with the key
 		if out.People() {
 			noted = breakersOf(resp)
@@ -148,7 +150,8 @@ limits of the whole queue still apply. Only the specified limits change, and the
 			"  rowlock queue limit sync --fair-key acme --max-running default --rate default",
 		Args: cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	var flags keyLimitFlags
 	flags.add(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

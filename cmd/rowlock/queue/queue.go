@@ -40,7 +40,8 @@ func printQueue(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli
 // modeCommand completes a command that pauses, resumes or drains a queue, and prints the queue.
 func modeCommand(p *cli.Program, cmd *cobra.Command, change func(ctx context.Context, c *cli.Connection, name string) error) *cobra.Command {
 	cmd.Args = cli.Args(1, 1)
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, args []string) error {
 		created := isNew(ctx, c, out, args[0])
 		if err := change(ctx, c, args[0]); err != nil {
@@ -112,7 +113,8 @@ func getCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock queue get mail\n  rowlock queue get mail -o json | jq .pending",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	stale := cli.StaleFlag(cmd.Flags())
 	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, args []string) error {
 		resp, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: args[0], Stale: *stale})
@@ -174,7 +176,8 @@ queue. Enqueueing to the same name creates the queue again.`,
 		Example: "  rowlock queue delete customer-17 --yes",
 		Args:    cli.Args(1, 1),
 	}
-	connect, confirm := p.ClientFlags(cmd.Flags()), p.YesFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	confirm := p.YesFlag(cmd)
 	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, args []string) error {
 		resp, err := c.QueueAPI.GetQueue(ctx, &rowlockv1.GetQueueRequest{Name: args[0]})
 		if err != nil {

@@ -98,7 +98,8 @@ have started can always finish.`,
 	}
 	var limits limitFlags
 	limits.add(cmd.Flags())
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req, err := limits.request(cmd.Flags(), args[0])
 		if err != nil {
@@ -164,7 +165,8 @@ func deleteCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock quota delete 'billing.*' --yes",
 		Args:    cli.Args(1, 1),
 	}
-	connect, confirm := p.ClientFlags(cmd.Flags()), p.YesFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	confirm := p.YesFlag(cmd)
 	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, args []string) error {
 		if err := confirm.Ask(false, "delete quota %s", args[0]); err != nil {
 			return err

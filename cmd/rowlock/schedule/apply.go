@@ -363,7 +363,8 @@ func compareOne(ctx context.Context, c *cli.Connection, entry entry) (applyResul
 // when it lists schedules, so storing such an entry unchanged would erase them. keepPayloads copies
 // them from the stored schedule, which is nil if there is none, and fails if it cannot.
 func keepPayloads(entry entry, stored *rowlockv1.Schedule) (warnings []string, err error) {
-	to, from := templates(entry), templates(stored)
+	to := templates(entry)
+	from := templates(stored)
 
 	// Unless the entry certainly came from a list, a new schedule may really have no payload, so it
 	// only gets a warning.
@@ -397,7 +398,8 @@ func keepPayloads(entry entry, stored *rowlockv1.Schedule) (warnings []string, e
 // of its JSON, as can happen after an export. The servers compare bytes, so they would otherwise
 // see a changed schedule, and treat its unfinished runs as outdated.
 func keepSpacing(entry entry, stored *rowlockv1.Schedule) {
-	to, from := templates(entry), templates(stored)
+	to := templates(entry)
+	from := templates(stored)
 	for i := range min(len(to), len(from)) {
 		if compactJSON(to[i].GetPayload()) == compactJSON(from[i].GetPayload()) {
 			to[i].Payload = from[i].GetPayload()

@@ -27,7 +27,8 @@ The range includes both ends. A date covers the whole day in the schedule's time
   rowlock schedule backfill nightly --from 2026-11-01T00:00:00Z --to 2026-11-08T00:00:00Z`,
 		Args: cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	request := &rowlockv1.BackfillScheduleRequest{}
 	from := cmd.Flags().String("from", "", "start of the time range, such as 2026-11-01T00:00:00Z")
 	to := cmd.Flags().String("to", "", "end of the time range (default now)")

@@ -107,7 +107,8 @@ func (s *scheduleFlags) expression(old string, setExcept bool) (string, error) {
 		for line := range strings.Lines(strings.Join(s.cron, "\n")) {
 			line = normalizeLine(strings.TrimSpace(line))
 			if cron.IsExclusion(line) {
-				times, excluded = append(times, line), nil
+				times = append(times, line)
+				excluded = nil
 			} else if line != "" {
 				times = append(times, prefix+line)
 			}

@@ -86,7 +86,8 @@ func define(s *rowlockv1.Schedule) (definition, error) {
 		out.Task, err = defineTask(s.GetTask())
 		return out, err
 	}
-	w, b := s.GetWorkflow(), s.GetBatch()
+	w := s.GetWorkflow()
+	b := s.GetBatch()
 	if out.Workflow, err = defineGroup(w.GetName(), w.GetTasks()); err != nil {
 		return out, err
 	}
@@ -104,7 +105,8 @@ func defineTask(t *rowlockv1.NewTask) (json.RawMessage, error) {
 	if err != nil || len(payload) == 0 {
 		return text, err
 	}
-	key, value := "payload", json.RawMessage(payload)
+	key := "payload"
+	value := json.RawMessage(payload)
 	if encodedJSON(payload) { // "payload" would be ambiguous
 		key = "payload_json"
 	} else if !message.IsPortableJSON(payload) {
@@ -171,7 +173,8 @@ func listAll(ctx context.Context, c *cli.Connection, prefix string) (all []*rowl
 		if err != nil {
 			return nil, err
 		}
-		all, cursor = append(all, page.GetSchedules()...), page.GetNextCursor()
+		all = append(all, page.GetSchedules()...)
+		cursor = page.GetNextCursor()
 		if cursor == "" {
 			return all, nil
 		}

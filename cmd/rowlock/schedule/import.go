@@ -56,7 +56,8 @@ A CronJob becomes a task whose payload has the container's image, command, argum
 		if !taskfile.QueueName(c.Queue) || !taskfile.QueueName(c.Prefix+"x") || !taskfile.QueueName(c.Source+"x") {
 			return cli.Usagef("--source, --queue and --prefix take letters, digits, '.', '_' and '-', beginning with a letter or digit")
 		}
-		c.Zone, c.Certain = input.Zone(c.Zone), cmd.Flags().Changed("system")
+		c.Zone = input.Zone(c.Zone)
+		c.Certain = cmd.Flags().Changed("system")
 		for _, path := range paths {
 			text, err := readText(p, path)
 			if err == nil {

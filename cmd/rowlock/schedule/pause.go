@@ -46,7 +46,8 @@ type changeFunc func(ctx context.Context, c *cli.Connection, name string) error
 // scheduleChange completes a command that changes the schedules in its arguments. It prints one in
 // detail, and several as a list.
 func scheduleChange(p *cli.Program, cmd *cobra.Command, change changeFunc) *cobra.Command {
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, names []string) error {
 		if err := changeAll(ctx, c, names, change); err != nil {

@@ -165,7 +165,8 @@ func readValue(text []byte, nesting int) (entries []entry, err error) {
 	err = fields.Elements(object["schedules"], func(_ int, element []byte) error {
 		found, err := readValue(element, nesting+1)
 		for _, e := range found {
-			e.listed, e.morePages = e.abridged, morePages
+			e.listed = e.abridged
+			e.morePages = morePages
 			entries = append(entries, e)
 		}
 		return err
@@ -231,7 +232,8 @@ func readSchedule(text []byte, object map[string][]byte) (e entry, err error) {
 	}
 	delete(object, "import_prefix")
 	delete(object, "redacted")
-	tasks, made := rawTasks(text), &rowlockv1.PutScheduleRequest{}
+	tasks := rawTasks(text)
+	made := &rowlockv1.PutScheduleRequest{}
 	switch {
 	case fromAPI(object, tasks):
 		e.abridged = !given(object["next_times"]) && !given(object["nextTimes"])

@@ -23,8 +23,10 @@ func runDrill(ctx context.Context, p *cli.Program, flags *serveFlags, member mem
 	member.join = nil
 	member.advertiseHost = ""
 	member.statefulSetName = ""
-	member.bootstrapExpect, member.leaveOnStop = 0, false
-	flags.backup, flags.access.auditFile = backup.ScheduleFlags{}, ""
+	member.bootstrapExpect = 0
+	member.leaveOnStop = false
+	flags.backup = backup.ScheduleFlags{}
+	flags.access.auditFile = ""
 	flags.archive.Disable()
 	// The webhooks are in the restored state, not in the configuration.
 	flags.alerts.refusal = errors.New("not sent, because the server runs with --drill")

@@ -140,7 +140,8 @@ type autoVacuumFlags struct {
 }
 
 func (v *autoVacuumFlags) add(flags *pflag.FlagSet) {
-	v.minSize, v.rate = 256<<20, 32<<20
+	v.minSize = 256 << 20
+	v.rate = 32 << 20
 	flags.IntVar(&v.free, "vacuum-free", 50, "vacuum the state or log file when this percentage is free, 1 to 99; 0 is never")
 	flags.Var(&v.minSize, "vacuum-min-size", "minimum file size for an automatic vacuum")
 	flags.DurationVar(&v.every, "vacuum-every", 6*time.Hour, "minimum interval between vacuums of a file, at least 1m")

@@ -68,7 +68,8 @@ func runMember(ctx context.Context, p *cli.Program, flags *serveFlags, member me
 
 // greet prints the server's addresses and some commands to try.
 func greet(w io.Writer, api, dashboard string, embedded *embeddedWorker) {
-	addr, queue := "", "hello"
+	addr := ""
+	queue := "hello"
 	if api != client.DefaultAddr {
 		addr = " --addr " + api
 	}

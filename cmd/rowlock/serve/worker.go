@@ -499,7 +499,8 @@ func parseQueues(flag string, values []string, optionalName string) (map[string]
 	numbers := map[string]int{}
 	for _, value := range values {
 		name, text, given := strings.Cut(value, "=")
-		name, text = input.Trim(name), input.Trim(text)
+		name = input.Trim(name)
+		text = input.Trim(text)
 		number := 1
 		if given || optionalName == "" {
 			var err error

@@ -57,7 +57,8 @@ func (e *exporter) serve(w *worker.Worker, logger *slog.Logger) (stop func() err
 		return nil, errors.Join(fmt.Errorf("metrics: %w", err), e.listener.Close())
 	}
 	mux := http.NewServeMux()
-	scrape, ready := promhttp.HandlerFor(e.registry, promhttp.HandlerOpts{}), probe(func() error { return readiness(w) })
+	scrape := promhttp.HandlerFor(e.registry, promhttp.HandlerOpts{})
+	ready := probe(func() error { return readiness(w) })
 	mux.Handle("GET /healthz", probe(w.Healthy))
 	mux.Handle("GET /readyz", ready)
 	// The Helm chart probes /metrics?ready, because it also runs released images, which have no

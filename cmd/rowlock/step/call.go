@@ -38,7 +38,8 @@ const killTime = 100 * time.Millisecond
 // call sends a request to the script's worker, runs the command if the worker asks for it, and
 // prints the response.
 func call(cmd *cobra.Command, p *cli.Program, req stepsocket.Request, command ...string) error {
-	ctx, path := cmd.Context(), p.Getenv(stepsocket.EnvSocket)
+	ctx := cmd.Context()
+	path := p.Getenv(stepsocket.EnvSocket)
 	if path == "" {
 		return cli.Usagef("'rowlock step' works only in a script that 'rowlock worker --exec' runs: %s is not set", stepsocket.EnvSocket)
 	}
@@ -60,7 +61,8 @@ func call(cmd *cobra.Command, p *cli.Program, req stepsocket.Request, command ..
 	if req.Op == stepsocket.Candidate {
 		return serveCandidate(ctx, p, conn, command)
 	}
-	in, out := json.NewDecoder(conn), json.NewEncoder(conn)
+	in := json.NewDecoder(conn)
+	out := json.NewEncoder(conn)
 	receive := func() (resp stepsocket.Response, err error) {
 		err = in.Decode(&resp)
 		return resp, err
@@ -74,7 +76,8 @@ func call(cmd *cobra.Command, p *cli.Program, req stepsocket.Request, command ..
 	if err == nil && resp.Run && len(command) > 0 {
 		// The response comes first if the step times out.
 		running, kill := context.WithCancel(context.WithoutCancel(ctx))
-		key, ended := resp.Key, make(chan struct{})
+		key := resp.Key
+		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
 			_ = out.Encode(run(running, p, command, req, key)) // if it fails, so does receive
@@ -103,14 +106,16 @@ func conclude(p *cli.Program, resp stepsocket.Response, err error) error {
 
 // run runs a step's command with the script's standard input and error.
 func run(ctx context.Context, p *cli.Program, command []string, req stepsocket.Request, key string) stepsocket.Outcome {
-	name, program := req.Name, filepath.Base(command[0])
+	name := req.Name
+	program := filepath.Base(command[0])
 	if req.KeyName != "" && !strings.HasSuffix(key, "/"+req.KeyName) { // an older worker ignores the field
 		return stepsocket.Outcome{Program: program, Code: stepsocket.ExitError, Cause: "the worker does not support --key-name: upgrade it"}
 	}
 	var output limitedBuffer
 	var stderr tail
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Stdin, cmd.Stdout = p.Stdin, &output
+	cmd.Stdin = p.Stdin
+	cmd.Stdout = &output
 	cmd.Env = append(slices.Clip(p.Env), stepsocket.EnvStep+"="+name, stepsocket.EnvKey+"="+key)
 	err := runWithStderr(cmd, io.MultiWriter(&stderr, cli.Exact(p.Stderr)))
 	if err == nil {

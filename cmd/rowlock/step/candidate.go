@@ -45,7 +45,8 @@ func startCandidate(p *cli.Program, req stepsocket.Request, command []string) (r
 		return resp, err
 	}
 	background := exec.Command(self, append([]string{"step", string(req.Op), "background", "--"}, command...)...)
-	background.Env, background.Stderr = append(slices.Clip(p.Env), envCandidate+"="+string(encoded)), cli.Exact(p.Stderr)
+	background.Env = append(slices.Clip(p.Env), envCandidate+"="+string(encoded))
+	background.Stderr = cli.Exact(p.Stderr)
 	out, err := background.StdoutPipe()
 	if err != nil {
 		return resp, err
@@ -60,7 +61,8 @@ func startCandidate(p *cli.Program, req stepsocket.Request, command []string) (r
 // serveCandidate is the background process. It prints the worker's first response, and ends when
 // the worker closes the connection.
 func serveCandidate(ctx context.Context, p *cli.Program, conn net.Conn, command []string) error {
-	in, out := json.NewDecoder(conn), json.NewEncoder(conn)
+	in := json.NewDecoder(conn)
+	out := json.NewEncoder(conn)
 	var req stepsocket.Request
 	if err := json.Unmarshal([]byte(p.Getenv(envCandidate)), &req); err != nil {
 		return err

@@ -104,7 +104,8 @@ func signalCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Comman
 	case stepsocket.Signal:
 		cmd.Flags().StringVar(&mailbox, "mailbox", "", "take the oldest message from this mailbox (default: NAME)")
 	case stepsocket.Receive:
-		cmd.Use, cmd.Args = "receive NAME MAILBOX", cli.Args(2, 2)
+		cmd.Use = "receive NAME MAILBOX"
+		cmd.Args = cli.Args(2, 2)
 		cmd.Long = short + ".\n\nThe message is recorded as NAME. In a loop, use another name for each message, or forget it at a checkpoint."
 		cmd.Example = `  item=$(rowlock step receive "item/$n" cart --timeout 1h)`
 	}

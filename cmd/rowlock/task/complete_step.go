@@ -83,7 +83,8 @@ func completeStep(
 		return err
 	}
 
-	id, name := request.GetTaskId(), request.GetName()
+	id := request.GetTaskId()
+	name := request.GetName()
 	response, err := c.StepAPI.CompleteStep(ctx, request)
 	if err != nil {
 		return cli.AboutTask(id, err)

@@ -353,7 +353,8 @@ func (w *editBatch) send(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	w.next, w.bytes = nil, 0
+	w.next = nil
+	w.bytes = 0
 	return w.print(resp.GetResults())
 }
 

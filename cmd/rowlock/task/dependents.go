@@ -20,7 +20,8 @@ func warnOfFailedDependents(ctx context.Context, c *cli.Connection, w io.Writer,
 		return
 	}
 	resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: ids[0]})
-	id, workflowID := resp.GetTask().GetId(), resp.GetTask().GetWorkflowId()
+	id := resp.GetTask().GetId()
+	workflowID := resp.GetTask().GetWorkflowId()
 	if err != nil || workflowID == "" {
 		return
 	}

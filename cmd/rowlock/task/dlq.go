@@ -208,7 +208,8 @@ FINGERPRINT to 'rowlock dlq retry' or 'rowlock dlq purge'.`,
 		Example: "  rowlock dlq groups --queue mail\n  rowlock dlq groups --where 'finished_age < duration(\"1h\")' -o json",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	var sel client.Selection
 	cmd.Flags().StringVar(&sel.Queue, "queue", "", "filter by queue")
 	cmd.Flags().StringVar(&sel.Kind, "kind", "", "filter by task kind")
@@ -251,7 +252,8 @@ func dlqGetCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock dlq get 000000000001A",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := cli.TaskID(args[0])
@@ -299,7 +301,8 @@ A task whose dependency failed runs even if that dependency is not retried. --ke
   rowlock dlq retry --where 'error.contains("timeout") && age < duration("24h")' --keep-dependencies --rate 100`,
 		Args: cli.Args(0, -1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	change := &deadLetterChange{Runner: operation.Runner{
 		Program: p, Confirm: p.YesFlag(cmd), Action: client.RetryAction, Verb: "retry", Done: "retried", Noun: "dead letter",
@@ -331,7 +334,8 @@ command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.`,
   rowlock dlq purge --all --yes`,
 		Args: cli.Args(0, -1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	change := &deadLetterChange{Runner: operation.Runner{
 		Program: p, Confirm: p.YesFlag(cmd), Action: client.DeleteAction, Verb: "delete", Done: "deleted", Noun: "dead letter", Destroys: true,
 	}}

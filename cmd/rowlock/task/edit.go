@@ -22,7 +22,8 @@ To change a task and run it now, use 'rowlock task retry'. To change its run tim
 		Example: `  rowlock task edit 000000000001A --payload '{"to":"ann@example.com"}'`,
 		Args:    cli.Args(1, -1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	queue := cmd.Flags().String("queue", "", "move the tasks to this queue")
 	var fix correction

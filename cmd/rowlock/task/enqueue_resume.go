@@ -28,14 +28,16 @@ func (s *fileSender) request(batch int) *rowlockv1.EnqueueRequest {
 // batch that is known to be the same.
 func (s *fileSender) verify(ctx context.Context) error {
 	s.verified = map[int]bool{}
-	first, last := -1, -1 // the batches in doubt
+	first := -1
+	last := -1 // the batches in doubt
 	for batch := range len(s.summaries) + 1 {
 		resp, err := s.taskAPI.Enqueue(ctx, s.request(batch))
 		switch code := status.Code(err); {
 		case code == codes.InvalidArgument: // an older server, which requires tasks
 			return s.doubt(first, len(s.summaries))
 		case code == codes.AlreadyExists && first < 0:
-			first, last = batch, batch
+			first = batch
+			last = batch
 		case code == codes.AlreadyExists:
 			last = batch
 		case err != nil:

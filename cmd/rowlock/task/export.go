@@ -75,7 +75,8 @@ func (e *export) run(cmd *cobra.Command, connect *cli.ClientFlags) error {
 }
 
 func (e *export) pass(ctx context.Context, c *cli.Connection, states []rowlockv1.Task_State) error {
-	e.request.States, e.request.Limit = states, cli.PageSize
+	e.request.States = states
+	e.request.Limit = cli.PageSize
 	for {
 		e.request.Cursor = e.cursor
 		resp, err := c.TaskAPI.ListTasks(ctx, &e.request)
@@ -159,7 +160,8 @@ func (e *export) add(flags *pflag.FlagSet) {
 
 // setStates divides the requested states into passes. An empty list selects all live tasks.
 func (e *export) setStates(states []rowlockv1.Task_State) {
-	live, finished := exportPass{name: "live"}, exportPass{name: "finished"}
+	live := exportPass{name: "live"}
+	finished := exportPass{name: "finished"}
 	for _, s := range states {
 		if s == rowlockv1.Task_completed || s == rowlockv1.Task_cancelled {
 			finished.states = append(finished.states, s)
@@ -203,7 +205,8 @@ func (e *export) parseCursor() error {
 	if err != nil || bytes <= 0 || e.passIndex == len(e.passes) {
 		return bad
 	}
-	e.written, e.cursor = bytes, parts[2]
+	e.written = bytes
+	e.cursor = parts[2]
 	return nil
 }
 

@@ -31,7 +31,8 @@ With -o json, each line is an object with text, or data_base64 if it is not vali
 		Example: "  rowlock task logs 000000000001A\n  rowlock task logs -f --lines 20 000000000001A\n  rowlock task logs --attempt 1 000000000001A >attempt-1.log",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	var query client.OutputQuery
 	cmd.Flags().BoolVarP(&query.Follow, "follow", "f", false, "stream output until the task finishes")

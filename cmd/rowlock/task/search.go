@@ -59,10 +59,12 @@ To change or export the matches, pass the same text as --search to commands such
 		if !until.IsZero() {
 			request.Until = timestamppb.New(until)
 		}
-		request.Text, request.Stale = strings.Join(args, " "), page.Stale
+		request.Text = strings.Join(args, " ")
+		request.Stale = page.Stale
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			fetch := func(limit uint32, cursor string) ([]render.Task, cli.PageAnswer, error) {
-				request.Limit, request.Cursor = limit, cursor
+				request.Limit = limit
+				request.Cursor = cursor
 				response, err := c.TaskAPI.SearchTasks(ctx, request)
 				return render.NewTasks(response.GetTasks()), response, err
 			}

@@ -28,7 +28,8 @@ command exits with code 4. For many messages under one name, use 'rowlock task s
   rowlock task signal --queue refunds --unique-key order-7 approval`,
 		Args: cli.Args(1, 2),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	var signal signalFlags
 	signal.add(cmd.Flags(), "signal")
@@ -58,7 +59,8 @@ other options of 'rowlock enqueue' describe that task.`,
   rowlock task send --queue chats --unique-key ada inbox --payload '"hello"' --start --kind chat`,
 		Args: cli.Args(1, 2),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	var message signalFlags
 	message.add(cmd.Flags(), "message")
@@ -162,7 +164,8 @@ func (s *startFlags) value(p *cli.Program, message *signalFlags) (task *rowlockv
 	if task, err = s.task.Part(p, s.options); err != nil {
 		return nil, err
 	}
-	task.Queue, task.UniqueKey = message.queue, message.uniqueKey
+	task.Queue = message.queue
+	task.UniqueKey = message.uniqueKey
 	if task.GetTraceContext() == "" {
 		task.TraceContext = p.TraceParent()
 	}

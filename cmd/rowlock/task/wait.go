@@ -30,7 +30,8 @@ changes, pass the number that was shown as --after. The exit code is 1 if the ta
 			"  rowlock task wait 000000000001A --checkpoint status -o json | jq .value\n  rowlock task wait --queue reports --unique-key march",
 	}
 	key := addKeyFlags(cmd, -1)
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	timeout := cli.WaitOnlyTimeout(cmd.Flags(), "the tasks continue")
 	checkpoint := cmd.Flags().String("checkpoint", "", "wait until the task has saved the checkpoint with this `name`")
@@ -97,7 +98,8 @@ func waitForTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *c
 		if err != nil {
 			code, text := cli.Explain(ctx, err)
 			if ctx.Err() == nil && waiting.Err() != nil {
-				code, text = cli.ExitFailed, fmt.Sprintf("task %s did not finish within %s (--wait-timeout)", id, timeout)
+				code = cli.ExitFailed
+				text = fmt.Sprintf("task %s did not finish within %s (--wait-timeout)", id, timeout)
 			}
 			problem := cli.Exitf(code, "%s", text)
 			if len(ids) == 1 || out.People() {

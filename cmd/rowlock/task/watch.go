@@ -24,7 +24,8 @@ the oldest event that the member has retained.`,
 		Example: "  rowlock task watch --queue mail\n  rowlock task watch --state dead_letter -o json\n  rowlock task watch 000000000001A --after oldest",
 		Args:    cli.Args(0, -1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	var query client.WatchQuery
 	var names []string
 	var count int

@@ -47,7 +47,8 @@ func (g *grantFlags) grants() ([]*rowlockv1.Grant, error) {
 		case err != nil:
 			return nil, cli.Usagef("--grant %q: %s", text, err)
 		case !scoped:
-			patterns, queuesUsed = g.queues, true
+			patterns = g.queues
+			queuesUsed = true
 		case len(patterns) == 0:
 			return nil, cli.Usagef("--grant %q has no queues after the colon: list them, or use '*' for all", text)
 		}

@@ -58,7 +58,8 @@ With --subject or --group, no token is generated. The roles are granted to users
 		Args: cli.Args(1, 1),
 	}
 	flags := cmd.Flags()
-	connect, out := p.ClientFlags(flags), p.OutputFlag(cmd)
+	connect := p.ClientFlags(flags)
+	out := p.OutputFlag(cmd)
 	var grants grantFlags
 	grants.add(flags)
 	life := cli.Days(0)
@@ -72,7 +73,8 @@ With --subject or --group, no token is generated. The roles are granted to users
 	var output tokenOutput
 	output.add(flags)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		req.Name, req.TtlSeconds = args[0], time.Duration(life).Seconds()
+		req.Name = args[0]
+		req.TtlSeconds = time.Duration(life).Seconds()
 		req.Grants, err = grants.grants()
 		err = cmp.Or(err, rejectEmpty(flags, "subject", "group", "max-rate"),
 			cli.AtMostOne(flags, "subject", "group", "out"), output.check())
@@ -91,7 +93,8 @@ With --subject or --group, no token is generated. The roles are granted to users
 				return createOIDCGrant(ctx, c, out, req)
 			}
 			return output.issue(ctx, p, c, out, func(hash, id string) (*rowlockv1.Token, error) {
-				req.Hash, req.Id = hash, id
+				req.Hash = hash
+				req.Id = id
 				response, err := c.AccessAPI.CreateToken(ctx, req)
 				return response.GetToken(), err
 			})
@@ -136,8 +139,10 @@ the new token automatically. If the new token cannot be written, nothing is rota
   rowlock token rotate billing --overlap 7d`,
 		Args: cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
-	overlap, life := cli.Days(24*time.Hour), cli.Days(0)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
+	overlap := cli.Days(24 * time.Hour)
+	life := cli.Days(0)
 	cmd.Flags().Var(&overlap, "overlap", "how long old tokens and sessions stay valid; 0 revokes them immediately")
 	cmd.Flags().Var(&life, "ttl", "lifetime of the new token (default: that of the old token)")
 	output := tokenOutput{replace: true}
@@ -153,7 +158,8 @@ the new token automatically. If the new token cannot be written, nothing is rota
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			var response *rowlockv1.RotateTokenResponse
 			err := output.issue(ctx, p, c, out, func(hash, id string) (_ *rowlockv1.Token, err error) {
-				req.Hash, req.Id = hash, id
+				req.Hash = hash
+				req.Id = id
 				response, err = c.AccessAPI.RotateToken(ctx, req)
 				return response.GetToken(), err
 			})
@@ -196,7 +202,8 @@ func grantCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock token grant billing --role producer,worker --queues 'billing.*,invoices'",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	var grants grantFlags
 	grants.add(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -226,7 +233,8 @@ valid token renews them. The tokens that NAME created stay valid, and the comman
   rowlock token revoke billing --id abcdefghij`,
 		Args: cli.Args(1, 1),
 	}
-	connect, confirm := p.ClientFlags(cmd.Flags()), p.YesFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	confirm := p.YesFlag(cmd)
 	id := cmd.Flags().String("id", "", "revoke only the token or session with this ID, as shown by 'token list'")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := rejectEmpty(cmd.Flags(), "id"); err != nil {
@@ -288,7 +296,8 @@ func whoamiCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock token whoami --token-file billing.token",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, _ []string) error {
 		resp, err := c.AccessAPI.WhoAmI(ctx, &rowlockv1.WhoAmIRequest{})
 		if err != nil {

@@ -27,7 +27,8 @@ token for some queues shows only those queues.`,
 		Example: "  rowlock top\n  rowlock top --once -o json | jq .pending",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	once := cmd.Flags().Bool("once", false, "print once and exit")
 	every := cmd.Flags().Duration("interval", 2*time.Second, "refresh interval, at least 1s")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

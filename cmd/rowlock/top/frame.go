@@ -117,7 +117,8 @@ func figures(o *overview) []figure {
 	if o.Ended > 0 {
 		running = fmt.Sprintf("median %s, 95%% %s", span(o.RanMedianSeconds), span(o.RanP95Seconds))
 	}
-	failed, dead := "", ""
+	failed := ""
+	dead := ""
 	if o.Ended > 0 {
 		failed = fmt.Sprintf("%.1f%% in an hour", 100*float64(o.Failed)/float64(o.Ended))
 	}
@@ -153,7 +154,8 @@ func backlogTrend(o *overview) string {
 	if steps < 1 {
 		return "steady"
 	}
-	now, before := pending[len(pending)-1], pending[len(pending)-1-steps]
+	now := pending[len(pending)-1]
+	before := pending[len(pending)-1-steps]
 	switch noise := 1 + before/50; {
 	case now > before+noise:
 		return "growing"

@@ -56,7 +56,8 @@ func newOverview(now time.Time, status *rowlockv1.GetStatusResponse, a *rowlockv
 		Ended: sum(a.GetEnded()), Failed: sum(a.GetFailedAttempts()), NewDeadLetters: sum(a.GetDeadLettered()), Queues: []queue{},
 	}
 	o.WaitedP95Seconds = latest(a.GetWaitedP95Seconds(), a.GetStarted())
-	o.RanMedianSeconds, o.RanP95Seconds = latest(a.GetRanMedianSeconds(), a.GetEnded()), latest(a.GetRanP95Seconds(), a.GetEnded())
+	o.RanMedianSeconds = latest(a.GetRanMedianSeconds(), a.GetEnded())
+	o.RanP95Seconds = latest(a.GetRanP95Seconds(), a.GetEnded())
 	for _, q := range queues {
 		line := queue{
 			Name: q.GetName(), Pending: q.GetPending(), Running: q.GetRunning(), Scheduled: q.GetScheduled(), DeadLetters: q.GetDeadLetter(),

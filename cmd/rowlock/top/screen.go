@@ -69,7 +69,8 @@ func (s *screen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	var next tea.Cmd
 	switch msg := msg.(type) {
 	case tea.WindowSizeMsg:
-		s.terminal.width, s.terminal.height = msg.Width, msg.Height
+		s.terminal.width = msg.Width
+		s.terminal.height = msg.Height
 	case refreshDueMsg:
 		next = tea.Batch(s.refresh, tea.Tick(s.every, func(time.Time) tea.Msg { return refreshLateMsg(msg) }))
 	case refreshLateMsg:
@@ -80,7 +81,8 @@ func (s *screen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		if msg.err != nil {
 			s.stale("retrying: " + msg.err.Error())
 		} else {
-			s.last, s.staleReason = msg.overview, ""
+			s.last = msg.overview
+			s.staleReason = ""
 		}
 		next = s.pause()
 	case tea.PasteMsg:
@@ -141,7 +143,8 @@ func (s *screen) handleSearchKey(key tea.KeyPressMsg) tea.Cmd {
 	case "enter":
 		s.typing = false
 	case "esc":
-		s.typing, s.view.name = false, ""
+		s.typing = false
+		s.view.name = ""
 	case "backspace":
 		if name := []rune(s.view.name); len(name) > 0 {
 			s.view.name = string(name[:len(name)-1])

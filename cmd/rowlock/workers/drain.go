@@ -36,7 +36,8 @@ reset ID' or 'rowlock workers evict'.`,
 		Example: "  rowlock workers drain mail-7\n  rowlock workers drain 12 --wait --wait-timeout 10m",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	wait := cmd.Flags().Bool("wait", false, "wait until the worker has finished its tasks and disconnected")
 	timeout := cli.WaitOnlyTimeout(cmd.Flags(), "the worker continues to drain")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -34,7 +34,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock workers list -o json",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, _ []string) error {
 		resp, err := c.WorkerAPI.ListWorkers(ctx, &rowlockv1.ListWorkersRequest{})
 		if err != nil {
@@ -72,7 +73,8 @@ Specify the session ID, or the worker_id if it is unique.`,
 		Example: "  rowlock workers get 12\n  rowlock workers get mail-7 -o json",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, args []string) error {
 		resp, err := c.WorkerAPI.GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: args[0]})
 		if err != nil {

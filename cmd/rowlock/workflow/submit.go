@@ -38,7 +38,8 @@ Up to 1,000 tasks and 1 MiB of payloads.`,
 		Example: "  rowlock workflow submit order.json\n  rowlock workflow submit order.json --wait",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	var call cli.CallFlags
 	cli.RequestIDVar(cmd.Flags(), &call.RequestID)
@@ -91,7 +92,8 @@ func awaitWorkflow(ctx context.Context, p *cli.Program, c *cli.Connection, out *
 	if err := pollWorkflow(waiting, c, id); err != nil {
 		code, text := cli.Explain(ctx, err)
 		if ctx.Err() == nil && waiting.Err() != nil {
-			code, text = cli.ExitFailed, fmt.Sprintf("not finished within %s (--wait-timeout)", timeout)
+			code = cli.ExitFailed
+			text = fmt.Sprintf("not finished within %s (--wait-timeout)", timeout)
 		}
 		return cli.Exitf(code, "%s; workflow %s was enqueued: check it with 'rowlock workflow get %s'", text, id, id)
 	}

@@ -29,7 +29,8 @@ func printWorkflow(ctx context.Context, p *cli.Program, c *cli.Connection, out *
 		return nil, err
 	}
 	p.Lag(resp.GetLag())
-	w, tree := render.NewWorkflow(resp.GetWorkflow()), render.NewTree(resp.GetTasks())
+	w := render.NewWorkflow(resp.GetWorkflow())
+	tree := render.NewTree(resp.GetTasks())
 	if !out.People() {
 		return resp.GetWorkflow(), out.Print(render.WorkflowTree{Workflow: w, Tree: tree}, nil)
 	}
@@ -55,7 +56,8 @@ A workflow has the ID of its first task. With -o json, nodes lists the tasks and
 		Example: "  rowlock workflow get 000000000001A\n  rowlock workflow get 000000000001A -o json | jq .state",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	stale := cli.StaleFlag(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := cli.WorkflowID(args[0])
@@ -96,7 +98,8 @@ func cancelCommand(p *cli.Program) *cobra.Command {
 		Example: "  rowlock workflow cancel 000000000001A",
 		Args:    cli.Args(1, 1),
 	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	connect := p.ClientFlags(cmd.Flags())
+	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := cli.WorkflowID(args[0])
 		if err != nil {

@@ -73,6 +73,7 @@ type budget struct {
 func (b *budget) delay(now time.Time, used time.Duration) time.Duration {
 	cost := time.Duration(float64(used-b.used) / b.cores)
 	b.debt = min(max(b.debt+cost-now.Sub(b.at), -memory), memory)
-	b.at, b.used = now, used
+	b.at = now
+	b.used = used
 	return max(b.debt, 0)
 }

@@ -84,7 +84,8 @@ func ReadHeader(r *bufio.Reader, limit int) (kind Kind, size int, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	kind, n := Kind(header[0]), binary.BigEndian.Uint32(header[1:])
+	kind = Kind(header[0])
+	n := binary.BigEndian.Uint32(header[1:])
 	if int64(n) > int64(limit) {
 		return 0, 0, fmt.Errorf("a frame has %d bytes, want at most %d", n, limit)
 	}

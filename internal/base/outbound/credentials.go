@@ -152,7 +152,8 @@ func parseHeader(text string) (http.Header, error) {
 	header := http.Header{}
 	for n, line := range lines(text) {
 		name, value, _ := strings.Cut(line, ":")
-		name, value = http.CanonicalHeaderKey(name), strings.TrimSpace(value)
+		name = http.CanonicalHeaderKey(name)
+		value = strings.TrimSpace(value)
 		switch {
 		case value == "" || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value):
 			return nil, fmt.Errorf("line %d: want Name: value", n)

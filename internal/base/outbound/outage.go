@@ -49,7 +49,8 @@ func (o *Outage) Record(start time.Time, err error) {
 		if !o.warned.IsZero() {
 			o.Logger.Info("an external service has recovered", "service", o.Service, "after", time.Since(o.since).Round(time.Second))
 		}
-		o.since, o.warned = time.Time{}, time.Time{}
+		o.since = time.Time{}
+		o.warned = time.Time{}
 		return
 	}
 	if o.since.IsZero() {

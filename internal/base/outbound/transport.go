@@ -128,7 +128,8 @@ func (t *Transport) baseFor(u *url.URL) (*http.Transport, error) {
 		return nil, &FileError{err}
 	}
 	t.base.CloseIdleConnections()
-	t.base, t.pem = t.newBase(config), pem
+	t.base = t.newBase(config)
+	t.pem = pem
 	return t.base, nil
 }
 

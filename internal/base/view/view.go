@@ -93,7 +93,8 @@ func Options[To, From any](r *Rules) func(*To, *From) {
 	var steps []step
 	for _, o := range taskoption.All() {
 		name := strings.TrimSuffix(o.Name, "_seconds")
-		to, from := find(reflect.TypeFor[To](), name), find(reflect.TypeFor[From](), name)
+		to := find(reflect.TypeFor[To](), name)
+		from := find(reflect.TypeFor[From](), name)
 		steps = append(steps, newStep(to, from, r.plan(to.Type, from.Type)))
 	}
 	each := dereference(reflect.TypeFor[*From](), inOrder(steps))
@@ -138,7 +139,8 @@ func assignList(to, from reflect.Value) {
 // optional copies to a pointer, which stays nil if the source is nil, or is not a pointer and
 // converts to zero.
 func (r *Rules) optional(to, from reflect.Type) copier {
-	fill, present := allocate(r.plan(to.Elem(), from)), from.Kind() == reflect.Pointer
+	fill := allocate(r.plan(to.Elem(), from))
+	present := from.Kind() == reflect.Pointer
 	return func(to, from reflect.Value) {
 		if from.IsZero() {
 			return
@@ -230,10 +232,12 @@ func inOrder(steps []step) copier {
 
 // steps returns a step for each field of the view, which is either of the two structs.
 func (r *Rules) steps(to, from reflect.Type) (steps []step) {
-	view, message := to, from
+	view := to
+	message := from
 	_, toMessage := reflect.New(to).Interface().(protoreflect.ProtoMessage)
 	if toMessage {
-		view, message = from, to
+		view = from
+		message = to
 	}
 	for f := range view.Fields() {
 		path := pathOf(f)
@@ -242,7 +246,8 @@ func (r *Rules) steps(to, from reflect.Type) (steps []step) {
 		}
 		other := reflect.StructField{Type: message, Index: []int{whole}}
 		if len(path) > 0 {
-			other, path = find(message, path[0]), path[1:]
+			other = find(message, path[0])
+			path = path[1:]
 		}
 		if toMessage {
 			steps = append(steps, newStep(other, f, r.plan(other.Type, f.Type)))
@@ -271,7 +276,8 @@ func (r *Rules) read(to, from reflect.Type, path []string) copier {
 		return dereference(from, r.read(to, from.Elem(), path))
 	}
 	f := find(from, path[0])
-	i, next := f.Index[0], r.read(to, f.Type, path[1:])
+	i := f.Index[0]
+	next := r.read(to, f.Type, path[1:])
 	return func(to, from reflect.Value) { next(to, from.Field(i)) }
 }
 

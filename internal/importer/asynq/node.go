@@ -29,7 +29,8 @@ func (e *unreachableNodeError) Unwrap() error { return e.err }
 
 // node returns a connection to the server that owns a key.
 func (r *Redis) node(ctx context.Context, key string) (redis.Conn, error) {
-	conn, at := r.conn, ""
+	conn := r.conn
+	at := ""
 	for range maxRedirects {
 		_, err := redis.DoContext(conn, ctx, "EXISTS", key)
 		next, moved := movedTo(err)

@@ -134,7 +134,8 @@ func (v *View) Sift(queue uint32, before uint64, limit int, f store.Prefilter) (
 	if recent := v.RecentFinished(queue, first, 1); before <= first || (len(recent) > 0 && recent[0].HistorySequence < before) {
 		return v.FinishedBefore(queue, before, limit)
 	}
-	from, p := before-min(before-first, uint64(limit)), historyPage{view: v, left: limit}
+	from := before - min(before-first, uint64(limit))
+	p := historyPage{view: v, left: limit}
 	err := p.addStored(func(disk *store.View) ([]task.Task, error) {
 		if len(p.tasks) > 0 { // each read examines up to a limit of bytes, which this page does not count
 			return nil, nil

@@ -32,13 +32,15 @@ func (v *View) ReadJournal(id task.ID, after uint32, budget int, values bool) (t
 // FinishedJournal is ReadJournal for a task from the history. Children that outlived the task are
 // shown in their current state.
 func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bool) (task.JournalPage, error) {
-	page, reads := t.ReadJournal(after, budget), 0
+	page := t.ReadJournal(after, budget)
+	reads := 0
 	for i := range page.Entries {
 		e := &page.Entries[i]
 		e.EndWith(t)
 		if e.IsPendingChild() {
 			if reads >= maxChildReads {
-				page.Entries, page.More = page.Entries[:i], true
+				page.Entries = page.Entries[:i]
+				page.More = true
 				break
 			}
 			child, err := v.PeekTask(e.Child)
@@ -50,7 +52,8 @@ func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bo
 		}
 		budget -= e.Size() // adding a child's outcome makes the entry larger
 		if budget < 0 {
-			page.Entries, page.More = page.Entries[:i], true
+			page.Entries = page.Entries[:i]
+			page.More = true
 			break
 		}
 	}

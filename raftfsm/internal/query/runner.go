@@ -166,7 +166,8 @@ func (o *Runner) next(ctx context.Context, j *job) (c task.Command, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			o.logger.Error("a bulk operation's filter panicked", "operation", j.ID, "panic", r, "stack", string(debug.Stack()))
-			c, err = &task.AbortOperation{ID: j.ID, Why: fmt.Sprintf("cannot evaluate the filter: internal error: %v", r)}, nil
+			c = &task.AbortOperation{ID: j.ID, Why: fmt.Sprintf("cannot evaluate the filter: internal error: %v", r)}
+			err = nil
 		}
 	}()
 	if j.State == task.OperationWaiting {
@@ -202,7 +203,8 @@ func (o *Runner) filterOf(op *task.Operation) (f *filter.Filter, why string) {
 func (o *Runner) gather(ctx context.Context, op *task.Operation, f *filter.Filter) (*task.StepOperation, error) {
 	step := &task.StepOperation{ID: op.ID, From: op.Cursor, To: op.Cursor}
 	scan := Scan{Queue: op.Queue, Kind: op.Kind, States: op.States, Below: op.ID, Filter: f, At: op.Cursor}
-	limit, bytes := stepSize(op), 0
+	limit := stepSize(op)
+	bytes := 0
 	for begin := time.Now(); ctx.Err() == nil && time.Since(begin) < gatherTime && len(step.Tasks) < limit && len(scan.Failed) < task.MaxOperationStep; {
 		scan.Now = o.clock.Now()
 		tasks, err := scan.Next(ctx, o.view, limit-len(step.Tasks))
@@ -219,7 +221,8 @@ func (o *Runner) gather(ctx context.Context, op *task.Operation, f *filter.Filte
 		step.Visited = scan.Visited
 		step.Failed = scan.Failed
 		if len(step.Tasks) == limit { // a full canary stage must be awaited even if no more tasks follow
-			step.To, step.End = scan.After(&tasks[len(tasks)-1]), false
+			step.To = scan.After(&tasks[len(tasks)-1])
+			step.End = false
 		}
 		if scan.End || bytes >= task.WorkBytes {
 			return step, nil

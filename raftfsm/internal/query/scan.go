@@ -160,16 +160,18 @@ func (s *Scan) total(ctx context.Context, read Reader) (n uint64, known bool, er
 	var all uint64
 	if s.Filter.All() {
 		f := s.listFilter()
-		err, known = read(func(v *View) error {
+		err = read(func(v *View) error {
 			n = v.Total(&f)
 			return nil
-		}), true
+		})
+		known = true
 		all = n
 	} else if err = s.survey(ctx, read); err == nil && s.poll != nil {
 		all, n, known = s.poll.Total()
 	}
 	if known && err == nil {
-		s.End, s.Visited = true, s.Visited+all
+		s.End = true
+		s.Visited += all
 	}
 	return n, known, err
 }
@@ -228,7 +230,8 @@ func (s *Scan) search(tally bool) task.Search {
 // fillLive copies the next live tasks that may match into p. It runs under the state lock, so it
 // evaluates only cheap conditions.
 func (s *Scan) fillLive(ctx context.Context, v *View, p *portion) error {
-	search, judge := s.search(p.tally), s.Filter.At(s.Now, ctx.Err)
+	search := s.search(p.tally)
+	judge := s.Filter.At(s.Now, ctx.Err)
 	payload := s.Payload || s.Filter.NeedsPayload()
 	count := p.tally && judge.Sure()
 	begin := time.Now()

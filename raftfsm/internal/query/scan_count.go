@@ -76,7 +76,8 @@ func (s *Scan) countEncoded(ctx context.Context, v *View, l *lane) (n uint64, er
 	if !ok {
 		return 0, nil
 	}
-	left, judge := countHistory, s.Filter.At(s.Now, ctx.Err)
+	left := countHistory
+	judge := s.Filter.At(s.Now, ctx.Err)
 	var last task.Headline // chance caches the filter's result for tasks with the same state, kind and priority as last
 	var chance task.Chance
 	err = v.PassFinished(q.Number, s.At.B, q.History.Next, false, func(sequence uint64, h task.Headline) bool {
@@ -84,7 +85,8 @@ func (s *Scan) countEncoded(ctx context.Context, v *View, l *lane) (n uint64, er
 		if s.selects(h.ID, h.State, h.Kind) {
 			if s.Filter != nil && (h.State != last.State || h.Kind != last.Kind || h.Priority != last.Priority) {
 				// A headline does not say whether the task has failed, so assume that it may have.
-				last, chance = h, judge.Chance(&task.Sort{Queue: q.Name, Kind: h.Kind, State: h.State, Priority: h.Priority, Failed: true})
+				last = h
+				chance = judge.Chance(&task.Sort{Queue: q.Name, Kind: h.Kind, State: h.State, Priority: h.Priority, Failed: true})
 			}
 			if chance == task.SomeChance {
 				return false

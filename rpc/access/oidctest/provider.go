@@ -76,7 +76,8 @@ func Start(t testing.TB, clientID, clientSecret string) *Provider {
 		mux.ServeHTTP(w, r)
 	}))
 	t.Cleanup(p.server.Close)
-	p.URL, p.CA = p.server.URL, filepath.Join(t.TempDir(), "issuer.pem")
+	p.URL = p.server.URL
+	p.CA = filepath.Join(t.TempDir(), "issuer.pem")
 	if err := os.WriteFile(p.CA, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: p.server.Certificate().Raw}), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +147,8 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 	defer p.mu.Unlock()
 	id, secret, basic := r.BasicAuth()
 	if !basic {
-		id, secret = r.PostFormValue("client_id"), r.PostFormValue("client_secret")
+		id = r.PostFormValue("client_id")
+		secret = r.PostFormValue("client_secret")
 	}
 	request := p.codes[r.PostFormValue("code")]
 	delete(p.codes, r.PostFormValue("code"))

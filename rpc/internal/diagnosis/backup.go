@@ -67,19 +67,26 @@ func backupHealth(b *BackupStatus, suspended bool, now time.Time) *pb.BackupHeal
 	}
 	switch {
 	case b.Problem != "":
-		out.Verdict, out.Reason = verdictFailing, fmt.Sprintf("Backups are failing, and %s: %s.", last, b.Problem)
+		out.Verdict = verdictFailing
+		out.Reason = fmt.Sprintf("Backups are failing, and %s: %s.", last, b.Problem)
 	case out.GetOverdue():
-		out.Verdict, out.Reason = verdictOverdue, fmt.Sprintf("A backup is due every %s, but %s.", b.Every, last)
+		out.Verdict = verdictOverdue
+		out.Reason = fmt.Sprintf("A backup is due every %s, but %s.", b.Every, last)
 	case suspended:
-		out.Verdict, out.Reason = verdictUnknown, "No backups are taken while the cluster is suspended."
+		out.Verdict = verdictUnknown
+		out.Reason = "No backups are taken while the cluster is suspended."
 	case b.Unused:
-		out.Verdict, out.Reason = verdictUnknown, "The first backup is taken once the cluster is in use."
+		out.Verdict = verdictUnknown
+		out.Reason = "The first backup is taken once the cluster is in use."
 	case !b.Listed:
-		out.Verdict, out.Reason = verdictUnknown, "The leader has not read the destination yet."
+		out.Verdict = verdictUnknown
+		out.Reason = "The leader has not read the destination yet."
 	case !b.Checked || b.Last.IsZero():
-		out.Verdict, out.Reason = verdictUnknown, "The leader is taking or verifying a backup, and "+last+"."
+		out.Verdict = verdictUnknown
+		out.Reason = "The leader is taking or verifying a backup, and " + last + "."
 	default:
-		out.Verdict, out.Reason = verdictOK, "Backups are working, and "+last+"."
+		out.Verdict = verdictOK
+		out.Reason = "Backups are working, and " + last + "."
 	}
 	out.Unhealthy = isUnhealthy(out.GetVerdict())
 	return out
@@ -96,16 +103,21 @@ func archiveHealth(a *raftfsm.ArchiveStatus, now time.Time) *pb.BackupHealth {
 	behind := durationText(lag.Microseconds())
 	switch {
 	case a.Active && a.Problem != "":
-		out.Verdict, out.Reason = verdictFailing, fmt.Sprintf("Archiving the log is failing: %s.", a.Problem)
+		out.Verdict = verdictFailing
+		out.Reason = fmt.Sprintf("Archiving the log is failing: %s.", a.Problem)
 		out.FailingSince = knownTime(a.FailingSince)
 	case out.GetOverdue():
-		out.Verdict, out.Reason = verdictOverdue, fmt.Sprintf("The log archive is %s behind.", behind)
+		out.Verdict = verdictOverdue
+		out.Reason = fmt.Sprintf("The log archive is %s behind.", behind)
 	case !a.Active || a.Index == 0 || a.Success.IsZero():
-		out.Verdict, out.Reason = verdictUnknown, "The leader has not archived the log yet."
+		out.Verdict = verdictUnknown
+		out.Reason = "The leader has not archived the log yet."
 	case lag > a.Every+archiveMargin:
-		out.Verdict, out.Reason = verdictUnknown, fmt.Sprintf("The destination is slow or down: the log archive is %s behind.", behind)
+		out.Verdict = verdictUnknown
+		out.Reason = fmt.Sprintf("The destination is slow or down: the log archive is %s behind.", behind)
 	default:
-		out.Verdict, out.Reason = verdictOK, "The log is archived up to "+timeText(a.At)+"."
+		out.Verdict = verdictOK
+		out.Reason = "The log is archived up to " + timeText(a.At) + "."
 	}
 	out.Unhealthy = isUnhealthy(out.GetVerdict())
 	return out
@@ -133,7 +145,8 @@ func Backups(backups *BackupStatus, archive *raftfsm.ArchiveStatus, suspended bo
 		out.Archive = archiveHealth(archive, now)
 	}
 	if archive != nil && backups != nil {
-		out.Archive.LastVerifiedAt, out.Archive.RestorableSince = knownTime(backups.LogVerified), knownTime(backups.RestorableSince)
+		out.Archive.LastVerifiedAt = knownTime(backups.LogVerified)
+		out.Archive.RestorableSince = knownTime(backups.RestorableSince)
 	}
 	worst := worseOf(out.GetBackups(), out.GetArchive())
 	out.Verdict = worst.GetVerdict()

@@ -14,7 +14,8 @@ func (x *scheduleExam) overdueRetry(run *period) (id task.ID, since task.Time) {
 			at = firstRetryDue(r, x.waits.wasPostponed(r))
 		}
 		if at != 0 && at <= x.now && at > since {
-			id, since = r.ID, at
+			id = r.ID
+			since = at
 		}
 	}
 	return id, since

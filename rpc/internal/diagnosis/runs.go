@@ -69,7 +69,8 @@ type runReader struct {
 // past merges a schedule's ledger, which has the ticks, with its recorded and open runs, which may
 // be older than the ledger.
 func (e *Examiner) past(s *task.Schedule) *pastRuns {
-	p, r := &pastRuns{}, runReader{Examiner: e, of: s}
+	p := &pastRuns{}
+	r := runReader{Examiner: e, of: s}
 	r.recorded, p.success = e.View.ScheduleRuns(s.Name)
 	p.periods = r.olderRuns(r.ledgerPeriods())
 	if len(s.Live) > 0 {
@@ -128,7 +129,8 @@ func (r *runReader) ledgerPeriods() []period {
 		entries, _ := r.View.ScheduleLedger(r.of.Name, before, ledgerPage)
 		for _, e := range entries {
 			before = e.Sequence
-			fired, n := e.Outcome == task.TickFired, len(periods)
+			fired := e.Outcome == task.TickFired
+			n := len(periods)
 			switch {
 			case e.Origin == task.FromBackfill, e.Outcome == task.TickQueued, !fired && e.Origin == task.FromTrigger:
 			case !fired && r.rewound(&e, periods):
@@ -183,7 +185,8 @@ func (r *runReader) run(run task.Run) period {
 			run.Group = r.of.LiveGroups[i]
 		}
 		tasks := r.View.RunTasks(run.ID, run.Group)
-		run.Nominal, run.Created = cmp.Or(run.Nominal, tasks.Nominal), cmp.Or(tasks.Created, run.Nominal, r.now)
+		run.Created = cmp.Or(tasks.Created, run.Nominal, r.now)
+		run.Nominal = cmp.Or(run.Nominal, tasks.Nominal)
 		return period{Run: run, open: true, tasks: tasks}
 	}
 	if i := slices.IndexFunc(r.recorded, func(x task.Run) bool { return x.ID == run.ID }); i >= 0 {
@@ -221,7 +224,8 @@ func (r *runReader) unrecorded(run task.Run) task.Run {
 		run.Ended = t.FinishedAt
 		run.State = task.DeadLetter // also while a dead letter is being retried
 		if t.State.Finished() {
-			run.State, run.Superseded = t.State, t.Reason == task.ReasonSuperseded
+			run.State = t.State
+			run.Superseded = t.Reason == task.ReasonSuperseded
 			run.Retried = t.State == task.Completed && len(t.Errors) > 0
 		}
 	}

@@ -34,7 +34,8 @@ func refuse(w http.ResponseWriter, err error) {
 	for _, d := range s.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
-			out.Reason, out.Details = d.GetReason(), d.GetMetadata()
+			out.Reason = d.GetReason()
+			out.Details = d.GetMetadata()
 		case *errdetails.RetryInfo:
 			w.Header().Set("Retry-After", strconv.Itoa(max(int(d.GetRetryDelay().AsDuration().Seconds()), 1)))
 		}

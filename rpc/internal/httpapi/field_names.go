@@ -12,7 +12,8 @@ import (
 
 // fieldNames returns the folded names of the fields of all HTTP requests, at any depth.
 var fieldNames = sync.OnceValue(func() map[string]bool {
-	names, visited := map[string]bool{}, map[protoreflect.MessageDescriptor]bool{}
+	names := map[string]bool{}
+	visited := map[protoreflect.MessageDescriptor]bool{}
 	var add func(protoreflect.MessageDescriptor)
 	add = func(m protoreflect.MessageDescriptor) {
 		if m == nil || visited[m] || m.IsMapEntry() || m.ParentFile().Package() == "google.protobuf" { // their fields have no names in JSON

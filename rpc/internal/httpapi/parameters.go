@@ -120,9 +120,11 @@ func parseQuery(target proto.Message, values url.Values, ignored [][]string) (pa
 		if path == nil {
 			return nil, fmt.Errorf("unknown field %q in the query", message.Clip(key))
 		}
-		field, name := path[len(path)-1], key
+		field := path[len(path)-1]
+		name := key
 		if twin := fields.BytesFor(field); twin != nil { // a JSON payload keeps its bytes, as it does in a body
-			path[len(path)-1], name = twin, key[:strings.LastIndex(key, ".")+1]+string(twin.Name())
+			path[len(path)-1] = twin
+			name = key[:strings.LastIndex(key, ".")+1] + string(twin.Name())
 		}
 		texts := values[key]
 		if field.IsList() {
@@ -168,7 +170,8 @@ func queryPath(of protoreflect.MessageDescriptor, key string) (path fieldPath) {
 		if field == nil {
 			return nil
 		}
-		path, of = append(path, field), field.Message()
+		path = append(path, field)
+		of = field.Message()
 	}
 	return path
 }

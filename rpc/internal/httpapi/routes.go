@@ -46,7 +46,8 @@ type shape struct {
 func shapeOf(path string, withVerb bool) (s shape, parameter string) {
 	path = strings.TrimPrefix(path, "/v1/")
 	if i := strings.LastIndexAny(path, ":/"); withVerb && i > 0 && path[i] == ':' && path[i-1] != '/' {
-		path, s.verb = path[:i], path[i:]
+		s.verb = path[i:]
+		path = path[:i]
 	}
 	s.segments = strings.Count(path, "/") + 1
 	s.collection, path, _ = strings.Cut(path, "/")

@@ -68,7 +68,8 @@ func NewBudget(size int64) *Budget {
 		filters: slots.New(int(max(4, size/(16<<20)))), waiting: slots.New(int(max(size/16, 1))), buffers: mem.NewTieredBufferPool(tiers...),
 	}
 	for c, sixteenths := range [classes]int64{general: 10, reserved: 4, public: 1} {
-		s, part := &b.shares[c], size/16*sixteenths
+		s := &b.shares[c]
+		part := size / 16 * sixteenths
 		s.capacity = int(part / 2)
 		s.small = newLane(part / 8)
 		s.large = newLane(part / 8 * 3)

@@ -51,7 +51,8 @@ func (r *Request) ReadText(ctx context.Context, body Body, authenticated bool, d
 }
 
 func (r *Request) readBody(ctx context.Context, body Body, p policy, decode func([]byte) error) error {
-	s, limit := &r.budget.shares[p.class], cmp.Or(p.maxSize, body.Limit)
+	s := &r.budget.shares[p.class]
+	limit := cmp.Or(p.maxSize, body.Limit)
 	if body.Length > limit {
 		return tooLarge(limit)
 	}

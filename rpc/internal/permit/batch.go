@@ -61,7 +61,8 @@ func (p *Permit) wholeBatch(ctx context.Context, id task.ID) error {
 				Batch: id, States: []task.State{task.Scheduled, task.Blocked, task.Pending, task.Running}, After: cursor, Scan: memberScan,
 			}
 			all, next := v.Count(page)
-			page.Within, page.Scan = p.Method.Patterns, math.MaxInt
+			page.Within = p.Method.Patterns
+			page.Scan = math.MaxInt
 			if next != 0 {
 				page.Below = next + 1
 			}

@@ -78,7 +78,8 @@ func (p *Permit) redact(message proto.Message) {
 		} {
 			for _, t := range templates {
 				if t != nil && !p.Reads(t.GetQueue()) {
-					t.Payload, m.Redacted = nil, new(true)
+					t.Payload = nil
+					m.Redacted = new(true)
 				}
 			}
 		}

@@ -46,7 +46,8 @@ func (m *Member) LeaseNew(session uint64) *pb.LeasedTask {
 
 // LeaseLater starts a waiting Lease request, and returns a channel for its tasks.
 func (m *Member) LeaseLater(req *pb.LeaseRequest) <-chan []*pb.LeasedTask {
-	response, ctx := make(chan []*pb.LeasedTask, 1), m.Ctx()
+	response := make(chan []*pb.LeasedTask, 1)
+	ctx := m.Ctx()
 	go func() {
 		out, err := m.Workers.Lease(ctx, req)
 		if err != nil {

@@ -18,7 +18,8 @@ func StepOf(name string, value []byte) *pb.JournalWrite {
 func (m *Member) Record(l *pb.LeasedTask, writes ...*pb.JournalWrite) (entries []*pb.JournalEntry) {
 	m.T.Helper()
 	for _, w := range writes {
-		w.TaskId, w.Token = l.GetId(), l.GetToken()
+		w.TaskId = l.GetId()
+		w.Token = l.GetToken()
 	}
 	out, err := m.Steps().WriteJournal(m.Ctx(), &pb.WriteJournalRequest{Writes: writes})
 	m.Check(err)

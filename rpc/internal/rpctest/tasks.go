@@ -74,7 +74,8 @@ func (m *Member) ListAll(req *pb.ListTasksRequest) (ids []string) {
 // WaitFor starts a WaitTask request, waits until it blocks, and returns a channel for its response.
 func (m *Member) WaitFor(req *pb.WaitTaskRequest) <-chan *pb.WaitTaskResponse {
 	m.T.Helper()
-	out, before := make(chan *pb.WaitTaskResponse, 1), m.Metric("rowlock_task_waiters")
+	out := make(chan *pb.WaitTaskResponse, 1)
+	before := m.Metric("rowlock_task_waiters")
 	ctx := m.Ctx()
 	go func() {
 		resp, err := pb.NewWatchServiceClient(m.Conn).WaitTask(ctx, req)

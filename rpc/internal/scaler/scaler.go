@@ -202,7 +202,8 @@ func (s *Service) streamActivity(ctx context.Context, ref *externalscaler.Scaled
 			if err := stream.Send(&externalscaler.IsActiveResponse{Result: active}); err != nil {
 				return err
 			}
-			sent, last = true, active
+			sent = true
+			last = active
 		}
 		select {
 		case <-ticker.C:

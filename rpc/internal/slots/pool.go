@@ -105,7 +105,8 @@ func (p *Pool) next() (team task.Team, place *list.Element) {
 	arrival := func(e *list.Element) uint64 { return e.Value.(*waiter).arrival }
 	for t, queue := range p.waiting {
 		if e := queue.Front(); place == nil || p.held[t] < p.held[team] || (p.held[t] == p.held[team] && arrival(e) < arrival(place)) {
-			team, place = t, e
+			team = t
+			place = e
 		}
 	}
 	return team, place

@@ -98,7 +98,8 @@ func (r *reader) state(ctx context.Context, stale bool) (*stepState, error) {
 			return err
 		}
 		if page, live := v.Journal(r.id, math.MaxUint32, 0); live {
-			s.task, s.iteration = v.LiveState(r.id), iterationOf(&page, r.step)
+			s.task = v.LiveState(r.id)
+			s.iteration = iterationOf(&page, r.step)
 			return r.liveState(v, s)
 		}
 		t, ok, err := v.Task(r.id)
@@ -109,7 +110,8 @@ func (r *reader) state(ctx context.Context, stale bool) (*stepState, error) {
 			return err
 		}
 		page := t.ReadJournal(0, math.MaxInt)
-		s.task, s.iteration = t.State, iterationOf(&page, r.step)
+		s.task = t.State
+		s.iteration = iterationOf(&page, r.step)
 		for i := range page.Entries {
 			e := &page.Entries[i]
 			s.backoff = s.backoff || e.BackoffOf(r.step)
@@ -161,7 +163,8 @@ func (r *reader) advance(s *stepState) error {
 	}
 	chunks, err := r.chunks(has)
 	for _, c := range chunks {
-		r.at.run, r.at.chunks = has.run, r.at.chunks+1
+		r.at.run = has.run
+		r.at.chunks++
 		r.add(&pb.StreamEvent{Type: pb.StreamEvent_text, Data: c})
 	}
 	return err
@@ -175,7 +178,8 @@ func (r *reader) add(e *pb.StreamEvent) {
 // result returns the step's result, or an error if there will be none, or neither. kept is the
 // result in the table, or nil.
 func (r *reader) result(s *stepState, kept *pb.JournalEntry) (*pb.JournalEntry, error) {
-	e, ended := &s.entry, s.task.Finished() || s.task == task.DeadLetter
+	e := &s.entry
+	ended := s.task.Finished() || s.task == task.DeadLetter
 	forgotten := s.iteration != r.at.iteration
 	switch exists := e.Kind == task.EntryStep; {
 	case kept != nil && (forgotten || (e.Omitted && e.Number == kept.GetNumber())):

@@ -167,7 +167,8 @@ func (t *table) begin(s *stream, run runID) contents {
 // request has changed it since from.
 func (t *table) extend(s *stream, from contents, chunks [][]byte, size int) {
 	tail := slices.Concat(from.tail, chunks)
-	first, room := len(tail), tailBytes
+	first := len(tail)
+	room := tailBytes
 	for ; first > max(0, len(tail)-tailChunks) && len(tail[first-1]) <= room; first-- {
 		room -= len(tail[first-1])
 		if first > len(from.tail) {

@@ -64,7 +64,8 @@ var (
 
 // Write stores chunks. One refused write does not affect the others.
 func (s *Service) Write(ctx context.Context, req *pb.WriteStreamRequest) (*pb.WriteStreamResponse, error) {
-	writes, chunks := req.GetWrites(), 0
+	writes := req.GetWrites()
+	chunks := 0
 	for _, w := range writes {
 		chunks += len(w.GetChunks())
 	}
@@ -76,7 +77,8 @@ func (s *Service) Write(ctx context.Context, req *pb.WriteStreamRequest) (*pb.Wr
 	case chunks > maxChunks:
 		return nil, fault.OverLimit("writes", chunks, "chunks", maxChunks, fault.SplitRequest)
 	}
-	ids, refusals := make([]task.ID, len(writes)), make([]error, len(writes))
+	ids := make([]task.ID, len(writes))
+	refusals := make([]error, len(writes))
 	for i, w := range writes {
 		ids[i], refusals[i] = check(w)
 	}
@@ -158,7 +160,8 @@ func (s *Service) store(team task.Team, id task.ID, w *pb.StreamWrite) (uint32, 
 	if w.GetAfter() > has.chunks || int(has.chunks-w.GetAfter()) >= len(w.GetChunks()) {
 		return has.chunks, nil
 	}
-	chunks, size := w.GetChunks()[has.chunks-w.GetAfter():], 0
+	chunks := w.GetChunks()[has.chunks-w.GetAfter():]
+	size := 0
 	for i, c := range chunks {
 		size += len(c) + chunkOverhead
 		if has.bytes+size > maxRunBytes {
@@ -187,7 +190,8 @@ func (s *Service) Written(ctx context.Context, w *task.JournalWrite, e *task.Jou
 	}
 	result := message.ViewEntry(e)
 	if e.Omitted { // the entry has the write's value
-		result.Value, result.ValueOmitted = bytes.Clone(w.Value), false
+		result.Value = bytes.Clone(w.Value)
+		result.ValueOmitted = false
 	}
 	_ = s.node.Read(ctx, true, func(v *raftfsm.View) error { // after an error, readers still have the journal
 		if page, live := v.Journal(w.ID, math.MaxUint32, 0); live && len(result.GetValue()) == int(e.ValueLen) {

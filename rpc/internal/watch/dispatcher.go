@@ -155,7 +155,8 @@ func (d *dispatcher) scan() (more bool) {
 		for s := range d.all {
 			s.wake(d.at)
 		}
-		d.at, d.since = applied, since
+		d.at = applied
+		d.since = since
 		return false
 	}
 	d.at = next
@@ -181,7 +182,8 @@ func (d *dispatcher) dispatch(e *task.Event) {
 // wake tells the subscriber that there may be an event for it after a position.
 func (s *subscription) wake(after task.Position) {
 	if !s.news.woken {
-		s.news.woken, s.news.to = true, after
+		s.news.woken = true
+		s.news.to = after
 		signal(s.woken)
 	}
 }

@@ -213,7 +213,8 @@ func (w *watch) hidden(e task.Event) bool {
 
 // begin determines the stream's starting position and sends it.
 func (w *watch) begin(ctx context.Context) error {
-	n, resumed := w.service.node, w.at
+	n := w.service.node
+	resumed := w.at
 	switch {
 	case w.oldest:
 		n.Machine(func(m *task.Machine) { w.at = m.OldestEvents() })
@@ -226,7 +227,10 @@ func (w *watch) begin(ctx context.Context) error {
 		return fault.New(codes.OutOfRange, "position_lost", "after %s: this member has not reached that position: "+
 			"if it is from another cluster or predates a restore, list the tasks and watch from the position in the response", w.at)
 	}
-	n.Machine(func(m *task.Machine) { w.since, w.at = m.EventsSince(), m.Marked(w.at) })
+	n.Machine(func(m *task.Machine) {
+		w.since = m.EventsSince()
+		w.at = m.Marked(w.at)
+	})
 	if _, _, err := w.readEvents(); err != nil {
 		return err
 	}

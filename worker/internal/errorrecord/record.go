@@ -60,7 +60,8 @@ func (d *describer) describe(err error) (r *Record) {
 	defer func() { _ = recover() }() // the methods are the program's code
 	r.Message = Message(err.Error())
 	if _, ok := err.(Transient); ok {
-		r.Type, d.transient = "", true
+		r.Type = ""
+		d.transient = true
 	}
 	var causes []error
 	switch e := err.(type) {
@@ -86,7 +87,8 @@ func (d *describer) describeData(r *Record, v reflect.Value, causes []error) {
 		r.Value = encodeValue(v)
 		return
 	}
-	r.Fields, r.Errors = map[string]json.RawMessage{}, map[string]*Record{}
+	r.Fields = map[string]json.RawMessage{}
+	r.Errors = map[string]*Record{}
 	for field, value := range v.Fields() {
 		switch {
 		case !field.IsExported() && (!field.Anonymous || value.Kind() != reflect.Struct), value.IsZero():
@@ -147,7 +149,8 @@ func (r *Record) describeMethods(err error) {
 		r.Temporary = e.Temporary()
 	}
 	if e, ok := err.(interface{ GRPCStatus() *status.Status }); ok {
-		r.GRPCCode, r.GRPCText = uint32(e.GRPCStatus().Code()), Message(e.GRPCStatus().Message())
+		r.GRPCCode = uint32(e.GRPCStatus().Code())
+		r.GRPCText = Message(e.GRPCStatus().Message())
 	}
 	if e, ok := err.(interface{ Is(error) bool }); ok {
 		r.Matches = matches(e.Is)
@@ -167,7 +170,8 @@ func (r *Record) Shrink(round int) bool {
 	if len(r.Value) > max(limit, 32) {
 		r.Value = nil
 	}
-	r.Message, r.GRPCText = cut(r.Message, max(2*limit, 128)), cut(r.GRPCText, max(2*limit, 128))
+	r.Message = cut(r.Message, max(2*limit, 128))
+	r.GRPCText = cut(r.GRPCText, max(2*limit, 128))
 	if limit < 32 {
 		r.Causes = r.Causes[:min(len(r.Causes), 1<<max(rounds-round, 0)-1)]
 	}

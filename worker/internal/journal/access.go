@@ -50,7 +50,8 @@ func (j *Journal) send(writes []*pb.JournalWrite) ([]*pb.JournalWriteResult, err
 		if e := r.GetEntry(); e != nil {
 			s := j.slotOf(keyOf(e))
 			s.current.Store(e)
-			s.ended, s.after = time.Time{}, nil
+			s.ended = time.Time{}
+			s.after = nil
 			j.wroteNewEntry = j.wroteNewEntry || !r.GetExisting()
 			if j.hasLevel6() && !r.GetExisting() && (e.GetState() == pb.JournalEntry_done || e.GetKind() == pb.JournalEntry_child) {
 				j.progressed.Store(true)
@@ -92,7 +93,8 @@ func (j *Journal) write(w *pb.JournalWrite, removed ...*slot) (*pb.JournalWriteR
 func (j *Journal) writeAndKeep(w *pb.JournalWrite, removed ...*slot) error {
 	result, err := j.write(w, removed...)
 	if e := result.GetEntry(); e.GetValueOmitted() {
-		e.Value, e.ValueOmitted = w.GetValue(), false
+		e.Value = w.GetValue()
+		e.ValueOmitted = false
 	}
 	return err
 }
@@ -117,7 +119,8 @@ func (j *Journal) removed(slots []*slot, written key) {
 		}
 	}
 	gone := func(f *failure) bool { return j.slots[f.slot.key] != f.slot }
-	j.openFailures, j.standingFailures = slices.DeleteFunc(j.openFailures, gone), slices.DeleteFunc(j.standingFailures, gone)
+	j.openFailures = slices.DeleteFunc(j.openFailures, gone)
+	j.standingFailures = slices.DeleteFunc(j.standingFailures, gone)
 }
 
 // noRoom reports whether a write was refused because of the cluster's load, which is not the task's

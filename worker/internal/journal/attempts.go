@@ -21,7 +21,8 @@ func (j *Journal) IsLastAttempt(t *pb.LeasedTask) bool {
 		return left == 1
 	}
 	// Below feature level 10 the servers do not send the count, so this is an estimate.
-	attempt, limit := t.GetAttempt(), t.GetMaxAttempts()
+	attempt := t.GetAttempt()
+	limit := t.GetMaxAttempts()
 	if j.Restarted() {
 		attempt = 1
 	} else if t.GetJournal() == nil { // deaths do not count; with a journal, the server may have added them to the limit

@@ -61,7 +61,8 @@ func (j *Journal) limitOf(o Options) limit {
 	margin := min(j.timeout()/10, maxMargin)
 	l.grace = min(l.grace, margin/4)
 	if left := max(time.Until(j.deadline)-margin, time.Millisecond); o.Policy != nil && (l.timeout == 0 || left < l.timeout) {
-		l.timeout, l.ofTask = left, true
+		l.timeout = left
+		l.ofTask = true
 	}
 	return l
 }

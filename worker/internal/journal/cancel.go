@@ -30,7 +30,8 @@ func Shield(ctx context.Context, fn func() error) error {
 		defer j.mu.Unlock()
 		j.activeShields--
 		for i := range s.waits { // fn has returned only because the scope is suspended
-			s.waits[i].shielded, j.shieldSuspended = true, true
+			s.waits[i].shielded = true
+			j.shieldSuspended = true
 		}
 		if j.activeShields == 0 && !j.shieldSuspended {
 			for w := range j.waits {
@@ -145,8 +146,10 @@ func (j *Journal) awaitExpected() {
 // interrupt delivers the cancellation to the step and to the other branches. Unless the step was
 // stopped, the servers may decline, and interrupt then returns nil.
 func (c *stepCall) interrupt(stopped bool) error {
-	j, k := c.journal, c.slot.key
-	w, backoff := &pb.JournalWrite{Kind: k.kind, Name: k.name, Interrupt: true, Stopped: stopped, Run: c.Run && j.hasLevel7()}, c.reachBackoff()
+	j := c.journal
+	k := c.slot.key
+	w := &pb.JournalWrite{Kind: k.kind, Name: k.name, Interrupt: true, Stopped: stopped, Run: c.Run && j.hasLevel7()}
+	backoff := c.reachBackoff()
 	j.awaitExpected()
 	j.settleMu.Lock() // a refresh would write an interrupted step's sleep again
 	defer j.settleMu.Unlock()
@@ -158,7 +161,8 @@ func (c *stepCall) interrupt(stopped bool) error {
 	var waits []*wait
 	for other := range j.waits {
 		if j.hasLevel7() && !other.inShield {
-			waits, w.Cancel = append(waits, other), append(w.Cancel, other.numbers...)
+			waits = append(waits, other)
+			w.Cancel = append(w.Cancel, other.numbers...)
 		}
 	}
 	j.mu.Unlock()
@@ -183,7 +187,8 @@ func (c *stepCall) interrupt(stopped bool) error {
 func (j *Journal) deliverCancellation(k key) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.cancelRequested, j.cancelDelivered = false, true
+	j.cancelRequested = false
+	j.cancelDelivered = true
 	return fmt.Errorf("%s: %w", k, ErrTaskCancelled)
 }
 

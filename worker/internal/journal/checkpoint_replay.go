@@ -62,7 +62,8 @@ func (j *Journal) entryAfter(number uint32) (first *slot) {
 // deploy can remove or fake any one of them, so two decide. No save precedes the first of a run, so
 // a replay cannot repeat one. The caller holds saveMu and mu.
 func (c *Checkpoint) caughtUp() bool {
-	r, j := c.replay, c.journal
+	r := c.replay
+	j := c.journal
 	stored := r.storedNumber()
 	counted := c.saveNumber >= stored || j.checkpointHorizon > 0 // a handler that resumes from a cursor skips saves
 	passed := j.hasPassed(r.next)
@@ -74,7 +75,8 @@ func (c *Checkpoint) caughtUp() bool {
 // save, so an earlier save also needs the entry that followed the stored one. The caller holds
 // saveMu and mu.
 func (c *Checkpoint) isCurrent() bool {
-	r, j := c.replay, c.journal
+	r := c.replay
+	j := c.journal
 	return r.afterNewest || (j.hasPassed(j.newest) && j.hasPassed(r.next))
 }
 
@@ -94,8 +96,10 @@ func (c *Checkpoint) NoteRead() {
 	if r, j := c.replay, c.journal; r != nil && c.saveNumber == 0 {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		c.latest, c.saveNumber = c.value, r.storedNumber()
-		c.replay, j.checkpointHorizon = nil, max(j.checkpointHorizon, r.slot.entry().GetNumber())
+		c.latest = c.value
+		c.saveNumber = r.storedNumber()
+		c.replay = nil
+		j.checkpointHorizon = max(j.checkpointHorizon, r.slot.entry().GetNumber())
 	}
 }
 
@@ -103,7 +107,8 @@ func (c *Checkpoint) NoteRead() {
 // first means that it is the attempt's first, and stopping that no later write may come. The caller
 // holds saveMu.
 func (c *Checkpoint) hold(first, stopping bool) bool {
-	r, j := c.replay, c.journal
+	r := c.replay
+	j := c.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if r == nil || j.slots[c.key] != r.slot {
@@ -112,7 +117,8 @@ func (c *Checkpoint) hold(first, stopping bool) bool {
 	if first {
 		j.heldCheckpoints = append(j.heldCheckpoints, c)
 	}
-	r.sawStored, r.afterNewest = r.sawStored || bytes.Equal(c.latest, c.value), j.hasPassed(j.newest)
+	r.sawStored = r.sawStored || bytes.Equal(c.latest, c.value)
+	r.afterNewest = j.hasPassed(j.newest)
 	isNew := c.saveNumber > r.storedNumber() || j.startedNewWork || stopping
 	return !isNew || !c.caughtUp()
 }
@@ -143,12 +149,14 @@ func (j *Journal) saveHeld(at occasion) error {
 func (c *Checkpoint) saveHeld(at occasion) error {
 	c.saveMu.Lock()
 	defer c.saveMu.Unlock()
-	r, j := c.replay, c.journal
+	r := c.replay
+	j := c.journal
 	j.mu.Lock()
 	holds := r != nil && j.slots[c.key] == r.slot // another checkpoint may have forgotten this one
 	behind := holds && at != atCompletion && !c.caughtUp() && (at != atSuspension || !c.isCurrent())
 	if !behind {
-		c.replay, j.heldCheckpoints = nil, slices.DeleteFunc(j.heldCheckpoints, func(other *Checkpoint) bool { return other == c })
+		c.replay = nil
+		j.heldCheckpoints = slices.DeleteFunc(j.heldCheckpoints, func(other *Checkpoint) bool { return other == c })
 	}
 	j.mu.Unlock()
 	if behind || !holds || bytes.Equal(c.latest, c.value) {

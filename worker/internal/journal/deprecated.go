@@ -94,7 +94,8 @@ func (j *Journal) writePossibleCompensations() error {
 // settleMu.
 func (j *Journal) writeFailure(f *failure, stands bool) error {
 	j.mu.Lock()
-	backoff, old := j.backoffOf(f.slot.name), f.slot.entry()
+	backoff := j.backoffOf(f.slot.name)
+	old := f.slot.entry()
 	j.mu.Unlock()
 	reopen := pb.JournalWrite_by_retry
 	if stands || (old != nil && backoff == nil && !old.GetProvisional()) {
@@ -133,7 +134,8 @@ func (j *Journal) supersede(s *slot) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	own := func(f *failure) bool { return f.slot == s }
-	j.openFailures, j.standingFailures = slices.DeleteFunc(j.openFailures, own), slices.DeleteFunc(j.standingFailures, own)
+	j.openFailures = slices.DeleteFunc(j.openFailures, own)
+	j.standingFailures = slices.DeleteFunc(j.standingFailures, own)
 }
 
 // replayStep returns the recorded error of a Step, or nil if the step has to run.
@@ -152,7 +154,8 @@ func (c *stepCall) replayStep(e *pb.JournalEntry, d detail) error {
 	if c.Run {
 		return c.deliverRunFailure(e, d)
 	}
-	final, err := c.Policy != nil && !d.Cancelled, d.rebuild(e)
+	final := c.Policy != nil && !d.Cancelled
+	err := d.rebuild(e)
 	if final {
 		err = finalFailure(e, err)
 	} else if err == nil {

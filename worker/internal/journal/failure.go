@@ -66,7 +66,8 @@ func (j *Journal) failureWrite(k key, run *failedRun, reopen pb.JournalWrite_Reo
 		return w, nil
 	}
 	w.Run = run.detail.Failure != nil && j.hasLevel7()
-	w.Reopen, run.detail.Elapsed = reopen, time.Since(run.begin).Round(time.Millisecond).Seconds()
+	w.Reopen = reopen
+	run.detail.Elapsed = time.Since(run.begin).Round(time.Millisecond).Seconds()
 	subject := client.EntrySubject(&pb.JournalEntry{Kind: k.kind, Name: k.name})
 	for round := 0; ; round++ {
 		data, err := json.Marshal(&run.detail)
@@ -111,7 +112,8 @@ func (j *Journal) confirm(slots ...*slot) error {
 	}
 	for _, s := range slots {
 		e := proto.CloneOf(s.entry())
-		e.Provisional, e.Reopened = false, false
+		e.Provisional = false
+		e.Reopened = false
 		s.current.Store(e)
 		j.stand(s)
 	}

@@ -101,7 +101,8 @@ func (j *Journal) warnOfOlderReceive(mailbox, name string) {
 	j.mu.Lock()
 	for k, s := range j.slots {
 		if e := s.entry(); !j.warnedOfOlderReceive && k.kind == pb.JournalEntry_signal && pending(e) && cmp.Or(e.GetMailbox(), k.name) == mailbox {
-			older, j.warnedOfOlderReceive = k.name, true
+			older = k.name
+			j.warnedOfOlderReceive = true
 		}
 	}
 	j.mu.Unlock()

@@ -11,12 +11,14 @@ import (
 // load indexes the journal. If it cannot be read, the attempt is broken, so no operation starts.
 func (j *Journal) load() {
 	page := j.attempt.Task.GetJournal()
-	entries, iterations := page.GetEntries(), map[string]uint32{}
+	entries := page.GetEntries()
+	iterations := map[string]uint32{}
 	maps.Copy(iterations, page.GetIterations())
 	if page.GetMore() {
 		entries = j.readAll(iterations)
 	}
-	loaded, slots := make([]slot, len(entries)), make(map[key]*slot, len(entries))
+	loaded := make([]slot, len(entries))
+	slots := make(map[key]*slot, len(entries))
 	for i, e := range entries {
 		s := &loaded[i]
 		s.key = keyOf(e)
@@ -29,7 +31,8 @@ func (j *Journal) load() {
 	j.newest = newestWork(loaded)
 	j.slots = slots
 	j.iterations = iterations
-	j.running, j.waits = map[*stepCall]bool{}, map[*wait]bool{}
+	j.running = map[*stepCall]bool{}
+	j.waits = map[*wait]bool{}
 	j.replay.barrier = j.firstFailure()
 	orderResults(loaded)
 }
@@ -53,7 +56,8 @@ func (j *Journal) readAll(iterations map[string]uint32) []*pb.JournalEntry {
 			version = page.GetVersion()
 		}
 		maps.Copy(iterations, page.GetIterations())
-		fresh, unchanged = append(fresh, page.GetEntries()...), append(unchanged, page.GetUnchanged()...)
+		fresh = append(fresh, page.GetEntries()...)
+		unchanged = append(unchanged, page.GetUnchanged()...)
 		if !page.GetMore() {
 			break
 		}
@@ -74,7 +78,8 @@ func merge(cached []*pb.JournalEntry, unchanged []*pb.NumberRange, fresh []*pb.J
 	for _, e := range cached {
 		n := e.GetNumber()
 		for len(fresh) > 0 && fresh[0].GetNumber() < n {
-			entries, fresh = append(entries, fresh[0]), fresh[1:]
+			entries = append(entries, fresh[0])
+			fresh = fresh[1:]
 		}
 		for len(unchanged) > 0 && unchanged[0].GetLast() < n {
 			unchanged = unchanged[1:]

@@ -43,7 +43,8 @@ func orderResults(loaded []slot) {
 	var results []*slot
 	for i := range loaded {
 		if s := &loaded[i]; s.kind != pb.JournalEntry_checkpoint && !s.isMarker() && !pending(s.entry()) {
-			s.ended, results = s.entry().GetFinishedAt().AsTime(), append(results, s)
+			s.ended = s.entry().GetFinishedAt().AsTime()
+			results = append(results, s)
 		}
 	}
 	byEnd := func(a, b *slot) int { return a.ended.Compare(b.ended) }
@@ -80,7 +81,8 @@ func (j *Journal) noteCall(s *slot) {
 		s.calledAfter = t.count
 	}
 	if !t.reacted && (s.entry() == nil || t.follows(s)) {
-		t.reacted, t.ignored = true, 0
+		t.reacted = true
+		t.ignored = 0
 		j.giveTurns()
 	}
 }
@@ -88,13 +90,15 @@ func (j *Journal) noteCall(s *slot) {
 // takeTurn returns when the handler may receive the results of slots. The handler's own goroutine
 // does not race, so it never waits.
 func (s *scope) takeTurn(ctx context.Context, slots ...*slot) {
-	j, next := s.journal, turn{asked: time.Now()}
+	j := s.journal
+	next := turn{asked: time.Now()}
 	t := &j.turns
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, slot := range slots {
 		if ended := cmp.Or(slot.ended, slot.entry().GetFinishedAt().AsTime()); !ended.Before(next.ended) {
-			next.slot, next.ended = slot, ended
+			next.slot = slot
+			next.ended = ended
 		}
 	}
 	if next.slot == nil {
@@ -170,7 +174,8 @@ func (t *turns) give(next *turn) {
 	t.ended = next.ended
 	t.given = time.Now()
 	t.reacted = false
-	t.count, t.returned = t.count+1, false
+	t.count++
+	t.returned = false
 }
 
 // giveTurns returns the waiting results that are due. The caller holds mu.

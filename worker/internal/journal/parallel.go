@@ -31,7 +31,8 @@ func (s *scope) abandoned() (abandoned, undecided bool) {
 	for own := 0; s.group != nil; s, own = s.parent, 1 { // only the innermost group does not count the caller as running
 		resumed = resumed || s.resumed
 		if resumed {
-			abandoned, undecided = abandoned || s.group.replayed, undecided || s.group.running > own
+			abandoned = abandoned || s.group.replayed
+			undecided = undecided || s.group.running > own
 		}
 	}
 	return abandoned, undecided
@@ -63,7 +64,10 @@ func Parallel(ctx context.Context, branches []func(context.Context) error) error
 		errs[i] = errors.New("steps: a branch called runtime.Goexit")
 		running.Go(func() {
 			scopes[i] = scope{journal: s.journal, parent: s, group: g, owner: CurrentGoroutine()}
-			defer func() { panics[i], errs[i] = s.journal.notePanic(recover()), scopes[i].end(errs[i]) }()
+			defer func() {
+				panics[i] = s.journal.notePanic(recover())
+				errs[i] = scopes[i].end(errs[i])
+			}()
 			errs[i] = branch(context.WithValue(ctx, scopeKey{}, &scopes[i]))
 		})
 	}

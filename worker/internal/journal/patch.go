@@ -26,7 +26,8 @@ func Patched(ctx context.Context, name string) (bool, error) {
 		return false, err
 	}
 	defer s.leave()
-	j, k := s.journal, key{pb.JournalEntry_step, name + patchSuffix}
+	j := s.journal
+	k := key{pb.JournalEntry_step, name + patchSuffix}
 	if name == "" || !validName(k.name) {
 		return false, j.fail(permanentf("patch name %.300q: want 1 to %d bytes of UTF-8 without control characters",
 			name, maxNameBytes-len(patchSuffix)))

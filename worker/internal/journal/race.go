@@ -25,7 +25,8 @@ func First(ctx context.Context, name string, handles []Handle, keep bool) (int, 
 		return 0, err
 	}
 	defer s.leave()
-	j, k := s.journal, key{pb.JournalEntry_step, name}
+	j := s.journal
+	k := key{pb.JournalEntry_step, name}
 	hasSteps := slices.ContainsFunc(handles, func(h Handle) bool { return h.step != nil })
 	if j.hasLevel6() && j.lookup(k) == nil && !hasSteps {
 		k.kind = pb.JournalEntry_race
@@ -104,7 +105,8 @@ func (s *scope) startRace(ctx context.Context, k key, handles []Handle, keep boo
 	listed := map[uint32]bool{}
 	for _, h := range handles {
 		if n := h.Entry().GetNumber(); !listed[n] {
-			w.Candidates, listed[n] = append(w.Candidates, n), true
+			w.Candidates = append(w.Candidates, n)
+			listed[n] = true
 		}
 	}
 	result, err := j.write(w)

@@ -23,7 +23,8 @@ type stepRace struct {
 
 // raceSteps runs the steps among handles, and records which handle ends first.
 func (s *scope) raceSteps(ctx context.Context, k key, handles []Handle, keep bool) error {
-	j, r := s.journal, &stepRace{scope: s, key: k, keep: keep}
+	j := s.journal
+	r := &stepRace{scope: s, key: k, keep: keep}
 	r.steps, r.others = j.splitHandles(handles)
 	if err := r.run(ctx, handles); err != nil {
 		return err
@@ -51,7 +52,8 @@ func (s *scope) raceSteps(ctx context.Context, k key, handles []Handle, keep boo
 
 // run returns when a handle has ended. Unless the losers are kept, no step is running then.
 func (r *stepRace) run(ctx context.Context, handles []Handle) error {
-	j, inner := r.journal, key{pb.JournalEntry_race, r.name}
+	j := r.journal
+	inner := key{pb.JournalEntry_race, r.name}
 	if err := j.requireLevel6(inner); err != nil {
 		return err
 	}

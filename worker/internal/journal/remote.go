@@ -105,7 +105,8 @@ func (r *Remote) drain() {
 func (r *Remote) take() []queued {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n, size := 0, 0
+	n := 0
+	size := 0
 	for ; n < min(len(r.queue), maxRequestWrites); n++ {
 		size += r.queue[n].size
 		if size > maxRequestBytes && n > 0 {

@@ -100,7 +100,8 @@ func (j *Journal) await(ctx context.Context, w *replayWatch) bool {
 		progressed := progress != j.replay.progress || (expired && w.extend != nil && w.extend())
 		over := len(w.later) == 0 || j.fatalErr != nil || j.finished || (expired && !progressed) || (w.stop != nil && w.stop())
 		changes := j.changes()
-		progress, expired = j.replay.progress, false
+		progress = j.replay.progress
+		expired = false
 		j.mu.Unlock()
 		if over || ctx.Err() != nil {
 			return len(w.later) == 0
@@ -175,7 +176,8 @@ func (s *scope) awaitBarrier(ctx context.Context) error {
 		return nil // the barrier stays for the other branches
 	}
 	if j.replay.barrier != nil {
-		j.replay.barrier, j.replay.passed = nil, time.Now()
+		j.replay.barrier = nil
+		j.replay.passed = time.Now()
 	}
 	j.notify()
 	return nil
@@ -187,7 +189,8 @@ func (s *scope) awaitBarrier(ctx context.Context) error {
 func (s *scope) awaitReaction(ctx context.Context) error {
 	j := s.journal
 	j.mu.Lock()
-	passed, hasFailures := j.replay.passed, j.replay.barrier != nil || !j.replay.passed.IsZero()
+	passed := j.replay.passed
+	hasFailures := j.replay.barrier != nil || !j.replay.passed.IsZero()
 	j.mu.Unlock()
 	left := j.limitPatience(goroutineGrace) - time.Since(passed)
 	cancellable := left > 0 && ctx.Done() != nil && ctx.Done() != j.ctx.Done() && CurrentGoroutine() != j.root.owner

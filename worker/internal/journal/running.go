@@ -24,7 +24,8 @@ func (j *Journal) OldestRunning() (name string, began time.Time) {
 		}
 		winsTie := c.began.Equal(began) && c.slot.name < name // the result must not depend on the order of the map
 		if name == "" || c.began.Before(began) || winsTie {
-			name, began = c.slot.name, c.began
+			name = c.slot.name
+			began = c.began
 		}
 	}
 	return name, began

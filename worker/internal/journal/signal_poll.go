@@ -14,7 +14,8 @@ import (
 // One request therefore refreshes all waits of the scope, and they return in the order in which
 // they ended.
 func (s *scope) pollSignals(w *wait) bool {
-	j, now := s.journal, time.Now()
+	j := s.journal
+	now := time.Now()
 	j.mu.Lock()
 	var slots []*slot
 	if now.Sub(s.lastSignalPoll) >= maxPollInterval { // every parked wait calls this, but only one per interval collects the slots

@@ -70,7 +70,8 @@ func (s *scope) suspends(err error) (suspended bool) {
 	if err == nil && len(s.parked) > 0 {
 		s.suspendParked()
 	}
-	suspended, forked := len(s.waits) > 0, s.forked
+	suspended = len(s.waits) > 0
+	forked := s.forked
 	j.mu.Unlock()
 	if !suspended || err == nil {
 		return suspended
@@ -119,7 +120,8 @@ func (j *Journal) explainStanding(err error) error {
 	if slices.ContainsFunc(j.openFailures, (*failure).ofStep) || (next == nil && IsPermanent(f.err)) {
 		return err
 	}
-	work, flag := "other work", "--only-step"
+	work := "other work"
+	flag := "--only-step"
 	if next != nil {
 		work = keyOf(next).String()
 	}

@@ -26,7 +26,8 @@ func main() {
 
 func run() error {
 	generator := exec.Command("protoc-gen-grpc-gateway")
-	generator.Stdin, generator.Stderr = os.Stdin, os.Stderr
+	generator.Stdin = os.Stdin
+	generator.Stderr = os.Stderr
 	out, err := generator.Output()
 	if err != nil {
 		return err

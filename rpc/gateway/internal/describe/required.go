@@ -14,7 +14,8 @@ import (
 // It skips messages that are also used in requests, whose required fields are listed in
 // openapi.yaml.
 func requireResponseFields(schemas object) {
-	requests, responses := map[protoreflect.MessageDescriptor]bool{}, map[protoreflect.MessageDescriptor]bool{}
+	requests := map[protoreflect.MessageDescriptor]bool{}
+	responses := map[protoreflect.MessageDescriptor]bool{}
 	for _, method := range methods() {
 		collect(requests, method.Input())
 		collect(responses, method.Output())
