@@ -78,6 +78,9 @@ func (s *stored) resumeTasks(data string) {
 	if s.begunFirst {
 		s.resumeBegunWork()
 	}
+	if s.breaker {
+		s.closeBreaker()
+	}
 	ids := s.idsByKind("orders")
 	worker := s.work("orders", "sh order.sh")
 	s.command("task", "signal", ids["signal"], "approval", "--payload", `"yes"`)
@@ -104,6 +107,9 @@ func (s *stored) resumeTasks(data string) {
 	}
 	if s.holds {
 		s.resumeHeldKind()
+	}
+	if s.breaker {
+		s.checkGaveUp()
 	}
 
 	// A new task runs each step once, which also shows that the trace works.

@@ -45,6 +45,7 @@ type release struct {
 	failures    bool     // it has a failure task, and a task with a failure handler
 	enqueuer    bool     // it has a token with the role enqueuer, form.token
 	begunFirst  bool     // it has a queue in which a woken task goes before two older ones
+	breaker     bool     // it has an open breaker, whose tasks have a cost and a give-up period
 }
 
 var releases = []release{
@@ -77,6 +78,12 @@ var releases = []release{
 		version: "0.9.0", commit: "18e71adf", level: 11, lastIndex: 204, directories: []string{"data", "killed"},
 		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true, replaces: true, races: true, lostLease: true,
 		holds: true, repaired: true, pauseReason: true, clockIDs: true, failures: true, enqueuer: true, begunFirst: true,
+	},
+	{
+		version: "0.10.0", commit: "2804207c", level: 12, lastIndex: 219, directories: []string{"data", "killed"},
+		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true, replaces: true, races: true, lostLease: true,
+		holds: true, repaired: true, pauseReason: true, clockIDs: true, failures: true, enqueuer: true, begunFirst: true,
+		breaker: true,
 	},
 }
 
