@@ -15,7 +15,6 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/rowlock/rowlock/store/disk"
-	"github.com/rowlock/rowlock/store/pages"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -82,7 +81,7 @@ func unsyncedOptions() *bbolt.Options {
 // openState opens a state file that must exist, and verifies its pages and digests.
 func openState(path string, options *bbolt.Options) (*bbolt.DB, Position, error) {
 	found := digests{}
-	if err := pages.Check(path, found); err != nil {
+	if err := checkPages(path, found); err != nil {
 		return nil, Position{}, err
 	}
 	var db *bbolt.DB

@@ -13,7 +13,6 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"github.com/rowlock/rowlock/store/pages"
 	"github.com/rowlock/rowlock/store/wal"
 	"github.com/rowlock/rowlock/task"
 )
@@ -153,7 +152,7 @@ func (c *check) identity(dir string) {
 func (c *check) state(file, path string) error {
 	c.Progress("pages")
 	found := digests{}
-	if err := pages.Check(path, found); err != nil {
+	if err := checkPages(path, found); err != nil {
 		return c.structural(file, err)
 	}
 	var db *bbolt.DB
@@ -522,11 +521,8 @@ func (c *check) replay(l *LogStore) error {
 func readLogFiles(d Dir) (*LogStore, error) {
 	l := &LogStore{dir: d, conf: map[string]struct{}{}}
 	walk := &logWalk{sizes: &l.sizes, keys: l.conf}
-	if err := pages.Check(d.Log(), walk); err != nil {
+	if err := walk.check(d.Log()); err != nil {
 		return nil, err
-	}
-	if !walk.logs || !walk.conf {
-		return nil, fmt.Errorf("%w: it isn't a raft log: a bucket is missing", ErrCorrupt)
 	}
 	err := guard(func() (err error) {
 		options := boltOptions(0)

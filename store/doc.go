@@ -38,7 +38,7 @@
 // raft.db is a raft-boltdb file with the terms and votes. Entries are stored either in segments
 // (package wal, log_segments.go) or in raft.db; log_kind.go converts between the two. In raft.db,
 // LogStore splits entries into pieces, with a checksum (log_seal.go). It rejects a file that lacks
-// a bucket, an entry or a vote (log_vacuum.go), and tracks the size of the log.
+// a bucket, an entry or a vote (log_walk.go), and tracks the size of the log.
 //
 // # Errors
 //

@@ -23,8 +23,9 @@ var (
 	ErrNotFound = errors.New("not found")
 	// ErrClosed is returned by calls after Close.
 	ErrClosed = errors.New("store is closed")
-	// ErrFormat means that the file was written by a newer version.
-	ErrFormat = errors.New("unknown format")
+	// ErrFormat means that the file was written by a newer version. Such a file is not damaged, and
+	// never causes ErrCorrupt.
+	ErrFormat = pages.ErrFormat
 )
 
 // corrupt returns an ErrCorrupt that names the damaged bucket and key.

@@ -2,6 +2,8 @@ package store
 
 import (
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"slices"
 
 	"go.etcd.io/bbolt"
@@ -52,10 +54,14 @@ func decodeGarbage(b []byte) (g garbage, err error) {
 		return s
 	}
 	for buckets := dataBuckets(); len(b) > 0; {
-		i := slices.Index(buckets, next())
+		bucket := next()
 		key := next()
-		if i < 0 || key == "" {
+		if key == "" {
 			return nil, corrupt(bucketMeta, keyGarbage, "the list cannot be decoded")
+		}
+		i := slices.Index(buckets, bucket)
+		if i < 0 {
+			return nil, fmt.Errorf("%w: an interrupted checkpoint has written to the bucket %q", ErrFormat, bucket)
 		}
 		g = append(g, bucketKey{buckets[i], key})
 	}
@@ -181,6 +187,9 @@ func (w *writer) next() error {
 // data. If the list is damaged, the repair's later steps quarantine the garbage instead.
 func (r *repair) dropGarbage(tx *bbolt.Tx) error {
 	g, err := readGarbage(tx)
+	if errors.Is(err, ErrFormat) {
+		return err
+	}
 	if err != nil {
 		r.note("the keys of an interrupted checkpoint are unknown: %s", err)
 	}

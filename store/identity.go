@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"github.com/rowlock/rowlock/store/disk"
 	"io"
 	"io/fs"
+	"math/bits"
 	"os"
+
+	"github.com/rowlock/rowlock/store/disk"
 )
 
 // Identity identifies the member that owns a data directory. A wiped directory gets a new
@@ -32,6 +34,14 @@ type identityFile struct {
 func (id Identity) checksum() string {
 	text := fmt.Sprintf("%q %q %q %t", id.NodeID, id.Incarnation, id.ClusterID, id.Standby)
 	return fmt.Sprintf("%08x", checksum(nil, []byte(text)))
+}
+
+// isNewer reports whether f has a later format. The checksum does not cover the format, so a file
+// that is valid apart from one bit of that number is damaged. A later format must therefore
+// compute its checksum differently.
+func (f *identityFile) isNewer() bool {
+	flipped := bits.OnesCount(uint(f.Format^identityFormat)) == 1 && f.Checksum == f.checksum()
+	return f.Format > identityFormat && !flipped
 }
 
 const (
@@ -89,14 +99,18 @@ func decodeIdentity(b []byte) (Identity, error) {
 	}
 	var f identityFile
 	d := json.NewDecoder(bytes.NewReader(b))
-	if err := d.Decode(&f); err != nil {
+	err := d.Decode(&f) // decodes the other fields even if one has the wrong type
+	if f.isNewer() {
+		return Identity{}, fmt.Errorf("%w: identity has format %d, but this version supports %d", ErrFormat, f.Format, identityFormat)
+	}
+	if err != nil {
 		return Identity{}, fmt.Errorf("%w: identity: %w", ErrCorrupt, err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return Identity{}, fmt.Errorf("%w: identity: unexpected trailing data", ErrCorrupt)
 	}
 	if f.Format != identityFormat {
-		return Identity{}, fmt.Errorf("%w: identity has format %d, but this version supports %d", ErrFormat, f.Format, identityFormat)
+		return Identity{}, fmt.Errorf("%w: identity: its format is damaged", ErrCorrupt)
 	}
 	if f.NodeID == "" || f.Incarnation == "" {
 		return Identity{}, fmt.Errorf("%w: identity without node_id or incarnation", ErrCorrupt)

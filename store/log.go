@@ -12,7 +12,6 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/rowlock/rowlock/store/disk"
-	"github.com/rowlock/rowlock/store/pages"
 	"github.com/rowlock/rowlock/store/wal"
 )
 
@@ -72,7 +71,8 @@ const (
 // OpenLog opens the log in a data directory, creating it if necessary. The directory must be
 // locked by an open Store. If o.LogKind is set and the log is of the other kind, it is converted.
 //
-// OpenLog returns ErrCorrupt if the files are damaged or the entries have a gap.
+// OpenLog returns ErrCorrupt if the files are damaged or the entries have a gap, and ErrFormat if
+// a newer version wrote them.
 func OpenLog(o Options) (*LogStore, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -129,11 +129,8 @@ func openLog(o Options) (*LogStore, error) {
 func openLogFile(
 	path string, options *bbolt.Options, walk *logWalk,
 ) (bolt *raftboltdb.BoltStore, err error) {
-	if err := pages.Check(path, walk); err != nil {
+	if err := walk.check(path); err != nil {
 		return nil, err
-	}
-	if !walk.logs || !walk.conf {
-		return nil, fmt.Errorf("%w: %s isn't a raft log: a bucket is missing", ErrCorrupt, path)
 	}
 
 	err = guard(func() (err error) {

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -282,50 +281,4 @@ func (v *logVacuum) swap(ctx context.Context) (err error) {
 	}
 	v.held = l.options.Now().Sub(start)
 	return nil
-}
-
-// maxConf is the size limit in bytes of a value in the conf bucket, where Raft stores terms and a
-// candidate's address.
-const maxConf = 64 << 10
-
-// logWalk is a pages.Visitor that checks raft.db before raft-boltdb opens it:
-//   - It rejects unknown buckets and records the expected ones, so that the caller can reject a
-//     file that lacks one. raft-boltdb would silently recreate a missing bucket, and the member
-//     would forget its vote.
-//   - It checks that the entries are consecutive.
-//   - It verifies the checksums of terms and votes, which cover their keys. A value with a damaged
-//     key would otherwise appear never to have been set.
-type logWalk struct {
-	sizes      *logSizes
-	keys       map[string]struct{} // receives the keys of the conf bucket
-	logs, conf bool
-	inSegments bool // whether the entries are in segments
-}
-
-func (w *logWalk) Bucket(name string) (int, error) {
-	switch name {
-	case bucketLogs:
-		w.logs = true
-		return 0, nil
-	case bucketConf:
-		w.conf = true
-		return maxConf, nil
-	case bucketElsewhere:
-		w.inSegments = true
-		return 0, nil
-	}
-	return 0, fmt.Errorf("%w: not a raft log: unknown bucket %q", ErrCorrupt, name)
-}
-
-func (w *logWalk) Leaf(bucket string, key, head []byte, size int) error {
-	if bucket == bucketConf {
-		w.keys[string(key)] = struct{}{}
-		_, err := unframe(bucket, key, head)
-		return err
-	}
-	if len(key) != 8 {
-		return corrupt(bucket, key, "key isn't an index")
-	}
-	piece := binary.BigEndian.Uint64(key)
-	return w.sizes.load(piece>>pieceBits, piece&(1<<pieceBits-1), uint64(size))
 }

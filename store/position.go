@@ -72,18 +72,16 @@ func decodePosition(b []byte) (Position, error) {
 // readPosition checks that the file has the required buckets and a supported format, and returns
 // its position.
 func readPosition(tx *bbolt.Tx) (Position, error) {
+	meta := tx.Bucket([]byte(bucketMeta))
+	if meta != nil { // the format comes first, because a newer one may have other buckets
+		if err := checkFormat(meta.Get(keyFormat)); err != nil {
+			return Position{}, err
+		}
+	}
 	for _, name := range append(baseBuckets(), bucketMeta) {
 		if tx.Bucket([]byte(name)) == nil {
 			return Position{}, fmt.Errorf("%w: not a state file: bucket %s is missing", ErrCorrupt, name)
 		}
-	}
-	meta := tx.Bucket([]byte(bucketMeta))
-	format, err := unframe(bucketMeta, keyFormat, meta.Get(keyFormat))
-	if err != nil {
-		return Position{}, err
-	}
-	if len(format) != 1 || (format[0] != formatVersion && format[0] != formatGarbage) {
-		return Position{}, fmt.Errorf("%w: state file has format %x, but this version supports %d", ErrFormat, format, formatVersion)
 	}
 	return positionOf(meta)
 }

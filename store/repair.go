@@ -46,8 +46,8 @@ var ErrBeyondRepair = errors.New("beyond repair: rebuild the member from others,
 // and then call ClearDiverged. After a crash, each file is either the complete original or its
 // complete replacement.
 //
-// Repair returns ErrLocked if the member is running. After ErrBeyondRepair or ErrNoSpace, nothing
-// was changed.
+// Repair returns ErrLocked if the member is running. After ErrBeyondRepair, ErrNoSpace, ErrFormat or
+// task.ErrNewerLevel, nothing was changed.
 func Repair(ctx context.Context, o Options) (_ *RepairReport, err error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -89,7 +89,27 @@ func (r *repair) note(format string, args ...any) {
 	r.report.Notes = append(r.report.Notes, fmt.Sprintf(format, args...))
 }
 
+// refuseNewer returns ErrFormat if a newer version wrote the state file or the log. A repair would
+// drop whatever it does not understand.
+func (r *repair) refuseNewer() error {
+	stateErr := checkPages(r.dir.State(), nil)
+	formatErr := checkFormat(salvageMeta(r.dir.State()).get(keyFormat))
+	l, logErr := readLogFiles(r.dir)
+	if l != nil {
+		_ = l.closeFiles() // opened read-only
+	}
+	for _, err := range []error{stateErr, formatErr, logErr} {
+		if errors.Is(err, ErrFormat) {
+			return err
+		}
+	}
+	return nil
+}
+
 func (r *repair) run() error {
+	if err := r.refuseNewer(); err != nil {
+		return err
+	}
 	path := r.dir.temporaryPath("repaired.db")
 	if err := r.build(path); err != nil {
 		return err
@@ -190,7 +210,11 @@ func (r *repair) load() error {
 	if err == nil {
 		r.machine, err = l.Machine()
 	}
-	if err = errors.Join(err, tx.Rollback()); err != nil {
+	err = errors.Join(err, tx.Rollback())
+	if errors.Is(err, task.ErrNewerLevel) {
+		return err
+	}
+	if err != nil {
 		return fmt.Errorf("%w (%w)", ErrBeyondRepair, err)
 	}
 	notes, cp := l.Repaired()

@@ -32,9 +32,9 @@ type Store struct {
 
 // Open locks the data directory and opens its state file, creating the file if necessary.
 //
-// Open returns ErrLocked if another process is using the directory, and ErrCorrupt if the state
-// file is damaged. It returns ErrNotEmpty if the directory is not a data directory yet, and
-// contains a name that Rowlock uses.
+// Open returns ErrLocked if another process is using the directory, ErrCorrupt if the state file is
+// damaged, and ErrFormat if a newer version wrote it. It returns ErrNotEmpty if the directory is
+// not a data directory yet, and contains a name that Rowlock uses.
 func Open(o Options) (*Store, error) {
 	if err := o.validate(); err != nil {
 		return nil, err

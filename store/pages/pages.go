@@ -44,6 +44,10 @@ var native = binary.NativeEndian
 // location.
 var ErrCorrupt = errors.New("corrupt")
 
+// ErrFormat means that a file was written by a newer version. No error is both ErrFormat and
+// ErrCorrupt.
+var ErrFormat = errors.New("unknown format")
+
 // Visitor receives the contents of a file: each bucket, followed by its keys in order.
 type Visitor interface {
 	// Bucket starts a bucket, and returns the number of leading bytes of each value to pass to Leaf.
@@ -70,7 +74,7 @@ func Check(path string, v Visitor) error {
 	c := checker{file: f, visitor: v}
 	if err := c.check(); err != nil {
 		var pe *fs.PathError
-		if errors.Is(err, ErrCorrupt) || errors.As(err, &pe) {
+		if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrFormat) || errors.As(err, &pe) {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		return err
@@ -106,6 +110,7 @@ type checker struct {
 
 // meta holds the fields of a meta page that the checker needs.
 type meta struct {
+	version  uint32
 	pageSize uint32
 	root     uint64
 	freelist uint64
@@ -169,6 +174,9 @@ func (c *checker) readMeta(size int64) (meta, error) {
 	if !found {
 		return meta{}, fmt.Errorf("%w: not a bbolt file, or both of its meta pages are damaged", ErrCorrupt)
 	}
+	if best.version != metaVersion {
+		return meta{}, fmt.Errorf("%w: the file has version %d of bbolt's format", ErrFormat, best.version)
+	}
 	return best, nil
 }
 
@@ -184,13 +192,14 @@ func (c *checker) metaAt(at, size int64) (meta, bool) {
 	sum := fnv.New64a()
 	_, _ = sum.Write(v[:metaChecksum])
 	m := meta{
+		version:  native.Uint32(v[4:]),
 		pageSize: native.Uint32(v[8:]),
 		root:     native.Uint64(v[16:]),
 		freelist: native.Uint64(v[32:]),
 		end:      native.Uint64(v[40:]),
 		txid:     native.Uint64(v[48:]),
 	}
-	ok := native.Uint32(v) == metaMagic && native.Uint32(v[4:]) == metaVersion && native.Uint64(v[metaChecksum:]) == sum.Sum64() &&
+	ok := native.Uint32(v) == metaMagic && native.Uint64(v[metaChecksum:]) == sum.Sum64() &&
 		m.pageSize >= 1024 && m.pageSize <= maxPageSize && m.pageSize&(m.pageSize-1) == 0
 	return m, ok
 }

@@ -25,7 +25,8 @@
 // that append.
 //
 // The segment header holds the segment's number and salt, the file's initial size, and the log's
-// next index when the segment was started.
+// next index when the segment was started. Until then that index has all bits set, so that a
+// prepared segment is not mistaken for an empty log if the active one goes missing.
 //
 // Acknowledged records are never modified, and a segment header changes only before the segment is
 // part of the log. A deletion is also a record, so Open replays the segments in order.

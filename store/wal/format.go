@@ -4,12 +4,16 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"math"
 
 	"github.com/rowlock/rowlock/store/pages"
 )
 
 // ErrCorrupt means that the log's files differ from what was written.
 var ErrCorrupt = pages.ErrCorrupt
+
+// ErrFormat means that a newer version wrote the log.
+var ErrFormat = pages.ErrFormat
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -75,6 +79,9 @@ func headerChecksum(b []byte, offset uint32) uint32 {
 // magic begins each segment and names the format's version.
 const magic = "rwl\x01"
 
+// notStarted is the next index in the header of a prepared segment. Versions up to 0.10.0 write 0.
+const notStarted = math.MaxUint64
+
 // segmentHeader is the decoded header of a segment.
 type segmentHeader struct {
 	initialSize uint32 // file size at creation; a shorter file has been truncated
@@ -95,13 +102,28 @@ func (t *segmentHeader) encode() []byte {
 // saltOf returns the salt from the segment header in b, without verifying the header.
 func saltOf(b []byte) uint32 { return binary.BigEndian.Uint32(b[24:]) }
 
+// hasIntactFields reports whether b starts with a segment header of this version, whatever has
+// happened to its magic.
+func hasIntactFields(b []byte) bool {
+	if len(b) < headerSize {
+		return false
+	}
+	sum := crc32.Update(crc32.Checksum([]byte(magic), castagnoli), castagnoli, b[len(magic):28])
+	return sum == binary.BigEndian.Uint32(b[28:])
+}
+
+// isNewer reports whether the segment in b names a later version, and not because of damage.
+func isNewer(b []byte) bool {
+	return len(b) >= len(magic) && string(b[:3]) == magic[:3] && b[3] > magic[3] && !hasIntactFields(b)
+}
+
 // decodeSegmentHeader decodes and verifies the header of segment number. b must hold the whole file.
 func decodeSegmentHeader(b []byte, number uint64) (t segmentHeader, err error) {
-	if len(b) < headerSize || crc32.Checksum(b[:28], castagnoli) != binary.BigEndian.Uint32(b[28:]) {
-		return t, fmt.Errorf("%w: its header is damaged", ErrCorrupt)
+	if isNewer(b) {
+		return t, fmt.Errorf("%w: the segment has format %d, but this version supports %d", ErrFormat, b[3], magic[3])
 	}
-	if string(b[:4]) != magic {
-		return t, fmt.Errorf("%w: it has an unknown format, possibly from a newer version", ErrCorrupt)
+	if !hasIntactFields(b) || string(b[:4]) != magic {
+		return t, fmt.Errorf("%w: its header is damaged", ErrCorrupt)
 	}
 	t = segmentHeader{binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:]), saltOf(b)}
 	if t.number != number {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -173,7 +174,11 @@ func (l *Log) Read(index uint64) ([]byte, error) {
 
 func (s *segment) read(p location, index uint64) ([]byte, error) {
 	b := make([]byte, headerSize+int(p.size))
-	if _, err := s.file.ReadAt(b, int64(p.offset)); err != nil {
+	_, err := s.file.ReadAt(b, int64(p.offset))
+	if errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("%w: %s is truncated within or before entry %d", ErrCorrupt, s.path, index)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", s.path, err)
 	}
 	h, ok := decodeRecordHeader(b, s.salt, p.offset)

@@ -106,7 +106,10 @@ func (c *segmentMaintenance) preallocate(s *segment) error {
 		}
 	}
 	s.segmentHeader.initialSize = uint32(min(s.size, maxBatch))
-	return s.writeHeader(c.ops, 0)
+	if s.number == 1 { // a new log starts in it without a roll
+		return s.writeHeader(c.ops, 0)
+	}
+	return s.writeHeader(c.ops, notStarted)
 }
 
 // writeHeader durably writes the header of s. next is the index after the log's last entry, or 0 if

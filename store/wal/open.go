@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -15,7 +16,8 @@ import (
 // append that was in progress during the crash is either dropped entirely, or kept and made durable
 // before Open returns.
 //
-// Open returns ErrCorrupt if the files are damaged, and fs.ErrNotExist if dir contains no log.
+// Open returns ErrCorrupt if the files are damaged, ErrFormat if a newer version wrote them, and
+// fs.ErrNotExist if dir contains no log.
 func Open(dir string) (*Log, error) {
 	l, err := load(dir, os.O_RDWR)
 	if err != nil {
@@ -62,7 +64,7 @@ func load(dir string, mode int) (*Log, error) {
 		}
 		sealed, err := l.loadSegment(number, mode)
 		if err == nil && !sealed {
-			err = l.checkEnd()
+			err = cmp.Or(l.checkStart(), l.checkEnd())
 		}
 		switch last := i == len(numbers)-1; {
 		case err != nil:
@@ -77,6 +79,18 @@ func load(dir string, mode int) (*Log, error) {
 		}
 	}
 	return l, nil
+}
+
+// checkStart returns ErrCorrupt if the segment that was active is missing, and only the one that
+// was prepared to follow it is left.
+//
+// A log can consist of one segment without records, but only if it was empty when it started that
+// segment. Otherwise the last entry, or the record that deletes it, would be in some segment.
+func (l *Log) checkStart() error {
+	if s := l.active(); len(l.segments) == 1 && s.end == headerSize && s.next != 0 {
+		return fmt.Errorf("%w: %s: segment %d is missing", ErrCorrupt, l.dir, s.number-1)
+	}
+	return nil
 }
 
 // failLoad returns the result of a load that failed with err. A corrupt read-only log is returned
@@ -102,7 +116,7 @@ func (l *Log) listSegments() (numbers []uint64, err error) {
 		}
 		var n uint64
 		if _, err := fmt.Sscanf(x.Name(), "%x.wal", &n); err != nil || segmentName(n) != x.Name() {
-			return nil, fmt.Errorf("%w: %s is not a valid segment name", ErrCorrupt, filepath.Join(l.dir, x.Name()))
+			return nil, fmt.Errorf("%w: %s is not the name of a segment", ErrFormat, filepath.Join(l.dir, x.Name()))
 		}
 		numbers = append(numbers, n)
 	}
