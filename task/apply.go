@@ -120,10 +120,10 @@ func (m *Machine) executeAll(commands []Command, intercept Interceptor) []Result
 func (m *Machine) endLogEntry() {
 	m.position = 0
 	m.lastChanged = 0
-	m.endTimeRewind()  // if this entry had the rewind's last step
-	m.clearAnnounced() // let the next entry report the same queues as ready
-	m.hashAhead()      // bound the work that is left for Hash
-	m.settleMeter()    // charge the changed records to their quotas
+	m.endTimeRewind()    // if this entry had the rewind's last step
+	m.endAnnouncements() // report the queues whose tasks can start
+	m.hashAhead()        // bound the work that is left for Hash
+	m.settleMeter()      // charge the changed records to their quotas
 }
 
 // execute applies one command, with a full budget of transitions and bytes. Apply blocks all other

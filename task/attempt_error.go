@@ -7,11 +7,12 @@ import (
 
 // This file keeps the errors of a task's failed attempts, which are stored in its cold fields
 // (cold.go). Workers supply the text, and it stays in memory while the task is live, so it is
-// bounded in two ways:
+// bounded in three ways:
 //
 //   - addError always limits the number of errors and the length of each.
 //   - When memory is short, the leader lowers those limits with a LimitErrorDetail command. The
 //     decision is in the log, so every member keeps the same text.
+//   - Before it comes to that, the leader cuts the oldest stored errors (attempt_error_cut.go).
 
 const (
 	// maxErrors is how many attempts' errors are kept.

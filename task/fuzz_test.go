@@ -99,6 +99,7 @@ func sampleCommands() []task.Command {
 		&task.Enqueue{Tasks: []task.NewTask{callback}},
 		&task.Progress{Items: []task.ProgressItem{{ID: 1, Token: 1, Percent: 50, Message: "half"}}},
 		&task.NoteDelay{Lease: task.LeaseRef{ID: 1, Token: 1}, Delay: task.FollowUpWaits},
+		&task.CutErrors{Through: 1 << 50, IDs: []task.ID{3, 300}},
 		&task.LimitErrorDetail{Detail: task.DetailBrief},
 		&task.LimitErrorDetail{Detail: task.DetailNone, Quota: 7},
 		&task.FireSchedules{

@@ -376,4 +376,9 @@ const (
 // Level 13 has not been released.
 const (
 	level13 uint32 = 13
+
+	// levelCutErrors introduces CutErrors. The state records when it reached this level.
+	levelCutErrors = level13
+	// levelQuietQueues: Effects.Ready omits a queue that has no task to start; see announce.go.
+	levelQuietQueues = level13
 )

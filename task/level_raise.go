@@ -42,6 +42,9 @@ func (c *RaiseFeatureLevel) apply(m *Machine) Result {
 	if was < levelIsolation && m.level >= levelIsolation {
 		m.announceUnisolated()
 	}
+	if was < levelCutErrors && m.level >= levelCutErrors {
+		m.cutsAfter = m.now
+	}
 	return Result{}
 }
 

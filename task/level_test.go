@@ -93,6 +93,7 @@ func TestNewerFieldsRequireFeatureLevel(t *testing.T) {
 		{&task.PutSchedule{Spec: task.ScheduleSpec{Expression: "0 0 * * *"}}, task.LevelFeatures},
 		{&task.DeleteQueue{Queue: "q"}, task.LevelCorrected},
 		{&task.EvictFinished{}, 5},
+		{&task.CutErrors{}, 13},
 		{&task.HoldTasks{}, 9},
 		{&task.LiftHold{}, 9},
 		{&task.RecordRenewer{}, 9},

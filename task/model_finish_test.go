@@ -232,3 +232,44 @@ func TestExtremeTimesDoNotOverflow(t *testing.T) {
 	}
 	same(t, "state hash after loading", g.machine().Hash(), hash)
 }
+
+// cutLevel is the feature level that introduces CutErrors.
+const cutLevel = 13
+
+func (r random) cutErrors() task.Command {
+	return &task.CutErrors{
+		Through: r.m.now - some(r, "age", 0, 0, second),
+		IDs:     r.ids("cut", task.DeadLetter, task.Scheduled, task.Pending, task.Running),
+	}
+}
+
+func (m *model) cutErrors(c *task.CutErrors) task.Result {
+	if m.level < cutLevel {
+		return task.Result{Code: task.Invalid}
+	}
+	size := func(errors []task.AttemptError) (n int) {
+		for _, e := range errors {
+			n += 12 + len(e.Message) + len(e.Worker)
+		}
+		return n
+	}
+	for _, id := range c.IDs {
+		t := m.live[id]
+		if t == nil || len(t.Errors) == 0 {
+			continue
+		}
+		last := t.Errors[len(t.Errors)-1]
+		last.Message = last.Message[:min(len(last.Message), 100)] + cutMark
+		var kept []task.AttemptError
+		for _, e := range t.Errors {
+			if e.At <= m.cutsAfter {
+				kept = append(kept, e)
+			}
+		}
+		kept = append(kept, last)
+		if last.At > m.cutsAfter && last.At <= c.Through && size(kept) < size(t.Errors) {
+			t.Errors = kept
+		}
+	}
+	return task.Result{}
+}

@@ -54,7 +54,7 @@ func (r random) command(nested bool) task.Command {
 		r.finish, r.finish, r.finish,
 		r.tick,
 		r.openSession, r.closeSession, r.expireSessions, r.markSilent,
-		r.progress,
+		r.progress, r.cutErrors,
 		r.cancel, r.replace, r.retry, r.delete,
 		r.checksum, r.raiseLevel,
 		r.reset, r.reschedule, r.move,

@@ -32,14 +32,35 @@ func (m *model) queueUp(t *modelTask, front bool) {
 		t.ready = m.back
 	}
 	m.makeReady(t)
-	m.announce(t.Queue)
+	m.announced = append(m.announced, modelAnnouncement{m.queue(t.Queue), t.ID})
 }
 
-// announce adds a queue to Effects.Ready, once per entry.
+// quietLevel is the feature level from which a queue without a task to start is not reported.
+const quietLevel = 13
+
+type modelAnnouncement struct {
+	queue   *modelQueue // not its name, which a deleted queue may have had too
+	arrived task.ID     // the task that became pending, if that is the reason
+}
+
 func (m *model) announce(queue string) {
-	if q := m.queue(queue); !m.announced[q] { // a deleted queue may have had the same name
-		m.announced[q] = true
-		m.effects.Ready = append(m.effects.Ready, queue)
+	m.announced = append(m.announced, modelAnnouncement{queue: m.queue(queue)})
+}
+
+// reportReady lists the announced queues in Effects.Ready, each once.
+func (m *model) reportReady() {
+	seen := map[*modelQueue]bool{}
+	for _, a := range m.announced {
+		q := a.queue
+		stands := func(a modelAnnouncement) bool {
+			t := m.live[a.arrived]
+			return a.queue == q && (a.arrived == 0 || (t != nil && t.State == task.Pending))
+		}
+		mayStart := !q.gone && m.freeSlots(q) > 0 && m.inQueue(q, task.Pending, m.allowed) > 0
+		if !seen[q] && (m.level < quietLevel || (mayStart && slices.ContainsFunc(m.announced, stands))) {
+			m.effects.Ready = append(m.effects.Ready, q.Name)
+		}
+		seen[q] = true
 	}
 }
 

@@ -60,7 +60,8 @@ type model struct {
 	batches   map[task.ID]*modelBatch
 	imports   uint64 // commands that imported a task
 	effects   task.Effects
-	announced map[*modelQueue]bool // in this entry
+	announced []modelAnnouncement // in this entry
+	cutsAfter task.Time           // errors until then are never cut
 
 	timeline   task.Timeline
 	suspension task.Suspension
@@ -161,7 +162,7 @@ func (m *model) apply(
 	m.term = term
 	m.seed = h.Seed
 	m.effects = task.Effects{}
-	m.announced = map[*modelQueue]bool{}
+	m.announced = nil
 	m.pass(h.Time)
 	m.endDueHolds()
 	m.advanceBreakers()
@@ -175,6 +176,7 @@ func (m *model) apply(
 		m.admitFailureTasks()
 		m.settleKeys()
 	}
+	m.reportReady()
 	return results, m.effects
 }
 
@@ -287,6 +289,8 @@ func (m *model) execute(c task.Command) task.Result {
 		return m.replace(c)
 	case *task.EvictFinished:
 		return m.evictFinished(c)
+	case *task.CutErrors:
+		return m.cutErrors(c)
 	case *task.Audited:
 		return m.audited(c)
 	case *task.NoteArchived:
@@ -395,6 +399,9 @@ func (m *model) raiseFeatureLevel(c *task.RaiseFeatureLevel) task.Result {
 				m.announce(q.Name)
 			}
 		}
+	}
+	if m.level < cutLevel && c.Level >= cutLevel {
+		m.cutsAfter = m.now
 	}
 	below := m.level < dispatchLevel
 	m.level = c.Level

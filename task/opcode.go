@@ -82,6 +82,7 @@ const (
 	opLiftHold            opcode = 64
 	opSetKeyLimits        opcode = 65
 	opRecordRenewer       opcode = 66
+	opCutErrors           opcode = 67
 
 	// opcodeEnd is one more than the last opcode, provided that the numbers have no gaps. It is
 	// not stored.
@@ -162,6 +163,7 @@ var commandTypes = [opcodeEnd]func() Command{
 	opLiftHold:            func() Command { return new(LiftHold) },
 	opSetKeyLimits:        func() Command { return new(SetKeyLimits) },
 	opRecordRenewer:       func() Command { return new(RecordRenewer) },
+	opCutErrors:           func() Command { return new(CutErrors) },
 }
 
 // newCommand returns an empty command, or nil for an unknown opcode.

@@ -76,12 +76,14 @@ type queue struct {
 	running   runningIndex
 	streak    failureStreak
 	breakers  queueBreakers
+	cuts      ErrorCuts
 
 	waitingCallbacks waiters // batch callbacks that the queue has refused, and that wait for space
 	mayHaveSpace     bool    // the queue is in batches.queuesWithSpace
 
-	announced bool // the queue is in Effects.Ready of the log entry that is being applied
-	dirty     bool // the queue is marked for the next checkpoint
+	announced    bool // the log entry that is being applied has announced the queue
+	wakesWorkers bool // that announcement stands even if the entry leases every task that it adds
+	dirty        bool // the queue is marked for the next checkpoint
 }
 
 // queueFor returns the named queue, creating it with a copy of the name if necessary. At the queue

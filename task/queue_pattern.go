@@ -120,18 +120,18 @@ func (x *pattern) join(q *queue) {
 	}
 }
 
-// PendingIn reports whether the named queue, or any queue that matches the pattern, has pending
-// tasks and is not paused.
+// PendingIn reports whether the named queue, or any queue that matches the pattern, has a pending
+// task that its limits allow to start.
 func (m *Machine) PendingIn(name string) bool {
 	if q, ok := m.queueNames[name]; ok {
-		return q.mode != QueuePaused && q.live[Pending] > 0
+		return q.mayStart()
 	}
 	x := m.patterns.all[name]
 	if x == nil {
 		return false
 	}
 	for n := x.queues.next(m.patterns.pending, 0); n != 0; n = x.queues.next(m.patterns.pending, n+1) {
-		if m.queues[n].mode != QueuePaused {
+		if m.queues[n].mayStart() {
 			return true
 		}
 	}

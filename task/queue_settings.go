@@ -269,6 +269,7 @@ const (
 	tagBreaker
 	tagBreakerSince
 	tagFairFloor
+	tagErrorCuts
 )
 
 // appendTags encodes the tagged settings that are set.

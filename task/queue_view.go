@@ -221,3 +221,9 @@ func (p Pace) For(tasks uint64) Duration {
 	}
 	return Duration(tasks * uint64(p.Over) / p.Tasks)
 }
+
+// IsQueuePaused reports whether a queue exists and is paused.
+func (m *Machine) IsQueuePaused(name string) bool {
+	q, ok := m.queueNames[name]
+	return ok && q.mode == QueuePaused
+}

@@ -192,6 +192,6 @@ func (m *Machine) resumeLimits() {
 	for q := range m.allQueues() {
 		m.limitQueue(q)
 	}
-	m.clearAnnounced()
+	m.endAnnouncements()
 	m.effects = Effects{}
 }

@@ -155,16 +155,11 @@ func (m *Machine) firstOf(g *singleton) ID {
 	return 0
 }
 
-// singletonHolder searches all leases for the running task of a singleton key.
+// singletonHolder searches the running tasks of a singleton key's queue for the one with that key.
 func (m *Machine) singletonHolder(g *singleton) ID {
-	for _, s := range m.sessions.all[1:] {
-		if s == nil {
-			continue
-		}
-		for i := s.head; i != 0; i = m.tasks.at(i).next {
-			if r := m.tasks.at(i); m.tasks.shape(r).queue == g.at.queue && m.keysOf(r).singleton == g.at.key {
-				return r.id
-			}
+	for _, slot := range m.queues[g.at.queue].running {
+		if rec := m.tasks.at(slot); m.keysOf(rec).singleton == g.at.key {
+			return rec.id
 		}
 	}
 	return 0

@@ -890,6 +890,7 @@ func (q *queue) appendTags(b []byte) []byte {
 	b = q.history.appendCorrections(b)
 	b = q.breakers.appendTag(b)
 	b = q.streak.appendTag(b)
+	b = q.cuts.appendTag(b)
 	return q.clock.appendTag(b)
 }
 
@@ -907,6 +908,8 @@ func (q *queue) readTag(tag byte, r *reader) {
 		q.breakers.since = r.int()
 	case tagFailureStreak:
 		q.streak.read(r)
+	case tagErrorCuts:
+		q.cuts.read(r)
 	case tagFairClock:
 		q.clock.read(r)
 	case tagFairFloor:

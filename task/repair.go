@@ -267,7 +267,7 @@ func (d *repair) finish(m *Machine) {
 		}
 		return true
 	})
-	m.clearAnnounced()
+	m.endAnnouncements()
 	for t := range m.fairKeys.each {
 		if t.pending == 0 && (t.turn != 0 || t.used != 0) { // the fair key's tasks are lost
 			t.turn = 0

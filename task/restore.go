@@ -123,7 +123,7 @@ func (m *Machine) PrepareRestore(params Restoration) error {
 	m.markRestore()
 
 	// The machine is not part of a cluster yet, so nobody acts on the effects.
-	m.clearAnnounced()
+	m.endAnnouncements()
 	m.effects = Effects{}
 	return nil
 }
@@ -223,6 +223,7 @@ const (
 	tagFirstID
 	tagLastMark
 	tagExpiry
+	tagCutsAfter
 )
 
 // appendMetaTags encodes the optional fields of the meta record.
@@ -264,6 +265,10 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 		b = appendInt(b, mark.Mark)
 	}
 
+	if m.cutsAfter != 0 {
+		b = append(b, tagCutsAfter)
+		b = appendInt(b, m.cutsAfter)
+	}
 	if m.expiry != (deadLetterExpiry{}) {
 		b = append(b, tagExpiry)
 		b = m.expiry.append(b)
@@ -309,6 +314,8 @@ func (m *Machine) readMetaTags(r *reader) {
 				Ordinal: uint32(r.uintMax(entryEnd)),
 				Mark:    r.int(),
 			}
+		case tagCutsAfter:
+			m.cutsAfter = r.int()
 		case tagExpiry:
 			m.expiry.read(r)
 		case tagTimeRewind:

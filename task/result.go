@@ -140,7 +140,7 @@ func (r RevokeReason) String() string {
 
 // Effects describes the consequences of an entry that the machine's owner must act on.
 type Effects struct {
-	// Ready lists the queues that gained tasks to lease, each once.
+	// Ready lists the queues that gained tasks to lease, each once; see announce.go.
 	Ready []string
 
 	// Revoked lists the leases that ended without an outcome from their worker.

@@ -1,8 +1,8 @@
 package task
 
 import (
+	"iter"
 	"slices"
-	"strings"
 )
 
 // Session is a copy of a worker session.
@@ -54,18 +54,42 @@ func (m *Machine) Session(id uint64) (Session, bool) {
 	if !ok {
 		return Session{}, false
 	}
-	v := Session{
-		ID: s.id, Worker: s.worker, Pool: s.pool, Kinds: slices.Clone(s.kinds), Labels: slices.Clone(s.labels),
-		OpenedAt: s.openedAt, SilentSince: s.silentSince, Draining: s.draining, Running: s.running, Digest: s.digest, TTL: s.ttl, Local: s.local,
-		Renewer: s.renewer,
-	}
-	for _, q := range s.queues {
-		v.Queues = append(v.Queues, QueueWeight{Queue: strings.Clone(q.name), Weight: uint16(q.weight), MaxRunning: uint16(q.maxRunning)})
-	}
-	return v, true
+	view := s.view(nil)
+	view.Kinds = slices.Clone(view.Kinds)
+	view.Labels = slices.Clone(view.Labels)
+	return view, true
 }
 
-// Sessions returns the open worker sessions by ID.
+// view returns a Session that shares the session's kinds and labels, and appends its queues to
+// buffer.
+func (s *session) view(buffer []QueueWeight) Session {
+	for i := range s.queues {
+		served := &s.queues[i]
+		buffer = append(buffer, QueueWeight{
+			Queue:      served.name,
+			Weight:     uint16(served.weight),
+			MaxRunning: uint16(served.maxRunning),
+		})
+	}
+	return Session{
+		ID:          s.id,
+		Worker:      s.worker,
+		Pool:        s.pool,
+		Queues:      buffer,
+		Kinds:       s.kinds,
+		Labels:      s.labels,
+		OpenedAt:    s.openedAt,
+		SilentSince: s.silentSince,
+		Draining:    s.draining,
+		TTL:         s.ttl,
+		Local:       s.local,
+		Renewer:     s.renewer,
+		Running:     s.running,
+		Digest:      s.digest,
+	}
+}
+
+// Sessions returns copies of the open worker sessions by ID.
 func (m *Machine) Sessions() []Session {
 	var out []Session
 	for _, id := range m.sessions.ids() {
@@ -73,6 +97,24 @@ func (m *Machine) Sessions() []Session {
 		out = append(out, s)
 	}
 	return out
+}
+
+// EachSession yields the open worker sessions in no particular order, without copying them. Each
+// step overwrites the Session and its Queues. Kinds and Labels remain valid, because a session never
+// changes them, and neither may the caller.
+func (m *Machine) EachSession() iter.Seq[*Session] {
+	return func(yield func(*Session) bool) {
+		var view Session
+		for _, s := range m.sessions.all {
+			if s == nil {
+				continue
+			}
+			view = s.view(view.Queues[:0])
+			if !yield(&view) {
+				return
+			}
+		}
+	}
 }
 
 // SessionDrains reports whether a session is draining.
@@ -115,6 +157,37 @@ func (m *Machine) PendingFor(session uint64) uint64 {
 		return 0
 	}
 	return m.pendingFor(s, enoughPending)
+}
+
+// Suits reports whether a task that may start has a queue, kind and required labels that suit a
+// session. If not, PendingFor is 0 for every session with the same queues, kinds, pool and labels.
+// The result is true for an unknown session, which says nothing about others.
+func (m *Machine) Suits(session uint64) bool {
+	s, ok := m.sessions.get(session)
+	if !ok {
+		return true
+	}
+
+	suitsStage := func(stage *stage) bool {
+		if !s.satisfies(stage.require) {
+			return false
+		}
+		for risk := range riskCount {
+			if stage.nonEmpty[risk] != 0 && m.countReady(s, stage, risk) > 0 {
+				return true
+			}
+		}
+		return false
+	}
+
+	found := false
+	for i := 0; i < len(s.queues) && !found; i++ {
+		m.eachPending(s, i, func(q *queue) bool {
+			found = found || (q.freeSlots() > 0 && slices.ContainsFunc(q.stages, suitsStage))
+			return !found
+		})
+	}
+	return found
 }
 
 // HasBacklog reports whether any pending task suits a session, including tasks that a limit or

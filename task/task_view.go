@@ -5,7 +5,7 @@ import "slices"
 // This file is the read API for single tasks. A live task, one that has not finished or been
 // deleted, is stored in four compact parts: its record, shape, extra and cold fields (see "A task
 // in memory" in doc.go). Machine.Task assembles them into a Task that the caller owns. LeaseOf,
-// LiveState and LiveQueue answer narrower questions without that copy.
+// LiveState, LiveQueue and LiveWork answer narrower questions without that copy.
 //
 // task_list.go lists live tasks, and history_recent.go reads the finished ones that are in memory.
 
@@ -233,6 +233,34 @@ func (m *Machine) LiveQueue(id ID) string {
 		return m.queueOf(m.tasks.at(s)).name
 	}
 	return ""
+}
+
+// Work is what a worker must accept in order to lease a task.
+type Work struct {
+	Queue, Kind string
+	Require     []Label // shared, and must not be changed
+	Failure     bool    // it is a failure task, which only a worker that names its kind receives
+}
+
+// Work returns what a worker must accept in order to lease the task.
+func (t *Task) Work() Work {
+	return Work{Queue: t.Queue, Kind: t.Kind, Require: t.Require, Failure: t.Failure != nil}
+}
+
+// LiveWork returns the Work of a live task, or the zero value if there is none with the ID.
+func (m *Machine) LiveWork(id ID) Work {
+	s := m.index.get(id)
+	if s == 0 {
+		return Work{}
+	}
+
+	rec := m.tasks.at(s)
+	work := Work{Queue: m.queueOf(rec).name, Kind: m.kindOf(rec), Require: m.keysOf(rec).require}
+	if len(work.Require) > 0 && work.Require[0] == namedKind {
+		work.Failure = true
+		work.Require = work.Require[1:]
+	}
+	return work
 }
 
 // Assigned reports whether id has already been assigned or skipped, so that no future task,

@@ -205,6 +205,7 @@ func (c *RewindTime) apply(m *Machine) Result {
 	// The times that the machine stores only once are corrected here. StepRewindTime corrects those
 	// of the records.
 	m.suspension.Since = shift.past(m.suspension.Since)
+	m.cutsAfter = shift.past(m.cutsAfter)
 	m.expiry.rewind(shift.to)
 	if m.archived.Index != 0 {
 		m.archived.At = shift.past(m.archived.At)

@@ -21,6 +21,7 @@ func (m *Machine) rewindQueue(key uniqueKey) {
 	q.limit = bucket(w.deadline(Time(q.limit)))
 	q.streak.since = w.past(q.streak.since)
 	q.breakers.since = w.past(q.breakers.since)
+	q.cuts.LastAt = w.past(q.cuts.LastAt)
 	m.limitQueue(q)
 	m.rewindHistory(&q.history)
 	q.history.alarmAt = 0

@@ -145,7 +145,7 @@ func (m *Machine) enterState(slot slot, rec *record, from, to State) {
 	switch to {
 	case Pending:
 		m.link(slot, rec) // into its lane
-		m.announce(queue)
+		m.announceArrival(queue, rec.id)
 	case Running:
 		m.sessions.link(&m.tasks, slot, rec)
 		queue.running.add(&m.tasks, slot)
@@ -294,25 +294,6 @@ func (m *Machine) discard(slot slot, rec *record) {
 
 	m.dirty.markRemoved(rec)
 	m.tasks.release(slot)
-}
-
-// announce adds a queue to Effects.Ready, once per entry. The dispatcher then offers its tasks to
-// waiting workers.
-func (m *Machine) announce(queue *queue) {
-	if !queue.announced {
-		queue.announced = true
-		m.effects.Ready = append(m.effects.Ready, queue.name)
-	}
-}
-
-// clearAnnounced clears the announced flags at the end of an entry. The entry may have deleted an
-// announced queue.
-func (m *Machine) clearAnnounced() {
-	for _, name := range m.effects.Ready {
-		if queue := m.queueNames[name]; queue != nil {
-			queue.announced = false
-		}
-	}
 }
 
 // placeFirst gives a task that becomes pending an order that puts it ahead of all other tasks of

@@ -143,6 +143,7 @@ func All() []Sample {
 		{&task.LiftHold{}, ForTeams},
 		{&task.SetKeyLimits{Keys: []task.KeyChange{keyLimit}}, HasShare | ForTeams},
 		{&task.RecordRenewer{}, 0},
+		{&task.CutErrors{}, 0},
 	}
 }
 

@@ -1,0 +1,179 @@
+package task
+
+import (
+	"iter"
+	"slices"
+)
+
+// This file cuts the errors that live tasks have already stored. A task with a traceback needs
+// about thirty times the memory of a plain one, so a flood of failures in one queue could otherwise
+// make every queue refuse tasks. The leader chooses the tasks with ScanCuttable, and lists them in
+// CutErrors commands.
+//
+// Invariant: an error from before the cluster reached levelCutErrors is never cut or dropped here,
+// because the release that stored it promised to keep it. Such an error has a time of at most
+// Machine.cutsAfter.
+
+const (
+	// maxCutText is how much of its last error a cut task keeps, in bytes.
+	maxCutText = 100
+	// cutMark ends the last error of a cut task.
+	cutMark = "… (cut to save memory)"
+	// errorOverhead is about the encoded size of an error without its texts.
+	errorOverhead = 12
+)
+
+// CutErrors drops the errors of live tasks, except for the first 100 bytes of each task's last
+// error. It skips a task that is not live, or whose errors would not become smaller.
+type CutErrors struct {
+	// Through is the time of the newest error to cut. A task that has failed again since is skipped.
+	Through Time
+	IDs     []ID
+}
+
+func (c *CutErrors) encode(b []byte) []byte {
+	b = appendInt(b, c.Through)
+	return appendIDs(b, c.IDs)
+}
+
+func (c *CutErrors) decode(r *reader) {
+	c.Through = r.int()
+	c.IDs = r.ids()
+}
+
+func (*CutErrors) opcode() opcode              { return opCutErrors }
+func (*CutErrors) level() uint32               { return levelCutErrors }
+func (*CutErrors) creates() creation           { return creation{} }
+func (*CutErrors) needs(*needWalk)             {}
+func (*CutErrors) isPredictable(*Machine) bool { return true }
+
+func (c *CutErrors) apply(m *Machine) Result {
+	if m.level < levelCutErrors {
+		return Result{Code: Invalid}
+	}
+
+	for _, id := range c.IDs {
+		slot := m.index.get(id)
+		if slot == 0 {
+			continue
+		}
+		rec := m.tasks.at(slot)
+		cold := m.coldOf(rec)
+		if m.cuttableBytes(cold.errors) == 0 || cold.errors[len(cold.errors)-1].At > c.Through {
+			continue
+		}
+
+		m.touch(slot, rec)
+		last := cold.errors[len(cold.errors)-1]
+		last.Message = cut(last.Message, maxCutText) + cutMark
+		cold.errors = append(slices.DeleteFunc(cold.errors, m.mayCut), last)
+		m.setCold(rec, cold)
+
+		queue := m.queueOf(rec)
+		queue.cuts.Tasks++
+		queue.cuts.LastAt = m.now
+		m.touchQueue(queue)
+	}
+	return Result{}
+}
+
+func (m *Machine) mayCut(e AttemptError) bool { return e.At > m.cutsAfter }
+
+// cuttableBytes returns about how much memory a task's errors take, apart from those that may not
+// be cut. It returns 0 if cutting them would save none.
+func (m *Machine) cuttableBytes(errors []AttemptError) int {
+	if len(errors) == 0 || !m.mayCut(errors[len(errors)-1]) {
+		return 0
+	}
+
+	total := 0
+	for _, e := range errors {
+		if m.mayCut(e) {
+			total += errorOverhead + len(e.Message) + len(e.Worker) + len(e.Step)
+		}
+	}
+
+	last := &errors[len(errors)-1]
+	text := min(len(last.Message), maxCutText) + len(cutMark)
+	if total <= errorOverhead+text+len(last.Worker)+len(last.Step) {
+		return 0
+	}
+	return total
+}
+
+// Cuttable describes a live task whose errors CutErrors would make smaller.
+type Cuttable struct {
+	ID       ID
+	FailedAt Time   // the time of its last error
+	Queue    uint32 // the number of its queue
+	// ErrorBytes is the memory of its errors, and RecordBytes about how much a checkpoint writes if
+	// they are cut.
+	ErrorBytes, RecordBytes uint32
+}
+
+// ScanCuttable examines up to limit live tasks with IDs above after, and appends the cuttable ones
+// to list. It returns the value of after with which to continue, or 0 at the end.
+func (m *Machine) ScanCuttable(list []Cuttable, after ID, limit int) (_ []Cuttable, next ID) {
+	if m.level < levelCutErrors {
+		return list, 0
+	}
+
+	var fields cold // reused, so that the scan does not allocate for each task
+	complete := m.index.between(after, 0, false /* backwards */, func(id ID, slot slot) bool {
+		if rec := m.tasks.at(slot); rec.hasFlag(flagErrors) {
+			m.readCold(rec, &fields)
+			if bytes := m.cuttableBytes(fields.errors); bytes > 0 {
+				list = append(list, Cuttable{
+					ID:          id,
+					FailedAt:    fields.errors[len(fields.errors)-1].At,
+					Queue:       m.tasks.shape(rec).queue,
+					ErrorBytes:  uint32(bytes),
+					RecordBytes: uint32(m.transitionBytes(rec, rec.state)),
+				})
+			}
+		}
+		next = id
+		limit--
+		return limit > 0
+	})
+
+	if complete {
+		return list, 0
+	}
+	return list, next
+}
+
+// ErrorCuts is what CutErrors has done in a queue since the queue was created.
+type ErrorCuts struct {
+	Tasks  uint64 // a task that fails again can be cut, and counted, again
+	LastAt Time
+}
+
+// ErrorCuts yields the queues in which errors have been cut, by name.
+func (m *Machine) ErrorCuts() iter.Seq2[string, ErrorCuts] {
+	return func(yield func(string, ErrorCuts) bool) {
+		for queue := range m.allQueues() {
+			if queue.cuts.Tasks > 0 && !yield(queue.name, queue.cuts) {
+				return
+			}
+		}
+	}
+}
+
+// appendTag encodes the cuts as a field of their queue's record.
+func (c *ErrorCuts) appendTag(b []byte) []byte {
+	if c.Tasks == 0 {
+		return b
+	}
+	b = append(b, tagErrorCuts)
+	b = appendUint(b, c.Tasks)
+	return appendInt(b, c.LastAt)
+}
+
+func (c *ErrorCuts) read(r *reader) {
+	c.Tasks = r.uint()
+	c.LastAt = r.int()
+	if c.Tasks == 0 { // appendTag would have omitted the field
+		r.fail()
+	}
+}
