@@ -6,6 +6,7 @@ after it is cancelled, and a few such calls block all others. Here, it gives its
 
 from __future__ import annotations
 
+import contextvars
 import os
 import threading
 import time
@@ -30,6 +31,9 @@ class _Call(Future[Any]):
     def __init__(self, on_late_cancel: Callable[[_Call], None]) -> None:
         super().__init__()
         self._on_late_cancel = on_late_cancel
+        # Tracers wrap a pool's `submit` and read the context there, but a call that waits is submitted by another
+        # caller or thread. The function itself must not see this context, as in asyncio's own executor.
+        self.context = contextvars.copy_context()
 
     def cancel(self) -> bool:
         cancelled = super().cancel()
@@ -78,7 +82,8 @@ class DefaultExecutor(ThreadPoolExecutor):
             while self._waiting:
                 call, function = self._waiting.popleft()
                 if call.set_running_or_notify_cancel():
-                    super().submit(function).add_done_callback(partial(_copy_result, call))
+                    job = call.context.run(super().submit, function)
+                    job.add_done_callback(partial(_copy_result, call))
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Let the threads exit after their calls."""
@@ -101,7 +106,7 @@ class DefaultExecutor(ThreadPoolExecutor):
             self._pools.append(pool)
 
         try:
-            job = pool.submit(function)
+            job = call.context.run(pool.submit, function)
         except RuntimeError as e:  # no thread can start
             self._pools.remove(pool)
             call.set_exception(e)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import threading
 import unittest
+from concurrent.futures import Future, ThreadPoolExecutor
 from unittest import mock
 
 from rowlock import Worker, task
@@ -63,6 +65,35 @@ class Places(unittest.TestCase):
         calls = [self.executor.submit(threading.current_thread) for _ in range(2000)]
         self.gate.set()
         self.assertLessEqual(len({call.result(LONGEST) for call in calls}), PLACES)
+
+    def submit_for_users(self) -> list[Future[tuple[str, str]]]:
+        """Submit calls that must wait, under a tracer that wraps `submit` as Sentry and OpenTelemetry do."""
+        user = contextvars.ContextVar("user", default="nobody")
+        submit = ThreadPoolExecutor.submit
+
+        def traced(pool, function):
+            return submit(pool, lambda seen=user.get(): (seen, function()))  # noqa: B008
+
+        patcher = mock.patch.object(ThreadPoolExecutor, "submit", traced)
+        patcher.start()
+        self.addCleanup(patcher.stop)
+
+        def call_as(name):
+            user.set(name)
+            return self.executor.submit(user.get)
+
+        return [contextvars.Context().run(call_as, name) for name in ("ada", "bob")]
+
+    def test_a_tracer_sees_the_context_of_the_caller_but_the_function_does_not(self) -> None:
+        calls = self.submit_for_users()
+        self.gate.set()
+        self.assertEqual([call.result(LONGEST) for call in calls], [("ada", "nobody"), ("bob", "nobody")])
+
+    def test_a_tracer_sees_the_context_of_the_caller_at_exit(self) -> None:
+        calls = self.submit_for_users()
+        self.executor.prepare_for_exit()
+        self.gate.set()
+        self.assertEqual([call.result(LONGEST)[0] for call in calls], ["ada", "bob"])
 
 
 class Workers(CommandTest):
