@@ -14,7 +14,7 @@ A lease is the right to run one attempt of a task, and is identified by a token.
 - Stuck: its handler has not stopped in time. The attempt is over and its slot is free, but it still runs.
 
 A task that will not start here is released, which requeues it at once, or snoozed, which requeues it after a
-delay. Neither uses up an attempt.
+delay. Neither uses up an attempt. A task that waits to restart after a crash is reported as crashed instead.
 """
 
 from __future__ import annotations
@@ -81,6 +81,9 @@ MAX_LOGGED_TASKS = 16
 
 # The message of the crash that is reported for a lease that was given up; see `on_lost_contact`.
 LOST_CONTACT = "the worker lost contact with the servers, and stopped the handler"
+
+# The message of the crash that is reported for a task that allows one death; see `on_killed`.
+KILLED = "the worker killed the handler's process"
 
 
 @dataclass(frozen=True)
@@ -466,6 +469,7 @@ class Dispatcher:
         self._started += 1
         self._pace.start(lease, time)
         lease.dispatched = True
+        lease.crash = ""
         lease.session.mark_started(lease)
         return True
 
@@ -495,8 +499,14 @@ class Dispatcher:
     # Ending tasks
 
     def _release(self, lease: Lease) -> None:
-        """Give a task back without using an attempt. If it is marked as unstarted, it also regains its place."""
-        if lease.can_undo:
+        """Give a task back without a failure. If it is marked as unstarted, it also regains its place.
+
+        If its process has crashed, that counts as a worker death. Otherwise, the next worker would know nothing of
+        the crash, and would let the task share a process again.
+        """
+        if lease.crash:
+            self._finish(lease, crashed=lease.crash)
+        elif lease.can_undo:
             self._finish(lease, released=True, unstarted=True)
         else:
             self._finish(lease, released=True)
@@ -591,7 +601,7 @@ class Dispatcher:
         """Handle tasks whose process the worker killed.
 
         A task that timed out fails. Others that have no outcome yet are released. They include bystanders,
-        which were not asked to stop and only shared the process.
+        which were not asked to stop and only shared the process, unless they allow only one death.
         """
         has_bystanders = any(not lease.cause for lease in leases)
         for lease in leases:
@@ -603,35 +613,48 @@ class Dispatcher:
                 error = TimeoutError(_describe_cause(lease))
                 self._executor.report(lease, error, serious=False)
                 self.on_outcome(lease, lease.outcome(failed={"message": str(error)}))
+            elif lease.allows_one_death and not lease.cause:
+                self._count_death(lease, KILLED)
             else:
                 self.on_outcome(lease, lease.outcome(released=True))
 
     def on_crashed(self, leases: list[Lease], problem: str) -> None:
-        """Handle tasks whose process died. A task is blamed only if it ran alone; otherwise each runs again in isolation."""
+        """Handle tasks whose process died.
+
+        The death counts against a task that ran alone, or that allows only one. Each other task runs again in isolation.
+        """
         if len(leases) == 1 and not leases[0].stuck:
-            culprit = leases[0]
-            self._executor.report(culprit, ChildProcessError(problem), serious=True)
-            self.on_outcome(culprit, culprit.outcome(crashed=problem))
+            self._count_death(leases[0], problem)
             return
 
         asked_to_stop = [lease for lease in leases if lease.cause]
         self.on_killed(asked_to_stop)
         for lease in leases:
-            if not lease.cause:
-                self._restart_isolated(lease)
+            if lease.cause:
+                continue
+            if lease.allows_one_death:
+                self._count_death(lease, problem)
+            else:
+                self._restart_isolated(lease, problem)
 
-    def _restart_isolated(self, lease: Lease) -> None:
+    def _count_death(self, lease: Lease, problem: str) -> None:
+        """End a running attempt as crashed."""
+        self._executor.report(lease, ChildProcessError(problem), serious=True)
+        self.on_outcome(lease, lease.outcome(crashed=problem))
+
+    def _restart_isolated(self, lease: Lease, problem: str) -> None:
         """Undo the start of an attempt, and let it wait for a process of its own."""
         del self._running[lease.task_id]
         self._started -= 1
         self._pace.finish(lease, now())
 
         lease.isolate = True
+        lease.crash = problem
         # The handler may have recorded durable steps, so the next run must fetch them from the servers.
         lease.message["journal"] = {"more": True}
         lease.message["restarted"] = True
         self._blocked.append(lease)
-        self._suspect(lease)  # in case it is released and leased again
+        self._suspect(lease)  # in case the lease is lost, so that the servers do not learn of the crash
 
     def _suspect(self, lease: Lease) -> None:
         """Give the task's later leases a process of their own."""
@@ -706,7 +729,7 @@ class Dispatcher:
         elif lease.cause == "timeout" and "completed" in outcome:
             late = TimeoutError(f"the handler returned after the timeout of {lease.timeout:g} s")
             self._executor.report(lease, late, serious=False)
-        elif not lease.cause and "released" not in outcome:
+        elif not lease.cause and not lease.crash and "released" not in outcome:
             log.warning("the outcome of %s was refused: %s", lease, error)
 
     def on_retired(self, session: Session) -> None:

@@ -107,9 +107,8 @@ class _Child:
             return True
         if not self.stuck or any(time < self.leases[token].cleanup_ends for token in self.stuck):
             return False
-        # A task that has been delivered before may have been killed before, by any worker, so it is left to finish.
         others = [lease for token, lease in self.leases.items() if token not in self.stuck]
-        return not others or (time >= self.grace_ends and not any(lease.message.get("redelivered") for lease in others))
+        return not others or (time >= self.grace_ends and not any(map(_is_left_to_finish, others)))
 
     def is_done(self, time: float) -> bool:
         """Report whether it should exit."""
@@ -238,6 +237,8 @@ class ProcessPool:
         child = self._isolated_child() if lease.isolate and self._concurrency > 1 else self._least_busy()
         if child is None:
             return False
+        if child.isolated:
+            lease.message["isolated"] = True
         child.leases[lease.token] = lease
         child.messages.append(("run", lease.message))
         child.accepted += 1
@@ -324,7 +325,7 @@ class ProcessPool:
                         EXIT_TIMEOUT,
                     )
                 elif child.active:
-                    log.warning("killing process %d: %d other tasks return to their queues", child.process.pid, child.active)
+                    log.warning("killing process %d, which interrupts %d other tasks", child.process.pid, child.active)
                 child.kill()
             elif child.is_done(time):
                 self._ask_to_exit(child)
@@ -550,6 +551,14 @@ class ProcessPool:
     def _on_shutdown(self, child: _Child) -> None:
         if self._dispatcher is not None:
             self._dispatcher.stop()
+
+
+def _is_left_to_finish(lease: Lease) -> bool:
+    """Report whether a task keeps the process of a stuck handler alive.
+
+    One that allows one death could not run again. One that has been delivered before may have been killed before, by any worker.
+    """
+    return lease.allows_one_death or bool(lease.message.get("redelivered"))
 
 
 def _describe_exit(status: int) -> str:

@@ -67,6 +67,8 @@ class Lease:
     """Its outcome is decided."""
     given_up: bool = False
     """Its handler was stopped for lost contact, which is the one worker death that the task allows."""
+    crash: str = ""
+    """How a process that it shared has died, while it waits to run again in one of its own."""
 
     def outcome(self, **result: object) -> Message:
         """Return an outcome message for this lease."""
@@ -77,6 +79,11 @@ class Lease:
         """Whether it may be released as unstarted."""
         level: int = self.message.get("feature_level", 0)
         return level >= UNSTARTED_LEVEL and not self.dispatched and not self.reissued
+
+    @property
+    def allows_one_death(self) -> bool:
+        """Whether its task must not run again after a crash."""
+        return self.message.get("max_worker_deaths") == 1
 
     @property
     def key(self) -> tuple[str, str]:
@@ -268,7 +275,7 @@ class Session:
         """Stop all handlers. If the servers were down, they still have the session, and would repeat any task that it drops."""
         with self._changed:
             for lease in list(self._held.values()):
-                if lease.message.get("max_worker_deaths") == 1:
+                if lease.allows_one_death:
                     self._loop.post(self._listener.on_lost_contact, lease)
                 else:
                     self._revoke(lease, "lease_lost")

@@ -61,13 +61,13 @@ class Timeouts(CommandTest):
 
     def test_neighbours_that_outlast_the_grace_period_keep_their_attempt(self):
         self.ready_worker("--grace-period", "100ms")
-        neighbour = self.enqueue(app.gated, "neighbour", max_attempts=1, max_worker_deaths=1)
+        neighbour = self.enqueue(app.gated, "neighbour", max_attempts=1)
         self.wait_for("neighbour")
         self.enqueue(app.hang, "sleep", timeout=1, max_attempts=1)
         self.wait_for("neighbour", 2)
         self.open_gate()
         task = neighbour.wait(LONGEST)
-        self.assertEqual((task.state, task.attempt), ("completed", 1))
+        self.assertEqual((task.state, task.attempt, task.worker_deaths), ("completed", 1, 0))
 
     def test_a_neighbour_is_killed_only_once(self):
         self.ready_worker("--grace-period", "100ms")
@@ -153,14 +153,15 @@ class Crashes(CommandTest):
 
     def assert_quarantined_alone(self, deaths, **environment):
         self.worker(*TRACK_ERRORS, **environment)
-        neighbours = [self.enqueue(app.gated, "neighbours", max_attempts=1, max_worker_deaths=1) for _ in range(2)]
+        neighbours = [self.enqueue(app.gated, "neighbours", max_attempts=1, max_worker_deaths=2) for _ in range(2)]
         self.wait_for("neighbours", 2)
         poison = self.enqueue(app.crash, max_worker_deaths=deaths)
         self.wait_for("neighbours", 4)
         self.open_gate()
         task = poison.wait(LONGEST)
         self.assertEqual((task.reason, task.worker_deaths), ("poison", deaths))
-        self.assertEqual(len(self.lines("crashes")), deaths + 1)  # the first crash cannot be attributed
+        unattributed = 0 if deaths == 1 else 1  # the first crash is shared
+        self.assertEqual(len(self.lines("crashes")), deaths + unattributed)
         self.assertEqual([(t.state, t.worker_deaths) for t in (n.wait(LONGEST) for n in neighbours)], [("completed", 0)] * 2)
         self.assertEqual(self.wait_for("errors", deaths), ["crash ChildProcessError"] * deaths)
         self.enqueue(app.pid).result(LONGEST)
@@ -190,7 +191,19 @@ class Crashes(CommandTest):
         self.assertEqual((len(set(pids)), len(set(tokens))), (4, 6))
         self.assertEqual(self.lines("backlog"), [])
         self.open_gate()
-        self.assertEqual([n.wait(LONGEST).state for n in neighbours], ["completed"] * 3)
+        self.assertEqual([(t.state, t.worker_deaths) for t in (n.wait(LONGEST) for n in neighbours)], [("completed", 1)] * 3)
+
+    def test_a_shared_crash_counts_if_a_stopping_worker_gives_the_tasks_back(self):
+        worker = self.worker("--grace-period", "10m")
+        receipts = [self.enqueue(app.gated, "tasks") for _ in range(2)]
+        pid = int(self.wait_for("tasks", 2)[0])
+        worker.terminate()
+        eventually("it is stopping", lambda: any("stopping" in line for line in self.lines("log")))
+        os.kill(pid, signal.SIGKILL)
+        self.assert_exits(worker)
+        for task in (self.client.get(r.id) for r in receipts):
+            self.assertEqual((task.state, task.worker_deaths, task.retry_count), ("pending", 1, 0))
+            self.assertIn("killed by SIGKILL", task.errors[-1].message)
 
     def test_max_isolated_caps_the_extra_processes(self):
         self.worker("--max-isolated", "1", "--on-start", "tests.supervised:started")

@@ -1,0 +1,69 @@
+"""Tasks that allow one worker death, in a process that they share."""
+
+import os
+import signal
+import time
+
+from tests import supervised as app
+from tests.command import CommandTest, alive
+from tests.conformance import LONGEST, eventually
+
+
+class OneDeath(CommandTest):
+    def pay(self):
+        return self.enqueue(app.gated, "payments", max_attempts=1, max_worker_deaths=1)
+
+    def assert_quarantined(self, receipt, message):
+        task = receipt.wait(LONGEST)
+        self.assertEqual((task.state, task.reason, task.worker_deaths), ("dead_letter", "poison", 1))
+        self.assertIn(message, task.errors[-1].message)
+
+    def test_it_is_not_restarted_after_a_crash_but_its_neighbour_is(self):
+        self.worker("--on-start", "tests.supervised:track_errors")
+        payments = [self.pay() for _ in range(2)]
+        neighbour = self.enqueue(app.gated, "neighbour", max_attempts=1)
+        [pid] = set(self.wait_for("payments", 2) + self.wait_for("neighbour"))  # they need no processes of their own
+        os.kill(int(pid), signal.SIGKILL)
+        self.wait_for("neighbour", 2)
+        self.open_gate()
+
+        for payment in payments:
+            self.assert_quarantined(payment, "killed by SIGKILL")
+        self.assertEqual(len(self.lines("payments")), 2)
+        self.assertEqual(self.wait_for("errors", 2), ["gated ChildProcessError"] * 2)
+        task = neighbour.wait(LONGEST)
+        self.assertEqual((task.state, task.worker_deaths), ("completed", 0))
+
+    def test_the_process_of_a_stuck_neighbour_stays_until_it_has_finished(self):
+        self.worker("--grace-period", "0s", "--stop-timeout", "0s", "--cleanup-timeout", "0s")
+        payment = self.pay()
+        [pid] = self.wait_for("payments")
+        self.enqueue(app.hang, "sleep", timeout=1, max_attempts=1).wait(LONGEST)
+        time.sleep(2)  # fixed wait: the process must not be killed
+        self.open_gate()
+
+        self.assertEqual(payment.result(LONGEST), int(pid))
+        eventually("the process is gone", lambda: not alive(pid))
+
+    def test_it_is_not_restarted_if_the_worker_kills_a_frozen_process(self):
+        self.worker("--stop-timeout", "0s")
+        payment = self.pay()
+        self.wait_for("payments")
+        self.enqueue(app.hang, "lock", timeout=1, max_attempts=1)
+        self.wait_for("hanging")
+        self.open_gate()
+
+        self.assert_quarantined(payment, "the worker killed the handler's process")
+        self.assertEqual(len(self.lines("payments")), 1)
+
+    def test_a_shutdown_is_not_a_death(self):
+        worker = self.worker("--grace-period", "0s")
+        payments = [self.pay() for _ in range(2)]
+        self.wait_for("payments", 2)
+        self.enqueue(app.hang, "lock")  # so that no handler can stop, and the worker must kill the process
+        self.wait_for("hanging")
+        worker.terminate()
+        self.assert_exits(worker)
+
+        for task in (self.client.get(p.id) for p in payments):
+            self.assertEqual((task.state, task.attempt, task.worker_deaths), ("pending", 0, 0))
