@@ -4,7 +4,8 @@
  * of `encode`.
  *
  * In a worker, throw `RetryAfter` for a temporary failure: the attempt then fails. After any other error, a task whose result cannot be
- * encoded completes without it, and one whose step value cannot be decoded becomes a dead letter.
+ * encoded completes without it, and one whose step value cannot be decoded becomes a dead letter. In a client, reading a value throws
+ * the `RetryAfter` with which `decode` has failed.
  */
 export interface Codec {
   encode(subject: string, data: Uint8Array): Uint8Array | Promise<Uint8Array>;

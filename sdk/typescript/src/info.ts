@@ -2,6 +2,7 @@ import { fromApi } from "./api.js";
 import { type Codec, payloadSubject, resultSubject } from "./codec.js";
 import { RowlockError } from "./errors.js";
 import { isReference } from "./keyring.js";
+import { isUnfetched } from "./unfetched.js";
 import { type Hints, splitLabels } from "./values/hints.js";
 import { droppedError, isDropped } from "./values/json.js";
 import { failOnRead } from "./values/omitted.js";
@@ -43,7 +44,7 @@ export interface TaskInfo<Result = unknown> {
   kind: string;
   state: State;
   priority: number;
-  /** Parsed JSON, or else a string, or else bytes. */
+  /** Parsed JSON, or else a string, or else bytes. Reading it throws the codec's error if that failed to fetch the value. */
   payload?: unknown;
   /** The handler's result, in the same forms. */
   result?: Result;
@@ -172,7 +173,10 @@ export function payloadKind(t: Pick<ApiTask, "kind" | "failure">): string {
   return t.failure ? (t.failure.kind ?? "") : t.kind;
 }
 
-/** Converts the API's task. Data that the codec cannot decode is returned as bytes. `omitted` is set if the request omits values. */
+/**
+ * Converts the API's task. Data that the codec cannot decode is returned as bytes, unless it failed to fetch the value. `omitted` is set
+ * if the request omits values.
+ */
 export async function taskInfo(codec: Codec, t: ApiTask, omitted = false): Promise<TaskInfo> {
   const { payload, result, journal: _, ...rest } = t;
   const { labels, hints } = splitLabels(t.labels);
@@ -184,12 +188,19 @@ export async function taskInfo(codec: Codec, t: ApiTask, omitted = false): Promi
     if (info.state === "completed") failOnRead(info, "result", error);
     return info;
   }
-  if (payload) info.payload = (await read(codec, payloadSubject(payloadKind(t)), payload, hints)).value;
+  if (payload) {
+    const { value, error, unfetched } = await read(codec, payloadSubject(payloadKind(t)), payload, hints);
+    if (unfetched) failOnRead(info, "payload", () => error);
+    else info.payload = value;
+  }
   if (result) {
-    const { value, bytes } = await read(codec, resultSubject(t.id), result);
-    if (isDropped(bytes)) return { ...info, resultDropped: true };
-    info.result = value;
-    rawResults.set(info, bytes);
+    const { value, bytes, error, unfetched } = await read(codec, resultSubject(t.id), result);
+    if (unfetched) failOnRead(info, "result", () => error);
+    else if (isDropped(bytes)) info.resultDropped = true;
+    else {
+      info.result = value;
+      rawResults.set(info, bytes);
+    }
   }
   return info;
 }
@@ -219,8 +230,8 @@ export async function resultOf(codec: Codec, t: ApiTask): Promise<{ value?: unkn
   const stored = storedResult(t);
   if (!stored) return {};
   const result = await read(codec, resultSubject(t.id), stored);
-  // `taskInfo` keeps a reference that it cannot resolve, but a reader of the result must get the error.
-  if (result.error && isReference(result.bytes)) throw result.error;
+  // `taskInfo` keeps a reference if the client lacks its codec or key, but a reader of the result must get the error.
+  if (result.unfetched || (result.error && isReference(result.bytes))) throw result.error;
   if (isDropped(result.bytes)) throw droppedError(`task ${t.id}`);
   return result;
 }
@@ -233,12 +244,12 @@ async function read(
   subject: string,
   base64: string,
   hints?: Hints,
-): Promise<{ value: unknown; bytes: Uint8Array; error?: unknown }> {
+): Promise<{ value: unknown; bytes: Uint8Array; error?: unknown; unfetched?: boolean }> {
   const data = new Uint8Array(Buffer.from(base64, "base64"));
   try {
     const bytes = await codec.decode(subject, data);
     return { value: decodePayload({ bytes, hints }), bytes };
   } catch (error) {
-    return { value: data, bytes: data, error };
+    return { value: data, bytes: data, error, unfetched: isUnfetched(data, error) };
   }
 }

@@ -2,7 +2,17 @@
 import assert from "node:assert/strict";
 import { after, before, describe, it, type TestContext } from "node:test";
 import { deflateSync, inflateSync } from "node:zlib";
-import { type Client, type Codec, handle, Permanent, RetryAfter, sandboxed, steps, task } from "@rowlock/sdk";
+import {
+  type Client,
+  type Codec,
+  handle,
+  Permanent,
+  RetryAfter,
+  RowlockError,
+  sandboxed,
+  steps,
+  task,
+} from "@rowlock/sdk";
 import { until } from "./programs.js";
 import { Server } from "./server.js";
 
@@ -163,5 +173,61 @@ describe("large values", { timeout: 240_000 }, () => {
     const receipt = await client.enqueue(stores);
     await client.work(stores, { maxTasks: 1, stopOn: [] });
     await assert.rejects(client.result(receipt), /stored elsewhere/);
+  });
+
+  describe("that a client cannot decode", () => {
+    /** Runs a task whose payload, step value and result are all stored with a prefix, and returns its ID. */
+    async function storeWith(t: TestContext, prefix: Buffer): Promise<string> {
+      const client = connect(t, {
+        encode: (_, data) => Buffer.concat([prefix, data]),
+        decode: (_, data) => data.subarray(prefix.length),
+      });
+      const stores = task("stores", { queue: `large-${++queues}` }, (n: number) => steps.run("sum", () => n));
+      const { id } = await client.enqueue(stores, 7);
+      await client.work(stores, { maxTasks: 1, stopOn: [] });
+      return id;
+    }
+
+    /** Returns functions that read each value of a task, after the calls that fetch them have succeeded. */
+    async function readers(client: Client, id: string): Promise<(() => unknown)[]> {
+      const info = await client.get(id);
+      const infos = [info, await client.wait(id)];
+      for await (const listed of client.list({ queue: info.queue, states: ["completed"] })) infos.push(listed);
+      assert.equal(infos.length, 3);
+      for (const each of infos) assert.equal(JSON.parse(JSON.stringify(each)).state, "completed");
+      const [step] = await client.steps(id);
+      return [...infos.flatMap((each) => [() => each.payload, () => each.result]), () => step?.value];
+    }
+
+    const throwing = (error: Error): Codec => failing("decode", "", error);
+    const reference = Buffer.from("\xf5rowlock\x0212345678", "latin1");
+    const ownFormat = Buffer.from("s3://");
+
+    for (const [name, prefix, error] of [
+      ["a reference", reference, new RetryAfter("the bucket is down", "1s")],
+      ["a reference, with any error", reference, new Error("no such object")],
+      ["a value in its own format for now", ownFormat, new RetryAfter("the bucket is down", "1s")],
+    ] as const) {
+      it(`throw when they are read, if the codec fails to fetch ${name}`, async (t) => {
+        const id = await storeWith(t, prefix);
+        const client = connect(t, throwing(error));
+        for (const read of await readers(client, id)) assert.throws(read, error);
+        await assert.rejects(client.result(id), error);
+      });
+    }
+
+    const missingKey = new RowlockError("invalid", "no key", { reason: "missing_key" });
+    for (const [name, prefix, codec] of [
+      ["the codec", reference, undefined],
+      ["the key of a fetched value", reference, throwing(missingKey)],
+      ["the key", Buffer.from(`\xf5rowlock\x01${"x".repeat(48)}`, "latin1"), undefined],
+      ["the format", ownFormat, compressing],
+    ] as const) {
+      it(`are bytes for a client that lacks ${name}`, async (t) => {
+        const id = await storeWith(t, prefix);
+        for (const read of await readers(connect(t, codec), id))
+          assert.deepEqual(read(), new Uint8Array(Buffer.concat([prefix, Buffer.from("7")])));
+      });
+    }
   });
 });

@@ -1,6 +1,7 @@
 import { fromApi } from "../api.js";
 import { type Codec, valueSubject } from "../codec.js";
 import { RowlockError } from "../errors.js";
+import { isUnfetched } from "../unfetched.js";
 import { contentOf } from "../values/json.js";
 import { failOnRead } from "../values/omitted.js";
 import { decodeRecorded } from "../values/recorded.js";
@@ -13,7 +14,7 @@ export interface StepInfo {
   kind: StepKind;
   name: string;
   state: StepState;
-  /** The step's value, the checkpoint, the signal's payload or the child's result. */
+  /** The step's value, the checkpoint, the signal's payload or the child's result. Reading it throws as `TaskInfo.payload` does. */
   value?: unknown;
   valueBytes: number;
   /** Reading `value` throws, because it is not included: for example, the task finished in a queue without `keepStepValues`. */
@@ -42,7 +43,7 @@ export interface StepInfo {
   awaited: boolean;
 }
 
-/** Converts the API's entry. A value that the codec cannot decode is returned as bytes. */
+/** Converts the API's entry. A value that the codec cannot decode is returned as bytes, unless it failed to fetch the value. */
 export async function stepInfo(codec: Codec, given: Entry): Promise<StepInfo> {
   const { value, deadline, revision, error_detail: _, save_number: _n, ...entry } = given;
   const { kind } = entry;
@@ -60,8 +61,9 @@ export async function stepInfo(codec: Codec, given: Entry): Promise<StepInfo> {
   try {
     const bytes = kind === "race" ? data : await codec.decode(valueSubject(entry), data);
     info.value = kind === "step" || kind === "checkpoint" ? decodeRecorded(bytes) : contentOf(bytes);
-  } catch {
-    info.value = data;
+  } catch (error) {
+    if (isUnfetched(data, error)) failOnRead(info, "value", () => error);
+    else info.value = data;
   }
   return info;
 }

@@ -1,8 +1,8 @@
 /**
- * Makes reading a property throw, because its value was omitted and must not be mistaken for `undefined`. The property is not
+ * Makes reading a property throw, because its value is missing and must not be mistaken for `undefined`. The property is not
  * enumerable, so the object can still be logged, copied and encoded.
  */
-export function failOnRead<T extends object>(object: T, key: keyof T, error: () => Error): void {
+export function failOnRead<T extends object>(object: T, key: keyof T, error: () => unknown): void {
   Object.defineProperty(object, key, {
     configurable: true,
     enumerable: false,
