@@ -111,13 +111,15 @@ class Cluster(Lifecycle):
                 self._finish(first)
             elif end := self._holds.end_for(t.message):
                 self._check_not_held(t)
-                self._set_clock(end)
+                self._set_clock(min(end, self._period_end(t)))
+            elif t.state == "scheduled" and t.gives_up < math.inf:  # its snoozes must take time, or it would never give up
+                self._set_clock(min(t.due, self._period_end(t)))
             else:
                 self._run(t)
             self._expire()
 
     def _check_not_held(self, t: Stored) -> None:
-        if t.state not in ENDED and self._holds.end_for(t.message) == math.inf:
+        if t.state not in ENDED and min(self._holds.end_for(t.message), t.gives_up) == math.inf:
             raise RuntimeError(f"task {t.id} is held without a duration: end the hold first, with client.queues.lift")
 
     def _list(self, query: Query) -> Any:
@@ -169,7 +171,9 @@ class Cluster(Lifecycle):
         keeps_time = "priority" in body and not body.get("delay_seconds") and "run_at" not in body
         self._place(t, t.due if keeps_time else self._due(body))
         t.expires += t.due - before
-        self._next_expiry = min(self._next_expiry, t.expires)
+        if t.running is None:  # it has never started
+            t.gives_up += t.due - before
+        self._next_expiry = min(self._next_expiry, t.expires, t.gives_up)
         if "priority" in body:
             t.message["priority"] = body["priority"]
         return {}

@@ -81,6 +81,8 @@ class Stored:
     enqueued: float = 0.0
     expires: float = math.inf
     """When it was enqueued, and when its time to live ends, on the clock of `Lifecycle._time`."""
+    gives_up: float = math.inf
+    """When its period of `give_up_after` ends, on the same clock."""
     batches: set[str] = field(default_factory=set)
     """Its own batch, and those in which a unique key returned it in place of a new member."""
     unchecked: BaseException | None = None
@@ -111,6 +113,8 @@ class Stored:
         """Return the task in the format of the API."""
         shown = {k: v for k, v in self.message.items() if k not in ("delay_seconds", "backoff")}
         defaults = {"priority": 5, "max_attempts": 25, "errors": self.errors, "labels": {}}
+        if self.gives_up < math.inf:
+            shown["give_up_at"] = datetime.fromtimestamp(self.gives_up, timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         failed = sum(e["cause"] != "released" for e in self.errors)
         return defaults | shown | self.more | self.journal_fields(self.id) | {
             "id": self.id, "state": self.state, "attempt": self.attempt, "retry_count": failed,
@@ -149,11 +153,22 @@ class Lifecycle:
             return
         self._next_expiry = math.inf
         for t in list(self._tasks.values()):
-            if t.state not in ENDED and t.expires <= at:
+            has_given_up = t.gives_up <= at and t.state != "running"
+            if t.state not in ENDED and (t.expires <= at or has_given_up):
                 t.expires = math.inf
                 self._end(t, "dead_letter", "expired")
             elif t.state not in ENDED:
-                self._next_expiry = min(self._next_expiry, t.expires)
+                self._next_expiry = min(self._next_expiry, t.expires, t.gives_up)
+
+    def _start_period(self, t: Stored) -> None:
+        """Start a task's period of `give_up_after`, if it has one, at the time when the task is due."""
+        if period := t.message.get("give_up_after_seconds"):
+            t.gives_up = self._time() + max(t.due - self._journals.clock.now, 0.0) + period
+            self._next_expiry = min(self._next_expiry, t.gives_up)
+
+    def _period_end(self, t: Stored) -> float:
+        """Return when a task gives up, on the clock of the journals."""
+        return self._journals.clock.now + max(t.gives_up - self._time(), 0.0)
 
     def _set_clock(self, at: float) -> None:
         self._journals.clock.now = at
@@ -173,6 +188,7 @@ class Lifecycle:
             self._expire()
             if t.state == "pending" and not self._holds.end_for(t.message) and self._first_of_key(t) is t:
                 self._run(t)
+                self._expire()
                 self._finished += t.state in ENDED
                 ran = True
         if ran or not delayed:
@@ -180,6 +196,7 @@ class Lifecycle:
         waiting = [t for t in among if t.state == "scheduled" or t.reason in SUSPENDED]
         deadlines = [self._journals.deadline(t.id) if t.reason in SUSPENDED else t.due for t in waiting]
         deadlines += filter(None, (self._holds.end_for(t.message) for t in among if t.state == "pending"))
+        deadlines += (self._period_end(t) for t in among if t.state not in (*ENDED, "running"))
         deadline = min(deadlines, default=math.inf)
         if deadline == math.inf:
             return False
@@ -327,6 +344,7 @@ class Lifecycle:
             self._end(t, "cancelled", reason)
             return
         j.cancel_at = min(j.cancel_at, deadline)
+        t.gives_up = math.inf
         t.more.setdefault("cancel_reason", reason)
         if t.state == "running" and t.running and j.cancel_requested:
             control(t.running).cancel()
@@ -357,7 +375,8 @@ class Lifecycle:
         t.state, t.reason, t.holds = state, reason, False
         error = t.errors[-1]["message"] if state == "dead_letter" and t.errors else ""
         if state == "dead_letter" and "on_failure" in t.message:
-            self._report_failure(t, "" if reason in ("expired", "dependency_failed") else error)
+            expired_by_ttl = reason == "expired" and t.gives_up > self._time()
+            self._report_failure(t, "" if expired_by_ttl or reason == "dependency_failed" else error)
         told = self._journals.task_ended(t.id, t.more.get("spawned_by", ""), state, b64encode(t.result).decode(), error)
         if told and (parent := self._tasks.get(t.more["spawned_by"])):
             t.unchecked = None  # the parent handles the failure
@@ -410,6 +429,7 @@ class Lifecycle:
         if ttl := message.get("ttl_seconds"):
             t.expires = t.enqueued + max(t.due - self._journals.clock.now, 0.0) + ttl
             self._next_expiry = min(self._next_expiry, t.expires)
+        self._start_period(t)
         self._unblock(t)
         return t
 
@@ -472,15 +492,18 @@ class Lifecycle:
         return {"task_id": holder.id, "existing": True}
 
     def _debounce(self, t: Stored, message: dict[str, Any]) -> None:
-        """Give a waiting task a new payload and labels, and postpone it together with its expiry."""
+        """Give a waiting task a new payload, labels, cost and period, and postpone it together with its expiry."""
         kept = {key: value for key, value in t.message.get("labels", {}).items() if not key.startswith("rowlock.types")}
         t.message |= {"payload": message.get("payload", ""), "labels": dict(message.get("labels") or kept)}
+        t.message.pop("cost", None)
+        t.message |= {name: message[name] for name in ("cost", "give_up_after_seconds") if name in message}
         delay = min(message["delay_seconds"], t.enqueued + (message.get("debounce_max_seconds") or math.inf) - self._time())
         if delay > 0 or t.state != "pending":
             t.expires += max(delay, 0.0) - max(t.due - self._journals.clock.now, 0.0)
             self._next_expiry = min(self._next_expiry, t.expires)
             t.due = self._journals.clock.now + delay
             self._unblock(t)
+        self._start_period(t)
 
     def _find(self, ident: str) -> Stored:
         return look_up(self._tasks, "task", ident)
@@ -494,7 +517,9 @@ class Lifecycle:
             self._take_key(t)
         t.attempt, t.baseline, t.reason = 0, 0, ""
         self._place(t, 0.0)
-        self._next_expiry = min(self._next_expiry, t.expires)
+        if t.gives_up <= self._time():
+            self._start_period(t)
+        self._next_expiry = min(self._next_expiry, t.expires, t.gives_up)
         if parent := self._tasks.get(t.more.get("spawned_by", "")):
             self._resume(parent)
 

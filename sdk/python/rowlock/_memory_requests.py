@@ -13,10 +13,10 @@ from rowlock._validation import CALLBACKS, check_value, enforce, time_of
 from rowlock.errors import seconds
 
 # Memory acts as one worker that has every label, never dies and retries at once, so require, sticky_key, max_worker_deaths and
-# backoff are only stored.
+# backoff are only stored. So is cost, because it enforces no rates.
 _NEW_TASK = """queue kind payload priority delay_seconds run_at max_attempts max_worker_deaths timeout_seconds ttl_seconds
     unique_key unique_mode unique_window_seconds debounce_max_seconds fair_key labels trace_context backoff dependencies
-    on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure"""
+    on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure give_up_after_seconds cost"""
 
 _NESTED = dict.fromkeys(("tasks", "start", "child", "task", *CALLBACKS), _NEW_TASK) | {
     "backoff": "initial_seconds maximum_seconds multiplier delays_seconds",

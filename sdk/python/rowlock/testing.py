@@ -43,7 +43,8 @@ def run(
     `middleware` are the settings of `Worker`.
 
     When the handler waits, its children run, time is skipped, and it resumes. `signals` has the payloads of the signals that have
-    arrived, by name. A wait for another signal times out, and without a timeout the state is `suspended`.
+    arrived, by name. A wait for another signal times out, and without a timeout the state is `suspended`. It is
+    `permanent` if the task is still waiting at the end of its `give_up_after`.
     """
     single = _Single(step_as_run=fields.pop("step_as_run", False), middleware=fields.pop("middleware", ()))
     return single.run(new, handler, signals or {}, fields)
@@ -66,6 +67,8 @@ class _Single(Cluster):
         fields = {"id": "0000000000001", "kind": new.kind, "payload": new.data(), "max_attempts": 25, **options, **fields}
         t = self._tasks[fields["id"]] = Stored(fields["id"], {"kind": new.kind, "queue": fields.get("queue", "default")})
         t.journal_fields, t.message["backoff"] = self._journals.view, message.get("backoff")
+        t.message["give_up_after_seconds"] = message.get("give_up_after_seconds", 0.0)
+        self._start_period(t)
         for name, payload in signals.items():
             self.client.signal(t.id, name, payload)
         self._handlers[new.kind] = handler = handler or handler_of(new.kind)
@@ -75,6 +78,8 @@ class _Single(Cluster):
             end = self._attempt(t, handler, running)
             while t.reason in SUSPENDED and self._progress(self._family(t), delayed=True):
                 pass
+            if t.reason == "expired":
+                return Outcome("permanent", error="the task is a dead letter: expired")
             if end.state != "suspended" or t.state != "pending":
                 return end
 

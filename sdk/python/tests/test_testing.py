@@ -394,7 +394,7 @@ class Fields(unittest.TestCase):
             "POST /v1/tasks:retry": "keep_dependencies unfinished_only",
             "POST /v1/tasks/x:rewind": "unfinished_only",
             "POST /v1/tasks:signal": "payload_json",
-            "NewTask": "cost depends_on give_up_after_seconds payload_json",
+            "NewTask": "depends_on payload_json",
             "JournalWrite": "attempt value_json",
         }
         self.assertEqual({where: " ".join(fields) for where, fields in refused.items()}, want)

@@ -211,7 +211,7 @@ describe("the fields of the API", () => {
       "POST /tasks:retry": "keep_dependencies unfinished_only",
       "POST /tasks/x:rewind": "unfinished_only",
       "POST /tasks:signal": "payload_json",
-      NewTask: "cost give_up_after_seconds payload_json",
+      NewTask: "payload_json",
       JournalWrite: "value_json",
     });
   });

@@ -132,7 +132,10 @@ export class TestClient extends Client {
 
 /** What a handler did. */
 export interface Attempt<Result> {
-  /** It is `suspended` if the handler waits without a timeout for a signal, or for a child, that the options do not provide. */
+  /**
+   * It is `suspended` if the handler waits without a timeout for a signal, or for a child, that the options do not provide. It is
+   * `permanent` if the task is still waiting at the end of its `giveUpAfter`.
+   */
   outcome: "completed" | "failed" | "permanent" | "snoozed" | "released" | "suspended";
   /** Its result, as a reader would decode it. */
   result?: Result;
@@ -187,9 +190,9 @@ export async function runTask<Input, Payload, Result>(
   const memory = new Memory(loggerOf({ logger: null }));
   const client = new Client({}, memory);
   // The other options decide whether and when an attempt starts.
-  const { queue, timeout, priority, maxAttempts, fairKey, labels, traceContext } = type.options ?? {};
+  const { queue, timeout, priority, maxAttempts, fairKey, labels, traceContext, giveUpAfter } = type.options ?? {};
   const { id } = await client.enqueue(type.kind, undefined, {
-    ...{ priority, maxAttempts, fairKey, labels, traceContext },
+    ...{ priority, maxAttempts, fairKey, labels, traceContext, giveUpAfter },
     queue: changes.queue ?? queue,
     timeout: changes.timeout || timeout,
   });
@@ -240,6 +243,8 @@ export async function runTask<Input, Payload, Result>(
   }
   const steps = await client.steps(id);
   if (steps.length > 0) done.steps = steps;
+  if (stored.reason === "expired")
+    return { ...done, outcome: "permanent", error: new Error("the task is a dead letter: expired") };
   if (o.kind === "completed" && isDropped(o.bytes)) return done;
   if (o.kind === "completed") return { ...done, result: (await decodeResult(type.result, o.bytes)) as Result };
   if (o.kind === "snoozed")

@@ -184,6 +184,7 @@ export class Journals {
       return;
     }
     state.cancellation ??= { reason, isDelivered: false };
+    t.give_up_at = undefined;
     t.cancel_at = new Date(Math.min(this.host.now() + grace, deadlineOf(t))).toISOString();
     if (state.suspension) this.#interruptWait(t);
     else if (t.state === "running" && !state.cancellation.isDelivered) this.host.notify(t);

@@ -21,6 +21,7 @@ import { runningTask } from "../worker/leased-task.js";
 import { isUnexpected, type StopCause, Stopped } from "../worker/outcome.js";
 import type { Surroundings } from "../worker/running.js";
 import { Dispatch } from "./dispatch.js";
+import { givesUpAt, hasPassed, renewPeriod, startPeriod } from "./give-up.js";
 import { HandlerErrors } from "./handler-errors.js";
 import { type ApiKeyRequest, Holds } from "./holds.js";
 import { type ApiWrite, Journals } from "./journals.js";
@@ -117,6 +118,7 @@ export class Memory implements Caller {
   readonly #keys = new UniqueKeys();
   readonly #dispatch = new Dispatch();
   readonly #running = new Map<Stored, Started>();
+  readonly #everStarted = new WeakSet<Stored>();
   readonly #journals = new Journals({
     find: (id) => this.tasks.get(id),
     now: () => this.now,
@@ -202,7 +204,8 @@ export class Memory implements Caller {
   refresh(): void {
     const now = this.now;
     for (const t of this.tasks.values()) {
-      if (t.expires_at && !hasEnded(t.state) && Date.parse(t.expires_at) <= now) this.#end(t, "dead_letter", "expired");
+      const isPastTtl = t.expires_at && !hasEnded(t.state) && Date.parse(t.expires_at) <= now;
+      if (isPastTtl || givesUpAt(t) <= now) this.#end(t, "dead_letter", "expired");
       else if (t.state === "scheduled" && Date.parse(t.run_at) <= now && !this.#journals.isSuspended(t.id))
         t.state = "pending";
     }
@@ -365,16 +368,21 @@ export class Memory implements Caller {
     return true;
   }
 
-  /** Gives a waiting task a new payload and labels, and postpones it. */
-  #debounce(t: Stored, { payload = "", labels = {}, delay_seconds = 0, debounce_max_seconds }: ApiNewTask): void {
+  /** Gives a waiting task a new payload, labels, cost and period, and postpones it. */
+  #debounce(t: Stored, given: ApiNewTask): void {
+    const { payload = "", cost, give_up_after_seconds = t.give_up_after_seconds } = given;
+    const { delay_seconds = 0, debounce_max_seconds } = given;
+    let { labels = {} } = given;
     if (Object.keys(labels).length === 0)
       labels = Object.fromEntries(Object.entries(t.labels ?? {}).filter(([key]) => !key.startsWith("rowlock.types")));
-    Object.assign(t, { payload, labels, given: { ...t.given, payload, labels } });
+    const changes = { payload, labels, cost, give_up_after_seconds };
+    Object.assign(t, { ...changes, given: { ...t.given, ...changes } });
     const [now, before] = [this.now, Date.parse(t.run_at)];
     const limit = Date.parse(t.enqueued_at) + (debounce_max_seconds || Number.POSITIVE_INFINITY) * 1000;
     const at = Math.min(now + delay_seconds * 1000, limit);
-    if ((t.retry_count > 0 && before > at) || (t.state === "pending" && at <= now)) return;
-    this.#moveTo(t, at);
+    const keepsTime = (t.retry_count > 0 && before > at) || (t.state === "pending" && at <= now);
+    if (!keepsTime) this.#moveTo(t, at);
+    startPeriod(t, now);
   }
 
   #reschedule(t: Stored, to: Pick<ApiNewTask, "delay_seconds" | "run_at" | "priority">): object {
@@ -387,10 +395,12 @@ export class Memory implements Caller {
     return {};
   }
 
-  /** Changes a task's run time. Its remaining time to live counts from the new one. */
+  /** Changes a task's run time. Its remaining time to live counts from the new one, as does its period if it has never started. */
   #moveTo(t: Stored, at: number): void {
     const [now, before] = [this.now, Date.parse(t.run_at)];
-    if (t.expires_at) t.expires_at = timeOf(Date.parse(t.expires_at) - Math.max(now, before) + Math.max(now, at));
+    const moved = (time: string): string => timeOf(Date.parse(time) - Math.max(now, before) + Math.max(now, at));
+    if (t.expires_at) t.expires_at = moved(t.expires_at);
+    if (t.give_up_at && !this.#everStarted.has(t)) t.give_up_at = moved(t.give_up_at);
     t.run_at = timeOf(at);
     this.#place(t);
   }
@@ -427,6 +437,7 @@ export class Memory implements Caller {
     };
     if (defaults.timeout_seconds) t.timeout_seconds ||= defaults.timeout_seconds;
     if (ttl) t.expires_at = timeOf(Math.max(this.now, Date.parse(t.run_at)) + ttl * 1000);
+    startPeriod(t, this.now);
     if (given.batch_id) this.#batch(given.batch_id).activeAt = this.now;
     this.#keys.take(t);
     Object.defineProperty(t, "given", { enumerable: false }); // keeps it out of responses
@@ -461,7 +472,7 @@ export class Memory implements Caller {
     Object.assign(t, { state, reason, finished_at: new Date(this.now).toISOString() });
     this.#running.get(t)?.stop.abort(new Stopped("cancelled"));
     this.#dispatch.ended(t);
-    if (state === "dead_letter" && t.on_failure) this.#add(failureTask(t, t.on_failure));
+    if (state === "dead_letter" && t.on_failure) this.#add(failureTask(t, t.on_failure, hasPassed(t, this.now)));
     this.#journals.ended(t);
     for (const child of this.tasks.values()) if (child.state === "blocked") this.#place(child);
     for (const b of this.#batches.values()) if (t.batch_id === b.id || b.joined.has(t)) this.#callBack(b);
@@ -474,6 +485,7 @@ export class Memory implements Caller {
     if (t.reason === "expired") t.expires_at = undefined;
     if (!this.#keys.holder(t, this.now)) this.#keys.take(t);
     Object.assign(t, { state: "pending", reason: "", retry_count: 0, run_at: new Date(this.now).toISOString() });
+    renewPeriod(t, this.now);
     this.#dispatch.placeLast(t, this.now);
     return undefined;
   }
@@ -516,7 +528,9 @@ export class Memory implements Caller {
   }
 
   #rewind(t: Stored, name: string, only: boolean): object {
-    return { task_id: this.#journals.rewind(t, name, only, () => this.#rerun(t)).id };
+    const next = this.#journals.rewind(t, name, only, () => this.#rerun(t));
+    renewPeriod(next, this.now);
+    return { task_id: next.id };
   }
 
   #task(id = ""): Stored {
@@ -806,6 +820,7 @@ export class Memory implements Caller {
       .filter((t) => t.state === "scheduled" && !this.#journals.isSuspended(t.id))
       .map((t) => Date.parse(t.run_at))
       .concat([...holdEnds.values()].filter(Boolean))
+      .concat([...this.tasks.values()].filter(accepts).map(givesUpAt))
       .reduce((first, time) => Math.min(first, time), this.#journals.nextDeadline(accepts));
     if (at === Number.POSITIVE_INFINITY) return undefined;
     this.advance(Math.max(at - this.now, 0));
@@ -837,6 +852,7 @@ export class Memory implements Caller {
   #lease(t: Stored): Started {
     Object.assign(t, { state: "running", attempt: t.attempt + 1, expires_at: undefined });
     this.#dispatch.started(t);
+    this.#everStarted.add(t);
     let room = LEASE_RESULTS;
     const parents = (this.#parents.get(t) ?? []).map(({ parent: { id, ref = "", state, result }, isOmitted }) => {
       const result_omitted = isOmitted || sizeOf(result) > room;

@@ -16,6 +16,8 @@ export interface ApiNewTask {
   unique_window_seconds?: number;
   debounce_max_seconds?: number;
   ttl_seconds?: number;
+  give_up_after_seconds?: number | undefined;
+  cost?: number | undefined;
   fair_key?: string;
   singleton_key?: string;
   ordered?: boolean;
@@ -45,6 +47,7 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   missed_steps?: string[];
   cancel_at?: string;
   expires_at?: string | undefined;
+  give_up_at?: string | undefined;
   state: State;
   payload: string;
   priority: number;
@@ -62,9 +65,10 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
 }
 
 /** Returns the task for the failure handler of a dead letter. */
-export function failureTask(t: Stored, handler: NonNullable<Stored["on_failure"]>): ApiNewTask {
+export function failureTask(t: Stored, handler: NonNullable<Stored["on_failure"]>, hasGivenUp: boolean): ApiNewTask {
   const { id: task_id, kind, queue, reason, payload, priority, labels = {}, trace_context = "" } = t;
-  const error = reason === "expired" || reason === "dependency_failed" ? "" : (t.errors.at(-1)?.message ?? "");
+  const isExpiredByTtl = reason === "expired" && !hasGivenUp;
+  const error = isExpiredByTtl || reason === "dependency_failed" ? "" : (t.errors.at(-1)?.message ?? "");
   const copied = { payload, priority, labels, trace_context };
   return {
     ...copied,
