@@ -264,7 +264,8 @@ class Runner:
         if end.state == "released":
             return {"released": True}
         if not math.isfinite(end.delay):
-            raise ValueError(f"the delay must be finite, not {end.delay}")
+            problem = f"the delay must be finite, not {end.delay}"
+            raise ValueError(f"{end.error}\n{problem}" if end.error else problem)
         delay = max(end.delay, 0.0)
         if end.state == "snoozed":
             state, snooze = control(running), dict[str, Any](snoozed_seconds=delay)

@@ -103,6 +103,13 @@ def _size(outcome: Message) -> int:
     return size + (len(outcome["failed"]["message"]) if "failed" in outcome else len(outcome.get("completed", "")))
 
 
+def _describe_refusal(outcome: Message, error: errors.RowlockError) -> str:
+    """Return the error of a task whose outcome is unacceptable. It keeps the handler's error, within the servers' 4 KiB."""
+    refusal = _text.truncate(f"the outcome was refused: {error}", 1024)
+    original = _text.truncate(outcome.get("failed", {}).get("message", ""), 3000)
+    return f"{original}\n{refusal}" if original else refusal
+
+
 class Listener(Protocol):
     """Receives a session's events on the loop."""
 
@@ -372,7 +379,7 @@ class Session:
                 if (error := reply.refused.get(lease.token)) is not None:
                     self._loop.post(self._listener.on_refused, lease, outcome, error)
                     if is_unacceptable(error) and outcome.get("failed", {}).get("permanent") is not True:
-                        failure = {"message": _text.truncate(f"the outcome was refused: {error}", 1024), "permanent": True}
+                        failure = {"message": _describe_refusal(outcome, error), "permanent": True}
                         self._outbox.append((lease, lease.outcome(failed=failure)))
                         continue
                 if lease.token not in self._crashed:

@@ -578,8 +578,13 @@ class Client(Patchable):
                 changes.add(await self._asend_change("/v1/tasks:cancel", request))
         return changes.results
 
-    def retry(self, *ids: str) -> Sequence[TaskChange]:
-        """Make dead letters, scheduled tasks and the retries of steps due now. A finished task is enqueued again as `new_id`."""
+    def retry(self, *ids: str, keep_dependencies: bool = False) -> Sequence[TaskChange]:
+        """Make dead letters, scheduled tasks and the retries of steps due now. A finished task is enqueued again as `new_id`.
+
+        `keep_dependencies` refuses a task whose dependency failed and is not retried. It requires feature level 12.
+        """
+        if keep_dependencies:
+            return self._change("retry", ids=_list(ids), keep_dependencies=True)
         return self._change("retry", ids=_list(ids))
 
     def delete(self, *ids: str, only_state: State | None = None) -> Sequence[TaskChange]:

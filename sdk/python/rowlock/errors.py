@@ -204,6 +204,7 @@ _TOO_LARGE = re.compile(r": store (the data|large inputs) elsewhere|^the request
 # How servers before 0.10.0 refuse what feature level 12 has added.
 _BEFORE_LEVEL_12 = re.compile(
     r'(tasks\[\d+\]|task|child|start|on_success|on_death|on_complete): unknown field "(cost|give_up_after_seconds)"'
+    r'|unknown field "keep_dependencies"'
     r'|(settings: unknown field|fields has|held or limited, not) "breaker"'
 )
 

@@ -35,6 +35,8 @@ class Selection(TypedDict, total=False):
     """Live or finished states. Defaults to the live ones that the action covers; a retry leaves out tasks that never failed."""
     where: str
     """A CEL filter, such as `labels.campaign == "spring"`."""
+    keep_dependencies: bool
+    """Makes a retry skip the tasks whose dependency failed and is not retried. It requires feature level 12."""
 
 
 @dataclass(frozen=True)
@@ -60,6 +62,8 @@ class OperationCount:
     """The matching tasks by state."""
     examples: list[TaskInfo] = field(default_factory=list)
     """Up to five matching tasks, without payloads and results."""
+    dependency_failed: int = 0
+    """How many of the matching tasks `keep_dependencies` would skip."""
 
 
 @dataclass(frozen=True)
@@ -83,7 +87,7 @@ class OperationInfo:
     """Why it stopped."""
     visited: int = 0
     matched: int = 0
-    """The sum of `changed`, `skipped` and `failed`."""
+    """The sum of `changed`, `skipped`, `failed` and `dependency_failed`."""
     changed: int = 0
     skipped: int = 0
     """The tasks that another request changed first."""
@@ -92,6 +96,8 @@ class OperationInfo:
     """The first ten failures."""
     started_at: datetime | None = None
     ended_at: datetime | None = None
+    dependency_failed: int = 0
+    """The tasks that `keep_dependencies` skipped."""
 
 
 class Operations(Resource):
@@ -148,7 +154,7 @@ class Operations(Resource):
 
 def _selection(selection: Selection) -> Message:
     """Return a selection in the format of the API, which would read an absent or empty criterion as "any"."""
-    criteria: Message = {name: value for name, value in selection.items() if name != "all_queues"}
+    criteria: Message = {name: value for name, value in selection.items() if name not in ("all_queues", "keep_dependencies")}
     if unknown := criteria.keys() - Selection.__annotations__.keys():
         hint = ": use count" if "dry_run" in unknown else _options.suggestion(min(unknown), Selection.__annotations__)
         raise errors.InvalidError(f"a bulk operation has no option {', '.join(sorted(unknown))}{hint}")
@@ -159,6 +165,12 @@ def _selection(selection: Selection) -> Message:
         if not parts or not all(isinstance(part, str) and part.strip() for part in parts):
             raise errors.InvalidError(f"{name} is {value!r} in a bulk operation: give it a value, or leave it out")
         criteria[name] = parts if name == "states" else value
+
+    keep = selection.get("keep_dependencies", False)
+    if not isinstance(keep, bool):
+        raise errors.InvalidError(f"keep_dependencies must be True or False, not {keep!r}")
+    if keep:  # older servers refuse the field even if it is false
+        criteria["keep_dependencies"] = True
     return criteria
 
 

@@ -10,7 +10,7 @@ from typing import Any
 from unittest import mock
 
 import rowlock
-from rowlock import Canary, Client, Graph, InvalidError, NewBatch, NewTask, NotFoundError, StateError, periodic
+from rowlock import Canary, Client, Graph, InvalidError, NewBatch, NewTask, NotFoundError, RowlockError, StateError, periodic
 from rowlock._api import Resource
 from tests.command import CommandTest
 
@@ -169,6 +169,20 @@ class Operations(CommandTest):
         self.assertEqual([self.changed("retry", queue=self.queue, request_id="once") for _ in range(2)], [2, 2])
         self.assertEqual(delayed.state(), "scheduled")
         self.assertEqual((self.changed("retry", queue=self.queue, states="scheduled"), delayed.state()), (1, "pending"))
+
+    def test_a_guarded_retry_skips_a_task_whose_dependency_failed(self):
+        graph = Graph().add("charge", NewTask("charge"), queue=self.queue, ttl=0.001)
+        graph.add("ship", NewTask("ship"), queue=self.queue, after=["charge"])
+        ship = self.client.workflows.enqueue(graph).task_ids["ship"]
+        self.assertEqual(self.client.wait(ship, 60).reason, "dependency_failed")
+
+        operations, selection = self.client.operations, {"queue": self.queue, "kind": "ship", "keep_dependencies": True}
+        self.assertEqual(operations.count("retry", **selection).dependency_failed, 1)
+        done = operations.wait(operations.start("retry", **selection).id, 60)
+        self.assertEqual((done.matched, done.changed, done.dependency_failed), (1, 0, 1))
+        self.assertRaisesRegex(RowlockError, "not retried", self.client.retry, ship, keep_dependencies=True)
+        self.assertRaises(InvalidError, operations.start, "retry", **selection | {"keep_dependencies": None})
+        self.assertEqual(self.changed("retry", **selection | {"keep_dependencies": False}), 1)
 
     def test_all_queues_are_covered_only_on_request(self):
         self.client.enqueue_many([NewTask(kind, None, {"queue": queue}) for queue in "abc" for kind in ("old", "new")])

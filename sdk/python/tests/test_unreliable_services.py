@@ -7,7 +7,7 @@ import unittest
 from datetime import datetime, timedelta, timezone
 
 import rowlock.testing
-from rowlock import Client, Graph, InvalidError, NewTask, RowlockError, Worker, errors, outbox, steps, task
+from rowlock import Client, Graph, InvalidError, NewTask, RetryAfter, RowlockError, Worker, errors, outbox, steps, task
 from rowlock.records import TaskError, TaskInfo
 from tests.application import Case
 from tests.conformance import eventually
@@ -56,6 +56,17 @@ class Options(Case):
         ):
             info = TaskInfo(state="dead_letter", reason=reason, errors=of_task, step_errors=of_steps)
             self.assertIn(want.message, str(errors.TaskFailedError(info)))
+
+    def test_a_retry_delay_that_cannot_be_used_keeps_the_error(self):
+        @self.task
+        def throttled(delay: str) -> None:
+            raise RetryAfter(float(delay), "429 from the mail service")
+
+        self.start(throttled)
+        for delay, attempts, why in (("1e12", 1, "100 years"), ("inf", 2, "must be finite")):
+            info = throttled.enqueue(delay).wait(WAIT)
+            self.assertEqual((info.state, info.attempt), ("dead_letter", attempts))
+            self.assertRegex(info.errors[-1].message, f"(?s)429 from the mail service.*{why}")
 
     def test_an_invalid_value_names_its_range(self):
         invalid = [("cost", cost, "1 to 1,000,000") for cost in (0, -1, 1.5, 2**32, math.nan, True, "many")]
@@ -129,6 +140,8 @@ def changes(client):
         lambda: client.enqueue("x", give_up_after=60),
         lambda: client.schedules.put("codes", "@yearly", send_code.new()),
         lambda: client.queues.set("default", breaker="kind"),
+        lambda: client.retry("0000000000001", keep_dependencies=True),
+        lambda: client.operations.start("retry", queue="default", keep_dependencies=True),
     ]
 
 
@@ -136,7 +149,7 @@ class Refusals(unittest.TestCase):
     def test_the_double_names_the_test_server(self):
         client = rowlock.testing.Memory().client
         client.enqueue("x")
-        for call in (*changes(client), lambda: client.queues.breakers("default")):
+        for call in (lambda: client.queues.set("default", breaker="kind"), lambda: client.queues.breakers("default")):
             self.assertRaisesRegex(NotImplementedError, "rowlock_server", call)
 
     def test_a_cluster_below_level_12_refuses_them(self):
@@ -161,6 +174,8 @@ class Refusals(unittest.TestCase):
             'invalid request body: tasks[0]: unknown field "cost"': True,
             'invalid request body: task: unknown field "give_up_after_seconds"': True,
             'invalid request body: settings: unknown field "breaker"': True,
+            'invalid request body: unknown field "keep_dependencies"': True,
+            'invalid request body: selection: unknown field "keep_dependencies"': True,
             'fields has "breaker", which is not a field of settings': True,
             'only must be held or limited, not "breaker"': True,
             'invalid request body: settings: unknown field "cost"': False,

@@ -12,6 +12,17 @@ export interface Change {
   error?: RowlockError;
 }
 
+/** The options of `retry` and `correct`. */
+export interface RetryOptions extends CallOptions {
+  /** Refuses a task whose dependency failed and is not retried. It requires feature level 12. */
+  keepDependencies?: boolean | undefined;
+}
+
+/** Returns the fields that limit what a retry runs. Older servers refuse them even if they are false. */
+export function retryGuard(options: RetryOptions): object {
+  return options?.keepDependencies ? { keep_dependencies: true } : {};
+}
+
 /**
  * The JSON of one request, whose base64 then stays within the servers' 5 MiB. A retry under the same request ID must be divided in the
  * same way, so this limit cannot change.

@@ -3,7 +3,7 @@ import { inspect } from "node:util";
 import { fromApi, part, query } from "./api.js";
 import { Batches } from "./batches.js";
 import type { CallOptions, Logger } from "./call.js";
-import { type Change, changeList, changeTasks } from "./changes.js";
+import { type Change, changeList, changeTasks, type RetryOptions, retryGuard } from "./changes.js";
 import { type ClientConfig, checkConfig, checkTls, loggerOf, patienceOf } from "./client-config.js";
 import { performance } from "./clock.js";
 import { type Codec, outputSubject } from "./codec.js";
@@ -88,6 +88,8 @@ const checkSteps = optionCheck("steps", { omitValues: true, signal: true });
 const checkCheckpoint = optionCheck("waitForCheckpoint", { after: true, signal: true, timeout: true });
 const checkCancel = optionCheck("cancel", { ...CALL_OPTIONS, grace: true });
 const checkDelete = destructiveCheck("delete", { ...CALL_OPTIONS, onlyState: true });
+const checkRetry = optionCheck<RetryOptions>("retry", { ...CALL_OPTIONS, keepDependencies: true });
+const checkCorrect = optionCheck<RetryOptions>("correct", { ...CALL_OPTIONS, keepDependencies: true });
 const checkMany = severalTasksCheck("enqueueMany");
 const checkKey = optionCheck("a task's key", { queue: true, unique: true });
 const checkCorrection = optionCheck<Correction>("a correction", {
@@ -560,10 +562,10 @@ export class Client {
   }
 
   /** Makes dead letters and scheduled tasks pending immediately, and ends the backoffs of steps. For a finished task, it creates a new one. */
-  retry(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
+  retry(ids: TaskRef | readonly TaskRef[], options: RetryOptions = {}): Promise<Change[]> {
     if (wantsDryRun(options)) return Promise.reject(noDryRun("retry"));
-    checkRequest("retry", options, this.link.logger);
-    return this.#change("retry", ids, options);
+    checkRetry(options, this.link.logger);
+    return this.#change("retry", ids, options, retryGuard(options));
   }
 
   /** Permanently deletes tasks that are not running, including finished ones. With `onlyState`, it refuses those in any other state. */
@@ -591,10 +593,10 @@ export class Client {
   }
 
   /** Changes tasks and retries them. A live task keeps its ID; a finished task is enqueued again as `newId`. */
-  async correct(corrections: readonly Correction[], options: CallOptions = {}): Promise<Change[]> {
+  async correct(corrections: readonly Correction[], options: RetryOptions = {}): Promise<Change[]> {
     if (wantsDryRun(options)) throw noDryRun("correct");
-    checkRequest("correct", options, this.link.logger);
-    return this.#correct("correct", corrections, options);
+    checkCorrect(options, this.link.logger);
+    return this.#correct("correct", corrections, options, retryGuard(options));
   }
 
   /** Changes waiting tasks and dead letters, which keep their state and their run time. Running and finished tasks are refused. */
@@ -609,6 +611,7 @@ export class Client {
     verb: "correct" | "edit",
     corrections: readonly Correction[],
     options: CallOptions,
+    fields: object = {},
   ): Promise<Change[]> {
     if (corrections.some(wantsDryRun)) throw noDryRun(verb);
     for (const correction of corrections) checkCorrection(correction, this.link.logger);
@@ -633,7 +636,7 @@ export class Client {
         timeout_seconds: timeout === undefined ? undefined : milliseconds(timeout, "timeout") / 1000,
       };
     });
-    return changeList(this, verb, await Promise.all(list), (corrections) => ({ corrections }), options);
+    return changeList(this, verb, await Promise.all(list), (corrections) => ({ corrections, ...fields }), options);
   }
 
   /** Changes when a waiting task runs, or its priority. It takes an ID or a unique key. Without `to`, or with `{}`, the task runs now. */

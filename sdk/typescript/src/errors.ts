@@ -205,6 +205,7 @@ const TOO_LARGE = /: store (the data|large inputs) elsewhere|^the request (body 
 /** How servers before 0.10.0 refuse what feature level 12 has added. */
 const BEFORE_LEVEL_12 = [
   /(tasks\[\d+\]|task|child|start|on_success|on_death|on_complete): unknown field "(cost|give_up_after_seconds)"/,
+  /unknown field "keep_dependencies"/,
   /(settings: unknown field|fields has|held or limited, not) "breaker"/,
 ];
 

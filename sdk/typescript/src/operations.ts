@@ -20,6 +20,8 @@ export type Selection = ({ queue: string; allQueues?: false } | { allQueues: tru
   states?: readonly State[];
   /** A CEL filter, such as `labels.campaign == "spring"`. */
   where?: string;
+  /** Makes a retry skip the tasks whose dependency failed and is not retried. It requires feature level 12. */
+  keepDependencies?: boolean;
 };
 
 /** Makes a retry begin with one task and then 1% of the tasks, and stop if too many of them fail again. */
@@ -51,6 +53,8 @@ export interface OperationCount {
   states: Partial<Record<State, number>>;
   /** Up to five matching tasks, without payloads and results. */
   examples: TaskInfo[];
+  /** With `keepDependencies`, how many of the matching tasks it would skip. */
+  dependencyFailed?: number;
 }
 
 /** A snapshot of a bulk operation. */
@@ -63,12 +67,14 @@ export interface OperationInfo {
   /** Why it stopped. */
   message?: string;
   visited: number;
-  /** The sum of `changed`, `skipped` and `failed`. */
+  /** The sum of `changed`, `skipped`, `failed` and `dependencyFailed`. */
   matched: number;
   changed: number;
   /** The tasks that another request changed first. */
   skipped: number;
   failed: number;
+  /** With `keepDependencies`, the tasks that it skipped. */
+  dependencyFailed?: number;
   /** The first ten failures. */
   errors: { taskId: string; error: ApiError }[];
   startedAt: Date;
@@ -81,7 +87,14 @@ interface CountAnswer {
   selection: object;
 }
 
-const CRITERIA = { queue: true, allQueues: true, kind: true, states: true, where: true } as const;
+const CRITERIA = {
+  queue: true,
+  allQueues: true,
+  kind: true,
+  states: true,
+  where: true,
+  keepDependencies: true,
+} as const;
 const checkSelection = strictCheck<Selection>("a selection", CRITERIA, { state: "use states" });
 const checkStart = strictCheck<OperationOptions>(
   "operations.start",
@@ -169,7 +182,7 @@ export class Operations {
 
 function apiSelection(selection: Selection): object {
   checkSelection(selection);
-  const { queue, allQueues, kind, states, where } = selection ?? {};
+  const { queue, allQueues, kind, states, where, keepDependencies } = selection ?? {};
   if ((allQueues === true) === (queue !== undefined))
     throw new RowlockError("invalid", `a selection needs either queue or allQueues: true, not ${inspect(selection)}`);
   for (const [name, value] of Object.entries({ queue, kind, states, where })) {
@@ -180,7 +193,10 @@ function apiSelection(selection: Selection): object {
         `${name} is ${inspect(value)} in a selection: give it a value, or leave it out`,
       );
   }
-  return { queue, kind, states, where };
+  if ("keepDependencies" in selection && typeof keepDependencies !== "boolean")
+    throw new RowlockError("invalid", `keepDependencies must be true or false, not ${inspect(keepDependencies)}`);
+  // Older servers refuse the field even if it is false.
+  return { queue, kind, states, where, keep_dependencies: keepDependencies || undefined };
 }
 
 function apiCanary(canary: OperationOptions["canary"]): object | undefined {

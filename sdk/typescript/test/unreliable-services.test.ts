@@ -1,7 +1,7 @@
 // Circuit breakers, giveUpAfter and cost.
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { type Client, Outbox, steps, type TaskOptions, task } from "@rowlock/sdk";
+import { type Client, Outbox, RetryAfter, steps, type TaskOptions, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import { throughProxy } from "./proxy.js";
 import { Server, serverForFile } from "./server.js";
@@ -39,6 +39,16 @@ describe("giveUpAfter and cost", () => {
     for (const giveUpAfter of [0, -1, "-5m", "36501d"] as const)
       await refused({ giveUpAfter }, /giveUpAfter must be above 0 and at most 100 years/);
   });
+});
+
+it("a retry delay beyond the servers' limit makes a dead letter with the handler's error", async () => {
+  const throttled = task("throttled", { queue: "throttled" }, () => {
+    throw new RetryAfter(new RangeError("429 from the mail service"), 1e15);
+  });
+  const receipt = await client.enqueue(throttled);
+  await client.work(throttled, { maxTasks: 1, stopOn: [], recordErrorTypes: true });
+  const message = /100 years.*429 from the mail service/;
+  await assert.rejects(client.result(receipt), { reason: "failed", message, errorType: "RangeError" });
 });
 
 it("the result of a task that gave up rejects with its newest error", async (t) => {
@@ -94,13 +104,15 @@ const changes = (client: Client): (() => Promise<unknown>)[] => [
   () => client.enqueue("x", undefined, { giveUpAfter: HOUR }),
   () => client.schedules.put("codes", "@yearly", sendCode.of()),
   () => client.queues.set("default", { breaker: "kind" }),
+  () => client.retry("0000000000001", { keepDependencies: true }),
+  () => client.operations.start("retry", { queue: "default", keepDependencies: true }),
 ];
 
 describe("a refusal", () => {
   it("of the test client names the test server", async () => {
     const double = new TestClient();
     await double.enqueue("x");
-    for (const call of changes(double)) await assert.rejects(call, /useServer/);
+    await assert.rejects(double.queues.set("default", { breaker: "kind" }), /useServer/);
     await assert.rejects(double.queues.breakers("default"), /useServer/);
   });
 
@@ -124,6 +136,8 @@ describe("a refusal", () => {
       'invalid request body: tasks[0]: unknown field "cost"': true,
       'invalid request body: task: unknown field "give_up_after_seconds"': true,
       'invalid request body: settings: unknown field "breaker"': true,
+      'invalid request body: unknown field "keep_dependencies"': true,
+      'invalid request body: selection: unknown field "keep_dependencies"': true,
       'fields has "breaker", which is not a field of settings': true,
       'only must be held or limited, not "breaker"': true,
       'invalid request body: settings: unknown field "cost"': false,

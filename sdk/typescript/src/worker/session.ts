@@ -269,7 +269,8 @@ export class Session {
           lease.outcome?.kind === "completed"
             ? "the handler finished, but the server refused its result"
             : "the server refused the handler's outcome";
-        this.finish(lease, failed(new Permanent(`${what}: ${error.message}`)));
+        const original = lease.outcome?.kind === "failed" ? `; the handler's error was: ${lease.outcome.message}` : "";
+        this.finish(lease, failed(new Permanent(`${what}: ${error.message}${original}`)));
         continue;
       }
       if (error && lease.ran && !lease.stopped) this.#warn(`the outcome of ${lease} was refused: ${error.message}`);
