@@ -41,9 +41,9 @@ type ItemResult[Value any] struct {
 // several items, that error wraps nothing and is never permanent, but Snooze and the delay of
 // RetryAfter still apply.
 //
-// Retries never share a call with first attempts. A last retry or a run after a worker death gets a
-// call of its own, and so does a caller that no Worker runs. Inside a step, the step's attempts
-// count.
+// Retries never share a call with first attempts. A last retry or a run after a second worker death
+// gets a call of its own, and so does a caller that no Worker runs. Inside a step, the step's
+// attempts count.
 //
 // A caller whose context is done gets that context's cause, although a call that has started may
 // still process its item. The last caller to leave cancels fn's context, and waits for fn to return.

@@ -2,8 +2,10 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rowlock/rowlock/worker/internal/journal"
@@ -24,7 +26,9 @@ type combiner[Item, Value any] struct {
 	config  CombineConfig[Item]
 	fn      func(context.Context, []Item) ([]ItemResult[Value], error)
 	running chan struct{} // has an element for each running call that still has a member
-	warning sync.Once
+
+	concurrencyWarning sync.Once
+	timeoutWarning     sync.Once
 
 	mu   sync.Mutex                       // guards open, and the members of all groups
 	open map[groupKey]*group[Item, Value] // the groups that accept more members
@@ -40,6 +44,7 @@ type group[Item, Value any] struct {
 	key     groupKey
 	members []*member[Item, Value] // those that have not left
 	cancel  context.CancelFunc     // called when all have left, or the call has returned
+	waited  atomic.Bool            // all calls were in use when it became due
 	full    chan struct{}
 	ended   chan struct{}
 }
@@ -67,6 +72,9 @@ func (c *combiner[Item, Value]) submit(ctx context.Context, item Item) (none Val
 		return m.result.Value, m.result.Err
 	case <-ctx.Done():
 	}
+	if key.lane == laneAlone && g.waited.Load() {
+		c.checkTimeout(journal.From(ctx).Host(), context.Cause(ctx))
+	}
 	if wasLast := c.leave(g, m); wasLast {
 		<-g.ended // so that the worker sees a hung call as a stuck handler
 	}
@@ -75,7 +83,8 @@ func (c *combiner[Item, Value]) submit(ctx context.Context, item Item) (none Val
 
 func laneOf(ctx context.Context) lane {
 	j := journal.From(ctx)
-	if j.Host() == nil || j.Task().GetWorkerDeaths() > 0 {
+	// One death says little about an item, because it counts against every task of the worker.
+	if j.Host() == nil || j.Task().GetWorkerDeaths() > 1 {
 		return laneAlone
 	}
 	switch try := journal.TryOf(ctx); {
@@ -91,9 +100,23 @@ func (c *combiner[Item, Value]) checkConcurrency(host *journal.Host) {
 	if host == nil || host.Concurrency >= c.config.Size {
 		return
 	}
-	c.warning.Do(func() {
+	c.concurrencyWarning.Do(func() {
 		host.Logger.Warn("the worker's concurrency is below the size of a combined call; raise it to fill the calls",
 			"concurrency", host.Concurrency, "size", c.config.Size)
+	})
+}
+
+// checkTimeout warns once if a caller that had to wait for a call of its own has stopped because of
+// its timeout.
+func (c *combiner[Item, Value]) checkTimeout(host *journal.Host, cause error) {
+	timedOut := errors.Is(cause, ErrTimeout) || errors.Is(cause, journal.ErrStepTimeout)
+	if host == nil || !timedOut {
+		return
+	}
+	c.timeoutWarning.Do(func() {
+		host.Logger.Warn("a last retry timed out after waiting for a combined call of its own; "+
+			"the timeout must exceed concurrency * call time / calls",
+			"concurrency", host.Concurrency, "calls", cap(c.running))
 	})
 }
 
@@ -148,9 +171,7 @@ func (c *combiner[Item, Value]) run(ctx context.Context, g *group[Item, Value]) 
 	case <-ctx.Done():
 		return
 	}
-	select {
-	case c.running <- struct{}{}:
-	case <-ctx.Done():
+	if !c.takePlace(ctx, g) {
 		return
 	}
 	// A call without members gives up its place, or a few hung calls would block all later ones.
@@ -162,5 +183,22 @@ func (c *combiner[Item, Value]) run(ctx context.Context, g *group[Item, Value]) 
 	c.mu.Unlock()
 	if len(members) > 0 {
 		c.call(ctx, members)
+	}
+}
+
+// takePlace waits until another call may start. It returns false if ctx is done first.
+func (c *combiner[Item, Value]) takePlace(ctx context.Context, g *group[Item, Value]) bool {
+	select {
+	case c.running <- struct{}{}:
+		return true
+	default:
+		g.waited.Store(true)
+	}
+
+	select {
+	case c.running <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }

@@ -33,6 +33,7 @@ type combineStep struct {
 	Pass                            int
 	With, Then                      []string
 	Attempt                         uint32
+	TimeOut                         string `json:"time_out"`
 	MaxAttempts                     uint32 `json:"max_attempts"`
 	WorkerDeaths                    uint32 `json:"worker_deaths"`
 	FairKey                         string `json:"fair_key"`
@@ -114,6 +115,10 @@ func (p *combinePlay) perform(step combineStep) []string {
 		p.stops[item](worker.ErrCancelled)
 		synctest.Wait()
 	}
+	for item := range strings.FieldsSeq(step.TimeOut) {
+		p.stops[item](worker.ErrTimeout)
+		synctest.Wait()
+	}
 	p.mu.Lock()
 	if end := p.calls[step.Return+step.Throw]; end != nil {
 		end <- step
@@ -173,7 +178,7 @@ var combineErrors = map[string]error{
 
 func describeCombineError(err error) string {
 	switch outcome := worker.OutcomeOf(context.Background(), &worker.RawTask{}, err); {
-	case errors.Is(err, worker.ErrCancelled):
+	case errors.Is(err, worker.ErrCancelled), errors.Is(err, worker.ErrTimeout):
 		return "stopped"
 	case outcome.Kind == worker.FailedForGood:
 		return "permanent"

@@ -16,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
 )
@@ -136,6 +137,29 @@ func TestMiddlewareWrapsMembersAndNotTheCombinedCall(t *testing.T) {
 		s.ack(1, 2)
 		if n := wrapped.Load(); n != 2 {
 			t.Errorf("the middleware ran %d times, want 2", n)
+		}
+	})
+}
+
+func TestLastRetryOfAStepThatTimesOutBehindOtherCallsIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		submit := worker.CombineExec(worker.CombineConfig[string]{Size: 1, Calls: 1}, func(ctx context.Context, _ []string) error {
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		go submit(t.Context(), "ahead") //nolint:errcheck // it only occupies the one call
+		synctest.Wait()
+
+		log := process.NewLog()
+		host := journal.Host{Concurrency: 7, Logger: slog.New(slog.NewTextHandler(log, nil))}
+		ctx := new(journal.Journal).Start(t.Context(), journal.Attempt{Host: &host, Task: &rowlockv1.LeasedTask{Attempt: 2, MaxAttempts: 2}})
+		ctx, cancel := context.WithTimeoutCause(ctx, time.Second, steps.ErrStepTimeout)
+		defer cancel()
+		if err := submit(ctx, "behind"); !errors.Is(err, steps.ErrStepTimeout) {
+			t.Errorf("got %v, want the step's timeout", err)
+		}
+		if want := `must exceed concurrency * call time / calls" concurrency=7 calls=1`; !strings.Contains(log.String(), want) {
+			t.Errorf("the log lacks %s: %s", want, log)
 		}
 	})
 }

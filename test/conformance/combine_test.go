@@ -137,11 +137,11 @@ func workOnBadTasks(settings string) error {
 	stepAttempts := map[int]int{}
 	worker.Handle(w, func(ctx context.Context, t *worker.Task[numbered]) error {
 		number := t.Args.Number
-		if t.WorkerDeaths > 0 {
+		if t.WorkerDeaths > 1 {
 			return submit(ctx, attemptOf{number, "crashed"})
 		}
 		if b.How != "throw in a step" {
-			return submit(ctx, attemptOf{number, strconv.Itoa(t.Attempt)})
+			return submit(ctx, attemptOf{number, strconv.Itoa(t.Attempt - t.WorkerDeaths)})
 		}
 		return steps.Exec(ctx, "call", func(ctx context.Context) error {
 			mu.Lock()

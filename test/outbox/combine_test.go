@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
@@ -20,6 +21,10 @@ type Click struct {
 }
 
 func (Click) Kind() string { return "click" }
+
+func (Click) EnqueueOptions() []client.Option {
+	return []client.Option{client.Queue("clicks"), client.Timeout(5 * time.Minute)}
+}
 
 func clickWorker(c *client.Client, db *sql.DB) (*worker.Worker, error) {
 	insert := worker.CombineExec(worker.CombineConfig[Click]{Size: 500}, func(ctx context.Context, clicks []Click) error {
@@ -62,7 +67,7 @@ func TestGuideInsertsClicksInBulk(t *testing.T) {
 	c := rowlock.OpenTest(t).Client()
 	var tasks []client.NewTask
 	for i := range int64(200) { // each click arrives twice
-		tasks = append(tasks, client.NewTask{Args: Click{i / 2, fmt.Sprint("/it's/", i/2)}, Options: []client.Option{client.Queue("clicks")}})
+		tasks = append(tasks, client.NewTask{Args: Click{i / 2, fmt.Sprint("/it's/", i/2)}})
 	}
 	receipts, err := c.EnqueueMany(t.Context(), tasks)
 	check(err)

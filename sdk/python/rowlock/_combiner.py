@@ -82,6 +82,7 @@ class Group(ABC):
         self.key = key
         self.members: list[Member] = []  # those that have not left
         self.has_started = False
+        self.waited_alone = False  # it has one member by rule, and all calls were in use when that came
         self.timer: threading.Timer | asyncio.TimerHandle | None = None
 
     @abstractmethod
@@ -193,6 +194,7 @@ class Combiner:
                 self._close(group)
                 self._due[group] = None
                 self._start_due()
+                group.waited_alone = lane == "alone" and not group.has_started
             elif group.timer is None:
                 group.set_timer(self._wait, partial(self._end_wait, group))
         return cast("G", group)

@@ -6,12 +6,13 @@ import asyncio
 import inspect
 import logging
 import threading
+import time
 from collections.abc import Callable, Coroutine, Hashable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, Protocol, TypeVar, overload
 
 from rowlock import _fork
-from rowlock._combiner import AsyncGroup, Combiner, Lane, Member, ThreadGroup, results_of
+from rowlock._combiner import AsyncGroup, Combiner, Group, Lane, Member, ThreadGroup, results_of
 from rowlock._control import control, step_limit
 from rowlock.errors import Duration, InvalidError, seconds
 from rowlock.running import RunningTask, current
@@ -51,8 +52,8 @@ def combine(*, size: int, wait: Duration = 0.05, calls: int = 4, key: Callable[[
     or returns the wrong number of results, every caller gets an exception. When the call had several items, that is a `RetryAfter`,
     unless the function raised `Snooze`.
 
-    Retries never share a call with first attempts. A last retry or a run after a crash gets a call of its own. Inside a step, the
-    step's attempts count. Outside a worker, the function is called at once, with one item.
+    Retries never share a call with first attempts. A last retry or a run after a second worker death gets a call of its own.
+    Inside a step, the step's attempts count. Outside a worker, the function is called at once, with one item.
     """
     for name, number in (("size", size), ("calls", calls)):
         if not isinstance(number, int) or number < 1:
@@ -87,9 +88,12 @@ class _Combined:
     ) -> None:
         self._fn = fn
         self._size = size
+        self._calls = calls
         self._key = key
         self._combiner = _fork.PerProcess(lambda: Combiner(fn, size, wait, calls))
-        self._warning = threading.Lock()  # taken by the one caller that warns, and never released
+        # Each is taken by the one caller that warns, and never released.
+        self._concurrency_warning = threading.Lock()
+        self._timeout_warning = threading.Lock()
 
     def call(self, item: Any) -> Any:
         task = _task_of_worker()
@@ -106,6 +110,7 @@ class _Combined:
                 task.check()
                 state.wait(threading.TIMEOUT_MAX, until=group.ended.is_set)
         except BaseException:
+            self._warn_of_timeout(task, group)
             if combiner.leave(group, member):
                 group.ended.wait()
             raise
@@ -124,6 +129,7 @@ class _Combined:
         try:
             await group.ended.wait()
         except asyncio.CancelledError:
+            self._warn_of_timeout(task, group)
             if combiner.leave(group, member):
                 await group.ended.wait()
             raise
@@ -133,10 +139,20 @@ class _Combined:
         """Return the lane and the key of a caller, or raise if it must stop."""
         task.check()
         concurrency = control(task).concurrency
-        if concurrency < self._size and self._warning.acquire(blocking=False):
+        if concurrency < self._size and self._concurrency_warning.acquire(blocking=False):
             text = "the worker's concurrency (%d) is below the size of a combined call (%d); raise it to fill the calls"
             log.warning(text, concurrency, self._size)
         return _lane_of(task), self._key(item) if self._key else None
+
+    def _warn_of_timeout(self, task: RunningTask, group: Group) -> None:
+        """Warn once if a caller that stops has spent part of its timeout waiting for a call of its own."""
+        if group.waited_alone and _has_timed_out(task) and self._timeout_warning.acquire(blocking=False):
+            log.warning(
+                "a last retry timed out after waiting for a combined call of its own; "
+                "the timeout must exceed concurrency (%d) * call time / calls (%d)",
+                control(task).concurrency,
+                self._calls,
+            )
 
 
 def _task_of_worker() -> RunningTask | None:
@@ -155,14 +171,23 @@ def _outside_task() -> Iterator[None]:
         current.reset(token)
 
 
+def _has_timed_out(task: RunningTask) -> bool:
+    """Report whether the attempt or the current step has exceeded its timeout."""
+    step = step_limit.get()
+    return task.stopped == "timeout" or (step is not None and time.monotonic() >= step.deadline)
+
+
 def _lane_of(task: RunningTask) -> Lane:
-    if task.worker_deaths or control(task).lease.get("restarted"):  # a supervisor reruns tasks without counting a death
+    # One death says little about an item, because it counts against every task of the worker.
+    if task.worker_deaths > 1:
+        return "alone"
+    if control(task).lease.get("isolated"):  # no other task could join its call
         return "alone"
     step = step_limit.get()
     if step is not None and step.attempt:
         attempt, is_last = step.attempt, step.attempt >= step.max_attempts
     else:
-        attempt, is_last = task.attempt, task.is_last_attempt
+        attempt, is_last = task.attempt - task.worker_deaths, task.is_last_attempt
     if attempt <= 1:
         return "first"
     return "alone" if is_last else "retry"

@@ -33,7 +33,8 @@ def item_of(number):
     if RUN["how"] == "throw in a step":
         step_attempts[number] += 1
         return number, step_attempts[number]
-    return number, "crashed" if current_task().worker_deaths else current_task().attempt
+    running = current_task()
+    return number, "crashed" if running.worker_deaths > 1 else running.attempt - running.worker_deaths
 
 
 @task(kind="sync", retry_on=OSError)

@@ -13,7 +13,7 @@ import time
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from rowlock import Stopped, Worker, current_task, steps, task
+from rowlock import Stopped, Worker, combine, current_task, steps, task
 
 retained = []
 
@@ -192,6 +192,17 @@ def poll_in_step(name: str):
 def crash():
     record("crashes")
     os.kill(os.getpid(), 9)
+
+
+@combine(size=2, wait="1h")
+def size_of_call(items):
+    return [len(items)] * len(items)
+
+
+@task
+def combined_after_crash():
+    gated("waiting")
+    return size_of_call(None)
 
 
 @task

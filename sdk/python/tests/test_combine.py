@@ -163,10 +163,29 @@ class InWorkers(unittest.TestCase):
             self.work(late)
             self.assertEqual(client.enqueue(late.new()).result(60), ["a", "b"])
 
+    def test_the_last_retry_of_a_step_that_times_out_behind_other_calls_is_reported(self):
+        @combine(size=1, calls=1)
+        async def submit(items):
+            await asyncio.Event().wait()
 
-def as_task_of_worker(function, *arguments, **lease):
+        @task(queue="queued-steps", backoff=[0.001])
+        async def queued() -> None:
+            ahead = asyncio.ensure_future(submit("ahead"))
+            try:
+                with suppress(StepFailed):
+                    await steps.arun("behind", submit, "behind", timeout=0.02, max_attempts=2)
+            finally:
+                ahead.cancel()
+
+        with self.assertLogs("rowlock.worker", "WARNING") as logs:
+            self.work(queued, concurrency=7)
+            client.enqueue(queued.new()).result(60)
+        self.assertEqual(sum("must exceed concurrency (7) * call time / calls (1)" in line for line in logs.output), 1)
+
+
+def as_task_of_worker(function, *arguments):
     running = RunningTask(max_attempts=25)
-    control(running).concurrency, control(running).lease = 16, lease
+    control(running).concurrency = 16
     context = contextvars.Context()
     context.run(current.set, running)
     return context.run(function, *arguments)
@@ -185,9 +204,6 @@ class Processes(unittest.TestCase):
             assert os.wait()[1] == 0
         """
         subprocess.run([sys.executable, "-W", "ignore", "-c", script], cwd=PACKAGE, check=True)
-
-    def test_a_rerun_by_the_supervisor_does_not_wait(self):
-        self.assertEqual(as_task_of_worker(look, None, restarted=True)[0], 1)
 
 
 @dataclass

@@ -69,7 +69,9 @@ class Play:
                 control(task).concurrency = rule.get("concurrency", 16)
                 self.add(item, task)
             for item in step.get("stop", "").split():
-                self.stop(item)
+                self.stop(item, "cancelled")
+            for item in step.get("time_out", "").split():
+                self.stop(item, "timeout")
             if name := step.get("return") or step.get("throw"):
                 self.ends[name].put_nowait(step)
             self.now += step.get("pass", 0)
@@ -115,8 +117,8 @@ class Sync(Play, unittest.TestCase):
         threading.Thread(target=run, daemon=True).start()
         self.assertTrue(self.moved.acquire(timeout=30))
 
-    def stop(self, item):
-        control(self.members[item]).stop("cancelled")
+    def stop(self, item, cause):
+        control(self.members[item]).stop(cause)
         self.assertTrue(self.moved.acquire(timeout=30))
 
     def observe(self, then):
@@ -166,11 +168,12 @@ class Async(Play, unittest.TestCase):
             except BaseException as e:
                 self.events.put(f"{item}: {describe(e)}")
 
-        self.members[item] = self.loop.create_task(run())
+        control(task).tell_stop = self.loop.create_task(run()).cancel
+        self.members[item] = task
         self.settle()
 
-    def stop(self, item):
-        self.members[item].cancel()
+    def stop(self, item, cause):
+        control(self.members[item]).stop(cause)
         self.settle()
 
     def observe(self, then):

@@ -205,6 +205,15 @@ class Crashes(CommandTest):
             self.assertEqual((task.state, task.worker_deaths, task.retry_count), ("pending", 1, 0))
             self.assertIn("killed by SIGKILL", task.errors[-1].message)
 
+    def test_a_task_in_a_process_of_its_own_does_not_wait_in_combine(self):
+        self.worker()
+        receipts = [self.enqueue(app.combined_after_crash) for _ in range(2)]
+        os.kill(int(self.wait_for("waiting", 2)[0]), signal.SIGKILL)  # each is rerun by the supervisor
+        os.kill(int(self.wait_for("waiting", 4)[2]), signal.SIGKILL)  # this one returns with a worker death
+        self.wait_for("waiting", 5)
+        self.open_gate()
+        self.assertEqual([receipt.result(LONGEST) for receipt in receipts], [1, 1])
+
     def test_max_isolated_caps_the_extra_processes(self):
         self.worker("--max-isolated", "1", "--on-start", "tests.supervised:started")
         neighbours = [self.enqueue(app.gated, "neighbours", max_attempts=1) for _ in range(4)]

@@ -16,6 +16,7 @@ const { failed } = await internal("worker/outcome");
 interface Step {
   add?: string;
   stop?: string;
+  time_out?: string;
   return?: string;
   throw?: string;
   with?: string[];
@@ -86,6 +87,7 @@ async function play({ size, wait, calls, key, concurrency = 16, steps }: Rule): 
   for (const [i, step] of steps.entries()) {
     for (const item of step.add?.split(" ") ?? []) add(item, step);
     for (const item of step.stop?.split(" ") ?? []) stops.get(item)?.abort(new Stopped("cancelled"));
+    for (const item of step.time_out?.split(" ") ?? []) stops.get(item)?.abort(new Stopped("timeout"));
     running.get(step.return ?? step.throw ?? "")?.(step);
     mock.timers.tick(step.pass ?? 0);
     await settle();

@@ -121,6 +121,22 @@ describe("combine", { timeout: 240_000, concurrency: true }, () => {
     assert.deepEqual(calls, [["a", "b"]]);
   });
 
+  it("warns if the last retry of a step times out behind other calls", async () => {
+    const warnings: string[] = [];
+    const own = server.client({ logger: { info() {}, warn: (m) => warnings.push(m) } });
+    const submit = combine({ size: 1, calls: 1 }, (_: string[]) => new Promise<void>(() => {}));
+    void submit("ahead");
+    const queued = task("queued", { queue: "queued-steps", backoff: { delays: [1] } }, async () => {
+      await steps.run("behind", () => submit("behind"), { timeout: 20, maxAttempts: 2 }).catch(() => {});
+    });
+    const worker = own.worker(queued, { concurrency: 7, stopOn: [] });
+    void worker.run();
+    await client.result(await client.enqueue(queued));
+    await worker.stop();
+    own.close();
+    assert.equal(warnings.filter((w) => w.includes("must exceed concurrency (7) * call time / calls (1)")).length, 1);
+  });
+
   it("calls at once in a sandbox", async () => {
     const boxed = sandboxed(task("boxed", { queue: "boxes" }), new URL("./combine-handler.js", import.meta.url));
     const receipt = await client.enqueue(boxed);

@@ -26,14 +26,16 @@ type Try struct {
 }
 
 // TryOf returns the attempt of the step that ctx belongs to, if that step has its own attempts, and
-// otherwise the attempt of the task. ctx must belong to a handler.
+// otherwise the attempt of the task, not counting those that ended in a worker death. ctx must belong
+// to a handler.
 func TryOf(ctx context.Context) Try {
 	s := ctx.Value(scopeKey{}).(*scope)
 	if s.try.Number > 0 {
 		return s.try
 	}
 	task := s.journal.Task()
-	return Try{Number: int(task.GetAttempt()), IsLast: s.journal.IsLastAttempt(task)}
+	number := int(task.GetAttempt()) - int(task.GetWorkerDeaths())
+	return Try{Number: number, IsLast: s.journal.IsLastAttempt(task)}
 }
 
 // try returns the step's next attempt, or zero if the step has no attempts of its own.

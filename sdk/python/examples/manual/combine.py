@@ -17,7 +17,7 @@ def insert(clicks: list[tuple[int, str]]) -> None:
         )
 
 
-@task(queue="clicks")  # python -m rowlock worker app --concurrency 1000
+@task(queue="clicks", timeout="5m")  # python -m rowlock worker app --concurrency 1000
 def click(number: int, page: str) -> None:
     insert((number, page))
     # endregion

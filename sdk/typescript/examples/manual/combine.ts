@@ -19,7 +19,7 @@ const insert = combine({ size: 500 }, async (clicks: Click[]) => {
   );
 });
 
-const click = task("click", { queue: "clicks" }, (c: Click) => insert(c));
+const click = task("click", { queue: "clicks", timeout: "5m" }, (c: Click) => insert(c));
 
 const client = new Client();
 const worker = client.worker(click, { concurrency: 1000 });

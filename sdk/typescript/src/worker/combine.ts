@@ -1,9 +1,11 @@
 import { type Duration, milliseconds } from "../duration.js";
 import { isError, RowlockError } from "../errors.js";
+import { onAbort } from "../signals.js";
+import { StepTimeout } from "../steps/errors.js";
 import { currentStep } from "../steps/scope.js";
 import { optionCheck } from "../unknown-options.js";
 import { Combiner, type Lane } from "./combiner.js";
-import { failed, RetryAfter, traceOf } from "./outcome.js";
+import { failed, RetryAfter, type Stopped, traceOf } from "./outcome.js";
 import { currentTask, type RunningTask, surroundingsOf } from "./running.js";
 
 /** The options of `combine`. */
@@ -42,8 +44,8 @@ const checkOptions = optionCheck<CombineOptions<unknown>>("combine", {
  * wrong number of results, every caller gets an error. When the call had several items, that error has no cause and is never permanent,
  * but a `Snooze` and the delay of a `RetryAfter` still apply.
  *
- * Retries never share a call with first attempts. A last retry or a run after a worker death gets a call of its own, and so does a
- * caller in a sandbox or outside a worker. Inside a step, the step's attempts count.
+ * Retries never share a call with first attempts. A last retry or a run after a second worker death gets a call of its own, and so
+ * does a caller in a sandbox or outside a worker. Inside a step, the step's attempts count.
  */
 export function combine<Item, Result>(
   options: CombineOptions<Item>,
@@ -65,7 +67,15 @@ export function combine<Item>(
   const wait = milliseconds(options.wait ?? 50, "wait");
   const { key } = options;
   const combiner = new Combiner<Item>(size, wait, calls, (items, signal) => resultsOf(fn, items, signal));
-  let hasWarned = false;
+  let hasWarnedOfConcurrency = false;
+  let hasWarnedOfTimeout = false;
+
+  function warnOfTimeout(task: RunningTask, concurrency: number, reason: unknown): void {
+    if (hasWarnedOfTimeout || !isTimeout(reason)) return;
+    hasWarnedOfTimeout = true;
+    const remedy = `the timeout must exceed concurrency (${concurrency}) * call time / calls (${calls})`;
+    task.log.warn(`a last retry timed out after waiting for a combined call of its own; ${remedy}`);
+  }
 
   return async (item) => {
     const task = currentTask();
@@ -74,12 +84,18 @@ export function combine<Item>(
     // Test doubles and sandboxes run one task at a time, so nobody could join their calls.
     const concurrency = task && surroundingsOf(task).concurrency;
     if (!task || !concurrency) return combiner.submit(item, "alone", undefined, signal);
-    if (concurrency < size && !hasWarned) {
-      hasWarned = true;
+    if (concurrency < size && !hasWarnedOfConcurrency) {
+      hasWarnedOfConcurrency = true;
       const problem = `the worker's concurrency (${concurrency}) is below the size of a combined call (${size})`;
       task.log.warn(`${problem}; raise it to fill the calls`);
     }
-    return combiner.submit(item, laneOf(task), key?.(item), signal);
+
+    const lane = laneOf(task);
+    const waitsAlone = lane === "alone" && combiner.isBusy;
+    const result = combiner.submit(item, lane, key?.(item), signal);
+    if (!waitsAlone) return result;
+    // The promise of a call's last member settles only when the call has ended, which may be never.
+    return result.finally(onAbort(signal, () => warnOfTimeout(task, concurrency, signal?.reason)));
   };
 }
 
@@ -89,10 +105,17 @@ function positive(name: string, value: number): number {
 }
 
 function laneOf(task: RunningTask): Lane {
-  if (task.workerDeaths > 0) return "alone";
-  const counted = currentStep()?.attempts ?? task;
-  if (counted.attempt <= 1) return "first";
-  return counted.isLastAttempt ? "alone" : "retry";
+  // One death says little about an item, because it counts against every task of the worker.
+  if (task.workerDeaths > 1) return "alone";
+  const step = currentStep()?.attempts;
+  const attempt = step ? step.attempt : task.attempt - task.workerDeaths;
+  if (attempt <= 1) return "first";
+  return (step ?? task).isLastAttempt ? "alone" : "retry";
+}
+
+/** Reports whether a signal's reason is the timeout of an attempt or a step. The worker may use another copy of this package. */
+function isTimeout(reason: unknown): boolean {
+  return reason instanceof StepTimeout || (reason as Partial<Stopped> | undefined)?.why === "timeout";
 }
 
 /** Calls the function, and returns the result of each item. It never rejects. */

@@ -43,6 +43,11 @@ export class Combiner<Item> {
     private readonly call: (items: Item[], signal: AbortSignal) => Promise<PromiseSettledResult<unknown>[]>,
   ) {}
 
+  /** Whether a call that became due now would have to wait for another to end. */
+  get isBusy(): boolean {
+    return this.#running.size >= this.calls;
+  }
+
   /** Adds an item to a call, and returns its result. If the signal is aborted first, it rejects with the signal's reason. */
   submit(item: Item, lane: Lane, key: unknown, signal: AbortSignal | undefined): Promise<unknown> {
     return new Promise((resolve, reject) => {
@@ -85,7 +90,7 @@ export class Combiner<Item> {
 
   #startDue(): void {
     for (const group of this.#due) {
-      if (this.#running.size >= this.calls) return;
+      if (this.isBusy) return;
       this.#close(group);
       this.#due.delete(group);
       this.#running.add(group);

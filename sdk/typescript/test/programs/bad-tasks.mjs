@@ -16,7 +16,8 @@ const submit = combine({ size }, (items) => {
 const stepAttempts = new Map();
 
 const numbered = task("numbered", (number, t) => {
-  if (how !== "throw in a step") return submit({ number, attempt: t.workerDeaths ? "crashed" : t.attempt });
+  const attempt = t.workerDeaths > 1 ? "crashed" : t.attempt - t.workerDeaths;
+  if (how !== "throw in a step") return submit({ number, attempt });
   const call = () => {
     stepAttempts.set(number, (stepAttempts.get(number) ?? 0) + 1);
     return submit({ number, attempt: stepAttempts.get(number) });
