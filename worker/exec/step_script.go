@@ -110,6 +110,8 @@ func runStep(ctx context.Context, req stepsocket.Request, run runCommand) ([]byt
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
 			return nil, errors.New("its command was killed")
+		case errors.Is(err, errInterrupted):
+			return nil, err
 		case err != nil:
 			return nil, fmt.Errorf("'rowlock step %s' ended before its command: %w", req.Op, err)
 		case outcome.Code == ExitPermanent && (r != nil || req.Op == stepsocket.Exec), slices.Contains(req.Final, outcome.Code):

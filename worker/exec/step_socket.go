@@ -98,7 +98,7 @@ func (s *stepSocket) watcher() groupWatcher {
 	return groupWatcher{started: s.jobs.started, failed: s.abort, spared: s.jobs.candidatePIDs}
 }
 
-func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
+func (s *stepSocket) serve(attempt context.Context, conn net.Conn) {
 	defer conn.Close()
 	defer context.AfterFunc(s.closed, func() { conn.Close() })()
 	in := json.NewDecoder(io.LimitReader(conn, maxConnectionBytes))
@@ -112,9 +112,14 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 		_ = out.Encode(stepsocket.Response{Output: fmt.Appendln(nil, s.task.IsLastAttempt())})
 		return
 	}
-	c := &connection{command: s.jobs.enter(peerOf(conn)), out: out, outcome: make(chan stepsocket.Outcome, 1)}
+	c := &connection{
+		command:     s.jobs.enter(peerOf(conn)),
+		outcome:     make(chan stepsocket.Outcome, 1),
+		interrupted: func() bool { return attempt.Err() != nil },
+		out:         out,
+	}
 	defer c.leave()
-	ctx, cancel := context.WithCancelCause(journal.WithStalls(journal.WithPatience(ctx, c.patience), c.stalls))
+	ctx, cancel := context.WithCancelCause(journal.WithStalls(journal.WithPatience(attempt, c.patience), c.stalls))
 	defer cancel(nil)
 	isCandidate := req.Op == stepsocket.Candidate
 	if isCandidate {
@@ -161,12 +166,18 @@ type connection struct {
 	// stoppable means that a graceful cancellation or a lost race sends SIGTERM to the program.
 	stoppable bool
 	running   sync.Mutex // held by run
+	// interrupted reports whether the attempt must stop, as at a timeout or a shutdown. It is true
+	// before the script gets SIGTERM for that. A graceful cancellation is not an interruption.
+	interrupted func() bool
 
 	sending sync.Mutex // guards out, which an abandoned run may still use
 	out     *json.Encoder
 }
 
-var errCommandEnded = errors.New("the script has ended the command")
+var (
+	errCommandEnded = errors.New("the script has ended the command")
+	errInterrupted  = errors.New("the attempt was interrupted, so the step is not recorded")
+)
 
 func (c *connection) send(resp stepsocket.Response) error {
 	c.sending.Lock()
@@ -191,8 +202,9 @@ func (c *connection) read(in *json.Decoder, cancel context.CancelCauseFunc, repe
 	close(c.outcome)
 }
 
-// run implements runCommand. At a shutdown, it still waits for the program, which receives the
-// signal too and may finish.
+// run implements runCommand. At an interruption, it still waits for the program, which receives the
+// signal too and may clean up. It then ignores the outcome, because many programs exit with 0 on
+// SIGTERM although their work is not done.
 func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, error) {
 	c.running.Lock()
 	defer c.running.Unlock()
@@ -211,6 +223,9 @@ func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, e
 		case outcome, ok := <-c.outcome:
 			if input.stopped {
 				return outcome, journal.ErrStalled
+			}
+			if ok && c.interrupted() {
+				return stepsocket.Outcome{}, errInterrupted
 			}
 			if ok {
 				return outcome, nil
