@@ -80,8 +80,9 @@ func PrintOf(text string) Print {
 //
 //   - Quoted text becomes <text>.
 //   - A path or URL becomes <path>.
-//   - A UUID, a 0x number, a word of at least eight hexadecimal digits, or a word of at least
-//     twelve characters that mixes letters and digits becomes <id>.
+//   - A UUID, a 0x number, or a word of at least eight hexadecimal digits becomes <id>. So does a
+//     word whose part after the last underscore, if any, has at least twelve characters and mixes
+//     letters and digits.
 //   - A word that begins with a digit, such as a number, time, address or duration, becomes <n>.
 //   - Digits within other words become #.
 //

@@ -31,6 +31,13 @@ func TestNormalize(t *testing.T) {
 		`java.lang.NullPointerException: Cannot invoke "String.length()" because "<local1>" is null`:                                                                                                        `java.lang.NullPointerException: Cannot invoke <text> because <text> is null`,
 		"java.sql.SQLTransientConnectionException: HikariPool-1 - Connection is not available, request timed out after 30001ms.\n\tat com.zaxxer.hikari.pool.HikariPool.getConnection(HikariPool.java:197)": `java.sql.SQLTransientConnectionException: HikariPool-<n> - Connection is not available, request timed out after <n>. at com.zaxxer.hikari.pool.HikariPool.getConnection(HikariPool.java:<n>)`,
 		`com.example.OrderException: Order ORD20260114X77 of tenant_12 failed at 2026-01-14T10:11:12.345Z`:                                                                                                  `com.example.OrderException: Order <id> of tenant_# failed at <n>`,
+		// IDs with a prefix, and names that only resemble them
+		`no such customer: cus_NffrFeUfNV2Hib`:             `no such customer: <id>`,
+		`request req_011CSHoEeqs5C35K2UUqR7Fy failed`:      `request <id> failed`,
+		`sk_test_4eC39HqLyjWD, 7_4eC39HqLyjWD.`:            `<id>, <id>.`,
+		`s3_access_denied s3_upload_timeout`:               `s#_access_denied s#_upload_timeout`,
+		`cus_NffrFeUfNV2 job_123456789012`:                 `cus_NffrFeUfNV# job_#`,
+		`s3_authentication NffrFeUfNV2Hib_ a1b2c3d4e5f6_x`: `s#_authentication NffrFeUfNV#Hib_ a#b#c#d#e#f#_x`,
 		// Text that must not be masked, and edge cases
 		`can't connect, didn't answer`:                `can't connect, didn't answer`,
 		`it's the server's fault`:                     `it's the server's fault`,

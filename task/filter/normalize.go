@@ -265,10 +265,19 @@ func number(s string, n int, has class) (mask string, covers int) {
 	switch {
 	case n > 2 && s[0] == '0' && s[1]|0x20 == 'x', letters && has&(letter|underscore) == 0 && n >= minHex, n >= minID && (letters || s[0] == '0') && has&underscore == 0:
 		return idMask, n
+	case has&underscore != 0 && endsWithID(s[:n]):
+		return idMask, n
 	case isDigit(s[0]):
 		return nMask, numberLength(s, n)
 	}
 	return "", 0
+}
+
+// endsWithID reports whether the part of a word after its last underscore is long, and mixes letters
+// and digits, as in cus_NffrFeUfNV2Hib. A name such as s3_access_denied is not an ID.
+func endsWithID(s string) bool {
+	n, has := word(s[strings.LastIndexByte(s, '_')+1:])
+	return n >= minID && has&digit != 0 && has&^digit != 0
 }
 
 // appendMaskedDigits appends s with each run of digits replaced by #.
