@@ -194,7 +194,8 @@ Select the tasks as for 'rowlock queue hold'. Other holds remain, even if they c
 does a pause. It is not an error if there is no such hold.
 
 If the kind or fair key has an open circuit breaker, that closes too. It opens again if tasks keep failing; to
-prevent that, use 'rowlock queue set QUEUE --breaker off'.`,
+prevent that, use 'rowlock queue set QUEUE --breaker off'. Only a task's first failure counts, so it does not
+open again if every waiting task has already failed. In that case, turn the breaker off and on.`,
 		Example: "  rowlock queue lift sync --fair-key acme\n" +
 			"  rowlock queue lift mail --kind send",
 		Args: cli.Args(1, 1),
@@ -249,7 +250,13 @@ func liftHold(
 			tasks, queue)
 	}
 	result := map[string]bool{"lifted": resp.GetLifted()}
-	return out.Print(result, func(t *render.Table) { t.Line(text) })
+	return out.Print(result, func(t *render.Table) {
+		t.Line(text)
+		if hadBreaker {
+			t.Line("If every waiting task has already failed, it does not open again " +
+				"until you turn the queue's --breaker off and on.")
+		}
+	})
 }
 
 // hasOpenBreaker reports whether a target is known to have an open circuit breaker.
