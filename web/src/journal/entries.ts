@@ -55,8 +55,15 @@ function winnerOf(race: JournalEntry): string {
   }
 }
 
-/** What an entry means beyond its kind and state. */
-export function remarks(e: JournalEntry, entries: JournalEntry[]): string[] {
+/** Whether a failed step will run again by itself. It will not if its task has ended, or gives up before the backoff is over. */
+export function willRetry(task: Pick<Task, "state" | "give_up_at">, backoff: JournalEntry | undefined): boolean {
+  if (task.state === "dead_letter" || finished(task.state)) return false;
+  const givesUpFirst = task.give_up_at && unix(task.give_up_at) <= unix(backoff?.deadline);
+  return task.state === "running" || !givesUpFirst;
+}
+
+/** What an entry means beyond its kind and state. `retries` is the result of `willRetry`. */
+export function remarks(e: JournalEntry, entries: JournalEntry[], retries = false): string[] {
   const candidates = e.candidates?.length ? entries.filter((c) => e.candidates.includes(c.number)) : [];
   return [
     e.mailbox && `from the mailbox “${e.mailbox}”`,
@@ -64,13 +71,13 @@ export function remarks(e: JournalEntry, entries: JournalEntry[]): string[] {
     e.kind === "race" && winnerOf(e) && `won by “${winnerOf(e)}”`,
     e.interrupted && "by the task's cancellation",
     e.supplied && "an operator supplied the result",
-    failureRemark(e),
+    failureRemark(e, retries),
   ].filter((text): text is string => Boolean(text));
 }
 
-function failureRemark(e: JournalEntry): string {
+function failureRemark(e: JournalEntry, retries: boolean): string {
   if (e.state !== "failed" && e.state !== "timed_out") return "";
-  if (e.attempt) return `attempt ${e.attempt} failed, and it will be retried`;
+  if (e.attempt) return `attempt ${e.attempt} failed${retries ? ", and it will be retried" : ""}`;
   if (e.reopened) return "reopened: it runs again unless later work depends on the failure";
   if (e.provisional) return `provisional: ${e.by_operator ? "an operator's" : "a"} retry may undo the failure`;
   return e.confirmed ? "the failure stands: a retry replays it" : "";

@@ -117,7 +117,7 @@ test("the timeline has the errors of a step only once the step has left the jour
     "Step “pay” failed, 118 failed attempts: timeout",
     "Step “pay” failed, 120 failed attempts: no",
   ]);
-  expect(remarks(failed, [])).toEqual(["attempt 120 failed, and it will be retried"]);
+  expect(remarks(failed, [], true)).toEqual(["attempt 120 failed, and it will be retried"]);
 });
 
 test("a step can be completed while it waits for its retry, or while no work can depend on its failure", () => {

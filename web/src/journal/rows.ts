@@ -7,7 +7,7 @@ import { failureMarks } from "../task/marks";
 import { unix } from "../time";
 import { type Axis, timeAxis } from "../ui/time-axis";
 import type { Bar } from "../ui/waterfall";
-import { backoffName, elapsed, isBackoff, kindOf } from "./entries";
+import { backoffName, elapsed, isBackoff, kindOf, willRetry } from "./entries";
 
 export interface Row {
   entry: JournalEntry;
@@ -64,7 +64,8 @@ export function overview(own: Bar[], page: Axis): { axis: Axis; bars: Bar[] } {
 }
 
 function entryBars(e: JournalEntry, task: Task, now: number): Bar[] {
-  const seconds = elapsed(e, presentOf(task, now));
+  const endedWithTask = isBackoff(e) && task.state === "dead_letter";
+  const seconds = elapsed(e, endedWithTask ? unix(task.finished_at) : presentOf(task, now));
   const tone = toneOf(e);
   if (seconds === undefined) {
     const at = unix(e.finished_at ?? e.started_at);
@@ -75,7 +76,7 @@ function entryBars(e: JournalEntry, task: Task, now: number): Bar[] {
   const bar = { from, to, tone, work: e.kind === "step" || e.kind === "child", title: `${kindOf(e)}: ${duration(seconds)}` };
   // A signal's deadline is not drawn: the signal is expected before it.
   const deadline = e.kind === "sleep" && e.state === "pending" && !finished(task.state) ? unix(e.deadline) : 0;
-  if (deadline <= to) return [bar];
+  if (deadline <= to || (isBackoff(e) && !willRetry(task, e))) return [bar];
   return [bar, { from: to, to: deadline, tone, planned: true, title: `${duration(deadline - to)} to go` }];
 }
 

@@ -16,7 +16,7 @@ import type { Axis } from "../ui/time-axis";
 import { Lane } from "../ui/waterfall";
 import { Stored } from "../viewer/stored";
 import { CompleteButton } from "./complete";
-import { elapsed, kindOf, remarks, signalOf } from "./entries";
+import { elapsed, kindOf, remarks, signalOf, willRetry } from "./entries";
 import type { LoadedJournal } from "./load";
 import { retryFromStep } from "./rewind";
 import { failureCount, presentOf, type Row, rowBars } from "./rows";
@@ -86,8 +86,9 @@ const isWaiting = (task: Task, e: JournalEntry) => e.state === "pending" && !fin
 
 function Remarks({ task, row, entries }: { task: Task; row: Row; entries: JournalEntry[] }) {
   const { entry: e, backoff } = row;
-  const notes = useMemo(() => remarks(e, entries), [e, entries]);
-  const timed = backoff ?? e;
+  const retries = willRetry(task, backoff);
+  const notes = useMemo(() => remarks(e, entries, retries), [e, entries, retries]);
+  const timed = backoff && retries ? backoff : e;
   const failures = e.attempt ? 0 : failureCount(row); // the remark about the latest attempt has its number
   const parts = [
     failures > 0 && plural(failures, "earlier failed attempt"),

@@ -47,3 +47,26 @@ test("completing a step needs an operator of the queue in which the task runs, a
   status.feature_level = 8;
   expect(offered("operator", "refunds")).toBe(false);
 });
+
+test.each([
+  ["scheduled", undefined, true],
+  ["scheduled", "2100-01-02T00:00:00Z", true],
+  ["scheduled", "2099-01-01T00:00:00Z", false],
+  ["dead_letter", "2020-01-01T00:05:00Z", false],
+  ["cancelled", undefined, false],
+])("the waterfall promises a retry only if one will come: %s, giving up at %s", (state, give_up_at, promises) => {
+  const at = "2020-01-01T00:00:00Z";
+  const finished_at = state === "scheduled" ? undefined : "2020-01-01T00:05:00Z";
+  const task = { queue: "refunds", state, errors: [], enqueued_at: at, finished_at, give_up_at } as unknown as Task;
+  const entries = [
+    { number: 1, kind: "sleep", name: "pay (retry)", state: "pending", started_at: at, deadline: "2100-01-01T00:00:00Z" },
+    { ...failed, number: 2, attempt: 3, started_at: at, finished_at: at },
+  ] as JournalEntry[];
+  const box = document.createElement("div");
+  void act(() => render(h(StepsPanel, { task, journal: { entries, complete: true } }), box));
+  const shown = box.innerHTML;
+  render(null, box);
+
+  expect(shown).toContain("attempt 3 failed");
+  expect(["will be retried", "next attempt", " to go"].map((text) => shown.includes(text))).toEqual([promises, promises, promises]);
+});
