@@ -52,7 +52,8 @@ type Selection struct {
 	Where string `json:"where,omitempty"`
 	// KeepDependencies makes a retry skip a dead letter with the reason dependency_failed if a
 	// parent that had to succeed is still a dead letter, or was cancelled or deleted. Without it,
-	// such a task runs. Start then requires feature level 12.
+	// such a task runs. Start then requires feature level 12. From level 13, it also guards a task
+	// that expired while it was blocked, and skips either if a parent that had to fail has completed.
 	KeepDependencies bool `json:"keep_dependencies,omitempty"`
 }
 

@@ -79,7 +79,7 @@ func (s *operationService) countDependencyFailed(ctx context.Context, sel *selec
 	scan.States = []task.State{task.DeadLetter}
 
 	// The prediction copies every match, so first check whether there is anything to predict.
-	byReason, err := filter.Compile(`reason == "dependency_failed"`)
+	byReason, err := filter.Compile(`reason == "dependency_failed" || reason == "expired"`)
 	if err != nil {
 		return 0, false, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -414,8 +415,10 @@ func (c *importCall) prepareRelatives(
 	// round needs the original ones. A settled edge is one that the task had already stopped waiting
 	// for when it was exported, so it is dropped if its parent is not in this cluster.
 	imported.Edges = nil
+	imported.DependsOn = nil
 	for _, edge := range original.Edges {
 		settled := slices.Contains(original.Settled, edge.Parent)
+		waitedFor := slices.Contains(original.DependsOn, edge.Parent)
 		if edge.Parent, err = c.localID(resolver, edge.Parent, moved); err != nil {
 			return err
 		}
@@ -425,6 +428,9 @@ func (c *importCall) prepareRelatives(
 		}
 		if found || !settled {
 			imported.Edges = append(imported.Edges, edge)
+		}
+		if waitedFor && resolver.FeatureLevel() >= protocol.LevelGuardedExpiry {
+			imported.DependsOn = append(imported.DependsOn, edge.Parent)
 		}
 	}
 	return nil

@@ -28,5 +28,7 @@ func errAlreadyFinished(t *task.Task) error {
 }
 
 func errDependencyFailed(id task.ID, state task.State) error {
-	return &fault.Task{ID: id, Code: task.DependencyFailed, State: state, Text: "it was not retried, because a task that it depends on did not complete"}
+	const text = "it was not retried, because a task that it depends on did not complete, " +
+		"or one whose failure it handles did"
+	return &fault.Task{ID: id, Code: task.DependencyFailed, State: state, Text: text}
 }

@@ -71,6 +71,60 @@ func TestKeptDependenciesAcrossSteps(t *testing.T) {
 	})
 }
 
+// lateOrder enqueues a workflow whose shipment and refund expire while they are blocked, and returns the IDs by ref. Then the charge fails,
+// and the delivery completes.
+func (m *member) lateOrder() map[string]string {
+	m.T.Helper()
+	ship, refund := step("ship", "charge"), step("refund", "!deliver")
+	ship.Kind, ship.TtlSeconds = "late", 1
+	refund.Kind, refund.GiveUpAfterSeconds = "late", new(1.0)
+	ids := m.graph(step("charge"), step("deliver"), ship, refund).GetTaskIds()
+	m.Until("both have expired", func() bool {
+		return m.Get(ids["ship"]).GetReason() == "expired" && m.Get(ids["refund"]).GetReason() == "expired"
+	})
+	m.runGraph(m.Session("g"), "charge")
+	return ids
+}
+
+func TestCountPredictsTasksThatExpiredWhileBlocked(t *testing.T) {
+	for _, c := range []struct {
+		level   uint32
+		where   string
+		skipped uint64
+	}{{13, `kind == "late"`, 2}, {13, "", 1}, {12, `kind == "late"`, 0}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
+				m := start(t, rpctest.WithSupportedLevel(c.level))
+				m.lateOrder()
+				sel := &pb.Selection{Where: c.where, KeepDependencies: new(true)}
+				count, err := m.Operations().CountOperation(m.Ctx(), &pb.CountOperationRequest{Action: pb.Operation_retry, Selection: sel})
+				m.Check(err)
+				out, err := m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: sel})
+				m.Check(err)
+				if op := m.ended(out.GetOperation().GetId()); op.GetDependencyFailed() != c.skipped || count.GetDependencyFailed() != c.skipped {
+					t.Errorf("%+v: %d were predicted and %d skipped", c, count.GetDependencyFailed(), op.GetDependencyFailed())
+				}
+			})
+		})
+	}
+}
+
+// The other cluster has used the same IDs, so the imported tasks get new ones.
+func TestImportKeepsTheGuardOfAnExpiredTask(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		from, to := start(t, idsFromOne), start(t, idsFromOne)
+		own := &pb.NewTask{Queue: "own"}
+		to.Enqueue(own, own, own, own)
+		ids := from.lateOrder()
+		results := to.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{from.Get(ids["charge"]), from.Get(ids["ship"])}})
+
+		retry := to.guardedRetries(retryGuard{keepDependencies: true})["retry"]
+		if r := retry("", results[1].GetNewId())[0]; r.GetError().GetReason() != "dependency_failed" {
+			t.Errorf("got %v after the import %v", r, results)
+		}
+	})
+}
+
 // guardedRetries returns the two methods that retry tasks by ID, with the options of g.
 func (m *member) guardedRetries(g retryGuard) map[string]func(requestID string, ids ...string) []*pb.TaskResult {
 	return map[string]func(string, ...string) []*pb.TaskResult{

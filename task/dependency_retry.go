@@ -8,32 +8,54 @@ package task
 // counts as failed: the task is retried too, and waits for that parent.
 
 // FailedParents returns the parents that keep a task from being retried with KeepDependencies. If
-// the task is a dead letter because a dependency failed, these are the parents that had to succeed
-// and are still dead letters, or were cancelled or deleted. Any other task has none.
+// the task became a dead letter while it was blocked, these are the parents whose outcome rules it
+// out. Any other task has none.
 func (m *Machine) FailedParents(id ID) []ID {
-	s := m.index.get(id)
-	if s == 0 {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return nil
 	}
-	r := m.tasks.at(s)
-	if r.state != DeadLetter || m.tasks.extra(r).reason != ReasonDependency {
+	rec := m.tasks.at(slot)
+	if !m.diedBlocked(rec) {
 		return nil
 	}
+
 	var failed []ID
-	for _, e := range m.coldOf(r).parents {
-		if e.When == OnSuccess && m.parentHasFailed(e.Parent) {
-			failed = append(failed, e.Parent)
+	for _, edge := range m.coldOf(rec).parents {
+		if m.rulesOutChild(edge) {
+			failed = append(failed, edge.Parent)
 		}
 	}
 	return failed
 }
 
-// parentHasFailed reports whether the parent of a live task has ended without completing.
-func (m *Machine) parentHasFailed(id ID) bool {
-	if s := m.index.get(id); s != 0 {
-		return m.tasks.at(s).state == DeadLetter
+// diedBlocked reports whether a task is a dead letter that was still waiting for its parents.
+// Whether it has ever started does not matter: a retry can run it without them, or block it again.
+func (m *Machine) diedBlocked(rec *record) bool {
+	if rec.state != DeadLetter {
+		return false
 	}
-	return m.parents.byID[id].state != Completed
+	switch m.tasks.extra(rec).reason {
+	case ReasonDependency:
+		return true
+	case ReasonExpired: // a dead letter keeps the list of the parents that it waited for
+		return m.level >= levelGuardedExpiry && len(m.coldOf(rec).waits) > 0
+	}
+	return false
+}
+
+// rulesOutChild reports whether the parent of a live task has ended with an outcome that the edge
+// does not allow.
+func (m *Machine) rulesOutChild(edge Edge) bool {
+	if edge.When != OnSuccess && m.level < levelGuardedExpiry {
+		return false
+	}
+	if slot := m.index.get(edge.Parent); slot != 0 {
+		isDead := m.tasks.at(slot).state == DeadLetter
+		return isDead && !edge.When.possible(false /* completed */)
+	}
+	completed := m.parents.byID[edge.Parent].state == Completed
+	return !edge.When.possible(completed)
 }
 
 func (m *Machine) hasFailedParent(id ID) bool { return len(m.FailedParents(id)) > 0 }

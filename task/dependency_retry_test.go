@@ -1,6 +1,7 @@
 package task_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -9,34 +10,56 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-const keepDependenciesLevel = 12
+const (
+	keepDependenciesLevel = 12
+	guardedExpiryLevel    = 13
+)
 
 // lacksParent reports whether KeepDependencies leaves a task a dead letter.
 func (m *model) lacksParent(id task.ID) bool {
 	t, live := m.live[id]
-	if !live || t.State != task.DeadLetter || t.Reason != task.ReasonDependency {
+	if !live || t.State != task.DeadLetter {
+		return false
+	}
+	expiredBlocked := m.level >= guardedExpiryLevel && t.Reason == task.ReasonExpired && len(t.DependsOn) > 0
+	if t.Reason != task.ReasonDependency && !expiredBlocked {
 		return false
 	}
 	return slices.ContainsFunc(m.outcomes(t.Task), func(p task.ParentOutcome) bool {
 		failed := p.State == task.DeadLetter || p.State == task.Cancelled || p.State == task.None
-		return failed && t.when(p.ID) == task.OnSuccess
+		notNeeded := m.level >= guardedExpiryLevel && p.State == task.Completed && t.when(p.ID) == task.OnFailure
+		return notNeeded || (failed && t.when(p.ID) == task.OnSuccess)
 	})
 }
 
-// TestKeptDependenciesMatchTheModel retries parts of failing graphs in every way, with cancellations, deletions and restarts.
+// TestKeptDependenciesMatchTheModel retries parts of failing graphs in every way, with expiries, cancellations, deletions and restarts.
 func TestKeptDependenciesMatchTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		g := newGroup(2)
-		worker := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}
-		g.apply(t, 1, &task.RaiseFeatureLevel{Level: task.SupportedLevel}, worker)
 		r := random{t, g.model}
+		level := some(r, "level", task.SupportedLevel, task.SupportedLevel, keepDependenciesLevel)
+		worker := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}
+		g.apply(t, 1, &task.RaiseFeatureLevel{Level: level}, worker)
+		graph := func() task.Command {
+			c := r.plainGraph().(*task.EnqueueGraph)
+			for i := range c.Tasks {
+				if len(c.Tasks[i].Edges) > 0 {
+					c.Tasks[i].TTL = some(r, "ttl", 1, 0, 2*second)
+					c.Tasks[i].GiveUpAfter = some(r, "give up after", 0, 1, 2*second)
+				}
+			}
+			return c
+		}
 		start := func() task.Command {
 			c := retryDead()
 			c.Plan.KeepDependencies = r.keepDependencies()
 			return c
 		}
-		draws := []func() task.Command{r.stepOperation, r.stepOperation, r.retry, r.correct, r.cancel, r.delete, r.plainGraph, start}
-		g.apply(t, 1, r.plainGraph(), start())
+		guarded := func() task.Command {
+			return &task.Retry{IDs: r.ids("retry", task.DeadLetter), KeepDependencies: true}
+		}
+		draws := []func() task.Command{guarded, r.stepOperation, r.stepOperation, r.retry, r.correct, r.cancel, r.delete, graph, start}
+		g.apply(t, 1, graph(), start())
 		for range r.number("entries", 5, 20) {
 			g.clock += second
 			g.apply(t, 1, &task.Lease{Session: 1, Max: 5})
@@ -142,6 +165,120 @@ func TestKeepDependenciesRetriesForcedTask(t *testing.T) {
 	l := d.do(&task.Retry{IDs: ship}, &task.Lease{Session: d.session("q"), Max: 1})[1].Leased[0]
 	d.do(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token, Kind: task.OutcomeFailPermanent}}})
 	same(t, "after it has failed", d.do(keep)[0].Items[0].State, task.Pending)
+}
+
+// The tasks of blockChild.
+const (
+	lateParent task.ID = iota + 1
+	lateChild
+)
+
+// blockChild enqueues a parent, and a child in another queue that depends on it.
+func blockChild(t *testing.T, level uint32, child task.NewTask, when task.EdgeWhen) *direct {
+	d := newDirect(t)
+	child.Queue = "children"
+	child.Edges = []task.Edge{{Member: 1, When: when}}
+	d.do(&task.RaiseFeatureLevel{Level: level}, &task.EnqueueGraph{Tasks: []task.NewTask{{Queue: "parents"}, child}})
+	return d
+}
+
+// endNext runs the next task of a queue.
+func (d *direct) endNext(queue string, kind task.OutcomeKind) {
+	l := d.do(&task.Lease{Session: d.session(queue), Max: 1})[0].Leased[0]
+	d.do(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token, Kind: kind}}}, &task.Tick{})
+}
+
+// expireChild lets the limit of lateChild pass.
+func (d *direct) expireChild(t *testing.T) {
+	d.clock += 2 * second
+	d.do(&task.Tick{})
+	same(t, "why the child died", d.get(lateChild).Reason, task.ReasonExpired)
+}
+
+func (d *direct) retryChildGuarded() task.Code {
+	return d.do(&task.Retry{IDs: []task.ID{lateChild}, KeepDependencies: true})[0].Items[0].Code
+}
+
+func TestKeepDependenciesGuardsTaskThatExpiredWhileBlocked(t *testing.T) {
+	const completes, fails = task.OutcomeComplete, task.OutcomeFailPermanent
+	for name, c := range map[string]struct {
+		when    task.EdgeWhen
+		parent  task.OutcomeKind
+		skipped bool
+	}{
+		"unpaid shipment":      {task.OnSuccess, fails, true},
+		"paid shipment":        {task.OnSuccess, completes, false},
+		"unnecessary refund":   {task.OnFailure, completes, true},
+		"necessary refund":     {task.OnFailure, fails, false},
+		"clean-up of success":  {task.OnAny, completes, false},
+		"clean-up of failures": {task.OnAny, fails, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, child := range []task.NewTask{{TTL: second}, {GiveUpAfter: second}} {
+				for _, level := range []uint32{keepDependenciesLevel, guardedExpiryLevel} {
+					d := blockChild(t, level, child, c.when)
+					d.expireChild(t)
+					d.endNext("parents", c.parent)
+					want := c.skipped && level >= guardedExpiryLevel
+					same(t, fmt.Sprint("skipped at level ", level), d.retryChildGuarded() == task.DependencyFailed, want)
+				}
+			}
+		})
+	}
+}
+
+func TestKeepDependenciesGuardsTaskThatExpiredBeforeTheUpgrade(t *testing.T) {
+	d := blockChild(t, keepDependenciesLevel, task.NewTask{TTL: second}, task.OnSuccess)
+	d.expireChild(t)
+	d.endNext("parents", task.OutcomeFailPermanent)
+	d.do(&task.RaiseFeatureLevel{Level: guardedExpiryLevel})
+	same(t, "without its parent", d.retryChildGuarded(), task.DependencyFailed)
+
+	d.do(&task.Retry{IDs: []task.ID{lateParent}})
+	same(t, "after its parent", d.retryChildGuarded(), task.OK)
+	same(t, "state", d.get(lateChild).State, task.Blocked)
+}
+
+// What counts is whether the task was blocked when it expired, and not whether it has ever started.
+func TestKeepDependenciesAfterForcedRun(t *testing.T) {
+	d := blockChild(t, guardedExpiryLevel, task.NewTask{GiveUpAfter: second}, task.OnSuccess)
+	d.endNext("parents", task.OutcomeFailPermanent)
+	d.do(&task.Retry{IDs: []task.ID{lateChild}})
+	d.expireChild(t)
+	same(t, "after it was forced, and found no worker", d.retryChildGuarded(), task.OK)
+
+	d.endNext("children", task.OutcomeFailPermanent)
+	d.do(&task.Retry{IDs: []task.ID{lateParent, lateChild}})
+	d.expireChild(t)
+	d.endNext("parents", task.OutcomeFailPermanent)
+	same(t, "after it was blocked again", d.retryChildGuarded(), task.DependencyFailed)
+}
+
+func TestKeepDependenciesRetriesRefundThatHasFailed(t *testing.T) {
+	d := blockChild(t, guardedExpiryLevel, task.NewTask{}, task.OnFailure)
+	d.endNext("parents", task.OutcomeFailPermanent)
+	d.endNext("children", task.OutcomeFailPermanent)
+	d.do(&task.Retry{IDs: []task.ID{lateParent}})
+	d.endNext("parents", task.OutcomeComplete)
+	same(t, "result", d.retryChildGuarded(), task.OK)
+}
+
+// The refund needs the charge, and died with it. The order has since been paid and shipped.
+func TestKeepDependenciesSkipsRefundWhoseDependencyFailed(t *testing.T) {
+	const charge, ship, refund = 1, 2, 3
+	for level, want := range map[uint32]task.Code{keepDependenciesLevel: task.OK, guardedExpiryLevel: task.DependencyFailed} {
+		d := newDirect(t)
+		d.do(&task.RaiseFeatureLevel{Level: level}, &task.EnqueueGraph{Tasks: []task.NewTask{
+			{Queue: "q"},
+			{Queue: "q", Edges: []task.Edge{{Member: charge}}},
+			{Queue: "q", Edges: []task.Edge{{Member: charge}, {Member: ship, When: task.OnFailure}}},
+		}})
+		d.endNext("q", task.OutcomeFailPermanent)
+		d.do(&task.Retry{IDs: []task.ID{charge, ship}})
+		d.endNext("q", task.OutcomeComplete)
+		d.endNext("q", task.OutcomeComplete)
+		same(t, "result", d.do(&task.Retry{IDs: []task.ID{refund}, KeepDependencies: true})[0].Items[0].Code, want)
+	}
 }
 
 func TestKeepDependenciesEncoding(t *testing.T) {

@@ -13,12 +13,15 @@ const importSlack ID = 1 << 32
 type ImportedTask struct {
 	ID ID
 	// NewTask holds the task's options. Its limits are already resolved, and UniqueWindow counts
-	// from EnqueuedAt. Batch, Delay, TTL, Ref, DependsOn and UniqueMode are ignored.
+	// from EnqueuedAt. Batch, Delay, TTL, Ref and UniqueMode are ignored.
 	//
 	// Edges and Ended describe the parents. For a blocked task they are resolved as in an enqueue,
 	// except that the state None in Ended means that the proposer did not find the parent. Any
 	// other task waits for no parent, and keeps only the edges to parents that are live or in
 	// Ended.
+	//
+	// DependsOn lists the parents for which a dead letter was waiting when it expired. It is ignored
+	// for any other task, and below levelGuardedExpiry.
 	//
 	// A pending child in Steps has a Deadline if the proposer did not find it. Otherwise the child
 	// was live.
@@ -280,6 +283,13 @@ func (t *ImportedTask) cold(m *Machine, deps *resolvedParents) cold {
 	c.ordered = m.keepsOrder(&n)
 	for _, e := range t.Errors {
 		c.addError(e)
+	}
+	if t.State == DeadLetter && t.Reason == ReasonExpired && m.level >= levelGuardedExpiry {
+		for _, edge := range c.parents {
+			if slices.Contains(t.DependsOn, edge.Parent) {
+				c.waits = append(c.waits, edge.Parent)
+			}
+		}
 	}
 	if t.State == DeadLetter && t.Origin != t.Queue && t.Origin != "" {
 		q, _ := m.queueFor(t.Origin, t.Queue) // validateImport has made space

@@ -381,4 +381,7 @@ const (
 	levelCutErrors = level13
 	// levelQuietQueues: Effects.Ready omits a queue that has no task to start; see announce.go.
 	levelQuietQueues = level13
+	// levelGuardedExpiry: KeepDependencies also guards a task that expired while it was blocked,
+	// even after an import, and also considers dependencies on failure; see dependency_retry.go.
+	levelGuardedExpiry uint32 = protocol.LevelGuardedExpiry
 )

@@ -137,7 +137,7 @@ func (m *model) createImported(t task.ImportedTask, waits []task.ID, keys keysIn
 	q := m.ensureQueue(t.Queue)
 	last := max(m.lastID, t.ID)
 	n := t.NewTask
-	n.TTL, n.Batch = 0, 0
+	n.TTL, n.Batch, n.DependsOn = 0, 0, nil
 	l := m.newTask(&modelQueue{Queue: task.Queue{Name: q.Name, Number: q.Number}}, n)
 	m.lastID, l.ID = last, t.ID
 	l.ExpiresAt = t.ExpiresAt
@@ -184,6 +184,11 @@ func (m *model) createImported(t task.ImportedTask, waits []task.ID, keys keysIn
 	switch {
 	case t.State == task.DeadLetter:
 		l.State, l.Reason, l.FinishedAt = task.DeadLetter, t.Reason, m.now
+		for _, e := range l.Parents {
+			if m.level >= guardedExpiryLevel && t.Reason == task.ReasonExpired && slices.Contains(t.DependsOn, e.Parent) {
+				l.DependsOn = append(l.DependsOn, e.Parent)
+			}
+		}
 		if t.DiedAt > 0 && t.DiedAt < m.now {
 			l.FinishedAt = t.DiedAt
 		}
@@ -216,7 +221,7 @@ func (r random) imported() task.ImportedTask {
 		ID:         r.id("imported", task.Pending, task.DeadLetter, task.Scheduled),
 		NewTask:    r.newTask(),
 		State:      some(r, "state", task.Pending, task.Pending, task.Scheduled, task.Blocked, task.DeadLetter, task.DeadLetter, task.Running),
-		Reason:     some(r, "reason", task.ReasonExhausted, task.ReasonFailed, task.NoReason),
+		Reason:     some(r, "reason", task.ReasonExhausted, task.ReasonExpired, task.ReasonFailed, task.NoReason),
 		EnqueuedAt: rarely(r, 2, "enqueued at", func() task.Time { return r.m.now + second - r.duration("enqueued") }),
 		ExpiresAt:  rarely(r, 4, "expires at", func() task.Time { return r.m.now - second + r.duration("expires") }),
 		DiedAt:     rarely(r, 2, "died at", func() task.Time { return r.m.now + second - r.duration("died") }),
@@ -240,6 +245,9 @@ func (r random) imported() task.ImportedTask {
 	for range rarely(r, 2, "edges", func() int { return r.number("edges", 1, 2) }) {
 		id := r.id("edge", task.Pending, task.Running, task.Blocked, task.DeadLetter)
 		t.Edges = append(t.Edges, task.Edge{Parent: id, When: r.when()})
+		if some(r, "waited for", true, false) {
+			t.DependsOn = append(t.DependsOn, id)
+		}
 		f, finished := r.m.finished[id]
 		if _, live := r.m.live[id]; finished {
 			t.Ended = append(t.Ended, task.ParentOutcome{ID: id, Ref: f.Ref, State: f.State, Result: f.Result})

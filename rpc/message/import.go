@@ -67,6 +67,19 @@ func (l Limits) ImportedTask(out *ImportItem, t *pb.Task) error {
 	return err
 }
 
+// waitedAtExpiry returns the parents for which an exported dead letter was waiting when it expired.
+func waitedAtExpiry(item *ImportItem, t *pb.Task) (parents []task.ID) {
+	if item.State != task.DeadLetter || t.GetReason() != task.ReasonExpired.String() {
+		return nil
+	}
+	for _, edge := range item.Edges {
+		if slices.Contains(t.GetDependsOn(), edge.Parent.String()) {
+			parents = append(parents, edge.Parent)
+		}
+	}
+	return parents
+}
+
 // importedParents converts the dependencies of an exported task. An export from before feature
 // level 3 lists only the parents that the task still waits for. Only those parents must exist when
 // a blocked task is imported, so the others are listed in Settled.
@@ -81,7 +94,7 @@ func importedParents(out *ImportItem, t *pb.Task) error {
 	for _, id := range out.DependsOn {
 		out.Edges = append(out.Edges, task.Edge{Parent: id})
 	}
-	out.DependsOn = nil
+	out.DependsOn = waitedAtExpiry(out, t)
 	if out.State != task.Blocked || len(t.GetDependencies()) == 0 {
 		return nil
 	}

@@ -154,7 +154,8 @@ type Selection struct {
 	Where string `protobuf:"bytes,4,opt,name=where,proto3" json:"where,omitempty"`
 	// Applies only to retry. Skip a dead letter with the reason dependency_failed if a parent that had to succeed is still a dead letter, or
 	// was cancelled or deleted. A parent that the operation has retried does not count: the task waits for it. Starting such an operation
-	// requires feature level 12. Servers before 0.10.0 ignore this field in gRPC.
+	// requires feature level 12. Servers before 0.10.0 ignore this field in gRPC. From level 13, it also guards a dead letter that expired
+	// while it was blocked, and skips either kind if a parent that had to fail has completed.
 	KeepDependencies *bool `protobuf:"varint,5,opt,name=keep_dependencies,json=keepDependencies,proto3,oneof" json:"keep_dependencies,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

@@ -3318,7 +3318,8 @@ type RetryTasksRequest struct {
 	RequestId string   `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Refuse a dead letter with the reason dependency_failed if a parent that had to succeed is still a dead letter, or was cancelled or
 	// deleted. A parent that this request retries does not count. Also refuse a task that was cancelled for that reason, because its copy
-	// would have no dependencies. It requires feature level 12. Servers before 0.10.0 ignore this field in gRPC.
+	// would have no dependencies. It requires feature level 12. Servers before 0.10.0 ignore this field in gRPC. From level 13, it also
+	// guards a dead letter that expired while it was blocked, and refuses either kind if a parent that had to fail has completed.
 	KeepDependencies *bool `protobuf:"varint,3,opt,name=keep_dependencies,json=keepDependencies,proto3,oneof" json:"keep_dependencies,omitempty"`
 	// Refuse a completed or cancelled task instead of enqueuing a copy. Use it to avoid repeating a dead letter that someone else retried
 	// after you listed it. It requires feature level 12, like keep_dependencies.

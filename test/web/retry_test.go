@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
@@ -160,6 +161,30 @@ func TestRetryKeepsDependencies(t *testing.T) {
 		s.see(t, "a task that it depends on did not complete")
 		s.dismiss(t)
 		s.expectAPI(t, "tasks/"+o.ship, "r.task.state", "dead_letter")
+	})
+
+	t.Run("expired while blocked", func(t *testing.T) {
+		graph := client.NewGraph("late")
+		graph.Add("charge", args("charge"), client.Queue("late-charges"))
+		graph.Add("ship", args("ship"), client.Queue("late"), client.After("charge"), client.GiveUpAfter(time.Millisecond))
+		receipt, err := s.client.Workflows().Enqueue(t.Context(), graph)
+		must(t, err)
+		ship := receipt.TaskIDs["ship"]
+		_, err = s.client.Wait(t.Context(), ship)
+		must(t, err)
+		s.cli(t, "worker", "--queues", "late-charges", "--max-tasks", "1", "--exec", "exit 100")
+
+		s.visit(t, "#/dead-letters?queue=late")
+		s.click(t, "Retry all")
+		s.see(t, "1 task is skipped")
+		s.dismiss(t)
+
+		s.visit(t, "#/tasks/"+ship)
+		s.click(t, "Retry")
+		s.see(t, "expired while it waited for other tasks")
+		s.confirm(t, "Run anyway")
+		s.closed(t)
+		s.expectAPI(t, "tasks/"+ship, "r.task.depends_on.length", "0")
 	})
 
 	t.Run("one task", func(t *testing.T) {

@@ -10,7 +10,7 @@ import { useGet } from "./query";
 import { go, href } from "./route";
 import type { Operation, Selection } from "./schema";
 import { jobOf } from "./task/name";
-import { DependencyRemark, useGuarded } from "./task/retry-guard";
+import { DependencyRemark, useGuarded, useGuardsExpiry } from "./task/retry-guard";
 import { TaskState } from "./task/state";
 import { Problem } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
@@ -38,6 +38,7 @@ export const operate = (change: Change) => show((close) => <Operate {...change} 
 
 function Operate({ action, selection: chosen, what, about, close }: Change & { close: () => void }) {
   const guarded = useGuarded();
+  const guardsExpiry = useGuardsExpiry();
   const selection = action === "retry" && guarded ? { ...chosen, keep_dependencies: true } : chosen;
   const [rate, setRate] = useState("");
   const [canary, setCanary] = useState(true);
@@ -102,11 +103,11 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
       </div>
       {skipped > 0 && (
         <p>
-          <b>{plural(skipped, "task is", "tasks are")} skipped</b> because a dependency failed and is not part of this retry. Retry the
-          dependency first, or run a task from its own page.
+          <b>{plural(skipped, "task is", "tasks are")} skipped</b> because a dependency failed and is not part of this retry, or one that
+          had to fail has completed. Retry a failed dependency first, or run a task from its own page.
         </p>
       )}
-      {action === "retry" && !guarded && <DependencyRemark guarded={false} />}
+      {action === "retry" && !guardsExpiry && <DependencyRemark guarded={guarded} />}
       {unsupported && <p class="error">The leader runs an earlier version. Select the Dead letter or Scheduled tab first.</p>}
       {narrowed && !unsupported && <p>Delayed tasks that have never failed are left out.</p>}
       {action === "retry" && selection.states?.includes("scheduled") && <p>Delayed tasks run now, even if they have never failed.</p>}

@@ -8,7 +8,7 @@ import { numberText } from "./keys/rate";
 import { go, href } from "./route";
 import type { Task } from "./schema";
 import { GiveUpAndCostFields } from "./task/option-fields";
-import { DependencyWarning, dependencyFailed, guardOne, useGuarded } from "./task/retry-guard";
+import { DependencyWarning, endedBlocked, guardOne, useGuarded } from "./task/retry-guard";
 import { taskOptions } from "./task-options";
 import { Form, show } from "./ui/dialog";
 import { nameInput, optionalNumber, useDraft } from "./ui/draft";
@@ -40,7 +40,7 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
   const { values, bind } = useDraft({ giveUp: numberText(task?.give_up_after_seconds), cost: numberText(task?.cost) });
   const [title, action] = titles[use];
   const guarded = useGuarded();
-  const forces = use === "correct" && task !== undefined && dependencyFailed(task);
+  const forces = use === "correct" && task !== undefined && endedBlocked(task);
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
   // An unchanged payload is sent byte for byte: without indentation, and even if it is binary.
   const bytes = task && payload === shown ? task.payload : encode(payload);

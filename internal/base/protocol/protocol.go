@@ -55,4 +55,8 @@ const (
 	// LevelRetryGuards adds the options keep_dependencies and unfinished_only of retries. An older
 	// server would ignore them.
 	LevelRetryGuards = 12
+
+	// LevelGuardedExpiry makes keep_dependencies also guard a task that expired while it was
+	// blocked, and also consider dependencies on failure.
+	LevelGuardedExpiry = 13
 )

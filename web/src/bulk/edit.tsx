@@ -5,7 +5,7 @@ import { useMemo, useState } from "preact/hooks";
 import { post } from "../api";
 import { count, decode, encode, plural } from "../format";
 import type { Task } from "../schema";
-import { DependencyRemark, dependencyFailed, useGuarded } from "../task/retry-guard";
+import { DependencyRemark, dependencyFailed, endedBlocked, useGuarded } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import { Field } from "../ui/field";
 import { editPayload, leavesOf, type PayloadEdit, valuesByPath } from "./payload-fields";
@@ -136,7 +136,7 @@ function Edit(dialog: DialogProps) {
         </p>
       )}
       {example && unaffected > 0 && <p>{plural(unaffected, "task is", "tasks are")} left out because the edit changes nothing.</p>}
-      {retry && changed.some((p) => dependencyFailed(p.task)) && <DependencyRemark guarded={guarded} />}
+      {retry && changed.some((p) => endedBlocked(p.task)) && <DependencyRemark guarded={guarded} />}
       <label class="check">
         <input type="checkbox" checked={retry} onChange={(e) => choose(e.currentTarget.checked)} />
         <span>

@@ -4,7 +4,7 @@ import { post } from "../api";
 import { finished } from "../filter";
 import { plural } from "../format";
 import type { Task, TaskState } from "../schema";
-import { DependencyRemark, dependencyFailed, useGuarded } from "../task/retry-guard";
+import { DependencyRemark, dependencyFailed, endedBlocked, useGuarded } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import { chunks, loadTarget, parentsFirst, type Step, type Target, unchanged } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
@@ -97,7 +97,7 @@ function RetryRemarks({ tasks, guarded }: { tasks: Task[]; guarded: boolean }) {
   return (
     <>
       {copied > 0 && <p>{plural(copied, "finished task is", "finished tasks are")} enqueued again, which repeats any side effects.</p>}
-      {tasks.some(dependencyFailed) && <DependencyRemark guarded={guarded} />}
+      {tasks.some(endedBlocked) && <DependencyRemark guarded={guarded} />}
     </>
   );
 }

@@ -14,7 +14,7 @@ import { ActionButton } from "../ui/action";
 import { Button } from "../ui/basics";
 import { ask, Form, show } from "../ui/dialog";
 import { cancelTask } from "./cancel";
-import { DependencyWarning, dependencyFailed, guardOne, useGuarded } from "./retry-guard";
+import { DependencyWarning, endedBlocked, guardOne, useGuarded } from "./retry-guard";
 
 async function change(action: "retry" | "reset" | "delete", id: string, request_id: string, options = {}) {
   const [result] = (await post(`tasks:${action}`, { ids: [id], request_id, ...options })).results;
@@ -34,12 +34,12 @@ export function TaskActions({ task }: { task: Task }) {
   const target = { tasks: [task] };
   const guarded = useGuarded();
   const runRetry = async (request: string) => change("retry", id, request, await guardOne(task, guarded));
-  const asksFirst = finished(state) || dependencyFailed(task);
+  const asksFirst = finished(state) || endedBlocked(task);
   const confirmRetry = () =>
     show((close) => (
       <Form
         title={finished(state) ? "Run this task again?" : "Run this task without its dependency?"}
-        action={dependencyFailed(task) ? "Run anyway" : "Run again"}
+        action={endedBlocked(task) ? "Run anyway" : "Run again"}
         danger
         run={runRetry}
         done={retried}

@@ -14,7 +14,16 @@ import { useParents } from "./parents";
 /** Whether the servers enforce the options. If the level is unknown, they are sent, so that a request fails rather than runs unguarded. */
 export const useGuarded = () => (useStatus().data?.feature_level || 12) >= 12;
 
+/** Whether `keep_dependencies` also guards a task that expired while it was blocked. */
+export const useGuardsExpiry = () => (useStatus().data?.feature_level || 13) >= 13;
+
 export const dependencyFailed = (t: Task) => t.reason === "dependency_failed";
+
+/** A dead letter keeps the list of the tasks that it was waiting for. */
+const expiredBlocked = (t: Task) => t.state === "dead_letter" && t.reason === "expired" && t.depends_on.length > 0;
+
+/** Whether a task ended while it waited for its dependencies, which an unguarded retry would ignore. */
+export const endedBlocked = (t: Task) => dependencyFailed(t) || expiredBlocked(t);
 
 /** Returns a task's current version. It throws if the task has finished since it was shown. */
 export async function readAgain(shown: Task, omit_payload = false): Promise<Task> {
@@ -26,14 +35,14 @@ export async function readAgain(shown: Task, omit_payload = false): Promise<Task
 }
 
 /**
- * Returns the options for retrying one task. If it was shown with a failed dependency, the user must have seen DependencyWarning. An older
+ * Returns the options for retrying one task. If it was shown as ended while blocked, the user must have seen DependencyWarning. An older
  * server would refuse the options, so the task is read again instead.
  */
 export async function guardOne(shown: Task, guarded: boolean): Promise<{ keep_dependencies?: true; unfinished_only?: true }> {
   if (finished(shown.state)) return {};
-  if (guarded) return { unfinished_only: true, ...(!dependencyFailed(shown) && { keep_dependencies: true }) };
+  if (guarded) return { unfinished_only: true, ...(!endedBlocked(shown) && { keep_dependencies: true }) };
   const current = await readAgain(shown, true);
-  if (dependencyFailed(current) && !dependencyFailed(shown)) {
+  if (endedBlocked(current) && !endedBlocked(shown)) {
     throw new Error(`Task ${shown.id} was not retried, because a task that it depends on did not complete.`);
   }
   return {};
@@ -49,6 +58,14 @@ export const Warning = ({ children }: { children: ComponentChildren }) => (
 /** For a dialog that forces one task to run. */
 export function DependencyWarning({ task }: { task: Task }) {
   if (finished(task.state)) return <CopyWarning task={task} />;
+  if (expiredBlocked(task)) {
+    return (
+      <Warning>
+        This task expired while it waited for other tasks. It waits again for those that have not ended, but runs anyway if one has failed,
+        or has completed although this task handles its failure.
+      </Warning>
+    );
+  }
   if (!dependencyFailed(task)) return null;
   return <Warning>A task that this one depends on did not complete. Unless that task has been retried, this one runs anyway.</Warning>;
 }
@@ -68,7 +85,23 @@ function CopyWarning({ task }: { task: Task }) {
 
 /** For a dialog that retries many tasks. */
 export function DependencyRemark({ guarded }: { guarded: boolean }) {
-  if (guarded) return <p>A task whose dependency failed is skipped, unless that dependency is retried too.</p>;
+  const guardsExpiry = useGuardsExpiry();
+  if (guarded && guardsExpiry) {
+    return (
+      <p>
+        A task whose dependency failed is skipped, unless that dependency is retried too. A task that expired while it was blocked is
+        skipped in the same way, and both are if they handle the failure of a task that has completed.
+      </p>
+    );
+  }
+  if (guarded) {
+    return (
+      <Warning>
+        A task whose dependency failed is skipped, unless that dependency is retried too. But one that expired while it was blocked runs
+        anyway. Skipping such tasks requires feature level 13: finish upgrading the cluster.
+      </Warning>
+    );
+  }
   return (
     <Warning>
       A task whose dependency failed runs anyway, unless that dependency is retried too. Skipping such tasks requires feature level 12:
