@@ -10,5 +10,6 @@
 // A segment (segment.go) is a list of checksummed records. A full segment ends with an index sorted
 // by task, so neither memory use nor read cost grows with the stored output. The active segment
 // keeps its index in memory. Store (store.go) manages the segments, share.go divides them between
-// teams, read.go finds a task's records, and erase.go overwrites the records of deleted tasks.
+// teams, scan.go recovers a segment without an index, read.go finds a task's records, and erase.go
+// overwrites the records of deleted tasks.
 package output

@@ -46,7 +46,7 @@ func (s *Store) tasks(in *segment) (tasks []uint64, err error) {
 		return nil, nil
 	}
 	err = in.each(func(_ int, e entry) error {
-		if e.size > 0 && (len(tasks) == 0 || tasks[len(tasks)-1] != e.task) {
+		if in.holds(e) && (len(tasks) == 0 || tasks[len(tasks)-1] != e.task) {
 			tasks = append(tasks, e.task)
 		}
 		return nil
@@ -63,7 +63,7 @@ func (s *Store) erase(in *segment, tasks []uint64) error {
 		return nil
 	}
 	return in.each(func(i int, e entry) error {
-		if _, of := slices.BinarySearch(tasks, e.task); !of || e.size == 0 {
+		if _, of := slices.BinarySearch(tasks, e.task); !of || !in.holds(e) {
 			return nil
 		}
 		if err := in.erase(e); err != nil {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"os"
 	"slices"
 	"time"
@@ -94,9 +93,8 @@ func createSegment(path string) (*segment, error) {
 	return &segment{file: file, end: int64(len(magic)), size: int64(len(magic)), until: time.Now()}, nil
 }
 
-// openSegment opens a segment file. It ignores everything from the first incomplete record on,
-// which a crash can leave. A file that is not a segment is treated as an empty one, and is removed
-// when it expires.
+// openSegment opens a segment file. A file that is not a segment is treated as an empty one, and is
+// removed when it expires.
 func openSegment(path string) (*segment, error) {
 	file, err := disk.OpenFile(path, os.O_RDWR, 0o600)
 	if err != nil {
@@ -107,15 +105,13 @@ func openSegment(path string) (*segment, error) {
 		return nil, errors.Join(err, file.Close())
 	}
 	s := &segment{file: file, size: info.Size(), until: info.ModTime()}
-	begin := make([]byte, len(magic))
-	if _, err := file.ReadAt(begin, 0); err != nil || string(begin) != magic {
-		s.sealed = true
-		return s, nil //nolint:nilerr // see above
-	}
 	if s.readTrailer() {
 		return s, nil
 	}
-	return s, s.scan()
+	if err := s.scan(); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return s, nil
 }
 
 // readTrailer reports whether the segment is sealed.
@@ -132,27 +128,6 @@ func (s *segment) readTrailer() bool {
 	s.until = time.Unix(0, int64(binary.BigEndian.Uint64(b[16:])))
 	s.sealed = s.end+int64(s.count)*entrySize+trailerSize == s.size
 	return s.sealed
-}
-
-// scan finds the records of a segment without an index.
-func (s *segment) scan() error {
-	data, err := io.ReadAll(io.NewSectionReader(s.file, 0, s.size))
-	if err != nil {
-		return fmt.Errorf("read output: %w", err)
-	}
-	at := len(magic)
-	for {
-		k, size, ok := parse(data[at:])
-		if !ok {
-			break
-		}
-		if k.task != 0 {
-			s.entries = append(s.entries, entry{k, uint32(at), uint32(size)})
-		}
-		at += headerSize + size
-	}
-	s.end = int64(at)
-	return nil
 }
 
 // parse decodes and verifies the record at the start of b.
@@ -176,11 +151,11 @@ func record(k key, data []byte) []byte {
 	return b
 }
 
-// append writes a record. After a failure, any partial data is ignored and later overwritten.
+// append writes a record. After a failure, it removes any partial data.
 func (s *segment) append(k key, data []byte, now time.Time) error {
 	b := record(k, data)
 	if _, err := s.file.WriteAt(b, s.end); err != nil {
-		return err
+		return errors.Join(err, s.file.Truncate(s.end))
 	}
 	s.entries = append(s.entries, entry{k, uint32(s.end), uint32(len(data))})
 	s.end += int64(len(b))
@@ -231,6 +206,12 @@ func (s *segment) index(from, most int) ([]entry, error) {
 		entries = append(entries, entry{readKey(b), binary.BigEndian.Uint32(b[24:]), binary.BigEndian.Uint32(b[28:])})
 	}
 	return entries, nil
+}
+
+// holds reports whether e locates a record that has not been erased. The index has no checksum, so
+// a damaged entry can point outside the records.
+func (s *segment) holds(e entry) bool {
+	return e.size > 0 && int64(e.offset)+headerSize+int64(e.size) <= s.end
 }
 
 // read returns the data of a record.
