@@ -180,7 +180,7 @@ func (c *check) state(file, path string) error {
 		return c.structural(file, err)
 	}
 	if err := guard(func() error { return found.compare(tx) }); err != nil {
-		c.add(Finding{File: file, Part: "digests", Text: err.Error(), Grave: true})
+		c.add(Finding{File: file, Part: partDigests, Text: err.Error(), Grave: true})
 	}
 	c.Progress("records")
 	if index := found[bucketHistoryID]; index != nil {
@@ -197,7 +197,7 @@ func (c *check) state(file, path string) error {
 // unknown format. It returns any other error.
 func (c *check) structural(file string, err error) error {
 	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrFormat) || errors.Is(err, os.ErrNotExist) {
-		c.add(Finding{File: file, Part: "structure", Text: err.Error(), Grave: true})
+		c.add(Finding{File: file, Part: partStructure, Text: err.Error(), Grave: true})
 		return nil
 	}
 	return err
@@ -446,7 +446,7 @@ func (c *check) log(d Dir) error {
 	c.Progress("log")
 	l, err := readLogFiles(d)
 	if errors.Is(err, fs.ErrNotExist) && !errors.As(err, new(segmentsError)) {
-		c.add(Finding{File: logFile, Part: "structure", Grave: true, Text: "there is no log: this is normal for a restored directory that has never been started, which needs no repair; otherwise votes and entries are lost"})
+		c.add(Finding{File: logFile, Part: partStructure, Grave: true, Text: "there is no log: this is normal for a restored directory that has never been started, which needs no repair; otherwise votes and entries are lost"})
 		return nil
 	}
 	if l != nil {

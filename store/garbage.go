@@ -2,7 +2,6 @@ package store
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -187,9 +186,6 @@ func (w *writer) next() error {
 // data. If the list is damaged, the repair's later steps quarantine the garbage instead.
 func (r *repair) dropGarbage(tx *bbolt.Tx) error {
 	g, err := readGarbage(tx)
-	if errors.Is(err, ErrFormat) {
-		return err
-	}
 	if err != nil {
 		r.note("the keys of an interrupted checkpoint are unknown: %s", err)
 	}

@@ -158,15 +158,12 @@ func (l *LogStore) Close() error {
 	return l.closeFiles()
 }
 
-// closeFiles closes whichever files are open.
+// closeFiles closes raft.db and any segments.
 func (l *LogStore) closeFiles() (err error) {
 	if l.segments != nil {
 		err = l.segments.Close()
 	}
-	if l.bolt != nil { // nil when a repair reads the segments of a log whose raft.db is damaged
-		err = errors.Join(err, l.bolt.Close())
-	}
-	return err
+	return errors.Join(err, l.bolt.Close())
 }
 
 // Written returns the total time spent writing the log up to now, including a write in progress.

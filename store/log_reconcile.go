@@ -48,8 +48,13 @@ func (l *LogStore) Reconcile(p Position) (dropped bool, err error) {
 // truncating the log. A lagging member must receive a snapshot instead of these entries, because
 // the image that the restore entry refers to no longer exists.
 func (l *LogStore) dropBeforeRestore(first uint64, at *raft.Log) error {
-	if first == at.Index || at.Type != raft.LogCommand || !task.Installs(at.Data) {
+	if first == at.Index || !installs(at) {
 		return nil
 	}
 	return l.DeleteRange(first, at.Index-1)
+}
+
+// installs reports whether an entry is an online restore.
+func installs(entry *raft.Log) bool {
+	return entry.Type == raft.LogCommand && task.Installs(entry.Data)
 }

@@ -1,10 +1,8 @@
 package store
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,34 +10,45 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
-	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
 	"github.com/rowlock/rowlock/store/disk"
-	"github.com/rowlock/rowlock/store/wal"
 	"github.com/rowlock/rowlock/task"
 )
 
 // RepairReport describes the result of a repair.
 type RepairReport struct {
 	Quarantine string    `json:"quarantine"` // path of the quarantine directory
-	Records    int       `json:"records"`    // number of quarantined records
+	Records    int       `json:"records"`    // number of records that are quarantined or cannot be found
 	Tasks      []task.ID `json:"tasks"`      // lost or damaged tasks, if known
 	Notes      []string  `json:"notes"`      // descriptions of what was repaired or lost
 	LiveTasks  uint64    `json:"live_tasks"` // number of remaining live tasks
 	LogLost    bool      `json:"log_lost"`   // whether the log was damaged, so that entries may be lost
+
+	// The tasks that the state file has lost, according to the counts that were stored with them.
+	// They include tasks whose IDs are unknown, but not those of lost log entries.
+	LostTasks         uint64 `json:"lost_tasks"` // live tasks
+	LostFinishedTasks uint64 `json:"lost_finished_tasks"`
+}
+
+// Save durably writes the report to report.json in the quarantine.
+func (r *RepairReport) Save() error {
+	b, err := json.MarshalIndent(r, "", "  ")
+	if err != nil {
+		return err
+	}
+	return disk.WriteDurably(filepath.Join(r.Quarantine, "report.json"), append(b, '\n'))
 }
 
 // ErrBeyondRepair means that the readable data does not form a valid state. Nothing was changed.
 var ErrBeyondRepair = errors.New("beyond repair: rebuild the member from others, or restore a backup")
 
-// Repair builds a valid state from the readable parts of a stopped member's files. It copies every
-// record with a correct checksum, rebuilds the history index, the digests and all counts, and drops
-// data that depends on lost records. The dropped records and the original files are kept in
-// DIR/quarantine.
+// Repair builds a valid state from the readable parts of a stopped member's files. It starts from
+// an earlier state if the log leads from there to the damaged one (repair_source.go). It copies
+// every record that it can reach and that has a correct checksum, rebuilds the history index, the
+// digests and all counts, and drops data that depends on lost records. The dropped records and the
+// original files are kept in DIR/quarantine.
 //
 // The repaired state differs from that of the other members, so the member must not rejoin them.
 // Repair marks the directory as diverged. The caller must make it the only member of a new cluster
@@ -66,6 +75,7 @@ func Repair(ctx context.Context, o Options) (_ *RepairReport, err error) {
 		return nil, err
 	}
 	defer q.discard()
+	defer func() { _ = d.cleanIncoming() }() // the copies may be large, and Open would try again
 	r := &repair{options: o, dir: d, quarantine: q, report: RepairReport{Quarantine: q.dir}, ctx: ctx}
 	if err := r.run(); err != nil {
 		return nil, fmt.Errorf("repair: %w", err)
@@ -80,6 +90,8 @@ type repair struct {
 	quarantine *quarantine
 	report     RepairReport
 	ctx        context.Context // context of the Repair call
+	source     string          // path of the state file to salvage
+	hadTasks   uint64          // number of live tasks that were written to source
 	fresh      *bbolt.DB
 	position   Position
 	machine    *task.Machine
@@ -93,12 +105,16 @@ func (r *repair) note(format string, args ...any) {
 // drop whatever it does not understand.
 func (r *repair) refuseNewer() error {
 	stateErr := checkPages(r.dir.State(), nil)
-	formatErr := checkFormat(salvageMeta(r.dir.State()).get(keyFormat))
+	meta := salvageMeta(r.dir.State())
+	list, garbageErr := unframe(bucketMeta, keyGarbage, meta.get(keyGarbage))
+	if garbageErr == nil {
+		_, garbageErr = decodeGarbage(list)
+	}
 	l, logErr := readLogFiles(r.dir)
 	if l != nil {
 		_ = l.closeFiles() // opened read-only
 	}
-	for _, err := range []error{stateErr, formatErr, logErr} {
+	for _, err := range []error{stateErr, checkFormat(meta.get(keyFormat)), garbageErr, logErr} {
 		if errors.Is(err, ErrFormat) {
 			return err
 		}
@@ -106,8 +122,11 @@ func (r *repair) refuseNewer() error {
 	return nil
 }
 
-func (r *repair) run() error {
+func (r *repair) run() (err error) {
 	if err := r.refuseNewer(); err != nil {
+		return err
+	}
+	if r.source, err = r.chooseSource(); err != nil {
 		return err
 	}
 	path := r.dir.temporaryPath("repaired.db")
@@ -122,11 +141,12 @@ func (r *repair) run() error {
 		return fmt.Errorf("%w (%s)", ErrBeyondRepair, check.Findings[0])
 	}
 	r.report.LiveTasks = check.LiveTasks
+	r.report.LostTasks = r.hadTasks - min(r.hadTasks, check.LiveTasks)
 	log, err := r.log()
 	if err != nil {
 		return err
 	}
-	r.report.Records = r.quarantine.records
+	r.report.Records += r.quarantine.records
 	for id := range r.quarantine.tasks {
 		r.report.Tasks = append(r.report.Tasks, id)
 	}
@@ -296,172 +316,4 @@ func (r *repair) digests() error {
 		}
 		return nil
 	})
-}
-
-// log checks the log. If it is damaged, log builds a replacement from the entries after the state
-// file's position, up to the first unreadable entry, and returns its path. If the log is intact, it
-// returns "".
-func (r *repair) log() (string, error) {
-	c := newCheck(r.ctx, CheckOptions{})
-	c.Position = r.position
-	c.Loaded = true
-	if err := c.log(r.dir); err != nil {
-		return "", err
-	}
-	if c.Sound() {
-		return "", nil
-	}
-	r.report.LogLost = true
-	r.note("the log is damaged (%s): later entries are lost", c.Findings[0].Text)
-	path := r.dir.temporaryPath("repaired-log.db")
-	b, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(0)})
-	if err != nil {
-		return "", disk.NoSpace(err)
-	}
-	last, err := r.copyLog(b)
-	if err == nil {
-		// The votes are lost, so the member must not return to an earlier term. Record the highest
-		// term seen.
-		fresh := &LogStore{options: r.options, bolt: b, conf: map[string]struct{}{}}
-		err = fresh.putValues(b, []LogValue{{keyTerm, binary.BigEndian.AppendUint64(nil, last)}})
-	}
-	if err = errors.Join(err, b.Close()); err != nil {
-		return "", disk.NoSpace(err)
-	}
-	return path, nil
-}
-
-// keyTerm is the key under which Raft stores the current term.
-var keyTerm = []byte("CurrentTerm")
-
-// copyLog copies the entries after the state file's position, up to the first unreadable one. It
-// returns the highest term of the position and the copied entries.
-func (r *repair) copyLog(to *raftboltdb.BoltStore) (term uint64, err error) {
-	term = r.position.Term
-	l, err := readLogFiles(r.dir)
-	if l == nil && (errors.Is(err, ErrCorrupt) || errors.Is(err, fs.ErrNotExist)) { // the segments may still be intact
-		l = &LogStore{dir: r.dir}
-		if err = l.openSegments(wal.OpenReadOnly); l.segments == nil && errors.Is(err, ErrCorrupt) {
-			return term, nil
-		}
-	}
-	if l == nil || (l.segments == nil && l.bolt == nil) {
-		return term, fmt.Errorf("read the log: %w", err)
-	}
-	defer func() { _ = l.closeFiles() }() // opened read-only
-	for i := r.position.Index + 1; ; i++ {
-		var entry raft.Log
-		if err := l.getLog(i, &entry); err != nil { // end of the log, or the first damaged entry
-			return term, nil
-		}
-		var pieces []*raft.Log
-		for _, p := range appendPieces(nil, sealLog(&entry)) {
-			pieces = append(pieces, &p)
-		}
-		if err := to.StoreLogs(pieces); err != nil {
-			return term, disk.NoSpace(err)
-		}
-		term = max(term, entry.Term)
-	}
-}
-
-// Quarantined is a record that a repair removed from a state file.
-type Quarantined struct {
-	Bucket string    `json:"bucket"`
-	Key    []byte    `json:"key"`   // base64 in JSON
-	Value  []byte    `json:"value"` // the stored bytes, unmodified
-	Tasks  []task.ID `json:"tasks,omitempty"`
-	Why    string    `json:"why"`
-}
-
-// quarantine is the directory in which a repair keeps removed records and the original files.
-type quarantine struct {
-	dir     string
-	file    *os.File
-	out     *bufio.Writer
-	records int
-	tasks   map[task.ID]struct{}
-}
-
-// newQuarantine creates DIR/quarantine/<time>.
-func newQuarantine(d Dir, now time.Time) (*quarantine, error) {
-	q := &quarantine{
-		dir:   filepath.Join(d.path(quarantineName), now.UTC().Format("20060102T150405.000Z")),
-		tasks: map[task.ID]struct{}{},
-	}
-	if err := disk.MkdirAll(q.dir); err != nil {
-		return nil, fmt.Errorf("create the quarantine directory: %w", disk.NoSpace(err))
-	}
-	f, err := disk.OpenFile(filepath.Join(q.dir, "records.jsonl"), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("create the quarantine directory: %w", disk.NoSpace(err))
-	}
-	q.file = f
-	q.out = bufio.NewWriter(f)
-	return q, nil
-}
-
-// put appends a record to records.jsonl.
-func (q *quarantine) put(x Quarantined) error {
-	q.records++
-	for _, id := range x.Tasks {
-		q.tasks[id] = struct{}{}
-	}
-	if err := json.NewEncoder(q.out).Encode(x); err != nil {
-		return fmt.Errorf("write the quarantine: %w", disk.NoSpace(err))
-	}
-	return nil
-}
-
-// keep preserves an original file by creating a hard link to it in the quarantine.
-func (q *quarantine) keep(path string) error {
-	if err := os.Link(path, filepath.Join(q.dir, filepath.Base(path))); err != nil {
-		return fmt.Errorf("keep the damaged file: %w", disk.NoSpace(err))
-	}
-	return nil
-}
-
-// keepAll is like keep for all files in dir. It does nothing if dir does not exist.
-func (q *quarantine) keepAll(dir string) error {
-	files, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("keep the damaged files: %w", err)
-	}
-	kept := filepath.Join(q.dir, filepath.Base(dir))
-	if err := disk.Mkdir(kept); err != nil {
-		return fmt.Errorf("keep the damaged files: %w", disk.NoSpace(err))
-	}
-	for _, f := range files {
-		if err := os.Link(filepath.Join(dir, f.Name()), filepath.Join(kept, f.Name())); err != nil {
-			return fmt.Errorf("keep the damaged files: %w", disk.NoSpace(err))
-		}
-	}
-	return disk.Sync(kept)
-}
-
-// finish writes the report and makes the quarantine durable.
-func (q *quarantine) finish(r *RepairReport) error {
-	b, err := json.MarshalIndent(r, "", "  ")
-	if err != nil {
-		return err
-	}
-	if err := disk.WriteDurably(filepath.Join(q.dir, "report.json"), append(b, '\n')); err != nil {
-		return err
-	}
-	if err := errors.Join(q.out.Flush(), q.file.Sync(), q.file.Close()); err != nil {
-		return fmt.Errorf("write the quarantine: %w", disk.NoSpace(err))
-	}
-	q.file = nil
-	return errors.Join(disk.Sync(q.dir), disk.Sync(filepath.Dir(q.dir)))
-}
-
-// discard removes the quarantine, unless finish has completed it.
-func (q *quarantine) discard() {
-	if q.file != nil {
-		_ = q.file.Close()
-		_ = os.RemoveAll(q.dir)
-	}
 }

@@ -109,6 +109,7 @@ func (h *historyRepair) fill(to uint64) error {
 		return nil
 	}
 	h.repair.note("the history of queue number %d has lost %d finished tasks, from %d on", h.queue, to-h.next, h.next)
+	h.repair.report.LostFinishedTasks += to - h.next
 	none := taskKey(0)
 	lost := chunkTask{payloadCRC: checksum(none[:], nil)}
 	for h.next < to {
@@ -155,6 +156,9 @@ func (h *historyRepair) chunk(x chunk, k, v []byte) error {
 			tasks[i].payload = nil
 			tasks[i].payloadCRC = checksum(id[:], nil)
 			damaged = append(damaged, x.id(i))
+			if deleted.Get(key[:]) == nil {
+				h.repair.report.LostFinishedTasks++
+			}
 			if err := h.tombstone(sequence, x.id(i)); err != nil {
 				return err
 			}

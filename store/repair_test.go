@@ -108,7 +108,7 @@ func testRepairAfterRandomDamage(t *testing.T, kind LogKind) {
 		if !check.Sound() {
 			t.Fatalf("round %d: %v", round, check.Findings)
 		}
-		if _, err := readDir(dir); err != nil && !r.LogLost {
+		if _, err := readDir(dir); err != nil && check.LogEntries > 0 { // a damaged log is replaced by an empty one
 			t.Fatalf("round %d: %v", round, err)
 		}
 		got := livePayloads(t, dir)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -17,13 +18,14 @@ import (
 type salvager struct {
 	repair *repair
 	tx     *bbolt.Tx
-	bytes  int // bytes copied since the last commit
+	bytes  int     // bytes copied since the last commit
+	found  digests // of the records that were reached, whether or not they are intact
 }
 
 // salvage copies the readable records to the new file. The repair can succeed only if they include
 // the position and the counters.
 func (r *repair) salvage() (err error) {
-	s := &salvager{repair: r}
+	s := &salvager{repair: r, found: digests{}}
 	if s.tx, err = r.fresh.Begin(true); err != nil {
 		return err
 	}
@@ -33,7 +35,7 @@ func (r *repair) salvage() (err error) {
 			return err
 		}
 	}
-	err = pages.Salvage(r.dir.State(), s, func(bucket string, err error) {
+	err = pages.Salvage(r.source, s, func(bucket string, err error) {
 		r.note("a part of bucket %q can't be read: %s", bucket, err)
 	})
 	if err != nil {
@@ -43,16 +45,40 @@ func (r *repair) salvage() (err error) {
 	if r.position, err = decodePosition(meta.Get(keyPosition)); err != nil {
 		return fmt.Errorf("%w (%w)", ErrBeyondRepair, err)
 	}
+	s.countLosses()
 	if err := r.dropGarbage(s.tx); err != nil {
 		return err
 	}
 	return s.tx.Commit()
 }
 
+// countLosses compares the records that were reached with the digests that were stored with them.
+func (s *salvager) countLosses() {
+	r := s.repair
+	for _, name := range dataBuckets() {
+		found := cmp.Or(s.found[name], &digest{})
+		written, err := readDigest(s.tx, name)
+		if name == bucketTask {
+			r.hadTasks = max(written.count, found.count)
+		}
+		switch {
+		case name == bucketHistoryID || (err != nil && s.found[name] == nil): // rebuilt, or never written
+		case err != nil:
+			r.note("the number of records that bucket %q had is unknown: %s", name, err)
+		case found.count < written.count:
+			r.report.Records += int(written.count - found.count)
+			r.note("bucket %q has lost %d of its %d records", name, written.count-found.count, written.count)
+		case *found != written:
+			r.note("bucket %q differs from what was written: some records are damaged or out of date", name)
+		}
+	}
+}
+
 func (s *salvager) Bucket(name string) (int, error) {
 	if name != bucketMeta && !slices.Contains(dataBuckets(), name) {
 		return 0, fmt.Errorf("%w: unknown bucket %q", ErrCorrupt, name)
 	}
+	s.found[name] = &digest{}
 	_, err := s.tx.CreateBucketIfNotExists([]byte(name))
 	return math.MaxInt32, err
 }
@@ -61,6 +87,7 @@ func (s *salvager) Bucket(name string) (int, error) {
 const salvageStep = 8 << 20
 
 func (s *salvager) Leaf(bucket string, key, value []byte, _ int) error {
+	s.found[bucket].add(key, value)
 	if bucket == bucketHistoryID { // the index is rebuilt later
 		return nil
 	}

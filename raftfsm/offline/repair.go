@@ -38,7 +38,8 @@ func Repair(ctx context.Context, dataDir, nodeID, address string, logger *slog.L
 	if err != nil {
 		return report, done, fmt.Errorf("the state is repaired, but is not yet a new cluster: %w", err)
 	}
-	return report, done, store.ClearDiverged(dataDir)
+	report.LiveTasks = done.LiveTasks // as of the end of the log, rather than the checkpoint
+	return report, done, errors.Join(store.ClearDiverged(dataDir), report.Save())
 }
 
 // ensureIdentity writes a new identity if the directory's identity is missing or corrupt.

@@ -95,6 +95,23 @@ func Salvage(path string, v Visitor, lost func(bucket string, err error)) error 
 	return c.check()
 }
 
+// ForgetLastCommit erases the newer meta page of a file, which then opens at the previous commit.
+// That commit is intact unless a later transaction has begun to write.
+func ForgetLastCommit(f *os.File) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	m, err := (&checker{file: f}).readMeta(info.Size())
+	if errors.Is(err, ErrCorrupt) { // the file has no commit
+		return nil
+	}
+	if err == nil {
+		_, err = f.WriteAt(make([]byte, pageHeader+metaSize), m.at)
+	}
+	return err
+}
+
 type checker struct {
 	file     *os.File
 	visitor  Visitor
@@ -110,6 +127,7 @@ type checker struct {
 
 // meta holds the fields of a meta page that the checker needs.
 type meta struct {
+	at       int64 // offset of the page
 	version  uint32
 	pageSize uint32
 	root     uint64
@@ -192,6 +210,7 @@ func (c *checker) metaAt(at, size int64) (meta, bool) {
 	sum := fnv.New64a()
 	_, _ = sum.Write(v[:metaChecksum])
 	m := meta{
+		at:       at,
 		version:  native.Uint32(v[4:]),
 		pageSize: native.Uint32(v[8:]),
 		root:     native.Uint64(v[16:]),

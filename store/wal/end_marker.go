@@ -48,15 +48,26 @@ func (l *Log) markEnd() error {
 	return disk.WriteDurably(filepath.Join(l.dir, endMarkerName), endMarker{s.number, s.end}.encode())
 }
 
+// before reports whether m is an earlier position than o.
+func (m endMarker) before(o endMarker) bool {
+	return m.segment < o.segment || (m.segment == o.segment && m.offset < o.offset)
+}
+
+// readEndMarker returns the marker of the log in dir, or the zero marker if it has none.
+func readEndMarker(dir string) (endMarker, error) {
+	b, err := os.ReadFile(filepath.Join(dir, endMarkerName))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return endMarker{}, fmt.Errorf("open log: %w", err)
+	}
+	return decodeEndMarker(b), nil
+}
+
 // checkEnd returns ErrCorrupt if the records that were read end before the marker.
 func (l *Log) checkEnd() error {
-	b, err := os.ReadFile(filepath.Join(l.dir, endMarkerName))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("open log: %w", err)
-	}
-	if m, s := decodeEndMarker(b), l.active(); s.number < m.segment || (s.number == m.segment && s.end < m.offset) {
+	m, err := readEndMarker(l.dir)
+	if s := l.active(); (endMarker{s.number, s.end}).before(m) {
 		return fmt.Errorf("%w: %s: readable records end at offset %d, but the log was closed at offset %d of segment %d",
 			ErrCorrupt, s.path, s.end, m.offset, m.segment)
 	}
-	return nil
+	return err
 }

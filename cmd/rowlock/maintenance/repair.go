@@ -11,6 +11,7 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/task"
 )
 
 // repairFlags are the flags of 'rowlock check --repair'.
@@ -54,7 +55,8 @@ func repair(ctx context.Context, p *cli.Program, dataDir string, f *repairFlags,
 	}
 	report, r, err := offline.Repair(ctx, dataDir, f.nodeID, f.address, logger)
 	switch {
-	case errors.Is(err, offline.ErrRefused), errors.Is(err, store.ErrBeyondRepair):
+	case errors.Is(err, offline.ErrRefused), errors.Is(err, store.ErrBeyondRepair),
+		errors.Is(err, store.ErrFormat), errors.Is(err, task.ErrNewerLevel):
 		return cli.Exitf(cli.ExitRefused, "%s", err)
 	case err != nil:
 		return cli.DataDirError(dataDir, err)
@@ -63,7 +65,11 @@ func repair(ctx context.Context, p *cli.Program, dataDir string, f *repairFlags,
 		t.Pair("repaired", r.NodeID)
 		t.Pair("cluster", r.NewClusterID)
 		t.Pair("live tasks", fmt.Sprint(report.LiveTasks))
-		t.Pair("lost or damaged", fmt.Sprintf("%s, %s", render.Count(report.Records, "record"), render.Count(len(report.Tasks), "known task")))
+		t.Pair("lost or damaged", fmt.Sprintf("%s, %s, %s", render.Count(report.Records, "record"),
+			render.Count(report.LostTasks, "live task"), render.Count(report.LostFinishedTasks, "finished task")))
+		if report.LogLost {
+			t.Pair("log", "damaged: the latest changes may be lost as well, and are not counted")
+		}
 		t.Pair("quarantine", report.Quarantine)
 		for i, note := range report.Notes {
 			if i == 10 {
