@@ -79,7 +79,7 @@ var (
 	ErrTimelineEnds = fmt.Errorf("%w: a restore ends the timeline at this point: choose an earlier target", ErrReplay)
 )
 
-// FullBackupError means that a replay could not unpack its full backup, and so applied no entry.
+// FullBackupError means that a replay could not load its full backup, and so applied no entry.
 type FullBackupError struct {
 	Name string // the object name of the backup
 	Err  error
@@ -139,7 +139,7 @@ func replayOnce(ctx context.Context, c ReplayConfig, aside *setaside.Replay, fil
 	defer func() { err = errors.Join(err, s.Close()) }()
 	p := &replayer{config: c, store: s, target: c.Plan.Target, hashes: checksums{}, aside: aside, file: file}
 	if err := p.load(); err != nil {
-		return r, err
+		return r, &FullBackupError{Name: c.Plan.Full.Name, Err: err}
 	}
 	if err := p.run(ctx); err != nil {
 		return p.reachedState(), err

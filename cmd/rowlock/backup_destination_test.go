@@ -1,11 +1,15 @@
 package main
 
 import (
+	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rowlock/rowlock/store/archive"
 )
 
 // destination is a directory of backups, and the server that commands use.
@@ -67,6 +71,49 @@ func TestRestoreSkipsDamagedBackups(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.want(1, "no earlier backup and its log lead to the same state", "backup", "restore", "--from", d.dir, "--dry-run")
+}
+
+// repack replaces a backup with a valid archive of a changed state file or manifest, as a damaged
+// member of an earlier version could save.
+func repack(t *testing.T, path string, change func(state []byte, m *archive.Manifest)) {
+	t.Helper()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	packed, err := os.ReadFile(path)
+	check(err)
+	from, err := archive.Open(bytes.NewReader(packed), int64(len(packed)), archive.Keys{})
+	check(err)
+	body, err := from.Body()
+	check(err)
+	defer body.Close()
+	state, err := io.ReadAll(body)
+	check(err)
+
+	manifest := from.Manifest()
+	change(state, &manifest)
+	var out bytes.Buffer
+	to, err := archive.Create(&out, archive.Options{})
+	check(err)
+	_, err = to.Write(state)
+	check(err)
+	_, err = to.Close(manifest)
+	check(err)
+	check(os.WriteFile(path, out.Bytes(), 0o600))
+}
+
+func TestRestoreSkipsBackupsWithCorruptContents(t *testing.T) {
+	t.Parallel()
+	d := newDamagedDestination(t)
+	repack(t, d.fulls[2], func(state []byte, _ *archive.Manifest) {
+		copy(state, bytes.ReplaceAll(state, []byte("mail"), []byte("nail")))
+	})
+	d.want(0, "corrupt", "backup", "restore", "--from", d.dir, "--dry-run")
+	repack(t, d.fulls[1], func(_ []byte, m *archive.Manifest) { m.Hash = archive.HashText(1) })
+	d.want(0, "4 live tasks", "backup", "restore", "--from", d.dir, "--dry-run")
 }
 
 func TestRestoreSkipsABackupForAnotherKey(t *testing.T) {

@@ -205,7 +205,7 @@ func (f *restoreSourceFlags) replayPastDamage(ctx context.Context, c raftfsm.Rep
 	var damage, first error
 	for {
 		made, err := f.replay(ctx, c)
-		if full := (*raftfsm.FullBackupError)(nil); !errors.As(err, &full) || (!logarchive.Unusable(err) && !errors.Is(err, archive.ErrKey)) {
+		if !needsEarlierBackup(err) {
 			c.Plan.Skipped = errors.Join(c.Plan.Skipped, damage)
 			return c.Plan, made, err
 		}
@@ -224,6 +224,16 @@ func (f *restoreSourceFlags) replayPastDamage(ctx context.Context, c raftfsm.Rep
 			return c.Plan, made, errors.Join(damage, err)
 		}
 	}
+}
+
+// needsEarlierBackup reports whether a replay failed because of its full backup. An intact archive
+// can still hold a damaged state.
+func needsEarlierBackup(err error) bool {
+	if !errors.As(err, new(*raftfsm.FullBackupError)) {
+		return false
+	}
+	badState := errors.Is(err, store.ErrCorrupt) || errors.Is(err, raftfsm.ErrReplay)
+	return badState || logarchive.Unusable(err) || errors.Is(err, archive.ErrKey)
 }
 
 // replay calls raftfsm.Replay with the file of --set-aside. The file is kept only if the replay
