@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/offline"
@@ -68,7 +69,7 @@ func TestRebuildResetsMember(t *testing.T) {
 	}
 }
 
-// TestMembersJoinWithRepairedState repairs a member whose log still has every entry, including that of the lost task.
+// TestMembersJoinWithRepairedState repairs a member whose log still has every entry, including that of the damaged task.
 func TestMembersJoinWithRepairedState(t *testing.T) {
 	simulateCluster(t, 1, nil, func(t *testing.T, g *testCluster) {
 		g.mustApply(enqueue("mail", 100))
@@ -77,8 +78,8 @@ func TestMembersJoinWithRepairedState(t *testing.T) {
 		c := m.config
 		damagePayload(t, c.DataDir)
 		report, r, err := offline.Repair(t.Context(), c.DataDir, "", "", c.Logger)
-		if err != nil || report.LiveTasks != 99 {
-			t.Fatalf("got %+v, %v; want 99 live tasks", report, err)
+		if err != nil || report.LiveTasks != 100 || report.LostTasks != 0 {
+			t.Fatalf("got %+v, %v; want 100 live tasks", report, err)
 		}
 		g.restart(m, anyCluster)
 		g.join(g.add(false, func(c *Config) { c.ClusterID = r.NewClusterID }), false)
@@ -99,6 +100,19 @@ func damagePayload(t *testing.T, dir string) {
 	}
 }
 
+// dropLogEntries empties the log of a stopped member, so that it cannot rebuild the state.
+func dropLogEntries(t *testing.T, c Config) {
+	t.Helper()
+	log, err := store.OpenLog(store.Options{Dir: c.DataDir, Logger: c.Logger, Now: time.Now})
+	if err != nil {
+		t.Fatal(err)
+	}
+	last, err := log.LastIndex()
+	if err := errors.Join(err, log.DeleteRange(1, last), log.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestRepairedMemberServes corrupts a member's state and identity, and repairs it. The member must start as the only member of a new
 // cluster, with the tasks that were readable.
 func TestRepairedMemberServes(t *testing.T) {
@@ -107,6 +121,7 @@ func TestRepairedMemberServes(t *testing.T) {
 	propose(t, m.Node, enqueue("mail", 200))
 	old := m.Status()
 	m.close(t)
+	dropLogEntries(t, c)
 	damagePayload(t, c.DataDir)
 	if err := os.WriteFile(store.Dir(c.DataDir).Identity(), []byte("damaged"), 0o600); err != nil {
 		t.Fatal(err)
