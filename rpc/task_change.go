@@ -390,16 +390,7 @@ func (s *taskService) DeleteTasks(ctx context.Context, req *pb.DeleteTasksReques
 	if len(c.notLive) == 0 {
 		return &pb.DeleteTasksResponse{Results: c.results}, nil
 	}
-	var refs []task.FinishedRef
-	err = c.readHistory(ctx, s.node, func(i int, t *task.Task) {
-		switch {
-		case !t.State.Finished(): // it became live again after the command
-		case only != task.None && t.State != only:
-			c.refuse(i, &fault.Task{ID: t.ID, Code: task.WrongState, State: t.State})
-		default:
-			refs = append(refs, task.FinishedRef{ID: t.ID, Queue: t.QueueNumber, Sequence: t.HistorySequence})
-		}
-	})
+	refs, err := c.findFinished(ctx, s.node, only)
 	if err != nil {
 		return nil, err
 	}
@@ -407,6 +398,33 @@ func (s *taskService) DeleteTasks(ctx context.Context, req *pb.DeleteTasksReques
 		return nil, err
 	}
 	return &pb.DeleteTasksResponse{Results: c.results}, nil
+}
+
+// findFinished returns the locations in the history of the tasks that were not live, and refuses
+// those that are missing or not in the state only. Damage does not keep a task from being deleted,
+// unless its state matters.
+func (c *change) findFinished(ctx context.Context, n node.Reader, only task.State) (refs []task.FinishedRef, err error) {
+	err = n.Read(ctx, false, func(v *raftfsm.View) error {
+		for _, i := range c.notLive {
+			t, err := v.PeekTask(c.ids[i])
+			damaged, isDamaged := v.DamagedTask(c.ids[i], err)
+			switch {
+			case isDamaged && only == task.None:
+				refs = append(refs, damaged)
+			case err != nil:
+				return err
+			case t.State == task.None:
+				c.refuse(i, &fault.Task{ID: c.ids[i], Code: task.NotLive})
+			case !t.State.Finished(): // it became live again after the command
+			case only != task.None && t.State != only:
+				c.refuse(i, &fault.Task{ID: t.ID, Code: task.WrongState, State: t.State})
+			default:
+				refs = append(refs, task.FinishedRef{ID: t.ID, Queue: t.QueueNumber, Sequence: t.HistorySequence})
+			}
+		}
+		return nil
+	})
+	return refs, err
 }
 
 // deleteFinished deletes tasks from the history. A retried request no longer finds the tasks, but

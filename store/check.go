@@ -358,9 +358,6 @@ func verifyIndex(tx *bbolt.Tx, k, v []byte) error {
 	return nil
 }
 
-// span is the half-open range of sequence numbers that a queue's chunks cover.
-type span struct{ first, next uint64 }
-
 // chunk checks that a chunk directly follows the previous chunk of its queue, and that its tasks
 // are indexed. It updates previous.
 func (c *check) chunk(tx *bbolt.Tx, previous *chunk, k, v []byte) ([]task.ID, error) {

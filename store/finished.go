@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -86,7 +87,8 @@ func (v *View) lookUp(id task.ID) ([]stored, error) {
 			} // This copy was deleted or trimmed, but the task may have been imported and finished again.
 		}
 	}
-	return nil, nil
+	end := indexKey(prefix+1, 0, 0)
+	return nil, cmp.Or(v.confirmAbsent(bucketHistoryID, start[:]), v.confirmAbsent(bucketHistoryID, end[:]))
 }
 
 // finishedAt returns the task at a location from the index, unless it was trimmed or deleted.
@@ -95,13 +97,13 @@ func (v *View) finishedAt(queue uint32, sequence uint64, id task.ID) ([]stored, 
 	if err != nil || sequence < mark {
 		return nil, err
 	}
-	c, ok, err := v.historyOf(queue, lookUp, false).at(sequence)
-	if err != nil {
-		return nil, err
-	}
-	if !ok || !c.has(sequence) || c.id(c.position(sequence)) != id {
+	c, ok, err := v.historyOf(queue, lookUp, false).atOrBefore(sequence)
+	if err == nil && (!ok || !c.has(sequence) || c.id(c.position(sequence)) != id) {
 		key := historyKey(queue, sequence)
-		return nil, corrupt(bucketHistory, key[:], "task "+id.String()+" isn't where the index says")
+		err = corrupt(bucketHistory, key[:], "task "+id.String()+" isn't where the index says")
+	}
+	if err != nil {
+		return nil, v.damagedTask(task.FinishedRef{ID: id, Queue: queue, Sequence: sequence}, err)
 	}
 	return v.appendStored(nil, c, sequence)
 }
@@ -169,9 +171,13 @@ func (v *View) appendStored(found []stored, c chunk, sequence uint64) ([]stored,
 	}
 	payload, err := c.payload(c.position(sequence))
 	if err != nil {
-		return found, err
+		return found, v.damagedTask(c.ref(sequence), err)
 	}
 	return append(found, c.copy(sequence, payload)), nil
+}
+
+func (c chunk) ref(sequence uint64) task.FinishedRef {
+	return task.FinishedRef{ID: c.id(c.position(sequence)), Queue: c.queue, Sequence: sequence}
 }
 
 // copy returns the task with the given sequence number and payload, in memory of its own.

@@ -151,7 +151,7 @@ func (e *Encoded) payload() ([]byte, error) {
 func (e *Encoded) Decode() (task.Task, error) {
 	payload, err := e.payload()
 	if err != nil {
-		return task.Task{}, err
+		return task.Task{}, &DamagedTasksError{Tasks: []task.FinishedRef{e.chunk.ref(e.Sequence)}, Err: err}
 	}
 	return e.chunk.copy(e.Sequence, payload).decode()
 }
@@ -182,6 +182,9 @@ func (v *View) Sift(queue uint32, from, before uint64, f Prefilter) (tasks []tas
 		case last:
 			t, err = e.chunk.copy(e.Sequence, nil).decode()
 		default:
+			return true, nil
+		}
+		if err != nil && v.isErased(e.ID()) {
 			return true, nil
 		}
 		tasks = append(tasks, t)

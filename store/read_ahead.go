@@ -32,10 +32,10 @@ func newCursor(b *bbolt.Bucket, use access, backwards bool) *cursor {
 	if use == lookUp {
 		return c
 	}
-	info := b.Tx().DB().Info() // bbolt does not remap the file while a transaction reads it
+	file, pageSize := mappedFile(b.Tx())
 	c.ahead = pages.Ahead{
-		File:      unsafe.Slice((*byte)(unsafe.Add(nil, info.Data)), b.Tx().Size()),
-		PageSize:  info.PageSize,
+		File:      file,
+		PageSize:  pageSize,
 		Root:      uint64(b.Root()),
 		Backwards: backwards,
 	}
@@ -43,6 +43,12 @@ func newCursor(b *bbolt.Bucket, use access, backwards bool) *cursor {
 		c.ahead.Head = recordsHead
 	}
 	return c
+}
+
+// mappedFile returns the mapping of the file, which bbolt does not remap while a transaction reads it.
+func mappedFile(tx *bbolt.Tx) (file []byte, pageSize int) {
+	info := tx.DB().Info()
+	return unsafe.Slice((*byte)(unsafe.Add(nil, info.Data)), tx.Size()), info.PageSize
 }
 
 func (c *cursor) First() (key, value []byte) { return c.moved(c.bolt.First()) }

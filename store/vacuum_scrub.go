@@ -158,7 +158,7 @@ func (x *scrub) chunk(v *View, a *arena, key, value []byte) ([]byte, error) {
 	pages.WillNeed(value)
 	c, err := decodeChunk(key, value)
 	if err != nil {
-		return nil, err
+		return v.emptyChunk(a, key, end, err)
 	}
 	tasks := make([]chunkTask, c.count())
 	removed := 0

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -21,6 +22,8 @@ type View struct {
 	position Position
 	live     *bbolt.Cursor // positioned at the live task that was read last; nil before the first read
 	close    sync.Once
+
+	erased func(task.ID) bool // see IgnoreDamage; may be nil
 }
 
 // View opens a view of the last commit.
@@ -90,7 +93,7 @@ func (v *View) payload(id task.ID, limit int) (_ []byte, unread int, _ error) {
 	key := taskKey(id)
 	b := v.record(key[:])
 	if b == nil {
-		return nil, 0, fmt.Errorf("payload of task %s: %w", id, ErrNotFound)
+		return nil, 0, fmt.Errorf("payload of task %s: %w", id, cmp.Or(v.confirmAbsent(bucketTask, key[:]), ErrNotFound))
 	}
 	t, err := decodeTaskValue(key[:], b)
 	if err != nil {
@@ -172,7 +175,7 @@ func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
 			key := recordKey(task.KindJournalValue, e.ValueKey(id))
 			framed := v.framed(name, key)
 			if framed == nil {
-				return fmt.Errorf("value of journal entry %d of task %s: %w", e.Number, id, ErrNotFound)
+				return fmt.Errorf("value of journal entry %d of task %s: %w", e.Number, id, cmp.Or(v.confirmAbsent(name, key), ErrNotFound))
 			}
 			record, err := unframe(name, key, framed)
 			if err != nil {
@@ -220,7 +223,7 @@ func (v *View) ParentResult(id task.ID) (result []byte, err error) {
 	err = guard(func() error {
 		framed := v.framed(name, key)
 		if framed == nil {
-			return fmt.Errorf("result of task %s: %w", id, ErrNotFound)
+			return fmt.Errorf("result of task %s: %w", id, cmp.Or(v.confirmAbsent(name, key), ErrNotFound))
 		}
 		record, err := unframe(name, key, framed)
 		if err != nil {

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/rowlock/rowlock/store"
@@ -54,7 +55,12 @@ func (p *historyPage) addStored(read func(disk *store.View) ([]task.Task, error)
 
 // addRecent adds a task from memory, with its payload.
 func (p *historyPage) addRecent(t *task.Task) error {
-	if err := p.view.loadPayload(t); err != nil {
+	err := p.view.loadPayload(t)
+	if errors.Is(err, store.ErrCorrupt) && !errors.As(err, new(*store.DamagedTasksError)) {
+		damaged := task.FinishedRef{ID: t.ID, Queue: t.QueueNumber, Sequence: t.HistorySequence}
+		return &store.DamagedTasksError{Tasks: []task.FinishedRef{damaged}, Err: err}
+	}
+	if err != nil {
 		return err
 	}
 	p.tasks = append(p.tasks, *t)

@@ -53,6 +53,7 @@ func (v *View) openDisk() (*store.View, error) {
 		if err != nil {
 			return nil, err
 		}
+		disk.IgnoreDamage(v.Erased)
 		v.disk = disk
 	}
 	return v.disk, nil
@@ -62,8 +63,12 @@ func (v *View) openDisk() (*store.View, error) {
 // after the callback returns, and must close it.
 func (v *View) takeDisk() (*store.View, error) {
 	disk, err := v.openDisk()
+	if err != nil {
+		return nil, err
+	}
+	disk.IgnoreDamage(nil) // the machine may be read only during the callback
 	v.disk = nil
-	return disk, err
+	return disk, nil
 }
 
 // Index returns the index of the last log entry that the view includes.
@@ -141,6 +146,16 @@ func (v *View) PeekTask(id task.ID) (task.Task, error) {
 	}
 	t, _, err := v.Task(id)
 	return t, err
+}
+
+// DamagedTask returns the location of a finished task if err, from a read of that task, means that
+// the task is damaged but can be deleted.
+func (*View) DamagedTask(id task.ID, err error) (task.FinishedRef, bool) {
+	damaged, ok := errors.AsType[*store.DamagedTasksError](err)
+	if !ok || damaged.Tasks[0].ID != id {
+		return task.FinishedRef{}, false
+	}
+	return damaged.Tasks[0], true
 }
 
 // historyWatermark returns the sequence number of the oldest task in the history of the queue with
