@@ -11,6 +11,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/eventually"
 )
 
@@ -145,5 +146,37 @@ func TestRepairedMemberServes(t *testing.T) {
 	propose(t, m.Node, enqueue("mail", 1))
 	if r, err := m.Check(t.Context(), func(string) {}); err != nil || !r.Sound() {
 		t.Errorf("%+v, %v", r, err)
+	}
+}
+
+// TestRepairedMemberIgnoresOldVerdicts repairs a member that crashed with an agreed hash in its log.
+// The repaired state cannot have that hash, which must not make the member stop as diverged.
+func TestRepairedMemberIgnoresOldVerdicts(t *testing.T) {
+	c := testConfig(t, t.TempDir())
+	c.Checkpoints.Interval = time.Hour
+	m := startReady(t, c)
+	eventually.True(t, "the feature level", func() bool { return m.replica.level() >= task.LevelChecksum })
+	propose(t, m.Node, enqueue("mail", 100))
+	m.close(t)
+	dropLogEntries(t, c)
+
+	m = startReady(t, c)
+	propose(t, m.Node, &task.Checksum{})
+	own := m.Checksums()[0]
+	propose(t, m.Node, &task.Checksum{Agreed: own.Index, Hash: own.Hash})
+	propose(t, m.Node, enqueue("later", 1))
+	c.DataDir = filepath.Join(t.TempDir(), "died")
+	if err := os.CopyFS(c.DataDir, os.DirFS(m.config.DataDir)); err != nil {
+		t.Fatal(err)
+	}
+	m.close(t)
+
+	damagePayload(t, c.DataDir)
+	report, _, err := offline.Repair(t.Context(), c.DataDir, "", "", c.Logger)
+	if err != nil || report.LostTasks != 1 || report.LiveTasks != 100 {
+		t.Fatalf("got %+v, %v; want 1 lost task and 100 live ones", report, err)
+	}
+	if live := startReady(t, c).liveTasks(); live != 100 {
+		t.Errorf("got %d live tasks, want 100", live)
 	}
 }

@@ -5,10 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/rowlock/rowlock/raftfsm/identity"
+	"github.com/rowlock/rowlock/raftfsm/setaside"
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/task"
 )
 
 // Repair builds a consistent state from the readable parts of a stopped member's damaged files (see
@@ -27,19 +32,90 @@ func Repair(ctx context.Context, dataDir, nodeID, address string, logger *slog.L
 	if err := ensureIdentity(dataDir, nodeID); err != nil {
 		return nil, done, err
 	}
-	report, err := store.Repair(ctx, store.Options{Dir: dataDir, Logger: logger, Now: time.Now})
+	options := store.Options{Dir: dataDir, Logger: logger, Now: time.Now}
+	report, err := store.Repair(ctx, options)
 	if err != nil {
 		return nil, done, err
 	}
-	err = Recover(dataDir, address, logger, func(r Recovery) error {
-		done = r
-		return nil
-	})
+	if err = applyLog(options); err == nil {
+		err = Recover(dataDir, address, logger, func(r Recovery) error {
+			done = r
+			return nil
+		})
+	}
 	if err != nil {
 		return report, done, fmt.Errorf("the state is repaired, but is not yet a new cluster: %w", err)
 	}
 	report.LiveTasks = done.LiveTasks // as of the end of the log, rather than the checkpoint
 	return report, done, errors.Join(store.ClearDiverged(dataDir), report.Save())
+}
+
+// applyLog applies the log to a repaired state file. The member could not do that at its next start:
+// it would compare its state with the hashes in the log, and stop as diverged if anything was lost.
+//
+// applyLog stops at an online restore, which replaces the state, and at an entry that fails, which
+// Recover then reports.
+func applyLog(options store.Options) (err error) {
+	s, err := store.Open(options)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	machine, p, err := s.Load()
+	if err != nil {
+		return err
+	}
+	log, err := store.OpenLog(options)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, log.Close()) }()
+	if _, err := log.Reconcile(p); err != nil {
+		return err
+	}
+
+	for {
+		var entry raft.Log
+		err := log.GetLog(p.Index+1, &entry)
+		isCommand := entry.Type == raft.LogCommand
+		if errors.Is(err, raft.ErrLogNotFound) || (err == nil && isCommand && task.Installs(entry.Data)) {
+			return checkpoint(s, machine, p)
+		}
+		if err != nil {
+			return err
+		}
+		if isCommand {
+			if _, _, err := setaside.Apply(machine, &entry, false); err != nil && !errors.Is(err, task.ErrRestored) {
+				return nil //nolint:nilerr // see above
+			}
+		}
+		p = advance(p, &entry)
+	}
+}
+
+// advance returns the position after an entry has been applied at p.
+func advance(p store.Position, entry *raft.Log) store.Position {
+	p.Index = entry.Index
+	p.Term = entry.Term
+	if entry.Type == raft.LogConfiguration {
+		p.Configuration = entry.Data
+		p.ConfigurationIndex = entry.Index
+	}
+	if entry.Type == raft.LogCommand {
+		p.Epochs = p.Epochs.Pass(entry.Index, entry.Term, entry.Data)
+	}
+	return p
+}
+
+// checkpoint writes a machine that has applied the log up to p to its state file.
+func checkpoint(s *store.Store, machine *task.Machine, p store.Position) error {
+	if p.Index == s.Position().Index {
+		return nil
+	}
+	machine.Freeze()
+	for !machine.Capture(math.MaxInt32) {
+	}
+	return s.Commit(machine.Frozen(), p)
 }
 
 // ensureIdentity writes a new identity if the directory's identity is missing or corrupt.

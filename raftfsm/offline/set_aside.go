@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"path/filepath"
 	"time"
 
@@ -223,15 +222,7 @@ func (j *setAsideJob) rewriteLog() error {
 	return j.log.StoreLogs(entries)
 }
 
-func (j *setAsideJob) checkpoint() error {
-	if j.position.Index == j.store.Position().Index {
-		return nil
-	}
-	j.machine.Freeze()
-	for !j.machine.Capture(math.MaxInt32) {
-	}
-	return j.store.Commit(j.machine.Frozen(), j.position)
-}
+func (j *setAsideJob) checkpoint() error { return checkpoint(j.store, j.machine, j.position) }
 
 // dropLog deletes the log, whose entries no longer lead to the state. Members that join then
 // receive a snapshot instead of those entries.
