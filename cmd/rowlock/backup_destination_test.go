@@ -37,16 +37,22 @@ func newDamagedDestination(t *testing.T, damaged ...int) *destination {
 	}
 	d.fulls, _ = filepath.Glob(filepath.Join(d.dir, "*", "full", "*"))
 	for _, i := range damaged {
-		b, err := os.ReadFile(d.fulls[i])
-		if err != nil {
-			t.Fatal(err)
-		}
-		b[100] ^= 1 // in the body, so that the manifest stays readable
-		if err := os.WriteFile(d.fulls[i], b, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		flipInBody(t, d.fulls[i], 100)
 	}
 	return d
+}
+
+// flipInBody flips a bit at the start of an archive, so that its manifest stays readable.
+func flipInBody(t *testing.T, path string, at int) {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b[at] ^= 1
+	if err := os.WriteFile(path, b, 0o600); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func (d *destination) want(code int, text string, args ...string) string {
@@ -114,6 +120,19 @@ func TestRestoreSkipsBackupsWithCorruptContents(t *testing.T) {
 	d.want(0, "corrupt", "backup", "restore", "--from", d.dir, "--dry-run")
 	repack(t, d.fulls[1], func(_ []byte, m *archive.Manifest) { m.Hash = archive.HashText(1) })
 	d.want(0, "4 live tasks", "backup", "restore", "--from", d.dir, "--dry-run")
+}
+
+func TestRestoreNamesTheLastPointBeforeADamagedLog(t *testing.T) {
+	t.Parallel()
+	d := newDamagedDestination(t)
+	logs, _ := filepath.Glob(filepath.Join(d.dir, "*", "log", "*"))
+	flipInBody(t, logs[len(logs)-1], 30)
+	_, _, stderr := call(d.addr, "backup", "restore", "--from", d.dir, "--dry-run")
+	_, index, found := strings.Cut(strings.TrimSpace(stderr), "pass --to-index ")
+	if !found {
+		t.Fatalf("got %q, want the flag that restores an earlier point", stderr)
+	}
+	d.want(0, "3 live tasks", "backup", "restore", "--from", d.dir, "--dry-run", "--to-index", index)
 }
 
 func TestRestoreSkipsABackupForAnotherKey(t *testing.T) {

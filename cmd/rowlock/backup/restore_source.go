@@ -173,6 +173,10 @@ func (s *stagedState) replay(ctx context.Context, b bucket.Bucket, f *restoreSou
 	plan, made, err := f.replayPastDamage(ctx, raftfsm.ReplayConfig{
 		Plan: plan, Bucket: b, Keys: keys, Dir: filepath.Join(s.dir, "replay"), Logger: logger, Unpacking: s.unpacking,
 	})
+	brokenLog := logarchive.Unusable(err) || errors.Is(err, logarchive.ErrGap) || errors.Is(err, logarchive.ErrCorrupt)
+	if brokenLog && made.Position.Index > 0 {
+		return fmt.Errorf("%w: to get the last state before that, pass --to-index %d", err, made.Position.Index)
+	}
 	if err != nil {
 		return err
 	}
