@@ -403,8 +403,9 @@ func (s *taskService) DeleteTasks(ctx context.Context, req *pb.DeleteTasksReques
 // findFinished returns the locations in the history of the tasks that were not live, and refuses
 // those that are missing or not in the state only. Damage does not keep a task from being deleted,
 // unless its state matters.
-func (c *change) findFinished(ctx context.Context, n node.Reader, only task.State) (refs []task.FinishedRef, err error) {
-	err = n.Read(ctx, false, func(v *raftfsm.View) error {
+func (c *change) findFinished(ctx context.Context, n node.Reader, only task.State) ([]task.FinishedRef, error) {
+	var refs []task.FinishedRef
+	err := n.Read(ctx, false, func(v *raftfsm.View) error {
 		for _, i := range c.notLive {
 			t, err := v.PeekTask(c.ids[i])
 			damaged, isDamaged := v.DamagedTask(c.ids[i], err)

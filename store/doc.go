@@ -31,7 +31,8 @@
 // stale record. The contents of a record or payload are verified when they are read. Corruption is
 // reported as ErrCorrupt, as are panics and memory faults inside bbolt. If a meta page is damaged,
 // for example by a torn write, the file opens at the previous commit, which is consistent and
-// records its own position.
+// records its own position. While the file is open, a read that finds nothing checks for damage
+// around its key (absent.go).
 //
 // # The log
 //

@@ -102,7 +102,8 @@ func (v *View) eachIndexed(queue uint32, part span, visit func(location) (more b
 		x, _ := decodeIndex(k, b) // a damaged value has no entries
 		group := task.ID(binary.BigEndian.Uint64(k) << groupBits)
 		for e := x.entries; len(e) > 0; e = e[indexEntry:] {
-			p := location{id: group | task.ID(binary.BigEndian.Uint16(e)), queue: queue, run: run, distance: binary.BigEndian.Uint32(e[2:])}
+			id := group | task.ID(binary.BigEndian.Uint16(e))
+			p := location{id: id, queue: queue, run: run, distance: binary.BigEndian.Uint32(e[2:])}
 			if part.has(run+uint64(p.distance)) && !visit(p) {
 				return
 			}

@@ -45,7 +45,7 @@ func newCursor(b *bbolt.Bucket, use access, backwards bool) *cursor {
 	return c
 }
 
-// mappedFile returns the mapping of the file, which bbolt does not remap while a transaction reads it.
+// mappedFile returns the mapping, which bbolt does not replace while a transaction reads it.
 func mappedFile(tx *bbolt.Tx) (file []byte, pageSize int) {
 	info := tx.DB().Info()
 	return unsafe.Slice((*byte)(unsafe.Add(nil, info.Data)), tx.Size()), info.PageSize

@@ -55,8 +55,8 @@ var ErrBeyondRepair = errors.New("beyond repair: rebuild the member from others,
 // and then call ClearDiverged. After a crash, each file is either the complete original or its
 // complete replacement.
 //
-// Repair returns ErrLocked if the member is running. After ErrBeyondRepair, ErrNoSpace, ErrFormat or
-// task.ErrNewerLevel, nothing was changed.
+// Repair returns ErrLocked if the member is running. After ErrBeyondRepair, ErrNoSpace, ErrFormat
+// or task.ErrNewerLevel, nothing was changed.
 func Repair(ctx context.Context, o Options) (_ *RepairReport, err error) {
 	if err := o.validate(); err != nil {
 		return nil, err

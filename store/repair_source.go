@@ -58,7 +58,8 @@ func (r *repair) chooseSource() (string, error) {
 		}
 		return path, disk.NoSpace((&Store{}).build(path))
 	case usable:
-		r.note("the last checkpoint is damaged: the previous one, at entry %d, and the log rebuild it", previous.Position.Index)
+		r.note("the last checkpoint is damaged: the previous one, at entry %d, and the log rebuild it",
+			previous.Position.Index)
 		return path, nil
 	}
 	return r.dir.State(), os.Remove(path)
@@ -73,7 +74,9 @@ const (
 // hasAllPages reports whether a state file has the pages that were written, although some of their
 // records may be damaged.
 func (r *CheckReport) hasAllPages() bool {
-	return !slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Part == partStructure || f.Part == partDigests })
+	return !slices.ContainsFunc(r.Findings, func(f Finding) bool {
+		return f.Part == partStructure || f.Part == partDigests
+	})
 }
 
 // copyPrevious copies a state file, so that the copy opens at the commit before the last.
@@ -116,7 +119,7 @@ func (r *repair) logLeads(from Position, goal *Position) (bool, error) {
 	return reached && !restored, err
 }
 
-// logContinues reports whether the log has the entry at from and all that follow, without a restore.
+// logContinues reports whether the log has the entry at from and all later ones, and no restore.
 func (r *repair) logContinues(from Position) (bool, error) {
 	matches := false
 	restored := false

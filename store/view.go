@@ -175,7 +175,8 @@ func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
 			key := recordKey(task.KindJournalValue, e.ValueKey(id))
 			framed := v.framed(name, key)
 			if framed == nil {
-				return fmt.Errorf("value of journal entry %d of task %s: %w", e.Number, id, cmp.Or(v.confirmAbsent(name, key), ErrNotFound))
+				missing := cmp.Or(v.confirmAbsent(name, key), ErrNotFound)
+				return fmt.Errorf("value of journal entry %d of task %s: %w", e.Number, id, missing)
 			}
 			record, err := unframe(name, key, framed)
 			if err != nil {

@@ -50,8 +50,8 @@ func Repair(ctx context.Context, dataDir, nodeID, address string, logger *slog.L
 	return report, done, errors.Join(store.ClearDiverged(dataDir), report.Save())
 }
 
-// applyLog applies the log to a repaired state file. The member could not do that at its next start:
-// it would compare its state with the hashes in the log, and stop as diverged if anything was lost.
+// applyLog applies the log to a repaired state file. The member could not do that at its next
+// start: it would compare its state with the hashes in the log, and stop as diverged after a loss.
 //
 // applyLog stops at an online restore, which replaces the state, and at an entry that fails, which
 // Recover then reports.
@@ -86,7 +86,7 @@ func applyLog(options store.Options) (err error) {
 		}
 		if isCommand {
 			if _, _, err := setaside.Apply(machine, &entry, false); err != nil && !errors.Is(err, task.ErrRestored) {
-				return nil //nolint:nilerr // see above
+				return nil
 			}
 		}
 		p = advance(p, &entry)
