@@ -143,7 +143,7 @@ func (w *writer) writeIndex(locations []location) error {
 }
 
 // writeTombstones writes a tombstone for each deleted task of the history. Its data stays in its
-// chunk until a trim or a scrub.
+// chunk until a trim or blanking.
 func (w *writer) writeTombstones(refs []task.FinishedRef) error {
 	for _, ref := range refs {
 		key := historyKey(ref.Queue, ref.Sequence)

@@ -10,7 +10,7 @@ import (
 
 // A prefilter must not hide a damaged payload that could have matched. It may skip one whose record rules the task out.
 func TestPrefilterKeepsDamageVisible(t *testing.T) {
-	d := scrubDriver(t)
+	d := blankDriver(t)
 	d.apply(&task.Cancel{IDs: []task.ID{d.enqueueWord("first", 1), d.enqueueWord("damaged", 1), d.enqueueWord("last", 1)}})
 	d.checkpoint(0)
 	v := viewTest(t, rot(t, d.s, "payload-damaged"))

@@ -165,8 +165,8 @@ func TestReadsThatNeedLittleReadLittle(t *testing.T) {
 		t.Errorf("a lookup by ID read %d pages, but used only %d", pages, waits)
 	}
 
-	waits, _ = coldCost(t, dir, func(s *Store, _ *View) { must(t, s.scrub(t.Context(), unthrottled(nil))) })
+	waits, _ = coldCost(t, dir, func(s *Store, _ *View) { must(t, s.blank(t.Context(), unthrottled(nil))) })
 	if waits > 10*coldQueues {
-		t.Errorf("a scrub of a history without deleted tasks waited %d times", waits)
+		t.Errorf("blanking of a history without deleted tasks waited %d times", waits)
 	}
 }

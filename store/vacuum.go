@@ -84,7 +84,7 @@ func (s *Store) Vacuum(ctx context.Context, o VacuumOptions) (VacuumResult, erro
 
 func (s *Store) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResult, error) {
 	before := int64(s.Bytes())
-	if err := s.scrub(ctx, o); err != nil {
+	if err := s.blank(ctx, o); err != nil {
 		return VacuumResult{}, err
 	}
 	live := int64(s.Bytes()) - int64(s.Stats().FreeAlloc)

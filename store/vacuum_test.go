@@ -81,7 +81,7 @@ func TestVacuumModel(t *testing.T) {
 		for range rapid.IntRange(0, 4).Draw(t, "before") {
 			commit()
 		}
-		if err := s.scrub(t.Context(), unthrottled(nil)); err != nil {
+		if err := s.blank(t.Context(), unthrottled(nil)); err != nil {
 			t.Fatal(err)
 		}
 		v := &vacuum{store: s, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unthrottled(nil), 1)}

@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-func scrubDriver(t *testing.T) *driver {
+func blankDriver(t *testing.T) *driver {
 	t.Helper()
 	d := &driver{t: t, m: task.NewMachine(), s: openTest(t, t.TempDir())}
 	d.apply(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
@@ -51,7 +51,7 @@ func TestVacuumRemovesDeletedTasks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, repeats := range []int{1, chunkBytes / 8} {
-				d := scrubDriver(t)
+				d := blankDriver(t)
 				id, other := d.enqueueWord("secret", repeats), d.enqueueWord("public", 1)
 				if !c.live {
 					d.apply(&task.Cancel{IDs: []task.ID{id}})
@@ -84,7 +84,7 @@ func TestVacuumRemovesDeletedTasks(t *testing.T) {
 
 // TestVacuumRemovesTrimmedTasks moves the watermark into a chunk. That also drops the tombstones below it.
 func TestVacuumRemovesTrimmedTasks(t *testing.T) {
-	d := scrubDriver(t)
+	d := blankDriver(t)
 	ids := []task.ID{d.enqueueWord("secret", 1), d.enqueueWord("secret", 1), d.enqueueWord("public", 1)}
 	d.apply(&task.Cancel{IDs: ids})
 	d.deleteFinished(ids[0], 1)
@@ -114,10 +114,10 @@ func TestVacuumFreesSpaceOfDeletedHistory(t *testing.T) {
 	must(t, err)
 }
 
-// TestScrubKeepsDamageVisible damages the neighbor of a deleted task. Only a damaged record keeps the chunk from being scrubbed.
-func TestScrubKeepsDamageVisible(t *testing.T) {
+// TestBlankKeepsDamageVisible damages the neighbor of a deleted task. Only a damaged record keeps the chunk from being blanked.
+func TestBlankKeepsDamageVisible(t *testing.T) {
 	for damaged, want := range map[string]error{"payload-public": nil, "kind-public": ErrCorrupt} {
-		d := scrubDriver(t)
+		d := blankDriver(t)
 		ids := []task.ID{d.enqueueWord("secret", 1), d.enqueueWord("public", 1)}
 		d.apply(&task.Cancel{IDs: ids})
 		d.deleteFinished(ids[0], 1)
@@ -134,12 +134,12 @@ func TestScrubKeepsDamageVisible(t *testing.T) {
 	}
 }
 
-// The scrub skips the chunks between deleted tasks. It must find every deleted task, in any chunk of any queue.
-func TestScrubFindsScatteredTasks(t *testing.T) {
+// The blank skips the chunks between deleted tasks. It must find every deleted task, in any chunk of any queue.
+func TestBlankFindsScatteredTasks(t *testing.T) {
 	const queues, chunks, perChunk = 3, 12, 3
 	for seed := range uint64(10) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		d := scrubDriver(t)
+		d := blankDriver(t)
 		var deleted []task.FinishedRef
 		words := map[string]bool{} // whether the file must keep each
 		for chunk := range chunks {

@@ -12,33 +12,33 @@ import (
 )
 
 const (
-	// scrubChunks is the most chunks that a scrub examines per transaction.
-	scrubChunks = 1024
-	// scrubPinned is how many bytes of replaced pages open views may keep from reuse before a scrub
+	// blankChunks is the most chunks that blanking examines per transaction.
+	blankChunks = 1024
+	// blankPinned is how many bytes of replaced pages open views may keep from reuse before blanking
 	// checks the free space.
-	scrubPinned = 16 << 20
+	blankPinned = 16 << 20
 )
 
-// scrub is the first phase of a vacuum. It removes the records and payloads of the finished tasks
+// blanking is the first phase of a vacuum. It removes the records and payloads of the finished tasks
 // that readers skip: those that have a tombstone or are below their queue's watermark.
 //
-// Invariant: a scrubbed task keeps its ID and its place in its chunk, and its tombstone stays.
+// Invariant: a blanked task keeps its ID and its place in its chunk, and its tombstone stays.
 // Reads, the index, the file format and the state hash are therefore unchanged, and each member can
-// scrub whenever it likes.
-type scrub struct {
+// blank whenever it likes.
+type blanking struct {
 	store   *Store
-	next    []byte // the scrub continues with the first chunk from this key on; nil at the end
+	next    []byte // blanking continues with the first chunk from this key on; nil at the end
 	read    int64  // bytes of chunks that the current step has read
-	damaged error  // about the last chunk that could not be scrubbed
+	damaged error  // about the last chunk that could not be blanked
 }
 
-// scrub rewrites the chunks in small transactions, between which commits continue.
-func (s *Store) scrub(ctx context.Context, o VacuumOptions) error {
-	x := &scrub{store: s, next: []byte{0}}
+// blank rewrites the chunks in small transactions, between which commits continue.
+func (s *Store) blank(ctx context.Context, o VacuumOptions) error {
+	x := &blanking{store: s, next: []byte{0}}
 	pace := newPace(VacuumOptions{BytesPerSecond: o.BytesPerSecond}, 0)
 	for x.next != nil {
-		if s.Stats().PendingPageN*statePage > scrubPinned { // each step grows the file
-			if err := checkSpaceForCopy(string(s.dir), scrubPinned, o.MinFree); err != nil {
+		if s.Stats().PendingPageN*statePage > blankPinned { // each step grows the file
+			if err := checkSpaceForCopy(string(s.dir), blankPinned, o.MinFree); err != nil {
 				return err
 			}
 		}
@@ -58,7 +58,7 @@ func (s *Store) scrub(ctx context.Context, o VacuumOptions) error {
 }
 
 // step runs one transaction. As in Commit, any write error other than ErrNoSpace is permanent.
-func (x *scrub) step() error {
+func (x *blanking) step() error {
 	s := x.store
 	s.commit.Lock()
 	defer s.commit.Unlock()
@@ -81,7 +81,7 @@ func (x *scrub) step() error {
 	return err
 }
 
-func (x *scrub) write(w *writer) error {
+func (x *blanking) write(w *writer) error {
 	if err := w.sweep(); err != nil { // garbage that a full disk has left can include deleted payloads
 		return err
 	}
@@ -89,7 +89,7 @@ func (x *scrub) write(w *writer) error {
 	view := &View{tx: w.tx}
 	c := newCursor(w.history.Bucket, lookUp, false)
 	changed := false
-	for i := 0; i < scrubChunks && x.next != nil && x.read < vacuumStep && !w.cost.full(); i++ {
+	for i := 0; i < blankChunks && x.next != nil && x.read < vacuumStep && !w.cost.full(); i++ {
 		w.progress()
 		key, old := c.Seek(x.next) // a put invalidates the cursor
 		next, _ := c.Next()
@@ -114,7 +114,7 @@ func (x *scrub) write(w *writer) error {
 	return disk.NoSpace(w.tx.Commit())
 }
 
-// skipClean returns the key from which the scrub continues, given the key of the next chunk. It
+// skipClean returns the key from which blanking continues, given the key of the next chunk. It
 // passes over the chunks that have nothing to remove without reading them.
 func skipClean(v *View, history *cursor, next []byte) []byte {
 	if len(next) != 12 {
@@ -138,9 +138,9 @@ func skipClean(v *View, history *cursor, next []byte) []byte {
 	return bytes.Clone(key)
 }
 
-// chunk returns the scrubbed value of the chunk that precedes x.next, or nil if there is nothing to
+// chunk returns the blanked value of the chunk that precedes x.next, or nil if there is nothing to
 // remove.
-func (x *scrub) chunk(v *View, a *arena, key, value []byte) ([]byte, error) {
+func (x *blanking) chunk(v *View, a *arena, key, value []byte) ([]byte, error) {
 	if len(key) != 12 {
 		return nil, nil
 	}
