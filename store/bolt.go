@@ -98,7 +98,7 @@ func openState(path string, options *bbolt.Options) (*bbolt.DB, Position, error)
 			if pos, err = readPosition(tx); err != nil {
 				return err
 			}
-			return found.compare(tx)
+			return found.compare(tx.Bucket([]byte(bucketMeta)))
 		})
 	})
 	if err != nil {

@@ -179,7 +179,7 @@ func (c *check) state(file, path string) error {
 	if err != nil {
 		return c.structural(file, err)
 	}
-	if err := guard(func() error { return found.compare(tx) }); err != nil {
+	if err := guard(func() error { return found.compare(tx.Bucket([]byte(bucketMeta))) }); err != nil {
 		c.add(Finding{File: file, Part: partDigests, Text: err.Error(), Grave: true})
 	}
 	c.Progress("records")

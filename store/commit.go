@@ -171,6 +171,7 @@ type writer struct {
 	*scratch
 	logger  *slog.Logger
 	changed *changedKeys // keys that a running Store.Vacuum must copy again; may be nil
+	base    uint64       // index of the last commit, on which this write builds
 
 	// progress restarts the watchdog's timer, because a checkpoint of millions of tasks takes
 	// longer than the timeout. It is nil if the write is not watched, as in moveImage.
@@ -211,6 +212,7 @@ func (s *Store) newWriter(progress func()) *writer {
 		scratch:  &s.scratch,
 		logger:   s.options.Logger,
 		changed:  s.changed,
+		base:     s.Position().Index,
 		progress: progress,
 		cost:     txCost{limit: s.options.transactionBytes()},
 	}
@@ -236,6 +238,9 @@ func (w *writer) run(db *bbolt.DB, write func() error) error {
 func (w *writer) begin(db *bbolt.DB) (err error) {
 	w.tx, err = db.Begin(true /* writable */)
 	if err != nil {
+		return err
+	}
+	if _, err := positionSince(w.tx, w.base); err != nil {
 		return err
 	}
 	w.tables = nil

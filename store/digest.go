@@ -48,9 +48,16 @@ func encodeDigest(a *arena, key []byte, d digest) []byte {
 	return b
 }
 
+// metaReader is the meta bucket, or a copy of it.
+type metaReader interface{ Get(key []byte) []byte }
+
 func readDigest(tx *bbolt.Tx, bucket string) (digest, error) {
+	return storedDigest(tx.Bucket([]byte(bucketMeta)), bucket)
+}
+
+func storedDigest(meta metaReader, bucket string) (digest, error) {
 	key := digestKey(bucket)
-	v, err := unframe(bucketMeta, key, tx.Bucket([]byte(bucketMeta)).Get(key))
+	v, err := unframe(bucketMeta, key, meta.Get(key))
 	if err != nil {
 		return digest{}, err
 	}
@@ -74,12 +81,12 @@ func (d digests) Leaf(bucket string, key, head []byte, _ int) error {
 }
 
 // compare checks the computed digests against the stored ones.
-func (d digests) compare(tx *bbolt.Tx) error {
+func (d digests) compare(meta metaReader) error {
 	for _, bucket := range dataBuckets() {
-		if d[bucket] == nil && !slices.Contains(baseBuckets(), bucket) && tx.Bucket([]byte(bucketMeta)).Get(digestKey(bucket)) == nil {
+		if d[bucket] == nil && !slices.Contains(baseBuckets(), bucket) && meta.Get(digestKey(bucket)) == nil {
 			continue // no record of this kind has been written
 		}
-		want, err := readDigest(tx, bucket)
+		want, err := storedDigest(meta, bucket)
 		if err != nil {
 			return err
 		}

@@ -38,6 +38,10 @@ const (
 	sessionsName   = "host-sessions"
 	authName       = "auth-required"
 	guardName      = "second-cluster-guard"
+	rebuiltName    = "rebuilt"
+	damagedName    = "damaged"
+	scrubbedName   = "scrubbed"
+	repairedName   = "repaired"
 
 	// asidePattern matches the directories that SetAside creates, whose names end with a time.
 	asidePattern = "aside-????????T??????.???Z"
@@ -54,7 +58,10 @@ func usedNames() []string {
 		restoringName, restoringName + disk.New,
 		activityName, activityName + disk.New,
 		sessionsName, sessionsName + disk.New,
-		unixsocket.Name, unixsocket.DashboardName, authName, guardName,
+		damagedName, damagedName + disk.New,
+		scrubbedName, scrubbedName + disk.New,
+		repairedName, repairedName + disk.New,
+		unixsocket.Name, unixsocket.DashboardName, authName, guardName, rebuiltName,
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"syscall"
 
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
 	"github.com/rowlock/rowlock/store/disk"
@@ -27,6 +28,10 @@ var (
 	// never causes ErrCorrupt.
 	ErrFormat = pages.ErrFormat
 )
+
+// IsDamage reports whether an error from a member's files means that they differ from what was
+// written, or that the disk cannot read them.
+func IsDamage(err error) bool { return errors.Is(err, ErrCorrupt) || errors.Is(err, syscall.EIO) }
 
 // corrupt returns an ErrCorrupt that names the damaged bucket and key.
 func corrupt(bucket string, key []byte, what string) error {

@@ -62,7 +62,7 @@ func (q *quota) take(v *View, found []stored, c chunk, sequence uint64) ([]store
 
 // storedByID returns the finished task with the given ID as a slice of at most one element.
 func (v *View) storedByID(id task.ID) (found []stored, err error) {
-	err = guard(func() (err error) {
+	err = v.guard(func() (err error) {
 		found, err = v.lookUp(id)
 		return err
 	})
@@ -120,7 +120,7 @@ func (v *View) deleted(queue uint32, sequence uint64) (bool, error) {
 }
 
 func (v *View) storedFrom(queue uint32, sequence uint64, q *quota) (found []stored, err error) {
-	err = guard(func() error {
+	err = v.guard(func() error {
 		mark, err := v.mark(queue)
 		if err != nil {
 			return err
@@ -137,7 +137,7 @@ func (v *View) storedFrom(queue uint32, sequence uint64, q *quota) (found []stor
 }
 
 func (v *View) storedBefore(queue uint32, before, from uint64, q *quota) (found []stored, err error) {
-	err = guard(func() error {
+	err = v.guard(func() error {
 		mark, err := v.mark(queue)
 		if err != nil {
 			return err

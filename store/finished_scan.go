@@ -40,7 +40,7 @@ func (f Prefilter) access() access {
 // Walk calls look for each task of a pass that was not deleted, until look returns false or an
 // error. The task is valid only during that call.
 func (v *View) Walk(p Pass, look func(*Encoded) (more bool, err error)) error {
-	return guard(func() error {
+	return v.guard(func() error {
 		mark, err := v.mark(p.Queue)
 		if err != nil {
 			return err

@@ -16,13 +16,15 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/rowlock/rowlock/store/disk"
-	"github.com/rowlock/rowlock/task"
 )
 
 // CreateImage creates an empty temporary file in the data directory, to hold an image. Open removes
 // any such files that remain.
-func (s *Store) CreateImage() (*os.File, error) {
-	f, err := disk.CreateTemp(s.dir.Incoming(), "image")
+func (s *Store) CreateImage() (*os.File, error) { return CreateStateCopy(string(s.dir)) }
+
+// CreateStateCopy is like Store.CreateImage for a data directory whose lock the caller holds.
+func CreateStateCopy(dir string) (*os.File, error) {
+	f, err := disk.CreateTemp(Dir(dir).Incoming(), "image")
 	if err != nil {
 		return nil, fmt.Errorf("create image: %w", disk.NoSpace(err))
 	}
@@ -43,35 +45,41 @@ func PrepareImage(path string) (Position, error) {
 	return pos, disk.Sync(path)
 }
 
-// verify checks every checksum of a state file.
+// verify checks every checksum of a state file, and that each task has its payload.
 func verify(tx *bbolt.Tx) error {
-	plain := []string{bucketMeta, bucketPayload, bucketHistoryMark, bucketHistoryDeleted}
-	for _, k := range task.Kinds {
-		plain = append(plain, bucketOf(k))
-	}
-	for _, name := range plain {
+	for _, name := range append(dataBuckets(), bucketMeta) {
 		bucket := tx.Bucket([]byte(name))
 		if bucket == nil { // no record of this kind has been written
 			continue
 		}
-		err := forEach(bucket, passValues, func(k, v []byte) error {
-			_, err := unframe(name, k, v)
-			return err
-		})
-		if err != nil {
+		check := func(key, value []byte) error { return verifyValue(name, key, value) }
+		if name == bucketTask {
+			check = func(key, value []byte) error { return verifyTask(tx, key, value) }
+		}
+		if err := forEach(bucket, passValues, check); err != nil {
 			return err
 		}
 	}
-	if err := forEach(tx.Bucket([]byte(bucketTask)), passValues, func(k, b []byte) error { return verifyTask(tx, k, b) }); err != nil {
-		return err
+	return nil
+}
+
+// verifyValue checks the checksums that one value of a state file contains.
+func verifyValue(bucket string, key, value []byte) (err error) {
+	switch bucket {
+	case bucketTask:
+		t, err := decodeTaskValue(key, value)
+		if err != nil || t.outside {
+			return err
+		}
+		return checkPayload(bucketTask, key, t.payload, t.payloadCRC)
+	case bucketHistory:
+		return verifyChunk(key, value)
+	case bucketHistoryID:
+		_, err = decodeIndex(key, value)
+	default:
+		_, err = unframe(bucket, key, value)
 	}
-	if err := forEach(tx.Bucket([]byte(bucketHistory)), passValues, verifyChunk); err != nil {
-		return err
-	}
-	return forEach(tx.Bucket([]byte(bucketHistoryID)), passValues, func(k, b []byte) error {
-		_, err := decodeIndex(k, b)
-		return err
-	})
+	return err
 }
 
 func verifyTask(tx *bbolt.Tx, k, b []byte) error {

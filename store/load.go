@@ -157,7 +157,7 @@ func (v *View) each(bucket string, decode func(k, value []byte) error, take func
 		return decode(k, value)
 	}
 	for {
-		if err := guard(step); err != nil || k == nil {
+		if err := v.guard(step); err != nil || k == nil {
 			return err
 		}
 		if err := take(); err != nil {

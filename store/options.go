@@ -32,6 +32,12 @@ type Options struct {
 	Registerer prometheus.Registerer
 	// Watchdog detects writes that hang. It may be nil.
 	Watchdog *disk.Watchdog
+	// OnDamage is called when a read of the state file finds damage. It must not block, and may be
+	// nil.
+	OnDamage func(error)
+	// OnBroken is called when damage has made bbolt panic while it held its locks. Any later use of
+	// the state file may hang, so the process must exit. It must not block, and may be nil.
+	OnBroken func(error)
 	// Reserve is the initial size in bytes of the file's memory mapping. Zero means DefaultReserve.
 	// It is reduced if the process has an address space limit. The file can grow beyond it.
 	Reserve int

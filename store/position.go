@@ -53,6 +53,17 @@ func positionOf(meta *bbolt.Bucket) (Position, error) {
 	return p, err
 }
 
+// positionSince returns the position of tx, which must not be older than a commit at the index
+// written. If a meta page is damaged, bbolt silently falls back to the previous commit.
+func positionSince(tx *bbolt.Tx, written uint64) (Position, error) {
+	p, err := positionOf(tx.Bucket([]byte(bucketMeta)))
+	if err == nil && p.Index < written {
+		err = fmt.Errorf("%w: the state file is at entry %d, but entry %d was written",
+			ErrCorrupt, p.Index, written)
+	}
+	return p, err
+}
+
 func decodePosition(b []byte) (Position, error) {
 	v, err := unframe(bucketMeta, keyPosition, b)
 	if err != nil {

@@ -22,6 +22,10 @@ func Hold(dir string) (release func() error, err error) {
 	return lock.Close, nil
 }
 
+// RemoveTemporary deletes the temporary files in a data directory, as Open does. The caller must
+// hold the directory's lock.
+func RemoveTemporary(dir string) error { return Dir(dir).cleanIncoming() }
+
 // asideMark matches the divergence marker of an unfinished SetAside, and captures the name of the
 // destination directory.
 var asideMark = regexp.MustCompile(`^its files were being set aside in (aside-[0-9TZ.]+) when the process died: repeat 'rowlock cluster rebuild'$`)
@@ -78,13 +82,36 @@ func SetAside(dir string, id Identity, now time.Time) (string, error) {
 	if err := errors.Join(disk.Sync(aside), disk.Sync(dir)); err != nil {
 		return "", err
 	}
-	if err := SaveIdentity(dir, id); err != nil {
+	if err := errors.Join(d.setMarker(rebuiltName, true), SaveIdentity(dir, id)); err != nil {
+		return "", err
+	}
+	if err := SetDamageMark(dir, nil); err != nil {
 		return "", err
 	}
 	if err := os.Remove(d.Diverged()); err != nil {
 		return "", fmt.Errorf("set the files aside: %w", err)
 	}
 	return aside, disk.Sync(dir)
+}
+
+// Rebuilt reports whether SetAside has emptied dir. Its server belongs to an existing cluster, and
+// must not bootstrap one.
+func Rebuilt(dir string) (bool, error) {
+	marked, err := exists(Dir(dir).path(rebuiltName))
+	if marked || err != nil {
+		return marked, err
+	}
+	asides, err := fs.Glob(os.DirFS(dir), asidePattern) // versions before 0.11.0 left no marker
+	return len(asides) > 0, err
+}
+
+// RemoveAside deletes the files that SetAside has moved. The caller must hold the directory's lock.
+func RemoveAside(dir string) error {
+	asides, err := fs.Glob(os.DirFS(dir), asidePattern)
+	for _, name := range asides {
+		err = errors.Join(err, os.RemoveAll(Dir(dir).path(name)))
+	}
+	return errors.Join(err, disk.Sync(dir))
 }
 
 // beginAside creates the destination directory and marks dir as diverged. If an interrupted call

@@ -164,3 +164,12 @@ func (s *Store) Close() error {
 	<-h.closed
 	return errors.Join(h.err, s.lock.Close())
 }
+
+// CheckPresent returns ErrCorrupt if the state file has been deleted. The store would keep working
+// on the open file, but nothing that it writes would survive a restart.
+func (s *Store) CheckPresent() error {
+	if there, err := exists(s.dir.State()); err == nil && !there {
+		return fmt.Errorf("%w: %s is missing", ErrCorrupt, s.dir.State())
+	}
+	return nil
+}

@@ -23,28 +23,46 @@ type View struct {
 	live     *bbolt.Cursor // positioned at the live task that was read last; nil before the first read
 	close    sync.Once
 
-	erased func(task.ID) bool // see IgnoreDamage; may be nil
+	erased   func(task.ID) bool // see IgnoreDamage; may be nil
+	onDamage func(error)        // Options.OnDamage; may be nil
 }
 
-// View opens a view of the last commit.
+// View opens a view of the last commit. It returns ErrCorrupt if the file has lost that commit.
 func (s *Store) View() (*View, error) {
+	written := s.Position().Index // read first, because a commit may follow
 	h, err := s.use()
 	if err != nil {
 		return nil, err
 	}
-	v := &View{handle: h}
-	err = guard(func() (err error) {
+
+	v := &View{handle: h, onDamage: s.options.OnDamage}
+	err = v.guard(func() (err error) {
 		if v.tx, err = h.db.Begin(false); err != nil {
 			return err
 		}
-		v.position, err = positionOf(v.tx.Bucket([]byte(bucketMeta)))
+		v.position, err = positionSince(v.tx, written)
 		return err
 	})
-	if err != nil {
-		v.Close()
-		return nil, fmt.Errorf("open view: %w", err)
+	if err == nil {
+		return v, nil
 	}
-	return v, nil
+
+	err = fmt.Errorf("open view: %w", err)
+	panickedInBegin := v.tx == nil && errors.Is(err, ErrCorrupt)
+	if panickedInBegin && s.options.OnBroken != nil {
+		s.options.OnBroken(err)
+	}
+	v.Close()
+	return nil, err
+}
+
+// guard is like the function guard, and also reports damage to the store's owner.
+func (v *View) guard(fn func() error) error {
+	err := guard(fn)
+	if v.onDamage != nil && errors.Is(err, ErrCorrupt) {
+		v.onDamage(err)
+	}
+	return err
 }
 
 // Close releases the view. Further calls do nothing.
@@ -63,7 +81,7 @@ func (v *View) Position() Position { return v.position }
 // Payload returns a copy of a live task's payload. It returns ErrNotFound if there is no such live
 // task, and ErrCorrupt if the task's record or payload is damaged.
 func (v *View) Payload(id task.ID) (payload []byte, err error) {
-	err = guard(func() error {
+	err = v.guard(func() error {
 		payload, _, err = v.payload(id, maxPayload)
 		return err
 	})
@@ -72,7 +90,7 @@ func (v *View) Payload(id task.ID) (payload []byte, err error) {
 
 // PayloadUpTo is like Payload, but returns only the size of a payload that is larger than limit.
 func (v *View) PayloadUpTo(id task.ID, limit int) (payload []byte, unread int, err error) {
-	err = guard(func() error {
+	err = v.guard(func() error {
 		payload, unread, err = v.payload(id, limit)
 		return err
 	})
@@ -166,7 +184,7 @@ func (v *View) framed(bucket string, key []byte) []byte {
 // It returns ErrNotFound if a value is missing, and ErrCorrupt if its record is damaged.
 func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
 	name := bucketOf(task.KindJournalValue)
-	return guard(func() error {
+	return v.guard(func() error {
 		for i := range entries {
 			e := &entries[i]
 			if !e.OnDisk {
@@ -193,7 +211,7 @@ func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
 // FillValues adds the values that a task lacks because it has finished since the view's commit; see
 // task.Task.LacksValues. A damaged value stays omitted, as it will be in the history.
 func (v *View) FillValues(t *task.Task) error {
-	return guard(func() error {
+	return v.guard(func() error {
 		t.FillValues(valueReader(func(key []byte) []byte { return v.framed(bucketOf(task.KindJournalValue), key) }, func(error) {}))
 		return nil
 	})
@@ -221,7 +239,7 @@ func (v *View) ParentResult(id task.ID) (result []byte, err error) {
 	name := bucketOf(task.KindParent)
 	idKey := taskKey(id)
 	key := recordKey(task.KindParent, idKey[:])
-	err = guard(func() error {
+	err = v.guard(func() error {
 		framed := v.framed(name, key)
 		if framed == nil {
 			return fmt.Errorf("result of task %s: %w", id, cmp.Or(v.confirmAbsent(name, key), ErrNotFound))

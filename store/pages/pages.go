@@ -14,6 +14,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 )
 
 // The bbolt file format, which uses the machine's byte order. A page consists of a header (id 8,
@@ -47,6 +48,9 @@ var ErrCorrupt = errors.New("corrupt")
 // ErrFormat means that a file was written by a newer version. No error is both ErrFormat and
 // ErrCorrupt.
 var ErrFormat = errors.New("unknown format")
+
+// ErrSkipBucket is returned by Visitor.Bucket to leave a bucket's pages unread.
+var ErrSkipBucket = errors.New("skip this bucket")
 
 // Visitor receives the contents of a file: each bucket, followed by its keys in order.
 type Visitor interface {
@@ -119,6 +123,7 @@ type checker struct {
 	end      uint64 // first page ID after the pages in use
 	seen     []uint64
 	buffers  [maxDepth][]byte
+	spill    []byte // see bytes
 
 	// lost is called for each unreadable part of a bucket, after which the walk continues. If it is
 	// nil, damage ends the walk.
@@ -141,20 +146,32 @@ func badPage(id uint64, format string, args ...any) error {
 }
 
 func (c *checker) check() error {
+	m, err := c.lastCommit()
+	if err != nil {
+		return err
+	}
+	defer readAhead(c.file, int64(m.end)*int64(m.pageSize))()
+	return c.checkCommit(m)
+}
+
+// lastCommit returns the meta page of the last commit, and checks that the file has its pages.
+func (c *checker) lastCommit() (meta, error) {
 	info, err := c.file.Stat()
 	if err != nil {
-		return err
+		return meta{}, err
 	}
 	m, err := c.readMeta(info.Size())
-	if err != nil {
-		return err
+	if err == nil && m.end > uint64(info.Size())/uint64(m.pageSize) {
+		err = fmt.Errorf("%w: the file is truncated: it has %d bytes and needs %d pages of %d",
+			ErrCorrupt, info.Size(), m.end, m.pageSize)
 	}
+	return m, err
+}
+
+// checkCommit checks the pages of the commit that m describes.
+func (c *checker) checkCommit(m meta) error {
 	c.pageSize = int(m.pageSize)
 	c.end = m.end
-	if m.end > uint64(info.Size())/uint64(c.pageSize) {
-		return fmt.Errorf("%w: the file is truncated: it has %d bytes and needs %d pages of %d", ErrCorrupt, info.Size(), m.end, c.pageSize)
-	}
-	defer readAhead(c.file, int64(m.end)*int64(c.pageSize))()
 	c.seen = make([]uint64, m.end/64+1)
 	c.seen[0] = 3 // the meta pages
 	if err := c.walk(pageRef{id: m.root, root: true}); err != nil {
@@ -309,13 +326,14 @@ type page struct {
 	size  int // size in bytes, including overflow pages
 }
 
-// bytes returns n bytes at offset at of the page, reading them from the file if they are not loaded.
+// bytes returns n bytes at offset at of the page. If they are not loaded, it reads them into
+// c.spill, where they remain until the next such read.
 func (c *checker) bytes(p page, at, n int) ([]byte, error) {
 	if at+n <= len(p.data) {
 		return p.data[at : at+n : at+n], nil
 	}
-	b := make([]byte, n)
-	return b, c.read(b, p.id, at)
+	c.spill = slices.Grow(c.spill[:0], n)[:n]
+	return c.spill, c.read(c.spill, p.id, at)
 }
 
 // elements checks the elements of a page and the pages that they refer to. It returns the offset
@@ -340,6 +358,9 @@ func (c *checker) elements(r pageRef, p page) (int, error) {
 			return 0, err
 		}
 		key := head[:e.keySize]
+		if at+len(head) > len(p.data) { // the key outlives c.spill
+			key = bytes.Clone(key)
+		}
 		head = head[e.keySize:]
 		if (i > 0 && bytes.Compare(previous, key) >= 0) || bytes.Compare(key, r.low) < 0 || (r.high != nil && bytes.Compare(key, r.high) >= 0) {
 			return 0, badPage(r.id, "element %d is out of order", i)
@@ -406,7 +427,11 @@ func (c *checker) leafElement(r pageRef, p page, e element, key, head []byte) er
 	}
 	child := pageRef{id: native.Uint64(value), bucket: string(key), depth: r.depth + 1}
 	if c.visitor != nil {
-		if child.head, err = c.visitor.Bucket(child.bucket); err != nil {
+		child.head, err = c.visitor.Bucket(child.bucket)
+		if errors.Is(err, ErrSkipBucket) {
+			return nil
+		}
+		if err != nil {
 			return err
 		}
 	}
