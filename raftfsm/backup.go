@@ -81,9 +81,28 @@ func (n *Node) catchUpWithLeader(ctx context.Context) error {
 // make a backup, even without a leader. If a leader is reachable, the backup includes every write
 // that was acknowledged before the call. ctx also governs reads from the returned Backup.
 //
-// It returns store.ErrNoSpace if the disk has no space for the copy, and ErrStopped if the member
-// is stopping or has failed.
+// The copy is verified before Backup returns. If it is damaged, Backup marks the member and returns
+// ErrRefused. It returns store.ErrNoSpace if the disk has no space for the copy, and ErrStopped if
+// the member is stopping or has failed.
 func (n *Node) Backup(ctx context.Context) (*Backup, error) {
+	b, err := n.backup(ctx)
+	if store.IsDamage(err) {
+		n.damage.suspect(err)
+		return nil, n.damagedBackupError(err)
+	}
+	return b, err
+}
+
+func (n *Node) damagedBackupError(err error) error {
+	remedy := n.remedy()
+	if remedy == remedyInCluster {
+		remedy = "back up another member, then " + remedy
+	}
+	return fmt.Errorf("%w: the state of member %s is damaged, so nothing was saved (%w): %s",
+		ErrRefused, n.identity.NodeID, err, remedy)
+}
+
+func (n *Node) backup(ctx context.Context) (*Backup, error) {
 	if n.stopping.Load() || n.fatal.get() != nil {
 		return nil, ErrStopped
 	}
@@ -116,6 +135,11 @@ func (n *Node) Backup(ctx context.Context) (*Backup, error) {
 	}
 	if b.Image, err = n.store.ImageOf(ctx, view, n.pacer); err != nil {
 		return nil, fmt.Errorf("back up: %w", err)
+	}
+
+	view.Close() // the state file can reuse its pages while the copy is verified
+	if err := b.Verify(ctx, store.ScrubOptions{Pacer: n.pacer}); err != nil {
+		return nil, errors.Join(fmt.Errorf("verify the copy: %w", err), b.Close())
 	}
 	b.paced = disk.Paced(ctx, b.Image, n.pacer)
 	return b, nil

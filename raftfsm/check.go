@@ -29,8 +29,17 @@ type CheckResult struct {
 // memory. It then compares the copy's hash with that of the live state, and reads every log entry.
 //
 // Problems are reported as findings, not as errors. Check returns ErrNoSpace if the disk has no
-// space for the copy.
+// space for the copy. If the result contradicts this member's Damage, a scrub follows.
 func (n *Node) Check(ctx context.Context, progress func(phase string)) (*CheckResult, error) {
+	r, err := n.check(ctx, progress)
+	found := store.IsDamage(err) || (err == nil && r.Total > 0)
+	if marked := n.damage.current.Load() != nil; found != marked {
+		n.damage.requestScrub()
+	}
+	return r, err
+}
+
+func (n *Node) check(ctx context.Context, progress func(phase string)) (*CheckResult, error) {
 	progress("copy")
 	path, hash, err := n.copyState(ctx)
 	if err != nil {

@@ -126,7 +126,7 @@ func (h *hydrator) releaseLease(l task.Leased, err error) {
 				"task", l.ID, "error", err)
 		}
 	})
-	if errors.Is(err, store.ErrCorrupt) {
+	if store.IsDamage(err) || errors.Is(err, store.ErrNotFound) {
 		h.damaged(err)
 	}
 }

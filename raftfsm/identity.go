@@ -22,8 +22,8 @@ func identify(c Config, p store.Position) (store.Identity, error) {
 		return id, err
 	}
 	if !ok && !blank {
-		return id, fmt.Errorf("%w: %s, which identifies this member, is missing: restore it, or run 'rowlock cluster rebuild --node-id %s', or 'rowlock check --repair --node-id %s' if this is the last copy",
-			store.ErrCorrupt, store.Dir(c.DataDir).Identity(), c.NodeID, c.NodeID)
+		return id, fmt.Errorf("%w: %s, which identifies this member, is missing",
+			store.ErrCorrupt, store.Dir(c.DataDir).Identity())
 	}
 	if ok && id.NodeID != c.NodeID {
 		return id, fmt.Errorf("%w: it belongs to %q, not %q", identity.ErrOtherNode, id.NodeID, c.NodeID)
@@ -71,6 +71,6 @@ func lacksRaftState(dir string, p store.Position) (bool, error) {
 	case len(p.Configuration) == 0 || len(votersOf(raft.DecodeConfiguration(p.Configuration).Servers)) < 2:
 		return false, nil // no other voter relies on this log
 	}
-	return false, fmt.Errorf("%w: the raft log is missing, so entries that this member acknowledged are lost: run 'rowlock cluster rebuild'",
+	return false, fmt.Errorf("%w: the raft log is missing, so entries that this member acknowledged are lost",
 		store.ErrCorrupt)
 }

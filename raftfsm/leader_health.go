@@ -33,9 +33,9 @@ const (
 	handOverPause = 2 * time.Second
 )
 
-// leaderHealth transfers leadership away from a leader that has no space for new tasks, has a wrong
-// clock or a slow disk, applies entries late, or cannot be called by a majority. It also makes a
-// leader step down if a quorum acknowledges its heartbeats but not its entries.
+// leaderHealth transfers leadership away from a leader that has no space for new tasks, has damaged
+// files, a wrong clock or a slow disk, applies entries late, or cannot be called by a majority. It
+// also makes a leader step down if a quorum acknowledges its heartbeats but not its entries.
 //
 // Leadership is transferred only to a member that reports itself as fit, or that at least has the
 // free space that this member lacks. If there is no such member, the leader stays and continues to
@@ -72,10 +72,10 @@ func newLeaderHealth(n *Node) *leaderHealth {
 		handovers: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rowlock_leadership_handovers_total",
 			Help: "Leadership transfers caused by an unhealthy leader: `room` (disk space), `slow_disk`, `apply_lag`, `no_majority`, " +
-				"`clock`, `unreachable`.",
+				"`clock`, `unreachable`, `damage`.",
 		}, []string{"reason"}),
 	}
-	for _, reason := range []string{reasonSpace, reasonDisk, reasonApply, reasonStall, reasonClock, reasonReach} {
+	for _, reason := range []string{reasonSpace, reasonDisk, reasonApply, reasonStall, reasonClock, reasonReach, reasonDamage} {
 		d.handovers.WithLabelValues(reason) // export a zero, so that the first increment is visible
 	}
 	return d
@@ -83,12 +83,13 @@ func newLeaderHealth(n *Node) *leaderHealth {
 
 // Values of the reason label of rowlock_leadership_handovers_total.
 const (
-	reasonSpace = "room"
-	reasonDisk  = "slow_disk"
-	reasonApply = "apply_lag"
-	reasonStall = "no_majority"
-	reasonClock = "clock"
-	reasonReach = "unreachable"
+	reasonSpace  = "room"
+	reasonDisk   = "slow_disk"
+	reasonApply  = "apply_lag"
+	reasonStall  = "no_majority"
+	reasonClock  = "clock"
+	reasonReach  = "unreachable"
+	reasonDamage = "damage"
 )
 
 // run checks this member's health periodically until ctx is done.
@@ -101,6 +102,7 @@ func (d *leaderHealth) run(ctx context.Context) {
 			return
 		case <-tick.C:
 		case <-d.wake:
+		case <-d.node.damage.marked:
 		}
 		d.check(time.Now())
 	}
@@ -108,6 +110,9 @@ func (d *leaderHealth) run(ctx context.Context) {
 
 // check evaluates this member's health once and, on the leader, acts on the result.
 func (d *leaderHealth) check(now time.Time) {
+	if err := d.node.store.CheckPresent(); err != nil {
+		d.node.damage.suspect(err)
+	}
 	reason, why := d.diagnose(now)
 	d.unfit.Store(nilIfEmpty(why))
 	if d.node.raft.State() != raft.Leader {
@@ -145,7 +150,8 @@ func (d *leaderHealth) check(now time.Time) {
 	}
 	to := d.successor(slices.DeleteFunc(voters, func(v raft.Server) bool { return reach.unreachable(v.ID) }), reason)
 	transfer := reason != "" && to != nil && quorumFull == "" && !now.Before(d.tryAgain)
-	if reason != reasonSpace && reason != reasonClock && now.Sub(d.leaderSince) < settleTime {
+	urgent := reason == reasonSpace || reason == reasonClock || reason == reasonDamage
+	if !urgent && now.Sub(d.leaderSince) < settleTime {
 		transfer = false
 	}
 	d.transferring.Store(transfer && reason == reasonSpace)
@@ -166,6 +172,9 @@ func (d *leaderHealth) diagnose(now time.Time) (reason, why string) {
 	}
 	if err := d.space.Low(); err != nil {
 		return reasonSpace, err.Error()
+	}
+	if damage := n.damage.current.Load(); damage != nil {
+		return reasonDamage, damage.summary()
 	}
 	if c := n.clockMonitor.status(); c != nil && c.Wrong {
 		return reasonClock, c.Problem

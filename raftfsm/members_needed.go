@@ -43,13 +43,7 @@ func (n *Node) CheckQuorumWithoutSelf(ctx context.Context) error {
 
 // followsLeader reports whether another member responds, and is the leader or keeps up with it.
 func (n *Node) followsLeader(ctx context.Context, s raft.Server) bool {
-	d := n.peerMonitor.discoverer.Load()
-	if d == nil {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-	defer cancel()
-	peer, err := (*d).Describe(ctx, string(s.Address))
+	peer, err := n.peerMonitor.describe(ctx, string(s.Address))
 	return err == nil && peer.ServerID == string(s.ID) && peer.LastContact >= 0 && peer.LastContact <= 2*n.config.Raft.HeartbeatTimeout &&
 		(peer.Condition == nil || peer.Condition.Follows)
 }

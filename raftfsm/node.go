@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -54,7 +55,9 @@ type Node struct {
 	output       *output.Store // nil if this member stores no task output
 	streams      *output.Store // the text that steps stream; nil if this member stores none
 	leaderHealth *leaderHealth // transfers leadership if this member is unfit to lead
-	pacer        *disk.Pacer   // throttles backups
+	pacer        *disk.Pacer   // throttles backups and scrubs
+	damage       *damageMark   // set while this member's files are damaged
+	scrubber     *scrubber     // verifies this member's files
 
 	roundTrip roundTrip // used only by confirmQuorum
 
@@ -63,6 +66,8 @@ type Node struct {
 	ready    chan struct{}
 	stopping atomic.Bool
 	removed  atomic.Bool // this member has been removed from the cluster
+
+	restarting atomic.Bool // see ClaimRestart
 
 	founder bool // whether this process has agreed to bootstrap a cluster
 
@@ -262,6 +267,7 @@ type spaceCheck struct {
 	checkpoints  *checkpointer
 	metrics      *metrics
 	leaderHealth *leaderHealth
+	alone        func() bool // reports whether this member is the only voter
 }
 
 // Admit returns an error if the disk cannot take size more bytes of new tasks. It also returns one
@@ -278,6 +284,11 @@ func (r spaceCheck) Admit(size int) error {
 	if errors.Is(err, disk.ErrRoomOwed) {
 		r.metrics.overloads.Inc()
 		return fmt.Errorf("%w: %w", ErrOverloaded, err)
+	}
+
+	// The data directory has vanished. This member is about to hand over, so the client should retry.
+	if errors.Is(err, fs.ErrNotExist) && !r.alone() {
+		return &NotLeaderError{}
 	}
 	return r.leaderHealth.admissionError(err)
 }

@@ -45,6 +45,7 @@ func Open(cfg Config) (*Node, error) {
 		config:       cfg,
 		metrics:      newMetrics(cfg.Registerer),
 		fatal:        newFatal(),
+		damage:       newDamageMark(cfg.DataDir, cfg.Logger),
 		ready:        make(chan struct{}),
 		transferring: make(chan struct{}, 1),
 	}
@@ -140,6 +141,8 @@ func (n *Node) storeOptions(alone func() bool) store.Options {
 		LogKind:          cfg.LogKind,
 		TransactionBytes: cfg.transactionBytes(),
 		Watchdog:         disk.NewWatchdog(cfg.Raft.HungDisk, onStall),
+		OnDamage:         n.damage.suspect,
+		OnBroken:         func(err error) { n.fatal.fail("read the state file", err) },
 	}
 }
 
@@ -182,6 +185,7 @@ func (n *Node) openLog(options store.Options, position store.Position, alone fun
 	}
 
 	n.log = newRaftLog(log, n.fatal, alone)
+	n.log.suspect = n.damage.suspect
 	n.log.speed.logger = cfg.Logger
 	n.log.speed.hangAfter = cfg.Raft.scaleLimit(hangTimeout)
 	if cfg.BeforeWrite != nil {
@@ -221,7 +225,7 @@ func (n *Node) assemble(started *atomic.Pointer[raft.Raft], alone func() bool) e
 	stateClock := clock.New(agreement.Now)
 
 	snapshots := n.assembleStorage()
-	if err := n.assembleProposer(stateClock); err != nil {
+	if err := n.assembleProposer(stateClock, alone); err != nil {
 		return err
 	}
 	n.log.leads = func() bool {
@@ -242,7 +246,10 @@ func (n *Node) assemble(started *atomic.Pointer[raft.Raft], alone func() bool) e
 		replica: n.replica,
 		submit:  n.proposer.submit,
 		logger:  cfg.Logger,
-		damaged: func(error) { go n.stepDown() },
+		damaged: func(err error) {
+			n.damage.suspect(err)
+			go n.stepDown() // even to another damaged member, which probably has this payload
+		},
 	}
 	machine := &fsm{
 		replica:     n.replica,
@@ -289,6 +296,7 @@ func (n *Node) assembleStorage() *snapshots {
 	n.checkpoints.logger = cfg.Logger
 	n.checkpoints.metrics = n.metrics
 
+	n.scrubber = newScrubber(n)
 	n.leaderHealth = newLeaderHealth(n)
 	return &snapshots{
 		sending:     &n.leaderHealth.sending,
@@ -305,7 +313,7 @@ func (n *Node) assembleStorage() *snapshots {
 //
 // It must run after assembleStorage, which creates the checkpointer, the compactor and
 // n.leaderHealth, and after n.clockMonitor is set.
-func (n *Node) assembleProposer(stateClock *clock.Clock) (err error) {
+func (n *Node) assembleProposer(stateClock *clock.Clock, alone func() bool) (err error) {
 	cfg := n.config
 	if n.proposer, err = newProposer(cfg.Proposals, stateClock, n.metrics); err != nil {
 		return err
@@ -330,6 +338,7 @@ func (n *Node) assembleProposer(stateClock *clock.Clock) (err error) {
 		checkpoints:  n.checkpoints,
 		metrics:      n.metrics,
 		leaderHealth: n.leaderHealth,
+		alone:        alone,
 	}
 	n.proposer.refreshClock = n.clockMonitor.refresh
 	n.proposer.timeline = n.Timeline()
@@ -460,6 +469,7 @@ func (n *Node) assembleTransport(started *atomic.Pointer[raft.Raft], snapshots *
 	}
 
 	n.transport = newTransport(n.network, receiver, n.metrics.appendSeconds, cfg.Logger)
+	n.transport.snapshotDamaged = n.damage.requestScrub
 	n.compactor.restoring = n.transport.restoringFrom
 	n.transport.inFlight.Store(int64(cfg.Proposals.InFlight))
 }

@@ -84,6 +84,17 @@ func (l *peerMonitor) status(id raft.ServerID) peerStatus {
 	return s
 }
 
+// describe requests the status of the member at address, without recording it.
+func (l *peerMonitor) describe(ctx context.Context, address string) (Description, error) {
+	d := l.discoverer.Load()
+	if d == nil {
+		return Description{}, errNotPolled
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	return (*d).Describe(ctx, address)
+}
+
 // checksums fetches the recent state hashes of the member at address.
 func (l *peerMonitor) checksums(ctx context.Context, address string) ([]Checksum, error) {
 	d := l.discoverer.Load()

@@ -35,6 +35,7 @@ type raftLog struct {
 	tail          *logTail    // entries that a leader writes in the background
 	speed         diskSpeed   // latency of this member's log writes
 	beforeWrite   func()      // Config.BeforeWrite; never nil
+	suspect       func(error) // reports an entry that the disk cannot read; never nil
 	leads         func() bool // reports whether raft is in the leader state
 	forceStepDown atomic.Bool // fail the leader's next append, which makes raft step down
 }
@@ -47,6 +48,7 @@ var _ raft.LogStore = (*raftLog)(nil)
 func newRaftLog(log *store.LogStore, f *fatal, alone func() bool) *raftLog {
 	l := &raftLog{LogStore: log, fatal: f, alone: alone, leads: func() bool { return false }, stop: make(chan struct{})}
 	l.beforeWrite = func() {}
+	l.suspect = func(error) {}
 	l.tail = newLogTail(func(logs []*raft.Log) error { return l.store(logs, fullTimeout) }, l.stop)
 	return l
 }
@@ -136,6 +138,9 @@ func (l *raftLog) GetLog(index uint64, log *raft.Log) error {
 	if err != nil && errors.Is(err, store.ErrCorrupt) {
 		l.fatal.fail("read the raft log", err)
 		l.halt()
+	}
+	if store.IsDamage(err) {
+		l.suspect(err)
 	}
 	return err
 }

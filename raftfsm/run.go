@@ -44,6 +44,7 @@ func (n *Node) Run(ctx context.Context) error {
 	p.working.Go(func() { n.failover.run(p.work) })
 	p.working.Go(func() { n.leaderWatch.run(p.work) })
 	p.working.Go(func() { n.runVacuums(p.work) })
+	p.working.Go(func() { n.scrubber.run(p.work) })
 	p.working.Go(func() { n.leaderHealth.run(p.work) })
 	p.working.Go(func() { n.runReclaims(p.work) })
 	p.working.Go(func() { (&memoryMonitor{node: n}).run(p.work) })
@@ -57,14 +58,22 @@ func (n *Node) Run(ctx context.Context) error {
 		if n.config.Archive != nil {
 			limit += flushTimeout
 		}
-		runWithTimeout(limit, func() { n.shutdown(p) })
+		runWithTimeout(limit, func() {
+			n.shutdown(p)
+			if n.restarting.Load() {
+				n.dropState()
+			}
+		})
 	case <-n.fatal.done():
 		n.config.Logger.Error("this member cannot continue", "error", n.fatal.get())
 		n.stopping.Store(true)
 		n.proposer.close(ErrStopped)
 		n.proposer.abandon()
 		// A stalled or failed component may prevent an orderly shutdown.
-		runWithTimeout(stopTimeout, func() { n.shutdown(p) })
+		runWithTimeout(stopTimeout, func() {
+			n.damage.recordFatal(n.fatal.get())
+			n.shutdown(p)
+		})
 	}
 	n.metrics.unregister()
 	return n.fatal.get()

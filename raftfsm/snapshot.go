@@ -212,6 +212,9 @@ func (s *sink) Write(b []byte) (int, error) {
 	return s.file.Write(b)
 }
 
+// rejectedSnapshot begins the error, in every version, of a follower that cannot verify a snapshot.
+const rejectedSnapshot = "received state"
+
 // Close verifies a received snapshot before raft acts on it.
 func (s *sink) Close() error {
 	if s.file == nil {
@@ -226,7 +229,7 @@ func (s *sink) Close() error {
 		err = fmt.Errorf("it is at index %d of term %d", p.Index, p.Term)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("received state %s: %w", s.ID(), err), os.Remove(path))
+		return errors.Join(fmt.Errorf("%s %s: %w", rejectedSnapshot, s.ID(), err), os.Remove(path))
 	}
 	s.snapshots.receive(&image{id: s.ID(), path: path, position: p, began: s.began})
 	return nil

@@ -95,13 +95,16 @@ func votersOf(servers []raft.Server) []raft.Server {
 
 // degraded describes the non-fatal problems of this member, or returns "" if there are none. behind
 // is the member's current lag.
-func (n *Node) degraded(behind time.Duration, clock *ClockStatus) string {
+func (n *Node) degraded(behind time.Duration, clock *ClockStatus, damage *Damage) string {
 	var problems []string
 	if err := n.fatal.get(); err != nil {
 		problems = append(problems, "it is exiting: "+err.Error())
 	}
 	if n.removed.Load() {
 		problems = append(problems, removedProblem)
+	}
+	if damage != nil {
+		problems = append(problems, damage.String())
 	}
 	if n.MayBeSecondCluster() {
 		problems = append(problems, secondClusterProblem)
@@ -146,6 +149,13 @@ type Condition struct {
 	// Clock is nil if the member runs an older version, or has no recent response from a majority
 	// of the voters.
 	Clock *ClockStatus
+	// Damage is nil unless the member has found damage in its files.
+	Damage *Damage
+	// ScrubbedAt is when the member last completed a scrub. It is zero if it never has, or runs an
+	// older version.
+	ScrubbedAt time.Time
+	// Restarting reports that the member is about to restart; see Node.ClaimRestart.
+	Restarting bool
 }
 
 // condition returns this member's current health.
@@ -155,7 +165,10 @@ func (n *Node) condition() Condition {
 	c.Memory = n.memoryStatus()
 	c.Behind, c.Follows = n.peerMonitor.ownLag(n.progress(), time.Now())
 	c.Clock = n.clockMonitor.status()
-	c.Degraded = n.degraded(c.Behind, c.Clock)
+	c.Damage = n.Damage()
+	c.ScrubbedAt = *n.scrubber.last.Load()
+	c.Restarting = n.restarting.Load()
+	c.Degraded = n.degraded(c.Behind, c.Clock, c.Damage)
 	if why := n.leaderHealth.unfit.Load(); why != nil {
 		c.Unfit = *why
 	}

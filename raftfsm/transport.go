@@ -15,6 +15,7 @@ import (
 
 	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/raftfsm/stream"
+	"github.com/rowlock/rowlock/store"
 )
 
 const (
@@ -50,6 +51,8 @@ type transport struct {
 	inFlight      atomic.Int64        // number of entries that the proposer replicates at a time
 	awaitingAcks  atomic.Int32        // number of callers that wait for lastAccepted to advance
 	failures      atomic.Uint64       // number of failed heartbeats and other requests outside pipelines
+
+	snapshotDamaged func() // called if a snapshot that this member sends may be damaged; may be nil
 
 	requests chan raft.RPC // incoming requests for raft
 	closed   chan struct{}
@@ -288,6 +291,12 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	err := t.bulk.InstallSnapshot(id, target, &request, resp, data)
 	if err == nil && resp.Success {
 		t.recordSnapshot(id, args.LastLogIndex)
+	}
+
+	// raft's transport carries only the text of the follower's error.
+	rejected := err != nil && strings.HasPrefix(err.Error(), rejectedSnapshot)
+	if (rejected || store.IsDamage(err)) && t.snapshotDamaged != nil {
+		t.snapshotDamaged()
 	}
 	return err
 }

@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"errors"
+
 	"github.com/rowlock/rowlock/raftfsm/internal/query"
 	"github.com/rowlock/rowlock/store"
 )
@@ -24,5 +26,9 @@ func (n *Node) view(fn func(*View) error) error {
 	r := n.replica
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return query.WithView(r.machine, n.store, r.position.Index, fn)
+	err := query.WithView(r.machine, n.store, r.position.Index, fn)
+	if errors.Is(err, store.ErrNotFound) { // the state in memory says that the file has the value
+		n.damage.requestScrub()
+	}
+	return err
 }

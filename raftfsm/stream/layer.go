@@ -87,7 +87,7 @@ type Config struct {
 
 // Listen returns a Layer that listens on c.Addr.
 func Listen(c Config) (*Layer, error) {
-	c.Network = network.Or(c.Network, network.TCP{Control: controlSocket, KeepAlive: keepAlive()})
+	c.Network = network.Or(c.Network, defaultNetwork())
 	l, err := c.Network.Listen(c.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for members on %s: %w", c.Addr, err)
@@ -126,6 +126,8 @@ func Listen(c Config) (*Layer, error) {
 
 // Enter sets the cluster ID. From then on, the layer connects only to members of that cluster.
 func (s *Layer) Enter(clusterID string) { s.clusterID.Store(&clusterID) }
+
+func defaultNetwork() network.TCP { return network.TCP{Control: controlSocket, KeepAlive: keepAlive()} }
 
 func keepAlive() net.KeepAliveConfig {
 	return net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}

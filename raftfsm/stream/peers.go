@@ -2,9 +2,12 @@ package stream
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"sync"
 	"time"
+
+	"github.com/rowlock/rowlock/internal/base/network"
 )
 
 // gRPC between members shares the Raft port. Any member that is reachable for Raft is thus
@@ -29,6 +32,18 @@ func (s *Layer) DialPeer(ctx context.Context, address string) (net.Conn, error) 
 		return nil, err
 	}
 	return c, nil
+}
+
+// DialPeer is like Layer.DialPeer for a member that is not running. It uses only the fields
+// ClusterID, Security and Network of c.
+func DialPeer(ctx context.Context, c Config, address string) (net.Conn, error) {
+	dialer := &Layer{
+		network:  network.Or(c.Network, defaultNetwork()),
+		security: c.Security,
+		conns:    map[net.Conn]*tls.Conn{},
+	}
+	dialer.Enter(c.ClusterID)
+	return dialer.DialPeer(ctx, address)
 }
 
 type peerListener struct {

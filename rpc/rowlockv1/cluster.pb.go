@@ -620,7 +620,7 @@ type Condition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A problem that the member keeps running with, such as a lack of disk space for new tasks. Empty if there is none.
 	Degraded string `protobuf:"bytes,1,opt,name=degraded,proto3" json:"degraded,omitempty"`
-	// Why the member avoids leadership: a full or slow disk, a wrong clock, or a state that lags behind the log. Empty if it is fit to lead.
+	// Why the member avoids leadership: a full or slow disk, damaged files, a wrong clock, or a state that lags behind the log. Empty if it is fit to lead.
 	Unfit string `protobuf:"bytes,2,opt,name=unfit,proto3" json:"unfit,omitempty"`
 	// Whether the member lacks disk space for new tasks.
 	Full bool `protobuf:"varint,3,opt,name=full,proto3" json:"full,omitempty"`
@@ -635,7 +635,13 @@ type Condition struct {
 	DiskReserveBytes uint64        `protobuf:"varint,8,opt,name=disk_reserve_bytes,json=diskReserveBytes,proto3" json:"disk_reserve_bytes,omitempty"`
 	Memory           *MemoryStatus `protobuf:"bytes,9,opt,name=memory,proto3" json:"memory,omitempty"`
 	// Unset if the member runs an older version, or has no recent response from a majority of the voters.
-	Clock         *ClockStatus `protobuf:"bytes,20,opt,name=clock,proto3" json:"clock,omitempty"`
+	Clock *ClockStatus `protobuf:"bytes,20,opt,name=clock,proto3" json:"clock,omitempty"`
+	// Unset unless the member has found damage in its files.
+	Damage *Damage `protobuf:"bytes,21,opt,name=damage,proto3" json:"damage,omitempty"`
+	// When the member last completed a scrub of its files. Unset if it never has, or runs an older version.
+	ScrubbedAt *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=scrubbed_at,json=scrubbedAt,proto3" json:"scrubbed_at,omitempty"`
+	// Whether the member is about to restart in order to repair itself. Other members then wait with their repairs.
+	Restarting    bool `protobuf:"varint,23,opt,name=restarting,proto3" json:"restarting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -740,6 +746,91 @@ func (x *Condition) GetClock() *ClockStatus {
 	return nil
 }
 
+func (x *Condition) GetDamage() *Damage {
+	if x != nil {
+		return x.Damage
+	}
+	return nil
+}
+
+func (x *Condition) GetScrubbedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ScrubbedAt
+	}
+	return nil
+}
+
+func (x *Condition) GetRestarting() bool {
+	if x != nil {
+		return x.Restarting
+	}
+	return false
+}
+
+// Damage describes a member whose files differ from what it has written. The member keeps running and voting, but avoids leadership.
+type Damage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The error that revealed the damage.
+	Problem string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Whether a scrub has found the damage. Until then, only a read has.
+	Confirmed bool `protobuf:"varint,2,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	// What an operator should do, or what self-repair is doing or waiting for.
+	Remedy        string `protobuf:"bytes,3,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Damage) Reset() {
+	*x = Damage{}
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Damage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Damage) ProtoMessage() {}
+
+func (x *Damage) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Damage.ProtoReflect.Descriptor instead.
+func (*Damage) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Damage) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *Damage) GetConfirmed() bool {
+	if x != nil {
+		return x.Confirmed
+	}
+	return false
+}
+
+func (x *Damage) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
 // ClockStatus compares a member's wall clock with the time on which the voters agree.
 type ClockStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -757,7 +848,7 @@ type ClockStatus struct {
 
 func (x *ClockStatus) Reset() {
 	*x = ClockStatus{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +860,7 @@ func (x *ClockStatus) String() string {
 func (*ClockStatus) ProtoMessage() {}
 
 func (x *ClockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +873,7 @@ func (x *ClockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockStatus.ProtoReflect.Descriptor instead.
 func (*ClockStatus) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClockStatus) GetOffsetSeconds() float64 {
@@ -832,7 +923,7 @@ type MemoryStatus struct {
 
 func (x *MemoryStatus) Reset() {
 	*x = MemoryStatus{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +935,7 @@ func (x *MemoryStatus) String() string {
 func (*MemoryStatus) ProtoMessage() {}
 
 func (x *MemoryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +948,7 @@ func (x *MemoryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryStatus.ProtoReflect.Descriptor instead.
 func (*MemoryStatus) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MemoryStatus) GetUsedBytes() uint64 {
@@ -910,7 +1001,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +1013,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +1026,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Timeline) GetId() string {
@@ -982,7 +1073,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -994,7 +1085,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1007,7 +1098,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Member) GetId() string {
@@ -1053,7 +1144,7 @@ type GetBackupHealthRequest struct {
 
 func (x *GetBackupHealthRequest) Reset() {
 	*x = GetBackupHealthRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1156,7 @@ func (x *GetBackupHealthRequest) String() string {
 func (*GetBackupHealthRequest) ProtoMessage() {}
 
 func (x *GetBackupHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1169,7 @@ func (x *GetBackupHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupHealthRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupHealthRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 type GetBackupHealthResponse struct {
@@ -1098,7 +1189,7 @@ type GetBackupHealthResponse struct {
 
 func (x *GetBackupHealthResponse) Reset() {
 	*x = GetBackupHealthResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1110,7 +1201,7 @@ func (x *GetBackupHealthResponse) String() string {
 func (*GetBackupHealthResponse) ProtoMessage() {}
 
 func (x *GetBackupHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1123,7 +1214,7 @@ func (x *GetBackupHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupHealthResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupHealthResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetBackupHealthResponse) GetVerdict() string {
@@ -1169,7 +1260,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1272,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1285,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 type ListMembersResponse struct {
@@ -1206,7 +1297,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1218,7 +1309,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1231,7 +1322,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberState {
@@ -1271,7 +1362,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1374,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1387,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MemberState) GetMember() *Member {
@@ -1402,7 +1493,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1505,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1518,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JoinClusterRequest) GetMember() *Member {
@@ -1460,7 +1551,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1472,7 +1563,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1485,7 +1576,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *JoinClusterResponse) GetMember() *Member {
@@ -1505,7 +1596,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1517,7 +1608,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1530,7 +1621,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -1548,7 +1639,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1651,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1664,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 type PromoteMemberRequest struct {
@@ -1585,7 +1676,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1597,7 +1688,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1610,7 +1701,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PromoteMemberRequest) GetId() string {
@@ -1628,7 +1719,7 @@ type PromoteMemberResponse struct {
 
 func (x *PromoteMemberResponse) Reset() {
 	*x = PromoteMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1731,7 @@ func (x *PromoteMemberResponse) String() string {
 func (*PromoteMemberResponse) ProtoMessage() {}
 
 func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1744,7 @@ func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*PromoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 type DemoteMemberRequest struct {
@@ -1665,7 +1756,7 @@ type DemoteMemberRequest struct {
 
 func (x *DemoteMemberRequest) Reset() {
 	*x = DemoteMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1768,7 @@ func (x *DemoteMemberRequest) String() string {
 func (*DemoteMemberRequest) ProtoMessage() {}
 
 func (x *DemoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1781,7 @@ func (x *DemoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*DemoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DemoteMemberRequest) GetId() string {
@@ -1708,7 +1799,7 @@ type DemoteMemberResponse struct {
 
 func (x *DemoteMemberResponse) Reset() {
 	*x = DemoteMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1720,7 +1811,7 @@ func (x *DemoteMemberResponse) String() string {
 func (*DemoteMemberResponse) ProtoMessage() {}
 
 func (x *DemoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1733,7 +1824,7 @@ func (x *DemoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*DemoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 type TransferLeadershipRequest struct {
@@ -1746,7 +1837,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1758,7 +1849,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1771,7 +1862,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -1790,7 +1881,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +1893,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +1906,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1833,7 +1924,7 @@ type ResumeClusterRequest struct {
 
 func (x *ResumeClusterRequest) Reset() {
 	*x = ResumeClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +1936,7 @@ func (x *ResumeClusterRequest) String() string {
 func (*ResumeClusterRequest) ProtoMessage() {}
 
 func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +1949,7 @@ func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterRequest.ProtoReflect.Descriptor instead.
 func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 type ResumeClusterResponse struct {
@@ -1871,7 +1962,7 @@ type ResumeClusterResponse struct {
 
 func (x *ResumeClusterResponse) Reset() {
 	*x = ResumeClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1883,7 +1974,7 @@ func (x *ResumeClusterResponse) String() string {
 func (*ResumeClusterResponse) ProtoMessage() {}
 
 func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1896,7 +1987,7 @@ func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterResponse.ProtoReflect.Descriptor instead.
 func (*ResumeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ResumeClusterResponse) GetResumed() bool {
@@ -1916,7 +2007,7 @@ type RewindTimeRequest struct {
 
 func (x *RewindTimeRequest) Reset() {
 	*x = RewindTimeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2019,7 @@ func (x *RewindTimeRequest) String() string {
 func (*RewindTimeRequest) ProtoMessage() {}
 
 func (x *RewindTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2032,7 @@ func (x *RewindTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewindTimeRequest.ProtoReflect.Descriptor instead.
 func (*RewindTimeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RewindTimeRequest) GetDryRun() bool {
@@ -1967,7 +2058,7 @@ type RewindTimeResponse struct {
 
 func (x *RewindTimeResponse) Reset() {
 	*x = RewindTimeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2070,7 @@ func (x *RewindTimeResponse) String() string {
 func (*RewindTimeResponse) ProtoMessage() {}
 
 func (x *RewindTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2083,7 @@ func (x *RewindTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewindTimeResponse.ProtoReflect.Descriptor instead.
 func (*RewindTimeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RewindTimeResponse) GetClusterTime() *timestamppb.Timestamp {
@@ -2038,7 +2129,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2050,7 +2141,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2063,7 +2154,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 type DescribeResponse struct {
@@ -2097,7 +2188,7 @@ type DescribeResponse struct {
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2109,7 +2200,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2122,7 +2213,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DescribeResponse) GetSelf() *Member {
@@ -2248,7 +2339,7 @@ type Checksum struct {
 
 func (x *Checksum) Reset() {
 	*x = Checksum{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2260,7 +2351,7 @@ func (x *Checksum) String() string {
 func (*Checksum) ProtoMessage() {}
 
 func (x *Checksum) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2273,7 +2364,7 @@ func (x *Checksum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checksum.ProtoReflect.Descriptor instead.
 func (*Checksum) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Checksum) GetIndex() uint64 {
@@ -2306,7 +2397,7 @@ type SendImageRequest struct {
 
 func (x *SendImageRequest) Reset() {
 	*x = SendImageRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2318,7 +2409,7 @@ func (x *SendImageRequest) String() string {
 func (*SendImageRequest) ProtoMessage() {}
 
 func (x *SendImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2331,7 +2422,7 @@ func (x *SendImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendImageRequest.ProtoReflect.Descriptor instead.
 func (*SendImageRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SendImageRequest) GetTerm() uint64 {
@@ -2377,7 +2468,7 @@ type SendImageResponse struct {
 
 func (x *SendImageResponse) Reset() {
 	*x = SendImageResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2480,7 @@ func (x *SendImageResponse) String() string {
 func (*SendImageResponse) ProtoMessage() {}
 
 func (x *SendImageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2493,7 @@ func (x *SendImageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendImageResponse.ProtoReflect.Descriptor instead.
 func (*SendImageResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 type SetStandbyRequest struct {
@@ -2414,7 +2505,7 @@ type SetStandbyRequest struct {
 
 func (x *SetStandbyRequest) Reset() {
 	*x = SetStandbyRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2426,7 +2517,7 @@ func (x *SetStandbyRequest) String() string {
 func (*SetStandbyRequest) ProtoMessage() {}
 
 func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2439,7 +2530,7 @@ func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyRequest.ProtoReflect.Descriptor instead.
 func (*SetStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetStandbyRequest) GetStandby() bool {
@@ -2457,7 +2548,7 @@ type SetStandbyResponse struct {
 
 func (x *SetStandbyResponse) Reset() {
 	*x = SetStandbyResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2560,7 @@ func (x *SetStandbyResponse) String() string {
 func (*SetStandbyResponse) ProtoMessage() {}
 
 func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2573,7 @@ func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyResponse.ProtoReflect.Descriptor instead.
 func (*SetStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 type FormClusterRequest struct {
@@ -2496,7 +2587,7 @@ type FormClusterRequest struct {
 
 func (x *FormClusterRequest) Reset() {
 	*x = FormClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2599,7 @@ func (x *FormClusterRequest) String() string {
 func (*FormClusterRequest) ProtoMessage() {}
 
 func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2612,7 @@ func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterRequest.ProtoReflect.Descriptor instead.
 func (*FormClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FormClusterRequest) GetClusterId() string {
@@ -2547,7 +2638,7 @@ type FormClusterResponse struct {
 
 func (x *FormClusterResponse) Reset() {
 	*x = FormClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +2650,7 @@ func (x *FormClusterResponse) String() string {
 func (*FormClusterResponse) ProtoMessage() {}
 
 func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +2663,7 @@ func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterResponse.ProtoReflect.Descriptor instead.
 func (*FormClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FormClusterResponse) GetSelf() *Member {
@@ -2590,7 +2681,7 @@ type JudgeRequest struct {
 
 func (x *JudgeRequest) Reset() {
 	*x = JudgeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2602,7 +2693,7 @@ func (x *JudgeRequest) String() string {
 func (*JudgeRequest) ProtoMessage() {}
 
 func (x *JudgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2615,7 +2706,7 @@ func (x *JudgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JudgeRequest.ProtoReflect.Descriptor instead.
 func (*JudgeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 type JudgeResponse struct {
@@ -2626,7 +2717,7 @@ type JudgeResponse struct {
 
 func (x *JudgeResponse) Reset() {
 	*x = JudgeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2638,7 +2729,7 @@ func (x *JudgeResponse) String() string {
 func (*JudgeResponse) ProtoMessage() {}
 
 func (x *JudgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2651,7 +2742,7 @@ func (x *JudgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JudgeResponse.ProtoReflect.Descriptor instead.
 func (*JudgeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 type ReadIndexRequest struct {
@@ -2662,7 +2753,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2765,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2778,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 type ReadIndexResponse struct {
@@ -2699,7 +2790,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2711,7 +2802,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2724,7 +2815,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -2796,7 +2887,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\fhttp_address\x18\x1f \x01(\tR\vhttpAddress\x127\n" +
 	"\twall_time\x18  \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\x123\n" +
 	"\tcondition\x18! \x01(\v2\x15.rowlock.v1.ConditionR\tconditionB\x14\n" +
-	"\x12_max_feature_level\"\xf1\x02\n" +
+	"\x12_max_feature_level\"\xfa\x03\n" +
 	"\tCondition\x12\x1a\n" +
 	"\bdegraded\x18\x01 \x01(\tR\bdegraded\x12\x14\n" +
 	"\x05unfit\x18\x02 \x01(\tR\x05unfit\x12\x12\n" +
@@ -2807,7 +2898,17 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\x0fdisk_size_bytes\x18\a \x01(\x04R\rdiskSizeBytes\x12,\n" +
 	"\x12disk_reserve_bytes\x18\b \x01(\x04R\x10diskReserveBytes\x120\n" +
 	"\x06memory\x18\t \x01(\v2\x18.rowlock.v1.MemoryStatusR\x06memory\x12-\n" +
-	"\x05clock\x18\x14 \x01(\v2\x17.rowlock.v1.ClockStatusR\x05clock\"\x87\x01\n" +
+	"\x05clock\x18\x14 \x01(\v2\x17.rowlock.v1.ClockStatusR\x05clock\x12*\n" +
+	"\x06damage\x18\x15 \x01(\v2\x12.rowlock.v1.DamageR\x06damage\x12;\n" +
+	"\vscrubbed_at\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"scrubbedAt\x12\x1e\n" +
+	"\n" +
+	"restarting\x18\x17 \x01(\bR\n" +
+	"restarting\"X\n" +
+	"\x06Damage\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x1c\n" +
+	"\tconfirmed\x18\x02 \x01(\bR\tconfirmed\x12\x16\n" +
+	"\x06remedy\x18\x03 \x01(\tR\x06remedy\"\x87\x01\n" +
 	"\vClockStatus\x12%\n" +
 	"\x0eoffset_seconds\x18\x01 \x01(\x01R\roffsetSeconds\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x14\n" +
@@ -2979,7 +3080,7 @@ func file_rpc_rowlockv1_cluster_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_cluster_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*ReadOutputRequest)(nil),          // 0: rowlock.v1.ReadOutputRequest
 	(*ReadOutputResponse)(nil),         // 1: rowlock.v1.ReadOutputResponse
@@ -2988,123 +3089,126 @@ var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),           // 4: rowlock.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),          // 5: rowlock.v1.GetStatusResponse
 	(*Condition)(nil),                  // 6: rowlock.v1.Condition
-	(*ClockStatus)(nil),                // 7: rowlock.v1.ClockStatus
-	(*MemoryStatus)(nil),               // 8: rowlock.v1.MemoryStatus
-	(*Timeline)(nil),                   // 9: rowlock.v1.Timeline
-	(*Member)(nil),                     // 10: rowlock.v1.Member
-	(*GetBackupHealthRequest)(nil),     // 11: rowlock.v1.GetBackupHealthRequest
-	(*GetBackupHealthResponse)(nil),    // 12: rowlock.v1.GetBackupHealthResponse
-	(*ListMembersRequest)(nil),         // 13: rowlock.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 14: rowlock.v1.ListMembersResponse
-	(*MemberState)(nil),                // 15: rowlock.v1.MemberState
-	(*JoinClusterRequest)(nil),         // 16: rowlock.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),        // 17: rowlock.v1.JoinClusterResponse
-	(*RemoveMemberRequest)(nil),        // 18: rowlock.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 19: rowlock.v1.RemoveMemberResponse
-	(*PromoteMemberRequest)(nil),       // 20: rowlock.v1.PromoteMemberRequest
-	(*PromoteMemberResponse)(nil),      // 21: rowlock.v1.PromoteMemberResponse
-	(*DemoteMemberRequest)(nil),        // 22: rowlock.v1.DemoteMemberRequest
-	(*DemoteMemberResponse)(nil),       // 23: rowlock.v1.DemoteMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 24: rowlock.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 25: rowlock.v1.TransferLeadershipResponse
-	(*ResumeClusterRequest)(nil),       // 26: rowlock.v1.ResumeClusterRequest
-	(*ResumeClusterResponse)(nil),      // 27: rowlock.v1.ResumeClusterResponse
-	(*RewindTimeRequest)(nil),          // 28: rowlock.v1.RewindTimeRequest
-	(*RewindTimeResponse)(nil),         // 29: rowlock.v1.RewindTimeResponse
-	(*DescribeRequest)(nil),            // 30: rowlock.v1.DescribeRequest
-	(*DescribeResponse)(nil),           // 31: rowlock.v1.DescribeResponse
-	(*Checksum)(nil),                   // 32: rowlock.v1.Checksum
-	(*SendImageRequest)(nil),           // 33: rowlock.v1.SendImageRequest
-	(*SendImageResponse)(nil),          // 34: rowlock.v1.SendImageResponse
-	(*SetStandbyRequest)(nil),          // 35: rowlock.v1.SetStandbyRequest
-	(*SetStandbyResponse)(nil),         // 36: rowlock.v1.SetStandbyResponse
-	(*FormClusterRequest)(nil),         // 37: rowlock.v1.FormClusterRequest
-	(*FormClusterResponse)(nil),        // 38: rowlock.v1.FormClusterResponse
-	(*JudgeRequest)(nil),               // 39: rowlock.v1.JudgeRequest
-	(*JudgeResponse)(nil),              // 40: rowlock.v1.JudgeResponse
-	(*ReadIndexRequest)(nil),           // 41: rowlock.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 42: rowlock.v1.ReadIndexResponse
-	nil,                                // 43: rowlock.v1.DescribeResponse.ReachesEntry
-	(*timestamppb.Timestamp)(nil),      // 44: google.protobuf.Timestamp
-	(*OutputChunk)(nil),                // 45: rowlock.v1.OutputChunk
-	(*ArchiveStatus)(nil),              // 46: rowlock.v1.ArchiveStatus
-	(*BackupHealth)(nil),               // 47: rowlock.v1.BackupHealth
-	(*ReadActivityRequest)(nil),        // 48: rowlock.v1.ReadActivityRequest
-	(*ReadActivityResponse)(nil),       // 49: rowlock.v1.ReadActivityResponse
+	(*Damage)(nil),                     // 7: rowlock.v1.Damage
+	(*ClockStatus)(nil),                // 8: rowlock.v1.ClockStatus
+	(*MemoryStatus)(nil),               // 9: rowlock.v1.MemoryStatus
+	(*Timeline)(nil),                   // 10: rowlock.v1.Timeline
+	(*Member)(nil),                     // 11: rowlock.v1.Member
+	(*GetBackupHealthRequest)(nil),     // 12: rowlock.v1.GetBackupHealthRequest
+	(*GetBackupHealthResponse)(nil),    // 13: rowlock.v1.GetBackupHealthResponse
+	(*ListMembersRequest)(nil),         // 14: rowlock.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 15: rowlock.v1.ListMembersResponse
+	(*MemberState)(nil),                // 16: rowlock.v1.MemberState
+	(*JoinClusterRequest)(nil),         // 17: rowlock.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),        // 18: rowlock.v1.JoinClusterResponse
+	(*RemoveMemberRequest)(nil),        // 19: rowlock.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 20: rowlock.v1.RemoveMemberResponse
+	(*PromoteMemberRequest)(nil),       // 21: rowlock.v1.PromoteMemberRequest
+	(*PromoteMemberResponse)(nil),      // 22: rowlock.v1.PromoteMemberResponse
+	(*DemoteMemberRequest)(nil),        // 23: rowlock.v1.DemoteMemberRequest
+	(*DemoteMemberResponse)(nil),       // 24: rowlock.v1.DemoteMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 25: rowlock.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 26: rowlock.v1.TransferLeadershipResponse
+	(*ResumeClusterRequest)(nil),       // 27: rowlock.v1.ResumeClusterRequest
+	(*ResumeClusterResponse)(nil),      // 28: rowlock.v1.ResumeClusterResponse
+	(*RewindTimeRequest)(nil),          // 29: rowlock.v1.RewindTimeRequest
+	(*RewindTimeResponse)(nil),         // 30: rowlock.v1.RewindTimeResponse
+	(*DescribeRequest)(nil),            // 31: rowlock.v1.DescribeRequest
+	(*DescribeResponse)(nil),           // 32: rowlock.v1.DescribeResponse
+	(*Checksum)(nil),                   // 33: rowlock.v1.Checksum
+	(*SendImageRequest)(nil),           // 34: rowlock.v1.SendImageRequest
+	(*SendImageResponse)(nil),          // 35: rowlock.v1.SendImageResponse
+	(*SetStandbyRequest)(nil),          // 36: rowlock.v1.SetStandbyRequest
+	(*SetStandbyResponse)(nil),         // 37: rowlock.v1.SetStandbyResponse
+	(*FormClusterRequest)(nil),         // 38: rowlock.v1.FormClusterRequest
+	(*FormClusterResponse)(nil),        // 39: rowlock.v1.FormClusterResponse
+	(*JudgeRequest)(nil),               // 40: rowlock.v1.JudgeRequest
+	(*JudgeResponse)(nil),              // 41: rowlock.v1.JudgeResponse
+	(*ReadIndexRequest)(nil),           // 42: rowlock.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 43: rowlock.v1.ReadIndexResponse
+	nil,                                // 44: rowlock.v1.DescribeResponse.ReachesEntry
+	(*timestamppb.Timestamp)(nil),      // 45: google.protobuf.Timestamp
+	(*OutputChunk)(nil),                // 46: rowlock.v1.OutputChunk
+	(*ArchiveStatus)(nil),              // 47: rowlock.v1.ArchiveStatus
+	(*BackupHealth)(nil),               // 48: rowlock.v1.BackupHealth
+	(*ReadActivityRequest)(nil),        // 49: rowlock.v1.ReadActivityRequest
+	(*ReadActivityResponse)(nil),       // 50: rowlock.v1.ReadActivityResponse
 }
 var file_rpc_rowlockv1_cluster_proto_depIdxs = []int32{
-	44, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
-	45, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
-	44, // 2: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
-	10, // 3: rowlock.v1.GetStatusResponse.members:type_name -> rowlock.v1.Member
-	10, // 4: rowlock.v1.GetStatusResponse.self:type_name -> rowlock.v1.Member
-	44, // 5: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
-	9,  // 6: rowlock.v1.GetStatusResponse.timeline:type_name -> rowlock.v1.Timeline
-	46, // 7: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
-	44, // 8: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
+	45, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
+	46, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
+	45, // 2: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
+	11, // 3: rowlock.v1.GetStatusResponse.members:type_name -> rowlock.v1.Member
+	11, // 4: rowlock.v1.GetStatusResponse.self:type_name -> rowlock.v1.Member
+	45, // 5: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
+	10, // 6: rowlock.v1.GetStatusResponse.timeline:type_name -> rowlock.v1.Timeline
+	47, // 7: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
+	45, // 8: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
 	6,  // 9: rowlock.v1.GetStatusResponse.condition:type_name -> rowlock.v1.Condition
-	8,  // 10: rowlock.v1.Condition.memory:type_name -> rowlock.v1.MemoryStatus
-	7,  // 11: rowlock.v1.Condition.clock:type_name -> rowlock.v1.ClockStatus
-	44, // 12: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
-	47, // 13: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
-	47, // 14: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
-	15, // 15: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
-	10, // 16: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
-	6,  // 17: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
-	10, // 18: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
-	10, // 19: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
-	44, // 20: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
-	44, // 21: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
-	10, // 22: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
-	32, // 23: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
-	6,  // 24: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
-	43, // 25: rowlock.v1.DescribeResponse.reaches:type_name -> rowlock.v1.DescribeResponse.ReachesEntry
-	44, // 26: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
-	10, // 27: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
-	10, // 28: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
-	4,  // 29: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
-	13, // 30: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
-	16, // 31: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
-	18, // 32: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
-	20, // 33: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
-	22, // 34: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
-	24, // 35: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
-	26, // 36: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
-	11, // 37: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
-	28, // 38: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
-	30, // 39: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
-	33, // 40: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
-	35, // 41: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
-	39, // 42: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
-	41, // 43: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
-	37, // 44: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
-	2,  // 45: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
-	0,  // 46: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
-	48, // 47: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
-	5,  // 48: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
-	14, // 49: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
-	17, // 50: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
-	19, // 51: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
-	21, // 52: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
-	23, // 53: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
-	25, // 54: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
-	27, // 55: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
-	12, // 56: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
-	29, // 57: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
-	31, // 58: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
-	34, // 59: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
-	36, // 60: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
-	40, // 61: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
-	42, // 62: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
-	38, // 63: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
-	3,  // 64: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
-	1,  // 65: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
-	49, // 66: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
-	48, // [48:67] is the sub-list for method output_type
-	29, // [29:48] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	9,  // 10: rowlock.v1.Condition.memory:type_name -> rowlock.v1.MemoryStatus
+	8,  // 11: rowlock.v1.Condition.clock:type_name -> rowlock.v1.ClockStatus
+	7,  // 12: rowlock.v1.Condition.damage:type_name -> rowlock.v1.Damage
+	45, // 13: rowlock.v1.Condition.scrubbed_at:type_name -> google.protobuf.Timestamp
+	45, // 14: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
+	48, // 15: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
+	48, // 16: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
+	16, // 17: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
+	11, // 18: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
+	6,  // 19: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
+	11, // 20: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
+	11, // 21: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
+	45, // 22: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
+	45, // 23: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
+	11, // 24: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
+	33, // 25: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
+	6,  // 26: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
+	44, // 27: rowlock.v1.DescribeResponse.reaches:type_name -> rowlock.v1.DescribeResponse.ReachesEntry
+	45, // 28: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
+	11, // 29: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
+	11, // 30: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
+	4,  // 31: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
+	14, // 32: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
+	17, // 33: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
+	19, // 34: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
+	21, // 35: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
+	23, // 36: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
+	25, // 37: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
+	27, // 38: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
+	12, // 39: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
+	29, // 40: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
+	31, // 41: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
+	34, // 42: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
+	36, // 43: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
+	40, // 44: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
+	42, // 45: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
+	38, // 46: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
+	2,  // 47: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
+	0,  // 48: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
+	49, // 49: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
+	5,  // 50: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
+	15, // 51: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
+	18, // 52: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
+	20, // 53: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
+	22, // 54: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
+	24, // 55: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
+	26, // 56: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
+	28, // 57: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
+	13, // 58: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
+	30, // 59: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
+	32, // 60: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
+	35, // 61: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
+	37, // 62: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
+	41, // 63: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
+	43, // 64: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
+	39, // 65: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
+	3,  // 66: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
+	1,  // 67: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
+	50, // 68: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
+	50, // [50:69] is the sub-list for method output_type
+	31, // [31:50] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_cluster_proto_init() }
@@ -3123,7 +3227,7 @@ func file_rpc_rowlockv1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_cluster_proto_rawDesc), len(file_rpc_rowlockv1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
