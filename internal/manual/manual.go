@@ -7,11 +7,12 @@ const Root = "https://github.com/rowlock/rowlock/blob/v0.11.0/docs/"
 
 // The pages that the command line refers to.
 const (
-	Index    = Root + "README.md"
-	Filters  = Root + "guides/filters.md"
-	Servers  = Root + "guides/servers.md"
-	TLS      = Root + "guides/tls.md#turn-it-on-in-a-running-cluster"
-	Tokens   = Root + "guides/tokens.md#turn-it-on"
-	Backups  = Root + "runbook/backup.md"
-	Disaster = Root + "runbook/disaster.md"
+	Index         = Root + "README.md"
+	Filters       = Root + "guides/filters.md"
+	Servers       = Root + "guides/servers.md"
+	TLS           = Root + "guides/tls.md#turn-it-on-in-a-running-cluster"
+	Tokens        = Root + "guides/tokens.md#turn-it-on"
+	Backups       = Root + "runbook/backup.md"
+	DamagedMember = Root + "runbook/damaged-member.md"
+	Disaster      = Root + "runbook/disaster.md"
 )

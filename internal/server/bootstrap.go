@@ -7,16 +7,42 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/founding"
+	"github.com/rowlock/rowlock/store"
 )
 
 // formerMembersWait gives the members of a server's former cluster the time to dial it twice; see
 // raftfsm.Node.MayBeSecondCluster.
 const formerMembersWait = 3 * time.Second
 
+// newFormer returns the part of the member that finds or bootstraps its cluster.
+func (c Config) newFormer() *founding.Former {
+	membership := &c.Membership
+	replicas := membership.StatefulSet
+	return &founding.Former{
+		Join:     membership.Join,
+		Expect:   membership.BootstrapExpect,
+		Refuse:   membership.Exposed,
+		Late:     replicas != nil && replicas.Late(c.Node.NodeID, membership.BootstrapExpect),
+		APIAddr:  c.API.APIAddr,
+		HTTPAddr: c.API.HTTPAddr,
+		Version:  c.Version,
+		Logger:   c.Logger,
+		Security: c.Security,
+		Network:  c.Network,
+	}
+}
+
 // form finds or bootstraps the cluster of a server without state. A server that bootstraps alone,
 // and that other machines can dial, first waits for them, so that it acknowledges no task that was
 // meant for their cluster.
 func (s *Server) form(ctx context.Context, self raftfsm.Forming) (raftfsm.Founding, error) {
+	rebuilt, err := store.Rebuilt(s.config.Node.DataDir)
+	if err != nil {
+		return raftfsm.Founding{}, err
+	}
+	s.former.Rebuilt = rebuilt && self.ClusterID != ""
+
 	founding, err := s.former.Form(s.credentials.context(ctx), self)
 	if err != nil || !founding.Alone() || !s.config.Membership.RaftReachable {
 		return founding, err

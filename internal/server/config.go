@@ -45,6 +45,10 @@ type Config struct {
 
 	Membership MembershipConfig
 
+	// SelfRepair lets a member with damaged files heal from the others; see package repair. Only Serve
+	// uses it.
+	SelfRepair bool
+
 	// Backups is the backup schedule. Nil disables scheduled backups.
 	Backups *backup.Schedule
 	Audit   AuditConfig
@@ -64,6 +68,9 @@ type Config struct {
 	// ready.
 	ShutdownDelay time.Duration
 
+	// OnOpen, if set, is called with each server that New returns.
+	OnOpen func(s *Server)
+
 	// OnReady, if set, runs once the member is ready. local configures a client that connects to this
 	// member. During a shutdown, the API keeps serving until OnReady returns, so OnReady can run a
 	// worker. An error from OnReady stops the member.
@@ -78,6 +85,16 @@ type Config struct {
 	// Network carries the connections of all ports, and those to other members and to webhooks. The
 	// default is TCP.
 	Network network.Network
+}
+
+func (c Config) withDefaults() Config {
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+	return c
 }
 
 // MembershipConfig controls how a member joins and leaves its cluster.

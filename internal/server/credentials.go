@@ -20,6 +20,10 @@ type memberCredentials struct {
 	token    string
 }
 
+func (c Config) credentials() memberCredentials {
+	return memberCredentials{c.Security, c.API.Bootstrap.Token}
+}
+
 func (o memberCredentials) transport() credentials.TransportCredentials { return o.security.Peer()[0] }
 
 // config completes the configuration of a client.
@@ -49,10 +53,10 @@ func Reachable(addr string) bool {
 const reloadInterval = 10 * time.Second
 
 // watchCertificates reloads changed certificates until stop is called.
-func (s *Server) watchCertificates(ctx context.Context) (stop func()) {
+func (c Config) watchCertificates(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var watcher sync.WaitGroup
-	if c := &s.config; c.Security != nil {
+	if c.Security != nil {
 		watcher.Go(func() { c.Security.Files.Watch(ctx, reloadInterval, c.Reload, c.Logger) })
 	}
 	return func() {

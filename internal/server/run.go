@@ -27,9 +27,9 @@ const (
 // order: OnReady returns while the API still serves, and the API finishes its requests while the
 // node still replicates.
 func (s *Server) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer s.watchCertificates(ctx)()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer s.config.watchCertificates(ctx)()
 	defer context.AfterFunc(ctx, s.api.Retire)()
 	defer s.api.Retire() // Handler outlives Run
 	running, stop := context.WithCancel(ctx)
@@ -52,15 +52,27 @@ func (s *Server) Run(ctx context.Context) error {
 		defer stopServing()
 		err := s.whenReady(running)
 		if ctx.Err() != nil {
-			s.retire(serving)
+			s.retire(serving, s.config.Membership.LeaveOnStop && !isRepairing(ctx))
 		}
 		return err
 	})
+	group.Go(func() error {
+		if s.repairer != nil && s.repairer.Watch(running, s.node) {
+			cancel(errRepair)
+		}
+		return nil
+	})
 	s.runBackground(running)
+
 	err := group.Wait()
 	s.config.Logger.Info("stopped")
-	return err
+	if err == nil && isRepairing(ctx) {
+		return errRepair
+	}
+	return s.config.explainExit(err)
 }
+
+func isRepairing(ctx context.Context) bool { return errors.Is(context.Cause(ctx), errRepair) }
 
 // runBackground runs the components whose shutdown order does not matter, and waits for them.
 func (s *Server) runBackground(ctx context.Context) {
@@ -133,11 +145,11 @@ func (s *Server) localClient() client.Config {
 }
 
 // retire starts a graceful shutdown. The member still serves but reports that it is not ready,
-// transfers leadership, and gives load balancers time to notice. ctx is cancelled if the member can
-// no longer serve.
-func (s *Server) retire(ctx context.Context) {
+// transfers leadership or leaves the cluster, and gives load balancers time to notice. ctx is
+// cancelled if the member can no longer serve.
+func (s *Server) retire(ctx context.Context, leave bool) {
 	s.forgetLocalStarts(ctx)
-	if s.config.Membership.LeaveOnStop {
+	if leave {
 		s.leave(ctx)
 	} else if s.node.Serving() {
 		if err := s.node.Transfer(ctx, ""); err != nil { // retried when the node stops

@@ -3,14 +3,13 @@ package server
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"net"
 	"os"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rowlock/rowlock/internal/base/cpuquota"
+	"github.com/rowlock/rowlock/internal/repair"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc"
 	"github.com/rowlock/rowlock/rpc/founding"
@@ -25,20 +24,19 @@ type Server struct {
 	former      *founding.Former // finds or bootstraps the cluster
 	node        *raftfsm.Node
 	api         *rpc.Server
-	dashboard   net.Listener // the dashboard's Unix socket, or nil
-	memory      *memoryTuner // nil without Config.Memory
-	joinRefused chan error   // receives the reason if the server must not join its cluster
+	dashboard   net.Listener     // the dashboard's Unix socket, or nil
+	memory      *memoryTuner     // nil without Config.Memory
+	repairer    *repair.Repairer // nil without Config.SelfRepair
+	joinRefused chan error       // receives the reason if the server must not join its cluster
 }
 
 // New opens the data directory and the listeners. With an empty directory it blocks until it has
 // found or bootstrapped a cluster, or ctx is cancelled. The caller must call Run, which releases
 // these resources when it returns.
 func New(ctx context.Context, cfg Config) (*Server, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.Now == nil {
-		cfg.Now = time.Now
+	cfg = cfg.withDefaults()
+	if cfg.Backups != nil { // a schedule has the state of one run, and a repair starts another
+		cfg.Backups = new(*cfg.Backups)
 	}
 	if err := cfg.checkAuthRequired(); err != nil {
 		return nil, err
@@ -46,13 +44,13 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 
 	s := &Server{
 		config:      cfg,
-		credentials: memberCredentials{cfg.Security, cfg.API.Bootstrap.Token},
+		credentials: cfg.credentials(),
 		joinRefused: make(chan error, 1),
 	}
 
 	// openNode can wait a long time for a cluster, so renewed certificates must be loaded before Run
 	// starts.
-	stopWatching := s.watchCertificates(ctx)
+	stopWatching := cfg.watchCertificates(ctx)
 	defer stopWatching()
 
 	// Backups are set up in two parts: the check of their encryption keys is added before the node
@@ -60,7 +58,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	protectBackups(&cfg)
 	registry := NewRegistry()
 	if err := s.openNode(ctx, registry); err != nil {
-		return nil, err
+		return nil, cfg.explainDamage(err)
 	}
 
 	// The record that the directory requires authentication may be written only under the directory's
@@ -78,6 +76,9 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 	if cfg.Membership.Exposed != nil {
 		cfg.warnExposed()
 	}
+	if cfg.OnOpen != nil {
+		cfg.OnOpen(s)
+	}
 	return s, nil
 }
 
@@ -85,20 +86,7 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 // member has found or bootstrapped a cluster.
 func (s *Server) openNode(ctx context.Context, registry *prometheus.Registry) (err error) {
 	cfg := &s.config
-	membership := &cfg.Membership
-	replicas := membership.StatefulSet
-	s.former = &founding.Former{
-		Join:     membership.Join,
-		Expect:   membership.BootstrapExpect,
-		Refuse:   membership.Exposed,
-		Late:     replicas != nil && replicas.Late(cfg.Node.NodeID, membership.BootstrapExpect),
-		APIAddr:  cfg.API.APIAddr,
-		HTTPAddr: cfg.API.HTTPAddr,
-		Version:  cfg.Version,
-		Logger:   cfg.Logger,
-		Security: cfg.Security,
-		Network:  cfg.Network,
-	}
+	s.former = cfg.newFormer()
 	s.guardJoin()
 
 	node := cfg.Node

@@ -45,6 +45,9 @@ type Former struct {
 	// Late means that this server takes no part in bootstrapping, and the others do not count it
 	// toward Expect.
 	Late bool
+	// Rebuilt means that this server's data directory was emptied to be filled by its cluster. It
+	// implies Late: a new cluster would have the old one's ID, and none of its data.
+	Rebuilt bool
 	// APIAddr and HTTPAddr are the addresses to listen on.
 	APIAddr, HTTPAddr string
 	// Version is the version that GetStatus reports.
@@ -70,6 +73,10 @@ func (f *Former) network() network.Network { return network.Or(f.Network, networ
 
 // Form waits until it has found a cluster or agreed on a new one, or until ctx is done.
 func (f *Former) Form(ctx context.Context, self raftfsm.Forming) (raftfsm.Founding, error) {
+	if f.Rebuilt && len(f.Join) == 0 {
+		return raftfsm.Founding{}, fmt.Errorf("this member was rebuilt, and must get its state from "+
+			"cluster %s: start it with --join", self.ClusterID)
+	}
 	alone := f.Expect == 1 && len(f.Join) == 0 && !f.Late
 	if alone && f.Refuse != nil {
 		return raftfsm.Founding{}, f.Refuse
@@ -79,7 +86,7 @@ func (f *Former) Form(ctx context.Context, self raftfsm.Forming) (raftfsm.Foundi
 		return raftfsm.Founding{ClusterID: id, Bootstrap: true}, err
 	}
 	w := &pendingServer{self: self, security: f.Security, version: f.Version, clusterID: self.ClusterID, role: "forming"}
-	if f.Late {
+	if f.Late || f.Rebuilt {
 		w.role = joining
 	}
 	api, stop, err := f.serve(w)
@@ -152,6 +159,8 @@ func (f *Former) decide(ctx context.Context, w *pendingServer, found []probeResu
 			}
 			return &raftfsm.Founding{ClusterID: id}, "", nil
 		}
+	case f.Rebuilt:
+		return nil, fmt.Sprintf("this member was rebuilt, and no member of cluster %s responds", own), nil
 	case f.Late:
 		return nil, "no cluster exists yet, and this server is not one of those that bootstrap it", nil
 	case f.Expect == 0:
@@ -211,6 +220,20 @@ func (f *Former) bootstrap(ctx context.Context, w *pendingServer, peers []probeR
 	}
 	f.Logger.Info("forming a cluster", "cluster_id", own, "servers", len(peers)+1)
 	return founding, "", nil
+}
+
+// Wait serves the API and HTTP ports as a Late server does, for a member that cannot start yet. Its
+// liveness probe then passes, and its status has the reason that was last passed to report.
+func (f *Former) Wait(nodeID string) (report func(reason string), stop func(), err error) {
+	refuse := func(string) error { return errForming }
+	w := &pendingServer{
+		self:     raftfsm.Forming{NodeID: nodeID, Promise: refuse},
+		security: f.Security,
+		version:  f.Version,
+		role:     joining,
+	}
+	_, stop, err = f.serve(w)
+	return w.setWaitReason, stop, err
 }
 
 // serve serves the API and HTTP ports until stop is called.

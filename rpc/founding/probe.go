@@ -31,6 +31,17 @@ type probeResult struct {
 	status *pb.GetStatusResponse
 }
 
+// Members returns the status of each server in f.Join that responds and belongs to a cluster.
+func (f *Former) Members(ctx context.Context) (members []*pb.GetStatusResponse) {
+	found, _ := f.probe(ctx)
+	for _, server := range found {
+		if server.status.GetFounded() {
+			members = append(members, server.status)
+		}
+	}
+	return members
+}
+
 // probe requests the status of the servers in f.Join. It probes every IP address that a host name
 // currently resolves to.
 func (f *Former) probe(ctx context.Context) (found []probeResult, problems []string) {

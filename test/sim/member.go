@@ -82,11 +82,7 @@ func (m *Member) Start() {
 	config.Network, config.Node.DataDir = m.network, m.dir
 	m.processes.Go(func() {
 		defer close(p.exited)
-		s, err := server.New(running, config)
-		if err == nil {
-			p.server.Store(s)
-			err = s.Run(running)
-		}
+		err := server.Serve(running, config)
 		m.exited(p, config.Node.DataDir, err, running.Err() != nil)
 	})
 }
@@ -114,6 +110,7 @@ func (m *Member) exited(p *process, dir string, err error, asked bool) {
 
 func (m *Member) config(p *process) server.Config {
 	c := m.cluster
+	ready := sync.OnceFunc(func() { close(p.ready) }) // a repair restarts the server within its process
 	config := server.Config{
 		Node:       raftfsm.Config{NodeID: m.Name, RaftAddr: m.machine.Addr(raftPort), Events: events, BeforeWrite: func() { m.awaitDisk(p) }},
 		API:        rpc.Config{APIAddr: m.Addr, HTTPAddr: m.machine.Addr(httpPort)},
@@ -121,7 +118,8 @@ func (m *Member) config(p *process) server.Config {
 		Version:    "simulated",
 		Logger:     c.timeline.logger(p.alive, m.Name),
 		Now:        func() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) },
-		OnReady:    func(context.Context, *server.Server, client.Config) error { close(p.ready); return nil },
+		OnOpen:     p.server.Store,
+		OnReady:    func(context.Context, *server.Server, client.Config) error { ready(); return nil },
 	}
 	if c.Destination != "" {
 		c.addBackups(&config, p)

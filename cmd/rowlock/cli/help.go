@@ -35,7 +35,7 @@ var (
 		{"Access", `tls-.*|oidc-.*|credentials-dir|bootstrap-token-file|accept-anonymous|http-allowed-hosts|insecure|audit-.*`},
 		{OwnTasks, `queues|kinds|concurrency|exec|http|pool|name|labels|grace-period|snooze|busy-for|send-output|payload-keys|refuse-plain-payloads|max-running`},
 		{"Logs and metrics", `log-(file|files|size|age|level|format)|metrics-queues|otlp-endpoint|pprof`},
-		{"Memory and disk", `memory-limit|gc-percent|event-buffer|min-free|task-output-.*|vacuum-.*`},
+		{"Memory and disk", `memory-limit|gc-percent|event-buffer|min-free|task-output-.*|vacuum-.*|scrub-every|self-repair`},
 		{"Log archiving", `archive-.*`},
 		{"Scheduled backups", `backup-.*`},
 	}

@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
-	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/render"
+	"github.com/rowlock/rowlock/internal/repair"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -62,7 +60,7 @@ once 'rowlock cluster members' reports it as healthy.`,
 				if err := confirm.Ask(true, "remove %s from the cluster and move its data aside", r.NodeID); err != nil {
 					return err
 				}
-				return removeFromCluster(ctx, c, r.NodeID)
+				return repair.Leave(ctx, c.ClusterAPI, r.NodeID)
 			})
 			if err != nil {
 				return offlineError(dataDir, err)
@@ -79,7 +77,8 @@ once 'rowlock cluster members' reports it as healthy.`,
 
 // offlineError converts the error of an operation on a stopped member.
 func offlineError(dataDir string, err error) error {
-	if errors.Is(err, offline.ErrRefused) || errors.Is(err, identity.ErrOtherNode) {
+	_, cannotLeave := errors.AsType[repair.RefusedError](err)
+	if cannotLeave || errors.Is(err, offline.ErrRefused) || errors.Is(err, identity.ErrOtherNode) {
 		return cli.Exitf(cli.ExitRefused, "%s", err)
 	}
 	return cli.DataDirError(dataDir, err)
@@ -101,64 +100,4 @@ func canRebuild(dataDir string) error {
 		return cli.Exitf(cli.ExitRefused, "member %s of %s is already rebuilt: start it with --join", id.NodeID, dataDir)
 	}
 	return refused
-}
-
-// stopTimeout is how long a stopped member may still be reported as reachable. The leader polls the
-// members twice a second.
-const stopTimeout = 3 * time.Second
-
-// removeFromCluster removes a stopped member from the cluster, unless it has already been removed.
-// It fails if no other voter is reachable, because the member could not then be rebuilt.
-func removeFromCluster(ctx context.Context, c *cli.Connection, id string) error {
-	members, err := waitUntilStopped(ctx, c, id)
-	if err != nil {
-		return err
-	}
-	others := 0
-	isMember := false
-	for _, m := range members {
-		if m.GetMember().GetId() == id {
-			isMember = true
-			continue
-		}
-		if m.GetMember().GetRole() == "voter" && m.GetReachable() {
-			others++
-		}
-	}
-	if others == 0 {
-		return cli.Exitf(cli.ExitRefused, "no other voter is reachable to provide the state for %s: restore a backup", id)
-	}
-	if !isMember {
-		return nil
-	}
-	_, err = c.ClusterAPI.RemoveMember(ctx, &rowlockv1.RemoveMemberRequest{Id: id})
-	if errors.Is(err, client.ErrNotFound) {
-		return nil
-	}
-	return err
-}
-
-// waitUntilStopped waits until the given member is unreachable or no longer a member, and returns
-// all members. It fails if the member is still reachable after stopTimeout.
-func waitUntilStopped(ctx context.Context, c *cli.Connection, id string) ([]*rowlockv1.MemberState, error) {
-	for start := time.Now(); ; {
-		resp, err := c.ClusterAPI.ListMembers(ctx, &rowlockv1.ListMembersRequest{})
-		if err != nil {
-			return nil, err
-		}
-		reachable := slices.ContainsFunc(resp.GetMembers(), func(m *rowlockv1.MemberState) bool {
-			return m.GetMember().GetId() == id && m.GetReachable()
-		})
-		switch {
-		case !reachable:
-			return resp.GetMembers(), nil
-		case time.Since(start) > stopTimeout:
-			return nil, cli.Exitf(cli.ExitRefused, "member %s is running: stop it first, or check that this is its data directory", id)
-		}
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-time.After(stopTimeout / 10):
-		}
-	}
 }

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	_ "net/http/pprof" // for --pprof; it adds global routes, so libraries must not import it
@@ -79,6 +80,7 @@ func (s *serveFlags) config(
 		},
 		Memory:        s.memory.config(),
 		Backups:       backups,
+		SelfRepair:    member.selfRepair,
 		ShutdownDelay: member.shutdownDelay,
 		AddProcessors: p.Getenv("GOMAXPROCS") == "",
 		Version:       p.Version,
@@ -109,6 +111,7 @@ func (s *serveFlags) nodeConfig(
 		Events:          s.eventBuffer(),
 		Output:          s.output.config(),
 		Vacuum:          s.vacuum.config(),
+		ScrubEvery:      cmp.Or(s.scrubEvery, -1), // a negative interval is never
 		LogKind:         store.LogKind(s.logStore),
 		HoldTimers:      s.holdTimers,
 		BackupRate:      s.backupRate.Config(),

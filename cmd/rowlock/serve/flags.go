@@ -31,6 +31,7 @@ type serveFlags struct {
 	holdTimers  bool
 	logStore    string
 	vacuum      autoVacuumFlags
+	scrubEvery  time.Duration
 	archive     backup.ArchiveFlags
 	backupRate  backup.RateFlag
 	secure      secureFlags
@@ -64,6 +65,9 @@ func newServeFlags(p *cli.Program, cmd *cobra.Command) *serveFlags {
 	cli.Settings(flags, "hold-timers")
 	s.output.add(flags)
 	s.vacuum.add(flags)
+	flags.DurationVar(&s.scrubEvery, "scrub-every", 24*time.Hour,
+		"interval at which the server reads its files to find damage, at least 1s; 0 is never")
+	cli.Settings(flags, "scrub-every")
 	s.secure.add(flags)
 	s.access.add(flags)
 	s.alerts.add(flags)

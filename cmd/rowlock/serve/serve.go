@@ -56,14 +56,8 @@ func runMember(ctx context.Context, p *cli.Program, flags *serveFlags, member me
 		local.Codec = embedded.codec
 		return runWorker(ctx, local, embedded.config, embedded.kinds, embedded.handler, nil)
 	}
-	s, err := server.New(ctx, *config)
-	if err != nil {
-		if ctx.Err() != nil && errors.Is(err, ctx.Err()) { // stopped before there was a cluster
-			return nil
-		}
-		return serveError(flags, member.explainNodeID(flags.dataDir, err))
-	}
-	return serveError(flags, s.Run(ctx))
+	err = server.Serve(ctx, *config)
+	return serveError(flags, member.explainNodeID(flags.dataDir, err))
 }
 
 // greet prints the server's addresses and some commands to try.
@@ -131,6 +125,9 @@ func (s *serveFlags) check() error {
 	}
 	if err := s.backupRate.Check(); err != nil {
 		return err
+	}
+	if s.scrubEvery != 0 && s.scrubEvery < time.Second {
+		return cli.Usagef("--scrub-every %s: want at least 1s, or 0 for never", s.scrubEvery)
 	}
 	if s.sessionTTL < time.Second {
 		return cli.Usagef("--session-ttl %s: want at least 1s", s.sessionTTL)

@@ -104,6 +104,7 @@ type memberFlags struct {
 	maxFeatureLevel uint32
 	taskIDsFromOne  bool // a new cluster numbers its tasks from 1; set only by 'rowlock dev'
 	leaveOnStop     bool
+	selfRepair      bool
 	statefulSetName string           // NAMESPACE/NAME of a Kubernetes StatefulSet, or empty
 	statefulSet     *statefulset.Set // resolved from statefulSetName; nil if that is empty
 	shutdownDelay   time.Duration
@@ -127,6 +128,8 @@ func (m *memberFlags) add(cmd *cobra.Command) {
 		"keep the cluster's feature level from rising above this, so that an upgrade can be rolled back; 0 is no limit")
 
 	flags.BoolVar(&m.leaveOnStop, "leave-on-stop", false, "leave the cluster on SIGTERM")
+	flags.BoolVar(&m.selfRepair, "self-repair", false,
+		"repair damaged files from the other members, at most once a day")
 	flags.StringVar(&m.statefulSetName, "statefulset", "",
 		"Kubernetes StatefulSet (NAMESPACE/NAME) to follow, so that members leave on scale-down; requires read access")
 	flags.String("statefulset-revision", "", "deprecated; has no effect")
@@ -139,7 +142,7 @@ func (m *memberFlags) add(cmd *cobra.Command) {
 	cli.Settings(flags,
 		"node-id", "advertise-host", "join", "bootstrap-expect", "max-voters", "leave-on-stop",
 		"statefulset", "statefulset-revision", "shutdown-delay", "raft-profile",
-		"max-feature-level")
+		"max-feature-level", "self-repair")
 }
 
 // raftConfig returns the Raft timeouts that --raft-profile selects. It ignores an unknown profile,

@@ -1,0 +1,220 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/rowlock/rowlock/raftfsm/identity"
+	"github.com/rowlock/rowlock/raftfsm/offline"
+	"github.com/rowlock/rowlock/rpc/message"
+	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/store/disk"
+)
+
+var errNoJoin = errors.New("it needs --join to find the other members")
+
+// Report receives the reason why a stopped member's repair waits.
+type Report func(reason string)
+
+// Resume continues the repair for which Watch has asked to stop the node. Unless it returns an
+// error, the member can be started again.
+func (r *Repairer) Resume(ctx context.Context, report Report) error {
+	restart := r.restart
+	r.restart = nil
+	if restart.vanished {
+		if err := disk.MakeDirs(r.Dir); err != nil {
+			return err
+		}
+		return r.rebuild(ctx, restart.clusterID, restart.problem, report)
+	}
+
+	defer r.dropCopy()
+	release, err := store.Hold(r.Dir)
+	if err != nil {
+		return err
+	}
+	log, err := r.readLog(ctx)
+	if err == nil {
+		err = r.swapState(log, restart.problem)
+	}
+	if err != nil { // the member could run before, so it is better off running while it tries again
+		r.Logger.Warn("self-repair: starting with the old state file", "because", err)
+		r.backoff.fail(err, time.Minute)
+	}
+	return release()
+}
+
+// Repair repairs a member that cannot start because of damage. It waits for as long as the other
+// members cannot help. It returns an error if ctx is done first, or if it must not repair the member.
+func (r *Repairer) Repair(ctx context.Context, damage error, report Report) error {
+	if r.Probe == nil {
+		return errNoJoin
+	}
+	if err := errors.Join(r.checkInterval(), offline.Finished(r.Dir)); err != nil {
+		return err
+	}
+	r.Logger.Error("this member's files are damaged, and it cannot start", "error", damage)
+	problem := message.CutText(damage.Error(), maxProblemBytes)
+
+	clusterID, err := r.repairState(ctx, problem, report)
+	if errors.Is(err, errLogIsLost) {
+		return r.rebuild(ctx, clusterID, problem, report)
+	}
+	return err
+}
+
+// maxProblemBytes limits the description of the damage in the note of a repair.
+const maxProblemBytes = 500
+
+// errLogIsLost means that the member no longer knows what it has acknowledged or how it has voted.
+var errLogIsLost = errors.New("the log, the vote or the identity is damaged")
+
+// stoppedLog describes the intact log of a stopped member.
+type stoppedLog struct {
+	store.Identity
+	first uint64 // index of the first entry
+}
+
+// readLog verifies the identity, the log and the vote. With errLogIsLost, it still returns the
+// identity if that is intact. The caller must hold the directory's lock.
+func (r *Repairer) readLog(ctx context.Context) (log stoppedLog, err error) {
+	var known bool
+	log.Identity, known, err = store.LoadIdentity(r.Dir)
+	if known && log.NodeID != r.NodeID {
+		return log, fmt.Errorf("%w: it belongs to %q, not %q", identity.ErrOtherNode, log.NodeID, r.NodeID)
+	}
+	if known {
+		log.first, err = store.ScrubStoppedLog(ctx, r.Dir)
+	}
+	if err != nil && !store.IsDamage(err) {
+		return log, err
+	}
+
+	// After a snapshot, the log can be empty. Only the state file then knew where it ends. An
+	// interrupted rebuild may have moved any of the files.
+	rebuilding, asideErr := store.SettingAside(r.Dir)
+	if err != nil || log.first == 0 || rebuilding {
+		return log, errLogIsLost
+	}
+	return log, asideErr
+}
+
+// repairState replaces the state file, unless it returns errLogIsLost. It also returns the member's
+// cluster ID, if that is known.
+func (r *Repairer) repairState(ctx context.Context, problem string, report Report) (_ string, err error) {
+	release, err := r.hold()
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, release()) }()
+
+	log, err := r.readLog(ctx)
+	if err != nil {
+		return log.ClusterID, err
+	}
+	continuesLog := func(c *stateCopy) error {
+		return c.continues(string(identity.ServerID(log.Identity)), log.first)
+	}
+
+	defer r.dropCopy()
+	err = r.retry(ctx, report, func() error {
+		found, err := r.findCluster(ctx, log.ClusterID)
+		if err != nil {
+			return err
+		}
+		return r.fetchCopy(ctx, found.id, found.addresses, continuesLog)
+	})
+	if err != nil {
+		return log.ClusterID, err
+	}
+	return log.ClusterID, r.swapState(log, problem)
+}
+
+// swapState makes r.copy the state file. The caller must hold the directory's lock.
+func (r *Repairer) swapState(log stoppedLog, problem string) error {
+	if err := r.copy.continues(string(identity.ServerID(log.Identity)), log.first); err != nil {
+		return err
+	}
+	return r.apply(replacedState, problem, func() error {
+		if err := disk.MoveDurably(r.copy.path, store.Dir(r.Dir).State()); err != nil {
+			return err
+		}
+		return store.SetDamageMark(r.Dir, nil)
+	})
+}
+
+// rebuild does what 'rowlock cluster rebuild' does, once it has proof that the member can get an
+// intact state afterward. clusterID is empty if the member does not know its cluster.
+func (r *Repairer) rebuild(ctx context.Context, clusterID, problem string, report Report) error {
+	clusterID, err := r.proveDonor(ctx, clusterID, report)
+	if err != nil {
+		return err
+	}
+
+	leave := func(offline.Rebuilding) error {
+		return r.retry(ctx, report, func() error {
+			found, err := r.findCluster(ctx, clusterID)
+			if err != nil {
+				return err
+			}
+			return r.askCluster(ctx, found, Leave)
+		})
+	}
+	return r.apply(rebuilt, problem, func() error {
+		_, err := offline.Rebuild(r.Dir, r.NodeID, clusterID, leave)
+		return err
+	})
+}
+
+// proveDonor waits until the member could leave its cluster, and another member has sent an intact
+// state that fits on the disk. It returns the cluster's ID.
+func (r *Repairer) proveDonor(ctx context.Context, clusterID string, report Report) (_ string, err error) {
+	release, err := r.hold()
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, release()) }()
+
+	defer r.dropCopy()
+	var found cluster
+	err = r.retry(ctx, report, func() (err error) {
+		if found, err = r.findCluster(ctx, clusterID); err != nil {
+			return err
+		}
+		if err := r.askCluster(ctx, found, checkCanLeave); err != nil {
+			return err
+		}
+		return r.fetchCopy(ctx, found.id, found.addresses, func(*stateCopy) error { return nil })
+	})
+	return found.id, err
+}
+
+// hold locks the data directory, and deletes the copies that a killed repair may have left.
+func (r *Repairer) hold() (release func() error, err error) {
+	release, err = store.Hold(r.Dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := store.RemoveTemporary(r.Dir); err != nil {
+		return nil, errors.Join(err, release())
+	}
+	return release, nil
+}
+
+// retry calls attempt until it succeeds or ctx is done.
+func (r *Repairer) retry(ctx context.Context, report Report, attempt func() error) error {
+	for {
+		err := attempt()
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() == nil {
+			report("its files are damaged, and " + r.waiting(err))
+		}
+		if !sleep(ctx, pollInterval) {
+			return ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,59 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"syscall"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/internal/manual"
+	"github.com/rowlock/rowlock/store"
+)
+
+// explainDamage adds the remedy to an error that damaged files have caused. It returns other errors
+// unchanged.
+func (c Config) explainDamage(err error) error {
+	if !store.IsDamage(err) {
+		return err
+	}
+
+	member := fmt.Sprintf("--data-dir %s --node-id %s", c.Node.DataDir, c.Node.NodeID)
+	rebuild := fmt.Sprintf("run 'rowlock cluster rebuild %s --addr OTHER_MEMBER'", member)
+	salvage := fmt.Sprintf("run 'rowlock check --repair %s', which reports what is lost, or restore a backup", member)
+
+	var remedy string
+	switch members := storedMembers(c.Node.DataDir); members {
+	case 0:
+		remedy = fmt.Sprintf("if the cluster has other members, %s; otherwise %s", rebuild, salvage)
+	case 1:
+		remedy = "this server has the only copy of its data, so " + salvage
+	default:
+		remedy = "the other members have the data, so " + rebuild
+	}
+	if errors.Is(err, syscall.EIO) {
+		remedy = "the disk has failed, so repair or replace it. If the error remains: " + remedy
+	}
+	return fmt.Errorf("%w: %s; see %s", err, remedy, manual.DamagedMember)
+}
+
+// explainExit is like explainDamage for the error of a member that has run.
+func (c Config) explainExit(err error) error {
+	_, missing := os.Stat(store.Dir(c.Node.DataDir).Log())
+	if errors.Is(err, fs.ErrNotExist) && errors.Is(missing, fs.ErrNotExist) {
+		return fmt.Errorf("%w: its files have vanished: if their volume was detached, attach it; see %s",
+			err, manual.DamagedMember+"#its-disk-is-lost")
+	}
+	return c.explainDamage(err)
+}
+
+// storedMembers returns the number of members that the state file lists, or 0 if it cannot be read.
+func storedMembers(dir string) int {
+	position, err := store.StoredPosition(dir)
+	if err != nil || len(position.Configuration) == 0 {
+		return 0
+	}
+	return len(raft.DecodeConfiguration(position.Configuration).Servers)
+}

@@ -1,0 +1,151 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+
+	"github.com/rowlock/rowlock/internal/repair"
+	"github.com/rowlock/rowlock/raftfsm"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/store"
+)
+
+// errRepair ends Run when self-repair needs the node to be stopped.
+var errRepair = errors.New("restarting to repair this member")
+
+// Serve runs a member like New and Run, and returns nil if ctx is cancelled before the member has
+// started. With Config.SelfRepair, it also repairs the member's files, and restarts the member
+// within the process if that requires it.
+//
+// A member that fails while it runs is never restarted here: its goroutines and locks are in an
+// unknown state, so the process must exit.
+func Serve(ctx context.Context, cfg Config) error {
+	cfg = cfg.withDefaults()
+	repairer := cfg.newRepairer()
+	for {
+		s, err := cfg.start(ctx, repairer)
+		if err != nil {
+			return unlessStopped(ctx, err)
+		}
+		if err := s.Run(ctx); !errors.Is(err, errRepair) {
+			return err
+		}
+
+		// The state is about to be loaded again, and may not fit in memory twice.
+		debug.FreeOSMemory()
+		err = cfg.whileStopped(ctx, func(report repair.Report) error {
+			return repairer.Resume(ctx, report)
+		})
+		if err != nil || ctx.Err() != nil {
+			return unlessStopped(ctx, err)
+		}
+	}
+}
+
+func unlessStopped(ctx context.Context, err error) error {
+	if errors.Is(err, ctx.Err()) {
+		return nil
+	}
+	return err
+}
+
+// start opens the member. If repairer is not nil, it first repairs any damage that prevents that.
+func (c Config) start(ctx context.Context, repairer *repair.Repairer) (*Server, error) {
+	if repairer == nil {
+		return New(ctx, c)
+	}
+	c.repairAfterExit(ctx, repairer)
+
+	s, err := New(ctx, c)
+	if c.isRepairable(err) {
+		damage := err
+		err = c.whileStopped(ctx, func(report repair.Report) error {
+			return repairer.Repair(ctx, damage, report)
+		})
+		if err != nil {
+			return nil, fmt.Errorf("self-repair has not run (%w): %w", err, damage)
+		}
+		debug.FreeOSMemory() // of a state that was partly loaded
+		s, err = New(ctx, c)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.repairer = repairer
+	return s, nil
+}
+
+// isRepairable reports whether other members could cure an error from New. They cannot cure a newer
+// format, and a state that differs from theirs needs a person to find out why.
+func (c Config) isRepairable(err error) bool {
+	if errors.Is(err, raftfsm.ErrDiverged) {
+		interrupted, _ := store.SettingAside(c.Node.DataDir) // a rebuild leaves the same marker
+		return interrupted
+	}
+	return store.IsDamage(err) && storedMembers(c.Node.DataDir) != 1
+}
+
+// repairAfterExit repairs a damaged state file that has ended the member's last run. The member may
+// well start, but would exit again before it could fetch a copy. It does not wait for the others,
+// because they may need this member.
+func (c Config) repairAfterExit(ctx context.Context, repairer *repair.Repairer) {
+	if mark := store.ReadDamageMark(c.Node.DataDir); mark == nil || !mark.Fatal {
+		return
+	}
+	_, damage := store.PrepareImage(store.Dir(c.Node.DataDir).State())
+	if !c.isRepairable(damage) {
+		return
+	}
+
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	_ = c.whileStopped(ctx, func(repair.Report) error { // New reports any damage that remains
+		return repairer.Repair(ctx, damage, func(string) { giveUp() })
+	})
+}
+
+// whileStopped runs a repair of the stopped member. Meanwhile, the member passes its liveness probe
+// and reports why it waits.
+func (c Config) whileStopped(ctx context.Context, run func(repair.Report) error) error {
+	if err := c.checkAuthRequired(); err != nil {
+		return err
+	}
+	defer c.watchCertificates(ctx)()
+	report, stop, err := c.newFormer().Wait(c.Node.NodeID)
+	if err != nil {
+		return err
+	}
+	defer stop()
+
+	report("its files are damaged, and self-repair is running")
+	return run(report)
+}
+
+// newRepairer returns nil without Config.SelfRepair.
+func (c Config) newRepairer() *repair.Repairer {
+	if !c.SelfRepair {
+		return nil
+	}
+	config := repair.Config{
+		Dir:       c.Node.DataDir,
+		NodeID:    c.Node.NodeID,
+		MinFree:   c.Node.MinFree,
+		MaxVoters: cmp.Or(c.Node.MaxVoters, defaultMaxVoters),
+		Security:  c.Security,
+		Network:   c.Network,
+		Logger:    c.Logger,
+		Now:       c.Now,
+	}
+	if len(c.Membership.Join) > 0 {
+		config.Probe = func(ctx context.Context) []*pb.GetStatusResponse {
+			return c.newFormer().Members(c.credentials().context(ctx))
+		}
+	}
+	return repair.New(config)
+}
+
+// defaultMaxVoters is the default of raftfsm.Config.MaxVoters.
+const defaultMaxVoters = 5

@@ -1,0 +1,67 @@
+package server
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"runtime"
+	"testing"
+	"weak"
+
+	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/task"
+)
+
+// A large state does not fit in memory twice, so a repair must free the old one before it loads the new one.
+func TestRepairFreesTheOldState(t *testing.T) {
+	onSite(t, 3, func(t *testing.T, s *site) {
+		_, followers := s.roles()
+		m := followers[0]
+		m.stop()
+		config := m.server.config
+		config.SelfRepair = true
+
+		var old weak.Pointer[task.Machine]
+		opened := make(chan struct{}, 2)
+		config.OnOpen = func(server *Server) {
+			server.node.Machine(func(state *task.Machine) { old = weak.Make(state) })
+			opened <- struct{}{}
+		}
+		kept := 0
+		config.Logger = onMessage(config.Logger, "state loaded", func() {
+			runtime.GC()
+			if old.Value() != nil {
+				kept++
+			}
+		})
+
+		ctx, stop := context.WithCancel(t.Context())
+		exited := make(chan error)
+		go func() { exited <- Serve(ctx, config) }()
+		<-opened
+		os.Remove(store.Dir(m.dir).State())
+		<-opened
+		stop()
+		if err := <-exited; err != nil || kept > 0 {
+			t.Errorf("got %v, and the old state was in memory %d times when a state was loaded", err, kept)
+		}
+	})
+}
+
+// onMessage returns a logger that calls do for each record with the given message.
+func onMessage(logger *slog.Logger, message string, do func()) *slog.Logger {
+	return slog.New(messageHandler{logger.Handler(), message, do})
+}
+
+type messageHandler struct {
+	slog.Handler
+	message string
+	do      func()
+}
+
+func (h messageHandler) Handle(ctx context.Context, r slog.Record) error {
+	if r.Message == h.message {
+		h.do()
+	}
+	return h.Handler.Handle(ctx, r)
+}
