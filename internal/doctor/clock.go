@@ -29,10 +29,10 @@ func (d *Doctor) checkAgreedTime(m *member) {
 }
 
 // otherProblems returns the reasons why a member is degraded, without those that checkAgreedTime
-// reports.
+// and checkDamage report.
 func otherProblems(m *member) string {
 	c := m.status.GetCondition().GetClock()
 	return strings.Join(slices.DeleteFunc(strings.Split(m.status.GetDegraded(), "; "), func(p string) bool {
-		return c != nil && strings.Contains(p, "clock")
+		return (c != nil && strings.Contains(p, "clock")) || strings.HasPrefix(p, "its files ")
 	}), "; ")
 }

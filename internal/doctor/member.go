@@ -93,6 +93,12 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 		return
 	}
 
+	if examined.status.GetRole() == "joining" {
+		fix := "start the other members, and check that --join names them"
+		d.add(Bad, "member", id, fix, "it has not started: %s", examined.status.GetDegraded())
+		return
+	}
+
 	// The settings are fetched on this connection, because a load balancer may send the next one to
 	// another member.
 	if !d.ClientOnly {
@@ -111,6 +117,7 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 	d.checkHeldLevel(examined)
 	d.checkClock(examined)
 	d.checkAgreedTime(examined)
+	d.checkDamage(examined)
 	d.checkDegraded(ctx, conn, examined)
 }
 
@@ -127,7 +134,7 @@ func (d *Doctor) checkRoundTrip(member *member, trip time.Duration) {
 }
 
 // checkDegraded reports the problems that a member states in its status, unless the check of its
-// disk or of its memory reports them.
+// disk, files or memory reports them.
 func (d *Doctor) checkDegraded(ctx context.Context, conn *grpc.ClientConn, member *member) {
 	reason := otherProblems(member)
 	reported := d.checkDiskFull(ctx, conn, member)

@@ -2,6 +2,7 @@ package render
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -47,6 +48,13 @@ type Condition struct {
 	MemoryClusterBudgetBytes uint64 `json:"memory_cluster_budget_bytes,omitempty" api:"memory.cluster_budget_bytes"`
 	MemoryLimitedBy          string `json:"memory_limited_by,omitempty" api:"memory.limited_by"`
 	MemoryHeapFull           bool   `json:"memory_heap_full,omitempty" api:"memory.heap_full"`
+
+	// Damage is the error that revealed damage in the member's files.
+	Damage          string     `json:"damage,omitempty" api:"damage.problem"`
+	DamageConfirmed bool       `json:"damage_confirmed,omitempty" api:"damage.confirmed"`
+	DamageRemedy    string     `json:"damage_remedy,omitempty" api:"damage.remedy"`
+	ScrubbedAt      *time.Time `json:"scrubbed_at,omitempty"`
+	Restarting      bool       `json:"restarting,omitempty"`
 }
 
 // health summarizes the member's health in a few words.
@@ -55,6 +63,10 @@ func (m MemberState) health() string {
 	switch {
 	case m.Problem != "":
 		return m.Problem
+	case c != nil && c.DamageConfirmed:
+		return "damaged"
+	case c != nil && c.Damage != "":
+		return "may be damaged"
 	case m.Healthy && (c == nil || c.Degraded == ""):
 		return "ok"
 	case m.Healthy:
@@ -86,5 +98,14 @@ func Members(t *Table, list []MemberState) {
 			role += ", held"
 		}
 		t.Row(m.ID, role, m.health(), orDash(m.APIAddress), m.Address, orDash(m.Version), m.FeatureLevel, m.AppliedIndex)
+	}
+}
+
+// DamageRemedies adds a line for each member that is damaged. A cell would be too short for it.
+func DamageRemedies(t *Table, list []MemberState) {
+	for _, m := range list {
+		if c := m.Condition; c != nil && c.Damage != "" && m.Problem == "" {
+			t.Line(fmt.Sprintf("%s: %s: %s", m.ID, c.Damage, c.DamageRemedy))
+		}
 	}
 }

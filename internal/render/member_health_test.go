@@ -1,6 +1,7 @@
 package render
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -13,5 +14,20 @@ func TestMemberThatCatchesUpIsNotOK(t *testing.T) {
 		if got := m.health(); got != want || m.Healthy != (want == "ok") {
 			t.Errorf("got %q and healthy: %t, want %q", got, m.Healthy, want)
 		}
+	}
+}
+
+func TestDamagedMemberIsShownWithItsRemedy(t *testing.T) {
+	damage := &rowlockv1.Damage{Problem: "bad checksum", Confirmed: true, Remedy: "rebuild it"}
+	list := NewMembers([]*rowlockv1.MemberState{
+		{Member: &rowlockv1.Member{Id: "n0"}, Reachable: true, Healthy: true, Condition: &rowlockv1.Condition{Follows: true}},
+		{Member: &rowlockv1.Member{Id: "n1"}, Reachable: true, Healthy: true, Condition: &rowlockv1.Condition{Follows: true, Damage: damage}},
+	})
+	var remedies Table
+	var text strings.Builder
+	DamageRemedies(&remedies, list)
+	remedies.Write(&text)
+	if got := list[1].health() + ", " + text.String(); got != "damaged, n1: bad checksum: rebuild it\n" {
+		t.Errorf("got %q", got)
 	}
 }

@@ -111,6 +111,12 @@ var healthExamples = []example{{
 	fires: `rowlock_state_hash_mismatch_total{instance="n1"} 0x4 1x80`,
 	quiet: []string{`rowlock_state_hash_mismatch_total{instance="n1"} 3x84`},
 }, {
+	alert: "RowlockMemberDamaged", after: 6*time.Minute + 30*time.Second, says: "n1 has damaged files: 'rowlock doctor' names the remedy",
+	fires: `
+		rowlock_damaged{instance="n1"} 0x2 1x80
+		rowlock_damaged{instance="n2"} 0x84`,
+	quiet: []string{`rowlock_damaged{instance="n1"} 0x2 1x8 0x72`}, // it has repaired itself
+}, {
 	alert: "RowlockDegraded", after: 90 * time.Second, says: "n1 does not have enough disk space for new tasks",
 	fires: `
 		rowlock_degraded{instance="n1"} 0x2 1x80

@@ -68,7 +68,14 @@ while there are fewer than --max-voters voters, unless they were demoted.`,
 			}
 			members := render.NewMembers(resp.GetMembers())
 			slices.SortStableFunc(members, func(a, b render.MemberState) int { return cmp.Compare(a.ID, b.ID) })
-			return out.Print(members, func(t *render.Table) { render.Members(t, members) })
+			err = out.Print(members, func(t *render.Table) { render.Members(t, members) })
+			if err != nil || !out.People() {
+				return err
+			}
+
+			var remedies render.Table
+			render.DamageRemedies(&remedies, members)
+			return remedies.Write(p.Stdout)
 		})
 	}
 	return cmd

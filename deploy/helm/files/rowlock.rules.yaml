@@ -83,6 +83,13 @@ groups:
         annotations:
           summary: "Members' states have diverged: suspect a faulty disk or memory"
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.11.0/docs/runbook/damaged-member.md
+      - alert: RowlockMemberDamaged
+        expr: rowlock_damaged == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged files: 'rowlock doctor' names the remedy"
+          runbook_url: https://github.com/rowlock/rowlock/blob/v0.11.0/docs/runbook/damaged-member.md
       - alert: RowlockDegraded
         expr: rowlock_degraded == 1
         labels: {severity: critical}

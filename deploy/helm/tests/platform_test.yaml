@@ -7,6 +7,12 @@ tests:
     set: {raftProfile: slow}
     asserts:
       - contains: {path: 'spec.template.spec.containers[0].args', content: --raft-profile=slow}
+  - it: turns on self-repair
+    template: members.yaml
+    documentSelector: {path: kind, value: StatefulSet}
+    set: {selfRepair: true}
+    asserts:
+      - contains: {path: 'spec.template.spec.containers[0].args', content: --self-repair}
   - it: gives a handler a temporary directory and its volumes
     template: worker.yaml
     set:

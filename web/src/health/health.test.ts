@@ -48,6 +48,14 @@ test("a member that lags or has a wrong clock is not healthy", () => {
   expect(problemsOf(member({ unfit: "its clock is fast", clock: { problem: "clock is fast" } }))).toEqual(["its clock is fast"]);
 });
 
+test("a damaged member shows its remedy", () => {
+  const degraded = "its files are damaged (checksum): run 'rowlock cluster rebuild'";
+  const member = (confirmed: boolean) =>
+    ({ reachable: true, healthy: true, condition: { degraded, unfit: "its files are damaged", damage: { confirmed } } }) as MemberState;
+  expect([true, false].map((c) => tag(h(MemberVerdict, { of: member(c) })))).toEqual(["Damaged (bad)", "May be damaged (warn)"]);
+  expect(problemsOf(member(true))).toEqual([degraded]);
+});
+
 test("an explanation links tasks and converts valid times", () => {
   const text = "The run of 2030-01-01 01:30:00 UTC failed: task 01ARZ3NDEKTSV said <b>1234567890123</b> at 2030-99-99 00:00:00 UTC.";
   const box = draw(h(Explanation, { text, zone: "Asia/Tokyo" }));

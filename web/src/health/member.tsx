@@ -5,6 +5,8 @@ import { Tag } from "../ui/basics";
 export function MemberVerdict({ of: m }: { of: MemberState }) {
   const c = m.condition;
   if (!m.reachable) return <Tag tone="bad">Unreachable</Tag>;
+  if (c?.damage?.confirmed) return <Tag tone="bad">Damaged</Tag>;
+  if (c?.damage) return <Tag tone="warn">May be damaged</Tag>;
   if (c?.clock?.wrong) return <Tag tone="bad">Wrong clock</Tag>;
   if (lags(m)) return <Tag tone="warn">Lagging</Tag>;
   if (c?.clock?.problem) return <Tag tone="warn">Clock in doubt</Tag>;

@@ -1,0 +1,25 @@
+package doctor
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/members"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+func TestDamageIsReportedOnceWithItsRemedy(t *testing.T) {
+	for grade, confirmed := range map[Grade]bool{Bad: true, Warning: false} {
+		damage := &raftfsm.Damage{Problem: "one; two", Confirmed: confirmed, Remedy: "rebuild it"}
+		condition := members.ViewCondition(&raftfsm.Condition{Damage: damage})
+		m := &member{status: &rowlockv1.GetStatusResponse{NodeId: "n1", Degraded: damage.String(), Condition: condition}}
+
+		d := newDoctor()
+		d.checkDamage(m)
+		d.checkDegraded(t.Context(), nil, m)
+		if len(d.Findings) != 1 || d.Findings[0].Grade != grade || !strings.HasPrefix(d.Findings[0].Mend, "rebuild it") {
+			t.Errorf("got %+v, want one finding of grade %v", d.Findings, grade)
+		}
+	}
+}
