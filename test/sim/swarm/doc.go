@@ -14,6 +14,7 @@
 //   - Quorums (links.go, clients.go). A read sees all earlier changes. A member that cannot reach a quorum serves no read or write, and
 //     renews sessions only until its leader lease ends.
 //   - Members (members.go). A term has one leader, no member exits or diverges, and the feature level waits for every member.
+//   - Disks (faults_disk.go). A member whose files are damaged heals by itself, and no other member reports damage.
 //   - Leaders (faults_leader.go). One follower cannot depose a leader, a stalled leader steps down, and requests do not wait for a
 //     replaced one.
 //   - Progress (run.go). After the last fault, all members recover, a silent session expires, and every queue drains within two minutes.

@@ -29,6 +29,11 @@ const (
 )
 
 func allFaults() []fault {
+	return append(commonFaults(), fault{damageDisk, (*run).damageDisk, replicated | alone})
+}
+
+// commonFaults returns the faults that need no setting of the members.
+func commonFaults() []fault {
 	return []fault{
 		{"kill a member", (*run).killMember, 0},
 		{"kill all members", (*run).killAll, alone},

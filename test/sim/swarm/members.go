@@ -21,6 +21,9 @@ func (r *run) configure(m *sim.Member, c *server.Config) {
 	c.Node.Raft.TrailingLogs, c.Node.LogKind, c.Node.SessionTTL, c.Node.MaxVoters = r.trailingLogs, r.logKind, r.ttl, r.voters
 	c.Node.Raft.HungDisk = time.Hour // a frozen member's watchdog still runs, and would take the freeze for a failed disk
 	c.Node.ChecksumInterval = 2 * time.Second
+	if r.selfRepair {
+		c.SelfRepair, c.Node.ScrubEvery = true, scrubEvery
+	}
 	if m.Name == holder && r.holding.Load() {
 		c.Node.MaxFeatureLevel = r.heldLevel
 	}
@@ -111,6 +114,7 @@ func (r *run) watchMembers() {
 				r.violation("%s has exited: %v", m, err)
 			}
 			s := m.Status()
+			r.checkUndamaged(s)
 			if s.FeatureLevel > r.allowedLevel() {
 				r.violation("%s is at feature level %d, although %s allows only %d", m, s.FeatureLevel, holder, r.heldLevel)
 			}

@@ -48,8 +48,9 @@ type run struct {
 	started  atomic.Int64 // the number of those programs so far
 	app      application
 
-	holding atomic.Bool // n0 starts with heldLevel
-	calm    atomic.Bool // the faults have ended, so producers stop and workers behave
+	holding  atomic.Bool // n0 starts with heldLevel
+	damaging atomic.Bool // a member has a damaged disk, and has yet to heal
+	calm     atomic.Bool // the faults have ended, so producers stop and workers behave
 }
 
 // Run plays a seed, and fails the test at the first violation.

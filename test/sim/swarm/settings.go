@@ -22,6 +22,7 @@ type settings struct {
 	lanes            int // the number of faults that can overlap
 	faults           []string
 	extraLoad        string // besides the load of every seed
+	selfRepair       bool   // the members scrub and repair themselves, and their disks get damaged
 }
 
 // The values of settings.extraLoad.
@@ -57,7 +58,7 @@ func settingsOf(seed uint64) settings {
 	if random.IntN(5) == 0 {
 		s.heldLevel = task.LevelFeatures + random.Uint32N(task.SupportedLevel-task.LevelFeatures)
 	}
-	all, wanted := allFaults(), 2+random.IntN(3)
+	all, wanted := commonFaults(), 2+random.IntN(3)
 	for _, i := range random.Perm(len(all)) {
 		if len(s.faults) == wanted || !all[i].possible(&s) {
 			continue
@@ -68,5 +69,9 @@ func settingsOf(seed uint64) settings {
 		}
 	}
 	s.extraLoad = oneOf(random, noExtraLoad, contests, mixedTasks, mixedTasks, noExtraLoad)
+	s.selfRepair = s.voters > 1 && random.IntN(5) == 0
+	if s.selfRepair {
+		s.faults = append(s.faults, damageDisk)
+	}
 	return s
 }
