@@ -37,7 +37,7 @@ type latencyConfig struct {
 }
 
 func (c *latencyConfig) defineFlags() {
-	flag.StringVar(&c.phases, "phases", "", "latency: measure only these, separated by commas: quiet, search, backup and purge")
+	flag.StringVar(&c.phases, "phases", "", "latency: measure only these, separated by commas: quiet, search, backup, scrub and purge")
 	flag.StringVar(&c.traces, "traces", "", "latency: save Rowlock's execution trace of each phase in this directory, as PHASE-ROUND.trace")
 	flag.Float64Var(&c.rate, "rate", 5000, "latency: tasks per second")
 	flag.IntVar(&c.backlog, "backlog", 1_000_000, "latency: number of tasks that wait in another queue")
@@ -137,6 +137,7 @@ func (j latencyJob) run(ctx context.Context, c config, round int, r *latencyResu
 	}
 	defer func() { err = errors.Join(err, h.close()) }()
 	h.pprof = c.latency.traces != ""
+	h.tuning.env = append(slices.Clip(h.tuning.env), "ROWLOCK_SCRUB_EVERY=0") // a scrub would disturb the other phases
 	s, err := j.peer.start(ctx, h)
 	if err != nil {
 		return err
@@ -148,7 +149,11 @@ func (j latencyJob) run(ctx context.Context, c config, round int, r *latencyResu
 	var quietP99 float64
 	for _, p := range j.phases {
 		t := &latencyTrial{config: c, host: h, system: s, phase: p, round: round}
-		result, err := t.measure(ctx)
+		measure := t.measure
+		if p.name == scrubPhase {
+			measure = t.measureScrub
+		}
+		result, err := measure(ctx)
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.name, err)
 		}
@@ -200,6 +205,16 @@ type latencyTrial struct {
 	round  int
 
 	sent, acked, synced timings
+}
+
+// measureScrub is measure on a server whose first scrub begins once the load has warmed up.
+func (t *latencyTrial) measureScrub(ctx context.Context) (latencyRound, error) {
+	server := t.system.(*rowlock)
+	if err := server.restartScrubbingEvery(ctx, max(2*t.each, time.Second)); err != nil {
+		return latencyRound{}, err
+	}
+	result, err := t.measure(ctx)
+	return result, errors.Join(err, server.restartScrubbingEvery(ctx, 0))
 }
 
 // measure offers the load while a worker and the phase's background work run.

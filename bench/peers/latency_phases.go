@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -33,6 +34,7 @@ func phases() []phase {
 		{"quiet", "no other work", nil},
 		{"search", "during a search", (*rowlock).beginSearch},
 		{"backup", "during a backup", (*rowlock).beginBackup},
+		{scrubPhase, "during a scrub", (*rowlock).beginScrub},
 		{"purge", "during a purge", (*rowlock).beginPurge},
 	}
 }
@@ -91,6 +93,33 @@ func (s *rowlock) beginBackup(_ context.Context, dir string) (advance, error) {
 		}
 		return true, err
 	}, nil
+}
+
+// scrubPhase needs a server that is about to scrub; see restartScrubbingEvery.
+const scrubPhase = "scrub"
+
+// restartScrubbingEvery restarts a single server with another interval between scrubs. 0 is never.
+func (s *rowlock) restartScrubbingEvery(ctx context.Context, every time.Duration) error {
+	if err := s.cluster.Node(0).Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	if _, err := s.cluster.Node(0).Wait(ctx); err != nil {
+		return err
+	}
+	s.cluster.Members[0].Flags = []string{"--scrub-every", every.String()}
+	return s.cluster.Start(ctx)
+}
+
+// beginScrub waits for the server's first scrub.
+func (s *rowlock) beginScrub(ctx context.Context, _ string) (advance, error) {
+	server := s.cluster.Node(0)
+	return func(ctx context.Context) (bool, error) {
+		if err := sleep(ctx, 4*pollPause); err != nil { // each check is a scrape
+			return false, err
+		}
+		running, _, err := server.Scrubs(ctx)
+		return running, err
+	}, server.AwaitScrub(ctx, false /* toEnd */)
 }
 
 // beginPurge deletes the backlog.

@@ -120,7 +120,7 @@ func TestLatencyTableShowsMedians(t *testing.T) {
 
 func TestLatencyPlanSelectsPeersAndPhases(t *testing.T) {
 	for flags, want := range map[[2]string]string{
-		{"latency", ""}:                    "[Rowlock quiet search backup purge NATS quiet asynq + Redis quiet]",
+		{"latency", ""}:                    "[Rowlock quiet search backup scrub purge NATS quiet asynq + Redis quiet]",
 		{"latency", "purge,search"}:        "[Rowlock search purge]",
 		{"latency,redis,rowlock", "quiet"}: "[Rowlock quiet asynq + Redis quiet]",
 		{"latency,nats", "purge"}:          "select nothing",
@@ -159,8 +159,12 @@ func TestLatencyComparisonRuns(t *testing.T) {
 			err := j.run(t.Context(), c, 1, &r)
 			skipIfMissing(t, err)
 			want := len(j.phases)
-			if errors.Is(err, errWorkEnded) && strings.HasPrefix(err.Error(), "purge") { // the backlog is tiny
-				want, err = want-1, nil
+			if errors.Is(err, errWorkEnded) && strings.HasPrefix(err.Error(), "scrub") { // the backlog is tiny, here and in the purge
+				j.phases = j.phases[want-1:]
+				want, err = want-2, j.run(t.Context(), c, 1, new(latencyResults))
+				if errors.Is(err, errWorkEnded) {
+					err = nil
+				}
 			}
 			if err != nil || len(r) != want {
 				t.Fatalf("got %v and\n%s\nwant %d rows", err, r.markdown(true), want)

@@ -23,6 +23,7 @@ type rowlock struct {
 	client      *client.Client
 	addrs       []string
 	credentials *credentials
+	cluster     *cluster.Cluster
 }
 
 func rowlockPeer(members int) peer {
@@ -69,7 +70,7 @@ func startRowlock(ctx context.Context, h *host, members int) (system, error) {
 	if err := h.cluster.Start(ctx); err != nil {
 		return nil, err
 	}
-	s := &rowlock{program: program, addrs: h.cluster.Addrs(), httpAddr: h.cluster.Members[0].HTTP, credentials: h.credentials}
+	s := &rowlock{program: program, addrs: h.cluster.Addrs(), httpAddr: h.cluster.Members[0].HTTP, credentials: h.credentials, cluster: h.cluster}
 	c, err := s.newClient()
 	if err != nil {
 		return nil, err

@@ -36,7 +36,7 @@ func (c *history) defineFlags(flags *flag.FlagSet) {
 	flags.BoolVar(&c.warm, "warm", false, "keep the state file in the page cache")
 }
 
-// historyOperation is a command of rowlock, and a text that its output must contain.
+// historyOperation is a command of rowlock, and a text that its output must contain. The scrub has no command.
 type historyOperation struct {
 	name string
 	args []string
@@ -56,6 +56,7 @@ func (c *history) operations() []historyOperation {
 		{"count", count, "matched"},
 		{"backup", []string{"backup", "save", "--to", filepath.Join(c.dir, "backup.rowlock")}, ""},
 		{"check", []string{"check"}, ""},
+		{"scrub", nil, ""},
 		{"vacuum", []string{"vacuum", "--state"}, ""}, // last, because it changes the file's layout
 	}
 	return slices.DeleteFunc(all, func(o historyOperation) bool {
@@ -92,7 +93,7 @@ func (c *history) measure(ctx context.Context) error {
 
 	var s *server
 	cost, err := c.cost(ctx, func() (err error) {
-		s, err = c.startServer(ctx, "server")
+		s, err = c.startServer(ctx, "server", "--scrub-every", "0")
 		return err
 	})
 	if s != nil {
@@ -113,7 +114,11 @@ func (c *history) measure(ctx context.Context) error {
 
 // measureOperation runs an operation on a new process, because pages that a process has mapped cannot be evicted.
 func (c *history) measureOperation(ctx context.Context, o historyOperation) (err error) {
-	s, err := c.startServer(ctx, "server")
+	scrubEvery := "0"
+	if o.args == nil {
+		scrubEvery = "5s"
+	}
+	s, err := c.startServer(ctx, "server", "--scrub-every", scrubEvery)
 	if err != nil {
 		return err
 	}
@@ -127,6 +132,12 @@ func (c *history) measureOperation(ctx context.Context, o historyOperation) (err
 		}
 		return err
 	}
+	if o.args == nil {
+		command = func(ctx context.Context) error { return s.node.AwaitScrub(ctx, true /* toEnd */) }
+		if err := c.awaitColdScrub(ctx, s); err != nil {
+			return err
+		}
+	}
 	var load loadResult
 	cost, err := c.cost(ctx, func() error { return load.addRound(ctx, &generator{client: s.client}, historyRate, command) })
 	if err != nil {
@@ -134,6 +145,16 @@ func (c *history) measureOperation(ctx context.Context, o historyOperation) (err
 	}
 	fmt.Printf("| %s | %s | %.0f |\n", o.name, cost, load.RoundP99Ms[0])
 	return nil
+}
+
+// awaitColdScrub empties the cache, and waits until the server begins a scrub.
+func (c *history) awaitColdScrub(ctx context.Context, s *server) error {
+	if !c.warm {
+		if err := evict(ctx, c.stateFile()); err != nil {
+			return err
+		}
+	}
+	return s.node.AwaitScrub(ctx, false /* toEnd */)
 }
 
 // cost runs work with a cold cache, and returns the table cells for its duration and for what the disk has read meanwhile.

@@ -39,7 +39,7 @@ func main() {
 		{"dashboards", "server CPU time used by open dashboards", &dashboards{}},
 		{"failover", "downtime after the leader is killed or frozen", &failover{}},
 		{"figures", "regenerate the \"Rowlock alone\" tables of bench/README.md", &figures{}},
-		{"history", "cost of ten million finished tasks in start, search, backup, check and vacuum", &history{}},
+		{"history", "cost of ten million finished tasks in start, search, backup, check, scrub and vacuum", &history{}},
 		{"idle", "CPU time and wake-ups of servers without clients", &idle{}},
 		{"nap-worker", "the Go worker that scheduling and timeline start", napWorker{}},
 		{"outages", "tasks that call a failing service, with a breaker and beside BullMQ", &outages{}},
