@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -175,6 +176,9 @@ func TestRepairedMemberIgnoresOldVerdicts(t *testing.T) {
 	report, _, err := offline.Repair(t.Context(), c.DataDir, "", "", c.Logger)
 	if err != nil || report.LostTasks != 1 || report.LiveTasks != 100 {
 		t.Fatalf("got %+v, %v; want 1 lost task and 100 live ones", report, err)
+	}
+	if notes := strings.Join(report.Notes, "\n"); !strings.Contains(notes, "may run again") {
+		t.Errorf("got the notes %q, want a warning about the entries that were applied", notes)
 	}
 	if live := startReady(t, c).liveTasks(); live != 100 {
 		t.Errorf("got %d live tasks, want 100", live)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -37,7 +38,7 @@ func Repair(ctx context.Context, dataDir, nodeID, address string, logger *slog.L
 	if err != nil {
 		return nil, done, err
 	}
-	if err = applyLog(options); err == nil {
+	if err = applyLog(options, report); err == nil {
 		err = Recover(dataDir, address, logger, func(r Recovery) error {
 			done = r
 			return nil
@@ -55,7 +56,7 @@ func Repair(ctx context.Context, dataDir, nodeID, address string, logger *slog.L
 //
 // applyLog stops at an online restore, which replaces the state, and at an entry that fails, which
 // Recover then reports.
-func applyLog(options store.Options) (err error) {
+func applyLog(options store.Options, report *store.RepairReport) (err error) {
 	s, err := store.Open(options)
 	if err != nil {
 		return err
@@ -79,6 +80,7 @@ func applyLog(options store.Options) (err error) {
 		err := log.GetLog(p.Index+1, &entry)
 		isCommand := entry.Type == raft.LogCommand
 		if errors.Is(err, raft.ErrLogNotFound) || (err == nil && isCommand && task.Installs(entry.Data)) {
+			warnOfReplay(report, s.Position(), p)
 			return checkpoint(s, machine, p)
 		}
 		if err != nil {
@@ -91,6 +93,17 @@ func applyLog(options store.Options) (err error) {
 		}
 		p = advance(p, &entry)
 	}
+}
+
+// warnOfReplay adds a note if entries were applied to a state that has lost records. A lease may
+// then have picked other tasks than it did at first, so that their outcomes were rejected.
+func warnOfReplay(report *store.RepairReport, from, to store.Position) {
+	if report.Records == 0 || to.Index == from.Index {
+		return
+	}
+	note := fmt.Sprintf("entries %d to %d were applied without the lost records: "+
+		"tasks that these entries finished may run again", from.Index+1, to.Index)
+	report.Notes = slices.Insert(report.Notes, 0, note)
 }
 
 // advance returns the position after an entry has been applied at p.
