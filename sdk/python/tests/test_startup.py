@@ -210,7 +210,7 @@ class Startup(CommandTest):
         self.assertIn("killed by SIGKILL", self.enqueue(app.crash, max_worker_deaths=1).wait(LONGEST).errors[-1].message)
         (template,) = self.lines("imports")
 
-        running = self.enqueue(app.gated, "running", max_attempts=1, max_worker_deaths=1)
+        running = self.enqueue(app.gated, "running", max_attempts=1, max_worker_deaths=2)
         self.wait_for("running")
         os.kill(int(template), signal.SIGKILL)
         first, second = self.wait_for("running", 2)
