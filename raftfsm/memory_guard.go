@@ -20,6 +20,12 @@ import (
 // takes memory that is meant for requests, checkpoints and a second copy of the state. A change to
 // the thresholds must keep their order.
 const (
+	// At cutPercent, the oldest errors of live tasks are cut until the state is down to
+	// cutTargetPercent. The newest errors of each queue, up to sparedErrorsPercent, stay whole.
+	cutPercent          = 70
+	cutTargetPercent    = 60
+	sparedErrorsPercent = 1
+
 	// At evictPercent, records of finished work are evicted until each kind takes at most
 	// keepPercent.
 	evictPercent = 75

@@ -1,6 +1,9 @@
 package raftfsm
 
 import (
+	"maps"
+	"time"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rowlock/rowlock/task"
@@ -10,6 +13,7 @@ import (
 type memoryCollector struct {
 	guard                                    *memoryGuard
 	backlog, budget, full, refusals, largest *prometheus.Desc
+	cutTasks, lastCut                        *prometheus.Desc
 }
 
 func newMemoryCollector(g *memoryGuard) *memoryCollector {
@@ -26,11 +30,16 @@ func newMemoryCollector(g *memoryGuard) *memoryCollector {
 		refusals: desc("rowlock_memory_refusals_total", "Proposals refused with `no_memory`."),
 		largest: desc("rowlock_memory_largest_queue_bytes",
 			"Estimated memory of the live tasks of the queue that needs the most. The label is empty if there are no live tasks.", "queue"),
+		cutTasks: desc("rowlock_memory_cut_errors_total",
+			"Tasks whose errors were cut to save memory. Only queues with such tasks have a series. Aggregate with `max`.",
+			"queue"),
+		lastCut: desc("rowlock_memory_last_cut_timestamp_seconds",
+			"When errors of the queue's tasks were last cut to save memory. Aggregate with `max`.", "queue"),
 	}
 }
 
 func (c *memoryCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.backlog, c.budget, c.full, c.refusals, c.largest} {
+	for _, d := range []*prometheus.Desc{c.backlog, c.budget, c.full, c.refusals, c.largest, c.cutTasks, c.lastCut} {
 		ch <- d
 	}
 }
@@ -42,9 +51,11 @@ func (c *memoryCollector) Collect(ch chan<- prometheus.Metric) {
 	var f task.Footprint
 	var queue string
 	var queueBytes, full uint64
+	var cuts map[string]task.ErrorCuts
 	c.guard.replica.read(func(m *task.Machine) {
 		f = m.MemoryFootprint()
 		queue, queueBytes = m.LargestQueue()
+		cuts = maps.Collect(m.ErrorCuts())
 	})
 	if c.guard.refusal() != nil {
 		full = 1
@@ -56,4 +67,8 @@ func (c *memoryCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.full, full)
 	gauge(c.largest, queueBytes, queue)
 	ch <- prometheus.MustNewConstMetric(c.refusals, prometheus.CounterValue, float64(c.guard.refusals.Load()))
+	for name, cut := range cuts {
+		ch <- prometheus.MustNewConstMetric(c.cutTasks, prometheus.CounterValue, float64(cut.Tasks), name)
+		gauge(c.lastCut, uint64(time.UnixMicro(cut.LastAt).Unix()), name)
+	}
 }

@@ -101,6 +101,7 @@ func (d *Doctor) Examine(ctx context.Context) {
 			d.streams(m)
 			d.checkJoin(m)
 		}
+		d.cutErrors()
 		d.compareSettings()
 		d.backups()
 		d.limits(ctx)

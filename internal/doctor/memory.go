@@ -2,6 +2,8 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	dto "github.com/prometheus/client_model/go"
 
@@ -63,6 +65,37 @@ func (d *Doctor) memory(m *member) {
 		d.add(Bad, "memory", id, nodeerror.HeapRemedy, "new tasks are refused: the heap is close to the memory limit; %s", found)
 	default:
 		d.add(Warning, "memory", id, fix, "%s", found)
+	}
+}
+
+// recentCut is for how long a queue is reported after errors of its tasks were cut.
+const recentCut = 24 * time.Hour
+
+// cutErrors names the queues in which errors were recently cut. All members export the same cuts.
+func (d *Doctor) cutErrors() {
+	const metric = "rowlock_memory_last_cut_timestamp_seconds"
+	i := slices.IndexFunc(d.members, func(m *member) bool { return m.metrics[metric] != nil })
+	if i < 0 {
+		return
+	}
+
+	named := 0
+	for _, series := range d.members[i].metrics[metric].GetMetric() {
+		age := max(d.Now().Sub(time.Unix(int64(series.GetGauge().GetValue()), 0)), 0)
+		if len(series.GetLabel()) != 1 || age >= recentCut {
+			continue
+		}
+		named++
+		if named <= maxNamed {
+			queue := series.GetLabel()[0].GetValue()
+			fix := "find out why its tasks fail, and then retry or delete them: rowlock dlq groups --queue " + queue
+			d.add(Warning, "memory", queue, fix,
+				"memory was short, so the oldest errors in queue %s were cut, most recently %s ago",
+				queue, formatSpan(age.Round(time.Second)))
+		}
+	}
+	if more := named - maxNamed; more > 0 {
+		d.add(Warning, "memory", "all", "see the metric "+metric, "errors were cut in %d more queues", more)
 	}
 }
 

@@ -4,6 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -34,5 +38,26 @@ func TestTurnsForStepsAreReported(t *testing.T) {
 		if f := d.only(t); strings.Contains(fmt.Sprint(f), "take turns") != want {
 			t.Errorf("%d bytes used: got %+v, want turns to be mentioned: %v", used, f, want)
 		}
+	}
+}
+
+func TestRecentCutsNameTheirQueueOnce(t *testing.T) {
+	now := time.Now()
+	text := fmt.Sprintf(`# TYPE rowlock_memory_last_cut_timestamp_seconds gauge
+rowlock_memory_last_cut_timestamp_seconds{queue="orders"} %d
+rowlock_memory_last_cut_timestamp_seconds{queue="repaired"} %d
+`, now.Add(-time.Hour).Unix(), now.Add(-25*time.Hour).Unix())
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(strings.NewReader(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	d := newDoctor()
+	d.Now = func() time.Time { return now }
+	d.members = []*member{{}, {metrics: families}, {metrics: families}}
+	d.cutErrors()
+	if f := d.only(t); f.Grade != Warning || !strings.Contains(f.Mend, "--queue orders") {
+		t.Errorf("got %+v, want a warning about the queue orders", f)
 	}
 }
