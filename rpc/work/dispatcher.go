@@ -22,16 +22,16 @@ import (
 // could lease: either a Lease command of the requester or from the wait list of the task's queue is
 // in flight, or run has been signalled and the requester is in dirty or that list is in dirtyLists.
 // It holds because:
-//   - A task becomes pending only through a log entry, whose effects name its queue. Applied adds
-//     the queue's wait list to dirtyLists after the results of that entry have been handled.
+//   - A task becomes ready to start only through a log entry, whose effects name its queue. Applied
+//     adds the queue's wait list to dirtyLists after the results of that entry have been handled.
 //   - Capacity becomes free only through the result of a Lease or Finish command, or a change of
 //     capacity. Each adds the requester to dirty, unless no task is left for it. That is known from
 //     a result with fewer tasks than requested, or from a call to PendingFor made after the
 //     requester or wait list was removed from dirty or dirtyLists.
 //   - The result of a command from a wait list adds that list to dirtyLists.
 //
-// In addition, a sweep visits all requesters once a second. It retries failed commands, and counts
-// each missed requester as a late wake-up. Tests require that count to be zero.
+// In addition, a sweep retries failed commands once a second. It checks a sample of the requesters,
+// and counts each missed one as a late wake-up. Tests require that count to be zero.
 type dispatcher struct {
 	node    node.State
 	log     *slog.Logger

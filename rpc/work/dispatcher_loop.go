@@ -59,7 +59,7 @@ func (d *dispatcher) plan(m *task.Machine) (asks []leaseProposal) {
 		l := d.dirtyLists[0]
 		d.dirtyLists = d.dirtyLists[1:]
 		l.queued = false
-		if !m.PendingIn(l.name) { // the usual case, because a companion Lease command has already leased the tasks
+		if !m.PendingIn(l.name) { // the tasks have been leased, or the queue has reached a limit
 			continue
 		}
 		var n int
@@ -113,9 +113,13 @@ func (d *dispatcher) answered(asks []leaseProposal, err error) {
 	}
 }
 
-// sweep makes all wait lists dirty, which retries the commands that failed. A requester that is
-// starved despite pending tasks in two consecutive sweeps has missed a wake-up. One sweep is not
-// evidence, because an entry's effects may still be in progress.
+// sweptRequesters limits the starved requesters that a sweep begins to check. Each check can visit
+// thousands of queues, and a missed wake-up affects every idle worker of its queue.
+const sweptRequesters = 32
+
+// sweep makes all wait lists dirty, which retries the commands that failed. It also checks a sample
+// of the starved requesters. One that is starved despite pending tasks in two consecutive sweeps has
+// missed a wake-up. One sweep is not evidence, because an entry's effects may still be in progress.
 func (d *dispatcher) sweep() {
 	d.inspect(func(m *task.Machine) {
 		d.losses.prune(m, d.requesters)
@@ -123,11 +127,20 @@ func (d *dispatcher) sweep() {
 		for _, l := range d.waitLists {
 			d.pushList(l)
 		}
-		for t := range d.requesters {
+
+		sampled := 0
+		for t := range d.requesters { // in a different order each time
 			before := t.missed
-			t.missed = t.starved() && t.available() > 0 && m.PendingFor(t.session) > 0
-			if before && t.missed {
-				t.missed = false
+			t.missed = false
+			if !t.starved() || t.available() <= 0 || (!before && sampled == sweptRequesters) {
+				continue
+			}
+
+			pending := m.PendingFor(t.session) > 0
+			if !before {
+				sampled++
+				t.missed = pending
+			} else if pending {
 				d.metrics.late.Inc()
 				d.push(t)
 			}

@@ -65,6 +65,8 @@ type leaseRequester struct {
 	retired     bool // requests no more leases
 	concluded   bool // the result that ends a Lease request has arrived, and is being delivered or has been
 
+	cachedProfile profile // see leaseRequester.profile
+
 	load         *sessionLoad // nil until the requester is added to the dispatcher
 	waitLists    []*waitList
 	starvedUntil uint64 // see starved

@@ -23,7 +23,8 @@ type waitList struct {
 }
 
 // share deals the pending tasks to the next requesters with free capacity, and appends their
-// commands to asks. It also returns how many requesters it has examined, at most maxCandidates.
+// commands to asks. It also returns how many requesters it has examined, at most maxCandidates. The
+// replicas of a worker that no task suits are passed over without counting.
 //
 // It stops at the first worker whose pending tasks have all been requested by other commands, so
 // one task costs one command however many workers wait. Those commands may lease other tasks
@@ -31,9 +32,14 @@ type waitList struct {
 func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leaseProposal, examined int) {
 	candidates := make([]candidate, 0, usualCandidates)
 	turns := 1
+	var idle idleReplicas
 	for place, t := range l.inTurn {
 		room := t.available()
 		if room <= 0 || t.starved() || isSurplus(t, candidates) {
+			continue
+		}
+		if idle.includes(t, m) {
+			t.starve()
 			continue
 		}
 		if pending := t.look(m, false); pending > 0 {
@@ -43,6 +49,8 @@ func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leasePropos
 				turns = len(candidates) - 1
 				break
 			}
+		} else {
+			idle.add(t)
 		}
 		examined++
 		if examined == maxCandidates {
