@@ -64,7 +64,9 @@ func (s *Server) newGRPC() *grpc.Server {
 
 // newPeerGRPC returns the gRPC server for the other members.
 func (s *Server) newPeerGRPC() *grpc.Server {
-	server := s.newBaseGRPC(s.newInterceptor(access.Members))
+	// A connection keeps its read buffer while it is idle. Members have few connections, but clients
+	// have thousands, so theirs keep gRPC's smaller default.
+	server := s.newBaseGRPC(s.newInterceptor(access.Members), grpc.ReadBufferSize(members.Buffer))
 	service := members.NewService(s.cfg.Node, s.cfg.Version, s.advertisedAPI())
 	pb.RegisterPeerServiceServer(server, peerService{service, s.activity})
 	return server.Server
@@ -151,7 +153,6 @@ func (s *Server) newBaseGRPC(interceptor *interceptor, more ...grpc.ServerOption
 		grpc.NumStreamWorkers(callWorkers),
 		grpc.StaticStreamWindowSize(members.Window),
 		grpc.StaticConnWindowSize(2*members.Window),
-		grpc.ReadBufferSize(members.Buffer),
 		grpc.WriteBufferSize(members.Buffer),
 		grpc.ConnectionTimeout(10*time.Second),
 		grpc.MaxHeaderListSize(httpapi.MaxHeader),

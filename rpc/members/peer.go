@@ -46,7 +46,7 @@ const (
 	// Window is the flow control window of a stream. It is large enough that a 4 MiB batch or a
 	// burst of leases does not wait for a round trip.
 	Window = 4 << 20
-	// Buffer is the size of a connection's read and write buffers.
+	// Buffer is the size of the write buffers, and of the read buffers between members.
 	Buffer = 128 << 10
 )
 
