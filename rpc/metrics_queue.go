@@ -66,8 +66,12 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 
 	const queuesPerRead = 500
 	var meters []task.QueueMeter
-	var sessions []task.Session
-	c.node.Machine(func(m *task.Machine) { sessions = m.Sessions() })
+	sessions := 0
+	c.node.Machine(func(m *task.Machine) {
+		for range m.EachSession() {
+			sessions++
+		}
+	})
 
 	// MeterQueues returns the queue number from which to continue, or 0 after the last queue.
 	var from uint32
@@ -81,20 +85,17 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	running := uint64(0)
-	workers := countWorkers(sessions)
 	samples := make([]queueSample, len(meters))
 	for i := range meters {
 		running += meters[i].Live[task.Running]
-		samples[i] = queueSample{
-			QueueMeter: &meters[i],
-			workers:    workers.of(meters[i].Name),
-			hasWorkers: true,
-		}
+		samples[i] = queueSample{QueueMeter: &meters[i]}
 	}
 
 	now := c.now()
+	workers := diagnosis.NewWorkers(c.node.Sessions())
 	for batch := range slices.Chunk(samples, diagnosis.ExaminedAtOnce) {
-		c.addHealth(batch, now)
+		c.addWorkers(batch, workers)
+		c.addHealth(batch, workers, now)
 	}
 
 	c.mu.Lock()
@@ -104,17 +105,27 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	for i := range samples {
 		c.queues.collect(ch, &samples[i], now)
 	}
-	ch <- prometheus.MustNewConstMetric(c.sessions, prometheus.GaugeValue, float64(len(sessions)))
+	ch <- prometheus.MustNewConstMetric(c.sessions, prometheus.GaugeValue, float64(sessions))
 	ch <- prometheus.MustNewConstMetric(c.leases, prometheus.GaugeValue, float64(running))
+}
+
+// addWorkers adds to each sample the number of the queue's workers.
+func (c *queueCollector) addWorkers(samples []queueSample, workers *diagnosis.Workers) {
+	c.node.Machine(func(m *task.Machine) {
+		for i := range samples {
+			samples[i].workers = workers.Serving(m, samples[i].Name)
+			samples[i].hasWorkers = true
+		}
+	})
 }
 
 // addHealth adds to each sample the queue's verdict (the word for its health), its symptoms (signs
 // of failing or hung tasks and of open circuit breakers) and the time since which a task has been
 // due. A queue that cannot be read gets no verdict.
-func (c *queueCollector) addHealth(samples []queueSample, now time.Time) {
+func (c *queueCollector) addHealth(samples []queueSample, workers *diagnosis.Workers, now time.Time) {
 	_ = c.node.Read(context.Background(), true /* stale */, func(view *raftfsm.View) error {
 		readsNoQueue := func(string) bool { return false }
-		exam := diagnosis.NewExaminer(view, c.node.Sessions(), now, readsNoQueue)
+		exam := diagnosis.NewExaminer(view, workers, now, readsNoQueue)
 		for i := range samples {
 			sample := &samples[i]
 			queue, ok := view.Queue(sample.Name)

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
@@ -26,21 +25,18 @@ type queueService struct {
 func (s *queueService) ListQueues(ctx context.Context, req *pb.ListQueuesRequest) (*pb.ListQueuesResponse, error) {
 	out := &pb.ListQueuesResponse{Lag: node.Lag(s.node, req)}
 	var err error
-	var workers workerCount
+	workers := diagnosis.NewWorkers(s.node.Sessions())
 	var exam *diagnosis.Examiner
 	out.NextCursor, err = visiblePage[task.Queue]{
 		kind: listQueues, stale: req.GetStale(),
 		fetch: func(v *raftfsm.View, after cursor, limit int) []task.Queue {
-			if workers.named == nil {
-				workers = countWorkers(v.Sessions())
-			}
-			exam = diagnosis.NewExaminer(v, s.node.Sessions(), s.now(), permit.From(ctx).Reads)
+			exam = diagnosis.NewExaminer(v, workers, s.now(), permit.From(ctx).Reads)
 			return v.Queues(after.name, limit)
 		},
 		advance: func(at *cursor, item *task.Queue) { at.name = item.Name },
 		visible: func(_ *raftfsm.View, item *task.Queue) (bool, error) { return permit.From(ctx).Covers(item.Name), nil },
 		add: func(item *task.Queue) bool {
-			q := viewQueue(item, workers.of(item.Name))
+			q := viewQueue(item, workers.Serving(exam.View.Machine, item.Name))
 			q.Health = exam.QueueHealth(item)
 			q.OpenBreakers = viewOpenBreakers(ctx, exam.View, item)
 			out.Queues = append(out.Queues, q)
@@ -74,61 +70,16 @@ func (s *queueService) read(ctx context.Context, name string, stale bool) (out *
 		if !ok {
 			return fault.NotFound("no queue %q", name)
 		}
-		out = viewQueue(&q, countWorkers(v.Sessions()).of(name))
+		workers := diagnosis.NewWorkersOf(s.node.Sessions(), name)
+		out = viewQueue(&q, workers.Serving(v.Machine, name))
 		if n := v.JournalBytes(name); n > 0 {
 			out.JournalBytes = &n
 		}
 		out.OpenBreakers = viewOpenBreakers(ctx, v, &q)
-		out.Health = diagnosis.NewExaminer(v, s.node.Sessions(), s.now(), permit.From(ctx).Reads).QueueHealth(&q)
+		out.Health = diagnosis.NewExaminer(v, workers, s.now(), permit.From(ctx).Reads).QueueHealth(&q)
 		return nil
 	})
 	return out, err
-}
-
-// workerCount counts the sessions that serve each queue. Sessions with patterns are grouped by
-// their queue list, so that a list that many workers share is matched only once.
-type workerCount struct {
-	named    map[string]uint32
-	patterns map[string]*sessionGroup
-}
-
-// sessionGroup counts the sessions that have the same queue list.
-type sessionGroup struct {
-	example  *task.Session
-	sessions uint32
-}
-
-func countWorkers(sessions []task.Session) workerCount {
-	c := workerCount{named: map[string]uint32{}, patterns: map[string]*sessionGroup{}}
-	for i := range sessions {
-		s := &sessions[i]
-		if !slices.ContainsFunc(s.Queues, func(q task.QueueWeight) bool { return task.IsPattern(q.Queue) }) {
-			for _, q := range s.Queues {
-				c.named[q.Queue]++
-			}
-			continue
-		}
-		serves := ""
-		for _, q := range s.Queues {
-			serves += q.Queue + " "
-		}
-		if c.patterns[serves] == nil {
-			c.patterns[serves] = &sessionGroup{example: s}
-		}
-		c.patterns[serves].sessions++
-	}
-	return c
-}
-
-// of returns the number of sessions that serve a queue.
-func (c workerCount) of(queue string) uint32 {
-	n := c.named[queue]
-	for _, a := range c.patterns {
-		if a.example.Serves(queue) {
-			n += a.sessions
-		}
-	}
-	return n
 }
 
 // queueChange is a request that changes a queue.

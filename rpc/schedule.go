@@ -294,7 +294,7 @@ func (s *scheduleService) withSchedule(
 
 // newExaminer returns an Examiner that quotes only the errors that the caller may read.
 func (s *scheduleService) newExaminer(ctx context.Context, v *raftfsm.View) *diagnosis.Examiner {
-	return diagnosis.NewExaminer(v, s.node.Sessions(), s.now(), permit.From(ctx).Reads)
+	return diagnosis.NewExaminer(v, diagnosis.NewWorkers(s.node.Sessions()), s.now(), permit.From(ctx).Reads)
 }
 
 func noScheduleError(name string) error {
@@ -327,13 +327,14 @@ func (s *scheduleService) ListSchedules(
 		size     int                 // of the response, in bytes
 	)
 
+	workers := diagnosis.NewWorkers(s.node.Sessions())
 	page := visiblePage[task.Schedule]{
 		kind:  listSchedules,
 		query: queryHash(nil, query...),
 		stale: req.GetStale(),
 		step:  diagnosis.ExaminedAtOnce,
 		fetch: func(v *raftfsm.View, after cursor, limit int) []task.Schedule {
-			examiner = s.newExaminer(ctx, v)
+			examiner = diagnosis.NewExaminer(v, workers, s.now(), permit.From(ctx).Reads)
 			return v.Schedules(req.GetPrefix(), after.name, limit)
 		},
 		advance: func(at *cursor, item *task.Schedule) { at.name = item.Name },

@@ -25,16 +25,17 @@ func (s *Keeper) SetPause(id uint64, reason string, limit bool) {
 	x.pause.Limit = limit
 }
 
-// AnyPaused reports whether any session is paused.
-func (s *Keeper) AnyPaused() bool {
+// Pauses returns the pauses of all paused sessions. The map is never nil.
+func (s *Keeper) Pauses() map[uint64]Pause {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, x := range s.sessions {
+	pauses := map[uint64]Pause{}
+	for id, x := range s.sessions {
 		if x.pause.Reason != "" {
-			return true
+			pauses[id] = x.pause
 		}
 	}
-	return false
+	return pauses
 }
 
 // Pause returns a session's pause. Only the leader knows of any.

@@ -133,6 +133,13 @@ func (s *Service) worker(ctx context.Context, name string) (found task.Session, 
 
 // findOwnWorker prefers the caller's sessions, so that two teams can use the same worker_id.
 func findOwnWorker(p *permit.Permit, v *raftfsm.View, name string) (task.Session, error) {
+	// Workers ask about their own sessions by ID, which must not cost a copy of all others.
+	if id, err := strconv.ParseUint(name, 10, 64); err == nil {
+		if session, open := v.Session(id); open && p.CoversSession(&session) {
+			return session, nil
+		}
+	}
+
 	own, err := findWorker(p.Sessions(v), name)
 	if err == nil {
 		return own, nil

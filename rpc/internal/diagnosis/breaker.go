@@ -114,6 +114,9 @@ func (e *Examiner) kindBreaker(q *task.Queue) Symptom {
 // failing. The obstacle lasts through the run's own probes and backoffs.
 func (e *Examiner) breakerObstacle(run *task.RunTasks) *obstacle {
 	for _, id := range append([]task.ID{run.Retrying, run.Running}, run.Pending...) {
+		if len(e.View.OpenBreakers(e.View.LiveQueue(id), "", 1)) == 0 {
+			continue // the usual case, which needs no copy of the task
+		}
 		t := e.liveTask(id)
 		breaker, open := e.breakerOf(t)
 		if _, held := e.View.HoldOn(id); !open || held {

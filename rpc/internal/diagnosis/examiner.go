@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
-	"github.com/rowlock/rowlock/raftfsm/session"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
@@ -59,28 +58,18 @@ const (
 type Examiner struct {
 	explainer
 	now task.Time
-
-	sessions        []task.Session          // read on first use
-	noWorkerReasons map[workKind]*pb.Reason // cached for tasks that require no labels
 }
 
-// workKind is what a worker must accept in order to take a task, apart from its labels.
-type workKind struct {
-	queue, kind string
-	failure     bool // the task is a failure task
-}
-
-// NewExaminer returns an Examiner. mayQuoteErrors reports whether reasons may quote the errors of a
-// queue's tasks. keeper tracks the workers' sessions. Only the leader's keeper knows that a worker
-// has paused leasing, so other members report such a worker as being at capacity.
+// NewExaminer returns an Examiner. The Examiners of one pass share their workers. mayQuoteErrors
+// reports whether reasons may quote the errors of a queue's tasks.
 func NewExaminer(
 	view *raftfsm.View,
-	keeper *session.Keeper,
+	workers *Workers,
 	now time.Time,
 	mayQuoteErrors func(queue string) bool,
 ) *Examiner {
 	return &Examiner{
-		explainer: explainer{View: view, keeper: keeper, mayQuoteErrors: mayQuoteErrors},
+		explainer: explainer{View: view, workers: workers, mayQuoteErrors: mayQuoteErrors},
 		now:       max(now.UnixMicro(), view.Now()),
 	}
 }
@@ -93,27 +82,6 @@ func (e *Examiner) liveTask(id task.ID) *task.Task {
 		subject.Errors = nil
 	}
 	return &subject
-}
-
-// noWorkerReason returns why no connected worker can take a task, or nil if one can.
-func (e *Examiner) noWorkerReason(subject *task.Task) *pb.Reason {
-	if e.noWorkerReasons == nil {
-		e.sessions = e.View.Sessions()
-		e.noWorkerReasons = map[workKind]*pb.Reason{}
-	}
-
-	// The key omits labels, so the result for a task that requires some is not cached.
-	key := workKind{queue: subject.Queue, kind: subject.Kind, failure: subject.Failure != nil}
-	cacheable := len(subject.Require) == 0
-	if reason, known := e.noWorkerReasons[key]; known && cacheable {
-		return reason
-	}
-
-	_, reason := fittingWorkers(e.sessions, subject)
-	if cacheable {
-		e.noWorkerReasons[key] = reason
-	}
-	return reason
 }
 
 // mainReason returns the main reason that ExplainTask gives for a live task. For a pending task, it
@@ -129,13 +97,13 @@ func (e *Examiner) mainReason(subject *task.Task) *pb.Reason {
 	if held := e.holdReasons(subject); len(held) > 0 {
 		return held[0]
 	}
-	if noWorker := e.noWorkerReason(subject); noWorker != nil {
+	if noWorker := e.noWorkerReason(subject.Work()); noWorker != nil {
 		return noWorker
 	}
 	if limits := e.limitReasons(subject); len(limits) > 0 {
 		return limits[0]
 	}
-	if paused := e.pausedWorkersReason(subject); paused != nil {
+	if paused := e.pausedWorkersReason(subject.Work()); paused != nil {
 		return paused
 	}
 	if isolation, _ := e.isolation(subject); isolation != nil {

@@ -25,24 +25,68 @@ func (e explainer) isolation(t *task.Task) (why *pb.Reason, others int) {
 	if len(history) == 0 {
 		return nil, 0
 	}
-	var closed []string
-	for _, s := range e.View.Sessions() {
-		switch {
-		case !canLease(&s, t):
-		case e.View.KeptApart(t.ID, s.ID):
-			closed = append(closed, s.Worker)
-		default:
-			others++
-		}
+	fit := e.workers.isolationFit(e.View.Machine, t)
+	if fit.closed == 0 {
+		return nil, fit.others
 	}
-	if len(closed) == 0 {
-		return nil, others
-	}
-	where := "worker " + closed[0] + " holds"
-	if len(closed) > 1 {
-		where = fmt.Sprintf("%d workers, such as %s, each hold", len(closed), closed[0])
+	where := "worker " + fit.example.Worker + " holds"
+	if fit.closed > 1 {
+		where = fmt.Sprintf("%d workers, such as %s, each hold", fit.closed, fit.example.Worker)
 	}
 	return &pb.Reason{Code: isolated, Message: fmt.Sprintf(
 		"is waiting because it %s, and %s another task that has had a worker death or lost a lease; "+
-			"isolation keeps them apart in case one of them crashes its workers", strings.Join(history, " and "), where)}, others
+			"isolation keeps them apart in case one of them crashes its workers", strings.Join(history, " and "), where)}, fit.others
+}
+
+// isolationKey has the fields of a task that determine its isolationFit in a crew.
+type isolationKey struct {
+	workKey
+	deaths, maxDeaths uint8
+	lostLeases        uint16
+}
+
+// isolationFit divides the workers that could lease a pending task into those that hold a task that
+// it is kept apart from, and the others.
+type isolationFit struct {
+	closed, others int
+	example        *worker // the oldest of the closed workers
+}
+
+func (f *isolationFit) add(other isolationFit) {
+	f.closed += other.closed
+	f.others += other.others
+	if other.example != nil && (f.example == nil || other.example.ID < f.example.ID) {
+		f.example = other.example
+	}
+}
+
+// isolationFit examines the workers of a pending task's queue.
+func (w *Workers) isolationFit(m *task.Machine, t *task.Task) (total isolationFit) {
+	key := isolationKey{keyOf(t.Work()), t.WorkerDeaths, t.MaxWorkerDeaths, t.LostLeases}
+	for _, crew := range w.crewsOf(m, t.Queue) {
+		part, known := crew.isolations[key]
+		if !known {
+			part = isolationFitOf(m, crew.members, t)
+			if crew.isolations == nil {
+				crew.isolations = map[isolationKey]isolationFit{}
+			}
+			crew.isolations[key] = part
+		}
+		total.add(part)
+	}
+	return total
+}
+
+func isolationFitOf(m *task.Machine, members []*worker, t *task.Task) (f isolationFit) {
+	needs := t.Work()
+	for _, member := range members {
+		switch {
+		case !member.canLease(needs):
+		case m.KeptApart(t.ID, member.ID):
+			f.add(isolationFit{closed: 1, example: member})
+		default:
+			f.others++
+		}
+	}
+	return f
 }

@@ -123,7 +123,7 @@ func (x *scheduleExam) troubledTasks(tasks *task.RunTasks) []task.ID {
 		if id == 0 {
 			continue
 		}
-		if t := x.liveTask(id); t.Unreached.Since != 0 || x.noWorkerReason(t) != nil {
+		if t := x.liveTask(id); t.Unreached.Since != 0 || x.noWorkerReason(t.Work()) != nil {
 			ids = append(ids, id)
 		}
 	}

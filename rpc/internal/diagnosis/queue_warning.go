@@ -113,9 +113,10 @@ func (w *Watch) QueueWarnings(ctx context.Context, queues []string) (map[string]
 			found[queue] = append(found[queue], alert.QueueWarning{Condition: condition, Reason: s.Warning, Since: s.Since, Task: s.Task})
 		}
 	}
+	workers := NewWorkers(w.Node.Sessions())
 	for batch := range slices.Chunk(queues, ExaminedAtOnce) {
 		err := w.Node.Read(ctx, true, func(v *raftfsm.View) error {
-			exam := NewExaminer(v, w.Node.Sessions(), w.Now(), func(string) bool { return false })
+			exam := NewExaminer(v, workers, w.Now(), quoteNoErrors)
 			for _, name := range batch {
 				if q, ok := v.Queue(name); ok {
 					s := exam.Symptoms(&q)

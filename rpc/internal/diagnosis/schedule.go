@@ -513,7 +513,7 @@ func (x *scheduleExam) judgeFailed(verdict string, run *task.Run, effects ...str
 	dead.Queue = cmp.Or(dead.OriginQueue, dead.Queue)
 	expiredUnstarted := dead.Reason == task.ReasonExpired && !gaveUpAfterStart(dead)
 	if expiredUnstarted && verdict == verdictFailing {
-		if reason := x.noWorkerReason(dead); reason != nil {
+		if reason := x.noWorkerReason(dead.Work()); reason != nil {
 			cause := causeSentence(reason)
 			problem = problemOf(verdictNoWorker, run.Ended, id, cause, passedLimit(dead))
 		}

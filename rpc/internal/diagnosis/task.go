@@ -11,7 +11,6 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/session"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/rpc/work"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
 )
@@ -46,8 +45,7 @@ type explainer struct {
 	// view and its machine, in every type that embeds an explainer. That triples the compile time.
 	View *raftfsm.View
 
-	// keeper knows the workers' heartbeats and pauses, but only on the leader.
-	keeper *session.Keeper
+	workers *Workers
 	// mayQuoteErrors reports whether reasons may quote the errors of a queue's tasks.
 	mayQuoteErrors func(queue string) bool
 }
@@ -59,7 +57,7 @@ func Task(
 	subject *task.Task,
 	mayQuoteErrors func(queue string) bool,
 ) []*pb.Reason {
-	e := explainer{View: view, keeper: keeper, mayQuoteErrors: mayQuoteErrors}
+	e := explainer{View: view, workers: NewWorkersOf(keeper, subject.Queue), mayQuoteErrors: mayQuoteErrors}
 	return append(e.explain(subject), e.queuedReceives(subject)...)
 }
 
@@ -108,7 +106,7 @@ func (e explainer) explainState(subject *task.Task) []*pb.Reason {
 			delay.Message += e.describeStandingFailures(subject)
 		}
 
-		if paused := e.pausedWorkersReason(subject); paused != nil {
+		if paused := e.pausedWorkersReason(subject.Work()); paused != nil {
 			return append([]*pb.Reason{delay, paused}, e.holdReasons(subject)...)
 		}
 		return append([]*pb.Reason{delay}, e.holdReasons(subject)...)
@@ -232,7 +230,7 @@ func (e explainer) explainRunning(subject *task.Task) *pb.Reason {
 	reason.Message = fmt.Sprintf("has been running on worker %s since %s, attempt %d of at most %d",
 		subject.Worker, timeText(subject.StartedAt), subject.Attempt, subject.LastAttempt())
 
-	if beat := e.keeper.LastBeat(subject.Session); !beat.IsZero() {
+	if beat := e.workers.keeper.LastBeat(subject.Session); !beat.IsZero() {
 		reason.Message += fmt.Sprintf("; the worker's last heartbeat was at %s",
 			timeText(beat.UnixMicro()))
 	}
@@ -362,11 +360,10 @@ func timesText(n int) string {
 // workers, or the tasks ahead of it.
 func (e explainer) explainPending(subject *task.Task) []*pb.Reason {
 	reasons := e.limitReasons(subject)
-	fitting, noWorker := fittingWorkers(e.View.Sessions(), subject)
-	if noWorker != nil {
+	if noWorker := e.noWorkerReason(subject.Work()); noWorker != nil {
 		return append(reasons, noWorker)
 	}
-	if paused := e.pausedWorkersReason(subject); paused != nil {
+	if paused := e.pausedWorkersReason(subject.Work()); paused != nil {
 		return append(reasons, paused)
 	}
 
@@ -400,6 +397,7 @@ func (e explainer) explainPending(subject *task.Task) []*pb.Reason {
 		return reasons
 	}
 
+	fitting := e.workers.fit(e.View.Machine, subject.Work()).fitting
 	busy := fmt.Sprintf(
 		"is next in queue %s and is waiting because its workers (%d) are at capacity",
 		subject.Queue, fitting)
@@ -523,103 +521,57 @@ func noneOf(n int, of, does, doesnt string) string {
 	return fmt.Sprintf("none of the %d workers %s %s", n, of, does)
 }
 
-// fittingWorkers counts the connected workers that could run a task. If there are none, it returns
-// the reason.
-func fittingWorkers(sessions []task.Session, subject *task.Task) (fitting int, none *pb.Reason) {
-	serving := 0    // the workers that serve the task's queue
-	takingKind := 0 // those of them that also take its kind
-	forAllKinds := false
-	for _, session := range sessions {
-		if !session.Serves(subject.Queue) {
-			continue
-		}
-		serving++
-		forAllKinds = forAllKinds || len(session.Kinds) == 0
-		if !takesKind(&session, subject) {
-			continue
-		}
-		takingKind++
-		if session.Satisfies(subject.Require) {
-			fitting++
-		}
-	}
-
+// noWorkerReason returns why no connected worker can take a task, or nil if one can.
+func (e explainer) noWorkerReason(needs task.Work) *pb.Reason {
+	fit := e.workers.fit(e.View.Machine, needs)
 	switch {
-	case serving == 0:
+	case fit.serving == 0:
 		text := fmt.Sprintf("is waiting because no worker that serves queue %s is connected",
-			subject.Queue)
-		return 0, &pb.Reason{Code: "no_worker", Message: text}
-	case takingKind == 0 && forAllKinds:
+			needs.Queue)
+		return &pb.Reason{Code: "no_worker", Message: text}
+	case fit.takingKind == 0 && fit.forAllKinds:
 		text := fmt.Sprintf(
 			"is waiting because %s the kind %q; workers for all kinds receive no failure tasks",
-			noneOf(serving, "of queue "+subject.Queue, "names", "doesn't name"), subject.Kind)
-		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: text}
-	case takingKind == 0:
+			noneOf(fit.serving, "of queue "+needs.Queue, "names", "doesn't name"), needs.Kind)
+		return &pb.Reason{Code: "no_worker_for_kind", Message: text}
+	case fit.takingKind == 0:
 		text := fmt.Sprintf("is waiting because %s the kind %q; it is kept until one does",
-			noneOf(serving, "of queue "+subject.Queue, "takes", "doesn't take"), subject.Kind)
-		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: text}
-	case fitting == 0:
+			noneOf(fit.serving, "of queue "+needs.Queue, "takes", "doesn't take"), needs.Kind)
+		return &pb.Reason{Code: "no_worker_for_kind", Message: text}
+	case fit.fitting == 0:
 		var labels []string
-		for _, label := range subject.Require {
+		for _, label := range needs.Require {
 			labels = append(labels, label.Key+"="+label.Value)
 		}
 		slices.Sort(labels)
 
-		workers := "of queue " + subject.Queue + " for its kind"
-		noneHas := noneOf(takingKind, workers, "has", "doesn't have")
+		workers := "of queue " + needs.Queue + " for its kind"
+		noneHas := noneOf(fit.takingKind, workers, "has", "doesn't have")
 		text := fmt.Sprintf(
 			"is waiting because %s the labels that it requires (%s); it is kept until one does",
 			noneHas, strings.Join(labels, ", "))
-		return 0, &pb.Reason{Code: "no_capable_worker", Message: text}
+		return &pb.Reason{Code: "no_capable_worker", Message: text}
 	}
-	return fitting, nil
-}
-
-// takesKind reports whether a session accepts a task's kind. A session that lists no kinds accepts
-// all tasks except failure tasks, which report that another task became a dead letter. A failure
-// task goes only to a session that lists its kind.
-func takesKind(s *task.Session, subject *task.Task) bool {
-	return work.TakesKind(s.Kinds, subject.Kind) && (subject.Failure == nil || len(s.Kinds) > 0)
-}
-
-// canLease reports whether a session accepts tasks like the subject.
-func canLease(s *task.Session, subject *task.Task) bool {
-	return !s.Draining && s.Serves(subject.Queue) &&
-		takesKind(s, subject) && s.Satisfies(subject.Require)
+	return nil
 }
 
 // pausedWorkersReason returns a reason if a task has workers, and all of them have paused leasing.
-func (e explainer) pausedWorkersReason(subject *task.Task) *pb.Reason {
-	if !e.keeper.AnyPaused() {
+func (e explainer) pausedWorkersReason(needs task.Work) *pb.Reason {
+	if !e.workers.anyPaused() {
+		return nil
+	}
+	fit := e.workers.fit(e.View.Machine, needs)
+	if fit.paused == 0 || fit.paused < fit.leasing {
 		return nil
 	}
 
-	var example string
-	count := 0
+	pause := fit.example.pause
 	code := workersPaused
-	for _, session := range e.View.Sessions() {
-		if !canLease(&session, subject) {
-			continue
-		}
-		pause := e.keeper.Pause(session.ID)
-		if pause.Reason == "" {
-			return nil
-		}
-
-		count++
-		if pause.Limit {
-			code = workersLimited
-		} else if code == workersLimited { // the example must agree with the code
-			continue
-		}
-		example = fmt.Sprintf("worker %s since %s, because %s",
-			session.Worker, timeText(pause.Since.UnixMicro()), pause.Reason)
+	if pause.Limit {
+		code = workersLimited
 	}
-
-	if count == 0 {
-		return nil
-	}
-	text := fmt.Sprintf("is waiting because its workers (%d) are paused: %s", count, example)
+	text := fmt.Sprintf("is waiting because its workers (%d) are paused: worker %s since %s, because %s",
+		fit.paused, fit.example.Worker, timeText(pause.Since.UnixMicro()), pause.Reason)
 	return &pb.Reason{Code: code, Message: text}
 }
 

@@ -28,15 +28,16 @@ type obstacle struct {
 // behind busy workers or a limit, is no obstacle.
 func (e *Examiner) findObstacle(run *task.RunTasks) *obstacle {
 	for _, id := range run.Pending {
-		if reason := e.noWorkerReason(e.liveTask(id)); reason != nil {
+		if reason := e.noWorkerReason(e.View.LiveWork(id)); reason != nil {
 			return &obstacle{verdictNoWorker, id, causeSentence(reason)}
 		}
 	}
 
 	_, suspended := e.View.Suspended()
 	for _, id := range run.Pending {
-		blocked := suspended || e.View.Hold(id).Paused ||
-			e.pausedWorkersReason(e.liveTask(id)).GetCode() == workersPaused
+		needs := e.View.LiveWork(id)
+		blocked := suspended || e.View.IsQueuePaused(needs.Queue) ||
+			e.pausedWorkersReason(needs).GetCode() == workersPaused
 		if blocked {
 			return &obstacle{verdictOverdue, id, e.whyUnfinished(id)}
 		}
@@ -51,16 +52,20 @@ func (e *Examiner) findObstacle(run *task.RunTasks) *obstacle {
 	// task.LevelUnreached does not record why, and workers of version 0.5.0 do not report it. The
 	// only evidence is then that the task was leased, is scheduled again, and has only paused
 	// workers.
-	waiting := e.liveTask(run.Waiting)
-	wasLeased := waiting.StartedAt != 0
-	scheduledAgain := waiting.State == task.Scheduled && !waiting.Reason.Suspended()
-	if wasLeased && scheduledAgain {
-		if reason := e.pausedWorkersReason(waiting); reason.GetCode() == workersPaused {
-			return &obstacle{verdictOverdue, waiting.ID, causeSentence(reason)}
+	if run.Waiting != 0 {
+		reason := e.pausedWorkersReason(e.View.LiveWork(run.Waiting))
+		if reason.GetCode() == workersPaused && e.isScheduledAgain(run.Waiting) {
+			return &obstacle{verdictOverdue, run.Waiting, causeSentence(reason)}
 		}
 	}
 
 	return e.breakerObstacle(run)
+}
+
+// isScheduledAgain reports whether a task is scheduled after a lease, without being suspended.
+func (e *Examiner) isScheduledAgain(id task.ID) bool {
+	subject := e.liveTask(id)
+	return subject.StartedAt != 0 && subject.State == task.Scheduled && !subject.Reason.Suspended()
 }
 
 // Waits measures for how long runs have had an obstacle. The replicated state shows only whether a
@@ -131,9 +136,10 @@ func (w *Waits) takeSample(ctx context.Context) {
 
 	var runs []task.Run
 	w.node.Machine(func(m *task.Machine) { runs = m.OpenRuns() })
+	workers := NewWorkers(w.node.Sessions())
 	for page := range slices.Chunk(runs, ExaminedAtOnce) {
 		err := w.node.Read(ctx, true /* stale */, func(view *raftfsm.View) error {
-			exam := NewExaminer(view, w.node.Sessions(), now, quoteNoErrors)
+			exam := NewExaminer(view, workers, now, quoteNoErrors)
 			for _, run := range page {
 				tasks := view.RunTasks(run.ID, run.Group)
 				for i := range tasks.Retries {

@@ -54,10 +54,11 @@ func (w *Watch) Examine(
 	// The member cannot apply log entries while a view is open, so each page has a view of its own.
 	after := "" // the name of the last schedule that was visited
 	more := true
+	workers := NewWorkers(w.Node.Sessions())
 	for more && err == nil {
 		err = w.Node.Read(ctx, true /* stale */, func(view *raftfsm.View) error {
 			page := view.Schedules("" /* prefix */, after, ExaminedAtOnce)
-			exam := NewExaminer(view, w.Node.Sessions(), now, quoteNoErrors)
+			exam := NewExaminer(view, workers, now, quoteNoErrors)
 			for i := range page {
 				schedule := &page[i]
 				report := exam.Schedule(schedule, w.Waits)

@@ -2,6 +2,7 @@ package scaler
 
 import (
 	"context"
+	"iter"
 	"math"
 	"slices"
 	"strconv"
@@ -130,7 +131,7 @@ func (s *Service) demand(ctx context.Context, ref *externalscaler.ScaledObjectRe
 			n += d.Runnable
 		}
 		if p.name != "" || len(p.labels) > 0 { // other workers may serve the same queues
-			running = p.running(m.Sessions())
+			running = p.running(m.EachSession())
 		}
 		n += running
 	})
@@ -152,13 +153,15 @@ func (p *pool) matching(m *task.Machine) []string {
 }
 
 // running counts the tasks of the pool's own workers.
-func (p *pool) running(sessions []task.Session) (n uint64) {
-	for i := range sessions {
-		w := &sessions[i]
+func (p *pool) running(sessions iter.Seq[*task.Session]) (n uint64) {
+	for w := range sessions {
+		if w.Running == 0 || (p.name != "" && w.Pool != p.name) || !w.Satisfies(p.labels) {
+			continue
+		}
 		serves := slices.ContainsFunc(w.Queues, func(q task.QueueWeight) bool {
 			return slices.ContainsFunc(p.queues, func(own string) bool { return task.MatchQueue(own, q.Queue) || task.MatchQueue(q.Queue, own) })
 		})
-		if serves && (p.name == "" || w.Pool == p.name) && w.Satisfies(p.labels) {
+		if serves {
 			n += uint64(w.Running)
 		}
 	}
