@@ -26,6 +26,8 @@ const maxQueues = 3;
 const maxWarned = 5;
 const maxQuotas = 3;
 
+const atLeast = (complete: boolean | undefined) => (complete ? "" : "At least ");
+
 /** queues is incomplete if there are more than one request returns. */
 export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: boolean }) {
   const alerts = useGet("alerts", isAdmin() ? { limit: 1000 } : null);
@@ -57,7 +59,7 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
         </a>
         {paused && paused.paused > 0 && (
           <a href={href("schedules", { health: "paused" })}>
-            <Tag tone="warn">{`${paused.complete ? "" : "At least "}${plural(paused.paused, "paused schedule")}`}</Tag>
+            <Tag tone="warn">{`${atLeast(paused.complete)}${plural(paused.paused, "paused schedule")}`}</Tag>
           </a>
         )}
         <a href={href("queues")}>
@@ -97,7 +99,10 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
           ))}
           {schedules.length > maxSchedules && (
             <li>
-              <a href={unhealthySchedules}>{plural(schedules.length - maxSchedules, "more unhealthy schedule")}</a>
+              <a href={unhealthySchedules}>
+                {atLeast(found.data?.complete)}
+                {plural(schedules.length - maxSchedules, "more unhealthy schedule")}
+              </a>
             </li>
           )}
           {stuck.slice(0, maxQueues).map((q) => (
@@ -105,7 +110,10 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
           ))}
           {stuck.length > maxQueues && (
             <li>
-              <a href={href("queues")}>{plural(stuck.length - maxQueues, "more unhealthy queue")}</a>
+              <a href={href("queues")}>
+                {atLeast(complete)}
+                {plural(stuck.length - maxQueues, "more unhealthy queue")}
+              </a>
             </li>
           )}
           {warned
@@ -113,7 +121,10 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
             .flatMap((q) => warningsOf(q).map((w) => <Item key={`${w.verdict} ${q.name}`} what="Queue" name={q.name} health={w} />))}
           {warned.length > maxWarned && (
             <li>
-              <a href={href("queues")}>{plural(warned.length - maxWarned, "more queue")} with a warning</a>
+              <a href={href("queues")}>
+                {atLeast(complete)}
+                {plural(warned.length - maxWarned, "more queue")} with a warning
+              </a>
             </li>
           )}
           {limiting.slice(0, maxQuotas).map((q) => (

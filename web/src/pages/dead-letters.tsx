@@ -117,6 +117,7 @@ export function DeadLetters({ route }: { route: Route }) {
 export function WhatFails({ queue = "" }: { queue?: string }) {
   const { data, error } = useGet("dead-letter-groups", { queue, limit: 3 }, { every: 5000 });
   if (error?.status === 403) return null; // a leader of an earlier version requires a queue from scoped tokens
+  if (data?.groups.length === 0) return null;
   const filter = deadLetters({ path: [], query: new URLSearchParams() });
   return (
     <Panel title="Top failures" flush actions={<a href={href("dead-letters", { queue })}>All causes</a>}>

@@ -31,7 +31,8 @@ export function Overview() {
         <Pending error={error} />
       </Page>
     );
-  const health = <HealthPanel queues={queues} complete={!data.next_cursor} />;
+  const complete = !data.next_cursor;
+  const health = <HealthPanel queues={queues} complete={complete} />;
   if (queues.length === 0)
     return (
       <Page title="Overview">
@@ -41,15 +42,16 @@ export function Overview() {
     );
   return (
     <Page title="Overview" actions={<RangeTabs range={range} />}>
-      <Tiles activity={activity.data} range={range} queues={queues} />
+      <Tiles activity={activity.data} range={range} queues={queues} complete={complete} />
       {health}
       <div class="trouble">
-        {queues.some((q) => num(q.dead_letter)) && <WhatFails />}
+        {(!complete || queues.some((q) => num(q.dead_letter))) && <WhatFails />}
         <NotableKinds range={range} />
       </div>
       <Charts activity={activity} range={range} subject={{}} />
       <Panel title="Queues" flush actions={<a href={href("queues")}>All queues</a>}>
         <BusiestQueues queues={queues} />
+        {!complete && <p class="none">The busiest of the first {count(queues.length)} queues by name.</p>}
       </Panel>
     </Page>
   );
@@ -94,14 +96,24 @@ function failuresOf(activity: GetActivityResponse | undefined, range: Range) {
   };
 }
 
-function Tiles({ activity, range, queues }: { activity: GetActivityResponse | undefined; range: Range; queues: Queue[] }) {
+interface TilesProps {
+  activity: GetActivityResponse | undefined;
+  range: Range;
+  queues: Queue[];
+  /** False if there are more queues than one request returns. Their sums are then lower bounds. */
+  complete: boolean;
+}
+
+function Tiles({ activity, range, queues, complete }: TilesProps) {
   const now = useNow();
   const recent = useLastMinute().data;
   const total = (field: "pending" | "running" | "dead_letter") => sum(queues.map((q) => num(q[field])));
+  const amount = (n: number) => (complete ? count(n) : `≥ ${count(n)}`);
   const oldest = Math.min(...queues.map((q) => (q.oldest_pending_at ? unix(q.oldest_pending_at) : now)));
   const stalled = queues.some((q) => num(q.pending) > 0 && (q.paused || !q.workers || q.health?.unhealthy));
   const trend = recent && backlogTrend(recent, stalled);
   const backlog = [`Oldest ${brief(Math.floor(Math.max(0, now - oldest)))}`, trend].filter(Boolean).join(" · ");
+  const aboutAll = total("pending") === 0 ? "No backlog" : backlog;
   const failures = failuresOf(activity, range);
   const [completed = "–", enqueued] = formatRates([recent && rate(recent, recent.completed), recent && rate(recent, recent.enqueued)]);
   return (
@@ -109,16 +121,16 @@ function Tiles({ activity, range, queues }: { activity: GetActivityResponse | un
       <Tile name="Completed" value={completed} to={href("tasks", { state: "completed" })}>
         {enqueued} enqueued
       </Tile>
-      <Tile name="Pending" value={count(total("pending"))} to={href("tasks", { state: "pending" })}>
-        {total("pending") === 0 ? "No backlog" : backlog}
+      <Tile name="Pending" value={amount(total("pending"))} to={href("tasks", { state: "pending" })}>
+        {complete ? aboutAll : `In the first ${count(queues.length)} queues`}
       </Tile>
-      <Tile name="Running" value={count(total("running"))} to={href("tasks", { state: "running" })}>
+      <Tile name="Running" value={amount(total("running"))} to={href("tasks", { state: "running" })}>
         {recent?.total && num(recent.total.ended) > 0 && `Median ${duration(recent.total.ran_median_seconds)}`}
       </Tile>
       <Tile name="Failed attempts" value={failures?.failed ?? "–"} to={tasksInRange("failed", {}, range)}>
         {failures && failures.share + failures.period}
       </Tile>
-      <Tile name="Dead letters" value={count(total("dead_letter"))} to={href("dead-letters")} bad={total("dead_letter") > 0}>
+      <Tile name="Dead letters" value={amount(total("dead_letter"))} to={href("dead-letters")} bad={total("dead_letter") > 0}>
         {failures && `${failures.died} new ${failures.period}`}
       </Tile>
     </div>

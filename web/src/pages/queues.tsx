@@ -93,7 +93,9 @@ function All({ route }: { route: Route }) {
                 ))}
               </tbody>
             </table>
-            {shown.length === 0 && <p class="none">No queues match.</p>}
+            {shown.length === 0 && (
+              <p class="none">{data.next_cursor ? `None of the first ${count(data.queues.length)} match.` : "No queues match."}</p>
+            )}
           </div>
           {data.next_cursor && <p class="none">Showing the first {count(data.queues.length)} by name. Open others by their URL.</p>}
         </Panel>

@@ -1,8 +1,9 @@
 import { Cpu, LogOut, PlugZap } from "lucide";
+import { useState } from "preact/hooks";
 import { hidesWorkers } from "../access";
 import { post } from "../api";
 import { filterURL, showTasks } from "../filter";
-import { count, duration, num } from "../format";
+import { count, duration, num, plural } from "../format";
 import { Finding } from "../health/verdict";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
@@ -13,6 +14,7 @@ import { unix, useNow } from "../time";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
 import { ask } from "../ui/dialog";
+import { ListFooter } from "../ui/listing";
 import { Unavailable } from "../ui/unavailable";
 import { Labels } from "../worker-facts";
 
@@ -42,8 +44,22 @@ function Failures({ of: { outcomes } }: { of: Worker }) {
 
 const hidden = "Workers that also serve queues outside your access are hidden. A queue's page counts all of its workers.";
 
+const pageSize = 100;
+
+/** Ranks a worker by how much it needs attention. There are few ranks, so that the rows do not move with each poll. */
+function trouble(w: Worker): number {
+  const failed = num(w.outcomes?.failed);
+  if (w.silent_since || w.paused_reason) return 4;
+  if (failed > num(w.outcomes?.completed)) return 3; // in a large fleet, most workers have had some failure
+  if (failed > 0) return 2;
+  return w.draining ? 1 : 0;
+}
+
 function All() {
   const { data, error } = useGet("workers", {}, { every: 3000 });
+  const [limit, setLimit] = useState(pageSize);
+  const all = data?.workers ?? [];
+  const shown = all.toSorted((a, b) => trouble(b) - trouble(a)).slice(0, limit);
   return (
     <Page title="Workers">
       {!data ? (
@@ -72,7 +88,7 @@ function All() {
                 </tr>
               </thead>
               <tbody>
-                {data.workers.map((w) => (
+                {shown.map((w) => (
                   <tr key={w.session_id}>
                     <th scope="row">
                       <a href={href(["workers", w.session_id])}>{w.info?.worker_id || w.session_id}</a> <Marks of={w} />{" "}
@@ -94,9 +110,15 @@ function All() {
               </tbody>
             </table>
           </div>
+          {shown.length < all.length && (
+            <p class="none">
+              Showing {count(shown.length)} of {plural(all.length, "worker")}, troubled ones first.
+            </p>
+          )}
           {hidesWorkers() && <p class="none">{hidden}</p>}
         </Panel>
       )}
+      {shown.length < all.length && <ListFooter showMore={() => setLimit(limit + pageSize)} />}
     </Page>
   );
 }
