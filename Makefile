@@ -93,6 +93,8 @@ PEERS_FLAGS ?=
 LATENCY_FLAGS ?=
 # Flags of `bench/run scaling` under `make bench-scaling`.
 SCALING_FLAGS ?=
+# Flags of `bench/run fleet` under `make bench-fleet`.
+FLEET_FLAGS ?=
 # Flags of `bench/run scheduling` under `make bench-scheduling`.
 SCHEDULING_FLAGS ?=
 # Flags of `bench/run combine` under `make bench-combine`.
@@ -481,6 +483,10 @@ bench-connections: peers ## Compare 64 connections to Rowlock and to an empty ha
 bench-scaling: build ## Measure the cost of a task after tenfold growth and update bench/README.md (SCALING_FLAGS='-only workers,delayed')
 	go run ./bench/run scaling -rowlock bin/rowlock -page bench/README.md $(SCALING_FLAGS)
 
+.PHONY: bench-fleet
+bench-fleet: build ## Measure what 500 and 5,000 workers cost, and update bench/README.md (FLEET_FLAGS='-only queues,runs')
+	go run ./bench/run fleet -rowlock bin/rowlock -page bench/README.md $(FLEET_FLAGS)
+
 bench/peers/sdks/node_modules: bench/peers/sdks/package-lock.json
 	cd bench/peers/sdks && npm ci --ignore-scripts --no-audit --no-fund --loglevel error
 	@touch $@
@@ -510,7 +516,7 @@ bench-celery: build ## Compare Rowlock and Redis as Celery's broker and update b
 	go run ./bench/run celery -python $(TOOLS)/python-celery/bin/python -page bench/README.md $(CELERY_FLAGS)
 
 .PHONY: figures
-figures: bench-peers bench-celery bench-latency bench-scaling bench-scheduling bench-outages bench-combine ## Regenerate all performance tables of bench/README.md; needs an idle machine
+figures: bench-peers bench-celery bench-latency bench-scaling bench-fleet bench-scheduling bench-outages bench-combine ## Regenerate all performance tables of bench/README.md; needs an idle machine
 	go run ./bench/run figures -version $(VERSION)
 
 .PHONY: build-faultinject

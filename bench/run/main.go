@@ -39,6 +39,8 @@ func main() {
 		{"dashboards", "server CPU time used by open dashboards", &dashboards{}},
 		{"failover", "downtime after the leader is killed or frozen", &failover{}},
 		{"figures", "regenerate the \"Rowlock alone\" tables of bench/README.md", &figures{}},
+		{"fleet", "cost of 500 and of 5,000 workers, with many queues, runs and connections", &fleet{}},
+		{"flood", "a million failures in one queue, and their effect on another", &flood{}},
 		{"history", "cost of ten million finished tasks in start, search, backup, check, scrub and vacuum", &history{}},
 		{"idle", "CPU time and wake-ups of servers without clients", &idle{}},
 		{"nap-worker", "the Go worker that scheduling and timeline start", napWorker{}},
