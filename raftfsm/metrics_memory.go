@@ -31,10 +31,10 @@ func newMemoryCollector(g *memoryGuard) *memoryCollector {
 		largest: desc("rowlock_memory_largest_queue_bytes",
 			"Estimated memory of the live tasks of the queue that needs the most. The label is empty if there are no live tasks.", "queue"),
 		cutTasks: desc("rowlock_memory_cut_errors_total",
-			"Tasks whose errors were cut to save memory. Only queues with such tasks have a series. Aggregate with `max`.",
+			"Tasks whose errors were cut to save memory. The label is empty if there are none. Aggregate with `max`.",
 			"queue"),
 		lastCut: desc("rowlock_memory_last_cut_timestamp_seconds",
-			"When errors of the queue's tasks were last cut to save memory. Aggregate with `max`.", "queue"),
+			"When errors of the queue's tasks were last cut to save memory, or 0. Aggregate with `max`.", "queue"),
 	}
 }
 
@@ -67,6 +67,9 @@ func (c *memoryCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.full, full)
 	gauge(c.largest, queueBytes, queue)
 	ch <- prometheus.MustNewConstMetric(c.refusals, prometheus.CounterValue, float64(c.guard.refusals.Load()))
+	if len(cuts) == 0 {
+		cuts[""] = task.ErrorCuts{} // so that the metrics exist
+	}
 	for name, cut := range cuts {
 		ch <- prometheus.MustNewConstMetric(c.cutTasks, prometheus.CounterValue, float64(cut.Tasks), name)
 		gauge(c.lastCut, uint64(time.UnixMicro(cut.LastAt).Unix()), name)
