@@ -20,9 +20,12 @@ const (
 	// cutScanTasks limits the tasks that are examined in one read of the state machine.
 	cutScanTasks = 2048
 
-	// maxCutTasks and maxCutBytes limit the records that one command rewrites.
-	maxCutTasks = 512
-	maxCutBytes = 1 << 20
+	// maxCutTasks and maxCutBytes limit the records that one command rewrites, by their number and
+	// by their size without the errors. A command waits behind all failures that were proposed
+	// before it, so it must be able to cut as many: 16,384 errors of 4 KiB are the most that
+	// ProposalConfig.PendingBytes admits by default. Smaller commands would fall behind a flood.
+	maxCutTasks = 16 << 10
+	maxCutBytes = task.WorkBytes
 
 	// cutLogInterval is the least time between two log lines about the same queue.
 	cutLogInterval = time.Minute
@@ -77,26 +80,44 @@ func (c *errorCutter) pass(ctx context.Context, cluster *clusterMemory) {
 	cutByQueue := map[uint32]int{}
 	defer c.log(cutByQueue)
 
-	// New failures arrive during a pass, so the next one must not wait for more than their growth.
-	expected := n.replica.footprint.Load()
+	// New failures arrive during a pass, so the growth until the next counts from the lowest size.
+	target := cluster.percent(cutTargetPercent)
+	lowest := n.replica.footprint.Load()
 	for len(remaining) > 0 {
-		if n.replica.footprint.Load() <= cluster.percent(cutTargetPercent) {
+		used := n.replica.footprint.Load()
+		if used <= target {
 			return
 		}
 
-		command := nextCut(remaining)
-		if result, err := n.Propose(ctx, command); err != nil || result.Code != task.OK {
-			break // a new leader makes its own pass
+		command := nextCut(remaining, used-target)
+		if !c.propose(ctx, command) {
+			break // the next pass tries again, possibly on a new leader
 		}
 		for _, cut := range remaining[:len(command.IDs)] {
 			cutByQueue[cut.Queue]++
 		}
 		remaining = remaining[len(command.IDs):]
-		expected = min(expected, n.replica.footprint.Load())
+		lowest = min(lowest, n.replica.footprint.Load())
 	}
 
 	c.resumeAt = time.Now().Add(recutAfter)
-	c.resumeBytes = expected + cluster.percent(recutPercent)
+	c.resumeBytes = lowest + cluster.percent(recutPercent)
+}
+
+// propose reports whether the command was applied. It is urgent, like the outcomes that fill the
+// memory, which could otherwise crowd it out.
+func (c *errorCutter) propose(ctx context.Context, command *task.CutErrors) bool {
+	applied := make(chan bool, 1)
+	c.node.Submit([]task.Command{command}, true /* urgent */, func(results []task.Result, err error) {
+		applied <- err == nil && results[0].Code == task.OK
+	})
+
+	select {
+	case ok := <-applied:
+		return ok
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // scan returns the live tasks whose errors can be cut.
@@ -135,15 +156,18 @@ func oldestErrors(all []task.Cuttable, spared uint64) []task.Cuttable {
 	return chosen
 }
 
-// nextCut returns a command for the first tasks of a result of oldestErrors.
-func nextCut(tasks []task.Cuttable) *task.CutErrors {
+// nextCut returns a command for the first tasks of a result of oldestErrors. It stops when their
+// errors take excess bytes.
+func nextCut(tasks []task.Cuttable, excess uint64) *task.CutErrors {
 	command := &task.CutErrors{}
-	bytes := 0
+	var freed, written uint64
 	for _, t := range tasks {
 		command.IDs = append(command.IDs, t.ID)
 		command.Through = t.FailedAt
-		bytes += int(t.RecordBytes)
-		if len(command.IDs) == maxCutTasks || bytes >= maxCutBytes {
+
+		freed += uint64(t.ErrorBytes)
+		written += uint64(t.RecordBytes - min(t.ErrorBytes, t.RecordBytes))
+		if freed >= excess || written >= maxCutBytes || len(command.IDs) == maxCutTasks {
 			break
 		}
 	}

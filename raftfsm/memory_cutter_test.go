@@ -142,7 +142,7 @@ func TestNoErrorIsCutBelowItsLevelOrAfterTheUpgrade(t *testing.T) {
 
 func TestOldestErrorsSpareTheNewestOfEachQueue(t *testing.T) {
 	failed := func(id task.ID, queue uint32, at task.Time) task.Cuttable {
-		return task.Cuttable{ID: id, Queue: queue, FailedAt: at, ErrorBytes: 10, RecordBytes: maxCutBytes / 2}
+		return task.Cuttable{ID: id, Queue: queue, FailedAt: at, ErrorBytes: 10, RecordBytes: maxCutBytes/2 + 10}
 	}
 	all := []task.Cuttable{ // by ID, which is not the order of their failures
 		failed(1, 1, 90), failed(2, 1, 40), failed(3, 2, 10), failed(4, 1, 30), failed(5, 1, 50), failed(6, 1, 60),
@@ -151,8 +151,11 @@ func TestOldestErrorsSpareTheNewestOfEachQueue(t *testing.T) {
 	if want := []task.Cuttable{failed(4, 1, 30), failed(2, 1, 40), failed(5, 1, 50)}; !slices.Equal(chosen, want) {
 		t.Errorf("got %v, want %v", chosen, want)
 	}
-	if c := nextCut(chosen); c.Through != 40 || !slices.Equal(c.IDs, []task.ID{4, 2}) {
+	if c := nextCut(chosen, 1000); c.Through != 40 || !slices.Equal(c.IDs, []task.ID{4, 2}) {
 		t.Errorf("the first command is %+v, want the two tasks that fill it", c)
+	}
+	if c := nextCut(chosen, 10); len(c.IDs) != 1 {
+		t.Errorf("the command for an excess of 10 bytes is %+v, want one task", c)
 	}
 }
 
@@ -166,5 +169,14 @@ func TestCutterRestsAfterAFruitlessPass(t *testing.T) {
 		if got := c.isDue(cluster, step.used); got != step.want {
 			t.Errorf("step %d, at %d%%: a pass is due: %t, want %t", i, step.used, got, step.want)
 		}
+	}
+}
+
+// Each command waits behind the failures that are in flight, so it must cut at least as many.
+func TestOneCommandKeepsUpWithAFullQueueOfFailures(t *testing.T) {
+	const pendingBytes, errorBytes = 64 << 20, 4 << 10
+	tasks := slices.Repeat([]task.Cuttable{{ErrorBytes: errorBytes, RecordBytes: errorBytes + 300}}, 50_000)
+	if n := len(nextCut(tasks, 1<<30).IDs); n*errorBytes < pendingBytes || n == len(tasks) {
+		t.Errorf("a command cuts %d of %d tasks, want %d", n, len(tasks), pendingBytes/errorBytes)
 	}
 }

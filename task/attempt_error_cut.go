@@ -106,8 +106,8 @@ type Cuttable struct {
 	ID       ID
 	FailedAt Time   // the time of its last error
 	Queue    uint32 // the number of its queue
-	// ErrorBytes is the memory of its errors, and RecordBytes about how much a checkpoint writes if
-	// they are cut.
+	// ErrorBytes is the memory of its errors, and RecordBytes the size of the task's stored record,
+	// which includes them.
 	ErrorBytes, RecordBytes uint32
 }
 
