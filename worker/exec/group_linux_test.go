@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/exec"
 	"github.com/rowlock/rowlock/worker/steps"
@@ -73,7 +74,7 @@ func (s *scriptTest) run(ctx context.Context) worker.Outcome {
 }
 
 // interrupt runs an attempt, and cancels it when the script has called ready.
-func (s *scriptTest) interrupt(cause error) {
+func (s *scriptTest) interrupt(cause error) worker.Outcome {
 	ctx, cancel := context.WithCancelCause(s.Context())
 	go func() {
 		for ctx.Err() == nil && len(readPIDs(s.path("pid"))) == 0 {
@@ -81,7 +82,7 @@ func (s *scriptTest) interrupt(cause error) {
 		}
 		cancel(cause)
 	}()
-	s.run(ctx)
+	return s.run(ctx)
 }
 
 // awaitGone waits for the end of the process that called ready.
@@ -114,6 +115,27 @@ func TestInterruptedScriptCleansUp(t *testing.T) {
 			s.expect("clean\n")
 		})
 	}
+}
+
+func TestExitCodeZeroAfterAnInterruption(t *testing.T) {
+	for command, want := range map[string]worker.OutcomeKind{"exec bash job": worker.Completed, "bash job": worker.Released} {
+		t.Run(command, func(t *testing.T) {
+			s := newScriptTest(t, command, "trap 'exit 0' TERM; ready; await false")
+			if got := s.interrupt(worker.ErrShutdown); got.Kind != want {
+				t.Errorf("got the outcome %+v, want %v", got, want)
+			}
+		})
+	}
+}
+
+func TestDaemonThatIsDetachedInTheLastLineSurvives(t *testing.T) {
+	s := newScriptTest(t, "bash job", `setsid -w sh -c 'bash daemon >/dev/null 2>&1 </dev/null &'`)
+	s.write("daemon", scriptPrelude+"ready; await test -e go; echo alive >out")
+	s.run(t.Context())
+	eventually.True(t, "the daemon has started", func() bool { return len(readPIDs(s.path("pid"))) > 0 })
+	s.write("go", "")
+	s.awaitGone()
+	s.expect("alive\n")
 }
 
 func TestInterruptionKillsOtherGroups(t *testing.T) {

@@ -101,7 +101,8 @@ func execCommand(p *cli.Program) *cobra.Command {
 	cmd.Long = `Run a command until it succeeds, and print its recorded output.
 
 If the command exits with code 0, its stdout (up to 1 MiB) is recorded and printed, and it never runs again.
-It runs again if the worker dies before that, so pass ROWLOCK_IDEMPOTENCY_KEY to other systems.
+It runs again if the worker dies or interrupts the attempt before that, so pass ROWLOCK_IDEMPOTENCY_KEY to
+other systems.
 
 A failed command is retried with the task's attempts and backoff. After the last attempt, or if it exits with
 100 or a code of --final, the failure is final: this and all later attempts of the task get that exit code.

@@ -60,10 +60,14 @@ class OneDeath(CommandTest):
         worker = self.worker("--grace-period", "0s")
         payments = [self.pay() for _ in range(2)]
         self.wait_for("payments", 2)
-        self.enqueue(app.hang, "lock")  # so that no handler can stop, and the worker must kill the process
+        frozen = self.enqueue(app.hang, "lock")  # so that no handler can stop, and the worker must kill the process
         self.wait_for("hanging")
         worker.terminate()
         self.assert_exits(worker)
 
         for task in (self.client.get(p.id) for p in payments):
             self.assertEqual((task.state, task.attempt, task.worker_deaths), ("pending", 0, 0))
+
+        self.client.cancel(frozen.id)
+        self.worker()
+        self.assertEqual(len(set(self.wait_for("payments", 4)[2:])), 1)  # a redelivery needs no process of its own
