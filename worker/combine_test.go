@@ -147,7 +147,7 @@ func TestLastRetryOfAStepThatTimesOutBehindOtherCallsIsReported(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		})
-		go submit(t.Context(), "ahead") //nolint:errcheck // it only occupies the one call
+		go submit(t.Context(), "ahead") // occupies the one call
 		synctest.Wait()
 
 		log := process.NewLog()
