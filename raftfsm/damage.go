@@ -40,14 +40,6 @@ func (d *Damage) summary() string {
 	return "its files may be damaged"
 }
 
-const (
-	remedyInCluster = "stop the damaged member and run 'rowlock cluster rebuild'"
-	remedyAlone     = "restore a backup, or stop the server and run 'rowlock check --repair'"
-
-	// maxProblemBytes limits Damage.Problem, which is part of every status.
-	maxProblemBytes = 500
-)
-
 // damageMark holds a member's Damage. A read that finds damage sets the mark and requests a scrub,
 // which confirms or clears it.
 //
@@ -80,7 +72,7 @@ func newDamageMark(dir string, logger *slog.Logger) *damageMark {
 
 // suspect marks the member until a scrub has decided. It never blocks.
 func (m *damageMark) suspect(err error) {
-	if m.current.CompareAndSwap(nil, &Damage{Problem: problemOf(err)}) {
+	if m.current.CompareAndSwap(nil, &Damage{Problem: store.ProblemOf(err)}) {
 		m.logger.Error("this member's files may be damaged; scrubbing them", "error", err)
 		m.requestScrub()
 		notify(m.marked)
@@ -91,10 +83,10 @@ func (m *damageMark) requestScrub() { notify(m.scrub) }
 
 // confirm records the damage that a scrub has found.
 func (m *damageMark) confirm(err error, files DamagedFiles) {
-	damage := &Damage{Problem: problemOf(err), Confirmed: true, Files: files}
+	damage := &Damage{Problem: store.ProblemOf(err), Confirmed: true, Files: files}
 	m.current.Store(damage)
 	notify(m.marked)
-	m.store(&store.DamageMark{Problem: damage.Problem})
+	m.save(&store.DamageMark{Problem: damage.Problem})
 }
 
 // clear removes the mark after a scrub has passed. before is the mark at the start of that scrub.
@@ -103,26 +95,21 @@ func (m *damageMark) clear(before *Damage) {
 		return
 	}
 	m.repair.Store(nil)
-	m.store(nil)
+	m.save(nil)
 	m.logger.Info("this member's files are intact")
 }
 
 // recordFatal stores the error that ends the node if it is damage, so that the next start knows.
 func (m *damageMark) recordFatal(err error) {
 	if errors.Is(err, store.ErrCorrupt) {
-		m.store(&store.DamageMark{Problem: problemOf(err), Fatal: true})
+		m.save(&store.DamageMark{Problem: store.ProblemOf(err), Fatal: true})
 	}
 }
 
-func (m *damageMark) store(mark *store.DamageMark) {
+func (m *damageMark) save(mark *store.DamageMark) {
 	if err := store.SetDamageMark(m.dir, mark); err != nil {
 		m.logger.Warn("cannot store the health of this member's files", "error", err)
 	}
-}
-
-func problemOf(err error) string {
-	text := strings.ReplaceAll(err.Error(), "\n", ", ")
-	return strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
 }
 
 // notify signals a channel of capacity one, unless a signal is pending.
@@ -142,24 +129,28 @@ func (n *Node) Damage() *Damage {
 
 	damage := *current
 	switch repair := n.damage.repair.Load(); {
+	case !damage.Confirmed && n.space.Low() != nil:
+		damage.Remedy = "free disk space, so that a scrub can check them"
 	case !damage.Confirmed:
 		damage.Remedy = "wait for the scrub that checks them"
 	case repair != nil:
-		damage.Remedy = *repair
+		damage.Remedy = *repair + ". To repair it by hand, " + n.remedy()
 	default:
 		damage.Remedy = n.remedy()
 	}
 	return &damage
 }
 
-// ReportRepair says what self-repair is doing or waiting for. The text replaces Damage.Remedy until
+// ReportRepair says what self-repair is doing or waiting for. The text begins Damage.Remedy until
 // the damage is gone.
 func (n *Node) ReportRepair(text string) { n.damage.repair.Store(&text) }
 
 // remedy returns what an operator should do about this member's damage.
 func (n *Node) remedy() string {
-	if len(n.otherVoters(n.servers())) == 0 {
-		return remedyAlone
+	if n.hasOnlyCopy() {
+		return "restore a backup, or stop the server and run 'rowlock check --repair'"
 	}
-	return remedyInCluster
+	return "stop the damaged member and run 'rowlock cluster rebuild'"
 }
+
+func (n *Node) hasOnlyCopy() bool { return len(n.otherVoters(n.servers())) == 0 }

@@ -41,9 +41,10 @@ func (n *Node) CheckQuorumWithoutSelf(ctx context.Context) error {
 	return nil
 }
 
-// followsLeader reports whether another member responds, and is the leader or keeps up with it.
+// followsLeader reports whether another member responds, is the leader or keeps up with it, and is
+// not about to restart.
 func (n *Node) followsLeader(ctx context.Context, s raft.Server) bool {
 	peer, err := n.peerMonitor.describe(ctx, string(s.Address))
 	return err == nil && peer.ServerID == string(s.ID) && peer.LastContact >= 0 && peer.LastContact <= 2*n.config.Raft.HeartbeatTimeout &&
-		(peer.Condition == nil || peer.Condition.Follows)
+		(peer.Condition == nil || (peer.Condition.Follows && !peer.Condition.Restarting))
 }

@@ -52,7 +52,9 @@ func (s *Store) Commit(cp *task.Checkpoint, position Position) error {
 	}
 
 	start := s.options.Now()
+	s.commitBegan.Store(&start)
 	trims, err := s.write(file.db, cp, position)
+	s.commitBegan.Store(nil)
 	s.scratch.reset()
 	if err != nil {
 		err = fmt.Errorf("commit checkpoint at index %d: %w", position.Index, err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/rowlock/rowlock/store/disk"
@@ -15,6 +16,15 @@ import (
 // Each is a file of its own, so that older versions neither read nor erase it. A note that cannot
 // be read counts as absent: the next scrub finds the damage again. The caller must hold the
 // directory's lock to write one.
+
+// maxProblemBytes keeps a note within the size that readNote accepts.
+const maxProblemBytes = 500
+
+// ProblemOf returns the text of an error as one short line, for a note or a member's status.
+func ProblemOf(err error) string {
+	text := strings.ReplaceAll(err.Error(), "\n", ", ")
+	return strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
+}
 
 // DamageMark records that a member has confirmed damage in its files.
 type DamageMark struct {
@@ -74,6 +84,12 @@ func readNote[T any](dir, name string) *T {
 }
 
 func writeNote(dir, name string, note any) error {
+	// If the directory has been emptied, a note would make the next start take it for another
+	// program's; see Dir.own.
+	if _, err := os.Lstat(Dir(dir).path(tagName)); err != nil {
+		return fmt.Errorf("write the note %q: %w", name, err)
+	}
+
 	text, err := json.Marshal(note)
 	if err == nil {
 		err = disk.WriteDurably(Dir(dir).path(name), append(text, '\n'))

@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -33,8 +34,9 @@ const scrubStep = 1 << 20
 // scrubPace applies ScrubOptions to one scrub.
 type scrubPace struct {
 	ScrubOptions
-	ctx    context.Context
-	unpaid int // bytes read since the last check
+	ctx     context.Context
+	giveWay func() error // like Abort, for the store's own reasons; may be nil
+	unpaid  int          // bytes read since the last check
 }
 
 // read accounts for size bytes, and waits if the scrub is ahead of its rate.
@@ -46,8 +48,11 @@ func (p *scrubPace) read(size int) error {
 	cost := p.unpaid / spoolSpeed
 	p.unpaid = 0
 
-	if p.Abort != nil {
-		if err := p.Abort(); err != nil {
+	for _, check := range []func() error{p.Abort, p.giveWay} {
+		if check == nil {
+			continue
+		}
+		if err := check(); err != nil {
 			return err
 		}
 	}
@@ -65,12 +70,29 @@ func (s *Store) Scrub(ctx context.Context, o ScrubOptions) error {
 	defer view.Close()
 	defer file.Close()
 
-	found, err := verifyCommit(commit, &scrubPace{ScrubOptions: o, ctx: ctx})
+	pace := &scrubPace{ScrubOptions: o, ctx: ctx, giveWay: s.checkBlocksCommit}
+	found, err := verifyCommit(commit, pace)
 	if err == nil && found.Index != view.position.Index {
 		err = fmt.Errorf("%w: it was replaced by a file at entry %d", ErrCorrupt, found.Index)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", stateName, err)
+	}
+	return nil
+}
+
+// maxCommitWait is how long a commit may take before a scrub assumes that it is in the way.
+const maxCommitWait = time.Second
+
+var errScrubBlocksCommit = errors.New("the scrub gave way to a checkpoint that must enlarge the file")
+
+// checkBlocksCommit returns an error if a commit may be waiting for the scrub. A file that outgrows
+// its mapping is mapped again, for which bbolt waits until all views are closed.
+func (s *Store) checkBlocksCommit() error {
+	began := s.commitBegan.Load()
+	waits := began != nil && s.options.Now().Sub(*began) > maxCommitWait
+	if waits && s.Bytes() >= uint64(s.options.reserve()/2) {
+		return errScrubBlocksCommit
 	}
 	return nil
 }

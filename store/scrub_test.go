@@ -7,10 +7,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // overwrite writes data into a file in place, as a disk would.
@@ -176,6 +179,36 @@ func TestScrubRunsBesideCommitsAndStopsWhenAsked(t *testing.T) {
 	}
 }
 
+func TestScrubGivesWayToACommitThatMustRemapTheFile(t *testing.T) {
+	var ahead atomic.Int64
+	options := testOptions(t.TempDir())
+	options.Reserve = 8 << 20
+	options.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	s, err := Open(options)
+	must(t, err)
+	defer s.Close()
+	grow := func(first task.ID) error {
+		large := &task.Checkpoint{}
+		for id := range task.ID(6) {
+			large.Tasks = append(large.Tasks, task.TaskChange{ID: first + id, Record: []byte("record"), Payload: make([]byte, 1<<20)})
+		}
+		return s.Commit(large, Position{Index: uint64(first)})
+	}
+	must(t, grow(100))
+
+	committed := make(chan error, 1)
+	err = s.Scrub(t.Context(), ScrubOptions{Abort: sync.OnceValue(func() error {
+		go func() { committed <- grow(200) }()
+		eventually.True(t, "the commit begins", func() bool { return s.commitBegan.Load() != nil })
+		ahead.Add(int64(2 * time.Second))
+		return nil
+	})})
+	if !errors.Is(err, errScrubBlocksCommit) {
+		t.Errorf("got %v", err)
+	}
+	must(t, errors.Join(<-committed, s.Scrub(t.Context(), ScrubOptions{})))
+}
+
 func TestLogScrub(t *testing.T) { eachKind(t, testLogScrub) }
 
 func testLogScrub(t *testing.T, kind LogKind) {
@@ -216,6 +249,10 @@ func testLogScrub(t *testing.T, kind LogKind) {
 
 func TestNotesSurviveAndTolerateDamage(t *testing.T) {
 	dir := t.TempDir()
+	if err := SetLastScrub(dir, time.Now()); err == nil || errors.Join(Dir(dir).own(), SetLastScrub(dir, time.Now())) != nil {
+		t.Fatalf("a note in an emptied directory returns %v, or keeps a server from using it", err)
+	}
+
 	random := rand.New(rand.NewPCG(1, 0))
 	for range 20 {
 		var text []rune

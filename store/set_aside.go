@@ -74,7 +74,13 @@ func SetAside(dir string, id Identity, now time.Time) (string, error) {
 		}
 	}
 	for _, path := range []string{d.State(), d.Log(), d.Segments()} {
-		err := os.Rename(path, filepath.Join(aside, filepath.Base(path)))
+		to := filepath.Join(aside, filepath.Base(path))
+		moved, err := exists(to)
+		if moved { // by an interrupted call, after which a refused start has created an empty one
+			err = os.RemoveAll(path)
+		} else if err == nil {
+			err = os.Rename(path, to)
+		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return "", fmt.Errorf("set the files aside: %w", err)
 		}

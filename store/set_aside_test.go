@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -77,5 +78,21 @@ func TestSetAsideUsesUniqueDirectories(t *testing.T) {
 		if got, err := os.ReadFile(filepath.Join(aside, "state.db")); string(got) != state || err != nil {
 			t.Errorf("%s: %q, %v", aside, got, err)
 		}
+	}
+}
+
+func TestRepeatedSetAsideKeepsTheOldStateFile(t *testing.T) {
+	dir := t.TempDir()
+	s := openTest(t, dir)
+	want := fill(t, s, 1).position.Index
+	must(t, s.Close())
+	aside, err := beginAside(dir, time.Now())
+	must(t, errors.Join(err, os.Rename(Dir(dir).State(), Dir(aside).State())))
+
+	must(t, openTest(t, dir).Close()) // a start creates an empty state file before it is refused
+	_, err = SetAside(dir, Identity{NodeID: "n", Incarnation: "1"}, time.Now())
+	must(t, err)
+	if got, err := StoredPosition(aside); err != nil || got.Index != want {
+		t.Errorf("the old state file is at entry %d, want %d: %v", got.Index, want, err)
 	}
 }

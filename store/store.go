@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"go.etcd.io/bbolt"
 )
@@ -22,6 +24,8 @@ type Store struct {
 	failed     error           // fatal write error, returned by all later writes
 	changed    *changedKeys    // keys changed during a vacuum; nil if none is running
 	boltLogger boltErrorLogger // logger of the bbolt file
+
+	commitBegan atomic.Pointer[time.Time] // nil unless Commit is writing
 
 	vacuum sync.Mutex // held by a running vacuum
 

@@ -75,16 +75,10 @@ func (r *Repairer) checkInterval() error {
 		r.last.At.UTC().Format(time.RFC3339))
 }
 
-// apply calls change, which changes the member's files, and records the repair. The note is written
-// first, so that a repair that a crash interrupts is still audited. It counts toward minInterval
-// only afterward, so that the next start can repeat such a repair.
-func (r *Repairer) apply(action, problem string, change func() error) error {
+// recordIntent precedes a change of the files, so that a repair that a crash interrupts is still
+// audited. It does not count toward minInterval, so that the next start can repeat such a repair.
+func (r *Repairer) recordIntent(action, problem string) {
 	r.record(store.RepairNote{At: r.Now(), Action: action, Problem: problem})
-	if err := change(); err != nil {
-		return err
-	}
-	r.recordApplied(action, problem)
-	return nil
 }
 
 func (r *Repairer) recordApplied(action, problem string) {

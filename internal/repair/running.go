@@ -49,7 +49,7 @@ type healing struct {
 func (h *healing) run(ctx context.Context) (restart bool) {
 	for ctx.Err() == nil {
 		damage := h.node.Damage()
-		if damage == nil {
+		if damage == nil || damage.Files == (raftfsm.DamagedFiles{}) { // a read may have marked it again
 			break
 		}
 
@@ -58,19 +58,12 @@ func (h *healing) run(ctx context.Context) (restart bool) {
 			return true // the log stays held, because the node compacts it as it stops
 		}
 		if err != nil && ctx.Err() == nil {
-			h.node.ReportRepair(h.waiting(err) + manualRemedy(h.node.Status()))
+			h.node.ReportRepair(h.waiting(err))
 			sleep(ctx, pollInterval)
 		}
 	}
 	h.discardCopy()
 	return false
-}
-
-func manualRemedy(status raftfsm.Status) string {
-	if len(status.Members) == 1 {
-		return ". Restore a backup, or stop the server and run 'rowlock check --repair'"
-	}
-	return ". To repair it by hand, stop the member and run 'rowlock cluster rebuild'"
 }
 
 // step repairs one of the damaged files, or returns why it cannot.

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/offline"
-	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/disk"
 )
@@ -20,14 +20,15 @@ type Report func(reason string)
 
 // Resume continues the repair for which Watch has asked to stop the node. Unless it returns an
 // error, the member can be started again.
-func (r *Repairer) Resume(ctx context.Context, report Report) error {
+func (r *Repairer) Resume(ctx context.Context) error {
 	restart := r.restart
 	r.restart = nil
 	if restart.vanished {
-		if err := disk.MakeDirs(r.Dir); err != nil {
+		if err := cmp.Or(disk.MakeDirs(r.Dir), store.MarkOwned(r.Dir)); err != nil {
 			return err
 		}
-		return r.rebuild(ctx, restart.clusterID, restart.problem, report)
+		// It has nothing left to lose, and its join will replace the old member.
+		return r.setAside(restart.clusterID, restart.problem, func() error { return nil })
 	}
 
 	defer r.dropCopy()
@@ -49,24 +50,20 @@ func (r *Repairer) Resume(ctx context.Context, report Report) error {
 // Repair repairs a member that cannot start because of damage. It waits for as long as the other
 // members cannot help. It returns an error if ctx is done first, or if it must not repair the member.
 func (r *Repairer) Repair(ctx context.Context, damage error, report Report) error {
-	if r.Probe == nil {
-		return errNoJoin
-	}
-	if err := errors.Join(r.checkInterval(), offline.Finished(r.Dir)); err != nil {
-		return err
-	}
-	r.Logger.Error("this member's files are damaged, and it cannot start", "error", damage)
-	problem := message.CutText(damage.Error(), maxProblemBytes)
-
-	clusterID, err := r.repairState(ctx, problem, report)
+	clusterID, err := r.repairState(ctx, damage, report)
 	if errors.Is(err, errLogIsLost) {
-		return r.rebuild(ctx, clusterID, problem, report)
+		return r.rebuild(ctx, clusterID, store.ProblemOf(damage), report)
 	}
 	return err
 }
 
-// maxProblemBytes limits the description of the damage in the note of a repair.
-const maxProblemBytes = 500
+// TryRepairState replaces the damaged state file of a member that may still be able to start. It
+// therefore neither waits for the other members, who may need this one, nor leaves the cluster.
+func (r *Repairer) TryRepairState(ctx context.Context, damage error) {
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	_, _ = r.repairState(ctx, damage, func(string) { giveUp() }) // the start finds what remains
+}
 
 // errLogIsLost means that the member no longer knows what it has acknowledged or how it has voted.
 var errLogIsLost = errors.New("the log, the vote or the identity is damaged")
@@ -103,7 +100,15 @@ func (r *Repairer) readLog(ctx context.Context) (log stoppedLog, err error) {
 
 // repairState replaces the state file, unless it returns errLogIsLost. It also returns the member's
 // cluster ID, if that is known.
-func (r *Repairer) repairState(ctx context.Context, problem string, report Report) (_ string, err error) {
+func (r *Repairer) repairState(ctx context.Context, damage error, report Report) (_ string, err error) {
+	if r.Probe == nil {
+		return "", errNoJoin
+	}
+	if err := cmp.Or(r.checkInterval(), offline.Finished(r.Dir)); err != nil {
+		return "", err
+	}
+	r.Logger.Error("this member's files are damaged; repairing them before its start", "error", damage)
+
 	release, err := r.hold()
 	if err != nil {
 		return "", err
@@ -129,7 +134,7 @@ func (r *Repairer) repairState(ctx context.Context, problem string, report Repor
 	if err != nil {
 		return log.ClusterID, err
 	}
-	return log.ClusterID, r.swapState(log, problem)
+	return log.ClusterID, r.swapState(log, store.ProblemOf(damage))
 }
 
 // swapState makes r.copy the state file. The caller must hold the directory's lock.
@@ -137,12 +142,13 @@ func (r *Repairer) swapState(log stoppedLog, problem string) error {
 	if err := r.copy.continues(string(identity.ServerID(log.Identity)), log.first); err != nil {
 		return err
 	}
-	return r.apply(replacedState, problem, func() error {
-		if err := disk.MoveDurably(r.copy.path, store.Dir(r.Dir).State()); err != nil {
-			return err
-		}
-		return store.SetDamageMark(r.Dir, nil)
-	})
+
+	r.recordIntent(replacedState, problem)
+	if err := disk.MoveDurably(r.copy.path, store.Dir(r.Dir).State()); err != nil {
+		return err
+	}
+	r.recordApplied(replacedState, problem)
+	return store.SetDamageMark(r.Dir, nil)
 }
 
 // rebuild does what 'rowlock cluster rebuild' does, once it has proof that the member can get an
@@ -153,7 +159,7 @@ func (r *Repairer) rebuild(ctx context.Context, clusterID, problem string, repor
 		return err
 	}
 
-	leave := func(offline.Rebuilding) error {
+	return r.setAside(clusterID, problem, func() error {
 		return r.retry(ctx, report, func() error {
 			found, err := r.findCluster(ctx, clusterID)
 			if err != nil {
@@ -161,11 +167,22 @@ func (r *Repairer) rebuild(ctx context.Context, clusterID, problem string, repor
 			}
 			return r.askCluster(ctx, found, Leave)
 		})
-	}
-	return r.apply(rebuilt, problem, func() error {
-		_, err := offline.Rebuild(r.Dir, r.NodeID, clusterID, leave)
-		return err
 	})
+}
+
+// setAside empties the data directory for a new member of the cluster, once leave has succeeded.
+func (r *Repairer) setAside(clusterID, problem string, leave func() error) error {
+	_, err := offline.Rebuild(r.Dir, r.NodeID, clusterID, func(offline.Rebuilding) error {
+		if err := leave(); err != nil {
+			return err
+		}
+		r.recordIntent(rebuilt, problem)
+		return nil
+	})
+	if err == nil {
+		r.recordApplied(rebuilt, problem)
+	}
+	return err
 }
 
 // proveDonor waits until the member could leave its cluster, and another member has sent an intact
@@ -181,6 +198,9 @@ func (r *Repairer) proveDonor(ctx context.Context, clusterID string, report Repo
 	var found cluster
 	err = r.retry(ctx, report, func() (err error) {
 		if found, err = r.findCluster(ctx, clusterID); err != nil {
+			return err
+		}
+		if err := r.checkOwnCluster(found, clusterID != ""); err != nil {
 			return err
 		}
 		if err := r.askCluster(ctx, found, checkCanLeave); err != nil {

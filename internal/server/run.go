@@ -27,6 +27,7 @@ const (
 // order: OnReady returns while the API still serves, and the API finishes its requests while the
 // node still replicates.
 func (s *Server) Run(ctx context.Context) error {
+	stopRequested := ctx
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer s.config.watchCertificates(ctx)()
@@ -54,6 +55,9 @@ func (s *Server) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			s.retire(serving, s.config.Membership.LeaveOnStop && !isRepairing(ctx))
 		}
+		if isRepairing(ctx) {
+			s.awaitQuorumOfOthers(serving, stopRequested)
+		}
 		return err
 	})
 	group.Go(func() error {
@@ -73,6 +77,20 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 func isRepairing(ctx context.Context) bool { return errors.Is(context.Cause(ctx), errRepair) }
+
+// awaitQuorumOfOthers delays a repair's restart while the cluster needs this member, unless it is
+// asked to stop. Another member may have failed while this one drained its worker.
+func (s *Server) awaitQuorumOfOthers(serving, stopRequested context.Context) {
+	for s.node.CheckQuorumWithoutSelf(serving) != nil {
+		select {
+		case <-time.After(time.Second):
+		case <-serving.Done():
+			return
+		case <-stopRequested.Done():
+			return
+		}
+	}
+}
 
 // runBackground runs the components whose shutdown order does not matter, and waits for them.
 func (s *Server) runBackground(ctx context.Context) {

@@ -36,10 +36,7 @@ func Serve(ctx context.Context, cfg Config) error {
 
 		// The state is about to be loaded again, and may not fit in memory twice.
 		debug.FreeOSMemory()
-		err = cfg.whileStopped(ctx, func(report repair.Report) error {
-			return repairer.Resume(ctx, report)
-		})
-		if err != nil || ctx.Err() != nil {
+		if err := repairer.Resume(ctx); err != nil || ctx.Err() != nil {
 			return unlessStopped(ctx, err)
 		}
 	}
@@ -89,8 +86,7 @@ func (c Config) isRepairable(err error) bool {
 }
 
 // repairAfterExit repairs a damaged state file that has ended the member's last run. The member may
-// well start, but would exit again before it could fetch a copy. It does not wait for the others,
-// because they may need this member.
+// well start, but would exit again before it could fetch a copy.
 func (c Config) repairAfterExit(ctx context.Context, repairer *repair.Repairer) {
 	if mark := store.ReadDamageMark(c.Node.DataDir); mark == nil || !mark.Fatal {
 		return
@@ -100,10 +96,9 @@ func (c Config) repairAfterExit(ctx context.Context, repairer *repair.Repairer) 
 		return
 	}
 
-	ctx, giveUp := context.WithCancel(ctx)
-	defer giveUp()
-	_ = c.whileStopped(ctx, func(repair.Report) error { // New reports any damage that remains
-		return repairer.Repair(ctx, damage, func(string) { giveUp() })
+	_ = c.whileStopped(ctx, func(repair.Report) error { // New fails for the same reasons
+		repairer.TryRepairState(ctx, damage)
+		return nil
 	})
 }
 
@@ -133,7 +128,7 @@ func (c Config) newRepairer() *repair.Repairer {
 		Dir:       c.Node.DataDir,
 		NodeID:    c.Node.NodeID,
 		MinFree:   c.Node.MinFree,
-		MaxVoters: cmp.Or(c.Node.MaxVoters, defaultMaxVoters),
+		MaxVoters: cmp.Or(c.Node.MaxVoters, raftfsm.DefaultMaxVoters),
 		Security:  c.Security,
 		Network:   c.Network,
 		Logger:    c.Logger,
@@ -146,6 +141,3 @@ func (c Config) newRepairer() *repair.Repairer {
 	}
 	return repair.New(config)
 }
-
-// defaultMaxVoters is the default of raftfsm.Config.MaxVoters.
-const defaultMaxVoters = 5

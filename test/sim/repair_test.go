@@ -206,10 +206,14 @@ func TestMemberWhoseDirectoryHasVanishedRejoins(t *testing.T) {
 	withRepair(t, sim.Config{}, func(t *testing.T, c *sim.Cluster) {
 		p := c.Program("app")
 		id := plantNeedle(t, c, p)
-		m := c.Others(c.Leader())[0]
-		os.RemoveAll(m.Dir())
-		awaitRepaired(c, m)
-		c.AwaitVoters(3)
+		for i, m := range c.Others(c.Leader()) {
+			os.RemoveAll(m.Dir())
+			if i == 1 { // the mount point of a volume remains
+				os.Mkdir(m.Dir(), 0o700)
+			}
+			awaitRepaired(c, m)
+			c.AwaitVoters(3)
+		}
 		finished(t, p, id)
 	})
 }
@@ -232,6 +236,23 @@ func TestRepairNeverCostsTheQuorum(t *testing.T) {
 		if fetches := strings.Count(c.Log(), "fetching a copy of the state"); fetches != 1 {
 			t.Errorf("it has fetched %d copies", fetches)
 		}
+	})
+}
+
+func TestRestartWaitsForAMemberThatFailsDuringItsDelay(t *testing.T) {
+	withRepair(t, configured(func(c *server.Config) { c.ShutdownDelay = 3 * time.Second }), func(t *testing.T, c *sim.Cluster) {
+		plantNeedle(t, c, c.Program("app"))
+		others := c.Others(c.Leader())
+		flipNeedle(t, others[0], "state.db")
+		c.Await("the claim", func() bool { return strings.Contains(c.Log(), "self-repair: restarting") })
+
+		others[1].Kill()
+		time.Sleep(10 * time.Second)
+		if store.LastRepair(others[0].Dir()) != nil {
+			t.Error("it has restarted while the cluster needed it")
+		}
+		others[1].Start()
+		awaitRepaired(c, others[0])
 	})
 }
 
@@ -388,25 +409,53 @@ func TestOnlineRestoreDuringARepair(t *testing.T) {
 	})
 }
 
-// A member without its identity trusts --join, which may name another cluster with the same node IDs.
-func TestRepairEvictsNoRunningMember(t *testing.T) {
+// awaitStatus waits until a member that has not started reports the given text.
+func awaitStatus(t *testing.T, c *sim.Cluster, m *sim.Member, text string) {
+	api := rowlockv1.NewClusterServiceClient(connTo(t, c.Program("doctor"), m))
+	c.Await(m.Name+" to report "+text, func() bool {
+		status, _ := api.GetStatus(t.Context(), &rowlockv1.GetStatusRequest{})
+		return strings.Contains(status.GetDegraded(), text)
+	})
+}
+
+// A member without its identity has only --join, which may name another cluster with the same node IDs.
+func TestMemberWithoutIdentityTakesNoOtherMembersPlace(t *testing.T) {
 	config := sim.Config{Configure: func(m *sim.Member, c *server.Config) {
 		if m.Name == "n3" {
 			c.Node.NodeID = "n1"
 		}
 	}}
 	withRepair(t, config, func(t *testing.T, c *sim.Cluster) {
-		p, stranger := c.Program("app"), c.Add()
-		os.WriteFile(filepath.Join(stranger.Dir(), "ROWLOCK.TAG"), nil, 0o600)
-		os.WriteFile(store.Dir(stranger.Dir()).Identity(), []byte("{"), 0o600)
-		stranger.Start()
+		plantNeedle(t, c, c.Program("app"))
+		founders, original := c.Members, c.Members[1]
+		original.Stop()
+		stranger := c.Add()
+		os.CopyFS(stranger.Dir(), os.DirFS(original.Dir()))
+		os.Remove(store.Dir(stranger.Dir()).Identity())
+		original.Start()
+		c.Await("the original", func() bool { return original.Status().Follows })
+		time.Sleep(time.Second) // for the leader's poll
 
-		api := rowlockv1.NewClusterServiceClient(connTo(t, p, stranger))
-		c.Await("the refusal", func() bool {
-			status, _ := api.GetStatus(t.Context(), &rowlockv1.GetStatusRequest{})
-			return strings.Contains(status.GetDegraded(), "member n1 is running")
-		})
-		if !isMember(c, c.Members[1]) || strings.Contains(c.Log(), "fetching a copy") {
+		stranger.Start()
+		awaitStatus(t, c, stranger, "member n1 is running")
+
+		stranger.Kill()
+		for _, m := range founders {
+			m.Wipe()
+		}
+		for _, m := range founders {
+			m.Start()
+		}
+		c.AwaitVoters(3)
+		original.Stop()
+		stranger.Start()
+		awaitStatus(t, c, stranger, "none of the members in this member's state")
+
+		stranger.Kill()
+		breakStateFile(stranger)
+		stranger.Start()
+		awaitStatus(t, c, stranger, "no intact file shows")
+		if !isMember(c, original) || strings.Contains(c.Log(), "fetching a copy") {
 			t.Error("the stranger has removed n1, or copied the state")
 		}
 	})
@@ -435,6 +484,17 @@ func TestDamageThatEndedTheServerIsRepairedBeforeItsStart(t *testing.T) {
 		awaitRepaired(c, m)
 		if strings.Contains(c.Log(), "self-repair: restarting") {
 			t.Error("it has first started with the damaged file")
+		}
+
+		// With a damaged old entry too, it can still start, and so must not leave.
+		m = c.Members[1]
+		m.Stop()
+		flipNeedle(t, m, "state.db")
+		flipNeedle(t, m, "raft-log/*.wal")
+		store.SetDamageMark(m.Dir(), &store.DamageMark{Problem: "a checkpoint failed", Fatal: true})
+		m.Start()
+		if action := awaitRepaired(c, m); action != "replaced the state file" {
+			t.Errorf("it has %s", action)
 		}
 	})
 }
