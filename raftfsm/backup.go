@@ -96,7 +96,7 @@ func (n *Node) Backup(ctx context.Context) (*Backup, error) {
 func (n *Node) damagedBackupError(err error) error {
 	remedy := n.remedy()
 	if !n.hasOnlyCopy() {
-		remedy = "back up another member, then " + remedy
+		remedy = "back up another member (--addr), then " + remedy
 	}
 	return fmt.Errorf("%w: the state of member %s is damaged, so nothing was saved (%w): %s",
 		ErrRefused, n.identity.NodeID, err, remedy)

@@ -147,7 +147,12 @@ func (n *Node) ReportRepair(text string) { n.damage.repair.Store(&text) }
 
 // remedy returns what an operator should do about this member's damage.
 func (n *Node) remedy() string {
-	if n.hasOnlyCopy() {
+	switch vanished, alone := store.Vanished(n.config.DataDir), n.hasOnlyCopy(); {
+	case vanished && alone:
+		return "restore a backup"
+	case vanished:
+		return "restart the member with --join"
+	case alone:
 		return "restore a backup, or stop the server and run 'rowlock check --repair'"
 	}
 	return "stop the damaged member and run 'rowlock cluster rebuild'"

@@ -125,7 +125,7 @@ func (n *Node) Scrub(ctx context.Context) error {
 
 	if found != nil {
 		n.damage.confirm(found, files)
-		n.config.Logger.Error("this member's files are damaged", "error", found, "remedy", n.remedy())
+		n.config.Logger.Error("this member's files are damaged", "error", found, "manual_remedy", n.remedy())
 	} else {
 		n.damage.clear(before)
 		n.config.Logger.Info("scrub passed", "after", time.Since(began))

@@ -76,6 +76,9 @@ func (n *Node) Vacuum(ctx context.Context, file string, o VacuumOptions) (Vacuum
 		return r, vacuumError(err)
 	}
 	n.metrics.vacuumHeld.WithLabelValues(file).Observe(r.Held.Seconds())
+	if n.damage.current.Load() != nil { // the damaged data may have been deleted
+		n.damage.requestScrub()
+	}
 	n.config.Logger.Info("vacuum finished", "file", file, "before", r.Before, "after", r.After, "held", r.Held)
 	return r, nil
 }

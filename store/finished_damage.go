@@ -26,7 +26,8 @@ func (e *DamagedTasksError) Error() string {
 		ids[i] = t.ID.String()
 	}
 	return fmt.Sprintf("%s: if no other member has an intact copy, remove the damaged finished tasks with "+
-		"'rowlock task delete %s', and then run 'rowlock vacuum'", e.Err, strings.Join(ids, " "))
+		"'rowlock task delete %s', and then run 'rowlock vacuum'. To try to keep them, stop the server and "+
+		"run 'rowlock check --repair' instead", e.Err, strings.Join(ids, " "))
 }
 
 func (e *DamagedTasksError) Unwrap() error { return e.Err }

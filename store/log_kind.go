@@ -53,7 +53,7 @@ func HasLog(dir string) (bool, error) {
 	switch {
 	case left != nil:
 		if err = errors.Join(err, left.Close()); err != nil || left.Last() > 0 {
-			err = errors.Join(err, fmt.Errorf("%w: %s has log entries, but %s, which holds the votes, is missing: restore it, or run 'rowlock cluster rebuild'",
+			err = errors.Join(err, fmt.Errorf("%w: %s has log entries, but %s, which holds the votes, is missing",
 				ErrCorrupt, d.Segments(), d.Log()))
 		}
 	case errors.Is(err, fs.ErrNotExist):

@@ -177,3 +177,10 @@ func (s *Store) CheckPresent() error {
 	}
 	return nil
 }
+
+// Vanished reports whether both the state file and the votes of a member have been deleted.
+func Vanished(dir string) bool {
+	hasState, stateErr := exists(Dir(dir).State())
+	hasVotes, votesErr := exists(Dir(dir).Log())
+	return !hasState && !hasVotes && stateErr == nil && votesErr == nil
+}

@@ -71,7 +71,7 @@ func (r *Repairer) checkInterval() error {
 	if r.last == nil || !r.last.Applied || r.Now().Sub(r.last.At).Abs() >= minInterval {
 		return nil
 	}
-	return fmt.Errorf("it repairs a member at most once a day, and did so at %s",
+	return fmt.Errorf("it repairs a member at most once a day, and did so at %s, so check its disk",
 		r.last.At.UTC().Format(time.RFC3339))
 }
 

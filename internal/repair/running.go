@@ -3,8 +3,6 @@ package repair
 import (
 	"context"
 	"errors"
-	"io/fs"
-	"os"
 
 	"github.com/rowlock/rowlock/internal/base/aligned"
 	"github.com/rowlock/rowlock/raftfsm"
@@ -75,7 +73,7 @@ func (h *healing) step(ctx context.Context, files raftfsm.DamagedFiles) error {
 	}
 
 	switch {
-	case h.hasVanished():
+	case store.Vanished(h.Dir): // the member only seems to run: nothing that it acknowledges is durable
 		return h.rejoin(ctx)
 	case files.Votes:
 		// Only leaving can repair a vote, and a member that runs is still worth its place.
@@ -152,14 +150,6 @@ func (h *healing) discardCopy() {
 		h.releaseLog()
 		h.releaseLog = nil
 	}
-}
-
-// hasVanished reports whether both the state file and the log have been deleted. The member then
-// only seems to run: nothing that it acknowledges is durable.
-func (h *healing) hasVanished() bool {
-	_, stateErr := os.Stat(store.Dir(h.Dir).State())
-	_, logErr := os.Stat(store.Dir(h.Dir).Log())
-	return errors.Is(stateErr, fs.ErrNotExist) && errors.Is(logErr, fs.ErrNotExist)
 }
 
 // rejoin claims the restart after which a member without files is rebuilt.

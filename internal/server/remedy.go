@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"syscall"
 
 	"github.com/hashicorp/raft"
@@ -41,8 +40,7 @@ func (c Config) explainDamage(err error) error {
 
 // explainExit is like explainDamage for the error of a member that has run.
 func (c Config) explainExit(err error) error {
-	_, missing := os.Stat(store.Dir(c.Node.DataDir).Log())
-	if errors.Is(err, fs.ErrNotExist) && errors.Is(missing, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) && store.Vanished(c.Node.DataDir) {
 		return fmt.Errorf("%w: its files have vanished: if their volume was detached, attach it; see %s",
 			err, manual.DamagedMember+"#its-disk-is-lost")
 	}

@@ -60,7 +60,7 @@ func (c Config) start(ctx context.Context, repairer *repair.Repairer) (*Server, 
 	if c.isRepairable(err) {
 		damage := err
 		err = c.whileStopped(ctx, func(report repair.Report) error {
-			return repairer.Repair(ctx, damage, report)
+			return repairer.Repair(ctx, cmp.Or(errors.Unwrap(damage), damage), report) // without the remedy
 		})
 		if err != nil {
 			return nil, fmt.Errorf("self-repair has not run (%w): %w", err, damage)

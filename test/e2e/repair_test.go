@@ -75,6 +75,10 @@ func TestDamagedMemberHealsFromTheLastRelease(t *testing.T) {
 	if code == 0 || !strings.Contains(stderr, "back up another member") || len(saved) > 0 {
 		t.Errorf("the backup exits with %d, and has saved %s: %s", code, saved, stderr)
 	}
+	code, _, stderr = rowlock(t, c.Node(0), "backup", "save", "--to", backups, "--addr", c.AddrList())
+	if code != 0 || !strings.Contains(stderr, "backing up n1 instead") {
+		t.Errorf("with all addresses, the backup exits with %d: %s", code, stderr)
+	}
 	if code := awaitText(t, c.Node(0), "its files are damaged", "doctor"); code == 0 {
 		t.Error("doctor exits with 0")
 	}

@@ -218,6 +218,16 @@ func TestMemberWhoseDirectoryHasVanishedRejoins(t *testing.T) {
 	})
 }
 
+func TestRemedyForAVanishedDirectoryIsARestart(t *testing.T) {
+	scenario(t, func(t *testing.T, c *sim.Cluster) {
+		m := c.Others(c.Leader())[0]
+		os.RemoveAll(m.Dir())
+		if remedy := awaitDamaged(c, m).Remedy; remedy != "restart the member with --join" {
+			t.Errorf("the remedy is %q", remedy)
+		}
+	})
+}
+
 func TestRepairNeverCostsTheQuorum(t *testing.T) {
 	withRepair(t, sim.Config{}, func(t *testing.T, c *sim.Cluster) {
 		p := c.Program("app")

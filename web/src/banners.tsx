@@ -21,6 +21,7 @@ export function Banners() {
   const members = useGet("members", {}, { every: 10_000, frame: true }).data?.members ?? [];
   const backups = useBackupHealth().health;
   const down = members.filter((m) => !m.reachable).map((m) => m.member);
+  const damaged = members.filter((m) => m.reachable && m.condition?.damage?.confirmed).map((m) => m.member.id);
   const voters = members.filter((m) => m.member.role !== "standby");
   return (
     <div class="banners" role="status">
@@ -35,6 +36,12 @@ export function Banners() {
               {down.map((m) => `${m.role === "standby" ? "Standby" : "Voter"} ${m.id} is unreachable. `)}
               {voters.filter((m) => m.reachable).length} of {voters.length} voters are available.{" "}
               <a href={href("cluster")}>View the cluster</a>
+            </Banner>
+          )}
+          {damaged.length > 0 && (
+            <Banner bad>
+              {damaged.map((id) => `Member ${id} has damaged files. `)}
+              <a href={href("cluster")}>View the remedy</a>
             </Banner>
           )}
           {status.suspended_since && (

@@ -2,19 +2,14 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/backup"
 	"github.com/rowlock/rowlock/internal/render"
-	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/bucket"
 )
@@ -122,24 +117,5 @@ func save(ctx context.Context, p *cli.Program, c *cli.Connection, to bucket.Buck
 		}
 		return err
 	}
-	return backup.Save(ctx, source(c), to, o)
-}
-
-// source reads the state of a member. It uses a server that may have started a second cluster only
-// if that is the only address.
-func source(c *cli.Connection) backup.Source {
-	member := backup.FromMember(rowlockv1.NewBackupServiceClient(c.Conn()))
-	if c.OneAddr {
-		return member
-	}
-	return func(ctx context.Context) (*backup.State, error) {
-		// Such a server refuses GetSecurity, so the client fails over. Like SaveBackup, the method
-		// needs an admin but no leader.
-		_, err := rowlockv1.NewMaintenanceServiceClient(c.Conn()).GetSecurity(ctx, &rowlockv1.GetSecurityRequest{})
-		if err == nil || errors.Is(err, client.ErrDenied) || status.Code(err) == codes.Unimplemented { // version 0.1.0 lacks the method
-			return member(ctx)
-		}
-		code, text := cli.Explain(ctx, err)
-		return nil, cli.Exitf(code, "%s", text) // final, because the client has already retried
-	}
+	return backup.Save(ctx, source(p, c), to, o)
 }

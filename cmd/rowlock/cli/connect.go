@@ -78,6 +78,9 @@ type Connection struct {
 	*client.Client
 	// OneAddr reports whether the user gave only one address.
 	OneAddr bool
+	// Addrs are the addresses that the user gave, and Only connects to one of them.
+	Addrs []string
+	Only  func(ctx context.Context, addr string) (*client.Client, error)
 
 	TaskAPI     rowlockv1.TaskServiceClient
 	WorkerAPI   rowlockv1.WorkerServiceClient
@@ -135,6 +138,8 @@ func (f *ClientFlags) Run(
 	return body(ctx, &Connection{
 		Client:  c,
 		OneAddr: len(config.Addrs) == 1,
+		Addrs:   config.Addrs,
+		Only:    f.Only,
 
 		TaskAPI:     rowlockv1.NewTaskServiceClient(conn),
 		WorkerAPI:   rowlockv1.NewWorkerServiceClient(conn),

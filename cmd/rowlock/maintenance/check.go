@@ -44,10 +44,12 @@ type checkFinding struct {
 
 // Suggested fixes for findings.
 const (
-	fixMember        = "stop this member and rebuild it from the others: rowlock cluster rebuild --data-dir DIR"
+	fixMember        = "stop this member and rebuild it from the others: rowlock cluster rebuild --data-dir DIR" + orIfAlone
 	fixStoppedMember = "rebuild this member from the others: rowlock cluster rebuild --data-dir %[1]s; " +
 		"only if there is no other member and no backup: rowlock check --repair --data-dir %[1]s"
-	fixTasks = "some tasks are damaged and cannot be read; restore them from the other members: rowlock cluster rebuild --data-dir DIR"
+	fixTasks = "some tasks are damaged and cannot be read; restore them from the other members: rowlock cluster rebuild --data-dir DIR" +
+		orIfAlone
+	orIfAlone = "; if it is the only member, restore a backup, or run: rowlock check --repair --data-dir DIR"
 )
 
 // CheckCommand returns the 'rowlock check' command.
