@@ -74,7 +74,7 @@ func (r *Repairer) askCluster(
 		return errors.New("this member must leave and rejoin, but the cluster has no leader")
 	}
 	peers := r.connect(c.id)
-	defer peers.Close()
+	defer func() { _ = peers.Close() }()
 	conn, err := peers.Conn(c.leader)
 	if err != nil {
 		return err

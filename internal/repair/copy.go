@@ -99,7 +99,7 @@ func (r *Repairer) fetchCopy(
 	ctx context.Context, clusterID string, addresses []string, accept func(*stateCopy) error,
 ) error {
 	peers := r.connect(clusterID)
-	defer peers.Close()
+	defer func() { _ = peers.Close() }()
 
 	// These checks cost little, so they are repeated without a backoff.
 	donors, err := r.findDonors(ctx, peers, addresses)

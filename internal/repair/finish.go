@@ -71,6 +71,6 @@ func (r *Repairer) audit(
 		return err
 	}
 	peers := r.connect(status.ClusterID)
-	defer peers.Close()
+	defer func() { _ = peers.Close() }()
 	return peers.RecordAction(ctx, status.LeaderAddress, note)
 }

@@ -106,7 +106,7 @@ func (h *healing) dropLog(ctx context.Context, stateIsDamaged bool) error {
 	if stateIsDamaged {
 		status := h.node.Status()
 		peers := h.connect(status.ClusterID)
-		defer peers.Close()
+		defer func() { _ = peers.Close() }()
 		if _, err := h.findDonors(ctx, peers, otherAddresses(status)); err != nil {
 			return err
 		}
