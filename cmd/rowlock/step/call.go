@@ -117,7 +117,13 @@ func run(ctx context.Context, p *cli.Program, command []string, req stepsocket.R
 	cmd.Stdin = p.Stdin
 	cmd.Stdout = &output
 	cmd.Env = append(slices.Clip(p.Env), stepsocket.EnvStep+"="+name, stepsocket.EnvKey+"="+key)
+	endWatch := watchTermination()
 	err := runWithStderr(cmd, io.MultiWriter(&stderr, cli.Exact(p.Stderr)))
+	if terminated := endWatch(); terminated {
+		// A service manager may have signalled every process, and many programs then exit with 0
+		// although their work is not done. A graceful cancellation signals only the program.
+		return stepsocket.Outcome{Program: program, Code: exitSignal + int(syscall.SIGTERM), Cause: "interrupted by SIGTERM"}
+	}
 	if err == nil {
 		return stepsocket.Outcome{Output: output}
 	}
