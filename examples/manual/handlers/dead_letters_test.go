@@ -20,11 +20,25 @@ func TestPermanentFailureCanBeListedAndRetried(t *testing.T) {
 	worker.Handle(w, charge)
 	fixture.Check(t, w.Run(ctx))
 	waitFor(t, c, receipt.ID, client.DeadLetter)
+
+	payment, err := c.Enqueue(ctx, Charge{}, client.Queue("payments"))
+	fixture.Check(t, err)
+	confirmation, err := c.Enqueue(ctx, Charge{}, client.Queue("mail"), client.DependsOn(payment.ID))
+	fixture.Check(t, err)
+	_, err = c.Cancel(ctx, payment.ID)
+	fixture.Check(t, err)
+	waitFor(t, c, confirmation.ID, client.DeadLetter)
+
 	fixture.Check(t, retryDeadLetters(ctx, c))
 	task, err := c.Get(ctx, receipt.ID)
 	fixture.Check(t, err)
 	if task.State != client.Pending || task.Attempt != 0 || len(task.Errors) != 1 {
 		t.Errorf("got %+v, want a pending task with no attempts and one error", task)
+	}
+	task, err = c.Get(ctx, confirmation.ID)
+	fixture.Check(t, err)
+	if task.State != client.DeadLetter {
+		t.Errorf("the task whose dependency failed is %s, want a dead letter", task.State)
 	}
 }
 
@@ -40,11 +54,13 @@ func retryDeadLetters(ctx context.Context, c *client.Client) error {
 			return err
 		}
 		fmt.Println(task.ID, task.Reason, task.Errors)
-		_, err = c.Retry(ctx, task.ID)
-		if err != nil {
-			return err
-		}
 	}
+	dead := client.Selection{Queue: query.Queue, States: query.States, KeepDependencies: true}
+	op, err := c.Operations().Start(ctx, client.RetryAction, dead)
+	if err != nil {
+		return err
+	}
+	_, err = c.Operations().Wait(ctx, op.ID, nil)
+	return err
 	// #endregion
-	return nil
 }

@@ -191,6 +191,13 @@ describe("an unknown option", () => {
     assert.equal(warnings.filter((w) => w.includes('has no option "colour", so it is ignored')).length, 7);
   });
 
+  it("is logged with the names of the known options", async () => {
+    const warnings: string[] = [];
+    const client = new TestClient({ logger: { info() {}, warn: (m) => warnings.push(m) } });
+    await client.retry("0000000000001", { keep_dependencies: true } as object);
+    assert.match(warnings.join(), /"keep_dependencies", so it is ignored; the options are .*keepDependencies/);
+  });
+
   it("is logged for each call by its name", async () => {
     const warnings: string[] = [];
     const client = new TestClient({ logger: { info() {}, warn: (m) => warnings.push(m) } });

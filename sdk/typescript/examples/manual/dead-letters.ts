@@ -11,11 +11,19 @@ const client = new Client();
 const receipt = await client.enqueue(sendEmail);
 await client.work(sendEmail, { maxTasks: 1 });
 assert.equal((await client.get(receipt)).state, "dead_letter");
+
+const charge = await client.enqueue("charge", null, { queue: "payments" });
+const confirmation = await client.enqueue(sendEmail, undefined, { dependsOn: [charge.id] });
+await client.cancel(charge.id);
+assert.equal((await client.wait(confirmation)).reason, "dependency_failed");
+
 // #region retry
 const queue = await client.queues.get("mail"); // with an empty name, list would cover all queues
-for await (const dead of client.list({ queue: queue.name, states: ["dead_letter"] })) {
+const deadLetters = { queue: queue.name, states: ["dead_letter"] } as const;
+for await (const dead of client.list(deadLetters)) {
   console.log(dead.id, dead.reason, dead.errors);
-  await client.retry(dead.id);
 }
+const operation = await client.operations.start("retry", { ...deadLetters, keepDependencies: true });
+await client.operations.wait(operation.id);
 // #endregion
-assert.equal((await client.get(receipt)).state, "pending");
+assert.deepEqual([await receipt.state(), await confirmation.state()], ["pending", "dead_letter"]);
