@@ -5,7 +5,7 @@ import { isReference } from "./keyring.js";
 import { isUnfetched } from "./unfetched.js";
 import { type Hints, splitLabels } from "./values/hints.js";
 import { droppedError, isDropped } from "./values/json.js";
-import { failOnRead } from "./values/omitted.js";
+import { failOnRead, failOnReadOrCopy } from "./values/omitted.js";
 import { decodePayload } from "./values/payload.js";
 
 /** A task's state. */
@@ -190,12 +190,12 @@ export async function taskInfo(codec: Codec, t: ApiTask, omitted = false): Promi
   }
   if (payload) {
     const { value, error, unfetched } = await read(codec, payloadSubject(payloadKind(t)), payload, hints);
-    if (unfetched) failOnRead(info, "payload", () => error);
+    if (unfetched) failOnReadOrCopy(info, "payload", error);
     else info.payload = value;
   }
   if (result) {
     const { value, bytes, error, unfetched } = await read(codec, resultSubject(t.id), result);
-    if (unfetched) failOnRead(info, "result", () => error);
+    if (unfetched) failOnReadOrCopy(info, "result", error);
     else if (isDropped(bytes)) info.resultDropped = true;
     else {
       info.result = value;

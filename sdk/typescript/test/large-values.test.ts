@@ -1,6 +1,7 @@
 // The size limits apply to a codec's output, and a codec can ask for a retry.
 import assert from "node:assert/strict";
 import { after, before, describe, it, type TestContext } from "node:test";
+import { inspect } from "node:util";
 import { deflateSync, inflateSync } from "node:zlib";
 import {
   type Client,
@@ -194,7 +195,7 @@ describe("large values", { timeout: 240_000 }, () => {
       const infos = [info, await client.wait(id)];
       for await (const listed of client.list({ queue: info.queue, states: ["completed"] })) infos.push(listed);
       assert.equal(infos.length, 3);
-      for (const each of infos) assert.equal(JSON.parse(JSON.stringify(each)).state, "completed");
+      for (const each of infos) assert.match(inspect(each), /state: 'completed'/);
       const [step] = await client.steps(id);
       return [...infos.flatMap((each) => [() => each.payload, () => each.result]), () => step?.value];
     }
@@ -213,6 +214,11 @@ describe("large values", { timeout: 240_000 }, () => {
         const client = connect(t, throwing(error));
         for (const read of await readers(client, id)) assert.throws(read, error);
         await assert.rejects(client.result(id), error);
+
+        for (const info of [await client.get(id), ...(await client.steps(id))]) {
+          assert.throws(() => JSON.stringify(info), error);
+          assert.throws(() => ({ ...info }), error);
+        }
       });
     }
 

@@ -3,7 +3,7 @@ import { type Codec, valueSubject } from "../codec.js";
 import { RowlockError } from "../errors.js";
 import { isUnfetched } from "../unfetched.js";
 import { contentOf } from "../values/json.js";
-import { failOnRead } from "../values/omitted.js";
+import { failOnRead, failOnReadOrCopy } from "../values/omitted.js";
 import { decodeRecorded } from "../values/recorded.js";
 import type { Entry, StepKind, StepState } from "./store.js";
 
@@ -62,7 +62,7 @@ export async function stepInfo(codec: Codec, given: Entry): Promise<StepInfo> {
     const bytes = kind === "race" ? data : await codec.decode(valueSubject(entry), data);
     info.value = kind === "step" || kind === "checkpoint" ? decodeRecorded(bytes) : contentOf(bytes);
   } catch (error) {
-    if (isUnfetched(data, error)) failOnRead(info, "value", () => error);
+    if (isUnfetched(data, error)) failOnReadOrCopy(info, "value", error);
     else info.value = data;
   }
   return info;

@@ -14,3 +14,9 @@ export function failOnRead<T extends object>(object: T, key: keyof T, error: () 
     },
   });
 }
+
+/** Like `failOnRead`, but copying or encoding the object throws too, because nothing in a copy would show that the value is missing. */
+export function failOnReadOrCopy<T extends object>(object: T, key: keyof T, error: unknown): void {
+  failOnRead(object, key, () => error);
+  Object.defineProperty(object, key, { enumerable: true });
+}
