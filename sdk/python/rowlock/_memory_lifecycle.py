@@ -21,6 +21,7 @@ from rowlock._memory_requests import unsupported
 from rowlock._memory_steps import Journals
 from rowlock._plan import T
 from rowlock._steps.journal import journal_of
+from rowlock._steps.retries import Policy
 from rowlock._steps.store import Store
 from rowlock._validation import check_id, validate
 from rowlock._values.stored import MAX_VALUE
@@ -314,6 +315,16 @@ class Lifecycle:
                 self._end(t, "dead_letter", "failed" if cause == "permanent" else "attempts_exhausted")
             else:
                 t.state = "pending"
+                self._count_retry_delay(t, end.delay)
+
+    def _count_retry_delay(self, t: Stored, requested: float) -> None:
+        """Shorten the period of `give_up_after` by the delay that a server would impose, because a retry here is immediate."""
+        if t.gives_up == math.inf:
+            return
+
+        backoff = Policy(max_attempts=0, **t.message.get("backoff") or {}).backoff(t.attempt - t.baseline)
+        t.gives_up = max(t.gives_up - max(backoff, requested), self._time())
+        self._next_expiry = min(self._next_expiry, t.gives_up)
 
     def _complete(self, t: Stored, result: bytes) -> None:
         if self._journals.of(t.id).delivered:

@@ -3,7 +3,7 @@
 import unittest
 from datetime import datetime, timezone
 
-from rowlock import Client, Failure, Graph, Snooze, TaskCancelled, current_task, failure_handler, steps, task, testing
+from rowlock import Client, Failure, Graph, RetryAfter, Snooze, TaskCancelled, current_task, failure_handler, steps, task, testing
 
 events = []
 
@@ -86,6 +86,18 @@ class InMemory(unittest.TestCase):
             events.clear()
             self.assertEqual(ending(poll.enqueue(hold).wait()), EXPIRED)
             self.assertEqual(events, ["polled"] * 3)
+
+    def test_backoffs_and_requested_delays_count(self):
+        @task(give_up_after="5m")
+        def call(delay: int) -> None:
+            raise RetryAfter(delay) if delay else ConnectionError("down")
+
+        for backoff, delay, attempts in (([120], 0, 3), ([1], 120, 3), ([1, 2, 3, 600], 0, 4)):
+            info = call.options(backoff=backoff).enqueue(delay).wait()
+            self.assertEqual((ending(info), info.attempt), (EXPIRED, attempts))
+
+        info = call.options(backoff=[120], max_attempts=2).enqueue(0).wait()
+        self.assertEqual(ending(info), ("dead_letter", "attempts_exhausted"))
 
     def test_a_running_attempt_may_finish_but_not_wait_again(self):
         @task(give_up_after="5m", on_failure=report)

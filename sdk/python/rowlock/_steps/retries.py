@@ -69,9 +69,10 @@ class Policy:
         """Return the seconds to wait after a failed attempt, or None if the failure is final."""
         if attempt >= self.max_attempts or isinstance(error, errors.Permanent):
             return None
-        return min(max(self._backoff(attempt), requested_delay(error), SHORTEST_DELAY), LONGEST_DELAY)
+        return min(max(self.backoff(attempt), requested_delay(error), SHORTEST_DELAY), LONGEST_DELAY)
 
-    def _backoff(self, failures: int) -> float:
+    def backoff(self, failures: int) -> float:
+        """Return the seconds to wait after a number of failures, with jitter unless the delays are listed."""
         if self.delays_seconds:
             return self.delays_seconds[min(failures, len(self.delays_seconds)) - 1]
         try:
