@@ -99,6 +99,7 @@ def _serve(worker: Worker, channel: Channel, board: StepBoard, max_memory: int, 
         on_outcome,
         lambda *progress: channel.send(("progress", *progress)),
         board,
+        on_begin=lambda token: channel.send(("began", token)),
     )
     with StopSignals() as signals, runner:
         channel.send(("ready", Hello(settings(), transport.config, transport.attempt_timeout, _launch.hooks())))

@@ -570,6 +570,8 @@ class Dispatcher:
         self.detach(lease)
         took = outcome.pop("took", None)
         self._pace.finish(lease, now(), took)
+        if lease.cause == "shutdown" and "released" in outcome:
+            log.info("stopping: %s was interrupted, and returns to its queue to run again", lease)
         self._send(lease, outcome)
         if "hold_key" in outcome:
             self._release_key(lease.key)
@@ -601,8 +603,11 @@ class Dispatcher:
         """Handle tasks whose process the worker killed.
 
         A task that timed out fails. Others that have no outcome yet are released. They include bystanders,
-        which were not asked to stop and only shared the process, unless they allow only one death.
+        which were not asked to stop and only shared the process, unless they allow only one death and have begun.
         """
+        stuck = ", ".join([str(lease) for lease in leases if lease.stuck][:MAX_LOGGED_TASKS])
+        problem = f"{KILLED}, because another task was stuck in it: {stuck}" if stuck else KILLED
+
         has_bystanders = any(not lease.cause for lease in leases)
         for lease in leases:
             may_recur = lease.stuck or lease.message.get("redelivered")
@@ -613,15 +618,16 @@ class Dispatcher:
                 error = TimeoutError(_describe_cause(lease))
                 self._executor.report(lease, error, serious=False)
                 self.on_outcome(lease, lease.outcome(failed={"message": str(error)}))
-            elif lease.allows_one_death and not lease.cause:
-                self._count_death(lease, KILLED)
+            elif lease.allows_one_death and lease.began and not lease.cause:
+                self._count_death(lease, problem)
             else:
                 self.on_outcome(lease, lease.outcome(released=True))
 
     def on_crashed(self, leases: list[Lease], problem: str) -> None:
         """Handle tasks whose process died.
 
-        The death counts against a task that ran alone, or that allows only one. Each other task runs again in isolation.
+        The death counts against a task that ran alone, or that allows only one and has begun. One that allows
+        only one and has not begun is released. Each other task runs again in isolation.
         """
         if len(leases) == 1 and not leases[0].stuck:
             self._count_death(leases[0], problem)
@@ -632,10 +638,12 @@ class Dispatcher:
         for lease in leases:
             if lease.cause:
                 continue
-            if lease.allows_one_death:
+            if not lease.allows_one_death:
+                self._restart_isolated(lease, problem)
+            elif lease.began:
                 self._count_death(lease, problem)
             else:
-                self._restart_isolated(lease, problem)
+                self.on_outcome(lease, lease.outcome(released=True))
 
     def _count_death(self, lease: Lease, problem: str) -> None:
         """End a running attempt as crashed."""

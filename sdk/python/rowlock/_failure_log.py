@@ -14,13 +14,15 @@ from rowlock.running import RunningTask
 log = logging.getLogger("rowlock.worker")
 
 
-def log_failure(running: RunningTask, error: BaseException | None, serious: bool, no_retry: str = "") -> None:
+def log_failure(running: RunningTask, error: BaseException | None, serious: bool, remark: str = "") -> None:
     """Log a failed attempt: at ERROR if it is serious or the last one, otherwise at WARNING."""
-    text, values = "task %s (%s) failed, attempt %d of %d", [running.id, running.kind, running.attempt, running.max_attempts]
+    # A run that ended in a worker death has a number, but does not use up an attempt.
+    limit = max(running.max_attempts + running.worker_deaths, running.attempt)
+    text, values = "task %s (%s) failed, attempt %d of %d", [running.id, running.kind, running.attempt, limit]
     if running.stopped == "cancelled":
         text, values = "task %s (%s) was cancelled, but its handler did not stop cleanly", values[:2]
-    elif no_retry:
-        text, values = f"{text}: %s", [*values, no_retry]
+    elif remark:
+        text, values = f"{text}: %s", [*values, remark]
     log.log(
         logging.ERROR if serious or is_last_attempt(running) else logging.WARNING, text, *values,
         exc_info=error and (type(error), error, error.__traceback__), extra=context_of(running),
@@ -33,9 +35,11 @@ def report_failure(message: Message, cause: str, error: BaseException, serious: 
     control(running).attempts_left = message.get("attempts_left") or 0
     control(running).stop(cause)
 
-    no_retry = ""
+    remark = ""
     is_crash = isinstance(error, ChildProcessError)
     if is_crash and not cause and running.worker_deaths + 1 == message.get("max_worker_deaths"):
-        no_retry = "it has reached max_worker_deaths, and becomes a dead letter (poison)"
+        remark = "it has reached max_worker_deaths, and becomes a dead letter (poison)"
+    elif is_crash and not cause:
+        remark = "a crash counts toward max_worker_deaths, not max_attempts"
     with _trace.reporting(running):
-        log_failure(running, error, serious, no_retry)
+        log_failure(running, error, serious, remark)

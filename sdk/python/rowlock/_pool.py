@@ -1,7 +1,7 @@
 """The executor of the worker command: child processes that are replaced when they crash, hang or reach a limit.
 
 Messages are tuples. To a child (see `_child`): configure, announce, run, stop, cancel, force, abandon, report, exit.
-From a child: started, template, ready, outcome, progress, abandoned, interrupted, stuck_threads, retire, shutdown.
+From a child: started, template, ready, began, outcome, progress, abandoned, interrupted, stuck_threads, retire, shutdown.
 """
 
 from __future__ import annotations
@@ -498,6 +498,9 @@ class ProcessPool:
             child.state, child.idle_since = "ready", now()
             if self._announced:
                 child.messages.append(("announce",))
+
+    def _on_began(self, child: _Child, token: str) -> None:
+        child.leases[token].began = True
 
     def _on_outcome(self, child: _Child, outcome: dict[str, Any], over_memory: int) -> None:
         assert self._dispatcher is not None

@@ -39,7 +39,10 @@ THREAD_EXIT_TIMEOUT = 5.0  # seconds for threads to close their database connect
 
 
 class Runner:
-    """Runs sync handlers in threads and async ones on an event loop. The callbacks are called from those threads."""
+    """Runs sync handlers in threads and async ones on an event loop. The callbacks are called from those threads.
+
+    `on_begin` gets the token of each task that allows one worker death, before any of the application's code runs for it.
+    """
 
     def __init__(
         self,
@@ -47,9 +50,11 @@ class Runner:
         on_outcome: Callable[[Message], None],
         on_progress: Callable[[str, int, str], None],
         board: StepBoard,
+        on_begin: Callable[[str], None] = lambda _: None,
     ) -> None:
         self._app, self._on_outcome, self._on_progress = app, on_outcome, on_progress
         self._board = board
+        self._on_begin = on_begin
         self._threads = ThreadPool("rowlock", _django.in_own_thread)
         self._async = AsyncThread()
         self._attempts: dict[str, Attempt] = {}
@@ -174,8 +179,14 @@ class Runner:
     def _progress(self, token: str, percent: int, message: str) -> None:
         self._on_progress(token, percent, _text.truncate(str(message), MAX_PROGRESS))
 
+    def _begin(self, attempt: Attempt) -> float:
+        """Report the start of an attempt if that is needed, and return the time."""
+        if attempt.control.lease.get("max_worker_deaths") == 1:
+            self._on_begin(str(attempt.running.token))
+        return now()
+
     def _run(self, task: Task[..., Any, Any] | None, attempt: Attempt) -> Message:
-        began = now()
+        began = self._begin(attempt)
         running = attempt.running
         if task is None:
             end = Outcome("snoozed", delay=wait_for_worker(running, f"with a handler for the kind {running.kind!r}"))
@@ -184,7 +195,7 @@ class Runner:
         return self._conclude_in_context(attempt, end, began)
 
     async def _run_async(self, task: Task[..., Any, Any], attempt: Attempt) -> None:
-        began = now()
+        began = self._begin(attempt)
         end = await attempt.run_async(task)
         if end.state in ("completed", "suspended") and not self._store.codec_may_block:
             self._on_outcome(self._conclude(attempt.running, end, began))

@@ -56,6 +56,8 @@ class Lease:
     """Heartbeats report it as started, possibly in advance."""
     dispatched: bool = False
     """It was passed to the executor, so its handler may have run."""
+    began: bool = False
+    """A child process has reported that it is about to call the handler. It does so only if the task allows one death."""
     cause: str = ""
     """Why the handler was asked to stop."""
     stuck_at: float = math.inf

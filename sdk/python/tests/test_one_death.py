@@ -49,12 +49,37 @@ class OneDeath(CommandTest):
         self.worker("--stop-timeout", "0s")
         payment = self.pay()
         self.wait_for("payments")
-        self.enqueue(app.hang, "lock", timeout=1, max_attempts=1)
+        frozen = self.enqueue(app.hang, "lock", timeout=1, max_attempts=1)
         self.wait_for("hanging")
         self.open_gate()
 
-        self.assert_quarantined(payment, "the worker killed the handler's process")
+        cause = f"because another task was stuck in it: task {frozen.id}"
+        self.assert_quarantined(payment, f"the worker killed the handler's process, {cause}")
         self.assertEqual(len(self.lines("payments")), 1)
+
+    def pay_in_a_frozen_process(self, **options):
+        """Return the ID of a frozen process, and payments that the worker has passed to it."""
+        self.worker("--stop-timeout", "0s")
+        pid = self.enqueue(app.pid).result(LONGEST)
+        self.enqueue(app.hang, "lock", max_attempts=1, max_worker_deaths=1, **options)
+        self.wait_for("hanging")
+        self.open_gate()
+        payments = [self.pay() for _ in range(2)]
+        eventually("the payments are leased", lambda: all(p.state() != "pending" for p in payments))
+        return pid, payments
+
+    def assert_paid_once(self, payments):
+        self.assertEqual([(t.state, t.worker_deaths) for t in (p.wait(LONGEST) for p in payments)], [("completed", 0)] * 2)
+        self.assertEqual(len(self.lines("payments")), 2)
+
+    def test_it_runs_again_if_its_handler_had_not_begun_at_a_kill(self):
+        _, payments = self.pay_in_a_frozen_process(timeout=1)
+        self.assert_paid_once(payments)
+
+    def test_it_runs_again_if_its_handler_had_not_begun_at_a_crash(self):
+        pid, payments = self.pay_in_a_frozen_process()
+        os.kill(pid, signal.SIGKILL)
+        self.assert_paid_once(payments)
 
     def test_a_shutdown_is_not_a_death(self):
         worker = self.worker("--grace-period", "0s")
@@ -71,3 +96,12 @@ class OneDeath(CommandTest):
         self.client.cancel(frozen.id)
         self.worker()
         self.assertEqual(len(set(self.wait_for("payments", 4)[2:])), 1)  # a redelivery needs no process of its own
+
+    def test_a_shutdown_logs_the_task_that_it_gives_back(self):
+        worker = self.worker("--grace-period", "0s")
+        payment = self.pay()
+        self.wait_for("payments")
+        worker.terminate()
+        self.assert_exits(worker)
+
+        self.assertRegex("\n".join(self.lines("log")), f"task {payment.id} .* returns to its queue")

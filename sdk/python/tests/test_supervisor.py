@@ -169,14 +169,16 @@ class Crashes(CommandTest):
     def test_the_log_says_which_crash_is_the_last(self):
         self.worker()
         self.open_gate()
-        self.enqueue(app.crash, max_worker_deaths=2).wait(LONGEST)
+        self.enqueue(app.crash, max_attempts=1, max_worker_deaths=2).wait(LONGEST)
 
         def failures():
             return [line for line in self.lines("log") if "failed, attempt" in line]
 
         eventually("both crashes are logged", lambda: len(failures()) == 2)
         [last] = [line for line in failures() if "dead letter (poison)" in line]
-        self.assertIn("attempt 2 of", last)
+        self.assertIn("attempt 2 of 2", last)
+        [first] = set(failures()) - {last}
+        self.assertIn("attempt 1 of 1: a crash counts toward max_worker_deaths, not max_attempts", first)
 
     def test_a_neighbour_gets_a_new_timeout_ahead_of_the_backlog(self):
         self.worker("--concurrency", "3")
