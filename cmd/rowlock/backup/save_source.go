@@ -26,7 +26,7 @@ func source(p *cli.Program, c *cli.Connection) backup.Source {
 			return state, refused
 		}
 
-		for _, addr := range c.Addrs {
+		for _, addr := range c.Flags.Addrs() {
 			if state, err := stateOfIntactMember(ctx, c, addr); err == nil {
 				fmt.Fprintf(p.Stderr, "rowlock: warning: backing up %s instead: %s\n",
 					state.Manifest.NodeID, cli.OneLine(status.Convert(refused).Message()))
@@ -53,7 +53,7 @@ var errDamaged = errors.New("the member is damaged")
 
 // stateOfIntactMember reads the state of the member at addr, unless that member knows of damage.
 func stateOfIntactMember(ctx context.Context, c *cli.Connection, addr string) (*backup.State, error) {
-	member, err := c.Only(ctx, addr)
+	member, err := c.Flags.Only(ctx, addr)
 	if err != nil {
 		return nil, err
 	}

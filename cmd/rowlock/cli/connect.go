@@ -78,9 +78,8 @@ type Connection struct {
 	*client.Client
 	// OneAddr reports whether the user gave only one address.
 	OneAddr bool
-	// Addrs are the addresses that the user gave, and Only connects to one of them.
-	Addrs []string
-	Only  func(ctx context.Context, addr string) (*client.Client, error)
+	// Flags are the flags that made the connection.
+	Flags *ClientFlags
 
 	TaskAPI     rowlockv1.TaskServiceClient
 	WorkerAPI   rowlockv1.WorkerServiceClient
@@ -138,8 +137,7 @@ func (f *ClientFlags) Run(
 	return body(ctx, &Connection{
 		Client:  c,
 		OneAddr: len(config.Addrs) == 1,
-		Addrs:   config.Addrs,
-		Only:    f.Only,
+		Flags:   f,
 
 		TaskAPI:     rowlockv1.NewTaskServiceClient(conn),
 		WorkerAPI:   rowlockv1.NewWorkerServiceClient(conn),
@@ -191,6 +189,9 @@ func (p *Program) Ask(
 
 	return connect.Run(standIn, body)
 }
+
+// Addrs returns the addresses in --addr. It is valid after Config or Run.
+func (f *ClientFlags) Addrs() []string { return f.addrs }
 
 // Only connects to the server at addr instead of the servers in --addr, with the same credentials.
 func (f *ClientFlags) Only(ctx context.Context, addr string) (*client.Client, error) {
