@@ -125,7 +125,8 @@ func (r *fleetRig) waitingRuns() ([]float64, error) {
 func addRun(p *population, i int) error {
 	name := fmt.Sprint("yearly-", i)
 	schedules := p.server.client.Schedules()
-	if _, err := schedules.Put(p.ctx, name, "@yearly", client.Raw(kind, nil), client.TaskOptions(client.Queue(queue))); err != nil {
+	options := client.TaskOptions(client.Queue(queue))
+	if _, err := schedules.Put(p.ctx, name, "@yearly", client.Raw(kind, nil), options); err != nil {
 		return err
 	}
 	_, err := schedules.Trigger(p.ctx, name)

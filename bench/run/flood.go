@@ -34,7 +34,7 @@ type flood struct {
 func (c *flood) defineFlags(flags *flag.FlagSet) {
 	c.workspace.defineFlags(flags)
 	flags.IntVar(&c.tasks, "tasks", 1_000_000, "number of failures")
-	flags.StringVar(&c.memory, "memory-limit", "1536MiB", "the server's limit; the default is that of a container with 2 GiB")
+	flags.StringVar(&c.memory, "memory-limit", "1536MiB", "the server's limit; a 2 GiB container has the default")
 }
 
 func (c *flood) run(ctx context.Context) error { return c.inTempDir(ctx, c.measure) }

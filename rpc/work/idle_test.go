@@ -2,6 +2,7 @@ package work_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/internal/servertest"
@@ -53,6 +54,34 @@ func TestOneLeaseCommandPerTaskWithIdleWorkers(t *testing.T) {
 			if got := m.Metric("rowlock_dispatch_leases_total") - before; got > float64(len(tasks)) {
 				t.Errorf("%+v: got %v lease commands, want at most %d", c, got, len(tasks))
 			}
+		}
+	})
+}
+
+// Entries that wake nobody must not cost a later wake-up. The sweep would repair that after a
+// second or more.
+func TestFreedSlotAndLateWorkerGetTheirTasksAtOnce(t *testing.T) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
+		m.SetQueue("q", &pb.QueueSettings{MaxRunning: 1})
+		leased := idleWorkers(m, 100, func(int) string { return "common" })
+		m.Enqueue(&pb.NewTask{Queue: "q", Kind: "stray"})
+		for range 3 {
+			m.Enqueue(&pb.NewTask{Queue: "q", Kind: "common"})
+		}
+
+		start := time.Now()
+		for range 3 {
+			select {
+			case task := <-leased:
+				m.CompleteWith(task, nil)
+			case <-m.Ctx().Done():
+				t.Fatal("a freed slot got no task")
+			}
+		}
+		late := m.Work(rpctest.Hello("q"), 1)
+		late.Until(func() bool { return len(late.Tasks) == 1 })
+		if took := time.Since(start); took > 100*time.Millisecond {
+			t.Errorf("the tasks took %v of fake time to start", took)
 		}
 	})
 }

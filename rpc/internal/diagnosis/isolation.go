@@ -35,7 +35,8 @@ func (e explainer) isolation(t *task.Task) (why *pb.Reason, others int) {
 	}
 	return &pb.Reason{Code: isolated, Message: fmt.Sprintf(
 		"is waiting because it %s, and %s another task that has had a worker death or lost a lease; "+
-			"isolation keeps them apart in case one of them crashes its workers", strings.Join(history, " and "), where)}, fit.others
+			"isolation keeps them apart in case one of them crashes its workers",
+		strings.Join(history, " and "), where)}, fit.others
 }
 
 // isolationKey has the fields of a task that determine its isolationFit in a crew.
