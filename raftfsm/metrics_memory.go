@@ -31,7 +31,7 @@ func newMemoryCollector(g *memoryGuard) *memoryCollector {
 		largest: desc("rowlock_memory_largest_queue_bytes",
 			"Estimated memory of the live tasks of the queue that needs the most. The label is empty if there are no live tasks.", "queue"),
 		cutTasks: desc("rowlock_memory_cut_errors_total",
-			"Tasks whose errors were cut to save memory. The label is empty if there are none. Aggregate with `max`.",
+			"Times that a task's errors were cut to save memory. The label is empty if none were. Aggregate with `max`.",
 			"queue"),
 		lastCut: desc("rowlock_memory_last_cut_timestamp_seconds",
 			"When errors of the queue's tasks were last cut to save memory, or 0. Aggregate with `max`.", "queue"),

@@ -3,6 +3,7 @@ package task
 import (
 	"iter"
 	"slices"
+	"strings"
 )
 
 // This file cuts the errors that live tasks have already stored. A task with a traceback needs
@@ -22,6 +23,9 @@ const (
 	// errorOverhead is about the encoded size of an error without its texts.
 	errorOverhead = 12
 )
+
+// WasCut reports whether an error message ends with the mark that CutErrors adds.
+func WasCut(message string) bool { return strings.HasSuffix(message, cutMark) }
 
 // CutErrors drops the errors of live tasks, except for the first 100 bytes of each task's last
 // error. It skips a task that is not live, or whose errors would not become smaller.

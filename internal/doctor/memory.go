@@ -54,6 +54,9 @@ func (d *Doctor) memory(m *member) {
 	if queue != "" {
 		found += fmt.Sprintf("; the largest queue is %s (%s)", queue, mebibytes(bytes))
 	}
+	if bytes < used/10 {
+		queue = "" // purging it would lose its tasks and free little
+	}
 	part, _ := m.metrics.largest("rowlock_memory_backlog_bytes")
 	fix := nodeerror.MemoryRemedy(part, queue) + "; or restart the members with more memory (--memory-limit)"
 	switch {
@@ -88,7 +91,8 @@ func (d *Doctor) cutErrors() {
 		named++
 		if named <= maxNamed {
 			queue := series.GetLabel()[0].GetValue()
-			fix := "find out why its tasks fail, and then retry or delete them: rowlock dlq groups --queue " + queue
+			fix := "if its tasks still fail, find the cause, and then retry or delete them " +
+				"('rowlock dlq groups --queue " + queue + "'); this warning ends a day after the last cut"
 			d.add(Warning, "memory", queue, fix,
 				"memory was short, so the oldest errors in queue %s were cut, most recently %s ago",
 				queue, formatSpan(age.Round(time.Second)))

@@ -61,3 +61,24 @@ rowlock_memory_last_cut_timestamp_seconds{queue="repaired"} %d
 		t.Errorf("got %+v, want a warning about the queue orders", f)
 	}
 }
+
+func TestPurgeOfAQueueThatHoldsLittleIsNotAdvised(t *testing.T) {
+	for largest, want := range map[int]bool{1 << 20: false, 50 << 20: true} {
+		text := fmt.Sprintf(`# TYPE rowlock_memory_largest_queue_bytes gauge
+rowlock_memory_largest_queue_bytes{queue="reports"} %d
+`, largest)
+		parser := expfmt.NewTextParser(model.UTF8Validation)
+		families, err := parser.TextToMetricFamilies(strings.NewReader(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		s := &rowlockv1.MemoryStatus{UsedBytes: 90 << 20, BudgetBytes: 100 << 20, ClusterBudgetBytes: 100 << 20}
+		status := &rowlockv1.GetStatusResponse{NodeId: "n1", Condition: &rowlockv1.Condition{Memory: s}}
+		d := newDoctor()
+		d.memory(&member{status: status, metrics: families})
+		if f := d.only(t); strings.Contains(f.Mend, "purge reports") != want {
+			t.Errorf("the largest queue needs %d bytes: got %+v, want advice to purge it: %v", largest, f, want)
+		}
+	}
+}

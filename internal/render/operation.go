@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
 )
 
@@ -97,6 +98,9 @@ func Groups(now time.Time) func(*Table, []client.DeadLetterGroup) {
 			text := filter.ErrorSummary(g.ExampleError)
 			if text == "" {
 				text = g.ExampleReason
+			}
+			if task.WasCut(g.ExampleError) {
+				text = "(cut) " + text // the column can end before the error's own mark
 			}
 			t.Row(g.Fingerprint, g.Tasks, g.Queue, orDash(g.Kind), age(optionalTime(g.FirstAt), now), age(optionalTime(g.LastAt), now),
 				g.ExampleID, groupWorkers(&g), text)
