@@ -157,6 +157,21 @@ func TestWorkerSeesItsBacklog(t *testing.T) {
 	})
 }
 
+// A worker with --until-empty asks for its backlog by its session's ID.
+func TestLimitedTokenFindsItsWorkerBySessionID(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		own := c.grant("own", "operator:mail.*", "worker:mail.*")
+		other := c.grant("other", "operator:billing.*", "worker:billing.*")
+		session := c.do(own, "OpenSession", `{"worker":{"worker_id":"w", "queues":[{"queue":"mail.out"}]}}`).at("session_id")
+
+		for _, method := range []string{"GetWorker", "DrainWorker", "EvictWorker"} {
+			c.expect(codes.PermissionDenied, other, method, `{"worker":"%s"}`, session)
+			c.expect(codes.OK, own, method, `{"worker":"%s"}`, session)
+		}
+	})
+}
+
 func TestViewerCannotSeeCheckpointsOrStepErrors(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := start(t)

@@ -136,7 +136,7 @@ func findOwnWorker(p *permit.Permit, v *raftfsm.View, name string) (task.Session
 	// Workers ask about their own sessions by ID, which must not cost a copy of all others.
 	if id, err := strconv.ParseUint(name, 10, 64); err == nil {
 		if session, open := v.Session(id); open && p.CoversSession(&session) {
-			return session, nil
+			return session, p.Session(&session)
 		}
 	}
 
