@@ -19,12 +19,14 @@ func (c Config) explainDamage(err error) error {
 		return err
 	}
 
-	member := fmt.Sprintf("--data-dir %s --node-id %s", c.Node.DataDir, c.Node.NodeID)
-	rebuild := fmt.Sprintf("run 'rowlock cluster rebuild %s --addr OTHER_MEMBER'", member)
-	salvage := fmt.Sprintf("run 'rowlock check --repair %s', which reports what is lost, or restore a backup", member)
+	dir := c.Node.DataDir
+	id := c.Node.NodeID
+	rebuild := fmt.Sprintf("run 'rowlock cluster rebuild --data-dir %s --node-id %s --addr OTHER_MEMBER'", dir, id)
+	salvage := fmt.Sprintf("run 'rowlock check --repair --data-dir %s --node-id %s', "+
+		"which reports what is lost, or restore a backup", dir, id)
 
 	var remedy string
-	switch members := storedMembers(c.Node.DataDir); members {
+	switch members := storedMembers(dir); members {
 	case 0:
 		remedy = fmt.Sprintf("if the cluster has other members, %s; otherwise %s", rebuild, salvage)
 	case 1:
