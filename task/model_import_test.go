@@ -122,7 +122,9 @@ func (m *model) importedParents(t *task.ImportedTask) ([]task.ID, task.Code) {
 				return nil, task.DependencyFailed
 			}
 		}
-		return m.unfinishedParents(t.NewTask)
+		n := t.NewTask
+		n.DependsOn = nil // it describes only a dead letter
+		return m.unfinishedParents(n)
 	}
 	t.Edges = slices.DeleteFunc(slices.Clone(t.Edges), func(e task.Edge) bool {
 		_, live := m.live[e.Parent]
