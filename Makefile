@@ -1,4 +1,4 @@
-# Rowlock's build. `make` alone lists the targets.
+# Rowlock's build. `make` alone lists the everyday targets, and `make help-all` lists all.
 #
 # Needs Go, GNU make, bash and git; a C compiler (Debian: gcc) for the race detector, without which the tests run plain.
 # Everything else is installed at a pinned version into .bin/ when a target needs it.
@@ -108,15 +108,20 @@ HISTORY_FLAGS ?=
 # Flags of `bench/run recovery` under `make bench-recovery`.
 RECOVERY_FLAGS ?= -tasks 1000000
 
-# The targets that `make` lists first.
+# The targets that `make help` lists.
 EVERYDAY := build demo demo-cluster test test-all lint generate python-test typescript-test web docs clean
 
-.PHONY: help
-help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { all[++n] = $$1; line[$$1] = sprintf("  make %-18s %s\n", $$1, $$2) } \
-	  END { print "Everyday targets:"; count = split("$(EVERYDAY)", first, " "); \
-	        for (i = 1; i <= count; i++) { printf "%s", line[first[i]]; delete line[first[i]] } \
-	        print "\nOther targets:"; for (i = 1; i <= n; i++) printf "%s", line[all[i]] }' $(MAKEFILE_LIST)
+# An awk rule that collects the targets that have a description.
+DESCRIBE := /^[a-z0-9-]+:.*\#\# / { all[++n] = $$1; line[$$1] = sprintf("  make %-18s %s\n", $$1, $$2) }
+
+.PHONY: help help-all
+help: ## List the everyday targets
+	@echo 'Everyday targets:'
+	@awk -F ':.*## ' '$(DESCRIBE) END { n = split("$(EVERYDAY)", names, " "); for (i = 1; i <= n; i++) printf "%s", line[names[i]] }' $(MAKEFILE_LIST)
+	@echo
+	@echo 'Run `make help-all` to list all targets.'
+help-all: ## List all targets
+	@awk -F ':.*## ' '$(DESCRIBE) END { for (i = 1; i <= n; i++) printf "%s", line[all[i]] }' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## Build bin/rowlock
