@@ -17,7 +17,12 @@
 //	Rule: the guarantee that it breaks, in one line
 //	Test: the arguments of `go test` that run the test, separated by spaces
 //
-// To add one, break the rule in the working tree, confirm that the test fails, and run:
+// The number NNN is only a label, and tells a reader nothing. It is not an issue number, a rank or an order. Numbers were
+// assigned in blocks, so they have gaps, and a few occur twice. For a new mutant, add one to the highest number in use:
+//
+//	ls test/mutation/patches/* | sort -n | tail -1
+//
+// To add a mutant, break the rule in the working tree, confirm that the test fails, and run:
 //
 //	(printf 'Rule: …\nTest: ./task -run ^TestX$\n\n'; git diff -U1) >test/mutation/patches/SUBJECT/NNN-name.patch
 package main
