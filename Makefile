@@ -520,9 +520,11 @@ bench-celery: build ## Compare Rowlock and Redis as Celery's broker and update b
 	@.ci/sdk-setup $(TOOLS) celery
 	go run ./bench/run celery -python $(TOOLS)/python-celery/bin/python -page bench/README.md $(CELERY_FLAGS)
 
-.PHONY: figures
-figures: bench-peers bench-celery bench-latency bench-scaling bench-fleet bench-scheduling bench-outages bench-combine ## Regenerate all performance tables of bench/README.md; needs an idle machine
+.PHONY: figures figures-readme
+figures: bench-peers bench-celery bench-latency bench-scaling bench-fleet bench-scheduling bench-outages bench-combine ## Measure most of bench/README.md, and update the table in README.md; needs an idle machine
 	go run ./bench/run figures -version $(VERSION)
+figures-readme: ## Update the table in README.md from bench/README.md, without measuring
+	go run ./bench/run figures -measure=false
 
 .PHONY: build-faultinject
 build-faultinject: ## Build bin/rowlock-faultinject, whose clock tests can shift

@@ -7,7 +7,12 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/bench/internal/page"
 )
+
+// maxP99Ratio is the target for the p99 during background work, relative to the p99 without it.
+const maxP99Ratio = 3
 
 // latencyRound holds the results of a trial. Latencies are in milliseconds.
 type latencyRound struct {
@@ -65,7 +70,7 @@ func (r latencyRow) markdown(details bool) string {
 	p99 := r.median(func(r latencyRound) float64 { return r.p99 })
 	ratio := "–"
 	if quiet := r.quietP99(); !math.IsInf(quiet, 1) {
-		ratio = fmt.Sprintf("%.1f", p99/quiet)
+		ratio = page.Mark(fmt.Sprintf("%.1f", p99/quiet), p99/quiet <= maxP99Ratio)
 	}
 	cells := []string{
 		fmt.Sprintf("%.1f ms", p50),

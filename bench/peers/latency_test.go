@@ -111,7 +111,7 @@ func TestLatencyTableShowsMedians(t *testing.T) {
 		round.overloaded = round.p50 > 1
 		r.add(latencyRow{"other", []latencyRound{round}})
 	}
-	const want = "| quiet | 2.0 ms | 8.0 ms | 20.0 ms | – | 3.0 ms |\n| purge | 2.0 ms | 36.0 ms | 20.0 ms | 4.5 | 3.0 ms |\n" +
+	const want = "| quiet | 2.0 ms | 8.0 ms | 20.0 ms | – | 3.0 ms |\n| purge | 2.0 ms | 36.0 ms | 20.0 ms | 4.5 **missed** | 3.0 ms |\n" +
 		"| other | overloaded | – | – | – | – |\n"
 	if got := r.markdown(false); !strings.HasSuffix(got, want) {
 		t.Errorf("got\n%s\nwant it to end with\n%s", got, want)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -218,8 +217,7 @@ func (r *results) write(c config) error {
 
 // publish replaces the named section of README.md with a comparison's results, and that of METHOD.md with its setup.
 func publish(c config, section, results, setup string) error {
-	heading := fmt.Sprintf("Medians of %d interleaved rounds of %s per measurement, on Linux with %d cores (%s).\n",
-		c.rounds, c.each, runtime.NumCPU(), processor())
+	heading := fmt.Sprintf("Medians of %d interleaved rounds of %s per measurement.\n", c.rounds, c.each)
 	return errors.Join(
 		page.Replace(filepath.Join(c.out, "README.md"), section, results),
 		page.Replace(filepath.Join(c.out, "METHOD.md"), section, heading+setup))
@@ -235,18 +233,4 @@ func moduleVersion(path string) string {
 		}
 	}
 	return "of unknown version"
-}
-
-// processor returns the CPU model.
-func processor() string {
-	text, err := os.ReadFile("/proc/cpuinfo")
-	if err != nil {
-		return "unknown"
-	}
-	for line := range strings.Lines(string(text)) {
-		if name, model, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == "model name" {
-			return strings.TrimSpace(model)
-		}
-	}
-	return runtime.GOARCH
 }

@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"runtime"
 	"strings"
 	"time"
 
@@ -108,8 +107,8 @@ func (c *celery) heading(ctx context.Context) (string, error) {
 	_, redisVersion, _ := strings.Cut(banner, "v=")
 	redisVersion, _, _ = strings.Cut(redisVersion, " ")
 
-	return fmt.Sprintf("Measured on %s with Celery %s, Redis %s and %d cores. Rounds: %d.\n\n",
-		time.Now().Format(time.DateOnly), strings.TrimSpace(celeryVersion), redisVersion, runtime.NumCPU(), c.rounds), nil
+	return fmt.Sprintf("The versions are Celery %s and Redis %s. %s\n\n",
+		strings.TrimSpace(celeryVersion), redisVersion, roundsNote(c.rounds)), nil
 }
 
 func celeryTable(ours, theirs celeryCosts) string {

@@ -229,10 +229,9 @@ func whileRunning(ctx context.Context, p *process.Process, condition func() (boo
 
 func (c *combining) table(rows []*combinedRow) string {
 	var table strings.Builder
-	fmt.Fprintf(&table, "Measured on %s, with %d tasks. The time with a call each is scaled from %d tasks.\n\n",
-		time.Now().Format(time.DateOnly), c.tasks, c.each)
-	table.WriteString("| system | seconds with a call each | seconds with shared calls | speedup | target | met |\n")
-	table.WriteString("|---|---:|---:|---:|---:|---|\n")
+	fmt.Fprintf(&table, "The backlog has %d tasks. The time with a call each is scaled from %d tasks.\n\n", c.tasks, c.each)
+	table.WriteString("| system | seconds with a call each | seconds with shared calls | speedup | target |\n")
+	table.WriteString("|---|---:|---:|---:|---:|\n")
 	for _, row := range rows {
 		table.WriteString(row.line())
 	}
@@ -241,17 +240,13 @@ func (c *combining) table(rows []*combinedRow) string {
 
 func (r *combinedRow) line() string {
 	combined := median(r.combined)
-	var each, speedup, target, met string
+	var each, speedup, target string
 	if r.each > 0 {
 		each = fmt.Sprintf("%.0f", r.each)
 		speedup = fmt.Sprintf("%.1f", r.each/combined)
 	}
 	if r.target > 0 {
-		target = fmt.Sprint(r.target)
-		met = "no"
-		if r.each/combined >= r.target {
-			met = "yes"
-		}
+		target = page.Mark(fmt.Sprint(r.target), r.each/combined >= r.target)
 	}
-	return fmt.Sprintf("| %s | %s | %.2f | %s | %s | %s |\n", r.name, each, combined, speedup, target, met)
+	return fmt.Sprintf("| %s | %s | %.2f | %s | %s |\n", r.name, each, combined, speedup, target)
 }

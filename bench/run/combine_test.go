@@ -6,9 +6,9 @@ import "testing"
 
 func TestCombinedRowsJudgeTheMedian(t *testing.T) {
 	for want, row := range map[string]combinedRow{
-		"| a | 250 | 2.00 | 125.0 | 100 | yes |\n": {name: "a", target: 100, each: 250, combined: []float64{9, 1, 2}},
-		"| b | 250 | 2.51 | 99.6 | 100 | no |\n":   {name: "b", target: 100, each: 250, combined: []float64{2.51}},
-		"| c |  | 3.00 |  |  |  |\n":               {name: "c", combined: []float64{3}},
+		"| a | 250 | 2.00 | 125.0 | 100 |\n":           {name: "a", target: 100, each: 250, combined: []float64{9, 1, 2}},
+		"| b | 250 | 2.51 | 99.6 | 100 **missed** |\n": {name: "b", target: 100, each: 250, combined: []float64{2.51}},
+		"| c |  | 3.00 |  |  |\n":                      {name: "c", combined: []float64{3}},
 	} {
 		if got := row.line(); got != want {
 			t.Errorf("got %q, want %q", got, want)

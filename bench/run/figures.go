@@ -111,15 +111,49 @@ var sections = []section{
 	}},
 }
 
-// figures runs the measurements of all sections, and writes their tables, the date and the version to the results page.
-type figures struct{ version, page string }
+const resultsPage = "bench/README.md"
+
+// figures runs the measurements of all sections, and writes their tables, the version and the machine to the results page. It then
+// copies the headlines from that page to the project's README.
+type figures struct {
+	version, page, readme string
+	measure               bool
+}
 
 func (f *figures) defineFlags(flags *flag.FlagSet) {
 	flags.StringVar(&f.version, "version", "unknown", "version of bin/rowlock")
-	flags.StringVar(&f.page, "page", "bench/README.md", "page to update")
+	flags.StringVar(&f.page, "page", resultsPage, "page to update")
+	flags.StringVar(&f.readme, "readme", "", "page that gets the headlines (default: README.md, unless -page names another page)")
+	flags.BoolVar(&f.measure, "measure", true, "run the measurements; if false, only copy the headlines from the published results")
 }
 
 func (f *figures) run(ctx context.Context) error {
+	if f.readme == "" && f.page == resultsPage {
+		f.readme = "README.md"
+	}
+	if f.readme == "" {
+		if !f.measure {
+			return errors.New("-measure=false needs -readme if -page names another page")
+		}
+		return f.publish(ctx)
+	}
+
+	err := page.Check(f.readme, "performance")
+	if err == nil && f.measure {
+		err = f.publish(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	table, err := headlineTable(f.page)
+	if err != nil {
+		return err
+	}
+	return page.Replace(f.readme, "performance", table)
+}
+
+// publish runs the measurements and updates the results page.
+func (f *figures) publish(ctx context.Context) error {
 	if err := errors.Join(page.Check(f.page, "date"), page.Check(f.page, "figures")); err != nil {
 		return err
 	}
@@ -136,8 +170,7 @@ func (f *figures) run(ctx context.Context) error {
 			tables.WriteString(rows)
 		}
 	}
-	date := fmt.Sprintf("Rowlock %s, measured on %s.\n", f.version, time.Now().Format(time.DateOnly))
-	return errors.Join(page.Replace(f.page, "date", date), page.Replace(f.page, "figures", tables.String()))
+	return errors.Join(page.Replace(f.page, "date", origin(f.version, time.Now())), page.Replace(f.page, "figures", tables.String()))
 }
 
 // run runs the command in new processes and returns its table rows.

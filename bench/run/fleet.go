@@ -46,26 +46,15 @@ type fleetFigure struct {
 }
 
 func (f fleetFigure) row(scenario string, usual, wide float64) string {
-	met := f.target == 0 || wide <= f.target
 	growth := "–"
 	if f.grows {
-		growth = fmt.Sprintf("%.1f", wide/usual)
-		met = met && wide <= maxFleetGrowth*usual
+		growth = page.Mark(fmt.Sprintf("%.1f", wide/usual), wide <= maxFleetGrowth*usual)
 	}
-
 	target := "–"
 	if f.target != 0 {
-		target = fmt.Sprint(f.target)
+		target = page.Mark(fmt.Sprint(f.target), wide <= f.target)
 	}
-	verdict := "**no**"
-	switch {
-	case f.target == 0 && !f.grows:
-		verdict = "–"
-	case met:
-		verdict = "yes"
-	}
-	return fmt.Sprintf("| `%s` | %s | %s | %s | %s | %s | %s |\n",
-		scenario, f.name, rounded(usual), rounded(wide), growth, target, verdict)
+	return fmt.Sprintf("| `%s` | %s | %s | %s | %s | %s |\n", scenario, f.name, rounded(usual), rounded(wide), growth, target)
 }
 
 // rounded formats a value with two significant digits, but keeps all digits before the point.
@@ -108,8 +97,8 @@ func (c *fleet) tabulate(ctx context.Context) error {
 		}
 	}
 
-	table := fmt.Sprintf("\n| scenario | figure | %d workers | %d workers | growth | target | met |\n",
-		c.workers, c.workers*growthFactor) + "|---|---|---:|---:|---:|---:|---|\n"
+	table := fmt.Sprintf("\n| scenario | figure | %d workers | %d workers | growth | target |\n",
+		c.workers, c.workers*growthFactor) + "|---|---|---:|---:|---:|---:|\n"
 	fmt.Print(table)
 	for _, scenario := range scenarios {
 		var results [2][]float64

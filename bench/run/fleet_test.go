@@ -16,11 +16,11 @@ func TestFleetRowJudgesTargetAndGrowth(t *testing.T) {
 		usual, wide float64
 		want        string
 	}{
-		{fleetFigure{"f", 0.5, true}, 0.031, 0.25, "| `s` | f | 0.031 | 0.25 | 8.1 | 0.5 | yes |"},
-		{fleetFigure{"f", 0.5, true}, 0.1, 0.6, "| 6.0 | 0.5 | **no** |"},
-		{fleetFigure{"f", 0.5, true}, 0.01, 0.4, "| 40.0 | 0.5 | **no** |"},
-		{fleetFigure{"f", 260, false}, 2, 207.4, "| 2 | 207 | – | 260 | yes |"},
-		{fleetFigure{"f", 0, false}, 1, 50, "| – | – | – |"},
+		{fleetFigure{"f", 0.5, true}, 0.031, 0.25, "| `s` | f | 0.031 | 0.25 | 8.1 | 0.5 |\n"},
+		{fleetFigure{"f", 0.5, true}, 0.1, 0.6, "| 6.0 | 0.5 **missed** |"},
+		{fleetFigure{"f", 0.5, true}, 0.01, 0.4, "| 40.0 **missed** | 0.5 |"},
+		{fleetFigure{"f", 260, false}, 2, 207.4, "| 2 | 207 | – | 260 |\n"},
+		{fleetFigure{"f", 0, false}, 1, 50, "| 50 | – | – |\n"},
 	} {
 		if got := c.figure.row("s", c.usual, c.wide); !strings.Contains(got, c.want) {
 			t.Errorf("got %s, want %s", got, c.want)

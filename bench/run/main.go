@@ -38,7 +38,7 @@ func main() {
 		{"combine-worker", "the Go worker that combine starts", combineWorker{}},
 		{"dashboards", "server CPU time used by open dashboards", &dashboards{}},
 		{"failover", "downtime after the leader is killed or frozen", &failover{}},
-		{"figures", "regenerate the \"Rowlock alone\" tables of bench/README.md", &figures{}},
+		{"figures", "regenerate the \"Rowlock alone\" tables of bench/README.md, and the headlines of README.md", &figures{}},
 		{"fleet", "cost of 500 and of 5,000 workers, with many queues, runs and connections", &fleet{}},
 		{"flood", "a million failures in one queue, and their effect on another", &flood{}},
 		{"history", "cost of ten million finished tasks in start, search, backup, check, scrub and vacuum", &history{}},

@@ -68,8 +68,7 @@ func (c *outages) run(ctx context.Context) error {
 	if c.page == "" {
 		return nil
 	}
-	heading := fmt.Sprintf("Measured on %s.\n\n", time.Now().Format(time.DateOnly))
-	return page.Replace(c.page, "outages", heading+table)
+	return page.Replace(c.page, "outages", "\n"+table)
 }
 
 // playAll returns the incidents of each scenario, in the order of contenders. They mostly wait, so
@@ -121,7 +120,7 @@ func outageTable(incidents map[string][]incident) string {
 	for _, contender := range contenders {
 		fmt.Fprintf(&table, " %s |", contender.name)
 	}
-	table.WriteString(" target | met |\n|---|---|---:|---:|---:|---:|---|\n")
+	table.WriteString(" target |\n|---|---|---:|---:|---:|---:|\n")
 
 	for _, scenario := range scenarios {
 		for _, score := range scenario.scores {
@@ -143,6 +142,6 @@ func (s score) row(scenario string, incidents []incident) string {
 			judged = append(judged, result)
 		}
 	}
-	cells = append(cells, goal.format(s.target), goal.verdict(judged))
+	cells = append(cells, goal.targetCell(judged))
 	return "| " + strings.Join(cells, " | ") + " |\n"
 }

@@ -42,8 +42,8 @@ func TestMeasuresOfAnIncident(t *testing.T) {
 func TestOutageTargetAppliesToTheBreaker(t *testing.T) {
 	dead := score{name: "dead", target: 1, of: incident.deadLetters}
 	for want, incidents := range map[string][]incident{
-		"| `s` | dead | 9 | 8 | 1 | 1 | yes |\n":    {{dead: 9}, {dead: 8}, {dead: 1}},
-		"| `s` | dead | 0 | 0 | 2 | 1 | **no** |\n": {{}, {}, {dead: 2}},
+		"| `s` | dead | 9 | 8 | 1 | 1 |\n":            {{dead: 9}, {dead: 8}, {dead: 1}},
+		"| `s` | dead | 0 | 0 | 2 | 1 **missed** |\n": {{}, {}, {dead: 2}},
 	} {
 		if got := dead.row("s", incidents); got != want {
 			t.Errorf("got %q, want %q", got, want)

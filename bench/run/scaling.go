@@ -105,8 +105,8 @@ func (c *scaling) run(ctx context.Context) error {
 
 // measure returns the table. After an error, it has the rows that were complete.
 func (c *scaling) measure(ctx context.Context, groups []scalingGroup) (string, error) {
-	table := "\n| growth | tasks | CPU per task | ratio | commands per task | commands for a lone task | met |\n" +
-		"|---|---|---:|---:|---:|---:|---|\n"
+	table := "\n| growth | tasks | CPU per task | ratio | commands per task | commands for a lone task |\n" +
+		"|---|---|---:|---:|---:|---:|\n"
 	for _, g := range groups {
 		rows := make([]scalingRow, len(g.kinds))
 		for range c.rounds {
@@ -178,13 +178,13 @@ func (r scalingRow) medians(figure func(cost) float64) (before, after float64) {
 
 func (r scalingRow) markdown(d dimension, k taskKind) string {
 	loneBefore, loneAfter := r.medians(func(c cost) float64 { return c.lone })
-	met, loaded := max(loneBefore, loneAfter) <= maxLoneCommands, "– | – | –"
+	lone := page.Mark(fmt.Sprintf("%.0f → %.0f", loneBefore, loneAfter), max(loneBefore, loneAfter) <= maxLoneCommands)
+	loaded := "– | – | –"
 	if k != tick {
 		cpuBefore, cpuAfter := r.medians(func(c cost) float64 { return c.micros })
 		before, after := r.medians(func(c cost) float64 { return c.commands })
-		met = met && cpuAfter/cpuBefore <= maxCPURatio
-		loaded = fmt.Sprintf("%.0f → %.0f µs | %.2f | %.2f → %.2f", cpuBefore, cpuAfter, cpuAfter/cpuBefore, before, after)
+		ratio := page.Mark(fmt.Sprintf("%.2f", cpuAfter/cpuBefore), cpuAfter/cpuBefore <= maxCPURatio)
+		loaded = fmt.Sprintf("%.0f → %.0f µs | %s | %.2f → %.2f", cpuBefore, cpuAfter, ratio, before, after)
 	}
-	return fmt.Sprintf("| %d → %d %s | %s | %s | %.0f → %.0f | %s |\n", d.small, d.small*growthFactor, d.name, k, loaded,
-		loneBefore, loneAfter, map[bool]string{true: "yes", false: "**no**"}[met])
+	return fmt.Sprintf("| %d → %d %s | %s | %s | %s |\n", d.small, d.small*growthFactor, d.name, k, loaded, lone)
 }

@@ -19,10 +19,10 @@ func TestScalingRowJudgesMedians(t *testing.T) {
 		after cost
 		want  string
 	}{
-		{delayed, cost{60, 2, 5}, "| 100 → 1000 workers | delayed | 50 → 60 µs | 1.20 | 1.00 → 2.00 | 4 → 5 | yes |"},
-		{delayed, cost{61, 1, 4}, "| 1.22 | 1.00 → 1.00 | 4 → 4 | **no** |"},
-		{retried, cost{50, 1, 6}, "| 4 → 6 | **no** |"},
-		{tick, cost{0, 0, 3}, "| tick | – | – | – | 4 → 3 | yes |"},
+		{delayed, cost{60, 2, 5}, "| 100 → 1000 workers | delayed | 50 → 60 µs | 1.20 | 1.00 → 2.00 | 4 → 5 |\n"},
+		{delayed, cost{61, 1, 4}, "| 1.22 **missed** | 1.00 → 1.00 | 4 → 4 |\n"},
+		{retried, cost{50, 1, 6}, "| 4 → 6 **missed** |\n"},
+		{tick, cost{0, 0, 3}, "| tick | – | – | – | 4 → 3 |\n"},
 	} {
 		if got := (scalingRow{before, {c.after}}).markdown(dimensions[0], c.kind); !strings.Contains(got, c.want) {
 			t.Errorf("got %s, want %s", got, c.want)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/rowlock/rowlock/bench/internal/page"
 )
@@ -69,7 +68,7 @@ func (c *scheduling) tabulate(ctx context.Context) error {
 			return err
 		}
 	}
-	table := "| workload | result | ideal | Go | Python | TypeScript | BullMQ | target | met |\n|---|---|---:|---:|---:|---:|---:|---:|---|\n"
+	table := "| workload | result | ideal | Go | Python | TypeScript | BullMQ | target |\n|---|---|---:|---:|---:|---:|---:|---:|\n"
 	fmt.Print(table)
 	for _, w := range rows {
 		results, err := c.measure(ctx, w, columns)
@@ -83,8 +82,7 @@ func (c *scheduling) tabulate(ctx context.Context) error {
 	if !publishes {
 		return nil
 	}
-	heading := fmt.Sprintf("Measured on %s. Rounds: %d.\n\n", time.Now().Format(time.DateOnly), c.rounds)
-	return page.Replace(c.page, "scheduling", heading+table)
+	return page.Replace(c.page, "scheduling", roundsNote(c.rounds)+"\n\n"+table)
 }
 
 // measure returns each system's result in each round.
@@ -121,18 +119,14 @@ func (w workload) row(results map[system][]float64) string {
 			ours = append(ours, result)
 		}
 	}
-	cells = append(cells, w.format(w.target), w.verdict(ours))
+	cells = append(cells, w.targetCell(ours))
 	return "| " + strings.Join(cells, " | ") + " |\n"
 }
 
-func (w workload) verdict(results []float64) string {
-	switch {
-	case w.target == unset || results == nil:
-		return "–"
-	case slices.Max(results) > w.target:
-		return "**no**"
-	}
-	return "yes"
+// targetCell returns the target, marked if one of the results misses it.
+func (w workload) targetCell(results []float64) string {
+	met := w.target == unset || results == nil || slices.Max(results) <= w.target
+	return page.Mark(w.format(w.target), met)
 }
 
 func (w workload) format(value float64) string {

@@ -35,9 +35,9 @@ func TestMeasuresOfExecutions(t *testing.T) {
 func TestSchedulingTargetAppliesToEverySDK(t *testing.T) {
 	w := workload{name: "w", result: "tasks", ideal: unset, target: 6}
 	for want, results := range map[string]map[system][]float64{
-		"| `w` | tasks | – | 6 | – | – | 8 | 6 | yes |\n":    {goSDK: {9, 5, 6}, bullMQ: {8}},
-		"| `w` | tasks | – | 5 | 7 | – | – | 6 | **no** |\n": {goSDK: {5}, pythonSDK: {7}},
-		"| `w` | tasks | – | – | – | – | 5 | 6 | – |\n":      {bullMQ: {5}},
+		"| `w` | tasks | – | 6 | – | – | 8 | 6 |\n":            {goSDK: {9, 5, 6}, bullMQ: {8}},
+		"| `w` | tasks | – | 5 | 7 | – | – | 6 **missed** |\n": {goSDK: {5}, pythonSDK: {7}},
+		"| `w` | tasks | – | – | – | – | 5 | 6 |\n":            {bullMQ: {5}},
 	} {
 		if got := w.row(results); got != want {
 			t.Errorf("got %q, want %q", got, want)

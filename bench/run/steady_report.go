@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/bench/internal/page"
 )
 
 const (
@@ -95,11 +97,11 @@ func (r *steadyReport) verdict() string {
 		return "**No verdict:** the run ended early.\n"
 	}
 	var b strings.Builder
-	b.WriteString("| target | result | met |\n|---|---|---|\n")
+	b.WriteString("| target | result |\n|---|---|\n")
 	allMet := true
 	check := func(met bool, target, result string, args ...any) {
 		allMet = allMet && met
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", target, fmt.Sprintf(result, args...), map[bool]string{true: "yes", false: "**no**"}[met])
+		fmt.Fprintf(&b, "| %s | %s |\n", target, page.Mark(fmt.Sprintf(result, args...), met))
 	}
 	for _, size := range []struct {
 		name string

@@ -52,7 +52,7 @@ func TestVerdictNamesTheMissedTarget(t *testing.T) {
 		text := r.periodTable() + r.summary()
 		var failed []string
 		for line := range strings.Lines(text) {
-			if strings.Contains(line, "**no**") {
+			if strings.Contains(line, "**missed**") {
 				failed = append(failed, line)
 			}
 		}

@@ -1,5 +1,5 @@
-// Package page updates the generated sections of a Markdown file. A section lies between the lines "<!-- begin NAME -->" and
-// "<!-- end NAME -->".
+// Package page reads and updates the generated sections of a Markdown file. A section lies between the lines "<!-- begin NAME -->"
+// and "<!-- end NAME -->".
 package page
 
 import (
@@ -10,30 +10,36 @@ import (
 
 // Check returns an error unless the file has the named section, so that a benchmark can fail before it measures.
 func Check(file, name string) error {
-	_, _, err := split(file, name)
+	_, err := Read(file, name)
 	return err
+}
+
+// Read returns the text of the named section.
+func Read(file, name string) (string, error) {
+	_, section, _, err := split(file, name)
+	return section, err
 }
 
 // Replace replaces the text of the named section.
 func Replace(file, name, text string) error {
-	before, after, err := split(file, name)
+	before, _, after, err := split(file, name)
 	if err != nil {
 		return err
 	}
 	return os.WriteFile(file, []byte(before+text+after), 0o644)
 }
 
-// split returns the text before and after the named section, including its markers.
-func split(file, name string) (before, after string, err error) {
+// split returns the named section, and the text before and after it, which includes the markers.
+func split(file, name string) (before, section, after string, err error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return "", "", err
+		return "", "", "", err
 	}
 	begin, end := "<!-- begin "+name+" -->\n", "<!-- end "+name+" -->\n"
 	before, rest, _ := strings.Cut(string(text), begin)
-	_, after, found := strings.Cut(rest, end)
+	section, after, found := strings.Cut(rest, end)
 	if !found {
-		return "", "", fmt.Errorf("%s lacks the markers %q and %q", file, strings.TrimSpace(begin), strings.TrimSpace(end))
+		return "", "", "", fmt.Errorf("%s lacks the markers %q and %q", file, strings.TrimSpace(begin), strings.TrimSpace(end))
 	}
-	return before + begin, end + after, nil
+	return before + begin, section, end + after, nil
 }
