@@ -18,6 +18,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file is the layer between the package and bbolt. It names the buckets of the state file
+// (doc.go says what they hold), creates and opens bbolt files, and keeps an open file alive while
+// it has readers (handle).
+
 // Bucket names. They are part of the file format.
 const (
 	bucketMeta           = "meta"
@@ -43,11 +47,19 @@ func dataBuckets() []string { return bucketsUpTo(task.Kinds[len(task.Kinds)-1]) 
 // baseBuckets returns the names of the data buckets that every state file has.
 func baseBuckets() []string { return bucketsUpTo(lastBaseKind) }
 
+// bucketsUpTo returns the names of the buckets of tasks and of the record kinds up to last.
 func bucketsUpTo(last task.Kind) []string {
-	names := []string{bucketTask, bucketPayload, bucketHistory, bucketHistoryID, bucketHistoryMark, bucketHistoryDeleted}
-	for _, k := range task.Kinds {
-		if k <= last {
-			names = append(names, bucketOf(k))
+	names := []string{
+		bucketTask,
+		bucketPayload,
+		bucketHistory,
+		bucketHistoryID,
+		bucketHistoryMark,
+		bucketHistoryDeleted,
+	}
+	for _, kind := range task.Kinds {
+		if kind <= last {
+			names = append(names, bucketOf(kind))
 		}
 	}
 	return names
@@ -57,11 +69,17 @@ func bucketsUpTo(last task.Kind) []string {
 // so pages larger than the system's leave fewer pages to traverse, split and write.
 const statePage = 16 << 10
 
-// boltOptions returns the bbolt options for the state file and raft.db. Commits do not write the
-// freelist. Instead, bbolt rebuilds it with one traversal of the tree when it opens the file.
+// boltLockTimeout is how long bbolt waits for the lock of a file that another process has open.
+const boltLockTimeout = time.Second
+
+// boltOptions returns the bbolt options for the state file and raft.db. reserve is the initial size
+// of the memory mapping in bytes.
+//
+// Commits do not write the freelist. Instead, bbolt rebuilds it with one traversal of the tree when
+// it opens the file.
 func boltOptions(reserve int) *bbolt.Options {
 	return &bbolt.Options{
-		Timeout:         time.Second,
+		Timeout:         boltLockTimeout,
 		NoFreelistSync:  true,
 		FreelistType:    bbolt.FreelistMapType,
 		InitialMmapSize: reserve,
@@ -72,30 +90,42 @@ func boltOptions(reserve int) *bbolt.Options {
 // unsyncedOptions returns the options for building a file that the caller syncs once, before it
 // renames the file.
 func unsyncedOptions() *bbolt.Options {
-	o := boltOptions(0)
-	o.NoSync = true
-	o.NoGrowSync = true
-	return o
+	options := boltOptions(0 /* reserve */)
+	options.NoSync = true
+	options.NoGrowSync = true
+	return options
+}
+
+// readOnlyOptions returns the options for reading a state file without changing it.
+func readOnlyOptions() *bbolt.Options {
+	return &bbolt.Options{ReadOnly: true, Timeout: boltLockTimeout}
+}
+
+// openBolt calls bbolt.Open under guard.
+func openBolt(path string, options *bbolt.Options) (db *bbolt.DB, err error) {
+	err = guard(func() (err error) {
+		db, err = bbolt.Open(path, 0o600, options)
+		return err
+	})
+	return db, err
 }
 
 // openState opens a state file that must exist, and verifies its pages and digests.
 func openState(path string, options *bbolt.Options) (*bbolt.DB, Position, error) {
+	// The pages come first, because a damaged one can make bbolt panic where guard cannot recover.
 	found := digests{}
 	if err := checkPages(path, found); err != nil {
 		return nil, Position{}, err
 	}
-	var db *bbolt.DB
-	err := guard(func() (err error) {
-		db, err = bbolt.Open(path, 0o600, options)
-		return err
-	})
+	db, err := openBolt(path, options)
 	if err != nil {
 		return nil, Position{}, openError(path, err)
 	}
-	var pos Position
+
+	var position Position
 	err = guard(func() error {
 		return db.View(func(tx *bbolt.Tx) (err error) {
-			if pos, err = readPosition(tx); err != nil {
+			if position, err = readPosition(tx); err != nil {
 				return err
 			}
 			return found.compare(tx.Bucket([]byte(bucketMeta)))
@@ -104,7 +134,7 @@ func openState(path string, options *bbolt.Options) (*bbolt.DB, Position, error)
 	if err != nil {
 		return nil, Position{}, errors.Join(fmt.Errorf("%s: %w", path, err), db.Close())
 	}
-	return db, pos, nil
+	return db, position, nil
 }
 
 // openError translates an error from opening a bbolt file into this package's errors.
@@ -114,7 +144,9 @@ func openError(path string, err error) error {
 		return nil
 	case errors.Is(err, bolterrors.ErrTimeout):
 		return fmt.Errorf("%w: %s is in use by another process", ErrLocked, path)
-	case errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrChecksum), errors.Is(err, bolterrors.ErrVersionMismatch):
+	case errors.Is(err, bolterrors.ErrInvalid),
+		errors.Is(err, bolterrors.ErrChecksum),
+		errors.Is(err, bolterrors.ErrVersionMismatch):
 		return fmt.Errorf("%w: %s: %w", ErrCorrupt, path, err)
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, ErrCorrupt):
 		return fmt.Errorf("open %s: %w", path, err)
@@ -124,24 +156,26 @@ func openError(path string, err error) error {
 
 // createBolt creates the file at path unless it exists. It calls build on a temporary path, syncs
 // the result and renames it, so a crash never leaves a partial file at path.
-func createBolt(d Dir, path string, build func(tmp string) error) error {
-	there, err := exists(path)
-	if err != nil || there {
+func createBolt(dir Dir, path string, build func(tmp string) error) error {
+	present, err := exists(path)
+	if err != nil || present {
 		return err
 	}
-	tmp, err := disk.MkdirTemp(d.Incoming(), "create")
+
+	tmpDir, err := disk.MkdirTemp(dir.Incoming(), "create")
 	if err != nil {
 		return disk.NoSpace(err)
 	}
-	defer os.RemoveAll(tmp)
-	file := tmp + "/new.db"
-	if err := build(file); err != nil {
+	defer os.RemoveAll(tmpDir)
+
+	tmpFile := tmpDir + "/new.db"
+	if err := build(tmpFile); err != nil {
 		return fmt.Errorf("create %s: %w", path, disk.NoSpace(err))
 	}
-	if err := disk.Sync(file); err != nil {
+	if err := disk.Sync(tmpFile); err != nil {
 		return err
 	}
-	return disk.MoveDurably(file, path)
+	return disk.MoveDurably(tmpFile, path)
 }
 
 // handle is a reference-counted open state file, shared by the store and its views. The file is
@@ -170,23 +204,27 @@ func (h *handle) acquire() bool {
 	return true
 }
 
+// release removes a user. The last user of a retired handle closes the file.
 func (h *handle) release() {
 	h.mu.Lock()
 	h.users--
-	last := h.retired && h.users == 0
+	unused := h.retired && h.users == 0
 	h.mu.Unlock()
-	if last {
+
+	if unused {
 		h.close()
 	}
 }
 
-// retire rejects new users, and closes the file as soon as it has none. It must be called only once.
+// retire rejects new users, and closes the file as soon as it has none. It must be called only
+// once.
 func (h *handle) retire() {
 	h.mu.Lock()
 	h.retired = true
-	last := h.users == 0
+	unused := h.users == 0
 	h.mu.Unlock()
-	if last {
+
+	if unused {
 		h.close()
 	}
 }
@@ -205,8 +243,8 @@ func (h *handle) close() {
 type boltErrorLogger struct {
 	*bbolt.DefaultLogger // discards all messages; set by options
 
-	stop    atomic.Pointer[func()]
-	stopped atomic.Uint64 // number of timers that Errorf has stopped
+	stop    atomic.Pointer[func()] // stops the timer of the current write; nil between writes
+	stopped atomic.Uint64          // number of timers that Errorf has stopped
 }
 
 // Errorf stops the timer of the current write. bbolt calls it on the writing goroutine, before it
@@ -230,10 +268,10 @@ func (e *boltErrorLogger) stopOnError(stop func()) (end func()) {
 
 // options returns boltOptions with e as the logger.
 func (e *boltErrorLogger) options(reserve int) *bbolt.Options {
-	o := boltOptions(reserve)
 	if e.DefaultLogger == nil {
 		e.DefaultLogger = &bbolt.DefaultLogger{Logger: log.New(io.Discard, "", 0)}
 	}
-	o.Logger = e
-	return o
+	options := boltOptions(reserve)
+	options.Logger = e
+	return options
 }

@@ -11,56 +11,73 @@ import (
 
 // Catalog iterates over the tasks of a View without building a state machine, so its memory use
 // does not depend on the number of tasks. It is valid until the view is closed.
+//
+// A task's record refers to its queue and its worker's session by number. The catalog keeps only
+// those two tables in memory, and decodes each task when it is reached.
 type Catalog struct {
 	view    *View
-	queues  []task.Queue // indexed by queue number, which starts at 1
-	workers map[uint64]string
+	queues  []task.Queue      // by queue number, which starts at 1; a deleted queue has no name
+	workers map[uint64]string // the workers' names, by session ID
 }
 
 // Catalog returns a Catalog of v. It loads the queues and sessions, which task records refer to.
 func (v *View) Catalog() (*Catalog, error) {
-	c := &Catalog{view: v, queues: make([]task.Queue, 1), workers: map[uint64]string{}}
-	if err := c.records(task.KindQueue, c.queue); err != nil {
+	c := &Catalog{
+		view:    v,
+		queues:  make([]task.Queue, 1), // no queue has the number 0
+		workers: map[uint64]string{},
+	}
+	if err := c.records(task.KindQueue, c.addQueue); err != nil {
 		return nil, err
 	}
-	return c, c.records(task.KindSession, c.session)
+	err := c.records(task.KindSession, c.addSession)
+	return c, err
 }
 
 // records calls fn for each record of a kind whose keys are 64-bit numbers.
 func (c *Catalog) records(kind task.Kind, fn func(key uint64, value []byte) error) error {
+	const keySize = 1 + 8 // the kind and the number
 	bucket := bucketOf(kind)
-	var key uint64
+
+	var number uint64
 	var value []byte
-	decode := func(k, framed []byte) (err error) {
-		if len(k) != 9 || k[0] != byte(kind) {
-			return corrupt(bucket, k, "key is not valid for this record kind")
+	decode := func(key, framed []byte) (err error) {
+		if len(key) != keySize || key[0] != byte(kind) {
+			return corrupt(bucket, key, "key is not valid for this record kind")
 		}
-		key = binary.BigEndian.Uint64(k[1:])
-		value, err = unframe(bucket, k, framed)
+		number = binary.BigEndian.Uint64(key[1:])
+		value, err = unframe(bucket, key, framed)
 		return err
 	}
-	return c.view.each(bucket, decode, func() error { return fn(key, value) })
+	take := func() error { return fn(number, value) }
+	return c.view.each(bucket, decode, take)
 }
 
-func (c *Catalog) queue(number uint64, value []byte) error {
+// addQueue decodes the record of the next queue. Queue numbers must be consecutive.
+func (c *Catalog) addQueue(number uint64, record []byte) error {
 	if number != uint64(len(c.queues)) {
-		return corrupt(bucketOf(task.KindQueue), nil, fmt.Sprintf("queue %d follows %d others", number, len(c.queues)-1))
+		problem := fmt.Sprintf("queue %d follows %d others", number, len(c.queues)-1)
+		return corrupt(bucketOf(task.KindQueue), nil /* key */, problem)
 	}
-	q, err := task.DecodeQueue(uint32(number), value)
-	c.queues = append(c.queues, q)
+	queue, err := task.DecodeQueue(uint32(number), record)
+	c.queues = append(c.queues, queue)
 	return err
 }
 
-func (c *Catalog) session(id uint64, value []byte) (err error) {
-	c.workers[id], err = task.DecodeWorker(id, value)
+// addSession keeps the name of a session's worker.
+func (c *Catalog) addSession(id uint64, record []byte) error {
+	worker, err := task.DecodeWorker(id, record)
+	c.workers[id] = worker
 	return err
 }
 
 // Queues returns all queues, ordered by number.
 func (c *Catalog) Queues() []task.Queue {
-	return slices.DeleteFunc(slices.Clone(c.queues[1:]), func(q task.Queue) bool { return q.Name == "" }) // skip deleted queues
+	isDeleted := func(queue task.Queue) bool { return queue.Name == "" }
+	return slices.DeleteFunc(slices.Clone(c.queues[1:]), isDeleted)
 }
 
+// queueName returns the name of a queue, or "" if it does not exist.
 func (c *Catalog) queueName(number uint32) string {
 	if uint64(number) < uint64(len(c.queues)) {
 		return c.queues[number].Name
@@ -73,37 +90,42 @@ func (c *Catalog) queueName(number uint32) string {
 func (c *Catalog) Live(fn func(t *task.Task) error) error {
 	var id task.ID
 	var stored taskValue
-	decode := func(k, b []byte) (err error) {
-		if len(k) != 8 {
-			return corrupt(bucketTask, k, "key is not a task key")
+	decode := func(key, value []byte) (err error) {
+		if len(key) != taskKeySize {
+			return corrupt(bucketTask, key, "key is not a task key")
 		}
-		id = taskID(k)
-		stored, err = decodeTaskValue(k, b)
+		id = taskID(key)
+		stored, err = decodeTaskValue(key, value)
 		return err
 	}
-	return c.view.each(bucketTask, decode, func() error {
+	take := func() error {
 		t, err := c.decode(id, stored.record)
 		if err != nil {
 			return err
 		}
 		return fn(&t)
-	})
+	}
+	return c.view.each(bucketTask, decode, take)
 }
 
+// decode decodes the record of a live task, and fills in the names of its queue and its worker.
 func (c *Catalog) decode(id task.ID, record []byte) (task.Task, error) {
-	t, err := task.DecodeTask(id, record, c.queueName)
 	key := taskKey(id)
+	t, err := task.DecodeTask(id, record, c.queueName)
 	if err != nil {
-		return task.Task{}, fmt.Errorf("%w: %w", corrupt(bucketTask, key[:], "record of task "+id.String()), err)
+		damage := corrupt(bucketTask, key[:], "record of task "+id.String())
+		return task.Task{}, fmt.Errorf("%w: %w", damage, err)
 	}
 	if t.Queue == "" {
-		return task.Task{}, corrupt(bucketTask, key[:], "task "+id.String()+" is in a queue that does not exist")
+		problem := "task " + id.String() + " is in a queue that does not exist"
+		return task.Task{}, corrupt(bucketTask, key[:], problem)
 	}
-	if n := len(t.Errors); n > 0 {
-		t.Worker = t.Errors[n-1].Worker
-	}
+
+	// The worker is the one that is running the task, or else the one that reported its last error.
 	if t.State == task.Running {
 		t.Worker = c.workers[t.Session]
+	} else if n := len(t.Errors); n > 0 {
+		t.Worker = t.Errors[n-1].Worker
 	}
 	return t, nil
 }
@@ -127,22 +149,32 @@ const catalogStep = 256
 // Finished calls fn for each task in the history, including its payload, and stops at the first
 // error. It visits one queue at a time, and each queue's tasks in the order in which they finished.
 func (c *Catalog) Finished(fn func(t *task.Task) error) error {
-	for _, q := range c.queues[1:] {
-		for from := q.History.First; from < q.History.Next; {
-			tasks, err := c.view.FinishedFrom(q.Number, from, catalogStep)
-			if err != nil {
+	for _, queue := range c.queues[1:] {
+		if err := c.finishedIn(&queue, fn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finishedIn is Finished for one queue.
+func (c *Catalog) finishedIn(queue *task.Queue, fn func(t *task.Task) error) error {
+	from := queue.History.First
+	for from < queue.History.Next {
+		tasks, err := c.view.FinishedFrom(queue.Number, from, catalogStep)
+		if err != nil {
+			return err
+		}
+		if len(tasks) == 0 {
+			return nil // the remaining tasks were deleted
+		}
+
+		for i := range tasks {
+			if err := fn(&tasks[i]); err != nil {
 				return err
 			}
-			if len(tasks) == 0 { // the remaining tasks were deleted
-				break
-			}
-			for i := range tasks {
-				if err := fn(&tasks[i]); err != nil {
-					return err
-				}
-			}
-			from = tasks[len(tasks)-1].HistorySequence + 1
 		}
+		from = tasks[len(tasks)-1].HistorySequence + 1
 	}
 	return nil
 }
@@ -150,30 +182,48 @@ func (c *Catalog) Finished(fn func(t *task.Task) error) error {
 // Task returns the live or finished task with the given ID, including its payload. It reports false
 // if there is no such task.
 func (c *Catalog) Task(id task.ID) (task.Task, bool, error) {
-	var stored taskValue
-	found := false
-	err := guard(func() (err error) {
-		key := taskKey(id)
-		b := c.view.tx.Bucket([]byte(bucketTask)).Get(key[:])
-		found = b != nil
-		if found {
-			stored, err = decodeTaskValue(key[:], b)
-		}
-		return err
-	})
+	stored, isLive, err := c.liveValue(id)
 	if err != nil {
 		return task.Task{}, false, err
 	}
-	if found {
-		t, err := c.decode(id, stored.record)
-		if err == nil {
-			err = c.Hydrate(&t)
-		}
-		return t, err == nil, err
+	if !isLive {
+		return c.finishedTask(id)
 	}
-	t, ok, err := c.view.Finished(id)
-	if err != nil || !ok || uint64(t.QueueNumber) >= uint64(len(c.queues)) || t.HistorySequence < c.queues[t.QueueNumber].History.First {
+
+	t, err := c.decode(id, stored.record)
+	if err == nil {
+		err = c.Hydrate(&t)
+	}
+	return t, err == nil, err
+}
+
+// liveValue looks for a task in the bucket of live tasks.
+func (c *Catalog) liveValue(id task.ID) (stored taskValue, found bool, err error) {
+	err = guard(func() (err error) {
+		key := taskKey(id)
+		value := c.view.tx.Bucket([]byte(bucketTask)).Get(key[:])
+		found = value != nil
+		if found {
+			stored, err = decodeTaskValue(key[:], value)
+		}
+		return err
+	})
+	return stored, found, err
+}
+
+// finishedTask looks for a task in the history.
+func (c *Catalog) finishedTask(id task.ID) (task.Task, bool, error) {
+	t, found, err := c.view.Finished(id)
+	if err != nil || !found {
 		return task.Task{}, false, err
+	}
+	if uint64(t.QueueNumber) >= uint64(len(c.queues)) {
+		return task.Task{}, false, nil
+	}
+
+	// The queue's record may have trimmed more of the history than View.Finished knows.
+	if t.HistorySequence < c.queues[t.QueueNumber].History.First {
+		return task.Task{}, false, nil
 	}
 	return t, true, nil
 }

@@ -21,12 +21,17 @@ var ErrNotEmpty = errors.New("the directory isn't empty")
 // A restore writes several files, so a crash can leave it incomplete. Begin therefore writes a
 // marker, which Finish removes. A server refuses to start from a marked directory (see Unfinished),
 // and a repeated restore overwrites it.
+//
+// In between, Fill installs the state file, which the caller has written to a file from CreateImage
+// and passed through PrepareRestore (restore.go).
 type Claim struct {
 	Dir  Dir
 	lock *dirLock
-	// unfinished is the cluster ID of an interrupted restore into the directory. finished is the
-	// cluster ID of a completed restore from which no member has been started.
-	unfinished, finished string
+
+	// What an earlier restore has left in the directory, as the ID of the cluster that it created.
+	// At most one is set.
+	unfinished string // the restore was interrupted
+	finished   string // the restore completed, but no member has been started from the directory
 }
 
 // restoringFile is the content of the marker of an unfinished restore.
@@ -42,51 +47,60 @@ type restoringFile struct {
 // another of the directories. ClaimForRestore returns ErrNotEmpty for any other contents, and
 // ErrLocked if another process is using a directory.
 func ClaimForRestore(dirs []string) (claims []*Claim, err error) {
-	defer func() {
-		if err != nil {
-			for _, c := range claims {
-				err = errors.Join(err, c.Close())
-			}
-			claims = nil
-		}
-	}()
-	unfinished := map[string]bool{}
+	unfinished := map[string]bool{} // by cluster ID
 	for _, dir := range dirs {
 		c, err := claim(Dir(dir))
 		if err != nil {
-			return claims, err
+			return nil, abandonClaims(claims, err)
 		}
 		claims = append(claims, c)
 		unfinished[c.unfinished] = true
 	}
+
 	for _, c := range claims {
 		if c.finished != "" && !unfinished[c.finished] {
-			return claims, fmt.Errorf("%w: %s holds the state of cluster %s: restore into another directory, or remove this one", ErrNotEmpty, c.Dir, c.finished)
+			err := fmt.Errorf(
+				"%w: %s holds the state of cluster %s: restore into another directory, or remove this one",
+				ErrNotEmpty, c.Dir, c.finished)
+			return nil, abandonClaims(claims, err)
 		}
 	}
 	return claims, nil
 }
 
-func claim(d Dir) (*Claim, error) {
-	if err := d.create(); err != nil {
+// abandonClaims closes claims after the failure err, and returns err joined with their errors.
+func abandonClaims(claims []*Claim, err error) error {
+	for _, c := range claims {
+		err = errors.Join(err, c.Close())
+	}
+	return err
+}
+
+// claim creates and locks one directory, and inspects its contents.
+func claim(dir Dir) (*Claim, error) {
+	if err := dir.create(); err != nil {
 		return nil, err
 	}
-	// A directory that has none of Rowlock's names is refused before the lock and the tag are
-	// created in it.
-	if found, err := d.existingNames(); err == nil && len(found) == 0 {
-		if err := (&Claim{Dir: d}).inspect(); err != nil {
+
+	// Locking creates the lock file and the tag. A directory that has none of Rowlock's files is
+	// inspected before that, so that a refusal leaves it unchanged.
+	ownNames, err := dir.existingNames()
+	if err == nil && len(ownNames) == 0 {
+		unlocked := &Claim{Dir: dir}
+		if err := unlocked.inspect(); err != nil {
 			return nil, err
 		}
 	}
-	lock, err := lockDir(d)
+
+	lock, err := lockDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	c := &Claim{Dir: d, lock: lock}
+	c := &Claim{Dir: dir, lock: lock}
 	if err := c.inspect(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	if err := d.cleanIncoming(); err != nil {
+	if err := dir.cleanIncoming(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return c, nil
@@ -95,63 +109,80 @@ func claim(d Dir) (*Claim, error) {
 // inspect sets c.unfinished or c.finished from the directory's contents. It returns ErrNotEmpty if
 // a restore cannot have left them.
 func (c *Claim) inspect() error {
-	mark, marked, err := Unfinished(string(c.Dir))
+	clusterID, marked, err := Unfinished(string(c.Dir))
 	if err != nil {
 		return err
 	}
 	if marked {
-		c.unfinished = mark
+		c.unfinished = clusterID
 		return nil
 	}
-	entries, err := os.ReadDir(string(c.Dir))
+
+	hasState, hasIdentity, err := c.restoredFiles()
 	if err != nil {
-		return fmt.Errorf("read the data directory: %w", err)
+		return err
 	}
-	state := false
-	identity := false
-	for _, e := range entries {
-		switch filepath.Join(string(c.Dir), e.Name()) {
-		case c.Dir.Restoring() + disk.New: // a restore crashed while writing its marker
-		case c.Dir.path(tagName), c.Dir.Lock(), c.Dir.Incoming(), c.Dir.path("lost+found"): // lost+found exists at a mount point
-		case c.Dir.path(authName): // Fill sets it anyway
-		case c.Dir.State():
-			state = true
-		case c.Dir.Identity():
-			identity = true
-		default:
-			return fmt.Errorf("%w: %s has %s: restore into another directory, or empty this one", ErrNotEmpty, c.Dir, e.Name())
-		}
-	}
-	if !state && !identity {
+	if !hasState && !hasIdentity {
 		return nil
 	}
-	id, ok, err := LoadIdentity(string(c.Dir))
-	if err != nil || !ok || !state || id.ClusterID == "" {
-		return fmt.Errorf("%w: %s has a member's files: restore into another directory, or empty this one", ErrNotEmpty, c.Dir)
+
+	// A completed restore leaves both files, and an identity that names the cluster.
+	identity, found, err := LoadIdentity(string(c.Dir))
+	namesCluster := err == nil && found && identity.ClusterID != ""
+	if !hasState || !namesCluster {
+		return fmt.Errorf(
+			"%w: %s has a member's files: restore into another directory, or empty this one",
+			ErrNotEmpty, c.Dir)
 	}
-	c.finished = id.ClusterID
+	c.finished = identity.ClusterID
 	return nil
 }
 
-// CreateImage creates an empty temporary file in the directory, to receive the state file.
-func (c *Claim) CreateImage() (*os.File, error) {
-	f, err := disk.CreateTemp(c.Dir.Incoming(), "image")
+// restoredFiles reports which of the two files that a restore writes are in the directory. It
+// returns ErrNotEmpty if the directory has a file that a restore cannot have left, such as a log.
+func (c *Claim) restoredFiles() (hasState, hasIdentity bool, err error) {
+	entries, err := os.ReadDir(string(c.Dir))
 	if err != nil {
-		return nil, fmt.Errorf("create image: %w", disk.NoSpace(err))
+		return false, false, fmt.Errorf("read the data directory: %w", err)
 	}
-	return f, nil
+
+	for _, entry := range entries {
+		switch filepath.Join(string(c.Dir), entry.Name()) {
+		case c.Dir.State():
+			hasState = true
+		case c.Dir.Identity():
+			hasIdentity = true
+		case c.Dir.path(tagName), c.Dir.Lock(), c.Dir.Incoming():
+			// The claim itself creates these.
+		case c.Dir.Restoring() + disk.New:
+			// A restore crashed while writing its marker.
+		case c.Dir.path(authName):
+			// Fill sets this marker in any case.
+		case c.Dir.path("lost+found"):
+			// The directory is a mount point.
+		default:
+			return false, false, fmt.Errorf(
+				"%w: %s has %s: restore into another directory, or empty this one",
+				ErrNotEmpty, c.Dir, entry.Name())
+		}
+	}
+	return hasState, hasIdentity, nil
 }
+
+// CreateImage creates an empty temporary file in the directory, to receive the state file.
+func (c *Claim) CreateImage() (*os.File, error) { return CreateStateCopy(string(c.Dir)) }
 
 // Begin durably marks the directory as being restored, and then removes the files of any earlier
 // attempt.
 func (c *Claim) Begin(clusterID string) error {
-	b, err := json.Marshal(restoringFile{clusterID})
+	marker, err := json.Marshal(restoringFile{ClusterID: clusterID})
 	if err != nil {
 		return fmt.Errorf("mark the restore as started: %w", err)
 	}
-	if err := disk.WriteDurably(c.Dir.Restoring(), append(b, '\n')); err != nil {
+	if err := disk.WriteDurably(c.Dir.Restoring(), append(marker, '\n')); err != nil {
 		return fmt.Errorf("mark the restore as started: %w", err)
 	}
+
 	for _, path := range []string{c.Dir.State(), c.Dir.Identity(), c.Dir.Log(), c.Dir.Diverged()} {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove the files of an unfinished restore: %w", err)
@@ -173,7 +204,7 @@ func (c *Claim) Fill(image string, id Identity) error {
 	if err := disk.MoveDurably(image, c.Dir.State()); err != nil {
 		return err
 	}
-	if err := SetAuthRequired(string(c.Dir), true); err != nil {
+	if err := SetAuthRequired(string(c.Dir), true /* required */); err != nil {
 		return err
 	}
 	return SaveIdentity(string(c.Dir), id)
@@ -193,22 +224,22 @@ func (c *Claim) Close() error { return errors.Join(c.Dir.cleanIncoming(), c.lock
 // Unfinished reports whether dir has the marker of an interrupted restore, and returns the ID of
 // the cluster that the restore was creating. The ID is empty if the marker is damaged.
 func Unfinished(dir string) (clusterID string, marked bool, err error) {
-	b, err := os.ReadFile(Dir(dir).Restoring())
+	marker, err := os.ReadFile(Dir(dir).Restoring())
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", false, nil
 	}
 	if err != nil {
 		return "", true, fmt.Errorf("read the marker of an unfinished restore: %w", err)
 	}
-	return restoreCluster(b), true, nil // a damaged marker still counts
+	return restoreCluster(marker), true, nil // a damaged marker still counts
 }
 
 // restoreCluster returns the cluster ID in the marker of an unfinished restore, or "" if the text
 // is not such a marker.
 func restoreCluster(marker []byte) string {
-	var f restoringFile
-	if json.Unmarshal(marker, &f) != nil {
+	var content restoringFile
+	if err := json.Unmarshal(marker, &content); err != nil {
 		return ""
 	}
-	return f.ClusterID
+	return content.ClusterID
 }

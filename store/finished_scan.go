@@ -7,6 +7,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file scans a queue's history, which holds its finished tasks in the order in which they
+// finished. A task's place in that order is its sequence number, and consecutive tasks are stored
+// together in a chunk (chunk.go).
+//
+// A search may visit many tasks for each one that it returns, so a scan decodes as little as it
+// can. Walk hands out each task still encoded, and the caller chooses how much of it to read: the
+// headline at the start of its record, the record, or the payload too. Sift and PassFinished are
+// built on Walk. Reads that decode every task are in finished.go.
+
 // Pass selects the tasks of a queue's history with sequence numbers in [From, Before).
 type Pass struct {
 	Queue        uint32
@@ -30,6 +39,8 @@ type Sieve func(record, payload []byte) bool
 // Empty reports whether the prefilter rejects nothing.
 func (f Prefilter) Empty() bool { return f.Record == nil && f.Payload == nil }
 
+// access returns what a pass should read ahead. Payloads are included only if the prefilter reads
+// that of every task.
 func (f Prefilter) access() access {
 	if f.Record == nil && f.Payload != nil {
 		return passValues
@@ -39,45 +50,54 @@ func (f Prefilter) access() access {
 
 // Walk calls look for each task of a pass that was not deleted, until look returns false or an
 // error. The task is valid only during that call.
-func (v *View) Walk(p Pass, look func(*Encoded) (more bool, err error)) error {
+func (v *View) Walk(pass Pass, look func(*Encoded) (more bool, err error)) error {
 	return v.guard(func() error {
-		mark, err := v.mark(p.Queue)
+		watermark, err := v.mark(pass.Queue)
 		if err != nil {
 			return err
 		}
-		p.From = max(p.From, mark)
-		h := v.historyOf(p.Queue, p.Prefilter.access(), p.Backwards)
-		e := &Encoded{cursor: h.cursor, prefilter: p.Prefilter}
-		return h.each(p.From, p.Before, func(c chunk) (bool, error) {
-			e.chunk = c
-			e.payloadsRequested = false
-			return v.walkChunk(&p, e, look)
+		pass.From = max(pass.From, watermark) // earlier tasks have been trimmed
+
+		history := v.historyOf(pass.Queue, pass.Prefilter.access(), pass.Backwards)
+		current := &Encoded{cursor: history.cursor, prefilter: pass.Prefilter}
+		return history.each(pass.From, pass.Before, func(c chunk) (bool, error) {
+			current.chunk = c
+			current.payloadsRequested = false
+			return v.walkChunk(&pass, current, look)
 		})
 	})
 }
 
-// walkChunk calls look for the tasks of e.chunk that belong to the pass. It reports whether to
-// continue.
-func (v *View) walkChunk(p *Pass, e *Encoded, look func(*Encoded) (bool, error)) (more bool, err error) {
-	from := max(p.From, e.chunk.first)
-	before := min(p.Before, e.chunk.last()+1)
-	someDeleted := v.someDeleted(p.Queue, from, before)
+// walkChunk calls look for the tasks of current.chunk that belong to the pass. It reports whether
+// to continue.
+func (v *View) walkChunk(
+	pass *Pass,
+	current *Encoded,
+	look func(*Encoded) (bool, error),
+) (more bool, err error) {
+	from := max(pass.From, current.chunk.first)
+	before := min(pass.Before, current.chunk.last()+1)
+	someDeleted := v.someDeleted(pass.Queue, from, before) // if false, no task needs a lookup
+
 	for n := range before - from {
-		e.Sequence = from + n
-		if p.Backwards {
-			e.Sequence = before - 1 - n
+		current.Sequence = from + n
+		if pass.Backwards {
+			current.Sequence = before - 1 - n
 		}
+
 		if someDeleted {
-			gone, err := v.deleted(p.Queue, e.Sequence)
+			deleted, err := v.deleted(pass.Queue, current.Sequence)
 			if err != nil {
 				return false, err
 			}
-			if gone {
+			if deleted {
 				continue
 			}
 		}
+
+		// look is the caller's code, whose panics must not be reported as corruption.
 		more = callback(func() bool {
-			more, err = look(e)
+			more, err = look(current)
 			return more
 		})
 		if !more || err != nil {
@@ -87,12 +107,13 @@ func (v *View) walkChunk(p *Pass, e *Encoded, look func(*Encoded) (bool, error))
 	return true, nil
 }
 
-// someDeleted reports whether any task of queue with a sequence number in [from, before) was deleted.
+// someDeleted reports whether a task of queue with a sequence number in [from, before) was deleted.
 func (v *View) someDeleted(queue uint32, from, before uint64) bool {
 	first := historyKey(queue, from)
 	end := historyKey(queue, before)
-	k, _ := v.tx.Bucket([]byte(bucketHistoryDeleted)).Cursor().Seek(first[:])
-	return k != nil && bytes.Compare(k, end[:]) < 0
+	tombstones := v.tx.Bucket([]byte(bucketHistoryDeleted)).Cursor()
+	key, _ := tombstones.Seek(first[:])
+	return key != nil && bytes.Compare(key, end[:]) < 0
 }
 
 // Encoded is the task that a Walk has reached. Its methods read only as much as they need.
@@ -102,9 +123,10 @@ type Encoded struct {
 	chunk             chunk
 	cursor            *cursor
 	prefilter         Prefilter
-	payloadsRequested bool // those of chunk
+	payloadsRequested bool // whether the kernel has been asked to read the chunk's payloads
 }
 
+// position returns the task's index within its chunk.
 func (e *Encoded) position() int { return e.chunk.position(e.Sequence) }
 
 // ID returns the task's ID.
@@ -112,17 +134,20 @@ func (e *Encoded) ID() task.ID { return e.chunk.id(e.position()) }
 
 // Size returns the stored bytes of the task's record and payload.
 func (e *Encoded) Size() int {
-	return len(e.chunk.record(e.position())) + len(e.chunk.unverifiedPayload(e.position()))
+	i := e.position()
+	return len(e.chunk.record(i)) + len(e.chunk.unverifiedPayload(i))
 }
 
 // Headline decodes the start of the task's record, which is about fifty times faster than Decode.
 func (e *Encoded) Headline() (task.Headline, error) {
-	h, err := task.ReadHeadline(e.chunk.record(e.position()))
-	if err != nil || h.ID != e.ID() {
+	record := e.chunk.record(e.position())
+	headline, err := task.ReadHeadline(record)
+	if err != nil || headline.ID != e.ID() {
 		key := historyKey(e.chunk.queue, e.Sequence)
-		return h, corrupt(bucketHistory, key[:], "record of task "+e.ID().String()+" has an invalid header")
+		problem := "record of task " + e.ID().String() + " has an invalid header"
+		return headline, corrupt(bucketHistory, key[:], problem)
 	}
-	return h, nil
+	return headline, nil
 }
 
 // Rejected reports whether the pass's prefilter rejects the task. A damaged payload is no reason
@@ -139,6 +164,8 @@ func (e *Encoded) Rejected() bool {
 	return err == nil && !e.prefilter.Payload(record, payload)
 }
 
+// payload verifies and returns the task's payload. The first call for a chunk reads ahead all of
+// the chunk's payloads.
 func (e *Encoded) payload() ([]byte, error) {
 	if !e.payloadsRequested {
 		e.payloadsRequested = true
@@ -151,7 +178,8 @@ func (e *Encoded) payload() ([]byte, error) {
 func (e *Encoded) Decode() (task.Task, error) {
 	payload, err := e.payload()
 	if err != nil {
-		return task.Task{}, &DamagedTasksError{Tasks: []task.FinishedRef{e.chunk.ref(e.Sequence)}, Err: err}
+		damaged := []task.FinishedRef{e.chunk.ref(e.Sequence)}
+		return task.Task{}, &DamagedTasksError{Tasks: damaged, Err: err}
 	}
 	return e.chunk.copy(e.Sequence, payload).decode()
 }
@@ -165,30 +193,37 @@ const siftBytes = 16 * task.ReadBytes
 // The last task tells the caller how far back in time the result reaches. It may be a rejected
 // task, which then lacks its payload.
 func (v *View) Sift(queue uint32, from, before uint64, f Prefilter) (tasks []task.Task, err error) {
-	examined := 0
-	accepted := 0
-	pass := Pass{Queue: queue, From: from, Before: before, Backwards: true, Prefilter: f}
+	pass := Pass{
+		Queue:     queue,
+		From:      from,
+		Before:    before,
+		Backwards: true,
+		Prefilter: f,
+	}
+	var examinedBytes, acceptedBytes int
 	err = v.Walk(pass, func(e *Encoded) (bool, error) {
 		size := e.Size()
-		examined += size
-		last := e.Sequence == from || examined > siftBytes
+		examinedBytes += size
+		isLast := e.Sequence == from || examinedBytes > siftBytes
 
 		var t task.Task
 		var err error
 		switch {
 		case !e.Rejected():
 			t, err = e.Decode()
-			accepted += size
-		case last:
-			t, err = e.chunk.copy(e.Sequence, nil).decode()
+			acceptedBytes += size
+		case isLast:
+			t, err = e.chunk.copy(e.Sequence, nil /* payload */).decode()
 		default:
 			return true, nil
 		}
 		if err != nil && v.isErased(e.ID()) {
-			return true, nil
+			return true, nil // see IgnoreDamage
 		}
+
 		tasks = append(tasks, t)
-		return !last && accepted < task.ReadBytes, err
+		more := !isLast && acceptedBytes < task.ReadBytes
+		return more, err
 	})
 	if err != nil {
 		return nil, err
@@ -203,7 +238,9 @@ func (v *View) SiftFinished(queue uint32, from, before uint64, passes Sieve) ([]
 		return nil, err
 	}
 	slices.Reverse(tasks)
-	oldest, err := v.FinishedFrom(queue, tasks[0].HistorySequence, 1)
+
+	// Sift may have returned the oldest task without its payload, so that task is read again.
+	oldest, err := v.FinishedFrom(queue, tasks[0].HistorySequence, 1 /* limit */)
 	copy(tasks, oldest)
 	return tasks, err
 }
@@ -211,20 +248,39 @@ func (v *View) SiftFinished(queue uint32, from, before uint64, passes Sieve) ([]
 // PassFinished calls look with the headline of each task of a queue's history with a sequence
 // number in [from, before), until look returns false. It visits the oldest task first, or the
 // newest if backwards is true.
-func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, look func(sequence uint64, h task.Headline) (more bool)) error {
-	return v.PassEncoded(queue, from, before, backwards, func(sequence uint64, t task.EncodedTask) bool { return look(sequence, t.Headline) })
+func (v *View) PassFinished(
+	queue uint32,
+	from, before uint64,
+	backwards bool,
+	look func(sequence uint64, h task.Headline) (more bool),
+) error {
+	lookAtHeadline := func(sequence uint64, t task.EncodedTask) bool {
+		return look(sequence, t.Headline)
+	}
+	return v.PassEncoded(queue, from, before, backwards, lookAtHeadline)
 }
 
 // PassEncoded is like PassFinished, but also passes each task's stored bytes. The payload is
 // neither verified nor read ahead.
-func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, look func(uint64, task.EncodedTask) bool) error {
+func (v *View) PassEncoded(
+	queue uint32,
+	from, before uint64,
+	backwards bool,
+	look func(uint64, task.EncodedTask) bool,
+) error {
 	pass := Pass{Queue: queue, From: from, Before: before, Backwards: backwards}
 	return v.Walk(pass, func(e *Encoded) (bool, error) {
-		h, err := e.Headline()
+		headline, err := e.Headline()
 		if err != nil {
 			return false, err
 		}
+
 		i := e.position()
-		return look(e.Sequence, task.EncodedTask{Headline: h, Record: e.chunk.record(i), Payload: e.chunk.unverifiedPayload(i)}), nil
+		more := look(e.Sequence, task.EncodedTask{
+			Headline: headline,
+			Record:   e.chunk.record(i),
+			Payload:  e.chunk.unverifiedPayload(i),
+		})
+		return more, nil
 	})
 }

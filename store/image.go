@@ -18,6 +18,16 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
+// An image is a complete copy of a state file, such as a snapshot from the leader or the state in a
+// backup. It replaces a member's state in three steps:
+//
+//  1. CreateImage or ReceiveImage puts it in a temporary file in the data directory.
+//  2. PrepareImage verifies it.
+//  3. Store.Replace renames it over the state file.
+//
+// The image of an online restore must survive a restart until its log entry is applied. AdoptImage
+// therefore stages it in Dir.Images, under a name made from its SHA-256 digest.
+
 // CreateImage creates an empty temporary file in the data directory, to hold an image. Open removes
 // any such files that remain.
 func (s *Store) CreateImage() (*os.File, error) { return CreateStateCopy(string(s.dir)) }
@@ -34,15 +44,16 @@ func CreateStateCopy(dir string) (*os.File, error) {
 // PrepareImage verifies every page and checksum of a received image, syncs it, and returns its
 // position. It does not modify the file.
 func PrepareImage(path string) (Position, error) {
-	db, pos, err := openState(path, &bbolt.Options{ReadOnly: true, Timeout: boltOptions(0).Timeout})
+	db, position, err := openState(path, readOnlyOptions())
 	if err != nil {
 		return Position{}, err
 	}
+
 	err = guard(func() error { return db.View(verify) })
 	if err = errors.Join(err, db.Close()); err != nil {
 		return Position{}, fmt.Errorf("%s: %w", path, err)
 	}
-	return pos, disk.Sync(path)
+	return position, disk.Sync(path)
 }
 
 // verify checks every checksum of a state file, and that each task has its payload.
@@ -52,11 +63,14 @@ func verify(tx *bbolt.Tx) error {
 		if bucket == nil { // no record of this kind has been written
 			continue
 		}
-		check := func(key, value []byte) error { return verifyValue(name, key, value) }
-		if name == bucketTask {
-			check = func(key, value []byte) error { return verifyTask(tx, key, value) }
-		}
-		if err := forEach(bucket, passValues, check); err != nil {
+
+		err := forEach(bucket, passValues, func(key, value []byte) error {
+			if name == bucketTask {
+				return verifyTask(tx, key, value)
+			}
+			return verifyValue(name, key, value)
+		})
+		if err != nil {
 			return err
 		}
 	}
@@ -67,11 +81,11 @@ func verify(tx *bbolt.Tx) error {
 func verifyValue(bucket string, key, value []byte) (err error) {
 	switch bucket {
 	case bucketTask:
-		t, err := decodeTaskValue(key, value)
-		if err != nil || t.outside {
+		stored, err := decodeTaskValue(key, value)
+		if err != nil || stored.outside {
 			return err
 		}
-		return checkPayload(bucketTask, key, t.payload, t.payloadCRC)
+		return checkPayload(bucketTask, key, stored.payload, stored.payloadCRC)
 	case bucketHistory:
 		return verifyChunk(key, value)
 	case bucketHistoryID:
@@ -82,24 +96,19 @@ func verifyValue(bucket string, key, value []byte) (err error) {
 	return err
 }
 
-func verifyTask(tx *bbolt.Tx, k, b []byte) error {
-	t, err := decodeTaskValue(k, b)
+// verifyTask checks the record of a live task and its payload, which may be in the payload bucket.
+func verifyTask(tx *bbolt.Tx, key, value []byte) error {
+	stored, err := decodeTaskValue(key, value)
 	if err != nil {
 		return err
 	}
-	payload := t.payload
-	if t.outside {
-		framed := tx.Bucket([]byte(bucketPayload)).Get(k)
-		if len(framed) != crcSize+t.payloadLen {
-			return corrupt(bucketPayload, k, "payload is missing or has the wrong size")
-		}
-		payload = framed[crcSize:]
-	}
-	return checkPayload(bucketTask, k, payload, t.payloadCRC)
+	_, err = stored.verifiedPayload(tx, key)
+	return err
 }
 
-func verifyChunk(k, b []byte) error {
-	c, err := decodeChunk(k, b)
+// verifyChunk checks a chunk of the history and the payload of each of its tasks.
+func verifyChunk(key, value []byte) error {
+	c, err := decodeChunk(key, value)
 	if err != nil {
 		return err
 	}
@@ -127,25 +136,30 @@ func (s *Store) Replace(path string) error {
 	if _, err := s.current(); err != nil {
 		return err
 	}
-	defer s.options.Watchdog.Start("replace state file")()
-	h, pos, trims, err := s.openFile(path)
+	stopWatchdog := s.options.Watchdog.Start("replace state file")
+	defer stopWatchdog()
+
+	// The image is opened and synced first, while a failure can still leave the store unchanged.
+	image, position, trims, err := s.openFile(path)
 	if err != nil {
 		return fmt.Errorf("replace state file: %w", err)
 	}
 	if err := disk.Sync(path); err != nil {
-		h.retire()
+		image.retire()
 		return fmt.Errorf("replace state file: %w", err)
 	}
 	if err := os.Rename(path, s.dir.State()); err != nil {
-		h.retire()
+		image.retire()
 		return fmt.Errorf("replace state file: %w", err)
 	}
+
 	s.trims = trims
 	s.mu.Lock()
 	s.handle.retire()
-	s.handle = h
-	s.position = pos
+	s.handle = image
+	s.position = position
 	s.mu.Unlock()
+
 	if err := disk.Sync(filepath.Dir(s.dir.State())); err != nil {
 		s.failed = fmt.Errorf("replace state file: %w", err)
 		return s.failed
@@ -159,36 +173,58 @@ var ErrNoImage = errors.New("no such image")
 // imageName returns the file name of the staged image with the given SHA-256 digest.
 func imageName(sum [sha256.Size]byte) string { return hex.EncodeToString(sum[:]) + ".db" }
 
+// imageNames matches the results of imageName.
 var imageNames = regexp.MustCompile(`^[0-9a-f]{64}\.db$`)
 
 // ReceiveImage copies a state file with a known size and digest into a file from CreateImage, and
 // syncs it. It removes the file after an error. It returns ErrCorrupt if the size or digest does
 // not match, and ErrNoSpace if the disk is full.
-func (s *Store) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader) (path string, err error) {
-	f, err := s.CreateImage()
+func (s *Store) ReceiveImage(
+	sum [sha256.Size]byte,
+	size uint64,
+	from io.Reader,
+) (path string, err error) {
+	file, err := s.CreateImage()
 	if err != nil {
 		return "", err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, os.Remove(f.Name()))
+			err = errors.Join(err, os.Remove(file.Name()))
 		}
 	}()
-	h := sha256.New()
-	n, err := io.Copy(io.MultiWriter(f, h), io.LimitReader(from, int64(min(size, math.MaxInt64-1))+1))
-	switch {
-	case err != nil:
-	case uint64(n) != size:
-		err = fmt.Errorf("%w: received %d bytes of the state file, but %d were announced", ErrCorrupt, n, size)
-	case [sha256.Size]byte(h.Sum(nil)) != sum:
-		err = fmt.Errorf("%w: the received state file differs from the one announced: its SHA-256 is %x, not %x", ErrCorrupt, h.Sum(nil), sum)
-	default:
-		err = f.Sync()
+
+	err = copyAnnouncedImage(file, from, sum, size)
+	if err == nil {
+		err = file.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	if err = errors.Join(err, file.Close()); err != nil {
 		return "", fmt.Errorf("receive state file: %w", disk.NoSpace(err))
 	}
-	return f.Name(), nil
+	return file.Name(), nil
+}
+
+// copyAnnouncedImage copies an image, and returns ErrCorrupt unless it has the given digest and
+// size.
+func copyAnnouncedImage(to io.Writer, from io.Reader, sum [sha256.Size]byte, size uint64) error {
+	// One byte more than announced is enough to detect an image that is too long.
+	limit := int64(min(size, math.MaxInt64-1)) + 1
+	hash := sha256.New()
+	copied, err := io.Copy(io.MultiWriter(to, hash), io.LimitReader(from, limit))
+	if err != nil {
+		return err
+	}
+
+	if uint64(copied) != size {
+		return fmt.Errorf("%w: received %d bytes of the state file, but %d were announced",
+			ErrCorrupt, copied, size)
+	}
+	if received := hash.Sum(nil); [sha256.Size]byte(received) != sum {
+		return fmt.Errorf(
+			"%w: the received state file differs from the one announced: its SHA-256 is %x, not %x",
+			ErrCorrupt, received, sum)
+	}
+	return nil
 }
 
 // AdoptImage stages a file from CreateImage by moving it to Dir.Images, where it survives a
@@ -203,11 +239,12 @@ func (s *Store) AdoptImage(sum [sha256.Size]byte, path string) error {
 	return disk.MoveDurably(path, filepath.Join(s.dir.Images(), imageName(sum)))
 }
 
-// KeptImage returns the path of the staged image with the digest sum, or ErrNoImage if there is none.
+// KeptImage returns the path of the staged image with the digest sum, or ErrNoImage if there is
+// none.
 func (s *Store) KeptImage(sum [sha256.Size]byte) (string, error) {
 	path := filepath.Join(s.dir.Images(), imageName(sum))
-	there, err := exists(path)
-	if err == nil && !there {
+	present, err := exists(path)
+	if err == nil && !present {
 		err = fmt.Errorf("%w: %s", ErrNoImage, path)
 	}
 	return path, err
@@ -216,7 +253,8 @@ func (s *Store) KeptImage(sum [sha256.Size]byte) (string, error) {
 // DropImages removes all staged images. The caller must ensure that no unapplied log entry refers
 // to one.
 func (s *Store) DropImages() error {
-	removed, err := disk.RemoveNamed(s.dir.Images(), func(e fs.DirEntry) bool { return imageNames.MatchString(e.Name()) })
+	isImage := func(entry fs.DirEntry) bool { return imageNames.MatchString(entry.Name()) }
+	removed, err := disk.RemoveNamed(s.dir.Images(), isImage)
 	if err != nil && !errors.Is(err, syscall.ENOTDIR) {
 		return fmt.Errorf("remove images: %w", err)
 	}

@@ -13,6 +13,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file edits the state file of a backup, so that it can become the state of a cluster. Both
+// edits change a temporary copy (an image; see image.go), before any member uses it:
+//
+//   - PrepareRestore verifies the backup, and applies the changes that every restore needs.
+//   - MoveImage and MergeImage fit it into a running cluster. They give it the position of the log
+//     entry that installs it, and the records that the cluster keeps, such as its tokens.
+//
+// An offline restore, into new data directories, continues in claim.go.
+
 // RestoreOptions configures PrepareRestore.
 type RestoreOptions struct {
 	// Logger is required.
@@ -60,30 +69,43 @@ func PrepareRestore(path string, o RestoreOptions) (Restored, error) {
 	if _, err := PrepareImage(path); err != nil {
 		return Restored{}, err
 	}
+
+	// A Store without a data directory is enough to load the file and to write one checkpoint.
 	s := &Store{options: Options{Logger: o.Logger, Now: o.Now, SupportedLevel: o.SupportedLevel}}
 	var err error
-	if s.handle, s.position, s.trims, err = s.openFile(path); err != nil {
+	s.handle, s.position, s.trims, err = s.openFile(path)
+	if err != nil {
 		return Restored{}, err
 	}
-	r, err := s.restore(o)
-	s.handle.retire()
+
+	restored, err := s.restore(o)
+	s.handle.retire() // no view is open, so this closes the file and sets handle.err
 	if err = errors.Join(err, s.handle.err); err != nil {
 		return Restored{}, fmt.Errorf("prepare %s: %w", path, err)
 	}
-	return r, disk.Sync(path)
+	return restored, disk.Sync(path)
 }
 
 // restore implements PrepareRestore on the open file.
 func (s *Store) restore(o RestoreOptions) (Restored, error) {
-	m, p, err := s.Load()
+	m, position, err := s.Load()
 	if err != nil {
 		return Restored{}, err
 	}
-	r := Restored{Was: p, Position: p, Hash: m.Hash(), StateTime: m.Now(), LiveTasks: m.LiveTasks(), Queues: m.QueueCount()}
-	if o.Hash != nil && *o.Hash != r.Hash {
-		return Restored{}, fmt.Errorf("%w: its hash is %016x, not %016x", ErrHash, r.Hash, *o.Hash)
+	restored := Restored{
+		Was:       position,
+		Position:  position,
+		Hash:      m.Hash(),
+		StateTime: m.Now(),
+		LiveTasks: m.LiveTasks(),
+		Queues:    m.QueueCount(),
 	}
-	restoration, err := o.Restoration(m, p)
+	if o.Hash != nil && *o.Hash != restored.Hash {
+		return Restored{}, fmt.Errorf("%w: its hash is %016x, not %016x",
+			ErrHash, restored.Hash, *o.Hash)
+	}
+
+	restoration, err := o.Restoration(m, position)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -91,16 +113,19 @@ func (s *Store) restore(o RestoreOptions) (Restored, error) {
 		return Restored{}, err
 	}
 	if o.Place != nil {
-		r.Position = o.Place(p)
+		restored.Position = o.Place(position)
 	}
-	r.Timeline = m.Timeline()
-	r.Level = m.FeatureLevel()
-	r.Tokens = m.TokenRecords()
+	restored.Timeline = m.Timeline()
+	restored.Level = m.FeatureLevel()
+	restored.Tokens = m.TokenRecords()
+
+	// The changes are written as an ordinary checkpoint.
 	m.Freeze()
-	for !m.Capture(captureAll) {
+	for done := false; !done; {
+		done = m.Capture(captureAll)
 	}
-	s.trims, err = s.write(s.handle.db, m.Frozen(), r.Position)
-	return r, err
+	s.trims, err = s.write(s.handle.db, m.Frozen(), restored.Position)
+	return restored, err
 }
 
 // captureAll is the number of tasks to capture per call. It is large because nothing else is
@@ -121,26 +146,28 @@ func MergeImage(path string, p Position, kept []task.Record) error {
 	return moveImage(path, p, func(w *writer) error { return w.writeRecords(kept) })
 }
 
-func moveImage(path string, p Position, write func(*writer) error) error {
-	db, _, err := openState(path, boltOptions(0))
+// moveImage changes a file's records with write, and sets its position in the same transaction.
+func moveImage(path string, position Position, write func(*writer) error) error {
+	db, _, err := openState(path, boltOptions(0 /* reserve */))
 	if err != nil {
 		return err
 	}
-	err = guard(func() error {
-		w := &writer{scratch: &scratch{}, cost: txCost{limit: DefaultTransactionBytes}}
-		return w.run(db, func() error {
-			if err := w.sweep(); err != nil {
-				return err
-			}
-			if err := write(w); err != nil {
-				return err
-			}
-			if err := w.finish(p); err != nil {
-				return err
-			}
-			return w.tx.Commit()
-		})
-	})
+
+	w := &writer{scratch: &scratch{}, cost: txCost{limit: DefaultTransactionBytes}}
+	move := func() error {
+		if err := w.sweep(); err != nil {
+			return err
+		}
+		if err := write(w); err != nil {
+			return err
+		}
+		if err := w.finish(position); err != nil {
+			return err
+		}
+		return w.tx.Commit()
+	}
+	err = guard(func() error { return w.run(db, move) })
+
 	if err = errors.Join(disk.NoSpace(err), db.Close()); err != nil {
 		return fmt.Errorf("move %s: %w", path, err)
 	}
@@ -155,9 +182,11 @@ func (w *writer) keep(kept []task.Record) error {
 		if bucket == nil { // no record of this kind has been written
 			continue
 		}
-		err := bucket.ForEach(func(k, _ []byte) error {
-			if len(k) > 0 && task.IsKept(kind, k[1:]) {
-				changes = append(changes, task.Record{Kind: kind, Key: bytes.Clone(k[1:])})
+		err := bucket.ForEach(func(key, _ []byte) error {
+			// A stored key is the kind, followed by the machine's key.
+			if len(key) > 0 && task.IsKept(kind, key[1:]) {
+				deletion := task.Record{Kind: kind, Key: bytes.Clone(key[1:])}
+				changes = append(changes, deletion)
 			}
 			return nil
 		})
@@ -165,7 +194,10 @@ func (w *writer) keep(kept []task.Record) error {
 			return err
 		}
 	}
+
+	// The sort is stable, so a key that is in both lists is deleted first and then written.
 	changes = append(changes, kept...)
-	slices.SortStableFunc(changes, func(a, b task.Record) int { return cmp.Compare(a.Kind, b.Kind) })
+	byKind := func(a, b task.Record) int { return cmp.Compare(a.Kind, b.Kind) }
+	slices.SortStableFunc(changes, byKind)
 	return w.writeRecords(changes)
 }

@@ -16,11 +16,16 @@ import (
 
 // View is a read-only snapshot of the state file at one commit. Close it promptly, because pages
 // that later commits free cannot be reused while it is open. A View is not safe for concurrent use.
+//
+// The methods in this file read the large values that the state machine leaves on disk: payloads,
+// journal values, and the results of tasks that others depend on. They verify what they read. If a
+// key is missing, they rule out damage (absent.go) before they return ErrNotFound. The history is
+// read in finished.go and finished_scan.go.
 type View struct {
 	handle   *handle
 	tx       *bbolt.Tx
 	position Position
-	live     *bbolt.Cursor // positioned at the live task that was read last; nil before the first read
+	live     *bbolt.Cursor // at the live task that was read last; nil before the first read
 	close    sync.Once
 
 	erased   func(task.ID) bool // see IgnoreDamage; may be nil
@@ -37,7 +42,7 @@ func (s *Store) View() (*View, error) {
 
 	v := &View{handle: h, onDamage: s.options.OnDamage}
 	err = v.guard(func() (err error) {
-		if v.tx, err = h.db.Begin(false); err != nil {
+		if v.tx, err = h.db.Begin(false /* writable */); err != nil {
 			return err
 		}
 		v.position, err = positionSince(v.tx, written)
@@ -107,31 +112,34 @@ func (v *View) LeasedPayload(l *task.Leased, limit int) (payload []byte, unread 
 	return payload, unread, err
 }
 
+// payload implements PayloadUpTo. It must be called under guard.
 func (v *View) payload(id task.ID, limit int) (_ []byte, unread int, _ error) {
 	key := taskKey(id)
-	b := v.record(key[:])
-	if b == nil {
-		return nil, 0, fmt.Errorf("payload of task %s: %w", id, cmp.Or(v.confirmAbsent(bucketTask, key[:]), ErrNotFound))
+	value := v.record(key[:])
+	if value == nil {
+		return nil, 0, fmt.Errorf("payload of task %s: %w", id, v.whyAbsent(bucketTask, key[:]))
 	}
-	t, err := decodeTaskValue(key[:], b)
+	stored, err := decodeTaskValue(key[:], value)
 	if err != nil {
 		return nil, 0, err
 	}
-	if t.payloadLen > limit {
-		return nil, t.payloadLen, nil
+	if stored.payloadLen > limit {
+		return nil, stored.payloadLen, nil
 	}
-	payload := t.payload
-	if t.outside {
-		framed := v.tx.Bucket([]byte(bucketPayload)).Get(key[:])
-		if len(framed) != crcSize+t.payloadLen {
-			return nil, 0, corrupt(bucketPayload, key[:], "payload is missing or has the wrong size")
-		}
-		payload = framed[crcSize:]
-	}
-	if err := checkPayload(bucketTask, key[:], payload, t.payloadCRC); err != nil {
+
+	mapped, err := stored.verifiedPayload(v.tx, key[:])
+	if err != nil {
 		return nil, 0, err
 	}
-	return append(make([]byte, 0, len(payload)), payload...), 0, nil
+	payload := make([]byte, len(mapped))
+	copy(payload, mapped)
+	return payload, 0, nil
+}
+
+// whyAbsent returns the error for a key that a search did not find: ErrCorrupt if damage may have
+// hidden it, and otherwise ErrNotFound.
+func (v *View) whyAbsent(bucket string, key []byte) error {
+	return cmp.Or(v.confirmAbsent(bucket, key), ErrNotFound)
 }
 
 // record returns the stored value of a live task, or nil if there is none. It tries the next key
@@ -139,13 +147,18 @@ func (v *View) payload(id task.ID, limit int) (_ []byte, unread int, _ error) {
 func (v *View) record(key []byte) []byte {
 	if v.live == nil {
 		v.live = v.tx.Bucket([]byte(bucketTask)).Cursor()
-	} else if k, b := v.live.Next(); bytes.Equal(k, key) {
-		return b
+	} else {
+		next, value := v.live.Next()
+		if bytes.Equal(next, key) {
+			return value
+		}
 	}
-	if k, b := v.live.Seek(key); bytes.Equal(k, key) {
-		return b
+
+	found, value := v.live.Seek(key)
+	if !bytes.Equal(found, key) {
+		return nil
 	}
-	return nil
+	return value
 }
 
 // Payload returns a copy of a live task's payload as of the last commit; see View.Payload.
@@ -183,36 +196,46 @@ func (v *View) framed(bucket string, key []byte) []byte {
 //
 // It returns ErrNotFound if a value is missing, and ErrCorrupt if its record is damaged.
 func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
-	name := bucketOf(task.KindJournalValue)
+	bucket := bucketOf(task.KindJournalValue)
 	return v.guard(func() error {
 		for i := range entries {
-			e := &entries[i]
-			if !e.OnDisk {
+			if !entries[i].OnDisk {
 				continue
 			}
-			key := recordKey(task.KindJournalValue, e.ValueKey(id))
-			framed := v.framed(name, key)
-			if framed == nil {
-				missing := cmp.Or(v.confirmAbsent(name, key), ErrNotFound)
-				return fmt.Errorf("value of journal entry %d of task %s: %w", e.Number, id, missing)
-			}
-			record, err := unframe(name, key, framed)
-			if err != nil {
+			if err := v.readJournalValue(bucket, id, &entries[i]); err != nil {
 				return err
-			}
-			if e.SetValue(record) != nil {
-				return corrupt(name, key, "the value does not match its journal entry")
 			}
 		}
 		return nil
 	})
 }
 
+// readJournalValue sets the value of one journal entry. It must be called under guard.
+func (v *View) readJournalValue(bucket string, id task.ID, entry *task.JournalEntry) error {
+	key := recordKey(task.KindJournalValue, entry.ValueKey(id))
+	framed := v.framed(bucket, key)
+	if framed == nil {
+		missing := v.whyAbsent(bucket, key)
+		return fmt.Errorf("value of journal entry %d of task %s: %w", entry.Number, id, missing)
+	}
+
+	record, err := unframe(bucket, key, framed)
+	if err != nil {
+		return err
+	}
+	if err := entry.SetValue(record); err != nil {
+		return corrupt(bucket, key, "the value does not match its journal entry")
+	}
+	return nil
+}
+
 // FillValues adds the values that a task lacks because it has finished since the view's commit; see
 // task.Task.LacksValues. A damaged value stays omitted, as it will be in the history.
 func (v *View) FillValues(t *task.Task) error {
+	get := func(key []byte) []byte { return v.framed(bucketOf(task.KindJournalValue), key) }
+	ignoreDamage := func(error) {}
 	return v.guard(func() error {
-		t.FillValues(valueReader(func(key []byte) []byte { return v.framed(bucketOf(task.KindJournalValue), key) }, func(error) {}))
+		t.FillValues(valueReader(get, ignoreDamage))
 		return nil
 	})
 }
@@ -236,23 +259,25 @@ func valueReader(get func(key []byte) []byte, damaged func(error)) task.ValueRea
 //
 // It returns ErrNotFound if no live task depends on it, and ErrCorrupt if the record is damaged.
 func (v *View) ParentResult(id task.ID) (result []byte, err error) {
-	name := bucketOf(task.KindParent)
+	bucket := bucketOf(task.KindParent)
 	idKey := taskKey(id)
 	key := recordKey(task.KindParent, idKey[:])
+
 	err = v.guard(func() error {
-		framed := v.framed(name, key)
+		framed := v.framed(bucket, key)
 		if framed == nil {
-			return fmt.Errorf("result of task %s: %w", id, cmp.Or(v.confirmAbsent(name, key), ErrNotFound))
+			return fmt.Errorf("result of task %s: %w", id, v.whyAbsent(bucket, key))
 		}
-		record, err := unframe(name, key, framed)
+		record, err := unframe(bucket, key, framed)
 		if err != nil {
 			return err
 		}
-		stored, err := task.ReadParentResult(record)
+
+		mapped, err := task.ReadParentResult(record)
 		if err != nil {
-			return corrupt(name, key, "the outcome can't be decoded")
+			return corrupt(bucket, key, "the outcome can't be decoded")
 		}
-		result = slices.Clone(stored)
+		result = slices.Clone(mapped)
 		return nil
 	})
 	return result, err
