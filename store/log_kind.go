@@ -15,6 +15,13 @@ import (
 	"github.com/rowlock/rowlock/store/wal"
 )
 
+// A member's Raft log keeps its entries in one of two ways (LogKind). This file creates a log of
+// either kind, and converts a log when it is opened with the other kind in its options.
+//
+// Invariant: raft.db decides what the log is. The segments are part of the log only if raft.db has
+// the bucket bucketElsewhere. Creation and conversion therefore build all files in a temporary
+// directory, and move raft.db into place last.
+
 // LogKind selects where a log stores its entries. raft.db always holds the terms and votes, and
 // records which kind the log is.
 type LogKind string
@@ -45,53 +52,74 @@ func (l *LogStore) Kind() LogKind {
 // entries but raft.db, which holds the votes, is missing.
 func HasLog(dir string) (bool, error) {
 	d := Dir(dir)
-	there, err := exists(d.Log())
-	if err != nil || there {
-		return there, err
+	present, err := exists(d.Log())
+	if err != nil || present {
+		return present, err
 	}
-	left, err := wal.OpenReadOnly(d.Segments())
-	switch {
-	case left != nil:
-		if err = errors.Join(err, left.Close()); err != nil || left.Last() > 0 {
-			err = errors.Join(err, fmt.Errorf("%w: %s has log entries, but %s, which holds the votes, is missing",
-				ErrCorrupt, d.Segments(), d.Log()))
+
+	// Without raft.db, only empty segments may exist, which a crash in createLog can leave.
+	segments, err := wal.OpenReadOnly(d.Segments())
+	if segments == nil {
+		if errors.Is(err, fs.ErrNotExist) {
+			return false, nil
 		}
-	case errors.Is(err, fs.ErrNotExist):
-		err = nil
+		return false, err
 	}
-	return false, err
+
+	err = errors.Join(err, segments.Close())
+	if err == nil && segments.Last() == 0 {
+		return false, nil
+	}
+	lostVotes := fmt.Errorf("%w: %s has log entries, but %s, which holds the votes, is missing",
+		ErrCorrupt, d.Segments(), d.Log())
+	return false, errors.Join(err, lostVotes)
 }
 
 // createLog creates an empty log unless one exists. It creates raft.db last, because that file
 // makes the segments part of a log. Empty segments left by a crash are replaced by the next call.
-func createLog(d Dir, kind LogKind) error {
-	there, err := HasLog(string(d))
-	if err != nil || there {
+func createLog(dir Dir, kind LogKind) error {
+	present, err := HasLog(string(dir))
+	if err != nil || present {
 		return err
 	}
-	return createBolt(d, d.Log(), func(path string) error {
+
+	return createBolt(dir, dir.Log(), func(path string) error {
 		if kind == LogWAL {
-			if err := placeSegments(d, filepath.Dir(path), nil); err != nil {
+			if err := placeSegments(dir, filepath.Dir(path), nil /* fill */); err != nil {
 				return err
 			}
 		}
-		return buildLog(path, kind, nil)
+		return buildLog(path, kind, nil /* fill */)
 	})
 }
 
 // buildLog creates a raft.db file of the given kind at path, without syncing it. If fill is not
 // nil, it writes the contents.
 func buildLog(path string, kind LogKind, fill func(*raftboltdb.BoltStore) error) error {
-	b, err := raftboltdb.New(raftboltdb.Options{Path: path, NoSync: true, BoltOptions: unsyncedOptions()})
+	file, err := raftboltdb.New(raftboltdb.Options{
+		Path:        path,
+		NoSync:      true,
+		BoltOptions: unsyncedOptions(),
+	})
 	if err != nil {
 		return err
 	}
 	if fill != nil {
-		err = fill(b)
+		err = fill(file)
 	}
-	if err = errors.Join(err, b.Close()); err != nil || kind == LogBolt {
+	if err = errors.Join(err, file.Close()); err != nil {
 		return err
 	}
+
+	if kind == LogBolt {
+		return nil
+	}
+	return markEntriesElsewhere(path)
+}
+
+// markEntriesElsewhere records in the raft.db file at path that the entries are in segments. It
+// does not sync the file.
+func markEntriesElsewhere(path string) error {
 	db, err := bbolt.Open(path, 0o600, unsyncedOptions())
 	if err != nil {
 		return err
@@ -106,22 +134,23 @@ func buildLog(path string, kind LogKind, fill func(*raftboltdb.BoltStore) error)
 // placeSegments builds segments in tmp and moves them into the data directory once they are
 // complete and durable. It replaces any existing segments, so raft.db must not refer to them. fill
 // may be nil.
-func placeSegments(d Dir, tmp string, fill func(*wal.Log) error) error {
-	path := filepath.Join(tmp, filepath.Base(d.Segments()))
-	w, err := wal.Create(path)
+func placeSegments(dir Dir, tmp string, fill func(*wal.Log) error) error {
+	path := filepath.Join(tmp, filepath.Base(dir.Segments()))
+	segments, err := wal.Create(path)
 	if err != nil {
 		return err
 	}
 	if fill != nil {
-		err = fill(w)
+		err = fill(segments)
 	}
-	if err = errors.Join(err, w.Close()); err != nil {
+	if err = errors.Join(err, segments.Close()); err != nil {
 		return err
 	}
-	if err := wal.Remove(d.Segments()); err != nil {
+
+	if err := wal.Remove(dir.Segments()); err != nil {
 		return fmt.Errorf("remove the files of an unfinished conversion: %w", err)
 	}
-	return wal.Move(path, d.Segments())
+	return wal.Move(path, dir.Segments())
 }
 
 // convert closes l, converts the log to the kind in its options, and returns the reopened log. If
@@ -131,22 +160,27 @@ func placeSegments(d Dir, tmp string, fill func(*wal.Log) error) error {
 // point: new segments are durable before it, and old segments are removed only after it, by
 // openLog.
 func (l *LogStore) convert() (*LogStore, error) {
-	o := l.options
+	options := l.options
+	logger := options.Logger
 	from := l.Kind()
-	to := o.LogKind
+	to := options.LogKind
 	entries := l.Entries()
-	o.Logger.Info("converting the raft log", "from", from, "to", to, "entries", entries)
-	err := errors.Join(l.copyTo(to), l.closeFiles())
+
+	logger.Info("converting the raft log", "from", from, "to", to, "entries", entries)
+	err := l.copyTo(to)
+	err = errors.Join(err, l.closeFiles())
 	switch {
 	case err == nil:
-		o.Logger.Info("converted the raft log", "from", from, "to", to, "entries", entries)
+		logger.Info("converted the raft log", "from", from, "to", to, "entries", entries)
 	case errors.Is(err, ErrNoSpace):
-		o.Logger.Warn("cannot convert the raft log: the disk is full", "from", from, "to", to, "error", err)
+		logger.Warn("cannot convert the raft log: the disk is full",
+			"from", from, "to", to, "error", err)
 	default:
 		return nil, fmt.Errorf("convert the raft log from %s to %s: %w", from, to, err)
 	}
-	o.LogKind = ""
-	return openLog(o)
+
+	options.LogKind = "" // accept the kind that the log has now
+	return openLog(options)
 }
 
 // copyTo copies the log to the given kind and installs the copy in the data directory.
@@ -156,34 +190,40 @@ func (l *LogStore) copyTo(kind LogKind) error {
 		return disk.NoSpace(err)
 	}
 	defer os.RemoveAll(tmp)
+
 	if kind == LogWAL {
-		err := placeSegments(l.dir, tmp, func(w *wal.Log) error {
-			return l.eachStep(func(logs []*raft.Log) error {
-				return (&LogStore{segments: w}).storeRecords(logs)
-			})
-		})
-		if err != nil {
+		if err := placeSegments(l.dir, tmp, l.copyEntriesToSegments); err != nil {
 			return err
 		}
 	}
+
 	path := filepath.Join(tmp, filepath.Base(l.dir.Log()))
-	err = guard(func() error {
-		return buildLog(path, kind, func(b *raftboltdb.BoltStore) error {
-			if kind == LogBolt {
-				if err := l.eachStep((&LogStore{bolt: b}).storePieces); err != nil {
-					return err
-				}
+	fill := func(file *raftboltdb.BoltStore) error {
+		if kind == LogBolt {
+			if err := l.copyEntriesToBolt(file); err != nil {
+				return err
 			}
-			return l.copyConf(b)
-		})
-	})
-	if err != nil {
+		}
+		return l.copyConf(file)
+	}
+	if err := guard(func() error { return buildLog(path, kind, fill) }); err != nil {
 		return disk.NoSpace(err)
 	}
+
 	if err := disk.Sync(path); err != nil {
 		return err
 	}
 	return disk.MoveDurably(path, l.dir.Log())
+}
+
+func (l *LogStore) copyEntriesToSegments(segments *wal.Log) error {
+	target := &LogStore{segments: segments}
+	return l.eachStep(target.storeRecords)
+}
+
+func (l *LogStore) copyEntriesToBolt(file *raftboltdb.BoltStore) error {
+	target := &LogStore{bolt: file}
+	return l.eachStep(target.storePieces)
 }
 
 // convertStep is the approximate number of bytes of entries that are converted at a time.
@@ -199,35 +239,39 @@ func (l *LogStore) eachStep(take func([]*raft.Log) error) error {
 	if err != nil {
 		return err
 	}
-	var logs []*raft.Log
-	size := uint64(0)
+
+	var batch []*raft.Log
+	var size uint64
 	for i := first; i <= last; i++ {
 		entry := &raft.Log{}
 		if err := l.GetLog(i, entry); err != nil {
 			return err
 		}
-		logs = append(logs, entry)
+		batch = append(batch, entry)
 		size += logSize(entry)
 		if size < convertStep && i < last {
 			continue
 		}
-		if err := take(logs); err != nil {
+
+		if err := take(batch); err != nil {
 			return err
 		}
-		logs = nil
+		batch = nil
 		size = 0
 	}
 	return nil
 }
 
-// copyConf copies terms and votes.
+// copyConf copies the terms and votes, each preceded by its checksum.
 func (l *LogStore) copyConf(to *raftboltdb.BoltStore) error {
 	for key := range l.conf {
 		value, err := l.Get([]byte(key))
 		if err != nil {
 			return err
 		}
-		framed := append(make([]byte, crcSize, crcSize+len(value)), value...)
+
+		framed := make([]byte, crcSize+len(value))
+		copy(framed[crcSize:], value)
 		seal([]byte(key), framed)
 		if err := to.Set([]byte(key), framed); err != nil {
 			return err

@@ -26,32 +26,41 @@ func (l *LogStore) Reconcile(p Position) (dropped bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	switch {
-	case first > p.Index+1:
-		return false, fmt.Errorf("%w: the raft log begins at entry %d, but the state file ends at %d", ErrCorrupt, first, p.Index)
-	case first == p.Index+1:
-		return false, nil
-	case last >= p.Index:
-		var entry raft.Log
-		if err := l.GetLog(p.Index, &entry); err != nil {
-			return false, err
-		}
-		if entry.Term == p.Term {
-			return false, l.dropBeforeRestore(first, &entry)
-		}
+
+	if first > p.Index+1 {
+		return false, fmt.Errorf(
+			"%w: the raft log begins at entry %d, but the state file ends at %d",
+			ErrCorrupt, first, p.Index)
 	}
-	return true, l.DeleteRange(first, last)
+	if first == p.Index+1 {
+		return false, nil // the log begins exactly where the state ends
+	}
+	if last < p.Index {
+		return true, l.DeleteRange(first, last)
+	}
+
+	// The log and the state overlap, so they must agree on the state's last entry.
+	var entry raft.Log
+	if err := l.GetLog(p.Index, &entry); err != nil {
+		return false, err
+	}
+	if entry.Term != p.Term {
+		return true, l.DeleteRange(first, last)
+	}
+	return false, l.dropBeforeRestore(first, &entry)
 }
 
-// dropBeforeRestore deletes the entries before at, the entry at the state's position, if at is an
-// online restore. They remain if the process crashed between installing the restored state and
-// truncating the log. A lagging member must receive a snapshot instead of these entries, because
-// the image that the restore entry refers to no longer exists.
-func (l *LogStore) dropBeforeRestore(first uint64, at *raft.Log) error {
-	if first == at.Index || !installs(at) {
+// dropBeforeRestore deletes the entries before applied, the entry at the state's position, if that
+// is an online restore.
+//
+// Such entries remain if the process crashed between installing the restored state and truncating
+// the log. A lagging member must receive a snapshot instead of them, because the image that the
+// restore entry refers to no longer exists.
+func (l *LogStore) dropBeforeRestore(first uint64, applied *raft.Log) error {
+	if first == applied.Index || !installs(applied) {
 		return nil
 	}
-	return l.DeleteRange(first, at.Index-1)
+	return l.DeleteRange(first, applied.Index-1)
 }
 
 // installs reports whether an entry is an online restore.

@@ -13,15 +13,19 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
+// bbolt keeps the pages that it has freed for reuse, so the state file never shrinks by itself.
+// Reclaim punches holes where those pages are: the file system takes their blocks back, and the
+// file keeps its length. Vacuum (vacuum.go) shortens the file, but needs space for a copy.
+
 // ErrPinned means that Reclaim cannot run because an old view may still read freed pages. It can be
 // retried after the view is closed.
 var ErrPinned = errors.New("the state file's free pages are still being read: retry later")
 
 const (
 	// reclaimPages is the number of pages that Reclaim examines per step, with commits blocked.
-	// reclaimRest is the pause between steps.
 	reclaimPages = 4096
-	reclaimRest  = 5 * time.Millisecond
+	// reclaimRest is the pause between steps, during which commits can run.
+	reclaimRest = 5 * time.Millisecond
 	// reclaimTries is the number of times that Reclaim retries a step that failed with ErrPinned.
 	reclaimTries = 100
 )
@@ -33,18 +37,23 @@ const (
 //
 // A crash at any point is safe, because no committed state refers to a free page.
 func (s *Store) Reclaim(ctx context.Context) (int64, error) {
+	const firstDataPage = 2 // after bbolt's two meta pages
 	before := s.Allocated()
-	for from, tries := 2, 0; from > 0; { // skip the two meta pages
+
+	from := firstDataPage
+	retries := 0
+	for from > 0 {
 		next, err := s.reclaim(from)
 		switch {
-		case errors.Is(err, ErrPinned) && tries < reclaimTries:
-			tries++
+		case errors.Is(err, ErrPinned) && retries < reclaimTries:
+			retries++
 		case err != nil:
 			return 0, fmt.Errorf("release free pages: %w", err)
 		default:
 			from = next
-			tries = 0
+			retries = 0
 		}
+
 		select {
 		case <-ctx.Done():
 			return 0, ctx.Err()
@@ -57,11 +66,12 @@ func (s *Store) Reclaim(ctx context.Context) (int64, error) {
 // Allocated returns the disk space that the state file occupies in bytes. It is less than the
 // file's size if the file has holes.
 func (s *Store) Allocated() int64 {
+	const blockSize = 512 // the unit of Stat_t.Blocks
 	var info syscall.Stat_t
 	if err := syscall.Stat(s.dir.State(), &info); err != nil {
 		return 0
 	}
-	return info.Blocks * 512
+	return info.Blocks * blockSize
 }
 
 // reclaim punches holes for the free pages among reclaimPages pages, starting at page from. It
@@ -77,68 +87,83 @@ func (s *Store) reclaim(from int) (next int, err error) {
 	if s.failed != nil {
 		return 0, s.failed
 	}
+
 	h, err := s.use()
 	if err != nil {
 		return 0, err
 	}
 	defer h.release()
-	file, err := disk.OpenFile(s.dir.State(), os.O_RDWR, 0)
+	file, err := disk.OpenFile(s.dir.State(), os.O_RDWR, 0 /* perm */)
 	if err != nil {
 		return 0, err
 	}
 	defer file.Close()
+
 	err = guard(func() error {
-		tx, err := h.db.Begin(true)
+		if err := releasePendingPages(h.db); err != nil {
+			return err
+		}
+		tx, err := h.db.Begin(true /* writable */)
 		if err != nil {
 			return err
 		}
-		if err := tx.Rollback(); err != nil { // updates the statistics
-			return err
-		}
-		if h.db.Stats().PendingPageN > 0 {
-			return ErrPinned
-		}
-		if tx, err = h.db.Begin(true); err != nil {
-			return err
-		}
 		defer func() { _ = tx.Rollback() }() // the transaction changed nothing
+
 		next, err = punchFreePages(tx, file, from)
 		return err
 	})
 	return next, err
 }
 
+// releasePendingPages makes bbolt release the pending pages that no view needs, and returns
+// ErrPinned if any remain.
+func releasePendingPages(db *bbolt.DB) error {
+	// The start of a write transaction releases the pages, and its end updates the statistics.
+	tx, err := db.Begin(true /* writable */)
+	if err != nil {
+		return err
+	}
+	if err := tx.Rollback(); err != nil {
+		return err
+	}
+
+	if db.Stats().PendingPageN > 0 {
+		return ErrPinned
+	}
+	return nil
+}
+
 // punchFreePages punches holes for the free pages among reclaimPages pages, starting at page from.
 // Its result is that of reclaim.
 func punchFreePages(tx *bbolt.Tx, file *os.File, from int) (next int, err error) {
-	size := int64(tx.DB().Info().PageSize)
-	free := -1 // first page of the current run of free pages, or -1
-	end := func(at int) {
-		if free >= 0 {
-			punchHole(file, int64(free)*size, int64(at)*size)
+	pageSize := int64(tx.DB().Info().PageSize)
+	punch := func(first, end int) {
+		if first < end {
+			punchHole(file, int64(first)*pageSize, int64(end)*pageSize)
 		}
-		free = -1
 	}
+
+	// Invariant: the pages in [firstFree, at) are free. They become one hole when their run ends.
+	firstFree := from
 	at := from
 	for at < from+reclaimPages {
 		page, err := tx.Page(at)
 		if err != nil {
 			return 0, err
 		}
-		if page == nil { // past the last page
-			end(at)
+
+		switch {
+		case page == nil: // past the last page
+			punch(firstFree, at)
 			return 0, nil
-		}
-		if page.Type == "free" {
-			if free < 0 {
-				free = at
-			}
+		case page.Type == "free":
 			at++
-			continue
+		default:
+			punch(firstFree, at)
+			at += 1 + page.OverflowCount
+			firstFree = at
 		}
-		end(at)
-		at += 1 + page.OverflowCount
 	}
-	end(min(at, from+reclaimPages))
+	punch(firstFree, at)
 	return at, nil
 }

@@ -11,9 +11,23 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rowlock/rowlock/store/disk"
 	"go.etcd.io/bbolt"
+
+	"github.com/rowlock/rowlock/store/disk"
 )
+
+// bbolt never shrinks its file, and freed pages keep their old contents. A vacuum therefore copies
+// the state file while the member keeps committing to it, and then switches to the copy:
+//
+//  1. blank removes the data of deleted tasks from the history (vacuum_blank.go).
+//  2. copy writes each bucket to a new file (vacuum_copy.go). Meanwhile, commits record the keys
+//     that they change (changedKeys), so that those can be copied again.
+//  3. swap verifies the copy, and copies changed keys until few are left. It blocks commits for the
+//     last ones, and renames the copy over the state file.
+//  4. shrink frees the old file's space a little at a time.
+//
+// The vacuum shares the disk with the Raft log, so it works in small steps with pauses (pace). The
+// log has a vacuum of its own, in log_vacuum.go.
 
 // VacuumOptions configures a vacuum.
 type VacuumOptions struct {
@@ -47,7 +61,8 @@ type VacuumResult struct {
 var (
 	// ErrVacuumRuns means that a vacuum of the file is already running.
 	ErrVacuumRuns = errors.New("a vacuum of this file is already running")
-	// ErrVacuumBehind means that the state changes faster than it can be copied. Nothing was changed.
+	// ErrVacuumBehind means that the state changes faster than it can be copied. Nothing was
+	// changed.
 	ErrVacuumBehind = errors.New("the file changes faster than the vacuum can copy it: retry under lighter load, or at a higher rate")
 	// ErrVacuumReplaced means that the state file was replaced during the vacuum. The vacuum
 	// changed nothing.
@@ -75,11 +90,12 @@ func (s *Store) Vacuum(ctx context.Context, o VacuumOptions) (VacuumResult, erro
 		return VacuumResult{}, ErrVacuumRuns
 	}
 	defer s.vacuum.Unlock()
-	r, err := s.vacuumFile(ctx, o)
+
+	result, err := s.vacuumFile(ctx, o)
 	if err != nil {
 		return VacuumResult{}, fmt.Errorf("vacuum state file: %w", err)
 	}
-	return r, nil
+	return result, nil
 }
 
 func (s *Store) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResult, error) {
@@ -87,16 +103,18 @@ func (s *Store) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResult, 
 	if err := s.blank(ctx, o); err != nil {
 		return VacuumResult{}, err
 	}
+
 	live := int64(s.Bytes()) - int64(s.Stats().FreeAlloc)
 	if err := checkSpaceForCopy(string(s.dir), live, o.MinFree); err != nil {
 		return VacuumResult{}, err
 	}
-	dir, err := disk.MkdirTemp(s.dir.Incoming(), "vacuum")
+	tmp, err := disk.MkdirTemp(s.dir.Incoming(), "vacuum")
 	if err != nil {
 		return VacuumResult{}, disk.NoSpace(err)
 	}
-	defer os.RemoveAll(dir)
-	v := &vacuum{store: s, path: filepath.Join(dir, "state.db"), pace: newPace(o, live)}
+	defer os.RemoveAll(tmp)
+
+	v := &vacuum{store: s, path: filepath.Join(tmp, "state.db"), pace: newPace(o, live)}
 	if err := v.run(ctx); err != nil {
 		return VacuumResult{}, err
 	}
@@ -113,19 +131,26 @@ func checkSpaceForCopy(dir string, live int64, minFree uint64) error {
 	if minFree == 0 {
 		minFree = min(disk.DefaultMinFree, total/20)
 	}
-	if need := uint64(live) + uint64(live)/4 + minFree; free < need {
-		return fmt.Errorf("%w: a vacuum needs %d MiB free in %s for its copy, but only %d are available: free disk space, or use a larger disk",
-			ErrNoSpace, (need+1<<20-1)>>20, dir, free>>20)
+
+	margin := uint64(live) / 4
+	need := uint64(live) + margin + minFree
+	if free >= need {
+		return nil
 	}
-	return nil
+
+	const mib = 1 << 20
+	needMiB := (need + mib - 1) / mib // rounded up
+	return fmt.Errorf(
+		"%w: a vacuum needs %d MiB free in %s for its copy, but only %d are available: free disk space, or use a larger disk",
+		ErrNoSpace, needMiB, dir, free/mib)
 }
 
 // vacuum holds the state of one vacuum of the state file.
 type vacuum struct {
 	store *Store
-	from  *handle // the original file
-	path  string  // path of the copy
-	fresh *bbolt.DB
+	from  *handle   // the original file
+	path  string    // path of the copy
+	fresh *bbolt.DB // the copy, while the method copy has it open
 	pace  *pace
 	held  time.Duration // how long the swap blocked commits
 }
@@ -138,7 +163,9 @@ func (v *vacuum) run(ctx context.Context) error {
 	if err := v.copy(ctx); err != nil {
 		return err
 	}
-	old, err := disk.OpenFile(v.store.dir.State(), os.O_RDWR, 0)
+
+	// The old file has no name after the swap, so it is opened for shrink now.
+	old, err := disk.OpenFile(v.store.dir.State(), os.O_RDWR, 0 /* perm */)
 	if err != nil {
 		return err
 	}
@@ -146,6 +173,7 @@ func (v *vacuum) run(ctx context.Context) error {
 	if err := v.swap(ctx); err != nil {
 		return err
 	}
+
 	// Retire the old file only after the locks are released, because closing it unmaps it and frees
 	// its pages.
 	v.from.retire()
@@ -170,6 +198,7 @@ func (v *vacuum) shrink(ctx context.Context, old *os.File) {
 	case <-time.After(readerTimeout):
 		return
 	}
+
 	info, err := old.Stat()
 	if err != nil {
 		return
@@ -179,7 +208,7 @@ func (v *vacuum) shrink(ctx context.Context, old *os.File) {
 		if err := old.Truncate(size); err != nil {
 			return
 		}
-		if err := v.pace.pause(ctx, 0, v.pace.now().Sub(start)); err != nil {
+		if err := v.pace.pause(ctx, 0 /* copied */, v.pace.since(start)); err != nil {
 			return
 		}
 	}
@@ -193,11 +222,12 @@ func (v *vacuum) begin() error {
 	if s.failed != nil {
 		return s.failed
 	}
-	h, err := s.current()
+
+	original, err := s.current()
 	if err != nil {
 		return err
 	}
-	v.from = h
+	v.from = original
 	s.changed = newChangedKeys()
 	return nil
 }
@@ -213,24 +243,19 @@ func (v *vacuum) end() {
 // copy creates a durable copy of the state file as of one commit. Later changes are recorded in
 // Store.changed.
 func (v *vacuum) copy(ctx context.Context) (err error) {
-	options := boltOptions(0)
+	options := unsyncedOptions() // update syncs each transaction itself
 	options.PageSize = statePage
-	options.NoSync = true
-	options.NoGrowSync = true
-	err = guard(func() (err error) {
-		v.fresh, err = bbolt.Open(v.path, 0o600, options)
-		return err
-	})
-	if err != nil {
+	if v.fresh, err = openBolt(v.path, options); err != nil {
 		return disk.NoSpace(err)
 	}
 	defer func() { err = errors.Join(err, disk.NoSpace(v.fresh.Close())) }()
+
 	for _, bucket := range dataBuckets() {
 		if err := v.copyBucket(ctx, bucket); err != nil {
 			return err
 		}
 	}
-	return v.drain(ctx, "", nil)
+	return v.drain(ctx, "" /* bucket */, nil /* last */)
 }
 
 // catchUp copies the keys that changed during the copy and its verification, in rounds, until a
@@ -240,6 +265,7 @@ func (v *vacuum) catchUp(ctx context.Context, copied *bbolt.DB) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+
 		keys, view, err := v.takeChanges()
 		if err != nil {
 			return err
@@ -257,44 +283,43 @@ func (v *vacuum) catchUp(ctx context.Context, copied *bbolt.DB) error {
 // renames the copy over the state file.
 func (v *vacuum) swap(ctx context.Context) (err error) {
 	s := v.store
-	h, _, _, err := s.openFile(v.path)
+	copied, _, _, err := s.openFile(v.path)
 	if err != nil {
 		return err
 	}
+	installed := false
 	defer func() {
-		if err != nil && h != nil {
-			h.retire()
+		if err != nil && !installed {
+			copied.retire()
 		}
 	}()
-	if err := v.catchUp(ctx, h.db); err != nil {
+	if err := v.catchUp(ctx, copied.db); err != nil {
 		return err
 	}
+
 	s.commit.Lock()
 	defer s.commit.Unlock()
 	start := s.options.Now()
-	if s.failed != nil {
-		return s.failed
+	if err := v.checkCanSwap(); err != nil {
+		return err
 	}
-	if now, err := s.current(); err != nil || now != v.from {
-		return errors.Join(ErrVacuumReplaced, err)
-	}
-	if s.changed.full {
-		return ErrVacuumBehind
-	}
-	defer s.options.Watchdog.Start("vacuum state file")()
-	err = guard(func() error {
-		return v.from.db.View(func(tx *bbolt.Tx) error { return v.applyChanges(tx, h.db, s.changed) })
-	})
-	if err != nil {
+	stopWatchdog := s.options.Watchdog.Start("vacuum state file")
+	defer stopWatchdog()
+
+	applyLastChanges := func(tx *bbolt.Tx) error { return v.applyChanges(tx, copied.db, s.changed) }
+	if err := guard(func() error { return v.from.db.View(applyLastChanges) }); err != nil {
 		return err
 	}
 	if err := os.Rename(v.path, s.dir.State()); err != nil {
 		return err
 	}
+
 	s.mu.Lock()
-	s.handle = h
+	s.handle = copied
 	s.mu.Unlock()
-	h = nil
+	installed = true
+
+	// If this sync fails, it is unknown which of the two files would survive a crash.
 	if err := disk.Sync(filepath.Dir(s.dir.State())); err != nil {
 		s.failed = err
 		return err
@@ -303,15 +328,31 @@ func (v *vacuum) swap(ctx context.Context) (err error) {
 	return nil
 }
 
+// checkCanSwap returns an error unless the store still uses the original file, and all changes to
+// that file have been recorded. The caller holds the commit lock.
+func (v *vacuum) checkCanSwap() error {
+	s := v.store
+	if s.failed != nil {
+		return s.failed
+	}
+	if current, err := s.current(); err != nil || current != v.from {
+		return errors.Join(ErrVacuumReplaced, err)
+	}
+	if s.changed.full {
+		return ErrVacuumBehind
+	}
+	return nil
+}
+
 // pace throttles a vacuum and reports its progress.
 type pace struct {
-	rate       int64
+	rate       int64 // in bytes per second
 	now        func() time.Time
-	progress   func(VacuumProgress)
-	copied     int64
-	total      int64
-	reportedAt time.Time
-	step       func() // test hook, called by each pause; may be nil
+	progress   func(VacuumProgress) // may be nil
+	copied     int64                // bytes copied so far
+	total      int64                // estimate of the bytes to copy
+	reportedAt time.Time            // when progress was last called
+	step       func()               // test hook, called by each pause; may be nil
 }
 
 func newPace(o VacuumOptions, total int64) *pace {
@@ -322,19 +363,23 @@ func newPace(o VacuumOptions, total int64) *pace {
 	return p
 }
 
-// pause waits after a step that copied n bytes in the given time. It waits long enough to meet the
-// rate limit, and at least as long as the step took.
-func (p *pace) pause(ctx context.Context, n int64, took time.Duration) error {
-	p.copied += n
+// since returns the time that has passed since start.
+func (p *pace) since(start time.Time) time.Duration { return p.now().Sub(start) }
+
+// pause waits after a step that copied some bytes in the given time. It waits long enough to meet
+// the rate limit, and at least as long as the step took.
+func (p *pace) pause(ctx context.Context, copied int64, took time.Duration) error {
+	p.copied += copied
 	if p.step != nil {
 		p.step()
 	}
-	if p.progress != nil && p.now().Sub(p.reportedAt) >= 200*time.Millisecond {
-		p.reportedAt = p.now()
-		p.progress(VacuumProgress{Copied: p.copied, Total: max(p.total, p.copied)})
-	}
-	due := time.Duration(min(float64(n)/float64(p.rate)*float64(time.Second), math.MaxInt64/2)) - took
-	timer := time.NewTimer(max(due, took))
+	p.report()
+
+	// The time that the step should take at the rate limit is capped, so that it fits a Duration.
+	nanoseconds := float64(copied) / float64(p.rate) * float64(time.Second)
+	allotted := time.Duration(min(nanoseconds, math.MaxInt64/2))
+
+	timer := time.NewTimer(max(allotted-took, took))
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
@@ -344,12 +389,22 @@ func (p *pace) pause(ctx context.Context, n int64, took time.Duration) error {
 	}
 }
 
+// report calls the progress function, unless it has been called recently.
+func (p *pace) report() {
+	const interval = 200 * time.Millisecond
+	if p.progress == nil || p.since(p.reportedAt) < interval {
+		return
+	}
+	p.reportedAt = p.now()
+	p.progress(VacuumProgress{Copied: p.copied, Total: max(p.total, p.copied)})
+}
+
 // changedKeys is the set of keys that commits have written or deleted during a vacuum, which must
 // copy them again.
 type changedKeys struct {
 	keys map[string]map[string]struct{} // by bucket
-	n    int
-	full bool // whether the set exceeded maxChangedKeys, which fails the vacuum
+	n    int                            // number of keys in all buckets
+	full bool                           // maxChangedKeys was exceeded, which fails the vacuum
 }
 
 // maxChangedKeys is the maximum size of a changedKeys set. Each key takes about 80 bytes.
@@ -357,33 +412,35 @@ const maxChangedKeys = 1 << 20
 
 func newChangedKeys() *changedKeys { return &changedKeys{keys: map[string]map[string]struct{}{}} }
 
-// add adds a key to the set. It does nothing if t is nil.
-func (t *changedKeys) add(bucket string, key []byte) {
-	if t == nil || t.full {
+// add adds a key to the set. It does nothing if c is nil, as it is while no vacuum is running.
+func (c *changedKeys) add(bucket string, key []byte) {
+	if c == nil || c.full {
 		return
 	}
-	if t.n >= maxChangedKeys {
-		t.full = true
-		t.keys = nil
+	if c.n >= maxChangedKeys {
+		c.full = true
+		c.keys = nil
 		return
 	}
-	set := t.keys[bucket]
+
+	set := c.keys[bucket]
 	if set == nil {
 		set = map[string]struct{}{}
-		t.keys[bucket] = set
+		c.keys[bucket] = set
 	}
 	if _, ok := set[string(key)]; !ok {
 		set[string(key)] = struct{}{}
-		t.n++
+		c.n++
 	}
 }
 
 // sorted returns the keys of a bucket in order, up to and including last. If last is nil, it
 // returns all of them.
-func (t *changedKeys) sorted(bucket string, last []byte) [][]byte {
-	keys := make([][]byte, 0, len(t.keys[bucket]))
-	for k := range t.keys[bucket] {
-		if key := []byte(k); last == nil || bytes.Compare(key, last) <= 0 {
+func (c *changedKeys) sorted(bucket string, last []byte) [][]byte {
+	keys := make([][]byte, 0, len(c.keys[bucket]))
+	for changed := range c.keys[bucket] {
+		key := []byte(changed)
+		if last == nil || bytes.Compare(key, last) <= 0 {
 			keys = append(keys, key)
 		}
 	}

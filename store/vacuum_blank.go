@@ -9,105 +9,133 @@ import (
 
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/pages"
+	"github.com/rowlock/rowlock/task"
 )
+
+// Finished tasks are stored together in chunks (chunk.go), and deleting one does not rewrite its
+// chunk. It only makes readers skip the task: a single deletion writes a tombstone, and trimming
+// raises the queue's watermark, the sequence number below which nothing is served. The task's bytes
+// can stay in the chunk, where a vacuum (vacuum.go) would copy them.
+//
+// A vacuum therefore begins by blanking: it rewrites each such chunk in the state file, without the
+// records and payloads of the tasks that readers skip.
 
 const (
 	// blankChunks is the most chunks that blanking examines per transaction.
 	blankChunks = 1024
-	// blankPinned is how many bytes of replaced pages open views may keep from reuse before blanking
-	// checks the free space.
+	// blankPinned is how many bytes of replaced pages open views may keep from reuse before
+	// blanking checks the free space.
 	blankPinned = 16 << 20
 )
 
-// blanking is the first phase of a vacuum. It removes the records and payloads of the finished tasks
-// that readers skip: those that have a tombstone or are below their queue's watermark.
+// blanking holds the state of one pass over the history.
 //
 // Invariant: a blanked task keeps its ID and its place in its chunk, and its tombstone stays.
 // Reads, the index, the file format and the state hash are therefore unchanged, and each member can
-// blank whenever it likes.
+// blank at a different time.
 type blanking struct {
 	store   *Store
 	next    []byte // blanking continues with the first chunk from this key on; nil at the end
 	read    int64  // bytes of chunks that the current step has read
-	damaged error  // about the last chunk that could not be blanked
+	damaged error  // why the last chunk that could not be blanked was left as it is
 }
 
 // blank rewrites the chunks in small transactions, between which commits continue.
 func (s *Store) blank(ctx context.Context, o VacuumOptions) error {
-	x := &blanking{store: s, next: []byte{0}}
-	pace := newPace(VacuumOptions{BytesPerSecond: o.BytesPerSecond}, 0)
-	for x.next != nil {
-		if s.Stats().PendingPageN*statePage > blankPinned { // each step grows the file
+	pass := &blanking{store: s, next: []byte{0}} // this key sorts before every chunk
+	pace := newPace(VacuumOptions{BytesPerSecond: o.BytesPerSecond}, 0 /* total */)
+	for pass.next != nil {
+		// While views keep replaced pages from being reused, each step grows the file.
+		pinned := s.Stats().PendingPageN * statePage
+		if pinned > blankPinned {
 			if err := checkSpaceForCopy(string(s.dir), blankPinned, o.MinFree); err != nil {
 				return err
 			}
 		}
+
 		start := pace.now()
-		if err := x.step(); err != nil {
+		if err := pass.step(); err != nil {
 			return err
 		}
-		if err := pace.pause(ctx, x.read, pace.now().Sub(start)); err != nil {
+		if err := pace.pause(ctx, pass.read, pace.since(start)); err != nil {
 			return err
 		}
 	}
-	if x.damaged == nil || o.Erase {
-		return x.damaged
+
+	if pass.damaged == nil || o.Erase {
+		return pass.damaged
 	}
-	s.options.Logger.Warn("a damaged part of the history may still contain deleted tasks", "error", x.damaged)
+	s.options.Logger.Warn("a damaged part of the history may still contain deleted tasks",
+		"error", pass.damaged)
 	return nil
 }
 
 // step runs one transaction. As in Commit, any write error other than ErrNoSpace is permanent.
-func (x *blanking) step() error {
-	s := x.store
+func (b *blanking) step() error {
+	s := b.store
 	s.commit.Lock()
 	defer s.commit.Unlock()
 	if s.failed != nil {
 		return s.failed
 	}
+
 	h, err := s.use()
 	if err != nil {
 		return err
 	}
 	defer h.release()
 	defer s.scratch.reset()
+
 	watched := s.options.Watchdog.Watch("vacuum state file")
-	defer s.boltLogger.stopOnError(watched.Stop)()
+	endWatch := s.boltLogger.stopOnError(watched.Stop)
+	defer endWatch()
+
 	w := s.newWriter(watched.Progress)
-	err = guard(func() error { return w.run(h.db, func() error { return x.write(w) }) })
+	write := func() error { return b.write(w) }
+	err = guard(func() error { return w.run(h.db, write) })
 	if err != nil && !errors.Is(err, ErrNoSpace) {
 		s.failed = err
 	}
 	return err
 }
 
-func (x *blanking) write(w *writer) error {
-	if err := w.sweep(); err != nil { // garbage that a full disk has left can include deleted payloads
+// write blanks as many chunks from b.next on as fit in one step, and commits if any has changed.
+func (b *blanking) write(w *writer) error {
+	// The garbage that a full disk has left can include deleted payloads.
+	if err := w.sweep(); err != nil {
 		return err
 	}
-	x.read = 0
+
+	b.read = 0
 	view := &View{tx: w.tx}
-	c := newCursor(w.history.Bucket, lookUp, false)
+	history := newCursor(w.history.Bucket, lookUp, false /* backwards */)
 	changed := false
-	for i := 0; i < blankChunks && x.next != nil && x.read < vacuumStep && !w.cost.full(); i++ {
+	for range blankChunks {
+		if b.next == nil || b.read >= vacuumStep || w.cost.full() {
+			break
+		}
 		w.progress()
-		key, old := c.Seek(x.next) // a put invalidates the cursor
-		next, _ := c.Next()
-		x.next = bytes.Clone(next)
-		value, err := x.chunk(view, &w.arena, key, old)
-		if err != nil {
-			x.damaged = err
-		} else if value != nil {
-			if err := w.history.put(key, old, value); err != nil {
+
+		key, old := history.Seek(b.next) // the previous put has invalidated the cursor
+		nextKey, _ := history.Next()
+		b.next = bytes.Clone(nextKey)
+
+		blanked, err := b.chunk(view, &w.arena, key, old)
+		switch {
+		case err != nil:
+			b.damaged = err
+		case blanked != nil:
+			if err := w.history.put(key, old, blanked); err != nil {
 				return err
 			}
 			changed = true
 		}
-		x.next = skipClean(view, c, x.next)
+		b.next = skipClean(view, history, b.next)
 	}
 	if !changed {
 		return nil
 	}
+
 	if err := w.putDigests(); err != nil {
 		return err
 	}
@@ -116,68 +144,109 @@ func (x *blanking) write(w *writer) error {
 
 // skipClean returns the key from which blanking continues, given the key of the next chunk. It
 // passes over the chunks that have nothing to remove without reading them.
-func skipClean(v *View, history *cursor, next []byte) []byte {
-	if len(next) != 12 {
+func skipClean(view *View, history *cursor, next []byte) []byte {
+	queue, first, ok := parseHistoryKey(next)
+	if !ok {
 		return next
 	}
-	queue := binary.BigEndian.Uint32(next)
-	mark, err := v.mark(queue)
-	if err != nil || isBelowWatermark(next, queue, mark) {
+	watermark, err := view.mark(queue)
+	if err != nil || first < watermark {
 		return next
 	}
 
-	tombstone, _ := v.tx.Bucket([]byte(bucketHistoryDeleted)).Cursor().Seek(next)
-	if !isBelowWatermark(tombstone, queue, math.MaxUint64) {
-		end := historyKey(queue, math.MaxUint64)
-		return end[:]
+	// Above the watermark, only a chunk with a tombstone has something to remove.
+	tombstones := view.tx.Bucket([]byte(bucketHistoryDeleted)).Cursor()
+	tombstone, _ := tombstones.Seek(next)
+	if !isInQueue(tombstone, queue) {
+		endOfQueue := historyKey(queue, math.MaxUint64)
+		return endOfQueue[:]
 	}
+
 	key, _ := history.seekBack(tombstone)
-	if bytes.Compare(key, next) < 0 { // bbolt returns no key from a leaf that this transaction has emptied
-		return next
+	if bytes.Compare(key, next) < 0 {
+		return next // bbolt returns no key from a leaf that this transaction has emptied
 	}
 	return bytes.Clone(key)
 }
 
-// chunk returns the blanked value of the chunk that precedes x.next, or nil if there is nothing to
+// parseHistoryKey is the inverse of historyKey. It reports false if key has another length.
+func parseHistoryKey(key []byte) (queue uint32, sequence uint64, ok bool) {
+	const size = 4 + 8
+	if len(key) != size {
+		return 0, 0, false
+	}
+	return binary.BigEndian.Uint32(key), binary.BigEndian.Uint64(key[4:]), true
+}
+
+// isInQueue reports whether the key of a chunk or tombstone belongs to the given queue.
+func isInQueue(key []byte, queue uint32) bool {
+	return isBelowWatermark(key, queue, math.MaxUint64)
+}
+
+// chunk returns the blanked value of the chunk that precedes b.next, or nil if there is nothing to
 // remove.
-func (x *blanking) chunk(v *View, a *arena, key, value []byte) ([]byte, error) {
-	if len(key) != 12 {
+func (b *blanking) chunk(view *View, a *arena, key, value []byte) ([]byte, error) {
+	queue, first, ok := parseHistoryKey(key)
+	if !ok {
 		return nil, nil
 	}
-	queue := binary.BigEndian.Uint32(key)
-	first := binary.BigEndian.Uint64(key[4:])
+
+	// The chunk ends where the next one begins, so a clean chunk is recognized without reading it.
 	end := uint64(math.MaxUint64)
-	if isBelowWatermark(x.next, queue, end) {
-		end = binary.BigEndian.Uint64(x.next[4:])
+	if isInQueue(b.next, queue) {
+		_, end, _ = parseHistoryKey(b.next)
 	}
-	mark, err := v.mark(queue)
-	if err != nil || (first >= mark && !v.someDeleted(queue, first, end)) {
+	watermark, err := view.mark(queue)
+	if err != nil {
 		return nil, err
 	}
-	x.read += int64(len(value))
+	if first >= watermark && !view.someDeleted(queue, first, end) {
+		return nil, nil
+	}
+
+	b.read += int64(len(value))
 	pages.WillNeed(value)
 	c, err := decodeChunk(key, value)
 	if err != nil {
-		return v.emptyChunk(a, key, end, err)
+		return view.emptyChunk(a, key, end, err)
 	}
+
+	tasks, removed, err := blankSkippedTasks(view, c, watermark)
+	if err != nil || removed == 0 {
+		return nil, err
+	}
+	return encodeChunk(a, key, c.run, tasks), nil
+}
+
+// blankSkippedTasks returns the tasks of a chunk, with those that readers skip blanked. It also
+// returns the number of bytes that this removes.
+func blankSkippedTasks(view *View, c chunk, watermark uint64) ([]chunkTask, int, error) {
 	tasks := make([]chunkTask, c.count())
 	removed := 0
 	for i := range tasks {
-		sequence := first + uint64(i)
-		gone, err := v.deleted(queue, sequence)
+		sequence := c.first + uint64(i)
+		deleted, err := view.deleted(c.queue, sequence)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
-		t := chunkTask{id: c.id(i), record: c.record(i), payload: c.unverifiedPayload(i), payloadCRC: c.payloadCRC(i)}
-		if gone || sequence < mark {
+
+		t := chunkTask{
+			id:         c.id(i),
+			record:     c.record(i),
+			payload:    c.unverifiedPayload(i),
+			payloadCRC: c.payloadCRC(i),
+		}
+		if deleted || sequence < watermark {
 			removed += len(t.record) + len(t.payload)
-			id := taskKey(t.id)
-			t = chunkTask{id: t.id, payloadCRC: checksum(id[:], nil)}
+			t = blankChunkTask(t.id)
 		}
 		tasks[i] = t
 	}
-	if removed == 0 {
-		return nil, nil
-	}
-	return encodeChunk(a, key, c.run, tasks), nil
+	return tasks, removed, nil
+}
+
+// blankChunkTask returns a task with no record and an empty payload, whose checksum is valid.
+func blankChunkTask(id task.ID) chunkTask {
+	key := taskKey(id)
+	return chunkTask{id: id, payloadCRC: checksum(key[:], nil)}
 }

@@ -5,9 +5,21 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/rowlock/rowlock/store/disk"
 	"go.etcd.io/bbolt"
+
+	"github.com/rowlock/rowlock/store/disk"
 )
+
+// This file copies records from the state file to a vacuum's copy (vacuum.go), while commits keep
+// changing them. It does so in three ways:
+//
+//   - copyBucket is the main pass, which copies each bucket in key order.
+//   - drain copies the keys again that commits have changed behind the main pass.
+//   - applyChanges does the same after the copy is complete and verified. It also maintains the
+//     copy's digests, which confirm that the copy and the file have the same contents.
+//
+// Invariant: each key that the main pass has passed is either equal in both files, or has been
+// recorded as changed and is yet to be copied again.
 
 // vacuumStep is the number of bytes that a vacuum copies per transaction. It is small because each
 // transaction is synced, which can delay a write to the log.
@@ -30,15 +42,16 @@ func (v *vacuum) copyBucket(ctx context.Context, bucket string) error {
 	var last []byte
 	for {
 		start := v.pace.now()
-		next, n, err := v.copyStep(bucket, last)
+		reached, copied, err := v.copyStep(bucket, last)
 		if err != nil {
 			return err
 		}
-		if next == nil {
+		if reached == nil {
 			return nil
 		}
-		last = next
-		if err := v.pace.pause(ctx, n, v.pace.now().Sub(start)); err != nil {
+		last = reached
+
+		if err := v.pace.pause(ctx, copied, v.pace.since(start)); err != nil {
 			return err
 		}
 		if v.shouldDrain() {
@@ -51,39 +64,51 @@ func (v *vacuum) copyBucket(ctx context.Context, bucket string) error {
 
 // copyStep copies about vacuumStep bytes of records after the key last. It returns the last key
 // copied, or nil if there was none, and the number of bytes copied.
-func (v *vacuum) copyStep(bucket string, last []byte) (to []byte, n int64, err error) {
+func (v *vacuum) copyStep(bucket string, last []byte) (reached []byte, copied int64, err error) {
 	view, err := v.view()
 	if err != nil {
 		return nil, 0, err
 	}
 	defer view.Close()
+
 	err = guard(func() error {
-		from := view.tx.Bucket([]byte(bucket))
-		if from == nil { // no record of this kind has been written
+		source := view.tx.Bucket([]byte(bucket))
+		if source == nil { // no record of this kind has been written
 			return nil
 		}
 		return v.update(func(tx *bbolt.Tx) error {
-			b, err := tx.CreateBucketIfNotExists([]byte(bucket))
+			target, err := tx.CreateBucketIfNotExists([]byte(bucket))
 			if err != nil {
 				return err
 			}
-			b.FillPercent = copyFill(bucket)
-			c := newCursor(from, passValues, false)
-			k, value := c.Seek(last)
-			if last != nil && bytes.Equal(k, last) {
-				k, value = c.Next()
-			}
-			for ; k != nil && n < vacuumStep; k, value = c.Next() {
-				if err := b.Put(k, value); err != nil {
-					return err
-				}
-				n += int64(len(k) + len(value))
-				to = k
-			}
-			return nil
+			target.FillPercent = copyFill(bucket)
+			reached, copied, err = copyRecordsAfter(source, target, last)
+			return err
 		})
 	})
-	return bytes.Clone(to), n, err
+	return bytes.Clone(reached), copied, err // the key must outlive the view
+}
+
+// copyRecordsAfter is copyStep for open buckets. The key that it returns points into source.
+func copyRecordsAfter(
+	source, target *bbolt.Bucket,
+	last []byte,
+) (reached []byte, copied int64, err error) {
+	cursor := newCursor(source, passValues, false /* backwards */)
+	key, value := cursor.Seek(last)
+	if last != nil && bytes.Equal(key, last) {
+		key, value = cursor.Next()
+	}
+
+	for key != nil && copied < vacuumStep {
+		if err := target.Put(key, value); err != nil {
+			return reached, copied, err
+		}
+		copied += int64(len(key) + len(value))
+		reached = key
+		key, value = cursor.Next()
+	}
+	return reached, copied, nil
 }
 
 // view opens a view of the original file. It returns ErrVacuumReplaced if the store has switched to
@@ -105,35 +130,36 @@ func (v *vacuum) update(fn func(*bbolt.Tx) error) error {
 	return disk.NoSpace(v.fresh.Sync())
 }
 
-// shouldDrain reports whether the set of changed keys is large enough to be copied now, which
-// limits its memory use.
+// drainKeys is the number of changed keys above which the main pass stops to copy them, which
+// limits the memory that they use.
+const drainKeys = maxChangedKeys / 16
+
+// shouldDrain reports whether the set of changed keys is large enough to be copied now.
 func (v *vacuum) shouldDrain() bool {
 	v.store.commit.Lock()
 	defer v.store.commit.Unlock()
-	return v.store.changed.n > maxChangedKeys/16
+	return v.store.changed.n > drainKeys
 }
 
 // drain copies the changed keys again, up to the key last in the given bucket. It discards later
 // keys, which the main pass has yet to copy. If bucket is empty, it copies all changed keys and the
 // meta bucket, after which the copy equals the file at one commit.
 func (v *vacuum) drain(ctx context.Context, bucket string, last []byte) error {
-	keys, view, err := v.takeChanges()
+	changed, view, err := v.takeChanges()
 	if err != nil {
 		return err
 	}
 	defer view.Close()
-	for _, b := range dataBuckets() {
-		bound := []byte(nil)
-		if b == bucket {
-			bound = last
+
+	for _, name := range dataBuckets() {
+		if name == bucket {
+			return v.redo(ctx, view.tx, name, changed.sorted(name, last))
 		}
-		if err := v.redo(ctx, view.tx, b, keys.sorted(b, bound)); err != nil {
+		if err := v.redo(ctx, view.tx, name, changed.sorted(name, nil /* last */)); err != nil {
 			return err
 		}
-		if b == bucket {
-			return nil
-		}
 	}
+
 	// With a stored freelist, bbolt opens the copy without reading all its pages. The next commit
 	// drops the list again.
 	v.fresh.NoFreelistSync = false
@@ -147,6 +173,7 @@ func (v *vacuum) drain(ctx context.Context, bucket string, last []byte) error {
 func (v *vacuum) takeChanges() (*changedKeys, *View, error) {
 	v.store.commit.Lock()
 	defer v.store.commit.Unlock()
+
 	keys := v.store.changed
 	if keys.full {
 		return nil, nil, ErrVacuumBehind
@@ -163,17 +190,16 @@ const redoStep = 2048
 func (v *vacuum) redo(ctx context.Context, from *bbolt.Tx, bucket string, keys [][]byte) error {
 	for len(keys) > 0 {
 		start := v.pace.now()
-		var n int64
-		err := guard(func() error {
-			return v.update(func(tx *bbolt.Tx) (err error) {
-				keys, n, err = v.redoSome(from, tx, bucket, keys)
-				return err
-			})
-		})
-		if err != nil {
+		var copied int64
+		step := func(to *bbolt.Tx) (err error) {
+			keys, copied, err = v.redoSome(from, to, bucket, keys)
 			return err
 		}
-		if err := v.pace.pause(ctx, n, v.pace.now().Sub(start)); err != nil {
+		if err := guard(func() error { return v.update(step) }); err != nil {
+			return err
+		}
+
+		if err := v.pace.pause(ctx, copied, v.pace.since(start)); err != nil {
 			return err
 		}
 	}
@@ -182,54 +208,53 @@ func (v *vacuum) redo(ctx context.Context, from *bbolt.Tx, bucket string, keys [
 
 // redoSome copies the leading keys that fit in one transaction. It returns the other keys and the
 // number of bytes copied.
-func (v *vacuum) redoSome(from, to *bbolt.Tx, bucket string, keys [][]byte) (rest [][]byte, n int64, err error) {
-	old, err := bothBuckets(from, to, bucket)
-	if err != nil || old == nil {
+func (v *vacuum) redoSome(
+	from, to *bbolt.Tx,
+	bucket string,
+	keys [][]byte,
+) (rest [][]byte, copied int64, err error) {
+	source := from.Bucket([]byte(bucket))
+	if source == nil { // no record of this kind has been written
+		return nil, 0, nil
+	}
+	target, err := to.CreateBucketIfNotExists([]byte(bucket))
+	if err != nil {
 		return nil, 0, err
 	}
-	b := to.Bucket([]byte(bucket))
+	target.FillPercent = copyFill(bucket)
+
 	cost := txCost{limit: v.store.options.transactionBytes()}
-	b.FillPercent = copyFill(bucket)
-	for i, k := range keys {
+	for i, key := range keys {
 		if i == redoStep || cost.full() {
-			return keys[i:], n, nil
+			return keys[i:], copied, nil
 		}
-		value := old.Get(k)
-		n += int64(len(k) + len(value))
-		cost.change(b.Cursor(), bucket, k, value)
+
+		value := source.Get(key)
+		copied += int64(len(key) + len(value))
+		cost.change(target.Cursor(), bucket, key, value)
 		if value == nil {
-			err = b.Delete(k)
+			err = target.Delete(key)
 		} else {
-			err = b.Put(k, value)
+			err = target.Put(key, value)
 		}
 		if err != nil {
 			return nil, 0, err
 		}
 	}
-	return nil, n, nil
-}
-
-// bothBuckets returns the named bucket of from, and creates it in to if necessary. It returns nil
-// if from has no such bucket.
-func bothBuckets(from, to *bbolt.Tx, bucket string) (*bbolt.Bucket, error) {
-	old := from.Bucket([]byte(bucket))
-	if old == nil {
-		return nil, nil
-	}
-	_, err := to.CreateBucketIfNotExists([]byte(bucket))
-	return old, err
+	return nil, copied, nil
 }
 
 // copyMeta copies the position, the digests and the garbage list.
 func copyMeta(from, to *bbolt.Tx) error {
-	b, err := to.CreateBucketIfNotExists([]byte(bucketMeta))
+	target, err := to.CreateBucketIfNotExists([]byte(bucketMeta))
 	if err != nil {
 		return err
 	}
-	if err := b.Delete(keyGarbage); err != nil {
+	// The copy may have the garbage list of an earlier commit, which from no longer has.
+	if err := target.Delete(keyGarbage); err != nil {
 		return err
 	}
-	return from.Bucket([]byte(bucketMeta)).ForEach(b.Put)
+	return from.Bucket([]byte(bucketMeta)).ForEach(target.Put)
 }
 
 // applyChanges durably updates a verified copy to the state of from, given the keys that differ. It
@@ -239,7 +264,7 @@ func (v *vacuum) applyChanges(from *bbolt.Tx, copied *bbolt.DB, keys *changedKey
 	w := &writer{scratch: &scratch{}, cost: txCost{limit: v.store.options.transactionBytes()}}
 	return w.run(copied, func() error {
 		for _, bucket := range dataBuckets() {
-			if err := w.copyKeys(from, bucket, keys.sorted(bucket, nil)); err != nil {
+			if err := w.copyKeys(from, bucket, keys.sorted(bucket, nil /* last */)); err != nil {
 				return err
 			}
 		}
@@ -250,43 +275,55 @@ func (v *vacuum) applyChanges(from *bbolt.Tx, copied *bbolt.DB, keys *changedKey
 	})
 }
 
-// copyKeys makes the given keys of a bucket equal to those in from.
+// copyKeys makes the given keys of a bucket equal to those in from. It returns ErrCorrupt if the
+// digests of the two buckets then differ.
 func (w *writer) copyKeys(from *bbolt.Tx, bucket string, keys [][]byte) error {
-	old := from.Bucket([]byte(bucket))
-	if old == nil {
+	source := from.Bucket([]byte(bucket))
+	if source == nil { // no record of this kind has been written
 		return nil
 	}
-	for _, k := range keys {
-		if err := w.copyKey(bucket, k, old.Get(k)); err != nil {
+	for _, key := range keys {
+		if err := w.copyKey(bucket, key, source.Get(key)); err != nil {
 			return err
 		}
 	}
-	t, err := w.table(bucket)
+
+	target, err := w.table(bucket)
 	if err != nil {
 		return err
 	}
 	want, err := readDigest(from, bucket)
-	if err == nil && t.digest != want {
-		err = fmt.Errorf("%w: bucket %s of the copy holds %d records, and the file %d", ErrCorrupt, bucket, t.digest.count, want.count)
+	if err != nil {
+		return err
 	}
-	return err
+	if target.digest != want {
+		return fmt.Errorf("%w: bucket %s of the copy holds %d records, and the file %d",
+			ErrCorrupt, bucket, target.digest.count, want.count)
+	}
+	return nil
 }
 
 // copyKey puts a value, or deletes the key if value is nil. It commits the transaction if that is
 // then full.
 func (w *writer) copyKey(bucket string, key, value []byte) error {
-	t, err := w.table(bucket)
+	target, err := w.table(bucket)
 	if err != nil {
 		return err
 	}
-	t.FillPercent = copyFill(bucket)
-	if value != nil {
-		err = t.put(key, t.get(key), value)
+	target.FillPercent = copyFill(bucket)
+
+	old := target.get(key)
+	if value == nil {
+		err = target.remove(key, old)
 	} else {
-		err = t.remove(key, t.get(key))
+		err = target.put(key, old, value)
 	}
-	if err != nil || !w.cost.full() {
+	if err != nil {
 		return err
 	}
-	return w.next()
+
+	if w.cost.full() {
+		return w.next()
+	}
+	return nil
 }
