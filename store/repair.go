@@ -17,6 +17,18 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A repair is the last resort for a damaged member that can be neither rebuilt from other members
+// nor restored from a backup. It writes new files from what is still readable, and keeps the
+// originals and every dropped record in a directory, the quarantine (quarantine.go). The steps are:
+//
+//  1. Choose the state file to start from (repair_source.go).
+//  2. Copy its intact records to a new file (salvage.go).
+//  3. Load them into a state machine that corrects inconsistencies, and write its corrections.
+//  4. Close the gaps in the history, and rebuild its index (repair_history.go).
+//  5. Compute the digests, and check the new file (check.go).
+//  6. Copy the usable entries of a damaged log (repair_log.go).
+//  7. Replace the member's files, which have not been changed until then.
+
 // RepairReport describes the result of a repair.
 type RepairReport struct {
 	Quarantine string    `json:"quarantine"` // path of the quarantine directory
@@ -34,11 +46,11 @@ type RepairReport struct {
 
 // Save durably writes the report to report.json in the quarantine.
 func (r *RepairReport) Save() error {
-	b, err := json.MarshalIndent(r, "", "  ")
+	text, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err
 	}
-	return disk.WriteDurably(filepath.Join(r.Quarantine, "report.json"), append(b, '\n'))
+	return disk.WriteDurably(filepath.Join(r.Quarantine, "report.json"), append(text, '\n'))
 }
 
 // ErrBeyondRepair means that the readable data does not form a valid state. Nothing was changed.
@@ -61,22 +73,31 @@ func Repair(ctx context.Context, o Options) (_ *RepairReport, err error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	d := Dir(o.Dir)
-	lock, err := lockDir(d)
+	dir := Dir(o.Dir)
+	lock, err := lockDir(dir)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if err := d.cleanIncoming(); err != nil {
+
+	if err := dir.cleanIncoming(); err != nil {
 		return nil, err
 	}
-	q, err := newQuarantine(d, o.Now())
+	quarantine, err := newQuarantine(dir, o.Now())
 	if err != nil {
 		return nil, err
 	}
-	defer q.discard()
-	defer func() { _ = d.cleanIncoming() }() // the copies may be large, and Open would try again
-	r := &repair{options: o, dir: d, quarantine: q, report: RepairReport{Quarantine: q.dir}, ctx: ctx}
+	defer quarantine.discard()
+	// The temporary copies may be large. If they cannot be removed, Open tries again.
+	defer func() { _ = dir.cleanIncoming() }()
+
+	r := &repair{
+		options:    o,
+		dir:        dir,
+		quarantine: quarantine,
+		report:     RepairReport{Quarantine: quarantine.dir},
+		ctx:        ctx,
+	}
 	if err := r.run(); err != nil {
 		return nil, fmt.Errorf("repair: %w", err)
 	}
@@ -90,13 +111,16 @@ type repair struct {
 	quarantine *quarantine
 	report     RepairReport
 	ctx        context.Context // context of the Repair call
-	source     string          // path of the state file to salvage
-	hadTasks   uint64          // number of live tasks that were written to source
-	fresh      *bbolt.DB
-	position   Position
-	machine    *task.Machine
+
+	// The steps of the repair set these fields.
+	source   string        // path of the state file to salvage
+	hadTasks uint64        // number of live tasks that were written to source
+	fresh    *bbolt.DB     // the new state file
+	position Position      // the position of source
+	machine  *task.Machine // the corrected state
 }
 
+// note adds a line to the report.
 func (r *repair) note(format string, args ...any) {
 	r.report.Notes = append(r.report.Notes, fmt.Sprintf(format, args...))
 }
@@ -104,17 +128,22 @@ func (r *repair) note(format string, args ...any) {
 // refuseNewer returns ErrFormat if a newer version wrote the state file or the log. A repair would
 // drop whatever it does not understand.
 func (r *repair) refuseNewer() error {
-	stateErr := checkPages(r.dir.State(), nil)
+	pagesErr := checkPages(r.dir.State(), nil /* visitor */)
+
 	meta := salvageMeta(r.dir.State())
+	formatErr := checkFormat(meta.get(keyFormat))
 	list, garbageErr := unframe(bucketMeta, keyGarbage, meta.get(keyGarbage))
 	if garbageErr == nil {
 		_, garbageErr = decodeGarbage(list)
 	}
-	l, logErr := readLogFiles(r.dir)
-	if l != nil {
-		_ = l.closeFiles() // opened read-only
+
+	log, logErr := readLogFiles(r.dir)
+	if log != nil {
+		_ = log.closeFiles() // opened read-only
 	}
-	for _, err := range []error{stateErr, checkFormat(meta.get(keyFormat)), garbageErr, logErr} {
+
+	// Other errors are left to the repair.
+	for _, err := range []error{pagesErr, formatErr, garbageErr, logErr} {
 		if errors.Is(err, ErrFormat) {
 			return err
 		}
@@ -122,6 +151,7 @@ func (r *repair) refuseNewer() error {
 	return nil
 }
 
+// run builds the repaired files, completes the report, and installs the files.
 func (r *repair) run() (err error) {
 	if err := r.refuseNewer(); err != nil {
 		return err
@@ -129,47 +159,54 @@ func (r *repair) run() (err error) {
 	if r.source, err = r.chooseSource(); err != nil {
 		return err
 	}
-	path := r.dir.temporaryPath("repaired.db")
-	if err := r.build(path); err != nil {
+
+	statePath := r.dir.temporaryPath("repaired.db")
+	if err := r.build(statePath); err != nil {
 		return err
 	}
-	check, err := CheckImage(r.ctx, path, CheckOptions{SupportedLevel: r.options.SupportedLevel})
+	options := CheckOptions{SupportedLevel: r.options.SupportedLevel}
+	checked, err := CheckImage(r.ctx, statePath, options)
 	if err != nil {
 		return err
 	}
-	if !check.Sound() {
-		return fmt.Errorf("%w (%s)", ErrBeyondRepair, check.Findings[0])
+	if !checked.Sound() {
+		return fmt.Errorf("%w (%s)", ErrBeyondRepair, checked.Findings[0])
 	}
-	r.report.LiveTasks = check.LiveTasks
-	r.report.LostTasks = r.hadTasks - min(r.hadTasks, check.LiveTasks)
-	log, err := r.log()
+	r.report.LiveTasks = checked.LiveTasks
+	r.report.LostTasks = r.hadTasks - min(r.hadTasks, checked.LiveTasks)
+
+	logPath, err := r.log()
 	if err != nil {
 		return err
 	}
+
 	r.report.Records += r.quarantine.records
 	for id := range r.quarantine.tasks {
 		r.report.Tasks = append(r.report.Tasks, id)
 	}
 	slices.Sort(r.report.Tasks)
-	return r.replace(path, log)
+	return r.replace(statePath, logPath)
 }
 
-// replace quarantines the original files and installs the repaired ones. log is empty if the log
-// needs no repair. The files are not replaced in one atomic step, so replace first marks the
-// directory as diverged. A server then refuses to start from a mix of old and new files.
-func (r *repair) replace(state, log string) error {
-	if err := MarkDiverged(string(r.dir), "it was repaired, and isn't a cluster of its own yet: repeat 'rowlock check --repair'"); err != nil {
+// replace quarantines the original files and installs the repaired ones. logPath is empty if the
+// log needs no repair.
+//
+// The files are not replaced in one atomic step, so replace first marks the directory as diverged.
+// A server then refuses to start from a mix of old and new files.
+func (r *repair) replace(statePath, logPath string) error {
+	const reason = "it was repaired, and isn't a cluster of its own yet: repeat 'rowlock check --repair'"
+	if err := MarkDiverged(string(r.dir), reason); err != nil {
 		return err
 	}
-	for _, x := range []struct{ from, to string }{{state, r.dir.State()}, {log, r.dir.Log()}} {
-		if x.from == "" {
-			continue
-		}
-		if err := r.quarantine.keep(x.to); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	replacesLog := logPath != ""
+
+	if err := r.keepOriginal(r.dir.State()); err != nil {
+		return err
+	}
+	if replacesLog {
+		if err := r.keepOriginal(r.dir.Log()); err != nil {
 			return err
 		}
-	}
-	if log != "" {
 		if err := r.quarantine.keepAll(r.dir.Segments()); err != nil {
 			return err
 		}
@@ -177,15 +214,29 @@ func (r *repair) replace(state, log string) error {
 	if err := r.quarantine.finish(&r.report); err != nil {
 		return err
 	}
-	for _, x := range []struct{ from, to string }{{log, r.dir.Log()}, {state, r.dir.State()}} {
-		if x.from == "" {
-			continue
-		}
-		if err := errors.Join(disk.Sync(x.from), disk.MoveDurably(x.from, x.to)); err != nil {
+
+	if replacesLog {
+		if err := installRepaired(logPath, r.dir.Log()); err != nil {
 			return err
 		}
 	}
-	return nil
+	return installRepaired(statePath, r.dir.State())
+}
+
+// keepOriginal keeps one of the member's files in the quarantine, unless it is missing.
+func (r *repair) keepOriginal(path string) error {
+	err := r.quarantine.keep(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// installRepaired syncs a repaired file and renames it over the original.
+func installRepaired(repaired, original string) error {
+	syncErr := disk.Sync(repaired)
+	moveErr := disk.MoveDurably(repaired, original)
+	return errors.Join(syncErr, moveErr)
 }
 
 // ClearDiverged durably removes the marker that MarkDiverged wrote.
@@ -198,19 +249,19 @@ func ClearDiverged(dir string) error {
 
 // build creates the repaired state file at path.
 func (r *repair) build(path string) (err error) {
-	options := boltOptions(0)
+	options := boltOptions(0 /* reserve */)
 	options.PageSize = statePage
 	options.NoSync = true
-	err = guard(func() (err error) {
-		r.fresh, err = bbolt.Open(path, 0o600, options)
-		return err
-	})
-	if err != nil {
+	if r.fresh, err = openBolt(path, options); err != nil {
 		return disk.NoSpace(err)
 	}
 	defer func() { err = errors.Join(err, r.fresh.Sync(), r.fresh.Close()) }()
-	for _, step := range []func() error{r.salvage, r.tasks, r.load, r.histories, r.digests} {
-		if err := errors.Join(r.ctx.Err(), disk.NoSpace(guard(step))); err != nil {
+
+	steps := []func() error{r.salvage, r.tasks, r.load, r.histories, r.digests}
+	for _, step := range steps {
+		ctxErr := r.ctx.Err()
+		stepErr := guard(step)
+		if err := errors.Join(ctxErr, disk.NoSpace(stepErr)); err != nil {
 			return err
 		}
 	}
@@ -220,15 +271,16 @@ func (r *repair) build(path string) (err error) {
 // load loads the salvaged records into a state machine that repairs inconsistencies, and writes its
 // corrections to the new file.
 func (r *repair) load() error {
-	l := task.NewRepairer(cmp.Or(r.options.SupportedLevel, task.SupportedLevel))
-	tx, err := r.fresh.Begin(false)
+	repairer := task.NewRepairer(cmp.Or(r.options.SupportedLevel, task.SupportedLevel))
+	tx, err := r.fresh.Begin(false /* writable */)
 	if err != nil {
 		return err
 	}
-	v := &View{tx: tx}
-	err = v.load(l)
+
+	view := &View{tx: tx}
+	err = view.load(repairer)
 	if err == nil {
-		r.machine, err = l.Machine()
+		r.machine, err = repairer.Machine()
 	}
 	err = errors.Join(err, tx.Rollback())
 	if errors.Is(err, task.ErrNewerLevel) {
@@ -237,62 +289,73 @@ func (r *repair) load() error {
 	if err != nil {
 		return fmt.Errorf("%w (%w)", ErrBeyondRepair, err)
 	}
-	notes, cp := l.Repaired()
+
+	notes, corrections := repairer.Repaired()
 	r.report.Notes = append(r.report.Notes, notes...)
-	return r.write(cp)
+	return r.write(corrections)
 }
 
 // write writes a checkpoint of corrected records. It does not update the digests, which are
 // computed last.
-func (r *repair) write(cp *task.Checkpoint) error {
+func (r *repair) write(corrections *task.Checkpoint) error {
 	return r.fresh.Update(func(tx *bbolt.Tx) error {
 		a := &arena{}
-		for _, x := range cp.Records {
-			b, err := tx.CreateBucketIfNotExists([]byte(bucketOf(x.Kind)))
-			if err != nil {
-				return err
-			}
-			key := recordKey(x.Kind, x.Key)
-			if x.Value == nil {
-				err = b.Delete(key)
-			} else {
-				err = b.Put(key, frame(a, key, x.Value))
-			}
-			if err != nil {
+		for _, record := range corrections.Records {
+			if err := writeCorrectedRecord(tx, a, record); err != nil {
 				return err
 			}
 		}
-		return r.writeTasks(tx, a, cp.Tasks)
+		for i := range corrections.Tasks {
+			if err := r.writeTask(tx, a, &corrections.Tasks[i]); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
-func (r *repair) writeTasks(tx *bbolt.Tx, a *arena, changes []task.TaskChange) error {
+// writeCorrectedRecord puts a record, or deletes it if its value is nil.
+func writeCorrectedRecord(tx *bbolt.Tx, a *arena, record task.Record) error {
+	bucket, err := tx.CreateBucketIfNotExists([]byte(bucketOf(record.Kind)))
+	if err != nil {
+		return err
+	}
+
+	key := recordKey(record.Kind, record.Key)
+	if record.Value == nil {
+		return bucket.Delete(key)
+	}
+	return bucket.Put(key, frame(a, key, record.Value))
+}
+
+// writeTask replaces the record of a live task, and keeps its payload. If the change has no record,
+// the task is moved to the quarantine instead.
+func (r *repair) writeTask(tx *bbolt.Tx, a *arena, change *task.TaskChange) error {
 	tasks := tx.Bucket([]byte(bucketTask))
 	payloads := tx.Bucket([]byte(bucketPayload))
-	for i := range changes {
-		c := &changes[i]
-		key := taskKey(c.ID)
-		old := tasks.Get(key[:])
-		if c.Record == nil {
-			if err := r.quarantine.put(Quarantined{
-				Bucket: bucketTask, Key: key[:], Value: old, Tasks: []task.ID{c.ID}, Why: "the record cannot be decoded",
-			}); err != nil {
-				return err
-			}
-			if err := errors.Join(tasks.Delete(key[:]), payloads.Delete(key[:])); err != nil {
-				return err
-			}
-			continue
-		}
-		v, err := decodeStoredTask(key[:], old)
+	key := taskKey(change.ID)
+	old := tasks.Get(key[:])
+
+	if change.Record == nil {
+		err := r.quarantine.put(Quarantined{
+			Bucket: bucketTask,
+			Key:    key[:],
+			Value:  old,
+			Tasks:  []task.ID{change.ID},
+			Why:    "the record cannot be decoded",
+		})
 		if err != nil {
 			return err
 		}
-		if err := tasks.Put(key[:], encodeTaskValue(a, key[:], c.Record, v)); err != nil {
-			return err
-		}
+		return errors.Join(tasks.Delete(key[:]), payloads.Delete(key[:]))
 	}
-	return nil
+
+	stored, err := decodeStoredTask(key[:], old)
+	if err != nil {
+		return err
+	}
+	value := encodeTaskValue(a, key[:], change.Record, stored)
+	return tasks.Put(key[:], value)
 }
 
 // digests computes and stores the digest of every bucket in the new file.
@@ -301,16 +364,22 @@ func (r *repair) digests() error {
 		a := &arena{}
 		meta := tx.Bucket([]byte(bucketMeta))
 		for _, name := range dataBuckets() {
-			b := tx.Bucket([]byte(name))
-			if b == nil {
+			bucket := tx.Bucket([]byte(name))
+			if bucket == nil { // no record of this kind has been written
 				continue
 			}
-			var d digest
-			if err := b.ForEach(func(k, v []byte) error { d.add(k, v); return nil }); err != nil {
+
+			var sum digest
+			err := bucket.ForEach(func(key, value []byte) error {
+				sum.add(key, value)
+				return nil
+			})
+			if err != nil {
 				return err
 			}
+
 			key := digestKey(name)
-			if err := meta.Put(key, encodeDigest(a, key, d)); err != nil {
+			if err := meta.Put(key, encodeDigest(a, key, sum)); err != nil {
 				return err
 			}
 		}

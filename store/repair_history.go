@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"maps"
 	"slices"
 
 	"go.etcd.io/bbolt"
@@ -10,40 +11,36 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// histories closes the gaps in each queue's history and rebuilds the index. Lost tasks are replaced
-// by deleted placeholders, which readers skip.
+// This file has the step of a repair (repair.go) that restores the history of finished tasks.
+//
+// A queue's record names a range of sequence numbers, and its chunks (chunk.go) must cover that
+// range without a gap. A lost chunk is therefore replaced by placeholders, which are empty tasks
+// with a tombstone: a record that marks a finished task as deleted, so that readers skip it. A task
+// with a damaged payload gets a tombstone too. The index (index.go) is then built from the tasks
+// that remain.
+
+// histories closes the gaps in each queue's history and rebuilds the index.
 func (r *repair) histories() error {
-	after := ""
-	known := map[uint32]task.HistoryRange{}
-	for {
-		queues := r.machine.Queues(after, 1000)
-		for i := range queues {
-			known[queues[i].Number] = queues[i].History
-			after = queues[i].Name
-		}
-		if len(queues) < 1000 {
-			break
-		}
-	}
-	var numbers []uint32
+	ranges := map[uint32]task.HistoryRange{} // by queue number
+	forEachQueue(r.machine, func(queue *task.Queue) { ranges[queue.Number] = queue.History })
+
 	err := r.fresh.Update(func(tx *bbolt.Tx) error {
-		strays, err := r.strayChunks(tx, known)
+		strays, err := r.strayChunks(tx, ranges)
 		if err != nil {
 			return err
 		}
-		return r.moveToQuarantine(tx.Bucket([]byte(bucketHistory)), bucketHistory, strays, "the queue has no such history")
+		history := tx.Bucket([]byte(bucketHistory))
+		return r.moveToQuarantine(history, bucketHistory, strays, "the queue has no such history")
 	})
 	if err != nil {
 		return err
 	}
-	for n := range known {
-		numbers = append(numbers, n)
-	}
-	slices.Sort(numbers)
-	for _, n := range numbers {
+
+	for _, queue := range slices.Sorted(maps.Keys(ranges)) {
+		want := ranges[queue]
 		err := r.fresh.Update(func(tx *bbolt.Tx) error {
-			h := &historyRepair{repair: r, tx: tx, queue: n, next: known[n].First}
-			return h.run(known[n])
+			h := &historyRepair{repair: r, tx: tx, queue: queue, next: want.First}
+			return h.run(want)
 		})
 		if err != nil {
 			return err
@@ -54,18 +51,21 @@ func (r *repair) histories() error {
 
 // strayChunks returns the keys of chunks that belong to an unknown queue or extend past the end of
 // their queue's history. This happens when the queue's record is lost.
-func (r *repair) strayChunks(tx *bbolt.Tx, known map[uint32]task.HistoryRange) (keys [][]byte, err error) {
-	err = forEach(tx.Bucket([]byte(bucketHistory)), passRecords, func(k, v []byte) error {
-		c, err := decodeChunk(k, v)
+func (r *repair) strayChunks(tx *bbolt.Tx, ranges map[uint32]task.HistoryRange) ([][]byte, error) {
+	var strays [][]byte
+	history := tx.Bucket([]byte(bucketHistory))
+	err := forEach(history, passRecords, func(key, value []byte) error {
+		c, err := decodeChunk(key, value)
 		if err != nil {
 			return err
 		}
-		if h, ok := known[c.queue]; !ok || c.last() >= h.Next {
-			keys = append(keys, slices.Clone(k))
+		want, known := ranges[c.queue]
+		if !known || c.last() >= want.Next {
+			strays = append(strays, slices.Clone(key))
 		}
 		return nil
 	})
-	return keys, err
+	return strays, err
 }
 
 // historyRepair repairs the history of one queue.
@@ -80,27 +80,45 @@ type historyRepair struct {
 
 // run visits the queue's chunks in sequence order, and repairs them so that they cover want.
 func (h *historyRepair) run(want task.HistoryRange) error {
-	var chunks [][2][]byte
-	c := newCursor(h.tx.Bucket([]byte(bucketHistory)), passRecords, false)
-	start := historyKey(h.queue, 0)
-	for k, v := c.Seek(start[:]); isBelowWatermark(k, h.queue, want.Next); k, v = c.Next() {
-		chunks = append(chunks, [2][]byte{slices.Clone(k), v})
-	}
-	for _, kv := range chunks {
-		pages.WillNeed(kv[1])
-		x, err := decodeChunk(kv[0], kv[1])
+	for _, stored := range h.chunksBefore(want.Next) {
+		pages.WillNeed(stored.value)
+		c, err := decodeChunk(stored.key, stored.value)
 		if err != nil {
 			return err
 		}
-		if x.last() < want.First {
+		if c.last() < want.First {
 			continue // below the watermark, waiting to be trimmed
 		}
-		if err := errors.Join(h.fill(x.first), h.chunk(x, kv[0], kv[1])); err != nil {
+
+		fillErr := h.fill(c.first)
+		chunkErr := h.chunk(c, stored)
+		if err := errors.Join(fillErr, chunkErr); err != nil {
 			return err
 		}
-		h.next = x.last() + 1
+		h.next = c.last() + 1
 	}
-	return errors.Join(h.fill(want.Next), h.index())
+
+	fillErr := h.fill(want.Next)
+	indexErr := h.index()
+	return errors.Join(fillErr, indexErr)
+}
+
+// encodedChunk is a record of the history bucket.
+type encodedChunk struct{ key, value []byte }
+
+// chunksBefore returns the queue's chunks that begin before a sequence number. They are collected
+// in advance, because the repair's writes would invalidate a cursor.
+func (h *historyRepair) chunksBefore(end uint64) []encodedChunk {
+	cursor := newCursor(h.tx.Bucket([]byte(bucketHistory)), passRecords, false /* backwards */)
+	start := historyKey(h.queue, 0 /* sequence */)
+
+	var chunks []encodedChunk
+	key, value := cursor.Seek(start[:])
+	for isBelowWatermark(key, h.queue, end) {
+		chunks = append(chunks, encodedChunk{key: slices.Clone(key), value: value})
+		key, value = cursor.Next()
+	}
+	return chunks
 }
 
 // fill writes deleted placeholders for the lost tasks in [h.next, to).
@@ -108,18 +126,23 @@ func (h *historyRepair) fill(to uint64) error {
 	if h.next >= to {
 		return nil
 	}
-	h.repair.note("the history of queue number %d has lost %d finished tasks, from %d on", h.queue, to-h.next, h.next)
-	h.repair.report.LostFinishedTasks += to - h.next
-	none := taskKey(0)
-	lost := chunkTask{payloadCRC: checksum(none[:], nil)}
+	lost := to - h.next
+	h.repair.note("the history of queue number %d has lost %d finished tasks, from %d on",
+		h.queue, lost, h.next)
+	h.repair.report.LostFinishedTasks += lost
+
+	const unknownID task.ID = 0
+	placeholder := blankChunkTask(unknownID)
 	for h.next < to {
-		tasks := slices.Repeat([]chunkTask{lost}, int(min(to-h.next, chunkTasks)))
+		count := int(min(to-h.next, chunkTasks))
+		tasks := slices.Repeat([]chunkTask{placeholder}, count)
 		key := historyKey(h.queue, h.next)
-		if err := h.tx.Bucket([]byte(bucketHistory)).Put(key[:], encodeChunk(&h.arena, key[:], h.next, tasks)); err != nil {
+		if err := h.putChunk(key[:], h.next /* run */, tasks); err != nil {
 			return err
 		}
+
 		for range tasks {
-			if err := h.tombstone(h.next, 0); err != nil {
+			if err := h.tombstone(h.next, unknownID); err != nil {
 				return err
 			}
 			h.next++
@@ -128,71 +151,117 @@ func (h *historyRepair) fill(to uint64) error {
 	return nil
 }
 
+func (h *historyRepair) putChunk(key []byte, run uint64, tasks []chunkTask) error {
+	value := encodeChunk(&h.arena, key, run, tasks)
+	return h.tx.Bucket([]byte(bucketHistory)).Put(key, value)
+}
+
+// tombstone marks a task as deleted.
 func (h *historyRepair) tombstone(sequence uint64, id task.ID) error {
 	key := historyKey(h.queue, sequence)
-	value := taskKey(id)
-	return h.tx.Bucket([]byte(bucketHistoryDeleted)).Put(key[:], frame(&h.arena, key[:], value[:]))
+	idKey := taskKey(id)
+	value := frame(&h.arena, key[:], idKey[:])
+	return h.tx.Bucket([]byte(bucketHistoryDeleted)).Put(key[:], value)
+}
+
+func (h *historyRepair) hasTombstone(sequence uint64) bool {
+	key := historyKey(h.queue, sequence)
+	return h.tx.Bucket([]byte(bucketHistoryDeleted)).Get(key[:]) != nil
 }
 
 // chunk collects the locations of a chunk's tasks for the index. It deletes tasks with a damaged
 // payload, and quarantines the original chunk if there are any.
-func (h *historyRepair) chunk(x chunk, k, v []byte) error {
-	if len(h.locations) > 0 && h.locations[0].run != x.run {
+func (h *historyRepair) chunk(c chunk, stored encodedChunk) error {
+	// An index value covers one run, so the previous run is indexed when the next one begins.
+	if len(h.locations) > 0 && h.locations[0].run != c.run {
 		if err := h.index(); err != nil {
 			return err
 		}
 	}
-	deleted := h.tx.Bucket([]byte(bucketHistoryDeleted))
+
 	var damaged []task.ID
-	tasks := make([]chunkTask, x.count())
+	tasks := make([]chunkTask, c.count())
 	for i := range tasks {
-		sequence := x.first + uint64(i)
-		id := taskKey(x.id(i))
-		tasks[i] = chunkTask{id: x.id(i), record: x.record(i), payloadCRC: x.payloadCRC(i)}
-		key := historyKey(h.queue, sequence)
-		payload, err := x.payload(i)
-		tasks[i].payload = payload
-		if err != nil {
-			tasks[i].payload = nil
-			tasks[i].payloadCRC = checksum(id[:], nil)
-			damaged = append(damaged, x.id(i))
-			if deleted.Get(key[:]) == nil {
-				h.repair.report.LostFinishedTasks++
+		payload, err := c.payload(i)
+		if err == nil {
+			tasks[i] = chunkTask{
+				id:         c.id(i),
+				record:     c.record(i),
+				payload:    payload,
+				payloadCRC: c.payloadCRC(i),
 			}
-			if err := h.tombstone(sequence, x.id(i)); err != nil {
-				return err
-			}
+			h.addLocation(c, i)
+			continue
 		}
-		if deleted.Get(key[:]) == nil {
-			h.locations = append(h.locations, location{id: x.id(i), queue: h.queue, run: x.run, distance: uint32(sequence - x.run)})
+
+		tasks[i] = blankChunkTask(c.id(i))
+		tasks[i].record = c.record(i)
+		damaged = append(damaged, c.id(i))
+		if err := h.deleteDamaged(c, i); err != nil {
+			return err
 		}
 	}
 	if len(damaged) == 0 {
 		return nil
 	}
-	if err := h.repair.quarantine.put(Quarantined{
-		Bucket: bucketHistory, Key: k, Value: slices.Clone(v), Tasks: damaged, Why: "payloads are damaged",
-	}); err != nil {
+
+	err := h.repair.quarantine.put(Quarantined{
+		Bucket: bucketHistory,
+		Key:    stored.key,
+		Value:  slices.Clone(stored.value),
+		Tasks:  damaged,
+		Why:    "payloads are damaged",
+	})
+	if err != nil {
 		return err
 	}
-	return h.tx.Bucket([]byte(bucketHistory)).Put(k, encodeChunk(&h.arena, k, x.run, tasks))
+	return h.putChunk(stored.key, c.run, tasks)
+}
+
+// addLocation collects the location of the i-th task of a chunk, unless the task was deleted.
+func (h *historyRepair) addLocation(c chunk, i int) {
+	sequence := c.first + uint64(i)
+	if h.hasTombstone(sequence) {
+		return
+	}
+	h.locations = append(h.locations, location{
+		id:       c.id(i),
+		queue:    h.queue,
+		run:      c.run,
+		distance: uint32(sequence - c.run),
+	})
+}
+
+// deleteDamaged deletes the i-th task of a chunk. It counts as lost unless it was deleted already.
+func (h *historyRepair) deleteDamaged(c chunk, i int) error {
+	sequence := c.first + uint64(i)
+	if !h.hasTombstone(sequence) {
+		h.repair.report.LostFinishedTasks++
+	}
+	return h.tombstone(sequence, c.id(i))
 }
 
 // index writes the collected locations to the index.
 func (h *historyRepair) index() error {
 	sortLocations(h.locations)
-	places := latestLocations(h.locations)
-	for len(places) > 0 {
-		n := 1
-		for n < len(places) && sameIndexKey(places[0], places[n]) {
-			n++
+	rest := latestLocations(h.locations)
+
+	// Locations with the same key are now adjacent, and become one value.
+	for len(rest) > 0 {
+		first := rest[0]
+		count := 1
+		for count < len(rest) && sameIndexKey(first, rest[count]) {
+			count++
 		}
-		key := indexKey(uint64(places[0].id>>groupBits), places[0].queue, places[0].run)
-		if err := h.tx.Bucket([]byte(bucketHistoryID)).Put(key[:], encodeIndex(&h.arena, key[:], places[:n])); err != nil {
+
+		key := indexKey(uint64(first.id>>groupBits), first.queue, first.run)
+		value := encodeIndex(&h.arena, key[:], rest[:count])
+		if err := h.tx.Bucket([]byte(bucketHistoryID)).Put(key[:], value); err != nil {
 			return err
 		}
-		places = places[n:]
+		rest = rest[count:]
 	}
+
 	h.locations = h.locations[:0]
 	return nil
 }

@@ -13,34 +13,42 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file has the first two steps that build a repaired state file (repair.go). salvage copies
+// each record of the damaged file that is reachable and matches its checksum, and puts the other
+// reachable ones in the quarantine. A large payload is a record of its own, so either it or its
+// task can be lost alone. tasks then quarantines the half that remains.
+
 // salvager is a pages.Visitor that copies the intact records of a damaged state file. The file is
 // read with package pages, because bbolt does not validate the pages that it follows.
 type salvager struct {
 	repair *repair
-	tx     *bbolt.Tx
-	bytes  int     // bytes copied since the last commit
-	found  digests // of the records that were reached, whether or not they are intact
+	tx     *bbolt.Tx // on the new file; replaced after each salvageStep bytes
+	bytes  int       // bytes copied since the last commit
+	found  digests   // of the records that were reached, whether or not they are intact
 }
 
 // salvage copies the readable records to the new file. The repair can succeed only if they include
 // the position and the counters.
 func (r *repair) salvage() (err error) {
 	s := &salvager{repair: r, found: digests{}}
-	if s.tx, err = r.fresh.Begin(true); err != nil {
+	if s.tx, err = r.fresh.Begin(true /* writable */); err != nil {
 		return err
 	}
 	defer func() { _ = s.tx.Rollback() }()
+
 	for _, name := range append(baseBuckets(), bucketMeta) {
 		if _, err := s.tx.CreateBucketIfNotExists([]byte(name)); err != nil {
 			return err
 		}
 	}
-	err = pages.Salvage(r.source, s, func(bucket string, err error) {
+
+	noteLoss := func(bucket string, err error) {
 		r.note("a part of bucket %q can't be read: %s", bucket, err)
-	})
-	if err != nil {
+	}
+	if err := pages.Salvage(r.source, s, noteLoss); err != nil {
 		return fmt.Errorf("%w (%w)", ErrBeyondRepair, err)
 	}
+
 	meta := s.tx.Bucket([]byte(bucketMeta))
 	if r.position, err = decodePosition(meta.Get(keyPosition)); err != nil {
 		return fmt.Errorf("%w (%w)", ErrBeyondRepair, err)
@@ -61,19 +69,27 @@ func (s *salvager) countLosses() {
 		if name == bucketTask {
 			r.hadTasks = max(written.count, found.count)
 		}
+
 		switch {
-		case name == bucketHistoryID || (err != nil && s.found[name] == nil): // rebuilt, or never written
+		case name == bucketHistoryID:
+			// The index is rebuilt, so nothing is lost with it.
+		case err != nil && s.found[name] == nil:
+			// The file has neither the bucket nor its digest: no such record was ever written.
 		case err != nil:
 			r.note("the number of records that bucket %q had is unknown: %s", name, err)
 		case found.count < written.count:
-			r.report.Records += int(written.count - found.count)
-			r.note("bucket %q has lost %d of its %d records", name, written.count-found.count, written.count)
+			lost := written.count - found.count
+			r.report.Records += int(lost)
+			r.note("bucket %q has lost %d of its %d records", name, lost, written.count)
 		case *found != written:
-			r.note("bucket %q differs from what was written: some records are damaged or out of date", name)
+			r.note(
+				"bucket %q differs from what was written: some records are damaged or out of date",
+				name)
 		}
 	}
 }
 
+// Bucket creates the bucket in the new file, and asks for whole values.
 func (s *salvager) Bucket(name string) (int, error) {
 	if name != bucketMeta && !slices.Contains(dataBuckets(), name) {
 		return 0, fmt.Errorf("%w: unknown bucket %q", ErrCorrupt, name)
@@ -86,55 +102,65 @@ func (s *salvager) Bucket(name string) (int, error) {
 // salvageStep is the number of bytes to copy per transaction.
 const salvageStep = 8 << 20
 
+// Leaf copies a record to the new file, or quarantines it if it is damaged. value is valid only
+// during the call, but bbolt needs it until the commit, so it is cloned.
 func (s *salvager) Leaf(bucket string, key, value []byte, _ int) error {
 	s.found[bucket].add(key, value)
-	if bucket == bucketHistoryID { // the index is rebuilt later
-		return nil
+	if bucket == bucketHistoryID {
+		return nil // the index is rebuilt later
 	}
+
 	ids, err := verifyStandalone(bucket, key, value)
 	if err != nil {
 		return s.repair.quarantine.put(Quarantined{
-			Bucket: bucket, Key: slices.Clone(key), Value: slices.Clone(value), Tasks: ids, Why: err.Error(),
+			Bucket: bucket,
+			Key:    slices.Clone(key),
+			Value:  slices.Clone(value),
+			Tasks:  ids,
+			Why:    err.Error(),
 		})
 	}
-	b := s.tx.Bucket([]byte(bucket))
-	b.FillPercent = appendFill
-	if err := b.Put(key, slices.Clone(value)); err != nil {
+
+	target := s.tx.Bucket([]byte(bucket))
+	target.FillPercent = appendFill // the keys arrive in order
+	if err := target.Put(key, slices.Clone(value)); err != nil {
 		return err
 	}
 	s.bytes += len(key) + len(value)
 	if s.bytes < salvageStep {
 		return nil
 	}
+	return s.nextTransaction()
+}
+
+// nextTransaction commits what has been copied, and begins another transaction.
+func (s *salvager) nextTransaction() (err error) {
 	s.bytes = 0
 	if err := s.tx.Commit(); err != nil {
 		return err
 	}
-	s.tx, err = s.repair.fresh.Begin(true)
+	s.tx, err = s.repair.fresh.Begin(true /* writable */)
 	return err
 }
 
 // verifyStandalone verifies a record without reading other records, and returns the ID of its task
 // if known. Later steps match tasks with the payload bucket and verify the payloads of finished
 // tasks.
-func verifyStandalone(bucket string, k, v []byte) ([]task.ID, error) {
+func verifyStandalone(bucket string, key, value []byte) ([]task.ID, error) {
 	switch bucket {
 	case bucketTask:
-		if len(k) != 8 {
-			return nil, corrupt(bucket, k, "key is not a task key")
+		if len(key) != taskKeySize {
+			return nil, corrupt(bucket, key, "key is not a task key")
 		}
-		t, err := decodeTaskValue(k, v)
-		if err == nil && !t.outside {
-			err = checkPayload(bucket, k, t.payload, t.payloadCRC)
-		}
-		return []task.ID{taskID(k)}, err
+		return []task.ID{taskID(key)}, verifyValue(bucket, key, value)
 	case bucketHistory:
-		_, err := decodeChunk(k, v)
+		_, err := decodeChunk(key, value)
 		return nil, err
 	}
-	_, err := unframe(bucket, k, v)
-	if bucket == bucketPayload && len(k) == 8 {
-		return []task.ID{taskID(k)}, err
+
+	_, err := unframe(bucket, key, value)
+	if bucket == bucketPayload && len(key) == taskKeySize {
+		return []task.ID{taskID(key)}, err
 	}
 	return nil, err
 }
@@ -142,48 +168,73 @@ func verifyStandalone(bucket string, k, v []byte) ([]task.ID, error) {
 // tasks quarantines tasks whose payload is lost, and payloads whose task is lost.
 func (r *repair) tasks() error {
 	return r.fresh.Update(func(tx *bbolt.Tx) error {
-		tasks := tx.Bucket([]byte(bucketTask))
-		payloads := tx.Bucket([]byte(bucketPayload))
-		wanted := map[task.ID]struct{}{}
-		var lost [][]byte
-		err := tasks.ForEach(func(k, v []byte) error {
-			t, err := decodeTaskValue(k, v)
-			if err != nil || !t.outside {
-				return err
-			}
-			wanted[taskID(k)] = struct{}{}
-			if verifyTask(tx, k, v) != nil {
-				lost = append(lost, slices.Clone(k))
-			}
-			return nil
-		})
+		owners, err := r.quarantineTasksWithoutPayload(tx)
 		if err != nil {
 			return err
 		}
-		if err := r.moveToQuarantine(tasks, bucketTask, lost, "its payload is lost or damaged"); err != nil {
-			return err
-		}
-		var alone [][]byte
-		if err := payloads.ForEach(func(k, _ []byte) error {
-			if _, ok := wanted[taskID(k)]; len(k) != 8 || !ok || tasks.Get(k) == nil {
-				alone = append(alone, slices.Clone(k))
-			}
-			return nil
-		}); err != nil {
-			return err
-		}
-		return r.moveToQuarantine(payloads, bucketPayload, alone, "its task is lost or damaged")
+		return r.quarantinePayloadsWithoutTask(tx, owners)
 	})
 }
 
-// moveToQuarantine moves the records with the given keys from b to the quarantine.
-func (r *repair) moveToQuarantine(b *bbolt.Bucket, bucket string, keys [][]byte, why string) error {
-	for _, k := range keys {
-		x := Quarantined{Bucket: bucket, Key: slices.Clone(k), Value: slices.Clone(b.Get(k)), Why: why}
-		if len(k) == 8 {
-			x.Tasks = []task.ID{taskID(k)}
+// quarantineTasksWithoutPayload checks the tasks whose payload should be in the payload bucket. It
+// returns the IDs of all such tasks, including those that it has quarantined.
+func (r *repair) quarantineTasksWithoutPayload(tx *bbolt.Tx) (map[task.ID]bool, error) {
+	tasks := tx.Bucket([]byte(bucketTask))
+	owners := map[task.ID]bool{}
+
+	var lost [][]byte
+	err := tasks.ForEach(func(key, value []byte) error {
+		stored, err := decodeTaskValue(key, value)
+		if err != nil || !stored.outside {
+			return err
 		}
-		if err := errors.Join(r.quarantine.put(x), b.Delete(x.Key)); err != nil {
+		owners[taskID(key)] = true
+		if verifyTask(tx, key, value) != nil {
+			lost = append(lost, slices.Clone(key))
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return owners, r.moveToQuarantine(tasks, bucketTask, lost, "its payload is lost or damaged")
+}
+
+// quarantinePayloadsWithoutTask keeps only the payloads of those owners that are still in the file.
+func (r *repair) quarantinePayloadsWithoutTask(tx *bbolt.Tx, owners map[task.ID]bool) error {
+	tasks := tx.Bucket([]byte(bucketTask))
+	payloads := tx.Bucket([]byte(bucketPayload))
+
+	var orphans [][]byte
+	err := payloads.ForEach(func(key, _ []byte) error {
+		hadOwner := owners[taskID(key)]
+		if len(key) != taskKeySize || !hadOwner || tasks.Get(key) == nil {
+			orphans = append(orphans, slices.Clone(key))
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.moveToQuarantine(payloads, bucketPayload, orphans, "its task is lost or damaged")
+}
+
+// moveToQuarantine moves the records with the given keys from the named bucket to the quarantine.
+func (r *repair) moveToQuarantine(from *bbolt.Bucket, name string, keys [][]byte, why string) error {
+	for _, key := range keys {
+		record := Quarantined{
+			Bucket: name,
+			Key:    slices.Clone(key),
+			Value:  slices.Clone(from.Get(key)),
+			Why:    why,
+		}
+		if len(key) == taskKeySize {
+			record.Tasks = []task.ID{taskID(key)}
+		}
+
+		putErr := r.quarantine.put(record)
+		deleteErr := from.Delete(record.Key)
+		if err := errors.Join(putErr, deleteErr); err != nil {
 			return err
 		}
 	}
