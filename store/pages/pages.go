@@ -17,24 +17,45 @@ import (
 	"slices"
 )
 
-// The bbolt file format, which uses the machine's byte order. A page consists of a header (id 8,
-// flags 2, count 2, overflow 4), an array of elements, and then the keys and values in element
-// order, without gaps.
+// A bbolt file is an array of pages of one size. The first two are meta pages, each of which
+// describes a commit and points to the root of a B+tree. The values of this root tree are the
+// buckets. Each bucket is a tree of its own or, if it is small, a single leaf that is stored inline
+// in that value.
+//
+// A page of a tree has a header, an array of elements, and then the keys and values in element
+// order, without gaps. If they do not fit, the page continues in the pages that follow it, its
+// overflow pages. Integers use the machine's byte order:
+//
+//	header          page ID(8) flags(2) element count(2) overflow pages(4)
+//	branch element  key offset(4) key size(4) child page ID(8)
+//	leaf element    flags(4) key offset(4) key size(4) value size(4)
+//	bucket          root page ID(8) sequence(8), and the inline page if that ID is 0
 const (
-	pageHeader    = 16
-	pageElement   = 16
-	pageBranch    = 0x01
-	pageLeaf      = 0x02
-	pageFreelist  = 0x10
-	elementBucket = 0x01 // flag of a leaf element: the value is a bucket
-	bucketHeader  = 16   // root page 8, sequence 8
+	// Sizes in bytes.
+	pageHeader   = 16
+	pageElement  = 16
+	bucketHeader = 16
+	pageIDSize   = 8
 
+	// The flags of a page.
+	pageBranch   = 0x01
+	pageLeaf     = 0x02
+	pageFreelist = 0x10
+
+	elementBucket = 0x01 // flag of a leaf element: the value is a bucket
+
+	// The meta pages. Their fields follow the page header; see metaAt.
+	metaPages    = 2
 	metaMagic    = 0xED0CDAED
 	metaVersion  = 2
 	metaChecksum = 56 // offset of the checksum in the meta
 	metaSize     = 64
 	noFreelist   = ^uint64(0)
 
+	// longFreelist is the element count of a freelist page whose real count follows the header.
+	longFreelist = 0xFFFF
+
+	minPageSize = 1 << 10
 	maxPageSize = 64 << 10
 	maxDepth    = 48
 )
@@ -70,32 +91,33 @@ type Visitor interface {
 // keys within the range that its parent specifies, and exactly one parent. This detects a flipped
 // bit anywhere except in keys and values, which the caller protects with checksums.
 func Check(path string, v Visitor) error {
-	f, err := os.Open(path)
+	file, err := os.Open(path)
 	if err != nil {
 		return fmt.Errorf("check: %w", err)
 	}
-	defer f.Close()
-	c := checker{file: f, visitor: v}
-	if err := c.check(); err != nil {
-		var pe *fs.PathError
-		if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrFormat) || errors.As(err, &pe) {
-			return fmt.Errorf("%s: %w", path, err)
-		}
-		return err
+	defer file.Close()
+
+	c := checker{file: file, visitor: v}
+	err = c.check()
+
+	var pathErr *fs.PathError
+	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrFormat) || errors.As(err, &pathErr) {
+		return fmt.Errorf("%s: %w", path, err)
 	}
-	return nil
+	return err
 }
 
 // Salvage reads as much of a damaged file as possible. It passes the keys of all intact pages to v,
 // and calls lost for each unreadable part of a bucket. It returns ErrCorrupt if nothing can be
 // found, because both meta pages or the list of buckets are damaged.
 func Salvage(path string, v Visitor, lost func(bucket string, err error)) error {
-	f, err := os.Open(path)
+	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-	c := checker{file: f, visitor: v, lost: lost}
+	defer file.Close()
+
+	c := checker{file: file, visitor: v, lost: lost}
 	return c.check()
 }
 
@@ -106,24 +128,29 @@ func ForgetLastCommit(f *os.File) error {
 	if err != nil {
 		return err
 	}
-	m, err := (&checker{file: f}).readMeta(info.Size())
-	if errors.Is(err, ErrCorrupt) { // the file has no commit
-		return nil
+	c := &checker{file: f}
+	last, err := c.readMeta(info.Size())
+	if errors.Is(err, ErrCorrupt) {
+		return nil // the file has no commit
 	}
-	if err == nil {
-		_, err = f.WriteAt(make([]byte, pageHeader+metaSize), m.at)
+	if err != nil {
+		return err
 	}
+
+	zeros := make([]byte, pageHeader+metaSize)
+	_, err = f.WriteAt(zeros, last.at)
 	return err
 }
 
+// checker walks the trees of one commit, depth first.
 type checker struct {
 	file     *os.File
-	visitor  Visitor
+	visitor  Visitor // may be nil
 	pageSize int
-	end      uint64 // first page ID after the pages in use
-	seen     []uint64
-	buffers  [maxDepth][]byte
-	spill    []byte // see bytes
+	end      uint64           // first page ID after the pages in use
+	seen     []uint64         // one bit for each page, set once something refers to it
+	buffers  [maxDepth][]byte // the current page at each depth, without its overflow pages
+	spill    []byte           // the latest read from overflow pages; see bytes
 
 	// lost is called for each unreadable part of a bucket, after which the walk continues. If it is
 	// nil, damage ends the walk.
@@ -135,22 +162,25 @@ type meta struct {
 	at       int64 // offset of the page
 	version  uint32
 	pageSize uint32
-	root     uint64
-	freelist uint64
-	end      uint64
-	txid     uint64
+	root     uint64 // page ID of the root tree's root
+	freelist uint64 // page ID of the list of free pages, or noFreelist
+	end      uint64 // first page ID after the pages in use
+	txid     uint64 // ID of the transaction that wrote the page
 }
 
+// badPage returns an ErrCorrupt that names the damaged page.
 func badPage(id uint64, format string, args ...any) error {
 	return fmt.Errorf("%w: page %d: %s", ErrCorrupt, id, fmt.Sprintf(format, args...))
 }
 
+// check checks the pages of the file's last commit.
 func (c *checker) check() error {
 	m, err := c.lastCommit()
 	if err != nil {
 		return err
 	}
-	defer readAhead(c.file, int64(m.end)*int64(m.pageSize))()
+	stopReadAhead := readAhead(c.file, int64(m.end)*int64(m.pageSize))
+	defer stopReadAhead()
 	return c.checkCommit(m)
 }
 
@@ -173,7 +203,8 @@ func (c *checker) checkCommit(m meta) error {
 	c.pageSize = int(m.pageSize)
 	c.end = m.end
 	c.seen = make([]uint64, m.end/64+1)
-	c.seen[0] = 3 // the meta pages
+	c.seen[0] = 0b11 // the meta pages
+
 	if err := c.walk(pageRef{id: m.root, root: true}); err != nil {
 		return err
 	}
@@ -184,75 +215,114 @@ func (c *checker) checkCommit(m meta) error {
 }
 
 // readMeta selects the meta page as bbolt does: the valid one with the higher transaction ID.
-func (c *checker) readMeta(size int64) (meta, error) {
-	var best meta
-	found := false
-	first, ok := c.metaAt(0, size)
-	if ok {
-		best = first
-		found = true
-	}
-	sizes := []int64{int64(first.pageSize)}
-	if !ok {
-		sizes = sizes[:0]
-		for n := int64(1024); n <= maxPageSize; n *= 2 {
-			sizes = append(sizes, n)
+func (c *checker) readMeta(fileSize int64) (meta, error) {
+	best, found := c.metaAt(0, fileSize)
+
+	// The offset of the second meta page is the page size. If the first one is damaged, that size
+	// is unknown, and every possible size is tried.
+	var offsets []int64
+	if found {
+		offsets = []int64{int64(best.pageSize)}
+	} else {
+		for size := int64(minPageSize); size <= maxPageSize; size *= 2 {
+			offsets = append(offsets, size)
 		}
 	}
-	for _, at := range sizes {
-		m, ok := c.metaAt(at, size)
-		if ok && int64(m.pageSize) == at && (!found || m.txid > best.txid) {
-			best = m
+	for _, at := range offsets {
+		second, valid := c.metaAt(at, fileSize)
+		if !valid || int64(second.pageSize) != at {
+			continue
+		}
+		if !found || second.txid > best.txid {
+			best = second
 			found = true
 		}
 	}
+
 	if !found {
-		return meta{}, fmt.Errorf("%w: not a bbolt file, or both of its meta pages are damaged", ErrCorrupt)
+		return meta{}, fmt.Errorf("%w: not a bbolt file, or both of its meta pages are damaged",
+			ErrCorrupt)
 	}
 	if best.version != metaVersion {
-		return meta{}, fmt.Errorf("%w: the file has version %d of bbolt's format", ErrFormat, best.version)
+		return meta{}, fmt.Errorf("%w: the file has version %d of bbolt's format",
+			ErrFormat, best.version)
 	}
 	return best, nil
 }
 
-func (c *checker) metaAt(at, size int64) (meta, bool) {
+// metaAt reads the meta page at an offset of the file, and reports whether it is valid.
+func (c *checker) metaAt(at, fileSize int64) (meta, bool) {
 	var b [pageHeader + metaSize]byte
-	if at+int64(len(b)) > size {
+	if at+int64(len(b)) > fileSize {
 		return meta{}, false
 	}
 	if _, err := c.file.ReadAt(b[:], at); err != nil {
 		return meta{}, false
 	}
-	v := b[pageHeader:]
-	sum := fnv.New64a()
-	_, _ = sum.Write(v[:metaChecksum])
+
+	fields := b[pageHeader:]
+	magic := native.Uint32(fields)
 	m := meta{
 		at:       at,
-		version:  native.Uint32(v[4:]),
-		pageSize: native.Uint32(v[8:]),
-		root:     native.Uint64(v[16:]),
-		freelist: native.Uint64(v[32:]),
-		end:      native.Uint64(v[40:]),
-		txid:     native.Uint64(v[48:]),
+		version:  native.Uint32(fields[4:]),
+		pageSize: native.Uint32(fields[8:]),
+		root:     native.Uint64(fields[16:]),
+		freelist: native.Uint64(fields[32:]),
+		end:      native.Uint64(fields[40:]),
+		txid:     native.Uint64(fields[48:]),
 	}
-	ok := native.Uint32(v) == metaMagic && native.Uint64(v[metaChecksum:]) == sum.Sum64() &&
-		m.pageSize >= 1024 && m.pageSize <= maxPageSize && m.pageSize&(m.pageSize-1) == 0
-	return m, ok
+
+	sum := fnv.New64a()
+	_, _ = sum.Write(fields[:metaChecksum])
+	intact := magic == metaMagic && native.Uint64(fields[metaChecksum:]) == sum.Sum64()
+	return m, intact && isPageSize(m.pageSize)
+}
+
+func isPageSize(size uint32) bool {
+	isPowerOfTwo := size&(size-1) == 0
+	return isPowerOfTwo && size >= minPageSize && size <= maxPageSize
 }
 
 // markSeen marks count pages, starting at id, as referenced. It fails if one is out of bounds or
 // already referenced.
 func (c *checker) markSeen(id, count uint64) error {
-	if id < 2 || id >= c.end || count > c.end-id {
+	if id < metaPages || id >= c.end || count > c.end-id {
 		return badPage(id, "out of bounds")
 	}
 	for p := id; p < id+count; p++ {
-		if c.seen[p/64]&(1<<(p%64)) != 0 {
+		word := &c.seen[p/64]
+		bit := uint64(1) << (p % 64)
+		if *word&bit != 0 {
 			return badPage(p, "referenced twice")
 		}
-		c.seen[p/64] |= 1 << (p % 64)
+		*word |= bit
 	}
 	return nil
+}
+
+// header is the decoded header of a page.
+type header struct {
+	id       uint64
+	flags    uint16
+	count    int    // number of elements
+	overflow uint64 // number of overflow pages
+}
+
+func readHeader(b []byte) header {
+	return header{
+		id:       native.Uint64(b),
+		flags:    native.Uint16(b[8:]),
+		count:    int(native.Uint16(b[10:])),
+		overflow: uint64(native.Uint32(b[12:])),
+	}
+}
+
+// markOverflowSeen is markSeen for the overflow pages of a page.
+func (c *checker) markOverflowSeen(h header) error {
+	if h.overflow == 0 {
+		return nil
+	}
+	return c.markSeen(h.id+1, h.overflow)
 }
 
 // read fills b from the given offset within page id.
@@ -275,46 +345,83 @@ type pageRef struct {
 	depth     int
 }
 
+// covers reports whether a key is in the range that the parent allows.
+func (r *pageRef) covers(key []byte) bool {
+	if bytes.Compare(key, r.low) < 0 {
+		return false
+	}
+	return r.high == nil || bytes.Compare(key, r.high) < 0
+}
+
+// child returns the reference to a child of the branch page r, whose keys start at low.
+func (r *pageRef) child(id uint64, low []byte) pageRef {
+	child := *r
+	child.id = id
+	child.low = low
+	child.depth++
+	return child
+}
+
 // walk checks a page and its descendants.
-func (c *checker) walk(r pageRef) error {
-	if r.depth == maxDepth {
-		return badPage(r.id, "tree is too deep")
+func (c *checker) walk(ref pageRef) error {
+	if ref.depth == maxDepth {
+		return badPage(ref.id, "tree is too deep")
 	}
-	if err := c.markSeen(r.id, 1); err != nil {
-		return err
-	}
-	if c.buffers[r.depth] == nil {
-		c.buffers[r.depth] = make([]byte, c.pageSize)
-	}
-	b := c.buffers[r.depth]
-	if err := c.read(b, r.id, 0); err != nil {
-		return err
-	}
-	overflow := uint64(native.Uint32(b[12:]))
-	if native.Uint64(b) != r.id {
-		return badPage(r.id, "has the page ID %d", native.Uint64(b))
-	}
-	if err := c.markSeen(r.id+1, overflow); overflow > 0 && err != nil {
-		return err
-	}
-	p := page{id: r.id, data: b, flags: native.Uint16(b[8:]), count: int(native.Uint16(b[10:])), size: (int(overflow) + 1) * c.pageSize}
-	if n := pageHeader + p.count*pageElement; n > len(b) {
-		if n > p.size {
-			return badPage(r.id, "too many elements")
-		}
-		p.data = make([]byte, n)
-		if err := c.read(p.data, r.id, 0); err != nil {
-			return err
-		}
-	}
-	end, err := c.elements(r, p)
+	p, err := c.load(ref)
 	if err != nil {
 		return err
 	}
-	if pages := max(1, (end+c.pageSize-1)/c.pageSize); uint64(pages) != overflow+1 {
-		return badPage(r.id, "has %d pages and needs %d", overflow+1, pages)
+	end, err := c.elements(ref, p)
+	if err != nil {
+		return err
+	}
+
+	has := p.size / c.pageSize
+	needs := max(1, (end+c.pageSize-1)/c.pageSize)
+	if has != needs {
+		return badPage(ref.id, "has %d pages and needs %d", has, needs)
 	}
 	return nil
+}
+
+// load reads the header and the elements of a page, and marks the page as seen.
+func (c *checker) load(ref pageRef) (page, error) {
+	if err := c.markSeen(ref.id, 1 /* count */); err != nil {
+		return page{}, err
+	}
+	if c.buffers[ref.depth] == nil {
+		c.buffers[ref.depth] = make([]byte, c.pageSize)
+	}
+	data := c.buffers[ref.depth]
+	if err := c.read(data, ref.id, 0 /* offset */); err != nil {
+		return page{}, err
+	}
+
+	h := readHeader(data)
+	if h.id != ref.id {
+		return page{}, badPage(ref.id, "has the page ID %d", h.id)
+	}
+	if err := c.markOverflowSeen(h); err != nil {
+		return page{}, err
+	}
+	p := page{
+		id:    ref.id,
+		data:  data,
+		flags: h.flags,
+		count: h.count,
+		size:  (int(h.overflow) + 1) * c.pageSize,
+	}
+
+	if p.elementsEnd() > p.size {
+		return page{}, badPage(ref.id, "too many elements")
+	}
+	if p.elementsEnd() > len(data) { // the elements continue in the overflow pages
+		p.data = make([]byte, p.elementsEnd())
+		if err := c.read(p.data, ref.id, 0 /* offset */); err != nil {
+			return page{}, err
+		}
+	}
+	return p, nil
 }
 
 // page is a partly loaded page. data includes at least the header and the elements.
@@ -325,6 +432,9 @@ type page struct {
 	count int
 	size  int // size in bytes, including overflow pages
 }
+
+// elementsEnd returns the offset after the array of elements, where the first key starts.
+func (p page) elementsEnd() int { return pageHeader + p.count*pageElement }
 
 // bytes returns n bytes at offset at of the page. If they are not loaded, it reads them into
 // c.spill, where they remain until the next such read.
@@ -338,37 +448,35 @@ func (c *checker) bytes(p page, at, n int) ([]byte, error) {
 
 // elements checks the elements of a page and the pages that they refer to. It returns the offset
 // after the last element's data.
-func (c *checker) elements(r pageRef, p page) (int, error) {
+func (c *checker) elements(ref pageRef, p page) (int, error) {
 	if p.flags != pageBranch && p.flags != pageLeaf {
-		return 0, badPage(r.id, "unexpected kind %#x", p.flags)
+		return 0, badPage(ref.id, "unexpected kind %#x", p.flags)
 	}
 	if p.flags == pageBranch && p.count == 0 {
-		return 0, badPage(r.id, "branch without children")
+		return 0, badPage(ref.id, "branch without children")
 	}
-	at := pageHeader + p.count*pageElement
+
+	at := p.elementsEnd() // where the next key must start
 	var previous []byte
 	var child pageRef // visited once the next key gives its upper bound
 	for i := range p.count {
 		e := readElement(p, i)
-		if e.start != at || e.keySize == 0 || e.keySize > p.size-at || e.valueSize > p.size-at-e.keySize {
-			return 0, badPage(r.id, "element %d is out of place", i)
+		if e.start != at || !e.fits(p) {
+			return 0, badPage(ref.id, "element %d is out of place", i)
 		}
-		head, err := c.bytes(p, at, e.keySize+min(e.valueSize, r.head))
+		key, head, err := c.keyAndHead(p, e, ref.head)
 		if err != nil {
 			return 0, err
 		}
-		key := head[:e.keySize]
-		if at+len(head) > len(p.data) { // the key outlives c.spill
-			key = bytes.Clone(key)
-		}
-		head = head[e.keySize:]
-		if (i > 0 && bytes.Compare(previous, key) >= 0) || bytes.Compare(key, r.low) < 0 || (r.high != nil && bytes.Compare(key, r.high) >= 0) {
-			return 0, badPage(r.id, "element %d is out of order", i)
+		ascends := i == 0 || bytes.Compare(previous, key) < 0
+		if !ascends || !ref.covers(key) {
+			return 0, badPage(ref.id, "element %d is out of order", i)
 		}
 		previous = key
 		at += e.keySize + e.valueSize
+
 		if p.flags == pageLeaf {
-			if err := c.leafElement(r, p, e, key, head); err != nil {
+			if err := c.leafElement(ref, p, e, key, head); err != nil {
 				return 0, err
 			}
 			continue
@@ -379,12 +487,28 @@ func (c *checker) elements(r pageRef, p page) (int, error) {
 				return 0, err
 			}
 		}
-		child = pageRef{id: e.page, root: r.root, bucket: r.bucket, head: r.head, low: key, high: r.high, depth: r.depth + 1}
+		child = ref.child(e.page, key)
 	}
+
 	if p.flags == pageBranch {
-		return at, c.descend(child)
+		return at, c.descend(child) // the last child has the upper bound of its parent
 	}
 	return at, nil
+}
+
+// keyAndHead returns the key of an element and up to headSize leading bytes of its value. The key
+// remains valid while the page is checked, but head only until the next call of bytes.
+func (c *checker) keyAndHead(p page, e element, headSize int) (key, head []byte, err error) {
+	b, err := c.bytes(p, e.start, e.keySize+min(e.valueSize, headSize))
+	if err != nil {
+		return nil, nil, err
+	}
+
+	key = b[:e.keySize]
+	if spilled := e.start+len(b) > len(p.data); spilled {
+		key = bytes.Clone(key)
+	}
+	return key, b[e.keySize:], nil
 }
 
 // element is a decoded page element. start is an offset from the start of the page.
@@ -394,40 +518,59 @@ type element struct {
 	page                      uint64 // child page ID; branch elements only
 }
 
+// readElement decodes the i-th element of a page. Its stored offset is relative to the element.
 func readElement(p page, i int) element {
 	at := pageHeader + i*pageElement
 	b := p.data[at:]
 	if p.flags == pageBranch {
-		return element{start: at + int(native.Uint32(b)), keySize: int(native.Uint32(b[4:])), page: native.Uint64(b[8:])}
+		return element{
+			start:   at + int(native.Uint32(b)),
+			keySize: int(native.Uint32(b[4:])),
+			page:    native.Uint64(b[8:]),
+		}
 	}
 	return element{
-		flags: native.Uint32(b), start: at + int(native.Uint32(b[4:])),
-		keySize: int(native.Uint32(b[8:])), valueSize: int(native.Uint32(b[12:])),
+		flags:     native.Uint32(b),
+		start:     at + int(native.Uint32(b[4:])),
+		keySize:   int(native.Uint32(b[8:])),
+		valueSize: int(native.Uint32(b[12:])),
 	}
+}
+
+// fits reports whether the element has a key, and its key and value end within the page.
+func (e element) fits(p page) bool {
+	room := p.size - e.start
+	return e.keySize != 0 && e.keySize <= room && e.valueSize <= room-e.keySize
 }
 
 // leafElement checks a leaf element, which is a whole bucket in the root tree and a single key
 // elsewhere.
-func (c *checker) leafElement(r pageRef, p page, e element, key, head []byte) error {
-	if !r.root {
-		if e.flags != 0 {
-			return badPage(p.id, "unexpected flags %#x of key %x", e.flags, key)
-		}
-		if c.visitor == nil {
-			return nil
-		}
-		return c.visitor.Leaf(r.bucket, key, head, e.valueSize)
+func (c *checker) leafElement(ref pageRef, p page, e element, key, head []byte) error {
+	if ref.root {
+		return c.bucket(ref, p, e, key)
 	}
+	if e.flags != 0 {
+		return badPage(p.id, "unexpected flags %#x of key %x", e.flags, key)
+	}
+	if c.visitor == nil {
+		return nil
+	}
+	return c.visitor.Leaf(ref.bucket, key, head, e.valueSize)
+}
+
+// bucket checks a leaf element of the root tree, and all pages of the bucket that it describes.
+func (c *checker) bucket(ref pageRef, p page, e element, name []byte) error {
 	if e.flags != elementBucket || e.valueSize < bucketHeader {
-		return badPage(p.id, "%q isn't a bucket", key)
+		return badPage(p.id, "%q isn't a bucket", name)
 	}
 	value, err := c.bytes(p, e.start+e.keySize, e.valueSize)
 	if err != nil {
 		return err
 	}
-	child := pageRef{id: native.Uint64(value), bucket: string(key), depth: r.depth + 1}
+	top := pageRef{id: native.Uint64(value), bucket: string(name), depth: ref.depth + 1}
+
 	if c.visitor != nil {
-		child.head, err = c.visitor.Bucket(child.bucket)
+		top.head, err = c.visitor.Bucket(top.bucket)
 		if errors.Is(err, ErrSkipBucket) {
 			return nil
 		}
@@ -435,17 +578,22 @@ func (c *checker) leafElement(r pageRef, p page, e element, key, head []byte) er
 			return err
 		}
 	}
-	if child.id == 0 {
-		return c.reportLost(child.bucket, c.inline(child, value[bucketHeader:]))
+
+	if top.id == 0 {
+		err := c.inline(top, value[bucketHeader:])
+		return c.reportLost(top.bucket, err)
 	}
 	if e.valueSize != bucketHeader {
-		return badPage(p.id, "bucket %q is too long", key)
+		return badPage(p.id, "bucket %q is too long", name)
 	}
-	return c.descend(child)
+	return c.descend(top)
 }
 
-// descend walks a child page.
-func (c *checker) descend(r pageRef) error { return c.reportLost(r.bucket, c.walk(r)) }
+// descend walks a child page. During a salvage, damage below it does not end the parent's walk.
+func (c *checker) descend(ref pageRef) error {
+	err := c.walk(ref)
+	return c.reportLost(ref.bucket, err)
+}
 
 // reportLost passes corruption to c.lost and returns nil, so that the walk continues. It returns
 // err unchanged if c.lost is nil or err is not ErrCorrupt.
@@ -458,53 +606,65 @@ func (c *checker) reportLost(bucket string, err error) error {
 }
 
 // inline checks the only page of a small bucket, which is embedded in its parent page.
-func (c *checker) inline(r pageRef, b []byte) error {
-	if len(b) < pageHeader || native.Uint64(b) != 0 || native.Uint32(b[12:]) != 0 {
-		return badPage(r.id, "bad header of bucket %q", r.bucket)
+func (c *checker) inline(ref pageRef, b []byte) error {
+	if len(b) < pageHeader {
+		return badPage(ref.id, "bad header of bucket %q", ref.bucket)
 	}
-	p := page{data: b, flags: native.Uint16(b[8:]), count: int(native.Uint16(b[10:])), size: len(b)}
-	if p.flags != pageLeaf || pageHeader+p.count*pageElement > len(b) {
-		return badPage(r.id, "bad elements of bucket %q", r.bucket)
+	h := readHeader(b)
+	if h.id != 0 || h.overflow != 0 {
+		return badPage(ref.id, "bad header of bucket %q", ref.bucket)
 	}
-	end, err := c.elements(r, p)
-	if err == nil && end != len(b) {
-		err = badPage(r.id, "bucket %q has the wrong size", r.bucket)
+	p := page{data: b, flags: h.flags, count: h.count, size: len(b)}
+	if p.flags != pageLeaf || p.elementsEnd() > len(b) {
+		return badPage(ref.id, "bad elements of bucket %q", ref.bucket)
 	}
-	return err
+
+	end, err := c.elements(ref, p)
+	if err != nil {
+		return err
+	}
+	if end != len(b) {
+		return badPage(ref.id, "bucket %q has the wrong size", ref.bucket)
+	}
+	return nil
 }
 
 // checkFreelist checks a stored freelist. Only a vacuum's copy has one, or a file that another
 // bbolt tool has written.
 func (c *checker) checkFreelist(id uint64) error {
-	b := make([]byte, c.pageSize)
-	if err := c.markSeen(id, 1); err != nil {
+	if err := c.markSeen(id, 1 /* count */); err != nil {
 		return err
 	}
-	if err := c.read(b, id, 0); err != nil {
+	firstPage := make([]byte, c.pageSize)
+	if err := c.read(firstPage, id, 0 /* offset */); err != nil {
 		return err
 	}
-	overflow := uint64(native.Uint32(b[12:]))
-	count := uint64(native.Uint16(b[10:]))
-	if native.Uint64(b) != id || native.Uint16(b[8:]) != pageFreelist {
+	h := readHeader(firstPage)
+	if h.id != id || h.flags != pageFreelist {
 		return badPage(id, "not a freelist page")
 	}
-	if err := c.markSeen(id+1, overflow); overflow > 0 && err != nil {
+	if err := c.markOverflowSeen(h); err != nil {
 		return err
 	}
-	b = make([]byte, (int(overflow)+1)*c.pageSize)
-	if err := c.read(b, id, 0); err != nil {
+
+	allPages := make([]byte, (int(h.overflow)+1)*c.pageSize)
+	if err := c.read(allPages, id, 0 /* offset */); err != nil {
 		return err
 	}
-	list := b[pageHeader:]
-	if count == 0xFFFF { // the real count follows
+	list := allPages[pageHeader:]
+	count := uint64(h.count)
+	if count == longFreelist {
 		count = native.Uint64(list)
-		list = list[8:]
+		list = list[pageIDSize:]
 	}
-	if count > uint64(len(list)/8) {
+	if count > uint64(len(list)/pageIDSize) {
 		return badPage(id, "too many free pages")
 	}
+
+	// A free page that is also in a tree is reported as referenced twice.
 	for i := range count {
-		if err := c.markSeen(native.Uint64(list[i*8:]), 1); err != nil {
+		free := native.Uint64(list[i*pageIDSize:])
+		if err := c.markSeen(free, 1 /* count */); err != nil {
 			return err
 		}
 	}
