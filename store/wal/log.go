@@ -13,6 +13,14 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
+// This file has the reads and writes of an open log. Every change, including a deletion, is written
+// as a batch of records at the end of the active segment, which is the newest file. Once the batch
+// is synced, apply updates the index in memory, which says where each entry is. Open (open.go)
+// rebuilds the index by passing the same records to apply.
+//
+// When the active segment is full, roll ends it with a seal record and switches to the next one,
+// which maintenance.go has prepared in the background. The encodings are in format.go.
+
 const (
 	// segmentSize is the normal size of a segment in bytes. The first segments of a log are
 	// smaller. A segment grows beyond this size if the next one is not ready in time, or if an
@@ -30,6 +38,8 @@ const (
 	// maxKeptBuffer is the capacity in bytes of the largest write buffer that is reused for the
 	// next append.
 	maxKeptBuffer = 1 << 20
+	// recordAlignment is the number of bytes to which each record is padded.
+	recordAlignment = 8
 )
 
 // ErrClosed is returned by calls after Close.
@@ -93,17 +103,18 @@ func segmentName(number uint64) string { return fmt.Sprintf("%016x.wal", number)
 // of dir. The caller must do so, or a crash can lose the whole directory.
 func Create(dir string) (*Log, error) { return create(dir, segmentSize, growthStep) }
 
-func create(dir string, full, step int64) (*Log, error) {
+func create(dir string, targetSize, growStep int64) (*Log, error) {
 	if err := disk.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("create log: %w", disk.NoSpace(err))
 	}
-	l := &Log{dir: dir, targetSize: full, growStep: step}
-	c := &segmentMaintenance{ops: &l.ops, dir: dir, number: 1, size: step}
-	c.run()
-	if c.err != nil {
-		return nil, c.err
+
+	l := &Log{dir: dir, targetSize: targetSize, growStep: growStep}
+	work := &segmentMaintenance{ops: &l.ops, dir: dir, number: 1, size: growStep}
+	work.run()
+	if work.err != nil {
+		return nil, work.err
 	}
-	l.activate(c.created)
+	l.activate(work.created)
 	return l, nil
 }
 
@@ -113,20 +124,29 @@ func (l *Log) Close() (err error) {
 	if len(l.segments) == 0 {
 		return nil
 	}
-	if !l.readOnly && (!l.endsWithClose || l.pendingFront > 0) {
-		err = l.append(func(w *batch) { w.record(kindClose, 0, nil) })
-		if errors.Is(err, disk.ErrNoSpace) { // The log is valid without the close record.
-			err = nil
-		}
+	if !l.readOnly {
+		err = l.recordEnd()
 	}
-	if !l.readOnly && err == nil {
-		if err = l.markEnd(); errors.Is(err, disk.ErrNoSpace) {
-			err = nil
-		}
-	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return errors.Join(err, l.closeFiles())
+}
+
+// recordEnd appends a close record, with any pending DeleteFront, and writes the end marker. The
+// log is valid without either, so a full disk is not an error.
+func (l *Log) recordEnd() error {
+	if !l.endsWithClose || l.pendingFront > 0 {
+		err := l.append(func(w *batch) { w.record(kindClose, 0 /* index */, nil /* body */) })
+		if err != nil && !errors.Is(err, disk.ErrNoSpace) {
+			return err
+		}
+	}
+
+	if err := l.markEnd(); !errors.Is(err, disk.ErrNoSpace) {
+		return err
+	}
+	return nil
 }
 
 // First returns the index of the oldest entry, or 0 if the log is empty.
@@ -168,23 +188,29 @@ func (l *Log) Read(index uint64) ([]byte, error) {
 	if len(l.locations) == 0 || index < l.first || index >= l.next() {
 		return nil, nil
 	}
-	p := l.locations[index-l.first]
-	return l.segmentOf(p).read(p, index)
+
+	at := l.locations[index-l.first]
+	return l.segmentOf(at).read(at, index)
 }
 
-func (s *segment) read(p location, index uint64) ([]byte, error) {
-	b := make([]byte, headerSize+int(p.size))
-	_, err := s.file.ReadAt(b, int64(p.offset))
+// read reads and verifies the entry with the given index.
+func (s *segment) read(at location, index uint64) ([]byte, error) {
+	record := make([]byte, headerSize+int(at.size))
+	_, err := s.file.ReadAt(record, int64(at.offset))
 	if errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%w: %s is truncated within or before entry %d", ErrCorrupt, s.path, index)
+		return nil, fmt.Errorf("%w: %s is truncated within or before entry %d",
+			ErrCorrupt, s.path, index)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", s.path, err)
 	}
-	h, ok := decodeRecordHeader(b, s.salt, p.offset)
-	body := b[headerSize:]
-	if !ok || h.kind != kindEntry || h.index != index || h.size != p.size || crc32.Checksum(body, castagnoli) != h.sum {
-		return nil, fmt.Errorf("%w: %s: the record at offset %d is not an intact copy of entry %d", ErrCorrupt, s.path, p.offset, index)
+
+	header, ok := decodeRecordHeader(record, s.salt, at.offset)
+	body := record[headerSize:]
+	isEntry := ok && header.kind == kindEntry && header.index == index && header.size == at.size
+	if !isEntry || crc32.Checksum(body, castagnoli) != header.sum {
+		return nil, fmt.Errorf("%w: %s: the record at offset %d is not an intact copy of entry %d",
+			ErrCorrupt, s.path, at.offset, index)
 	}
 	return body, nil
 }
@@ -208,31 +234,36 @@ func (l *Log) Sizes(fn func(index uint64, size int)) {
 // If Append returns disk.ErrNoSpace, the log is unchanged. After any other write error, the state
 // of the disk is unknown.
 func (l *Log) Append(index uint64, n int, body func(i int, b []byte) []byte) error {
-	var behind [][]byte
-	replaces := false
-	if next := l.next(); len(l.locations) > 0 {
-		if index < l.first || index > next {
-			return fmt.Errorf("cannot append entry %d to a log with entries %d to %d", index, l.first, next-1)
-		}
-		replaces = index < next
-		for i := index + uint64(n); i < next; i++ {
-			b, err := l.Read(i)
-			if err != nil {
-				return err
-			}
-			behind = append(behind, b)
-		}
+	next := l.next()
+	isEmpty := len(l.locations) == 0
+	if !isEmpty && (index < l.first || index > next) {
+		return fmt.Errorf("cannot append entry %d to a log with entries %d to %d",
+			index, l.first, next-1)
 	}
-	defer l.startMaintenance(false)
+
+	// A replacement deletes all entries from index on, so those after the range are read first.
+	replaces := index < next
+	var preserved [][]byte
+	for i := index + uint64(n); i < next; i++ {
+		entry, err := l.Read(i)
+		if err != nil {
+			return err
+		}
+		preserved = append(preserved, entry)
+	}
+
+	defer l.startMaintenance(false /* now */)
 	return l.append(func(w *batch) {
 		if replaces {
-			w.record(kindCutBack, index, nil)
+			w.record(kindCutBack, index, nil /* body */)
 		}
 		for i := range n {
-			w.record(kindEntry, index+uint64(i), func(b []byte) []byte { return body(i, b) })
+			appendBody := func(b []byte) []byte { return body(i, b) }
+			w.record(kindEntry, index+uint64(i), appendBody)
 		}
-		for i, text := range behind {
-			w.record(kindEntry, index+uint64(n+i), func(b []byte) []byte { return append(b, text...) })
+		for i, entry := range preserved {
+			appendBody := func(b []byte) []byte { return append(b, entry...) }
+			w.record(kindEntry, index+uint64(n+i), appendBody)
 		}
 	})
 }
@@ -242,8 +273,8 @@ func (l *Log) DeleteBack(from uint64) error {
 	if len(l.locations) == 0 || from >= l.next() {
 		return nil
 	}
-	defer l.startMaintenance(false)
-	return l.append(func(w *batch) { w.record(kindCutBack, max(from, l.first), nil) })
+	defer l.startMaintenance(false /* now */)
+	return l.append(func(w *batch) { w.record(kindCutBack, max(from, l.first), nil /* body */) })
 }
 
 // DeleteFront deletes all entries with an index of at most to. It returns an error if that would
@@ -253,15 +284,17 @@ func (l *Log) DeleteFront(to uint64) error {
 	if len(l.locations) == 0 || to < l.first {
 		return nil
 	}
-	if to >= l.next()-1 {
-		return fmt.Errorf("cannot delete the last entry, %d, from the front of the log", l.next()-1)
+	if last := l.next() - 1; to >= last {
+		return fmt.Errorf("cannot delete the last entry, %d, from the front of the log", last)
 	}
+
 	l.pendingFront = to + 1
 	l.mu.Lock()
 	l.cutFront(to + 1)
 	l.retire()
 	l.mu.Unlock()
-	l.startMaintenance(false)
+
+	l.startMaintenance(false /* now */)
 	return nil
 }
 
@@ -271,17 +304,24 @@ type batch struct {
 	records []recordHeader
 }
 
-// record adds a record to the batch, leaving space for the header that finish encodes. body may be
-// nil.
-func (w *batch) record(kind byte, index uint64, body func([]byte) []byte) {
-	at := len(w.bytes)
+// record adds a record to the batch, leaving space for the header that finish encodes. appendBody
+// may be nil.
+func (w *batch) record(kind byte, index uint64, appendBody func([]byte) []byte) {
+	start := len(w.bytes)
 	w.bytes = append(w.bytes, make([]byte, headerSize)...)
-	if body != nil {
-		w.bytes = body(w.bytes)
+	if appendBody != nil {
+		w.bytes = appendBody(w.bytes)
 	}
-	text := w.bytes[at+headerSize:]
-	w.records = append(w.records, recordHeader{kind: kind, index: index, size: uint32(len(text)), sum: crc32.Checksum(text, castagnoli)})
-	for len(w.bytes)%8 != 0 {
+
+	body := w.bytes[start+headerSize:]
+	w.records = append(w.records, recordHeader{
+		kind:  kind,
+		index: index,
+		size:  uint32(len(body)),
+		sum:   crc32.Checksum(body, castagnoli),
+	})
+
+	for len(w.bytes)%recordAlignment != 0 {
 		w.bytes = append(w.bytes, 0)
 	}
 }
@@ -305,27 +345,31 @@ func (l *Log) append(fill func(*batch)) error {
 	if len(l.segments) == 0 {
 		return ErrClosed
 	}
-	if err := l.finishMaintenance(false); err != nil {
+	if err := l.finishMaintenance(false /* wait */); err != nil {
 		return err
 	}
+
 	w := &batch{bytes: l.buffer[:0]}
 	if l.pendingFront > 0 {
-		w.record(kindCutFront, l.pendingFront, nil)
+		w.record(kindCutFront, l.pendingFront, nil /* body */)
 	}
 	fill(w)
 	if len(w.records) == 0 {
 		return nil
 	}
-	if int64(len(w.bytes)) > maxBatch {
-		return fmt.Errorf("an append of %d bytes is out of bounds", len(w.bytes))
+
+	size := int64(len(w.bytes))
+	if size > maxBatch {
+		return fmt.Errorf("an append of %d bytes is out of bounds", size)
 	}
-	s, err := l.segmentFor(int64(len(w.bytes)))
+	target, err := l.segmentFor(size)
 	if err != nil {
 		return err
 	}
-	if err := l.write(s, w); err != nil {
+	if err := l.write(target, w); err != nil {
 		return err
 	}
+
 	l.buffer = w.bytes
 	if cap(l.buffer) > maxKeptBuffer {
 		l.buffer = nil
@@ -344,6 +388,7 @@ func (l *Log) write(s *segment, w *batch) error {
 	if err := l.ops.sync(s); err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	at := s.end
@@ -358,43 +403,50 @@ func (l *Log) write(s *segment, w *batch) error {
 	return nil
 }
 
+// active returns the segment that receives appends.
 func (l *Log) active() *segment { return l.segments[len(l.segments)-1] }
 
 // segmentFor returns a segment with space for an append of n bytes, switching to the next segment
 // if necessary. If the next segment is not ready, it grows the active one instead of waiting,
 // unless the active one has reached maxOvergrowth or the disk is full.
 func (l *Log) segmentFor(n int64) (*segment, error) {
-	s := l.active()
-	if s.fits(n) {
-		return s, nil
+	current := l.active()
+	if current.fits(n) {
+		return current, nil
 	}
-	if s.end >= maxOvergrowth*l.targetSize {
+
+	if current.end >= maxOvergrowth*l.targetSize {
 		if err := l.waitForNextSegment(); err != nil {
 			return nil, err
 		}
 	}
-	if next := l.prepared; next != nil && (next.fits(n) || s.end >= l.targetSize) {
+
+	// If the append fits in neither segment, a small active one grows instead of being sealed.
+	reachedTarget := current.end >= l.targetSize
+	if l.prepared != nil && (l.prepared.fits(n) || reachedTarget) {
 		if err := l.roll(); err != nil {
 			return nil, err
 		}
-		s = next
-		if s.fits(n) {
-			return s, nil
+		current = l.active()
+		if current.fits(n) {
+			return current, nil
 		}
 	}
-	err := s.growFor(&l.ops, n, l.growStep)
-	if !errors.Is(err, disk.ErrNoSpace) {
-		return s, err
+
+	growErr := current.growFor(&l.ops, n, l.growStep)
+	if !errors.Is(growErr, disk.ErrNoSpace) {
+		return current, growErr
 	}
+
 	// The disk is too full to grow this segment, but the next one may already have its space
 	// allocated.
-	if late := l.waitForNextSegment(); late != nil {
-		return nil, late
-	}
-	if !l.prepared.fits(n) {
+	if err := l.waitForNextSegment(); err != nil {
 		return nil, err
 	}
-	err = l.roll()
+	if !l.prepared.fits(n) {
+		return nil, growErr
+	}
+	err := l.roll()
 	return l.active(), err
 }
 
@@ -405,17 +457,19 @@ func (l *Log) segmentFor(n int64) (*segment, error) {
 // therefore synced before the seal is written. After a crash between the two writes, Open finds no
 // seal and discards the prepared segment.
 func (l *Log) roll() error {
-	s := l.prepared
-	if err := s.writeHeader(&l.ops, l.next()); err != nil {
+	successor := l.prepared
+	if err := successor.writeHeader(&l.ops, l.next()); err != nil {
 		return err
 	}
-	w := &batch{}
-	w.record(kindSeal, s.next, nil)
-	if err := l.write(l.active(), w); err != nil {
+
+	seal := &batch{}
+	seal.record(kindSeal, successor.next, nil /* body */)
+	if err := l.write(l.active(), seal); err != nil {
 		return err
 	}
+
 	l.prepared = nil
-	l.activate(s)
+	l.activate(successor)
 	return nil
 }
 
@@ -436,20 +490,22 @@ func (s *segment) fits(n int64) bool { return s.end+n+headerSize <= s.size }
 
 // growFor extends the file to fit an append of n bytes. It rounds the size up to a multiple of
 // step. If that fails, as on a nearly full disk, it adds only the bytes that are needed.
-func (s *segment) growFor(d *fileOps, n, step int64) error {
-	need := s.end + n + headerSize
-	err := s.grow(d, (need+step-1)/step*step)
-	if err != nil {
-		err = s.grow(d, need)
+func (s *segment) growFor(ops *fileOps, n, step int64) error {
+	need := s.end + n + headerSize // includes the seal; see fits
+	rounded := (need + step - 1) / step * step
+	if err := s.grow(ops, rounded); err != nil {
+		return s.grow(ops, need)
 	}
-	return err
+	return nil
 }
 
 // grow extends the file with zeros to the given size. It does not sync; the zeros become durable
 // with the next synced write.
-func (s *segment) grow(d *fileOps, to int64) error {
-	for at := s.size; at < to; at += int64(len(zeros)) {
-		if err := d.write(s, zeros[:min(int64(len(zeros)), to-at)], at); err != nil {
+func (s *segment) grow(ops *fileOps, to int64) error {
+	const piece = int64(len(zeros))
+	for at := s.size; at < to; at += piece {
+		size := min(piece, to-at)
+		if err := ops.write(s, zeros[:size], at); err != nil {
 			return err
 		}
 	}
@@ -476,43 +532,55 @@ func (l *Log) put(s *segment, offset uint32, h *recordHeader) error {
 	if len(l.locations) == 0 {
 		l.first = h.index
 	} else if next := l.next(); h.index != next {
-		return fmt.Errorf("%w: entry %d does not directly follow entries %d to %d", ErrCorrupt, h.index, l.first, next-1)
+		return fmt.Errorf("%w: entry %d does not directly follow entries %d to %d",
+			ErrCorrupt, h.index, l.first, next-1)
 	}
-	l.locations = append(l.locations, location{uint32(s.number), offset, h.size})
+
+	l.locations = append(l.locations, location{
+		segment: uint32(s.number),
+		offset:  offset,
+		size:    h.size,
+	})
 	s.live++
 	return nil
 }
 
+// cutBack forgets the entries with an index of at least from.
 func (l *Log) cutBack(from uint64) {
 	if from >= l.next() {
 		return
 	}
-	n := max(from, l.first) - l.first
-	l.release(l.locations[n:])
-	l.locations = l.locations[:n]
+	kept := max(from, l.first) - l.first
+	l.release(l.locations[kept:])
+	l.locations = l.locations[:kept]
 }
 
+// cutFront forgets the entries before first.
 func (l *Log) cutFront(first uint64) {
 	if first <= l.first || len(l.locations) == 0 {
 		return
 	}
-	n := min(first-l.first, uint64(len(l.locations)))
-	l.release(l.locations[:n])
-	l.locations = l.locations[n:]
+	deleted := min(first-l.first, uint64(len(l.locations)))
+	l.release(l.locations[:deleted])
+	l.locations = l.locations[deleted:]
 	l.first = first
+
 	// Release the memory of deleted locations only when they outnumber the live ones. Entries are
 	// deleted a few at a time, and copying millions of locations for each deletion would take
 	// minutes.
-	l.dropped += int(n)
+	l.dropped += int(deleted)
 	if l.dropped > len(l.locations) {
-		l.locations = append(make([]location, 0, len(l.locations)+1024), l.locations...)
+		const roomForAppends = 1024
+		smaller := make([]location, 0, len(l.locations)+roomForAppends)
+		l.locations = append(smaller, l.locations...)
 		l.dropped = 0
 	}
 }
 
-func (l *Log) release(places []location) {
-	for _, p := range places {
-		l.segmentOf(p).live--
+// release subtracts deleted entries from the live counts of their segments.
+func (l *Log) release(deleted []location) {
+	for _, at := range deleted {
+		l.segmentOf(at).live--
 	}
 }
 
@@ -527,33 +595,40 @@ func (l *Log) retire() {
 
 // Trim frees disk space by removing obsolete segments, the prepared segment and the spare file.
 func (l *Log) Trim() error {
-	if err := l.finishMaintenance(true); err != nil {
+	if err := l.finishMaintenance(true /* wait */); err != nil {
 		return err
 	}
-	c := &segmentMaintenance{ops: &l.ops, dir: l.dir, hasSpare: true, obsolete: l.obsolete} // hasSpare prevents recycling
+
+	work := &segmentMaintenance{
+		ops:      &l.ops,
+		dir:      l.dir,
+		hasSpare: true, // so that no file is recycled
+		obsolete: l.obsolete,
+	}
 	if l.prepared != nil {
-		c.obsolete = append(c.obsolete, l.prepared)
+		work.obsolete = append(work.obsolete, l.prepared)
 	}
 	l.obsolete = nil
 	l.prepared = nil
 	l.hasSpare = false
-	c.run()
-	if c.err != nil {
-		return c.err
+
+	work.run()
+	if work.err != nil {
+		return work.err
 	}
 	return l.ops.remove(l.dir, filepath.Join(l.dir, spareName))
 }
 
 // Size returns the total size of the log's files in bytes, or 0 if the directory cannot be read.
-func (l *Log) Size() (n int64) {
-	names, err := os.ReadDir(l.dir)
+func (l *Log) Size() (total int64) {
+	files, err := os.ReadDir(l.dir)
 	if err != nil {
 		return 0
 	}
-	for _, x := range names {
-		if info, err := x.Info(); err == nil {
-			n += info.Size()
+	for _, file := range files {
+		if info, err := file.Info(); err == nil {
+			total += info.Size()
 		}
 	}
-	return n
+	return total
 }

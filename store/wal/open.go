@@ -12,6 +12,15 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
+// Opening a log replays its segments in order, to rebuild the index of its entries. Each append
+// wrote one batch of records, and every segment except the active one ends with a seal record
+// (doc.go has the format).
+//
+// Unreadable data can mean two things. A crash can tear the last batch, which was never
+// acknowledged and is dropped. Damage to an earlier batch must be reported, because dropping it
+// would lose acknowledged entries. The writer syncs each batch before it starts the next, so any
+// record of a later batch tells the two cases apart (hasBatchFrom).
+
 // Open opens the log in dir for reading and writing, and recovers it from a crash if necessary. An
 // append that was in progress during the crash is either dropped entirely, or kept and made durable
 // before Open returns.
@@ -29,21 +38,23 @@ func Open(dir string) (*Log, error) {
 	return l, nil
 }
 
-// OpenReadOnly opens the log in dir without changing any file. The log must not be open for writing.
+// OpenReadOnly opens the log in dir without changing any file. The log must not be open for
+// writing.
 //
 // If a segment is damaged, OpenReadOnly returns ErrCorrupt together with a Log that holds the
 // entries before the damage. The caller must close any non-nil Log.
 func OpenReadOnly(dir string) (*Log, error) { return load(dir, os.O_RDONLY) }
 
 // closeFiles waits for background maintenance to finish and closes all segment files.
-func (l *Log) closeFiles() (err error) {
-	err = l.finishMaintenance(true)
+func (l *Log) closeFiles() error {
+	err := l.finishMaintenance(true /* wait */)
 	if l.prepared != nil {
 		l.segments = append(l.segments, l.prepared)
 	}
 	for _, s := range append(l.obsolete, l.segments...) {
 		err = errors.Join(err, s.file.Close())
 	}
+
 	l.segments = nil
 	l.obsolete = nil
 	l.prepared = nil
@@ -53,32 +64,58 @@ func (l *Log) closeFiles() (err error) {
 // load opens the segments in dir and replays their records. A read-only load that finds a damaged
 // segment returns the part of the log before the damage, together with ErrCorrupt.
 func load(dir string, mode int) (*Log, error) {
-	l := &Log{dir: dir, targetSize: segmentSize, growStep: growthStep, readOnly: mode == os.O_RDONLY}
+	l := &Log{
+		dir:        dir,
+		readOnly:   mode == os.O_RDONLY,
+		targetSize: segmentSize,
+		growStep:   growthStep,
+	}
 	numbers, err := l.listSegments()
 	if err != nil {
 		return nil, err
 	}
-	for i, number := range numbers {
-		if i > 0 && number != numbers[i-1]+1 {
-			return l.failLoad(fmt.Errorf("%w: %s: segment %d is missing", ErrCorrupt, dir, numbers[i-1]+1))
-		}
-		sealed, err := l.loadSegment(number, mode)
-		if err == nil && !sealed {
-			err = cmp.Or(l.checkStart(), l.checkEnd())
-		}
-		switch last := i == len(numbers)-1; {
-		case err != nil:
-			return l.failLoad(err)
-		case sealed && last:
-			return l.failLoad(fmt.Errorf("%w: %s: segment %d is missing", ErrCorrupt, dir, number+1))
-		case !sealed && !last: // The next segment was prepared, but the log never switched to it.
-			if err := l.removeUnused(numbers[i+1:], mode); err != nil {
-				return l.failLoad(err)
-			}
-			return l, nil
-		}
+	if err := l.loadSegments(numbers, mode); err != nil {
+		return l.failLoad(err)
 	}
 	return l, nil
+}
+
+// loadSegments loads consecutive segments up to the first one without a seal, which is the active
+// segment.
+func (l *Log) loadSegments(numbers []uint64, mode int) error {
+	expected := numbers[0]
+	for i, number := range numbers {
+		if number != expected {
+			return l.missingSegment(expected)
+		}
+		sealed, err := l.loadSegment(number, mode)
+		if err != nil {
+			return err
+		}
+		if !sealed {
+			return l.finishLoad(numbers[i+1:], mode)
+		}
+		expected++
+	}
+
+	// The last segment is sealed, so the log had switched to another.
+	return l.missingSegment(expected)
+}
+
+// finishLoad checks that the loaded segments are the whole log. unused lists the segments that
+// follow the active one.
+func (l *Log) finishLoad(unused []uint64, mode int) error {
+	if err := cmp.Or(l.checkStart(), l.checkEnd()); err != nil {
+		return err
+	}
+	if len(unused) == 0 {
+		return nil
+	}
+	return l.removeUnused(unused, mode)
+}
+
+func (l *Log) missingSegment(number uint64) error {
+	return fmt.Errorf("%w: %s: segment %d is missing", ErrCorrupt, l.dir, number)
 }
 
 // checkStart returns ErrCorrupt if the segment that was active is missing, and only the one that
@@ -87,11 +124,15 @@ func load(dir string, mode int) (*Log, error) {
 // A log can consist of one segment without records, but only if it was empty when it started that
 // segment. Otherwise the last entry, or the record that deletes it, would be in some segment.
 func (l *Log) checkStart() error {
-	if s := l.active(); len(l.segments) == 1 && s.end == headerSize && s.next != 0 {
-		return fmt.Errorf("%w: %s: segment %d is missing", ErrCorrupt, l.dir, s.number-1)
+	active := l.active()
+	startedEmpty := active.next == 0
+	if len(l.segments) == 1 && !active.hasRecords() && !startedEmpty {
+		return l.missingSegment(active.number - 1)
 	}
 	return nil
 }
+
+func (s *segment) hasRecords() bool { return s.end != headerSize }
 
 // failLoad returns the result of a load that failed with err. A corrupt read-only log is returned
 // open, so that its intact entries can be read. In all other cases the files are closed.
@@ -105,21 +146,29 @@ func (l *Log) failLoad(err error) (*Log, error) {
 // listSegments returns the segment numbers in ascending order, and records whether a spare file
 // exists.
 func (l *Log) listSegments() (numbers []uint64, err error) {
-	names, err := os.ReadDir(l.dir) // sorted by name
+	files, err := os.ReadDir(l.dir) // sorted by name
 	if err != nil {
 		return nil, fmt.Errorf("open log: %w", err)
 	}
-	for _, x := range names {
-		if !strings.HasSuffix(x.Name(), ".wal") {
-			l.hasSpare = l.hasSpare || x.Name() == spareName
+
+	for _, file := range files {
+		name := file.Name()
+		if name == spareName {
+			l.hasSpare = true
+		}
+		if !strings.HasSuffix(name, ".wal") {
 			continue
 		}
-		var n uint64
-		if _, err := fmt.Sscanf(x.Name(), "%x.wal", &n); err != nil || segmentName(n) != x.Name() {
-			return nil, fmt.Errorf("%w: %s is not the name of a segment", ErrFormat, filepath.Join(l.dir, x.Name()))
+
+		var number uint64
+		_, err := fmt.Sscanf(name, "%x.wal", &number)
+		if err != nil || segmentName(number) != name {
+			return nil, fmt.Errorf("%w: %s is not the name of a segment",
+				ErrFormat, filepath.Join(l.dir, name))
 		}
-		numbers = append(numbers, n)
+		numbers = append(numbers, number)
 	}
+
 	if len(numbers) == 0 {
 		return nil, fmt.Errorf("open log: no segment in %s: %w", l.dir, os.ErrNotExist)
 	}
@@ -138,71 +187,106 @@ func (l *Log) listSegments() (numbers []uint64, err error) {
 // can leave it torn.
 func (l *Log) removeUnused(numbers []uint64, mode int) error {
 	if len(numbers) > 1 {
-		return fmt.Errorf("%w: %s: segment %d is not sealed, but is not the last segment", ErrCorrupt, l.dir, numbers[0]-1)
+		return l.missingSeal(numbers[0] - 1)
 	}
 	path := filepath.Join(l.dir, segmentName(numbers[0]))
-	b, err := os.ReadFile(path)
+	contents, err := os.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("open log: %w", err)
 	}
-	if len(b) >= headerSize {
-		if _, ok := decodeRecordHeader(b[headerSize:], saltOf(b), headerSize); ok {
-			return fmt.Errorf("%w: %s: segment %d is not sealed, but is not the last segment", ErrCorrupt, l.dir, numbers[0]-1)
-		}
+	if hasFirstRecord(contents) {
+		return l.missingSeal(numbers[0] - 1)
 	}
 	if mode == os.O_RDONLY {
 		return nil
 	}
-	c := &segmentMaintenance{ops: &l.ops, dir: l.dir, hasSpare: l.hasSpare}
-	err = c.recycle(path, int64(len(b)))
-	l.hasSpare = c.hasSpare
+
+	work := &segmentMaintenance{ops: &l.ops, dir: l.dir, hasSpare: l.hasSpare}
+	err = work.recycle(path, int64(len(contents)))
+	l.hasSpare = work.hasSpare
 	return err
+}
+
+func (l *Log) missingSeal(number uint64) error {
+	return fmt.Errorf("%w: %s: segment %d is not sealed, but is not the last segment",
+		ErrCorrupt, l.dir, number)
+}
+
+// hasFirstRecord reports whether a valid record header follows the header of a segment file.
+func hasFirstRecord(contents []byte) bool {
+	if len(contents) < headerSize {
+		return false
+	}
+	_, ok := decodeRecordHeader(contents[headerSize:], saltOf(contents), headerSize)
+	return ok
 }
 
 // loadSegment opens the segment with the given number, makes it the active segment and replays its
 // records.
 func (l *Log) loadSegment(number uint64, mode int) (sealed bool, err error) {
 	path := filepath.Join(l.dir, segmentName(number))
-	f, err := disk.OpenFile(path, mode, 0)
+	file, err := disk.OpenFile(path, mode, 0 /* perm */)
 	if err != nil {
 		return false, fmt.Errorf("open log: %w", err)
 	}
-	b, err := os.ReadFile(path)
+	header, contents, err := l.readSegment(path, number)
 	if err != nil {
-		return false, errors.Join(fmt.Errorf("open log: %w", err), f.Close())
+		return false, errors.Join(err, file.Close())
 	}
-	t, err := decodeSegmentHeader(b, number)
-	if err != nil {
-		return false, errors.Join(fmt.Errorf("%s: %w", path, err), f.Close())
-	}
-	s := &segment{segmentHeader: t, path: path, file: f, end: headerSize, size: int64(len(b))}
-	// The segment must continue where the log ends. This cannot be checked while the log is empty,
-	// because the preceding entries may have been in segments that were deleted.
-	if next := l.next(); next > 0 && next != t.next {
-		return false, errors.Join(fmt.Errorf("%w: %s: it continues with entry %d, not %d", ErrCorrupt, path, t.next, next), f.Close())
+
+	s := &segment{
+		segmentHeader: header,
+		path:          path,
+		file:          file,
+		end:           headerSize,
+		size:          int64(len(contents)),
 	}
 	l.activate(s)
-	if sealed, err = l.replay(s, b); err != nil {
+	if sealed, err = l.replay(s, contents); err != nil {
 		err = fmt.Errorf("%s: %w", path, err)
 	}
 	return sealed, err
 }
 
-// replay applies the batches in b, the contents of s, until it reaches a seal or the last complete
+// readSegment reads a whole segment file, and verifies its header.
+func (l *Log) readSegment(path string, number uint64) (segmentHeader, []byte, error) {
+	contents, err := os.ReadFile(path)
+	if err != nil {
+		return segmentHeader{}, nil, fmt.Errorf("open log: %w", err)
+	}
+	header, err := decodeSegmentHeader(contents, number)
+	if err != nil {
+		return segmentHeader{}, nil, fmt.Errorf("%s: %w", path, err)
+	}
+
+	// The segment must continue where the log ends. This cannot be checked while the log is empty,
+	// because the preceding entries may have been in segments that were deleted.
+	if next := l.next(); next > 0 && next != header.next {
+		return segmentHeader{}, nil, fmt.Errorf("%w: %s: it continues with entry %d, not %d",
+			ErrCorrupt, path, header.next, next)
+	}
+	return header, contents, nil
+}
+
+// replay applies the batches in the contents of s, until it reaches a seal or the last complete
 // batch. It advances s.end past them.
-func (l *Log) replay(s *segment, b []byte) (sealed bool, err error) {
+func (l *Log) replay(s *segment, contents []byte) (sealed bool, err error) {
 	for !sealed {
-		records, ok := s.readBatch(b)
+		records, ok := s.readBatch(contents)
 		if !ok {
-			return false, s.checkTornTail(b)
+			return false, s.checkTornTail(contents)
 		}
+
 		at := uint32(s.end)
 		for i := range records {
-			if err := l.apply(s, at, &records[i]); err != nil {
+			record := &records[i]
+			if err := l.apply(s, at, record); err != nil {
 				return false, err
 			}
-			at += uint32(records[i].length())
-			sealed = sealed || records[i].kind == kindSeal
+			at += uint32(record.length())
+			if record.kind == kindSeal {
+				sealed = true
+			}
 		}
 		s.lastBatch = s.end
 		s.end = int64(at)
@@ -210,43 +294,52 @@ func (l *Log) replay(s *segment, b []byte) (sealed bool, err error) {
 	return true, nil
 }
 
-// readBatch decodes the record headers of the batch that starts at s.end in b. It reports false if
-// there is no complete batch.
+// readBatch decodes the record headers of the batch that starts at s.end. It reports false if there
+// is no complete batch.
 //
 // A body with a wrong checksum indicates a torn write only if the batch is the last one. If another
 // batch follows, this one was synced and acknowledged, so it must not be dropped. It is accepted,
 // and Read reports the damaged entry as corrupt.
-func (s *segment) readBatch(b []byte) (records []recordHeader, ok bool) {
+func (s *segment) readBatch(contents []byte) (records []recordHeader, ok bool) {
+	size := int64(len(contents))
 	at := s.end
-	whole := true
+	bodiesIntact := true
 	for {
-		if at+headerSize > int64(len(b)) {
+		if at+headerSize > size {
 			return nil, false
 		}
-		h, ok := decodeRecordHeader(b[at:], s.salt, uint32(at))
-		if !ok || int64(h.batch) != s.end || at+int64(h.length()) > int64(len(b)) {
+		header, ok := s.headerAt(contents, at)
+		if !ok || int64(header.batch) != s.end {
 			return nil, false
 		}
-		body := b[at+headerSize : at+headerSize+int64(h.size)]
-		whole = whole && crc32.Checksum(body, castagnoli) == h.sum
-		records = append(records, h)
-		at += int64(h.length())
-		if h.last {
+		recordEnd := at + int64(header.length())
+		if recordEnd > size {
+			return nil, false
+		}
+
+		body := contents[at+headerSize:][:header.size]
+		bodiesIntact = bodiesIntact && crc32.Checksum(body, castagnoli) == header.sum
+		records = append(records, header)
+		at = recordEnd
+		if header.last {
 			break
 		}
 	}
-	if whole {
-		return records, true
-	}
-	return records, s.hasBatchFrom(b, at)
+	return records, bodiesIntact || s.hasBatchFrom(contents, at)
 }
 
-// hasBatchFrom reports whether b contains a record of a batch that starts at or after offset from.
-// A batch is written only after the previous one is synced, so such a record proves that all
-// earlier batches were durable.
-func (s *segment) hasBatchFrom(b []byte, from int64) bool {
-	for at := from; at+headerSize <= int64(len(b)); at += 8 {
-		if h, ok := decodeRecordHeader(b[at:], s.salt, uint32(at)); ok && int64(h.batch) >= from {
+// headerAt decodes the record header at an offset of s. It reports false if there is no valid one.
+func (s *segment) headerAt(contents []byte, at int64) (recordHeader, bool) {
+	return decodeRecordHeader(contents[at:], s.salt, uint32(at))
+}
+
+// hasBatchFrom reports whether s has a record of a batch that starts at or after offset from. A
+// batch is written only after the previous one is synced, so such a record proves that all earlier
+// batches were durable.
+func (s *segment) hasBatchFrom(contents []byte, from int64) bool {
+	for at := from; at+headerSize <= int64(len(contents)); at += recordAlignment {
+		header, ok := s.headerAt(contents, at)
+		if ok && int64(header.batch) >= from {
 			return true
 		}
 	}
@@ -256,9 +349,10 @@ func (s *segment) hasBatchFrom(b []byte, from int64) bool {
 // checkTornTail decides whether the unreadable data at s.end can be a torn write, which is safe to
 // drop. If a later batch exists, the data had been acknowledged, and checkTornTail returns
 // ErrCorrupt.
-func (s *segment) checkTornTail(b []byte) error {
-	if s.hasBatchFrom(b, s.end+8) {
-		return fmt.Errorf("%w: the record at %d is unreadable, and more data follows", ErrCorrupt, s.end)
+func (s *segment) checkTornTail(contents []byte) error {
+	if s.hasBatchFrom(contents, s.end+recordAlignment) {
+		return fmt.Errorf("%w: the record at %d is unreadable, and more data follows",
+			ErrCorrupt, s.end)
 	}
 	return nil
 }
@@ -271,8 +365,9 @@ func (s *segment) checkTornTail(b []byte) error {
 // segment. It is synced too: if a power failure lost the seal, the entries appended after it would
 // be in a segment that is not part of the log.
 func (l *Log) syncRecovered() error {
-	if n := len(l.segments); n > 1 && l.active().end == headerSize {
-		if err := l.segments[n-2].rewriteTail(&l.ops); err != nil {
+	if len(l.segments) > 1 && !l.active().hasRecords() {
+		previous := l.segments[len(l.segments)-2]
+		if err := previous.rewriteTail(&l.ops); err != nil {
 			return err
 		}
 	}
@@ -292,21 +387,23 @@ func (l *Log) syncRecovered() error {
 // Headers after s.end are the remains of a torn batch. The next batch starts at the same offset, so
 // its records have the same salt and batch offset. If it were torn as well, its first records and
 // the last records of the old batch could together look like one complete batch.
-func (s *segment) rewriteTail(d *fileOps) error {
-	b, err := os.ReadFile(s.path)
+func (s *segment) rewriteTail(ops *fileOps) error {
+	contents, err := os.ReadFile(s.path)
 	if err != nil {
 		return fmt.Errorf("open log: %w", err)
 	}
+
 	from := s.lastBatch
 	to := s.end
-	for at := s.end; at+headerSize <= int64(len(b)); at += 8 {
-		if _, ok := decodeRecordHeader(b[at:], s.salt, uint32(at)); ok {
+	for at := s.end; at+headerSize <= int64(len(contents)); at += recordAlignment {
+		if _, ok := s.headerAt(contents, at); ok {
 			to = at + headerSize
-			clear(b[at:to])
+			clear(contents[at:to])
 		}
 	}
-	if err := d.write(s, b[from:to], from); err != nil {
+
+	if err := ops.write(s, contents[from:to], from); err != nil {
 		return err
 	}
-	return d.sync(s)
+	return ops.sync(s)
 }
