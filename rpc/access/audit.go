@@ -14,11 +14,20 @@ import (
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/rpc/fault"
-	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
+
+// The audit log records who changed what, from where and why. This file decides which requests are
+// audited, and builds their notes.
+//
+// Before the handler runs, auditOf describes the request in a note. The note is normally replicated
+// with the commands that the request proposes (see node.Audit). If no command carried it, record
+// proposes it separately after the handler has returned.
+//
+// audit_target.go describes the resources that a request names, and audit_queues.go decides who may
+// read its record.
 
 const (
 	// ReasonHeader carries the caller's free-text reason for a request, for the audit log.
@@ -49,48 +58,88 @@ var cancelMethods = map[string]bool{
 }
 
 // signInMethods are audited although they affect only the caller.
-var signInMethods = map[string]bool{pb.AccessService_SignIn_FullMethodName: true, pb.AccessService_SignOut_FullMethodName: true}
+var signInMethods = map[string]bool{
+	pb.AccessService_SignIn_FullMethodName:  true,
+	pb.AccessService_SignOut_FullMethodName: true,
+}
+
+// auditsMethod reports whether the caller's requests to a method are audited.
+func (g *Guard) auditsMethod(caller *Principal, method string) bool {
+	action := rules[method].action
+	changes := action == Operate || action == Administer || signInMethods[method]
+	if changes && !unauditedMethods[method] && !strings.Contains(method, ".PeerService/") {
+		return true
+	}
+	return cancelMethods[method] && g.On() && caller.Somewhere(Operate)
+}
 
 // auditOf returns the audit note for a request, or nil if the request is not audited.
-func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method string, m protoreflect.Message) *node.Audit {
-	r := rules[method]
-	changes := (r.action == Operate || r.action == Administer || signInMethods[method]) && !unauditedMethods[method] && !strings.Contains(method, ".PeerService/")
-	if !changes && (!cancelMethods[method] || !g.On() || !p.Somewhere(Operate)) {
+func (g *Guard) auditOf(
+	ctx context.Context, port Port, caller *Principal, method string, request protoreflect.Message,
+) *node.Audit {
+	if !g.auditsMethod(caller, method) || isDryRun(request) || !g.supportsAudit() {
 		return nil
 	}
-	if f := m.Descriptor().Fields().ByName("dry_run"); (f != nil && m.Get(f).Bool()) || !g.supportsAudit() {
-		return nil
-	}
-	note := task.AuditNote{Who: p.Name, From: g.callerAddress(ctx, port), Action: methodWords(method[strings.LastIndexByte(method, '/')+1:])}
-	t := &targets{seen: map[string]bool{}}
-	t.collect(m)
-	note.Target = g.target(ctx, t)
-	if g.On() && g.supportsTeams() {
-		note.Team = p.Team()
-		note.Queues = g.auditQueues(ctx, p, r, t)
-	}
-	if f := m.Descriptor().Fields().ByName("action"); f != nil && f.Enum() != nil { // the action of a bulk operation
-		if v := f.Enum().Values().ByNumber(m.Get(f).Enum()); v != nil {
-			note.Action += " " + string(v.Name())
-		}
+
+	note := task.AuditNote{
+		Who:    caller.Name,
+		From:   g.callerAddress(ctx, port),
+		Action: auditAction(method, request),
+		Reason: auditReason(ctx, request),
 	}
 	if note.Who == "" {
 		note.Who = certificateName(ctx)
 	}
-	if reason := metadata.ValueFromIncomingContext(ctx, ReasonHeader); len(reason) > 0 {
-		note.Reason = reason[0]
-	}
-	if request, ok := m.Interface().(interface{ GetReason() string }); ok && request.GetReason() != "" {
-		note.Reason = request.GetReason()
+
+	affected := &targets{seen: map[string]bool{}}
+	affected.collect(request)
+	note.Target = g.target(ctx, affected)
+	if g.On() && g.supportsTeams() {
+		note.Team = caller.Team()
+		note.Queues = g.auditQueues(ctx, caller, rules[method], affected)
 	}
 	return &node.Audit{Note: note}
 }
 
+func isDryRun(request protoreflect.Message) bool {
+	field := request.Descriptor().Fields().ByName("dry_run")
+	return field != nil && request.Get(field).Bool()
+}
+
+// auditAction returns the words of the method's name. For a bulk operation, they are followed by
+// the name of its action.
+func auditAction(method string, request protoreflect.Message) string {
+	words := methodWords(method[strings.LastIndexByte(method, '/')+1:])
+
+	field := request.Descriptor().Fields().ByName("action")
+	if field == nil || field.Enum() == nil {
+		return words
+	}
+	action := field.Enum().Values().ByNumber(request.Get(field).Enum())
+	if action == nil {
+		return words
+	}
+	return words + " " + string(action.Name())
+}
+
+// auditReason returns the reason in the request message or, if that has none, in ReasonHeader.
+func auditReason(ctx context.Context, request protoreflect.Message) string {
+	withReason, ok := request.Interface().(interface{ GetReason() string })
+	if ok && withReason.GetReason() != "" {
+		return withReason.GetReason()
+	}
+	if header := metadata.ValueFromIncomingContext(ctx, ReasonHeader); len(header) > 0 {
+		return header[0]
+	}
+	return ""
+}
+
 // completeTarget names the new leader in the note of a transfer that left the choice to the server.
-// a may be nil.
-func completeTarget(a *node.Audit, response any) {
-	if transfer, ok := response.(*pb.TransferLeadershipResponse); ok && a != nil && a.Note.Target == "" {
-		a.Note.Target = transfer.GetLeaderId()
+// audit may be nil.
+func completeTarget(audit *node.Audit, response any) {
+	transfer, ok := response.(*pb.TransferLeadershipResponse)
+	if ok && audit != nil && audit.Note.Target == "" {
+		audit.Note.Target = transfer.GetLeaderId()
 	}
 }
 
@@ -122,23 +171,31 @@ func methodWords(method string) string {
 
 // callerAddress returns the host that a request came from.
 func (g *Guard) callerAddress(ctx context.Context, port Port) string {
-	p, ok := peer.FromContext(ctx)
-	if !ok || p.Addr == nil {
+	sender, ok := peer.FromContext(ctx)
+	if !ok || sender.Addr == nil {
 		return ""
 	}
-	if port == Members && len(metadata.ValueFromIncomingContext(ctx, members.ForwardedHeader)) > 0 {
-		if from := metadata.ValueFromIncomingContext(ctx, FromHeader); len(from) == 1 && g.supportsAudit() {
+
+	// A member that forwards a request passes its client's address along.
+	if port == Members && wasForwarded(ctx) {
+		from := metadata.ValueFromIncomingContext(ctx, FromHeader)
+		if len(from) == 1 && g.supportsAudit() {
 			return from[0]
 		}
 	}
-	if p.Addr.Network() == "bufconn" { // the gateway's connection; it sets this header to the client's address
-		if by := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); len(by) > 0 {
-			return strings.TrimSpace(by[0][strings.LastIndexByte(by[0], ',')+1:])
+
+	// This is the connection of the HTTP gateway, which ends the header with its client's address.
+	if sender.Addr.Network() == "bufconn" {
+		if header := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); len(header) > 0 {
+			addresses := header[0]
+			last := addresses[strings.LastIndexByte(addresses, ',')+1:]
+			return strings.TrimSpace(last)
 		}
 	}
-	host, _, err := net.SplitHostPort(p.Addr.String())
+
+	host, _, err := net.SplitHostPort(sender.Addr.String())
 	if err != nil {
-		return p.Addr.String()
+		return sender.Addr.String()
 	}
 	return host
 }
@@ -157,26 +214,31 @@ const recordTimeout = 5 * time.Second
 
 // record writes the audit record of a finished request, unless the request's own commands carried
 // it. A failure is logged and does not affect the response.
-func (g *Guard) record(ctx context.Context, a *node.Audit, failure error) {
-	if a == nil || a.Recorded() {
+func (g *Guard) record(ctx context.Context, audit *node.Audit, failure error) {
+	if audit == nil || audit.Recorded() {
 		return
 	}
-	a.Note.Outcome = "done"
+
+	note := &audit.Note
+	note.Outcome = "done"
 	if failure != nil {
-		s := fault.Status(failure)
-		if s.Code() == codes.InvalidArgument || s.Code() == codes.NotFound || s.Code() == codes.PermissionDenied {
+		status := fault.Status(failure)
+		switch status.Code() {
+		case codes.InvalidArgument, codes.NotFound, codes.PermissionDenied:
 			return // the request was rejected before it attempted anything
 		}
-		if fault.Reason(s) == "not_leader" {
+		if fault.Reason(status) == "not_leader" {
 			return // the request is repeated at the leader, which records it
 		}
-		a.Note.Outcome = s.Message()
+		note.Outcome = status.Message()
 	}
-	// The proposal must not get an audit record of its own.
-	ctx, cancel := context.WithTimeout(node.Noted(context.WithoutCancel(ctx)), recordTimeout)
+
+	ctx = context.WithoutCancel(ctx)
+	ctx = node.Noted(ctx) // the proposal must not get an audit record of its own
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	if err := g.cfg.Record(ctx, a.Note); err != nil {
+	if err := g.cfg.Record(ctx, *note); err != nil {
 		g.cfg.Logger.Error("an action was not recorded in the audit log",
-			"who", a.Note.Who, "action", a.Note.Action, "target", a.Note.Target, "error", err)
+			"who", note.Who, "action", note.Action, "target", note.Target, "error", err)
 	}
 }

@@ -15,6 +15,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// The target of an audit record is the text that says what a request acted on, such as
+// "emails, fair key acme". It is derived from the request message by reflection: targets.collect
+// walks the message, targetPrefix recognizes the fields that name a resource, and Guard.target
+// shortens and joins the names.
+
 const (
 	// shownTargets is the number of tasks that an audit record spells out. Below
 	// task.LevelAuditTargets, it limits all resources.
@@ -22,21 +27,26 @@ const (
 	// maxNameBytes limits the names of other resources, so that the packed IDs of a request always
 	// fit in the target.
 	maxNameBytes = 3 << 10
-	taskPrefix   = "task "
-	keyPrefix    = "unique key "
+
+	// These words precede a task ID and a unique key in a target.
+	taskPrefix = "task "
+	keyPrefix  = "unique key "
 )
 
 // target describes the resources of a request for the audit log. It plays no part in authorization,
 // and never includes filters or payloads.
-func (g *Guard) target(ctx context.Context, t *targets) string {
+func (g *Guard) target(ctx context.Context, affected *targets) string {
 	if g.featureLevel() < task.LevelAuditTargets {
-		return strings.Join(abridge(t.names), ", ")
+		return strings.Join(abridge(affected.names), ", ")
 	}
+
 	var tasks, others []string
 	var ids []task.ID
-	for _, name := range t.names {
+	for _, name := range affected.names {
 		text, isTask := strings.CutPrefix(name, taskPrefix)
-		if id, err := task.ParseID(text); isTask && err == nil && len(ids) < message.MaxIDs { // a request with more is rejected
+		id, err := task.ParseID(text)
+		hasRoom := len(ids) < message.MaxIDs // a request with more is rejected
+		if isTask && err == nil && hasRoom {
 			tasks = append(tasks, taskPrefix+id.String())
 			ids = append(ids, id)
 		} else {
@@ -46,14 +56,16 @@ func (g *Guard) target(ctx context.Context, t *targets) string {
 	for _, queue := range g.queuesOf(ctx, ids) {
 		others = append(others, "from queue "+queue)
 	}
-	text := strings.Join(slices.Concat(abridge(tasks), fit(others)), ", ")
+
+	shown := slices.Concat(abridge(tasks), fit(others))
+	text := strings.Join(shown, ", ")
 	if len(ids) > shownTargets {
-		return task.AuditTarget(text, ids)
+		return task.AuditTarget(text, ids) // packs the IDs, since the text omits some
 	}
 	return text
 }
 
-// abridge returns at most shownTargets items.
+// abridge returns at most shownTargets items. With more names, the last item counts the rest.
 func abridge(names []string) []string {
 	if len(names) <= shownTargets {
 		return names
@@ -61,7 +73,7 @@ func abridge(names []string) []string {
 	return countRest(names, shownTargets-1)
 }
 
-// fit returns the names that fit in maxNameBytes.
+// fit returns the names that fit in maxNameBytes, followed by the count of any others.
 func fit(names []string) []string {
 	size := 0
 	for i, name := range names {
@@ -73,6 +85,7 @@ func fit(names []string) []string {
 	return names
 }
 
+// countRest replaces all but the first shown names with their number. It does not modify names.
 func countRest(names []string, shown int) []string {
 	return append(names[:shown:shown], fmt.Sprintf("and %d more", len(names)-shown))
 }
@@ -83,8 +96,9 @@ func (g *Guard) queuesOf(ctx context.Context, ids []task.ID) []string {
 	if len(ids) == 0 {
 		return nil
 	}
+
 	queues := map[string]bool{}
-	_ = g.cfg.Node.Read(ctx, true, func(v *raftfsm.View) error {
+	_ = g.cfg.Node.Read(ctx, true /* stale */, func(v *raftfsm.View) error {
 		for _, id := range ids {
 			t, _ := v.PeekTask(id)
 			queues[t.Queue] = true
@@ -96,72 +110,97 @@ func (g *Guard) queuesOf(ctx context.Context, ids []task.ID) []string {
 	return slices.Sorted(maps.Keys(queues))
 }
 
+// targets collects what a request names, in order and without duplicates.
 type targets struct {
-	names     []string
-	seen      map[string]bool
-	resources []resource
+	names     []string        // as shown in the target, with their prefixes
+	seen      map[string]bool // by prefix and name
+	resources []resource      // the names that decide who may read the record; see auditQueues
 }
 
 // collect adds the names in a message, then those in its nested messages. An operation's name is a
 // comment and comes last.
 func (t *targets) collect(m protoreflect.Message) {
-	if m.Descriptor().ParentFile().Package() != "rowlock.v1" {
+	descriptor := m.Descriptor()
+	if descriptor.ParentFile().Package() != "rowlock.v1" {
 		return
 	}
-	order := []protoreflect.Kind{protoreflect.StringKind, protoreflect.MessageKind}
-	if m.Descriptor().Name() == "StartOperationRequest" {
-		order[0], order[1] = order[1], order[0]
+
+	if descriptor.Name() == "StartOperationRequest" {
+		t.collectFields(m, protoreflect.MessageKind)
+		t.collectFields(m, protoreflect.StringKind)
+		return
 	}
+	t.collectFields(m, protoreflect.StringKind)
+	t.collectFields(m, protoreflect.MessageKind)
+}
+
+// collectFields adds the values of a message's fields of one kind. It ignores maps.
+func (t *targets) collectFields(m protoreflect.Message, kind protoreflect.Kind) {
 	fields := m.Descriptor().Fields()
-	for _, kind := range order {
-		for i := range fields.Len() {
-			switch f := fields.Get(i); {
-			case f.Kind() != kind || f.IsMap() || !m.Has(f):
-			case f.IsList():
-				for list, k := m.Get(f).List(), 0; k < list.Len(); k++ {
-					t.add(f, list.Get(k))
-				}
-			default:
-				t.add(f, m.Get(f))
-			}
+	for i := range fields.Len() {
+		field := fields.Get(i)
+		if field.Kind() != kind || field.IsMap() || !m.Has(field) {
+			continue
+		}
+		if !field.IsList() {
+			t.add(field, m.Get(field))
+			continue
+		}
+		list := m.Get(field).List()
+		for j := range list.Len() {
+			t.add(field, list.Get(j))
 		}
 	}
 }
 
-func (t *targets) add(f protoreflect.FieldDescriptor, v protoreflect.Value) {
-	if f.Kind() == protoreflect.MessageKind {
-		t.collect(v.Message())
+// add adds one value of a field: a nested message, or a string that may name a resource.
+func (t *targets) add(field protoreflect.FieldDescriptor, value protoreflect.Value) {
+	if field.Kind() == protoreflect.MessageKind {
+		t.collect(value.Message())
 		return
 	}
-	if prefix, ok := targetPrefix(f); ok && !t.seen[prefix+v.String()] {
-		t.seen[prefix+v.String()] = true
-		t.names = append(t.names, prefix+cmp.Or(v.String(), `""`))
-		if kind := resourceKind(f, prefix); kind != "" {
-			t.resources = append(t.resources, resource{kind, v.String()})
-		}
+
+	name := value.String()
+	prefix, isTarget := targetPrefix(field)
+	if !isTarget || t.seen[prefix+name] {
+		return
+	}
+	t.seen[prefix+name] = true
+	t.names = append(t.names, prefix+cmp.Or(name, `""`))
+	if kind := resourceKind(field, prefix); kind != "" {
+		t.resources = append(t.resources, resource{kind: kind, name: name})
 	}
 }
 
 // resourceKind returns the kind of resource that a field with a target prefix names, or "" if the
 // name is only a comment.
-func resourceKind(f protoreflect.FieldDescriptor, prefix string) string {
-	switch parent := string(f.Parent().Name()); {
-	case prefix == keyPrefix, parent == "HoldTarget", parent == "KeyLimits": // the request also names the queue
-		return ""
-	case prefix != "":
+func resourceKind(field protoreflect.FieldDescriptor, prefix string) string {
+	parent := string(field.Parent().Name())
+	if prefix == keyPrefix || parent == "HoldTarget" || parent == "KeyLimits" {
+		return "" // the request also names the queue
+	}
+	if prefix != "" {
 		return strings.TrimSpace(prefix)
-	case strings.HasSuffix(string(f.Name()), "queue"), strings.HasSuffix(parent, "QueueRequest"), queueRequests[parent]:
+	}
+
+	isQueueField := strings.HasSuffix(string(field.Name()), "queue")
+	isQueueRequest := strings.HasSuffix(parent, "QueueRequest") || queueRequests[parent]
+	if isQueueField || isQueueRequest {
 		return "queue"
-	case parent == "StartOperationRequest", parent == "RetryFromStepRequest", parent == "CompleteStepRequest":
+	}
+
+	switch parent {
+	case "StartOperationRequest", "RetryFromStepRequest", "CompleteStepRequest":
 		return ""
 	}
 	return "other"
 }
 
-// targetPrefix reports whether a field names a resource, and returns the word that precedes the name.
-func targetPrefix(f protoreflect.FieldDescriptor) (string, bool) {
-	parent := string(f.Parent().Name())
-	switch f.Name() {
+// targetPrefix returns the word that precedes a field's value in a target, and reports whether the
+// field names a resource.
+func targetPrefix(field protoreflect.FieldDescriptor) (prefix string, isTarget bool) {
+	parent := string(field.Parent().Name())
+	switch field.Name() {
 	case "queue", "dead_letter_queue", "member":
 		return "", true
 	case "ids", "task_id":
@@ -169,7 +208,8 @@ func targetPrefix(f protoreflect.FieldDescriptor) (string, bool) {
 	case "unique_key":
 		return keyPrefix, parent == "CancelTasksRequest"
 	case "fair_key", "kind":
-		return strings.ReplaceAll(string(f.Name()), "_", " ") + " ", parent == "HoldTarget" || parent == "KeyLimits"
+		words := strings.ReplaceAll(string(field.Name()), "_", " ")
+		return words + " ", parent == "HoldTarget" || parent == "KeyLimits"
 	case "pattern":
 		return "quota ", true
 	case "worker":
@@ -188,9 +228,18 @@ func targetPrefix(f protoreflect.FieldDescriptor) (string, bool) {
 	return "", false
 }
 
-// queueRequests are the other requests whose name is that of a queue.
-var queueRequests = map[string]bool{"HoldTasksRequest": true, "LiftHoldRequest": true, "SetKeyLimitsRequest": true}
+// queueRequests are the requests whose name field is a queue, in addition to those whose type ends
+// in QueueRequest.
+var queueRequests = map[string]bool{
+	"HoldTasksRequest":    true,
+	"LiftHoldRequest":     true,
+	"SetKeyLimitsRequest": true,
+}
 
+// idPrefixes has the prefix of the id or name field, by the type of the message.
 var idPrefixes = map[string]string{
-	"Correction": taskPrefix, "CancelWorkflowRequest": "workflow ", "AbortOperationRequest": "operation ", "Member": "",
+	"Correction":            taskPrefix,
+	"CancelWorkflowRequest": "workflow ",
+	"AbortOperationRequest": "operation ",
+	"Member":                "",
 }

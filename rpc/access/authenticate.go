@@ -15,6 +15,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/members"
 )
 
+// Authentication determines who sent a request; authorize.go then decides what that caller, a
+// Principal, may do.
+//
+// A caller with a bearer token has the rights of that token (directory.go). A caller without one is
+// identified by its connection: it may be another member, or the owner of an embedded server's
+// socket. Any other caller is anonymous, and is rejected unless Config.Anonymous is set.
+
 // Authenticate verifies a request's credentials from its headers and peer alone. The member that
 // receives a request calls it before it reads the body. The result is not cached: a token can be
 // revoked while the body arrives, so the member that handles the request looks the caller up again.
@@ -31,16 +38,19 @@ func (g *Guard) AuthenticateHTTP(r *http.Request) error {
 	if !g.On() {
 		return nil
 	}
-	_, err := g.identifyWith(metadata.NewIncomingContext(r.Context(), authorizationMetadata(r)), Clients, lastKnown)
+	ctx := metadata.NewIncomingContext(r.Context(), authorizationMetadata(r))
+	_, err := g.identifyWith(ctx, Clients, lastKnown)
 	g.DeniedHTTP(r, err)
 	return err
 }
 
-var errNoToken = unauthenticated("this cluster requires a token: pass one with --token-file or ROWLOCK_TOKEN, or over HTTP as 'Authorization: Bearer TOKEN'")
+var errNoToken = unauthenticated(
+	"this cluster requires a token: pass one with --token-file or ROWLOCK_TOKEN, or over HTTP as 'Authorization: Bearer TOKEN'")
 
 // errIdentityTooEarly is not a denial: the founders of a new cluster get it until the cluster has
 // raised its feature level.
-var errIdentityTooEarly = fault.Unavailable("feature_level", "at this feature level, a member must send its request to the leader directly")
+var errIdentityTooEarly = fault.Unavailable("feature_level",
+	"at this feature level, a member must send its request to the leader directly")
 
 // identify returns the caller of a request that this member handles.
 func (g *Guard) identify(ctx context.Context, port Port) (*Principal, error) {
@@ -48,6 +58,8 @@ func (g *Guard) identify(ctx context.Context, port Port) (*Principal, error) {
 	return g.identifyWith(ctx, port, freshnessFor(method))
 }
 
+// identifyWith returns the caller of a request, using token records of the given freshness. A token
+// takes precedence over the identity of the connection.
 func (g *Guard) identifyWith(ctx context.Context, port Port, need freshness) (*Principal, error) {
 	token, err := bearer(ctx)
 	if err != nil {
@@ -56,19 +68,17 @@ func (g *Guard) identifyWith(ctx context.Context, port Port, need freshness) (*P
 	if token != "" {
 		return g.authenticateToken(ctx, token, need)
 	}
-	if port == Members && g.fromMember(ctx) {
+
+	switch {
+	case port == Members && g.fromMember(ctx):
 		return g.member, nil
-	}
-	if port == Clients && hasMemberCertificate(ctx) {
+	case port == Clients && hasMemberCertificate(ctx):
 		return g.member, nil
-	}
-	if port == Clients && fromSocket(ctx) {
+	case port == Clients && fromSocket(ctx):
 		return bootstrap, nil
-	}
-	if g.cfg.Anonymous {
+	case g.cfg.Anonymous:
 		return g.anonymous, nil
-	}
-	if port == Members && forwardedForMember(ctx) {
+	case port == Members && forwardedForMember(ctx):
 		return nil, errIdentityTooEarly
 	}
 	return nil, errNoToken
@@ -88,14 +98,16 @@ func (g *Guard) Holder(ctx context.Context, token string) (*Principal, error) {
 
 // bearer returns a request's bearer token, or "" if it has none.
 func bearer(ctx context.Context) (string, error) {
-	shown := metadata.ValueFromIncomingContext(ctx, "authorization")
+	headers := metadata.ValueFromIncomingContext(ctx, "authorization")
 	switch {
-	case len(shown) == 0:
+	case len(headers) == 0:
 		return "", nil
-	case len(shown) > 1:
-		return "", unauthenticated("the request has %d authorization headers, want one", len(shown))
+	case len(headers) > 1:
+		return "", unauthenticated(
+			"the request has %d authorization headers, want one", len(headers))
 	}
-	scheme, token, _ := strings.Cut(strings.TrimSpace(shown[0]), " ")
+
+	scheme, token, _ := strings.Cut(strings.TrimSpace(headers[0]), " ")
 	token = strings.TrimSpace(token)
 	if !strings.EqualFold(scheme, "bearer") || token == "" {
 		return "", unauthenticated("the authorization header is not 'Bearer TOKEN'")
@@ -108,8 +120,10 @@ func bearer(ctx context.Context) (string, error) {
 // removes it from client requests.
 const IdentityHeader = "rowlock-identity"
 
+// identityMember is the only value of IdentityHeader.
 const identityMember = "member"
 
+// memberPortKey marks the context of a request that arrived on the member port.
 type memberPortKey struct{}
 
 // ArrivedOn records the port of a request for Forwarding. The member port verifies certificates
@@ -124,9 +138,14 @@ func ArrivedOn(ctx context.Context, port Port) context.Context {
 // Forwarding sets the caller's address and identity in the metadata of a request that is forwarded
 // to the leader.
 func (g *Guard) Forwarding(ctx context.Context, out metadata.MD) {
-	out.Delete(IdentityHeader)
+	out.Delete(IdentityHeader) // a client could have forged it
 	out.Set(FromHeader, g.callerAddress(ctx, Clients))
-	if token, err := bearer(ctx); token == "" && err == nil && (hasMemberCertificate(ctx) || ctx.Value(memberPortKey{}) != nil) {
+
+	if token, err := bearer(ctx); token != "" || err != nil {
+		return // the leader identifies the caller by its authorization header
+	}
+	onMemberPort := ctx.Value(memberPortKey{}) != nil
+	if hasMemberCertificate(ctx) || onMemberPort {
 		out.Set(IdentityHeader, identityMember)
 	}
 }
@@ -134,12 +153,19 @@ func (g *Guard) Forwarding(ctx context.Context, out metadata.MD) {
 // fromMember reports whether a request on the member port originates from a member, directly or by
 // forwarding.
 func (g *Guard) fromMember(ctx context.Context) bool {
-	if len(metadata.ValueFromIncomingContext(ctx, members.ForwardedHeader)) == 0 {
+	if !wasForwarded(ctx) {
 		return true
 	}
 	return forwardedForMember(ctx) && g.supportsAudit()
 }
 
+// wasForwarded reports whether a request says that another member forwarded it.
+func wasForwarded(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, members.ForwardedHeader)) > 0
+}
+
+// forwardedForMember reports whether a request says that its caller is a member. See IdentityHeader
+// for when that can be trusted.
 func forwardedForMember(ctx context.Context) bool {
 	identity := metadata.ValueFromIncomingContext(ctx, IdentityHeader)
 	return len(identity) == 1 && identity[0] == identityMember

@@ -18,32 +18,46 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// This file wraps the gRPC handlers. A request passes through these steps:
+//
+//  1. admit identifies the caller, and checks its roles against the method's rule (rules.go).
+//  2. checkRate counts the request toward the caller's rate limit.
+//  3. The handler runs. If the caller is restricted to some queues, the context has a permit, with
+//     which the handler authorizes the resources that it uses (package permit).
+//  4. The request is audited (audit.go).
+//  5. The permit releases the response, without the task contents that the caller may not read.
+//
+// Streams and long polls can outlast the caller's rights, so live.go ends them when those change.
+
 // Unary wraps a handler with authentication, authorization and auditing. It runs on the member that
 // handles the request, after any forwarding.
 func (g *Guard) Unary(port Port, method string, handler grpc.UnaryHandler) grpc.UnaryHandler {
 	return func(ctx context.Context, req any) (any, error) {
-		p, err := g.admit(ctx, port, method)
+		caller, err := g.admit(ctx, port, method)
 		if err != nil {
 			return nil, err
 		}
-		m, ok := req.(proto.Message)
+		message, ok := req.(proto.Message)
 		if !ok {
 			return nil, denied("%s has a request of an unknown kind", method)
 		}
-		ctx = context.WithValue(ctx, principalKey{}, p)
-		audit := g.auditOf(ctx, port, p, method, m.ProtoReflect())
+
+		ctx = context.WithValue(ctx, principalKey{}, caller)
+		audit := g.auditOf(ctx, port, caller, method, message.ProtoReflect())
 		if audit != nil {
 			ctx = node.BeginAudit(ctx, audit)
 		}
-		if err := p.checkRate(method, req); err != nil {
+		if err := caller.checkRate(method, req); err != nil {
 			return nil, err
 		}
-		granted := g.permit(p, method)
+
+		granted := g.permit(caller, method)
 		serve := handler
-		if p.revocable() && members.IsLong(method, req) {
-			serve = g.whileValid(port, p, handler)
+		if caller.revocable() && members.IsLong(method, req) {
+			serve = g.whileValid(port, caller, handler)
 		}
 		reply, err := serve(confine(ctx, granted), req)
+
 		completeTarget(audit, reply)
 		g.record(ctx, audit, err)
 		if err != nil {
@@ -60,25 +74,42 @@ func (g *Guard) Unary(port Port, method string, handler grpc.UnaryHandler) grpc.
 func (g *Guard) Stream(port Port, method string, handler grpc.StreamHandler) grpc.StreamHandler {
 	return func(srv any, in grpc.ServerStream) error {
 		ctx := in.Context()
-		p, err := g.admit(ctx, port, method)
+		caller, err := g.admit(ctx, port, method)
 		if err != nil {
 			return err
 		}
-		ctx, end := context.WithCancelCause(context.WithValue(ctx, principalKey{}, p))
+
+		ctx = context.WithValue(ctx, principalKey{}, caller)
+		ctx, end := context.WithCancelCause(ctx)
 		defer end(nil)
-		defer g.streams.add(p, end)()
-		granted := g.permit(p, method)
-		stream := &guardedStream{ServerStream: in, ctx: confine(ctx, granted), permit: granted, guard: g, principal: p, method: method, port: port}
+		unregister := g.streams.add(caller, end)
+		defer unregister()
+
+		granted := g.permit(caller, method)
+		stream := &guardedStream{
+			ServerStream: in,
+			ctx:          confine(ctx, granted),
+			guard:        g,
+			principal:    caller,
+			permit:       granted,
+			method:       method,
+			port:         port,
+		}
 		err = handler(srv, stream)
 		g.record(ctx, stream.audit, err)
-		cause, ok := errors.AsType[*fault.Error](context.Cause(ctx))
-		if !ok {
+
+		// If endStreams ended the stream, its reason replaces the handler's error.
+		cause, ended := errors.AsType[*fault.Error](context.Cause(ctx))
+		if !ended {
 			return err
 		}
-		if !p.keyWithdrawn() {
+		if !caller.keyWithdrawn() {
 			return cause
 		}
-		if _, err := g.identify(in.Context(), port); err != nil { // fetches the keys again
+
+		// The key may be missing only from a stale response of the issuer. Identifying the caller
+		// fetches the keys again.
+		if _, err := g.identify(in.Context(), port); err != nil {
 			return err
 		}
 		return errKeysChanged
@@ -95,11 +126,12 @@ type guardedStream struct {
 	method    string
 	port      Port
 	audit     *node.Audit // built from the first message; nil if the stream is not audited
-	received  bool
+	received  bool        // the first message has arrived
 }
 
 func (s *guardedStream) Context() context.Context { return s.ctx }
 
+// SendMsg sends a response if the permit releases it.
 func (s *guardedStream) SendMsg(m any) error {
 	if err := s.permit.Release(m); err != nil {
 		return err
@@ -107,10 +139,16 @@ func (s *guardedStream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
+// RecvMsg receives a message. The first one stands for the stream in the rate limit and the audit
+// log.
 func (s *guardedStream) RecvMsg(m any) error {
-	if err := s.ServerStream.RecvMsg(m); err != nil || s.received {
+	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
+	if s.received {
+		return nil
+	}
+
 	message, ok := m.(proto.Message)
 	if !ok {
 		return denied("%s has a message of an unknown kind", s.method)
@@ -128,59 +166,79 @@ func (g *Guard) admit(ctx context.Context, port Port, method string) (*Principal
 	if !g.On() {
 		return g.open, nil
 	}
-	r := rules[method]
-	if r.open() {
+	required := rules[method]
+	if required.open() {
 		return g.anonymous, nil
 	}
-	if r.scope == refused {
+	if required.scope == refused {
 		return nil, denied("%s has no access rule and cannot be called", method)
 	}
-	p, err := g.identify(ctx, port)
+
+	caller, err := g.identify(ctx, port)
 	if err != nil {
 		return nil, err
 	}
-	if p == g.anonymous && !isProbe(method) {
+	if caller == g.anonymous && !isProbe(method) {
 		g.anonymousRequests.Add(1)
 	}
-	switch r.scope {
-	case everywhere:
-		if !p.Everywhere(r.action) {
-			return nil, forbidden(p, r.action, "all queues")
-		}
-	case membership:
-		if r.action == Administer && !p.Everywhere(Administer) {
-			return nil, forbidden(p, r.action, "the cluster")
-		}
-	default:
-		switch {
-		case len(p.methodRight(r).Patterns) > 0:
-		case r.action == Produce: // an enqueuer needs to know which of its requests this is
-			return nil, denied("%s may not call %s: that requires the %s role", p.Name, path.Base(method), Producer)
-		case method == pb.AccessService_ListAudit_FullMethodName:
-			return nil, p.right(r.action).Denial(p.Name, "read the audit log")
-		default:
-			return nil, forbidden(p, r.action, "any queue")
-		}
+
+	if err := caller.checkRule(method, required); err != nil {
+		return nil, err
 	}
-	return p, nil
+	return caller, nil
+}
+
+// checkRule checks the part of a method's rule that does not depend on the request.
+func (p *Principal) checkRule(method string, required rule) error {
+	action := required.action
+	switch required.scope {
+	case everywhere:
+		if !p.Everywhere(action) {
+			return forbidden(p, action, "all queues")
+		}
+		return nil
+	case membership:
+		if action == Administer && !p.Everywhere(Administer) {
+			return forbidden(p, action, "the cluster")
+		}
+		return nil
+	}
+
+	// The other scopes require the action on at least one queue.
+	if len(p.methodRight(required).Patterns) > 0 {
+		return nil
+	}
+	switch {
+	case action == Produce: // an enqueuer needs to know which of its requests was denied
+		return denied("%s may not call %s: that requires the %s role",
+			p.Name, path.Base(method), Producer)
+	case method == pb.AccessService_ListAudit_FullMethodName:
+		return p.right(action).Denial(p.Name, "read the audit log")
+	}
+	return forbidden(p, action, "any queue")
 }
 
 // isProbe reports whether clients or the doctor call a method to find out whether a token is
 // required.
 func isProbe(method string) bool {
-	return method == pb.AccessService_WhoAmI_FullMethodName || method == pb.MaintenanceService_GetSecurity_FullMethodName
+	return method == pb.AccessService_WhoAmI_FullMethodName ||
+		method == pb.MaintenanceService_GetSecurity_FullMethodName
 }
 
 // checkRate rejects a request that exceeds the caller's rate limit. A stream counts once, with its
 // first message. Worker methods are exempt unless they open a session, so that heartbeats and
 // outcomes are never delayed.
 func (p *Principal) checkRate(method string, req any) error {
-	if p.rate == nil || (rules[method].action == Work && !opensSession(req)) {
+	if p.rate == nil {
+		return nil
+	}
+	if rules[method].action == Work && !opensSession(req) {
 		return nil
 	}
 	return p.TakeRate()
 }
 
+// opensSession reports whether a worker's request opens a new session instead of resuming one.
 func opensSession(req any) bool {
 	switch req := req.(type) {
 	case *pb.OpenSessionRequest:
@@ -197,15 +255,18 @@ func (p *Principal) TakeRate() error {
 	if p == nil || p.rate == nil {
 		return nil
 	}
-	wait := p.rate.Reserve()
-	if delay := wait.Delay(); delay > 0 {
-		wait.Cancel()
-		err := fault.New(codes.ResourceExhausted, "rate_limited",
-			"%s sends too many requests (limit %g per second): slow down, or create a token with a higher --max-rate",
-			p.Name, float64(p.rate.Limit()))
-		return fault.Again(err, delay)
+
+	reservation := p.rate.Reserve()
+	delay := reservation.Delay()
+	if delay <= 0 {
+		return nil
 	}
-	return nil
+
+	reservation.Cancel() // a rejected request does not count
+	err := fault.New(codes.ResourceExhausted, "rate_limited",
+		"%s sends too many requests (limit %g per second): slow down, or create a token with a higher --max-rate",
+		p.Name, float64(p.rate.Limit()))
+	return fault.Again(err, delay)
 }
 
 // Forbidden returns the error that denies an action on a queue.
@@ -217,22 +278,45 @@ func forbidden(p *Principal, a Action, queues string) error {
 
 // permit returns the permit that confines an admitted request, or nil if the caller may access
 // everything that the method can reach.
-func (g *Guard) permit(p *Principal, method string) *permit.Permit {
-	r := rules[method]
-	enqueue := Produce
-	if r.action == Enqueue { // the enqueuer role covers only the new tasks; any other resource needs the producer role
-		r.action = Produce
-		enqueue = Enqueue
+func (g *Guard) permit(caller *Principal, method string) *permit.Permit {
+	required := rules[method]
+
+	// The enqueuer role covers only the new tasks. Any other resource needs the producer role.
+	forNewTasks := Produce
+	if required.action == Enqueue {
+		required.action = Produce
+		forNewTasks = Enqueue
 	}
-	if (r.scope != named && r.scope != listed && r.scope != served) || (p.Everywhere(r.action) && (r.action == Work || p.Everywhere(Read))) {
+
+	if !caller.needsPermit(required) {
 		return nil
 	}
 	return &permit.Permit{
-		Caller: p.Name, Method: p.methodRight(r), View: p.right(Observe), Read: p.right(Read), Produce: p.right(enqueue),
-		Link: p.right(Produce), State: memberState{&g.cfg},
+		Caller:  caller.Name,
+		Method:  caller.methodRight(required),
+		View:    caller.right(Observe),
+		Read:    caller.right(Read),
+		Produce: caller.right(forNewTasks),
+		Link:    caller.right(Produce),
+		State:   memberState{&g.cfg},
 	}
 }
 
+// needsPermit reports whether a method could reach a queue or task contents that the caller may not
+// access.
+func (p *Principal) needsPermit(required rule) bool {
+	scope := required.scope
+	dependsOnRequest := scope == named || scope == listed || scope == served
+	if !dependsOnRequest {
+		return false // admit has checked the whole rule
+	}
+
+	onAllQueues := p.Everywhere(required.action)
+	seesAllContents := required.action == Work || p.Everywhere(Read)
+	return !onAllQueues || !seesAllContents
+}
+
+// right returns the queues on which the caller has an action, with the words for denying it.
 func (p *Principal) right(a Action) permit.Right {
 	return permit.Right{Verb: wording[a].verb, Role: wording[a].role, Patterns: p.allowed[a]}
 }
@@ -250,6 +334,8 @@ func (p *Principal) methodRight(r rule) permit.Right {
 // memberState implements permit.State on leaders and followers.
 type memberState struct{ cfg *Config }
 
+// Read runs fn on this member's state. For an up-to-date read, a follower first catches up with the
+// leader, after which its own state is recent enough.
 func (s memberState) Read(ctx context.Context, stale bool, fn func(*raftfsm.View) error) error {
 	if !stale && !s.cfg.Node.Serving() {
 		if err := s.cfg.CatchUp(ctx); err != nil {

@@ -12,18 +12,41 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// The directory is a member's in-memory index of the token records (record.go), in which the tokens
+// of requests are looked up. It is rebuilt when a lookup finds that the records have changed.
+//
+// Its entries are holders. A record has one holder for each token or session, and one for its OIDC
+// subject or group. Each holder has a Principal with the record's grants.
+//
+// Invariant: a holder keeps the same *Principal across rebuilds for as long as its rights are
+// unchanged. live.go relies on this: a stream ends when its principal has left the directory.
+
 // directory indexes the token records at one revision. It is immutable once it has been published.
 type directory struct {
-	revision uint64
-	holders  map[holderKey]*holder
-	tokens   map[Hash][]*holder // a session has a holder in each record that admitted its user
-	subjects map[string]*holder
-	groups   map[string][]*holder
+	revision uint64 // of the documents in task.SpaceToken
 
-	records    map[string]*Record
+	holders    map[holderKey]*holder
+	tokens     map[Hash][]*holder   // a session has a holder in each record that admitted its user
+	subjects   map[string]*holder   // by OIDC subject
+	groups     map[string][]*holder // by OIDC group
 	principals map[*Principal]*holder
-	teams      *task.Teams
-	newest     []Secret // the newest token of each record or, without one, the times of its OIDC grant
+
+	records map[string]*Record // by name
+	teams   *task.Teams
+	// newest has the newest token of each record or, for a record without one, the times of its
+	// OIDC grant.
+	newest []Secret
+}
+
+func newDirectory() *directory {
+	return &directory{
+		holders:    map[holderKey]*holder{},
+		tokens:     map[Hash][]*holder{},
+		subjects:   map[string]*holder{},
+		groups:     map[string][]*holder{},
+		principals: map[*Principal]*holder{},
+		records:    map[string]*Record{},
+	}
 }
 
 // holderKey identifies a holder across revisions. The hash is zero for the OIDC subject or group of
@@ -37,12 +60,13 @@ type holderKey struct {
 // group.
 type holder struct {
 	*Principal
-	record      string
-	oidc        oidcBinding
-	user        string // see Secret.User
-	parts       int    // see Secret.Parts
-	perSecond   float64
-	expiresAt   time.Time    // zero means never
+	record    string // the name of the record
+	oidc      oidcBinding
+	user      string    // see Secret.User
+	parts     int       // see Secret.Parts
+	perSecond float64   // see Record.Rate
+	expiresAt time.Time // zero means never
+
 	used        atomic.Int64 // Unix time of the last use, to the minute
 	recordedUse int64        // Unix time of the last use that is stored in the record
 }
@@ -50,17 +74,42 @@ type holder struct {
 // oidcBinding is the OIDC subject or group of a record.
 type oidcBinding struct{ subject, group string }
 
-func (h *holder) valid(now time.Time) bool { return h.expiresAt.IsZero() || now.Before(h.expiresAt) }
+// valid reports whether the holder has not expired.
+func (h *holder) valid(now time.Time) bool {
+	return h.expiresAt.IsZero() || now.Before(h.expiresAt)
+}
+
+// noteUse updates the time of the last use, which recordLastUse later stores.
+func (h *holder) noteUse(now time.Time) {
+	const secondsPerMinute = 60
+	minute := now.Unix() / secondsPerMinute * secondsPerMinute
+	if h.used.Load() != minute {
+		h.used.Store(minute)
+	}
+}
+
+// sameRights reports whether h can use the principal of old, which is its previous revision.
+func (h *holder) sameRights(old *holder) bool {
+	return old.TokenID == h.TokenID &&
+		old.oidc == h.oidc &&
+		old.perSecond == h.perSecond &&
+		equalGrants(old.Grants, h.Grants)
+}
 
 // bootstrap is the principal of the tokens in the server's own file.
 var bootstrap = adminPrincipal("bootstrap")
 
-// authenticateToken authenticates a token.
-func (g *Guard) authenticateToken(ctx context.Context, token string, need freshness) (*Principal, error) {
+// authenticateToken returns the caller who presents a bootstrap token, an OIDC token, or a token of
+// a record.
+func (g *Guard) authenticateToken(
+	ctx context.Context, token string, need freshness,
+) (*Principal, error) {
 	hash := HashOf(token)
 	if slices.Contains(g.cfg.Bootstrap.Hashes, hash) {
 		return bootstrap, nil
 	}
+
+	// All other tokens depend on the records, in which this member may have missed a revocation.
 	if need == recent && g.stale() {
 		if err := g.synchronize(ctx); err != nil {
 			return nil, err
@@ -69,26 +118,35 @@ func (g *Guard) authenticateToken(ctx context.Context, token string, need freshn
 	if len(g.cfg.Issuers) > 0 && isJWT(token) {
 		return g.authenticateOIDC(ctx, token)
 	}
-	found, err := g.find(ctx, func(d *directory) []*holder { return d.token(hash) })
+	return g.authenticateStored(ctx, hash)
+}
+
+// authenticateStored returns the caller who presents a token or session that is stored in a record.
+func (g *Guard) authenticateStored(ctx context.Context, hash Hash) (*Principal, error) {
+	holders, err := g.find(ctx, func(d *directory) []*holder { return d.token(hash) })
 	if err != nil {
 		return nil, err
 	}
-	if len(found) == 0 {
-		return nil, unauthenticated("unknown token: it was revoked, has expired, or belongs to another cluster (refused by server %s)", g.cfg.NodeID)
+	if len(holders) == 0 {
+		return nil, unauthenticated(
+			"unknown token: it was revoked, has expired, or belongs to another cluster (refused by server %s)",
+			g.cfg.NodeID)
 	}
+
 	now := g.cfg.Now()
-	for _, h := range found {
+	for _, h := range holders {
 		if !h.valid(now) {
-			return nil, unauthenticated("token %s of %s expired at %s", h.TokenID, h.Name, h.expiresAt.UTC().Format(time.RFC3339))
+			return nil, unauthenticated("token %s of %s expired at %s",
+				h.TokenID, h.Name, h.expiresAt.UTC().Format(time.RFC3339))
 		}
-		if minute := now.Unix() / 60 * 60; h.used.Load() != minute {
-			h.used.Store(minute)
-		}
+		h.noteUse(now)
 	}
-	if found[0].parts == 0 {
-		return found[0].Principal, nil
+
+	first := holders[0]
+	if first.parts == 0 {
+		return first.Principal, nil
 	}
-	return combine(found[0].user, found), nil
+	return combine(first.user, holders), nil // a session that uses group grants
 }
 
 // token returns the holders of a token, or nil if it is unknown or is a session that has been
@@ -127,91 +185,113 @@ func (g *Guard) current() *directory {
 	return g.rebuild()
 }
 
+// rebuild indexes the current records, and publishes the new directory.
 func (g *Guard) rebuild() *directory {
 	g.rebuilding.Lock()
 	defer g.rebuilding.Unlock()
+
 	known := g.cached.Load()
-	next := &directory{
-		holders: map[holderKey]*holder{}, tokens: map[Hash][]*holder{}, subjects: map[string]*holder{}, groups: map[string][]*holder{},
-		principals: map[*Principal]*holder{}, records: map[string]*Record{},
-	}
-	var records []task.Document
+	next := newDirectory()
+	var documents []task.Document
 	g.cfg.Node.Machine(func(m *task.Machine) {
 		next.revision = m.DocumentsRevision(task.SpaceToken)
-		records = m.Documents(task.SpaceToken, "", maxRecords)
+		documents = m.Documents(task.SpaceToken, "", maxRecords)
 	})
 	if known != nil && known.revision == next.revision {
-		return known
+		return known // another request rebuilt it while this one waited for the lock
 	}
-	for _, d := range records {
-		r, err := Parse(d)
+
+	previous := cmp.Or(known, next) // the first directory has no predecessor
+	for _, document := range documents {
+		record, err := Parse(document)
 		if err != nil { // damaged, or written by a newer version
-			g.cfg.Logger.Error("cannot read a token record; its tokens are rejected", "name", d.Name, "error", err)
+			g.cfg.Logger.Error("cannot read a token record; its tokens are rejected",
+				"name", document.Name, "error", err)
 			continue
 		}
-		next.add(&r, cmp.Or(known, next))
+		next.add(&record, previous)
 	}
 	next.teams = teamsOf(next.holders)
+
 	g.cached.Store(next)
 	return next
 }
 
-// add indexes a record. An unchanged holder keeps its principal from the previous directory, so
-// that its streams continue.
-func (d *directory) add(r *Record, previous *directory) {
-	d.records[r.Name] = r
-	enter := func(s Secret) *holder {
-		key := holderKey{r.Name, s.Hash}
-		h := newHolder(r, s)
-		if old := previous.holders[key]; old != nil {
-			h.used.Store(old.used.Load())
-			if old.TokenID == h.TokenID && old.oidc == h.oidc && old.perSecond == h.perSecond && equalGrants(old.Grants, h.Grants) {
-				h.Principal = old.Principal
-			}
-		}
-		d.holders[key] = h
-		d.principals[h.Principal] = h
-		return h
+// add indexes a record and its holders.
+func (d *directory) add(record *Record, previous *directory) {
+	d.records[record.Name] = record
+
+	switch {
+	case record.Subject != "":
+		d.subjects[record.Subject] = d.addHolder(record, Secret{}, previous)
+	case record.Group != "":
+		added := d.addHolder(record, Secret{}, previous)
+		d.groups[record.Group] = append(d.groups[record.Group], added)
 	}
-	if r.Subject != "" {
-		d.subjects[r.Subject] = enter(Secret{})
-	} else if r.Group != "" {
-		d.groups[r.Group] = append(d.groups[r.Group], enter(Secret{}))
-	}
-	newest := Secret{CreatedAt: r.CreatedAt, ExpiresAt: r.ExpiresAt}
-	for _, s := range r.Tokens {
-		if !s.Session {
-			newest = s
+
+	newest := Secret{CreatedAt: record.CreatedAt, ExpiresAt: record.ExpiresAt}
+	for _, token := range record.Tokens {
+		if !token.Session {
+			newest = token
 		}
-		if s.Parts == 0 {
-			delete(d.tokens, s.Hash) // only sessions span records
+		if token.Parts == 0 {
+			delete(d.tokens, token.Hash) // only sessions span records
 		}
-		d.tokens[s.Hash] = append(d.tokens[s.Hash], enter(s))
+		added := d.addHolder(record, token, previous)
+		d.tokens[token.Hash] = append(d.tokens[token.Hash], added)
 	}
 	d.newest = append(d.newest, newest)
+}
+
+// addHolder creates the holder of a token or, for the zero Secret, of the record's OIDC subject or
+// group. An unchanged holder keeps its principal from the previous directory, so that its streams
+// continue.
+func (d *directory) addHolder(record *Record, token Secret, previous *directory) *holder {
+	key := holderKey{record: record.Name, hash: token.Hash}
+	added := newHolder(record, token)
+	if old := previous.holders[key]; old != nil {
+		added.used.Store(old.used.Load())
+		if added.sameRights(old) {
+			added.Principal = old.Principal
+		}
+	}
+
+	d.holders[key] = added
+	d.principals[added.Principal] = added
+	return added
 }
 
 // Expiring returns the number of names whose newest token expires within 14 days and is in the last
 // quarter of its lifetime. The second condition excludes short-lived tokens that are rotated on
 // time.
 func (g *Guard) Expiring() (n int) {
+	const warningPeriod = 14 * 24 * time.Hour
+
 	now := g.cfg.Now()
-	for _, s := range g.current().newest {
-		if left := s.ExpiresAt.Sub(now); left > 0 && left < min(14*24*time.Hour, s.ExpiresAt.Sub(s.CreatedAt)/4) {
+	for _, token := range g.current().newest {
+		left := token.ExpiresAt.Sub(now)
+		lifetime := token.ExpiresAt.Sub(token.CreatedAt)
+		if left > 0 && left < min(warningPeriod, lifetime/4) {
 			n++
 		}
 	}
 	return n
 }
 
-func newHolder(r *Record, s Secret) *holder {
+func newHolder(record *Record, token Secret) *holder {
 	h := &holder{
-		Principal: newPrincipal(r.Name, s.ID, r.Grants), record: r.Name, oidc: oidcBinding{r.Subject, r.Group},
-		user: s.User, parts: s.Parts,
-		perSecond: r.Rate, expiresAt: earlier(s.ExpiresAt, r.ExpiresAt), recordedUse: s.LastUsedAt.Unix(),
+		Principal:   newPrincipal(record.Name, token.ID, record.Grants),
+		record:      record.Name,
+		oidc:        oidcBinding{subject: record.Subject, group: record.Group},
+		user:        token.User,
+		parts:       token.Parts,
+		perSecond:   record.Rate,
+		expiresAt:   earlier(token.ExpiresAt, record.ExpiresAt),
+		recordedUse: token.LastUsedAt.Unix(),
 	}
-	if r.Rate > 0 {
-		h.rate = rate.NewLimiter(rate.Limit(r.Rate), max(1, int(r.Rate)))
+	if record.Rate > 0 {
+		burst := max(1, int(record.Rate))
+		h.rate = rate.NewLimiter(rate.Limit(record.Rate), burst)
 	}
 	return h
 }
@@ -219,25 +299,31 @@ func newHolder(r *Record, s Secret) *holder {
 // combine returns a principal with the grants of all holders and the lowest of their rate limits.
 func combine(name string, holders []*holder) *Principal {
 	if len(holders) == 1 {
-		p := *holders[0].Principal
-		p.Name = name
-		p.holders = holders
-		return &p
+		renamed := *holders[0].Principal
+		renamed.Name = name
+		renamed.holders = holders
+		return &renamed
 	}
+
 	var grants []Grant
-	var limiter *rate.Limiter
+	var lowest *rate.Limiter
 	for _, h := range holders {
 		grants = append(grants, h.Grants...)
-		if h.rate != nil && (limiter == nil || h.rate.Limit() < limiter.Limit()) {
-			limiter = h.rate
+		if h.rate == nil {
+			continue
+		}
+		if lowest == nil || h.rate.Limit() < lowest.Limit() {
+			lowest = h.rate
 		}
 	}
-	p := newPrincipal(name, holders[0].TokenID, grants)
-	p.holders = holders
-	p.rate = limiter
-	return p
+
+	combined := newPrincipal(name, holders[0].TokenID, grants)
+	combined.holders = holders
+	combined.rate = lowest
+	return combined
 }
 
 // errCredentialsChanged closes the stream of a caller whose credentials have changed. The client
 // reconnects and is authenticated again.
-var errCredentialsChanged = unauthenticated("the token was revoked, has expired, or its grants have changed")
+var errCredentialsChanged = unauthenticated(
+	"the token was revoked, has expired, or its grants have changed")

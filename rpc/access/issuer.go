@@ -24,6 +24,14 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 )
 
+// An issuer is an OpenID Connect (OIDC) provider whose signed tokens the cluster accepts, such as a
+// company's single sign-on or a Kubernetes API server.
+//
+// On first use, discover reads the issuer's discovery document, which says where its signing keys
+// are (issuer_keys.go). verify then checks a token against those keys, and caches the identity in
+// it: a subject and its groups. An identity has no rights of its own; oidc_grants.go looks them up
+// in the records. The dashboard's sign-in is in sign_in.go.
+
 // IssuerConfig describes an OpenID Connect issuer.
 type IssuerConfig struct {
 	URL      string // the iss claim of its tokens
@@ -52,7 +60,8 @@ func (i *IssuerConfig) groupsClaim() string { return cmp.Or(i.GroupsClaim, "grou
 func (i *IssuerConfig) Check() error {
 	switch {
 	case !strings.HasPrefix(i.URL, "https://"):
-		return errors.New("must be the https URL in the iss claim of the issuer's tokens, such as https://kubernetes.default.svc")
+		return errors.New(
+			"must be the https URL in the iss claim of the issuer's tokens, such as https://kubernetes.default.svc")
 	case i.Audience == "":
 		return errors.New("an audience is required")
 	case i.ClientID == "" && i.ClientSecretFile != "":
@@ -69,11 +78,11 @@ type Issuer struct {
 
 	outage *outbound.Outage // if nil, failures are not logged
 
-	known atomic.Pointer[discovery]
+	known atomic.Pointer[discovery] // nil until discovery has succeeded
 
 	discovering longlock.Mutex // held during discovery; guards failedAt and failure
-	failedAt    time.Time
-	failure     error
+	failedAt    time.Time      // when discovery last failed
+	failure     error          // returned until discoveryRetryDelay after failedAt
 
 	mu   sync.Mutex        // guards seen
 	seen map[Hash]identity // verified tokens
@@ -105,6 +114,7 @@ type identity struct {
 }
 
 const (
+	// issuerTimeout is the default of IssuerConfig.Patience.
 	issuerTimeout = 5 * time.Second
 	// discoveryRetryDelay is the delay before a failed discovery is retried.
 	discoveryRetryDelay = 5 * time.Second
@@ -119,30 +129,39 @@ const (
 // isJWT reports whether a token has the three parts of a JWT.
 func isJWT(token string) bool { return strings.Count(token, ".") == 2 }
 
-// verify returns the identity in a token.
+// verify returns the identity in a token. A cached identity is used until the token expires or its
+// signing key is withdrawn.
 func (i *Issuer) verify(ctx context.Context, token string, now time.Time) (identity, error) {
 	hash := HashOf(token)
 	i.mu.Lock()
-	who, ok := i.seen[hash]
+	who, cached := i.seen[hash]
 	i.mu.Unlock()
-	if ok && now.Before(who.expiresAt) && !who.signer.withdrawn.Load() {
+	if cached && now.Before(who.expiresAt) && !who.signer.withdrawn.Load() {
 		return who, nil
 	}
+
 	checked, err := i.check(ctx, token)
 	if err != nil {
 		return identity{}, err
 	}
 	var claims map[string]any
-	if checked.Claims(&claims) != nil || checked.Subject == "" {
+	err = checked.Claims(&claims)
+	if err != nil || checked.Subject == "" {
 		return identity{}, unauthenticated("invalid token from %s: it has no subject", i.URL)
 	}
-	who = identity{subject: checked.Subject, expiresAt: checked.Expiry.Add(issuerSkew), signer: checked.signer}
+
+	who = identity{
+		subject:   checked.Subject,
+		expiresAt: checked.Expiry.Add(issuerSkew),
+		signer:    checked.signer,
+	}
 	who.groups, who.hasGroups = groupsIn(claims, i.groupsClaim())
 	_, who.groupsOmitted = groupsIn(claims, "_claim_names."+i.groupsClaim())
 	i.remember(hash, who)
 	return who, nil
 }
 
+// remember caches the identity of a verified token. A full cache is emptied first.
 func (i *Issuer) remember(hash Hash, who identity) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -155,22 +174,30 @@ func (i *Issuer) remember(hash Hash, who identity) {
 // fetchGroups completes the identity of a verified token from the UserInfo endpoint. In the
 // authorization code flow, some issuers return the claims of a scope only there (OpenID Connect
 // Core, 5.4).
-func (i *Issuer) fetchGroups(ctx context.Context, token, accessToken string, who identity) (identity, error) {
+func (i *Issuer) fetchGroups(
+	ctx context.Context, token, accessToken string, who identity,
+) (identity, error) {
 	provider := i.known.Load().provider
 	if provider.UserInfoEndpoint() == "" {
 		return who, nil
 	}
+
+	credentials := oauth2.StaticTokenSource(&oauth2.Token{AccessToken: accessToken})
+	info, err := provider.UserInfo(i.client(ctx), credentials)
 	var claims map[string]any
-	info, err := provider.UserInfo(i.client(ctx), oauth2.StaticTokenSource(&oauth2.Token{AccessToken: accessToken}))
 	if err == nil {
 		err = info.Claims(&claims)
 	}
 	if err != nil {
 		return who, i.unavailable(fmt.Errorf("read groups from UserInfo: %w", err))
 	}
+
+	// The caller supplies both tokens. Without this check, it could obtain another user's groups.
 	if info.Subject != who.subject {
-		return who, unauthenticated("the access token and the ID token from %s have different subjects", i.URL)
+		return who, unauthenticated(
+			"the access token and the ID token from %s have different subjects", i.URL)
 	}
+
 	who.groups, _ = groupsIn(claims, i.groupsClaim())
 	who.hasGroups = true
 	i.remember(HashOf(token), who)
@@ -189,22 +216,34 @@ func (i *Issuer) check(ctx context.Context, token string) (*checkedToken, error)
 	if err != nil {
 		return nil, err
 	}
+
 	signature := &signatureCheck{issuer: known}
-	checked, err := oidc.NewVerifier(i.URL, signature, &oidc.Config{
+	verifier := oidc.NewVerifier(i.URL, signature, &oidc.Config{
 		SupportedSigningAlgs: known.Algorithms,
-		SkipClientIDCheck:    true, // two audiences are accepted: see below
+		SkipClientIDCheck:    true, // it allows only one audience; see acceptsAudience
 		Now:                  func() time.Time { return time.Now().Add(-issuerSkew) },
-	}).Verify(ctx, token)
+	})
+	checked, err := verifier.Verify(ctx, token)
 	if signature.fetchErr != nil {
 		return nil, i.unavailable(signature.fetchErr)
 	}
-	if err == nil && !slices.Contains(checked.Audience, i.Audience) && (i.ClientID == "" || !slices.Contains(checked.Audience, i.ClientID)) {
+
+	if err == nil && !i.acceptsAudience(checked.Audience) {
 		err = fmt.Errorf("its audience is %q, not %q", checked.Audience, i.Audience)
 	}
 	if err != nil {
-		return nil, unauthenticated("invalid token from %s: %s", i.URL, strings.TrimPrefix(err.Error(), "oidc: "))
+		problem := strings.TrimPrefix(err.Error(), "oidc: ")
+		return nil, unauthenticated("invalid token from %s: %s", i.URL, problem)
 	}
-	return &checkedToken{checked, signature.signer}, nil
+	return &checkedToken{IDToken: checked, signer: signature.signer}, nil
+}
+
+// acceptsAudience reports whether a token's aud claim has the configured audience or client ID.
+func (i *Issuer) acceptsAudience(audience []string) bool {
+	if slices.Contains(audience, i.Audience) {
+		return true
+	}
+	return i.ClientID != "" && slices.Contains(audience, i.ClientID)
 }
 
 // unavailable records an outage of the issuer, and returns a retryable error, because the client's
@@ -214,6 +253,7 @@ func (i *Issuer) unavailable(err error) error {
 	return fault.Unavailable("issuer_away", "OIDC issuer %s is unavailable: %.400s", i.URL, err)
 }
 
+// recordOutage logs a failed request to the issuer, unless it was cancelled.
 func (i *Issuer) recordOutage(err error) {
 	if !errors.Is(err, context.Canceled) {
 		i.outage.Record(time.Now(), fmt.Errorf("%.400s", err.Error()))
@@ -225,12 +265,14 @@ func (i *Issuer) recordOutage(err error) {
 func (i *Issuer) discover(ctx context.Context) (*discovery, error) {
 	i.discovering.Lock()
 	defer i.discovering.Unlock()
+
 	if known := i.known.Load(); known != nil {
 		return known, nil
 	}
 	if time.Since(i.failedAt) < discoveryRetryDelay {
 		return nil, i.failure
 	}
+
 	ctx = i.client(context.WithoutCancel(ctx)) // other requests share the result
 	provider, err := oidc.NewProvider(ctx, i.URL)
 	known := &discovery{provider: provider}
@@ -242,6 +284,8 @@ func (i *Issuer) discover(ctx context.Context) (*discovery, error) {
 		i.failure = i.unavailable(err)
 		return nil, i.failure
 	}
+
+	// Accept only signatures that a public key verifies: neither unsigned tokens nor HMAC.
 	known.Algorithms = slices.DeleteFunc(known.Algorithms, func(name string) bool {
 		return name == "none" || strings.HasPrefix(name, "HS")
 	})
@@ -255,23 +299,41 @@ func (i *Issuer) client(ctx context.Context) context.Context {
 	return oidc.ClientContext(ctx, i.httpClient())
 }
 
-func (i *Issuer) httpClient() *http.Client { return &http.Client{Timeout: i.timeout(), Transport: i} }
+func (i *Issuer) httpClient() *http.Client {
+	return &http.Client{Timeout: i.timeout(), Transport: i}
+}
 
 // RoundTrip implements http.RoundTripper. It sends the token of TokenFile to the issuer's host, and
 // to the jwks_uri if that demands credentials: kube-apiserver publishes its keys under its
 // advertised address rather than the issuer's name.
 func (i *Issuer) RoundTrip(r *http.Request) (*http.Response, error) {
-	if i.TokenFile == "" || r.Method != http.MethodGet || r.URL.Scheme != "https" || r.Header.Get("Authorization") != "" {
+	isSecureGet := r.Method == http.MethodGet && r.URL.Scheme == "https"
+	hasCredentials := r.Header.Get("Authorization") != ""
+	if i.TokenFile == "" || !isSecureGet || hasCredentials {
 		return i.send(r)
 	}
-	if own, err := url.Parse(i.URL); err != nil || r.URL.Host != own.Host {
-		response, err := i.send(r)
-		if known := i.known.Load(); err != nil || known == nil || r.URL.String() != known.KeysURL ||
-			(response.StatusCode != http.StatusUnauthorized && response.StatusCode != http.StatusForbidden) {
-			return response, err
-		}
-		response.Body.Close()
+	if own, err := url.Parse(i.URL); err == nil && r.URL.Host == own.Host {
+		return i.sendWithToken(r)
 	}
+
+	// Another host gets the token only if it serves the keys and refuses the request without it.
+	response, err := i.send(r)
+	if err != nil {
+		return response, err
+	}
+	known := i.known.Load()
+	forKeys := known != nil && r.URL.String() == known.KeysURL
+	status := response.StatusCode
+	wantsCredentials := status == http.StatusUnauthorized || status == http.StatusForbidden
+	if !forKeys || !wantsCredentials {
+		return response, nil
+	}
+	response.Body.Close()
+	return i.sendWithToken(r)
+}
+
+// sendWithToken makes one request with the token of TokenFile.
+func (i *Issuer) sendWithToken(r *http.Request) (*http.Response, error) {
 	text, err := os.ReadFile(i.TokenFile) // on every request, because it is rotated
 	if err != nil {
 		return nil, err
@@ -280,6 +342,7 @@ func (i *Issuer) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r = r.Clone(r.Context())
 	r.Header.Set("Authorization", "Bearer "+token)
 	return i.send(r)
@@ -287,9 +350,12 @@ func (i *Issuer) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // send makes one request with the current content of the CA file.
 func (i *Issuer) send(r *http.Request) (*http.Response, error) {
-	response, err := outbound.NewTransport(outbound.Config{CA: i.CA}).RoundTrip(r)
+	transport := outbound.NewTransport(outbound.Config{CA: i.CA})
+	response, err := transport.RoundTrip(r)
+
+	// Successful discovery alone does not end an outage, because the keys are needed too.
 	if err == nil && response.StatusCode == http.StatusOK && i.known.Load() != nil {
-		i.outage.Record(time.Now(), nil) // successful discovery alone does not end an outage: the keys are needed too
+		i.outage.Record(time.Now(), nil)
 	}
 	return response, err
 }

@@ -3,7 +3,6 @@ package access
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +10,12 @@ import (
 
 	"github.com/rowlock/rowlock/rpc/fault"
 )
+
+// A request is authenticated when it arrives, but a stream or a long poll (a unary request that
+// waits) can stay open after its token was revoked or its grants were changed. The guard therefore
+// registers each one, and Run regularly ends those whose callers no longer have the same rights.
+//
+// Run also does the guard's other background work, such as storing when tokens were last used.
 
 const (
 	// revocationCheckInterval is how often the credentials of open streams are checked.
@@ -23,18 +28,19 @@ const (
 
 // streams tracks the open streams and long polls, and their callers.
 type streams struct {
-	mu   sync.Mutex // guards open
-	next uint64
+	mu   sync.Mutex // guards next and open
+	next uint64     // the last key that was assigned in open
 	open map[uint64]stream
 }
 
+// stream is an open stream or long poll.
 type stream struct {
 	caller *Principal
 	end    context.CancelCauseFunc
 }
 
 // add registers a stream until the returned function is called.
-func (s *streams) add(p *Principal, end context.CancelCauseFunc) (done func()) {
+func (s *streams) add(caller *Principal, end context.CancelCauseFunc) (unregister func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.open == nil {
@@ -42,7 +48,8 @@ func (s *streams) add(p *Principal, end context.CancelCauseFunc) (done func()) {
 	}
 	s.next++
 	id := s.next
-	s.open[id] = stream{p, end}
+	s.open[id] = stream{caller: caller, end: end}
+
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -67,23 +74,25 @@ func (g *Guard) Run(ctx context.Context) {
 	if !g.On() {
 		return
 	}
+
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { g.keepSynchronized(ctx) })
 	for _, issuer := range g.cfg.Issuers {
 		background.Go(func() { issuer.keepKeysCurrent(ctx) })
 	}
-	watch := time.NewTicker(revocationCheckInterval)
-	note := time.NewTicker(lastUseInterval)
-	defer watch.Stop()
-	defer note.Stop()
+
+	revocationCheck := time.NewTicker(revocationCheckInterval)
+	defer revocationCheck.Stop()
+	lastUse := time.NewTicker(lastUseInterval)
+	defer lastUse.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-watch.C:
+		case <-revocationCheck.C:
 			g.endStreams()
-		case <-note.C:
+		case <-lastUse.C:
 			if g.cfg.Node.Serving() {
 				g.recordLastUse(ctx)
 			}
@@ -91,17 +100,22 @@ func (g *Guard) Run(ctx context.Context) {
 	}
 }
 
+// endStreams ends the streams whose callers have lost the rights with which they were opened. If
+// this member may have missed a revocation, it ends all streams that could be revoked.
 func (g *Guard) endStreams() {
-	var d *directory
-	g.streams.endAll(func(p *Principal) error {
-		if !p.revocable() {
+	var current *directory
+	g.streams.endAll(func(caller *Principal) error {
+		if !caller.revocable() {
 			return nil
 		}
-		if d == nil { // read while the streams are locked, so that no caller is newer than the directory
-			d = g.current()
+
+		// A caller that is newer than the directory would look revoked, so the directory is read
+		// while the streams are locked.
+		if current == nil {
+			current = g.current()
 		}
 		switch {
-		case !d.stillGrants(p, g.cfg.Now()):
+		case !current.stillGrants(caller, g.cfg.Now()):
 			return errCredentialsChanged
 		case g.stale():
 			return errStale
@@ -119,65 +133,76 @@ func (p *Principal) keyWithdrawn() bool { return p.signer != nil && p.signer.wit
 
 // errKeysChanged ends a stream whose key was missing from a stale response of the issuer. Clients
 // reconnect after it.
-var errKeysChanged = fault.Unavailable("resolve_again", "the issuer's signing keys changed while the stream was open: retry it")
+var errKeysChanged = fault.Unavailable("resolve_again",
+	"the issuer's signing keys changed while the stream was open: retry it")
 
 // stillGrants reports whether a revocable caller has the rights with which it was authenticated.
-func (d *directory) stillGrants(p *Principal, now time.Time) bool {
-	valid := func(p *Principal) bool {
-		h := d.principals[p]
-		return h != nil && h.valid(now)
-	}
-	if (len(p.holders) == 0 && !valid(p)) || slices.ContainsFunc(p.holders, func(h *holder) bool { return !valid(h.Principal) }) {
+func (d *directory) stillGrants(caller *Principal, now time.Time) bool {
+	// The caller is either a principal of the directory, or was combined from several of them.
+	if len(caller.holders) == 0 && !d.hasValid(caller, now) {
 		return false
 	}
-	if p.keyWithdrawn() {
+	for _, source := range caller.holders {
+		if !d.hasValid(source.Principal, now) {
+			return false
+		}
+	}
+
+	// An OIDC token also depends on its signing key and its own expiry.
+	if caller.keyWithdrawn() {
 		return false
 	}
-	return p.expiresAt.IsZero() || now.Before(p.expiresAt)
+	return caller.expiresAt.IsZero() || now.Before(caller.expiresAt)
+}
+
+// hasValid reports whether a principal belongs to an unexpired holder in the directory.
+func (d *directory) hasValid(p *Principal, now time.Time) bool {
+	h := d.principals[p]
+	return h != nil && h.valid(now)
 }
 
 // errGrantsChanged ends a long poll whose token is still valid. Clients retry it, whereas they give
 // up on an authentication error.
-var errGrantsChanged = fault.Unavailable("resolve_again", "the token's grants changed while the request waited: retry it")
+var errGrantsChanged = fault.Unavailable("resolve_again",
+	"the token's grants changed while the request waited: retry it")
 
 // whileValid wraps the handler of a long poll, so that it ends like a stream when the caller's
 // rights change. The rights are checked again before the response is returned, because it may
 // contain data that was written since the last periodic check. Leases in a withheld response are
 // recovered like those in a lost one.
-func (g *Guard) whileValid(port Port, p *Principal, handler grpc.UnaryHandler) grpc.UnaryHandler {
+func (g *Guard) whileValid(
+	port Port, caller *Principal, handler grpc.UnaryHandler,
+) grpc.UnaryHandler {
 	return func(ctx context.Context, req any) (any, error) {
+		// waiting is not cancelled on return, because a handler may hold memory until the response
+		// is sent.
 		waiting, end := context.WithCancelCause(ctx)
-		defer g.streams.add(p, end)() // waiting is not cancelled on return, because a handler may hold memory until the response is sent
+		unregister := g.streams.add(caller, end)
+		defer unregister()
+
 		reply, err := handler(waiting, req)
-		if g.current().stillGrants(p, g.cfg.Now()) {
-			if err != nil && errors.Is(context.Cause(waiting), errStale) {
-				return nil, errStale
+
+		if !g.current().stillGrants(caller, g.cfg.Now()) {
+			if _, err := g.identify(ctx, port); err != nil {
+				return nil, err
 			}
-			return reply, err
+			return nil, errGrantsChanged
 		}
-		if _, err := g.identify(ctx, port); err != nil {
-			return nil, err
+		if err != nil && errors.Is(context.Cause(waiting), errStale) {
+			return nil, errStale
 		}
-		return nil, errGrantsChanged
+		return reply, err
 	}
 }
 
 // recordLastUse stores the time of each token's last use, to within an hour.
 func (g *Guard) recordLastUse(ctx context.Context) {
-	seen := map[string]map[string]int64{} // by record and token
-	for _, h := range g.current().holders {
-		if used := h.used.Load(); used > 0 && used-h.recordedUse >= int64(lastUseResolution/time.Second) {
-			if seen[h.record] == nil {
-				seen[h.record] = map[string]int64{}
-			}
-			seen[h.record][h.TokenID] = used
-		}
-	}
-	for name, tokens := range seen {
-		err := Change(ctx, g.cfg.Node, name, func(r *Record) error {
-			for i := range r.Tokens {
-				if used := tokens[r.Tokens[i].ID]; used > 0 {
-					r.Tokens[i].LastUsedAt = time.Unix(used, 0).UTC()
+	for name, usedAt := range g.current().unrecordedUses() {
+		err := Change(ctx, g.cfg.Node, name, func(record *Record) error {
+			for i := range record.Tokens {
+				token := &record.Tokens[i]
+				if used := usedAt[token.ID]; used > 0 {
+					token.LastUsedAt = time.Unix(used, 0).UTC()
 				}
 			}
 			return nil
@@ -186,4 +211,23 @@ func (g *Guard) recordLastUse(ctx context.Context) {
 			g.cfg.Logger.Debug("cannot record the last use of a token", "name", name, "error", err)
 		}
 	}
+}
+
+// unrecordedUses returns the Unix times of the last uses that are at least lastUseResolution later
+// than the stored ones, by record name and token ID.
+func (d *directory) unrecordedUses() map[string]map[string]int64 {
+	const resolution = int64(lastUseResolution / time.Second)
+
+	uses := map[string]map[string]int64{}
+	for _, h := range d.holders {
+		used := h.used.Load()
+		if used <= 0 || used-h.recordedUse < resolution {
+			continue
+		}
+		if uses[h.record] == nil {
+			uses[h.record] = map[string]int64{}
+		}
+		uses[h.record][h.TokenID] = used
+	}
+	return uses
 }

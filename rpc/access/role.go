@@ -10,6 +10,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// Rights are built from three things. An Action is what a method requires (rules.go). A Role is a
+// fixed set of actions. A Grant gives a role on the queues that match some patterns.
+//
+// newPrincipal flattens a caller's grants into one list of patterns for each action, so that checks
+// of access do not involve roles.
+
 // Action is a category of access that a method requires.
 type Action uint8
 
@@ -96,39 +102,58 @@ func CheckGrants(grants []Grant) ([]Grant, error) {
 		return nil, fmt.Errorf("a role is required: want one of %s", join(Roles))
 	}
 	if len(grants) > MaxGrants {
-		return nil, fmt.Errorf("too many grants: %d (limit %d): combine grants with the same role", len(grants), MaxGrants)
+		return nil, fmt.Errorf("too many grants: %d (limit %d): combine grants with the same role",
+			len(grants), MaxGrants)
 	}
-	out := make([]Grant, 0, len(grants))
-	for _, g := range grants {
-		role := Role(strings.ToLower(input.Trim(string(g.Role))))
-		if _, ok := actions[role]; !ok {
-			return nil, fmt.Errorf("role %.64q: want one of %s", g.Role, join(Roles))
+
+	checked := make([]Grant, 0, len(grants))
+	for _, grant := range grants {
+		normalized, err := checkGrant(grant)
+		if err != nil {
+			return nil, err
 		}
-		queues := make([]string, 0, len(g.Queues))
-		for _, q := range g.Queues {
-			q = input.Trim(q)
-			if err := message.CheckServed("", "queues", q); err != nil {
-				return nil, err
-			}
-			queues = append(queues, q)
-		}
-		if len(queues) == 0 {
-			queues = []string{Everything}
-		}
-		if len(queues) > MaxPatterns {
-			return nil, fmt.Errorf("role %s has %d queue patterns (limit %d): use a pattern that covers several",
-				role, len(queues), MaxPatterns)
-		}
-		if role == Admin && !slices.Contains(queues, Everything) {
-			return nil, fmt.Errorf("the admin role applies to the whole cluster, not %s: use operator for specific queues",
-				strings.Join(queues, ", "))
-		}
-		slices.Sort(queues)
-		out = append(out, Grant{role, slices.Compact(queues)})
+		checked = append(checked, normalized)
 	}
-	return out, nil
+	return checked, nil
 }
 
+// checkGrant validates a grant, and returns it with a lowercase role and sorted, distinct patterns.
+// A grant without patterns applies to all queues.
+func checkGrant(grant Grant) (Grant, error) {
+	name := input.Trim(string(grant.Role))
+	role := Role(strings.ToLower(name))
+	if _, ok := actions[role]; !ok {
+		return Grant{}, fmt.Errorf("role %.64q: want one of %s", grant.Role, join(Roles))
+	}
+
+	patterns := make([]string, 0, len(grant.Queues))
+	for _, pattern := range grant.Queues {
+		pattern = input.Trim(pattern)
+		if err := message.CheckServed("", "queues", pattern); err != nil {
+			return Grant{}, err
+		}
+		patterns = append(patterns, pattern)
+	}
+	if len(patterns) == 0 {
+		patterns = []string{Everything}
+	}
+
+	if len(patterns) > MaxPatterns {
+		return Grant{}, fmt.Errorf(
+			"role %s has %d queue patterns (limit %d): use a pattern that covers several",
+			role, len(patterns), MaxPatterns)
+	}
+	if role == Admin && !slices.Contains(patterns, Everything) {
+		return Grant{}, fmt.Errorf(
+			"the admin role applies to the whole cluster, not %s: use operator for specific queues",
+			strings.Join(patterns, ", "))
+	}
+
+	slices.Sort(patterns)
+	return Grant{Role: role, Queues: slices.Compact(patterns)}, nil
+}
+
+// join lists names for an error message.
 func join[T ~string](list []T) string {
 	text := make([]string, len(list))
 	for i, v := range list {
@@ -140,23 +165,27 @@ func join[T ~string](list []T) string {
 // newPrincipal returns a principal with the given grants, which must have passed CheckGrants.
 func newPrincipal(name, tokenID string, grants []Grant) *Principal {
 	p := &Principal{Name: name, TokenID: tokenID, Grants: grants}
-	for _, g := range grants {
-		for _, a := range actions[g.Role] {
-			p.allowed[a] = append(p.allowed[a], g.Queues...)
+	for _, grant := range grants {
+		for _, action := range actions[grant.Role] {
+			p.allowed[action] = append(p.allowed[action], grant.Queues...)
 		}
 	}
-	for a := range p.allowed {
-		if slices.Contains(p.allowed[a], Everything) {
-			p.allowed[a] = []string{Everything}
+
+	// Invariant: a list that has Everything has no other pattern. Everywhere relies on this.
+	for action, patterns := range p.allowed {
+		if slices.Contains(patterns, Everything) {
+			p.allowed[action] = []string{Everything}
 		}
 	}
+
 	p.team = task.TeamOf(p.teamPatterns()...)
 	return p
 }
 
 // adminPrincipal returns a principal with full access.
 func adminPrincipal(name string) *Principal {
-	return newPrincipal(name, "", []Grant{{Admin, []string{Everything}}})
+	grant := Grant{Role: Admin, Queues: []string{Everything}}
+	return newPrincipal(name, "" /* tokenID */, []Grant{grant})
 }
 
 // Somewhere reports whether p has the action on at least one queue.
@@ -170,5 +199,7 @@ func (p *Principal) Everywhere(a Action) bool {
 // On reports whether p has the action on a queue, or on every queue that a pattern matches. A '*'
 // in queue is matched only by a '*' in a grant.
 func (p *Principal) On(a Action, queue string) bool {
-	return slices.ContainsFunc(p.allowed[a], func(pattern string) bool { return task.MatchQueue(pattern, queue) })
+	return slices.ContainsFunc(p.allowed[a], func(pattern string) bool {
+		return task.MatchQueue(pattern, queue)
+	})
 }

@@ -21,59 +21,93 @@ import (
 const maxSessions = 20
 
 // SignIn creates a session for a caller who presents an OIDC token.
-func SignIn(ctx context.Context, n node.Writer, now time.Time, life time.Duration) (name, token string, ends time.Time, err error) {
-	p := From(ctx)
-	if len(p.holders) == 0 || p.TokenID != "" {
-		return "", "", ends, fault.New(codes.FailedPrecondition, "not_issued", "sign-in requires a token from an --oidc-issuer")
+func SignIn(
+	ctx context.Context, n node.Writer, now time.Time, life time.Duration,
+) (name, token string, ends time.Time, err error) {
+	caller := From(ctx)
+	hasOIDCToken := len(caller.holders) > 0 && caller.TokenID == ""
+	if !hasOIDCToken {
+		return "", "", time.Time{}, fault.New(codes.FailedPrecondition, "not_issued",
+			"sign-in requires a token from an --oidc-issuer")
 	}
-	text, id := NewToken()
-	s := Secret{ID: id, Hash: HashOf(text), CreatedAt: now.UTC().Truncate(time.Second), Session: true}
-	s.Live(life)
-	for _, h := range p.holders {
-		s.ExpiresAt = earlier(s.ExpiresAt, h.expiresAt)
-		if h.oidc.group != "" {
-			s.User = p.Name
-			s.Parts = len(p.holders)
+
+	token, session := newSession(caller, now, life)
+	for _, grant := range caller.holders {
+		if err := storeSession(ctx, n, grant, session, now); err != nil {
+			return caller.Name, "", time.Time{}, err
 		}
 	}
-	for _, h := range p.holders {
-		err = Change(ctx, n, h.record, func(r *Record) error {
-			if h.oidc != (oidcBinding{r.Subject, r.Group}) {
-				return errCredentialsChanged
-			}
-			r.Prune(now)
-			r.addSession(s)
-			return nil
-		})
-		if errors.Is(err, ErrNone) {
-			err = errCredentialsChanged
-		}
-		if err != nil {
-			return p.Name, "", ends, err
+	return caller.Name, token, session.ExpiresAt, nil
+}
+
+// newSession generates a session token, and the Secret that represents it in the records. The
+// session does not outlast any of the caller's grants.
+func newSession(caller *Principal, now time.Time, life time.Duration) (string, Secret) {
+	token, id := NewToken()
+	session := Secret{
+		ID:        id,
+		Hash:      HashOf(token),
+		CreatedAt: now.UTC().Truncate(time.Second),
+		Session:   true,
+	}
+	session.Live(life)
+
+	for _, grant := range caller.holders {
+		session.ExpiresAt = earlier(session.ExpiresAt, grant.expiresAt)
+		if grant.oidc.group != "" {
+			session.User = caller.Name
+			session.Parts = len(caller.holders)
 		}
 	}
-	return p.Name, text, s.ExpiresAt, nil
+	return token, session
+}
+
+// storeSession adds a session to the record of an OIDC grant. It fails if that record has been
+// removed, or bound to another subject or group, since the caller was authenticated.
+func storeSession(
+	ctx context.Context, n node.Writer, grant *holder, session Secret, now time.Time,
+) error {
+	err := Change(ctx, n, grant.record, func(record *Record) error {
+		binding := oidcBinding{subject: record.Subject, group: record.Group}
+		if binding != grant.oidc {
+			return errCredentialsChanged
+		}
+		record.Prune(now)
+		record.addSession(session)
+		return nil
+	})
+	if errors.Is(err, ErrNone) {
+		return errCredentialsChanged
+	}
+	return err
 }
 
 // SignOut ends the caller's session.
 func SignOut(ctx context.Context, n node.Writer) error {
-	p := From(ctx)
-	refusal := fault.New(codes.FailedPrecondition, "no_session", "this token is not a sign-in session: use 'rowlock token revoke'")
-	if p.TokenID == "" {
-		return refusal
+	caller := From(ctx)
+	notSession := fault.New(codes.FailedPrecondition, "no_session",
+		"this token is not a sign-in session: use 'rowlock token revoke'")
+	if caller.TokenID == "" {
+		return notSession
 	}
-	drop := func(r *Record) error {
-		if slices.ContainsFunc(r.Tokens, func(s Secret) bool { return s.ID == p.TokenID && !s.Session }) {
-			return refusal
+
+	drop := func(record *Record) error {
+		for _, token := range record.Tokens {
+			if token.ID == caller.TokenID && !token.Session {
+				return notSession
+			}
 		}
-		r.Drop(p.TokenID)
+		record.Drop(caller.TokenID)
 		return nil
 	}
-	if len(p.holders) == 0 {
-		return Change(ctx, n, p.Name, drop)
+
+	// A session without group grants is only in the record that has the caller's name.
+	if len(caller.holders) == 0 {
+		return Change(ctx, n, caller.Name, drop)
 	}
-	for _, h := range p.holders {
-		if err := Change(ctx, n, h.record, drop); err != nil && !errors.Is(err, ErrNone) {
+	for _, grant := range caller.holders {
+		err := Change(ctx, n, grant.record, drop)
+		if err != nil && !errors.Is(err, ErrNone) {
 			return err
 		}
 	}
@@ -88,8 +122,12 @@ func (r *Record) sessions() []Secret {
 	return slices.DeleteFunc(slices.Clone(r.Tokens), func(s Secret) bool { return !s.Session })
 }
 
+// addSession adds a session, and evicts the oldest one of the same user if it has maxSessions.
 func (r *Record) addSession(next Secret) {
-	own := slices.DeleteFunc(r.sessions(), func(s Secret) bool { return r.Group != "" && s.User != next.User })
+	own := r.sessions()
+	if r.Group != "" { // the record is shared by the users in the group
+		own = slices.DeleteFunc(own, func(s Secret) bool { return s.User != next.User })
+	}
 	if len(own) >= maxSessions {
 		r.Drop(own[0].ID)
 	}
@@ -99,5 +137,8 @@ func (r *Record) addSession(next Secret) {
 // evictSession drops the oldest session unless it is the only one, and reports whether it did.
 func (r *Record) evictSession() bool {
 	sessions := r.sessions()
-	return len(sessions) > 1 && r.Drop(sessions[0].ID)
+	if len(sessions) <= 1 {
+		return false
+	}
+	return r.Drop(sessions[0].ID)
 }

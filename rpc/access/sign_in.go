@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"errors"
+	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -22,6 +23,9 @@ import (
 // Users sign in through the authorization code flow with PKCE (RFC 7636). The state, nonce and
 // verifier are all derived from one random secret, which the browser keeps in a cookie. Any member
 // can therefore complete a sign-in that another began.
+//
+// begin returns the issuer's URL to which the browser is sent. The issuer redirects it back with a
+// code, which finish exchanges for tokens. SignIn (session.go) then turns those into a session.
 
 // Attempt is a sign-in in progress.
 type Attempt struct {
@@ -31,17 +35,29 @@ type Attempt struct {
 
 // NewAttempt starts a sign-in that returns to the given dashboard address.
 func NewAttempt(address string) (Attempt, error) {
-	at, err := url.Parse(address)
-	if err != nil || (at.Scheme != "http" && at.Scheme != "https") || at.Host == "" || at.RawQuery != "" || at.Fragment != "" || at.User != nil {
-		return Attempt{}, fault.Invalid("address: must be the dashboard's URL without a query, such as https://jobs.example.com/")
+	if !isDashboardURL(address) {
+		return Attempt{}, fault.Invalid(
+			"address: must be the dashboard's URL without a query, such as https://jobs.example.com/")
 	}
 	secret, _ := NewToken()
-	return Attempt{secret, address}, nil
+	return Attempt{Secret: secret, Address: address}, nil
+}
+
+// isDashboardURL reports whether address is an absolute HTTP or HTTPS URL without a query, fragment
+// or user.
+func isDashboardURL(address string) bool {
+	parsed, err := url.Parse(address)
+	if err != nil {
+		return false
+	}
+	isHTTP := parsed.Scheme == "http" || parsed.Scheme == "https"
+	isPlain := parsed.RawQuery == "" && parsed.Fragment == "" && parsed.User == nil
+	return isHTTP && parsed.Host != "" && isPlain
 }
 
 // derived returns a value for the given purpose that can be computed only from the secret.
-func (a Attempt) derived(what string) string {
-	sum := sha256.Sum256([]byte(what + " " + a.Secret))
+func (a Attempt) derived(purpose string) string {
+	sum := sha256.Sum256([]byte(purpose + " " + a.Secret))
 	return tokenEncoding.EncodeToString(sum[:])
 }
 
@@ -49,21 +65,28 @@ func (a Attempt) derived(what string) string {
 func (i *Issuer) SignsIn() bool { return i != nil && i.ClientID != "" }
 
 // errNoSignIn rejects a sign-in when no issuer is configured for it.
-var errNoSignIn = fault.New(codes.FailedPrecondition, "no_sign_in", "sign-in requires --oidc-issuer and --oidc-client-id")
+var errNoSignIn = fault.New(codes.FailedPrecondition, "no_sign_in",
+	"sign-in requires --oidc-issuer and --oidc-client-id")
 
 // state returns the OAuth state parameter, which binds the redirect to this attempt and issuer.
 func (a Attempt) state(i *Issuer) string { return a.derived("state " + i.URL) }
 
-func (i *Issuer) begin(ctx context.Context, a Attempt, silent bool) (string, error) {
-	client, err := i.oauth(ctx, a)
+// begin returns the URL at which the user signs in. If silent is set, the issuer is asked not to
+// prompt the user.
+func (i *Issuer) begin(ctx context.Context, attempt Attempt, silent bool) (string, error) {
+	client, err := i.oauth(ctx, attempt)
 	if err != nil {
 		return "", err
 	}
-	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(a.derived("verifier")), oidc.Nonce(a.derived("nonce"))}
+
+	options := []oauth2.AuthCodeOption{
+		oauth2.S256ChallengeOption(attempt.derived("verifier")),
+		oidc.Nonce(attempt.derived("nonce")),
+	}
 	if silent {
 		options = append(options, oauth2.SetAuthURLParam("prompt", "none"))
 	}
-	return client.AuthCodeURL(a.state(i), options...), nil
+	return client.AuthCodeURL(attempt.state(i), options...), nil
 }
 
 // Tokens are what an issuer returns for an authorization code.
@@ -71,33 +94,53 @@ type Tokens struct{ ID, Access string }
 
 // Context adds the tokens to the outgoing context of a SignIn request.
 func (t Tokens) Context(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+t.ID, accessTokenHeader, t.Access)
+	return metadata.AppendToOutgoingContext(ctx,
+		"authorization", "Bearer "+t.ID,
+		accessTokenHeader, t.Access,
+	)
 }
 
-func (i *Issuer) finish(ctx context.Context, a Attempt, code string) (Tokens, error) {
-	client, err := i.oauth(ctx, a)
+// finish exchanges an authorization code for tokens, and verifies that the ID token was issued to
+// this client for this attempt.
+func (i *Issuer) finish(ctx context.Context, attempt Attempt, code string) (Tokens, error) {
+	client, err := i.oauth(ctx, attempt)
 	if err != nil {
 		return Tokens{}, err
 	}
+
 	ctx, cancel := context.WithTimeout(i.client(ctx), i.timeout())
 	defer cancel()
-	response, err := client.Exchange(ctx, code, oauth2.VerifierOption(a.derived("verifier")))
-	var refusal *oauth2.RetrieveError
-	switch {
-	case errors.As(err, &refusal) && refusal.Response != nil && refusal.Response.StatusCode < 500:
-		return Tokens{}, unauthenticated("%s rejected the sign-in: %s", i.URL, strings.TrimSpace(refusal.ErrorCode+" "+refusal.ErrorDescription))
-	case err != nil:
-		return Tokens{}, i.unavailable(err)
+	verifier := oauth2.VerifierOption(attempt.derived("verifier"))
+	response, err := client.Exchange(ctx, code, verifier)
+	if err != nil {
+		return Tokens{}, i.exchangeError(err)
 	}
+
 	token, _ := response.Extra("id_token").(string)
 	checked, err := i.check(ctx, token)
 	if err != nil {
 		return Tokens{}, err
 	}
-	if !slices.Contains(checked.Audience, i.ClientID) || subtle.ConstantTimeCompare([]byte(checked.Nonce), []byte(a.derived("nonce"))) != 1 {
-		return Tokens{}, unauthenticated("%s returned a token for a different sign-in: sign in again", i.URL)
+
+	nonce := attempt.derived("nonce")
+	forThisClient := slices.Contains(checked.Audience, i.ClientID)
+	forThisAttempt := subtle.ConstantTimeCompare([]byte(checked.Nonce), []byte(nonce)) == 1
+	if !forThisClient || !forThisAttempt {
+		return Tokens{}, unauthenticated(
+			"%s returned a token for a different sign-in: sign in again", i.URL)
 	}
 	return Tokens{ID: token, Access: response.AccessToken}, nil
+}
+
+// exchangeError distinguishes the issuer's rejection of a code from an outage.
+func (i *Issuer) exchangeError(err error) error {
+	refusal, ok := errors.AsType[*oauth2.RetrieveError](err)
+	responded := ok && refusal.Response != nil
+	if !responded || refusal.Response.StatusCode >= http.StatusInternalServerError {
+		return i.unavailable(err)
+	}
+	reason := strings.TrimSpace(refusal.ErrorCode + " " + refusal.ErrorDescription)
+	return unauthenticated("%s rejected the sign-in: %s", i.URL, reason)
 }
 
 // scopes returns the scopes to request. Google requires openid to come first, followed by email or
@@ -109,14 +152,16 @@ func (i *Issuer) scopes() []string {
 			scopes = append(scopes, scope)
 		}
 	}
-	if i.URL == googleIssuer && !slices.Contains(scopes, "email") && !slices.Contains(scopes, "profile") {
+
+	hasEmailOrProfile := slices.Contains(scopes, "email") || slices.Contains(scopes, "profile")
+	if i.URL == googleIssuer && !hasEmailOrProfile {
 		scopes = append(scopes, "email")
 	}
 	return scopes
 }
 
 // oauth returns the cluster's OAuth client configuration for this issuer.
-func (i *Issuer) oauth(ctx context.Context, a Attempt) (*oauth2.Config, error) {
+func (i *Issuer) oauth(ctx context.Context, attempt Attempt) (*oauth2.Config, error) {
 	if !i.SignsIn() {
 		return nil, errNoSignIn
 	}
@@ -124,20 +169,30 @@ func (i *Issuer) oauth(ctx context.Context, a Attempt) (*oauth2.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &oauth2.Config{ClientID: i.ClientID, Endpoint: known.provider.Endpoint(), RedirectURL: a.Address, Scopes: i.scopes()}
-	c.Endpoint.AuthStyle = oauth2.AuthStyleInParams
-	if i.ClientSecretFile == "" {
-		return c, nil
+
+	config := &oauth2.Config{
+		ClientID:    i.ClientID,
+		Endpoint:    known.provider.Endpoint(),
+		RedirectURL: attempt.Address,
+		Scopes:      i.scopes(),
 	}
+	config.Endpoint.AuthStyle = oauth2.AuthStyleInParams
+	if i.ClientSecretFile == "" {
+		return config, nil // a public client
+	}
+
 	text, err := os.ReadFile(i.ClientSecretFile)
 	if err == nil {
-		c.ClientSecret, err = input.Word(text)
+		config.ClientSecret, err = input.Word(text)
 	}
 	if err != nil {
-		return nil, fault.Unavailable("no_client_secret", "cannot read the OIDC client secret: %s", err)
+		return nil, fault.Unavailable("no_client_secret",
+			"cannot read the OIDC client secret: %s", err)
 	}
-	if len(known.AuthMethods) == 0 || slices.Contains(known.AuthMethods, "client_secret_basic") { // the default method
-		c.Endpoint.AuthStyle = oauth2.AuthStyleInHeader
+
+	// Basic authentication is the default for an issuer that lists no methods.
+	if len(known.AuthMethods) == 0 || slices.Contains(known.AuthMethods, "client_secret_basic") {
+		config.Endpoint.AuthStyle = oauth2.AuthStyleInHeader
 	}
-	return c, nil
+	return config, nil
 }

@@ -22,12 +22,17 @@ const (
 )
 
 // tokenEncoding uses only letters and digits, so that a double click selects a whole token.
-var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").
+	WithPadding(base32.NoPadding)
+
+// hashPrefix starts the text form of a Hash.
+const hashPrefix = "sha256:"
 
 // Hash is the SHA-256 of a token. The cluster stores only the hash. A token has too many random
 // bits to be recovered from it.
 type Hash [sha256.Size]byte
 
+// String returns hashPrefix followed by the hash in hexadecimal.
 func (h Hash) String() string { return hashPrefix + hex.EncodeToString(h[:]) }
 
 // HashOf returns the hash of a token.
@@ -47,8 +52,10 @@ func ParseHash(text string) (Hash, error) {
 func NewToken() (token, id string) {
 	random := make([]byte, idBytes+secretBytes)
 	_, _ = rand.Read(random) // never fails
+
 	id = tokenEncoding.EncodeToString(random[:idBytes])
-	return tokenPrefix + id + "_" + tokenEncoding.EncodeToString(random[idBytes:]), id
+	secret := tokenEncoding.EncodeToString(random[idBytes:])
+	return tokenPrefix + id + "_" + secret, id
 }
 
 // IsID reports whether id is a well-formed token ID.
@@ -57,12 +64,9 @@ func IsID(id string) bool {
 	return err == nil && len(raw) == idBytes
 }
 
-const (
-	hashPrefix = "sha256:"
-	// minTokenLength is the minimum length of a bootstrap token. It rejects tokens that are too
-	// short to have been generated randomly.
-	minTokenLength = 32
-)
+// minTokenLength is the minimum length of a bootstrap token. It rejects tokens that are too short
+// to have been generated randomly.
+const minTokenLength = 32
 
 // Bootstrap holds the tokens from a server's bootstrap token file. They have full access.
 type Bootstrap struct {
@@ -72,38 +76,52 @@ type Bootstrap struct {
 
 // ReadBootstrap reads a file with one token or token hash per line. Several lines allow a token to
 // be rotated.
-func ReadBootstrap(file string) (b Bootstrap, err error) {
+func ReadBootstrap(file string) (Bootstrap, error) {
 	raw, err := os.ReadFile(file)
 	if err != nil {
-		return b, err
+		return Bootstrap{}, err
 	}
 	text, err := input.Text(raw)
 	if err != nil {
-		return b, fmt.Errorf("%s: %w", file, err)
+		return Bootstrap{}, fmt.Errorf("%s: %w", file, err)
 	}
+
+	var tokens Bootstrap
 	for i, line := range strings.Split(string(text), "\n") {
 		line = input.Trim(line)
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		if strings.HasPrefix(strings.ToLower(line), hashPrefix) {
-			hash, err := ParseHash(line)
-			if err != nil {
-				return b, fmt.Errorf("%s: line %d: %w", file, i+1, err)
-			}
-			b.Hashes = append(b.Hashes, hash)
-			continue
-		}
-		if len(line) < minTokenLength || strings.ContainsAny(line, " \t") {
-			return b, fmt.Errorf("%s: line %d: a token needs at least %d characters and no spaces: use 'rowlock token new'", file, i+1, minTokenLength)
-		}
-		b.Hashes = append(b.Hashes, HashOf(line))
-		if b.Token == "" {
-			b.Token = line
+		if err := tokens.add(line); err != nil {
+			return tokens, fmt.Errorf("%s: line %d: %w", file, i+1, err)
 		}
 	}
-	if len(b.Hashes) == 0 {
-		return b, errors.New(file + " is empty: generate a token with 'rowlock token new'")
+
+	if len(tokens.Hashes) == 0 {
+		return tokens, errors.New(file + " is empty: generate a token with 'rowlock token new'")
 	}
-	return b, nil
+	return tokens, nil
+}
+
+// add adds the hash or plain token on one line of the file.
+func (b *Bootstrap) add(line string) error {
+	if strings.HasPrefix(strings.ToLower(line), hashPrefix) {
+		hash, err := ParseHash(line)
+		if err != nil {
+			return err
+		}
+		b.Hashes = append(b.Hashes, hash)
+		return nil
+	}
+
+	if len(line) < minTokenLength || strings.ContainsAny(line, " \t") {
+		return fmt.Errorf(
+			"a token needs at least %d characters and no spaces: use 'rowlock token new'",
+			minTokenLength)
+	}
+	b.Hashes = append(b.Hashes, HashOf(line))
+	if b.Token == "" {
+		b.Token = line
+	}
+	return nil
 }

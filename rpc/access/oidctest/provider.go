@@ -26,6 +26,9 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
+// keyID identifies the provider's only signing key.
+const keyID = "1"
+
 // Provider is an OpenID Connect provider that serves TLS on a local port.
 type Provider struct {
 	URL string
@@ -40,48 +43,54 @@ type Provider struct {
 	key    *ecdsa.PrivateKey
 	server *httptest.Server
 
-	mu      sync.Mutex // guards the fields below
-	subject string     // the signed-in user, or empty
-	skew    time.Duration
-	away    bool
+	mu      sync.Mutex            // guards the fields below
+	subject string                // the signed-in user, or empty
+	skew    time.Duration         // see Skew
+	away    bool                  // see GoAway
 	codes   map[string]url.Values // authorization requests, by the code issued for them
 }
 
 // Start starts a provider, which stops when the test ends.
 func Start(t testing.TB, clientID, clientSecret string) *Provider {
 	t.Helper()
-	p := &Provider{ClientID: clientID, ClientSecret: clientSecret, t: t, codes: map[string]url.Values{}}
-	var err error
-	if p.key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
 		t.Fatal(err)
 	}
+	p := &Provider{
+		ClientID:     clientID,
+		ClientSecret: clientSecret,
+		t:            t,
+		key:          key,
+		codes:        map[string]url.Values{},
+	}
+
+	p.server = httptest.NewTLSServer(p.handler())
+	t.Cleanup(p.server.Close)
+	p.URL = p.server.URL
+
+	p.CA = filepath.Join(t.TempDir(), "issuer.pem")
+	certificate := &pem.Block{Type: "CERTIFICATE", Bytes: p.server.Certificate().Raw}
+	if err := os.WriteFile(p.CA, pem.EncodeToMemory(certificate), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// handler routes requests to the provider's endpoints, and aborts them during an outage.
+func (p *Provider) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
-		reply(w, http.StatusOK, map[string]any{
-			"issuer": p.URL, "authorization_endpoint": p.URL + "/authorize", "token_endpoint": p.URL + "/token",
-			"jwks_uri":                              cmp.Or(p.KeysURL, p.URL+"/keys"),
-			"id_token_signing_alg_values_supported": []string{"ES256"}, "response_types_supported": []string{"code"},
-			"subject_types_supported": []string{"public"}, "code_challenge_methods_supported": []string{"S256"},
-		})
-	})
-	mux.HandleFunc("GET /keys", func(w http.ResponseWriter, _ *http.Request) {
-		reply(w, http.StatusOK, jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: p.key.Public(), KeyID: "1", Algorithm: "ES256", Use: "sig"}}})
-	})
+	mux.HandleFunc("GET /.well-known/openid-configuration", p.discovery)
+	mux.HandleFunc("GET /keys", p.keys)
 	mux.HandleFunc("GET /authorize", p.authorize)
 	mux.HandleFunc("POST /token", p.token)
-	p.server = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p.isAway() {
 			panic(http.ErrAbortHandler)
 		}
 		mux.ServeHTTP(w, r)
-	}))
-	t.Cleanup(p.server.Close)
-	p.URL = p.server.URL
-	p.CA = filepath.Join(t.TempDir(), "issuer.pem")
-	if err := os.WriteFile(p.CA, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: p.server.Certificate().Raw}), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return p
+	})
 }
 
 // SignIn sets the user who is signed in at the provider. An empty subject signs the user out.
@@ -114,20 +123,48 @@ func (p *Provider) isAway() bool {
 // Client returns an HTTP client that trusts the provider and does not follow redirects.
 func (p *Provider) Client() *http.Client {
 	client := p.server.Client()
-	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	client.CheckRedirect = func(*http.Request, []*http.Request) error {
+		return http.ErrUseLastResponse
+	}
 	return client
+}
+
+// discovery serves the discovery document.
+func (p *Provider) discovery(w http.ResponseWriter, _ *http.Request) {
+	reply(w, http.StatusOK, map[string]any{
+		"issuer":                 p.URL,
+		"authorization_endpoint": p.URL + "/authorize",
+		"token_endpoint":         p.URL + "/token",
+		"jwks_uri":               cmp.Or(p.KeysURL, p.URL+"/keys"),
+
+		"id_token_signing_alg_values_supported": []string{"ES256"},
+		"response_types_supported":              []string{"code"},
+		"subject_types_supported":               []string{"public"},
+		"code_challenge_methods_supported":      []string{"S256"},
+	})
+}
+
+// keys serves the public key that verifies the provider's tokens.
+func (p *Provider) keys(w http.ResponseWriter, _ *http.Request) {
+	key := jose.JSONWebKey{Key: p.key.Public(), KeyID: keyID, Algorithm: "ES256", Use: "sig"}
+	reply(w, http.StatusOK, jose.JSONWebKeySet{Keys: []jose.JSONWebKey{key}})
 }
 
 // authorize redirects the browser back with an authorization code.
 func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	request := r.URL.Query()
 	back, err := url.Parse(request.Get("redirect_uri"))
-	if err != nil || request.Get("client_id") != p.ClientID || request.Get("response_type") != "code" || request.Get("code_challenge_method") != "S256" {
+	supported := request.Get("client_id") == p.ClientID &&
+		request.Get("response_type") == "code" &&
+		request.Get("code_challenge_method") == "S256"
+	if err != nil || !supported {
 		http.Error(w, "unsupported authorization request: "+r.URL.RawQuery, http.StatusBadRequest)
 		return
 	}
+
 	response := url.Values{"state": {request.Get("state")}}
 	if p.subject == "" {
 		response.Set("error", "login_required")
@@ -145,53 +182,80 @@ func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	id, secret, basic := r.BasicAuth()
-	if !basic {
-		id = r.PostFormValue("client_id")
-		secret = r.PostFormValue("client_secret")
-	}
-	request := p.codes[r.PostFormValue("code")]
-	delete(p.codes, r.PostFormValue("code"))
-	sum := sha256.Sum256([]byte(r.PostFormValue("code_verifier")))
-	switch {
-	case id != p.ClientID || secret != p.ClientSecret:
+
+	code := r.PostFormValue("code")
+	request := p.codes[code]
+	delete(p.codes, code)
+
+	if id, secret := clientCredentials(r); id != p.ClientID || secret != p.ClientSecret {
 		reply(w, http.StatusUnauthorized, map[string]string{"error": "invalid_client"})
 		return
-	case request == nil || request.Get("redirect_uri") != r.PostFormValue("redirect_uri") || request.Get("code_challenge") != base64.RawURLEncoding.EncodeToString(sum[:]):
+	}
+	if request == nil || !continues(r, request) {
 		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid_grant"})
 		return
 	}
+
+	claims := map[string]any{"nonce": request.Get("nonce")}
 	reply(w, http.StatusOK, map[string]any{
-		"access_token": "none", "token_type": "Bearer",
-		"id_token": p.issue(request.Get("sub"), p.ClientID, map[string]any{"nonce": request.Get("nonce")}, p.skew),
+		"access_token": "none",
+		"token_type":   "Bearer",
+		"id_token":     p.issue(request.Get("sub"), p.ClientID, claims, p.skew),
 	})
+}
+
+// clientCredentials returns the credentials in a token request's header or, failing that, its form.
+func clientCredentials(r *http.Request) (id, secret string) {
+	if id, secret, ok := r.BasicAuth(); ok {
+		return id, secret
+	}
+	return r.PostFormValue("client_id"), r.PostFormValue("client_secret")
+}
+
+// continues reports whether a token request has the redirect URI of an authorization request, and
+// the verifier for its PKCE challenge.
+func continues(r *http.Request, authorization url.Values) bool {
+	sum := sha256.Sum256([]byte(r.PostFormValue("code_verifier")))
+	challenge := base64.RawURLEncoding.EncodeToString(sum[:])
+	return authorization.Get("redirect_uri") == r.PostFormValue("redirect_uri") &&
+		authorization.Get("code_challenge") == challenge
 }
 
 // Issue returns a token for a subject, like the service account token of a Kubernetes pod.
 func (p *Provider) Issue(subject, audience string) string {
-	return p.issue(subject, audience, map[string]any{}, 0)
+	return p.issue(subject, audience, map[string]any{}, 0 /* skew */)
 }
 
 // IssueClaims is Issue with additional claims.
 func (p *Provider) IssueClaims(subject, audience string, claims map[string]any) string {
-	return p.issue(subject, audience, claims, 0)
+	return p.issue(subject, audience, claims, 0 /* skew */)
 }
 
-func (p *Provider) issue(subject, audience string, claims map[string]any, skew time.Duration) string {
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: p.key, KeyID: "1"}}, nil)
+// issue signs a token that is valid for a minute, starting skew from now.
+func (p *Provider) issue(
+	subject, audience string, claims map[string]any, skew time.Duration,
+) string {
+	key := jose.JSONWebKey{Key: p.key, KeyID: keyID}
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key}, nil)
 	if err != nil {
 		p.t.Error(err)
 		return ""
 	}
+
 	now := time.Now().Add(skew)
-	issued, err := jwt.Signed(signer).Claims(jwt.Claims{
-		Issuer: p.URL, Subject: subject, Audience: jwt.Audience{audience}, IssuedAt: jwt.NewNumericDate(now),
-		NotBefore: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(time.Minute)),
-	}).Claims(claims).Serialize()
+	standard := jwt.Claims{
+		Issuer:    p.URL,
+		Subject:   subject,
+		Audience:  jwt.Audience{audience},
+		IssuedAt:  jwt.NewNumericDate(now),
+		NotBefore: jwt.NewNumericDate(now),
+		Expiry:    jwt.NewNumericDate(now.Add(time.Minute)),
+	}
+	token, err := jwt.Signed(signer).Claims(standard).Claims(claims).Serialize()
 	if err != nil {
 		p.t.Error(err)
 	}
-	return issued
+	return token
 }
 
 func reply(w http.ResponseWriter, status int, v any) {
