@@ -11,6 +11,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A task's journal records the steps of its handler. The worker that runs the task writes to it,
+// and a write may spawn a child task. This file authorizes those writes, and redacts a journal for
+// a caller who may not read the task's contents.
+
 // Leases reports whether a task is live and in a queue that the caller may work on. Otherwise the
 // handler returns "not found" rather than a denial, because workers stop when they are denied.
 func (p *Permit) Leases(v *raftfsm.View, id task.ID) bool {
@@ -27,54 +31,67 @@ var errRefused = errors.New("refused")
 
 // JournalWrites sets refusals[i] for each write that Commands would deny, unless it is already set.
 // A request carries the writes of many tasks, and a denial would fail them all.
-func (p *Permit) JournalWrites(ctx context.Context, writes []task.JournalWrite, refusals []error) error {
+func (p *Permit) JournalWrites(
+	ctx context.Context, writes []task.JournalWrite, refusals []error,
+) error {
 	if p == nil {
 		return nil
 	}
 	p.consulted.Store(true)
+
+	// The check may run twice, and only the refusals of its last run count. They are therefore
+	// collected separately.
 	found := make([]error, len(writes))
-	err := p.resolve(ctx, func(v *raftfsm.View) (err error) {
+	err := p.resolve(ctx, func(v *raftfsm.View) error {
+		var refused error
 		for i := range writes {
-			found[i] = refusals[i]
-			if found[i] != nil {
+			if refusals[i] != nil {
+				found[i] = refusals[i]
 				continue
 			}
 			found[i] = p.journalWrite(v, &writes[i])
 			if found[i] != nil {
-				err = errRefused
+				refused = errRefused
 			}
 		}
-		return err
+		return refused
 	})
 	if err != nil && !errors.Is(err, errRefused) {
 		return err
 	}
+
 	copy(refusals, found)
 	return nil
 }
 
-func (p *Permit) journalWrite(v *raftfsm.View, w *task.JournalWrite) error {
-	switch {
-	case !p.Leases(v, w.ID):
-		return &fault.Task{ID: w.ID, Code: task.NotLive}
-	case w.Child == nil:
+// journalWrite authorizes one write, and the child that it spawns, if any.
+func (p *Permit) journalWrite(v *raftfsm.View, write *task.JournalWrite) error {
+	if !p.Leases(v, write.ID) {
+		return &fault.Task{ID: write.ID, Code: task.NotLive}
+	}
+	child := write.Child
+	if child == nil {
 		return nil
-	case !p.Produce.covers(w.Child.Queue):
-		return p.Produce.Denial(p.Caller, "spawn a child in "+strconv.Quote(w.Child.Queue))
-	case w.Child.Batch != 0:
-		if err := p.batchesCheck([]task.ID{w.Child.Batch})(v); err != nil {
+	}
+
+	if !p.Produce.covers(child.Queue) {
+		return p.Produce.Denial(p.Caller, "spawn a child in "+strconv.Quote(child.Queue))
+	}
+	if child.Batch != 0 {
+		checkBatch := p.batchesCheck([]task.ID{child.Batch})
+		if err := checkBatch(v); err != nil {
 			return err
 		}
 	}
-	return p.checkTaskQueues(w.Child)
+	return p.checkTaskQueues(child)
 }
 
 // RedactJournal removes the values and error texts from a journal, which may be nil.
-func RedactJournal(j *pb.Journal) {
-	for _, e := range j.GetEntries() {
-		e.Value = nil
-		e.ErrorDetail = nil
-		e.ValueOmitted = e.GetValueBytes() > 0
-		hide(&e.Error)
+func RedactJournal(journal *pb.Journal) {
+	for _, entry := range journal.GetEntries() {
+		entry.Value = nil
+		entry.ErrorDetail = nil
+		entry.ValueOmitted = entry.GetValueBytes() > 0
+		hide(&entry.Error)
 	}
 }

@@ -10,6 +10,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A queue that a command names can be checked against the caller's patterns at once. A reference,
+// such as a task ID or the name of a schedule, must first be resolved to its queues in the state.
+//
+// The references of a request's commands are collected (command.go), and authorize then checks them
+// together in one read. The functions whose names end in Check build the check for each kind of
+// resource.
+
 // references are the resources of a request whose queues must be looked up.
 type references struct {
 	tasks   []task.ID
@@ -26,7 +33,13 @@ type references struct {
 // handler, so that a retried deletion gets its recorded response and one expired parent does not
 // fail the other tasks of a request.
 func (r Right) accepts(v *raftfsm.View, id task.ID, exists, covered bool) bool {
-	return (exists && covered) || (!exists && v.Assigned(id)) || r.covers(AllQueues)
+	if exists && covered {
+		return true
+	}
+	if !exists && v.Assigned(id) {
+		return true
+	}
+	return r.covers(AllQueues)
 }
 
 // check resolves and authorizes one reference.
@@ -35,34 +48,32 @@ type check func(*raftfsm.View) error
 func (r *references) add(c check) { r.other = append(r.other, c) }
 
 // authorize resolves all references that earlier steps of the request have not.
-func (p *Permit) authorize(ctx context.Context, r *references) error {
-	for _, id := range r.wholeBatches {
+func (p *Permit) authorize(ctx context.Context, refs *references) error {
+	// A whole batch can take several reads, so it is checked separately.
+	for _, id := range refs.wholeBatches {
 		if err := p.wholeBatch(ctx, id); err != nil {
 			return err
 		}
 	}
-	tasks := distinct(r.tasks, p.tasks)
-	parents := distinct(r.parents, nil)
-	batches := distinct(r.batches, nil)
-	if len(tasks)+len(parents)+len(batches)+len(r.other) == 0 {
+
+	tasks := distinct(refs.tasks, p.tasks)
+	parents := distinct(refs.parents, nil)
+	batches := distinct(refs.batches, nil)
+	if len(tasks)+len(parents)+len(batches)+len(refs.other) == 0 {
 		return nil
 	}
-	checks := append([]check{
+
+	checks := []check{
 		p.tasksCheck(p.Method, tasks),
 		p.tasksCheck(p.Read, parents), // a child receives its parents' results
 		p.batchesCheck(batches),
-	}, r.other...)
-	err := p.resolve(ctx, func(v *raftfsm.View) error {
-		for _, c := range checks {
-			if err := c(v); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
+	}
+	checks = append(checks, refs.other...)
+	if err := p.resolve(ctx, allChecks(checks)); err != nil {
 		return err
 	}
+
+	// Later steps of the request need not resolve these tasks again.
 	if p.tasks == nil {
 		p.tasks = map[task.ID]bool{}
 	}
@@ -72,6 +83,18 @@ func (p *Permit) authorize(ctx context.Context, r *references) error {
 	return nil
 }
 
+// allChecks returns a check that runs checks in order, up to the first that fails.
+func allChecks(checks []check) check {
+	return func(v *raftfsm.View) error {
+		for _, check := range checks {
+			if err := check(v); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
 // distinct returns the IDs that are not in except, each once.
 func distinct(ids []task.ID, except map[task.ID]bool) []task.ID {
 	ids = slices.DeleteFunc(slices.Clone(ids), func(id task.ID) bool { return except[id] })
@@ -79,25 +102,29 @@ func distinct(ids []task.ID, except map[task.ID]bool) []task.ID {
 	return slices.Compact(ids)
 }
 
-func (p *Permit) tasksCheck(r Right, ids []task.ID) check {
+// tasksCheck requires a right on the queue of each task.
+func (p *Permit) tasksCheck(right Right, ids []task.ID) check {
 	return func(v *raftfsm.View) error {
 		for _, id := range ids {
 			queue, err := queueOf(v, id)
 			if err != nil {
 				return err
 			}
-			if !r.accepts(v, id, queue != "", r.covers(queue)) {
-				return p.denyResource(r, "task", id)
+			exists := queue != ""
+			if !right.accepts(v, id, exists, right.covers(queue)) {
+				return p.denyResource(right, "task", id)
 			}
 		}
 		return nil
 	}
 }
 
+// batchesCheck covers the batches themselves, but not their tasks; see wholeBatch.
 func (p *Permit) batchesCheck(ids []task.ID) check {
 	return func(v *raftfsm.View) error {
 		for _, id := range ids {
-			if b, ok := v.Batch(id); !p.Method.accepts(v, id, ok, p.reachesBatch(v, &b)) {
+			batch, exists := v.Batch(id)
+			if !p.Method.accepts(v, id, exists, p.reachesBatch(v, &batch)) {
 				return p.denyResource(p.Method, "batch", id)
 			}
 		}
@@ -107,17 +134,22 @@ func (p *Permit) batchesCheck(ids []task.ID) check {
 
 func (p *Permit) workflowCheck(id task.ID) check {
 	return func(v *raftfsm.View) error {
-		w, ok := v.Workflow(id)
-		if covered, err := p.reachesWorkflow(v, &w); err != nil || p.Method.accepts(v, id, ok, covered) {
+		workflow, exists := v.Workflow(id)
+		covered, err := p.reachesWorkflow(v, &workflow)
+		if err != nil {
 			return err
 		}
-		return p.denyResource(p.Method, "workflow", id)
+		if !p.Method.accepts(v, id, exists, covered) {
+			return p.denyResource(p.Method, "workflow", id)
+		}
+		return nil
 	}
 }
 
 func (p *Permit) operationCheck(id task.ID) check {
 	return func(v *raftfsm.View) error {
-		if op, ok := v.Operation(id); !p.Method.accepts(v, id, ok, p.CoversOperation(&op)) {
+		operation, exists := v.Operation(id)
+		if !p.Method.accepts(v, id, exists, p.CoversOperation(&operation)) {
 			return p.denyResource(p.Method, "operation", id)
 		}
 		return nil
@@ -128,19 +160,26 @@ func (p *Permit) operationCheck(id task.ID) check {
 // that it is still unused when the command is applied.
 func (p *Permit) scheduleCheck(name string) check {
 	return func(v *raftfsm.View) error {
-		if s, ok := v.Schedule(name); ok && !p.Covers(s.Queues()...) {
+		schedule, exists := v.Schedule(name)
+		if exists && !p.Covers(schedule.Queues()...) {
 			return p.denyResource(p.Method, "schedule", strconv.Quote(name))
 		}
 		return nil
 	}
 }
 
+// sessionCheck accepts a session that has ended, but not an ID that has yet to be assigned, for the
+// reasons given at Right.accepts.
 func (p *Permit) sessionCheck(id uint64) check {
 	return func(v *raftfsm.View) error {
-		if s, ok := v.Session(id); (ok && !p.CoversSession(&s)) || (!ok && !v.SessionAssigned(id)) {
-			return p.denyResource(p.Method, "worker session", id)
+		session, open := v.Session(id)
+		if open && p.CoversSession(&session) {
+			return nil
 		}
-		return nil
+		if !open && v.SessionAssigned(id) {
+			return nil
+		}
+		return p.denyResource(p.Method, "worker session", id)
 	}
 }
 
@@ -148,15 +187,18 @@ func (p *Permit) sessionCheck(id uint64) check {
 // they are denied.
 func (p *Permit) leaseCheck(id task.ID) check {
 	return func(v *raftfsm.View) error {
-		if queue := v.LiveQueue(id); queue != "" && p.Method.covers(queue) { // without copying the payload
+		// The usual case needs only the queue, which avoids a copy of the payload.
+		if queue := v.LiveQueue(id); queue != "" && p.Method.covers(queue) {
 			return nil
 		}
-		switch t, ok, err := v.Task(id); {
+
+		found, exists, err := v.Task(id)
+		switch {
 		case err != nil:
 			return err
-		case !ok:
+		case !exists:
 			return &fault.Task{ID: id, Code: task.NotLive}
-		case !p.CoversLease(&t):
+		case !p.CoversLease(&found):
 			return p.denyResource(p.Method, "task", id)
 		}
 		return nil

@@ -13,11 +13,17 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// Every response to a restricted caller passes through Release, which does two things. It fails
+// closed: a handler that authorized nothing, or ignored a denial, cannot respond. And it redacts: a
+// caller may be allowed to see a task (Permit.View) but not its contents (Permit.Read), and Release
+// removes those wherever they are nested in the response.
+
 // Redacted replaces text that the caller may not read.
 const Redacted = "[redacted]"
 
 // ErrUnchecked reports a bug in a handler.
-var ErrUnchecked = errors.New("the response was withheld because its handler did not authorize the request")
+var ErrUnchecked = errors.New(
+	"the response was withheld because its handler did not authorize the request")
 
 // Release must succeed before a response is sent. It removes task contents that the caller may not
 // read.
@@ -32,11 +38,14 @@ func (p *Permit) Release(response any) error {
 	if !ok || !p.consulted.Load() {
 		return ErrUnchecked
 	}
+
+	// There is nothing to redact if the caller can view no task, or can read all that it can view.
 	if len(p.View.Patterns) == 0 || p.Read.coversAll(p.View.Patterns) {
 		return nil
 	}
 	return protorange.Range(message.ProtoReflect(), func(path protopath.Values) error {
-		if m, ok := path.Index(-1).Value.Interface().(protoreflect.Message); ok {
+		visited := path.Index(-1).Value
+		if m, ok := visited.Interface().(protoreflect.Message); ok {
 			p.redact(m.Interface())
 		}
 		return nil
@@ -50,49 +59,66 @@ func (p *Permit) Release(response any) error {
 func (p *Permit) redact(message proto.Message) {
 	switch m := message.(type) {
 	case *pb.Task:
-		if p.Reads(m.GetQueue()) {
-			return
-		}
-		m.Payload = nil
-		m.Result = nil
-		m.Redacted = new(true)
-		for _, e := range slices.Concat(m.GetErrors(), m.GetStepErrors()) {
-			hideError(e)
-		}
-		hideError(m.GetFailingStep())
-		if m.Failure != nil {
-			hide(&m.Failure.Error)
-		}
-		RedactJournal(m.GetJournal())
-		if m.Progress != nil {
-			hide(&m.Progress.Message)
+		if !p.Reads(m.GetQueue()) {
+			redactTask(m)
 		}
 	case *pb.WaitTaskResponse:
-		if e := m.GetCheckpoint(); e != nil && !p.Reads(m.GetTask().GetQueue()) {
-			RedactJournal(&pb.Journal{Entries: []*pb.JournalEntry{e}})
+		checkpoint := m.GetCheckpoint()
+		if checkpoint != nil && !p.Reads(m.GetTask().GetQueue()) {
+			RedactJournal(&pb.Journal{Entries: []*pb.JournalEntry{checkpoint}})
 		}
 	case *pb.Schedule:
-		b := m.GetBatch()
-		for _, templates := range [][]*pb.NewTask{
-			{m.GetTask(), b.GetOnSuccess(), b.GetOnDeath(), b.GetOnComplete()}, b.GetTasks(), m.GetWorkflow().GetTasks(),
-		} {
-			for _, t := range templates {
-				if t != nil && !p.Reads(t.GetQueue()) {
-					t.Payload = nil
-					m.Redacted = new(true)
-				}
-			}
-		}
+		p.redactSchedule(m)
 	case *pb.DeadLetterGroup:
 		if !p.Reads(m.GetQueue()) {
 			hide(&m.ExampleError)
 			m.ExampleSummary = nil
 		}
 	case *pb.Selection:
-		if !p.Reads(cmp.Or(m.GetQueue(), AllQueues)) {
+		queue := cmp.Or(m.GetQueue(), AllQueues)
+		if !p.Reads(queue) {
 			hide(&m.Where)
 		}
 	}
+}
+
+// redactTask removes all contents of a task.
+func redactTask(t *pb.Task) {
+	t.Payload = nil
+	t.Result = nil
+	t.Redacted = new(true)
+
+	for _, e := range slices.Concat(t.GetErrors(), t.GetStepErrors()) {
+		hideError(e)
+	}
+	hideError(t.GetFailingStep())
+	if t.Failure != nil {
+		hide(&t.Failure.Error)
+	}
+
+	RedactJournal(t.GetJournal())
+	if t.Progress != nil {
+		hide(&t.Progress.Message)
+	}
+}
+
+// redactSchedule removes the payloads that the caller may not read from the templates of a
+// schedule. Each template has its own queue.
+func (p *Permit) redactSchedule(schedule *pb.Schedule) {
+	redact := func(templates ...*pb.NewTask) {
+		for _, template := range templates {
+			if template != nil && !p.Reads(template.GetQueue()) {
+				template.Payload = nil
+				schedule.Redacted = new(true)
+			}
+		}
+	}
+
+	batch := schedule.GetBatch()
+	redact(schedule.GetTask())
+	redact(batch.GetOnSuccess(), batch.GetOnDeath(), batch.GetOnComplete())
+	redact(batch.GetTasks()...)
+	redact(schedule.GetWorkflow().GetTasks()...)
 }
 
 // hideError redacts an error, which may be nil.
@@ -103,6 +129,7 @@ func hideError(e *pb.TaskError) {
 	}
 }
 
+// hide replaces a text with Redacted, unless it is empty.
 func hide(text *string) {
 	if *text != "" {
 		*text = Redacted
