@@ -19,6 +19,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A worker sends the output of its running tasks in chunks, to any member. That member stores the
+// chunks itself: they are not replicated, so writing them costs no log entry.
+//
+// Each chunk names its task, its queue and the token of its lease. The member checks them against
+// its own state, so that a worker can write only to tasks that it has leased. A lease that passes
+// is cached as a writer, which also limits the rate of its output.
+
 // Member is the part of the node that the output service uses.
 type Member interface {
 	node.Reader
@@ -28,6 +35,7 @@ type Member interface {
 }
 
 const (
+	// maxChunks limits the chunks of a request, and maxData limits the bytes of a chunk.
 	maxChunks = 1000
 	maxData   = 128 << 10
 	// A lease may write burst bytes at once, and sustained bytes per second after that. The SDK's
@@ -48,7 +56,10 @@ type Members interface {
 	// CatchUp waits until the follower n has applied all writes that were acknowledged before the
 	// call.
 	CatchUp(ctx context.Context, n node.Follower) error
-	ReadOutput(ctx context.Context, address string, req *pb.ReadOutputRequest) (*pb.ReadOutputResponse, error)
+	// ReadOutput sends a request to the member at an address.
+	ReadOutput(
+		ctx context.Context, address string, req *pb.ReadOutputRequest,
+	) (*pb.ReadOutputResponse, error)
 }
 
 // Service implements rowlock.v1.OutputService.
@@ -59,128 +70,182 @@ type Service struct {
 	now     func() time.Time
 	teams   func() *task.Teams
 
-	mu      sync.Mutex // guards writers
-	writers map[uint64]*writer
+	mu      sync.Mutex         // guards writers
+	writers map[uint64]*writer // by lease token
 }
 
 // New returns a member's output service.
 func New(n Member, m Members, now func() time.Time) *Service {
-	return &Service{node: n, members: m, now: now, teams: func() *task.Teams { return nil }, writers: map[uint64]*writer{}}
+	return &Service{
+		node:    n,
+		members: m,
+		now:     now,
+		teams:   func() *task.Teams { return nil },
+		writers: map[uint64]*writer{},
+	}
 }
 
 // ShareBy sets the source of the teams between which the stored output is shared. It must precede
 // the first request.
 func (s *Service) ShareBy(teams func() *task.Teams) { s.teams = teams }
 
-// writer is a lease that writes to this member.
+// writer is a lease that writes to this member. Its fields do not change once it is in the cache.
 type writer struct {
 	id      task.ID
 	queue   string
 	team    task.Team
-	checked time.Time
+	checked time.Time     // when the lease was last verified
 	limiter *rate.Limiter // limits the bytes that it writes
 }
 
+// fresh reports whether the writer can be used without verifying its lease again.
+func (w *writer) fresh(now time.Time) bool { return now.Sub(w.checked).Abs() < writerCacheTTL }
+
 // errUnknownLease means that the lease is not in this member's state, which may be behind the
 // leader's.
-var errUnknownLease = fault.New(codes.FailedPrecondition, "stale_token", "the task had no lease with this token")
+var errUnknownLease = fault.New(codes.FailedPrecondition, "stale_token",
+	"the task had no lease with this token")
 
 // WriteOutput stores chunks on this member. It is not forwarded to the leader.
-func (s *Service) WriteOutput(ctx context.Context, req *pb.WriteOutputRequest) (*pb.WriteOutputResponse, error) {
-	if n := len(req.GetChunks()); n > maxChunks {
-		return nil, fault.OverLimit("chunks", n, "chunks", maxChunks, fault.SplitRequest)
+func (s *Service) WriteOutput(
+	ctx context.Context, req *pb.WriteOutputRequest,
+) (*pb.WriteOutputResponse, error) {
+	chunks := req.GetChunks()
+	if len(chunks) > maxChunks {
+		return nil, fault.OverLimit("chunks", len(chunks), "chunks", maxChunks, fault.SplitRequest)
 	}
-	ids, err := checkAll(permit.From(ctx), req.GetChunks())
+	ids, err := checkAll(permit.From(ctx), chunks)
 	if err != nil {
 		return nil, err
 	}
-	out := &pb.WriteOutputResponse{}
+
+	response := &pb.WriteOutputResponse{}
 	caughtUp := s.node.Serving()
-	for i, c := range req.GetChunks() {
-		id := ids[i]
-		w, err := s.writer(ctx, id, c)
+	for i, chunk := range chunks {
+		w, err := s.writer(ctx, ids[i], chunk)
+
+		// A follower may not have applied the lease yet. It catches up at most once per request.
 		if errors.Is(err, errUnknownLease) && !caughtUp {
 			if err := s.members.CatchUp(ctx, s.node); err != nil {
 				return nil, err
 			}
 			caughtUp = true
-			w, err = s.writer(ctx, id, c)
+			w, err = s.writer(ctx, ids[i], chunk)
 		}
-		var refusal *fault.Error
-		switch {
-		case errors.As(err, &refusal):
-			out.Refused = append(out.Refused, &pb.Refusal{Token: c.GetToken(), Status: fault.Part(err)})
+
+		// A refused chunk does not fail the others, which may belong to other leases.
+		if _, refused := errors.AsType[*fault.Error](err); refused {
+			refusal := &pb.Refusal{Token: chunk.GetToken(), Status: fault.Part(err)}
+			response.Refused = append(response.Refused, refusal)
 			continue
-		case err != nil:
+		}
+		if err != nil {
 			return nil, err
 		}
-		if err := s.storeChunk(id, w, c); err != nil {
+
+		if err := s.storeChunk(ids[i], w, chunk); err != nil {
 			return nil, err
 		}
 	}
-	return out, nil
+	return response, nil
 }
 
 // checkAll validates and authorizes all chunks before any is stored. Service.writer later verifies
 // that each task is in its chunk's queue.
-func checkAll(p *permit.Permit, chunks []*pb.OutputChunk) (ids []task.ID, err error) {
-	ids = make([]task.ID, len(chunks))
+func checkAll(p *permit.Permit, chunks []*pb.OutputChunk) ([]task.ID, error) {
+	ids := make([]task.ID, len(chunks))
 	queues := make([]string, len(chunks))
-	for i, c := range chunks {
-		if ids[i], err = check(c); err != nil {
+	for i, chunk := range chunks {
+		id, err := check(chunk)
+		if err != nil {
 			return nil, err
 		}
-		queues[i] = c.GetQueue()
+		ids[i] = id
+		queues[i] = chunk.GetQueue()
 	}
 	return ids, p.Queue(queues...)
 }
 
-func check(c *pb.OutputChunk) (task.ID, error) {
-	id, err := message.TaskID("chunks.task_id", c.GetTaskId())
-	switch {
-	case err != nil:
+// check validates a chunk, and returns the ID of its task.
+func check(chunk *pb.OutputChunk) (task.ID, error) {
+	id, err := message.TaskID("chunks.task_id", chunk.GetTaskId())
+	if err != nil {
 		return 0, err
-	case c.GetToken() == 0 || c.GetSequence() == 0 || c.GetAttempt() == 0:
+	}
+	if chunk.GetToken() == 0 || chunk.GetSequence() == 0 || chunk.GetAttempt() == 0 {
 		return 0, fault.Invalid(
 			"chunks.token, chunks.attempt and chunks.sequence are required: use the lease's token and attempt, and number the chunks from 1")
-	case len(c.GetData()) > maxData:
-		return 0, fault.OverLimit("chunks.data", len(c.GetData()), "bytes", maxData, "split the chunk")
 	}
-	return id, message.CheckQueue("chunks.", "queue", c.GetQueue())
+	if size := len(chunk.GetData()); size > maxData {
+		return 0, fault.OverLimit("chunks.data", size, "bytes", maxData, "split the chunk")
+	}
+	return id, message.CheckQueue("chunks.", "queue", chunk.GetQueue())
 }
 
 // writer returns the writer for a chunk's lease, if the task has or recently had that lease.
-func (s *Service) writer(ctx context.Context, id task.ID, c *pb.OutputChunk) (*writer, error) {
+func (s *Service) writer(ctx context.Context, id task.ID, chunk *pb.OutputChunk) (*writer, error) {
 	now := s.now()
 	s.mu.Lock()
-	w := s.writers[c.GetToken()]
+	cached := s.writers[chunk.GetToken()]
 	s.mu.Unlock()
-	of := w != nil && w.id == id && w.queue == c.GetQueue()
-	if of && now.Sub(w.checked).Abs() < writerCacheTTL {
-		return w, nil
+	verifiedBefore := cached != nil && cached.id == id && cached.queue == chunk.GetQueue()
+	if verifiedBefore && cached.fresh(now) {
+		return cached, nil
 	}
-	var t task.Task
-	err := s.node.Read(ctx, true, func(v *raftfsm.View) (err error) {
-		t, _, err = v.Task(id)
+
+	var current task.Task
+	err := s.node.Read(ctx, true /* stale */, func(v *raftfsm.View) (err error) {
+		current, _, err = v.Task(id)
 		return err
 	})
-	replaced := c.GetToken() < t.Token && (of || now.Sub(time.UnixMicro(t.StartedAt)) < lateWriteWindow)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case t.ID == 0, c.GetQueue() != t.Queue && c.GetQueue() != t.OriginQueue, c.GetToken() != t.Token && !replaced, c.GetAttempt() > uint32(t.Attempt)+1:
+	}
+	if !mayWrite(chunk, &current, verifiedBefore, now) {
 		return nil, errUnknownLease
 	}
-	team := s.teams().Of(c.GetQueue())
+
+	// Replace the entry instead of updating it, because other goroutines may be reading it.
+	verified := &writer{
+		id:      id,
+		queue:   chunk.GetQueue(),
+		team:    s.teams().Of(chunk.GetQueue()),
+		checked: now,
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !of {
-		w = &writer{limiter: rate.NewLimiter(sustained, burst)}
+	if verifiedBefore {
+		verified.limiter = cached.limiter
+	} else {
+		verified.limiter = rate.NewLimiter(sustained, burst)
 		s.evictWriters(now)
 	}
-	// Replace the entry instead of updating it, because other goroutines may be reading it.
-	s.writers[c.GetToken()] = &writer{id: id, queue: c.GetQueue(), team: team, checked: now, limiter: w.limiter}
-	return s.writers[c.GetToken()], nil
+	s.writers[chunk.GetToken()] = verified
+	return verified, nil
+}
+
+// mayWrite reports whether a chunk's lease may write to a task. t is the zero Task if it does not
+// exist, and verifiedBefore says that this member has already accepted the lease.
+func mayWrite(chunk *pb.OutputChunk, t *task.Task, verifiedBefore bool, now time.Time) bool {
+	if t.ID == 0 {
+		return false
+	}
+	// The caller was authorized for the chunk's queue, so the task must be in that queue, or have
+	// been dead-lettered from it.
+	if chunk.GetQueue() != t.Queue && chunk.GetQueue() != t.OriginQueue {
+		return false
+	}
+	if chunk.GetAttempt() > uint32(t.Attempt)+1 {
+		return false
+	}
+
+	// The task has only the token of its latest lease. Tokens increase, so a smaller one may be
+	// that of an earlier lease, whose output is late.
+	if chunk.GetToken() < t.Token {
+		sinceLatestLease := now.Sub(time.UnixMicro(t.StartedAt))
+		return verifiedBefore || sinceLatestLease < lateWriteWindow
+	}
+	return chunk.GetToken() == t.Token
 }
 
 // evictWriters frees space in the cache for another writer. The caller must hold mu.
@@ -188,11 +253,14 @@ func (s *Service) evictWriters(now time.Time) {
 	if len(s.writers) < maxWriters {
 		return
 	}
+
 	for token, w := range s.writers {
-		if now.Sub(w.checked).Abs() >= writerCacheTTL {
+		if !w.fresh(now) {
 			delete(s.writers, token)
 		}
 	}
+
+	// If all writers are fresh, evict arbitrary ones.
 	for token := range s.writers {
 		if len(s.writers) < maxWriters {
 			return
@@ -203,27 +271,42 @@ func (s *Service) evictWriters(now time.Time) {
 
 // storeChunk stores a chunk. If the lease exceeds its rate limit, only the number of dropped bytes
 // is stored.
-func (s *Service) storeChunk(id task.ID, w *writer, c *pb.OutputChunk) error {
-	kept := &pb.OutputChunk{At: c.GetAt(), DroppedBytes: c.GetDroppedBytes(), Data: c.GetData()}
-	if !w.limiter.AllowN(s.now(), len(c.GetData())) {
-		kept.DroppedBytes = kept.GetDroppedBytes() + uint64(len(c.GetData()))
+func (s *Service) storeChunk(id task.ID, w *writer, chunk *pb.OutputChunk) error {
+	kept := &pb.OutputChunk{
+		At:           chunk.GetAt(),
+		DroppedBytes: chunk.GetDroppedBytes(),
+		Data:         chunk.GetData(),
+	}
+	size := len(chunk.GetData())
+	allowed := w.limiter.AllowN(s.now(), size)
+	if !allowed {
+		kept.DroppedBytes = kept.GetDroppedBytes() + uint64(size)
 		kept.Data = nil
 	}
 	if len(kept.GetData()) == 0 && kept.GetDroppedBytes() == 0 {
 		return nil
 	}
+
 	data, err := proto.Marshal(kept)
 	if err != nil {
 		return err
 	}
 	err = s.node.WriteOutput(&raftfsm.OutputRecord{
-		Task: uint64(id), Token: c.GetToken(), Attempt: c.GetAttempt(), Sequence: c.GetSequence(), Data: data, Team: string(w.team),
+		Task:     uint64(id),
+		Token:    chunk.GetToken(),
+		Attempt:  chunk.GetAttempt(),
+		Sequence: chunk.GetSequence(),
+		Data:     data,
+		Team:     string(w.team),
 	})
 	switch {
 	case errors.Is(err, raftfsm.ErrNoOutput):
 		return fault.New(codes.FailedPrecondition, "no_output", "%v", err)
-	case errors.Is(err, raftfsm.ErrNoSpace): // reported without a retry delay, unlike for new tasks, because retrying is pointless
-		return fault.New(codes.FailedPrecondition, "no_output", "this member is not storing task output: its disk is nearly full")
+	case errors.Is(err, raftfsm.ErrNoSpace):
+		// Unlike for new tasks, this is reported without a retry delay, because retrying is
+		// pointless.
+		return fault.New(codes.FailedPrecondition, "no_output",
+			"this member is not storing task output: its disk is nearly full")
 	}
 	return err
 }

@@ -5,6 +5,13 @@ import (
 	"slices"
 )
 
+// A deal decides how many of a queue's pending tasks each waiting worker will request. The state
+// machine still selects the tasks.
+//
+// Workers take turns (wait_list.go). Turns alone would ignore how busy each worker is, so the next
+// worker in line relieves the one whose turn it is, and takes that task, if it holds fewer leases
+// (session_load.go).
+
 // usualCandidates is the number of candidates that a deal can have without allocating.
 const usualCandidates = 8
 
@@ -32,41 +39,50 @@ func deal(candidates []candidate) []candidate {
 		only.dealt = min(only.tasks, only.room)
 		return candidates
 	}
+
 	turn := -1
 	for dealt := 0; ; dealt++ {
-		turn = nextCandidate(candidates, turn, dealt, nil)
+		turn = nextCandidate(candidates, turn, dealt, nil /* except */)
 		if turn < 0 {
 			break
 		}
+
 		taker := &candidates[turn]
 		second := nextCandidate(candidates, turn, dealt, taker.requester.load)
 		if second >= 0 && candidates[second].relieves(taker) {
 			taker = &candidates[second]
 		}
+
 		if taker.dealt == 0 {
 			taker.rank = dealt
 		}
 		taker.dealt++
 		taker.room--
-		taker.requester.load.requested++
+		taker.requester.load.requested++ // so that the rest of the deal sees this task
 	}
+
+	// Undo the provisional counts, because the Lease commands will count these tasks.
 	for _, c := range candidates {
-		c.requester.load.requested -= c.dealt // its command will count them
+		c.requester.load.requested -= c.dealt
 	}
+
 	takers := slices.DeleteFunc(candidates, func(c candidate) bool { return c.dealt == 0 })
 	slices.SortFunc(takers, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
 	return takers
 }
 
 // nextCandidate returns the index of the first candidate after i that can take another task, or -1.
-// It skips the session of except.
+// The search wraps around, and skips the session of except. dealt is the number of tasks that all
+// candidates have been dealt so far.
 func nextCandidate(candidates []candidate, i, dealt int, except *sessionLoad) int {
 	for range candidates {
 		i++
 		if i == len(candidates) {
 			i = 0
 		}
-		if c := &candidates[i]; c.room > 0 && c.tasks > dealt && c.requester.load != except {
+		c := &candidates[i]
+		canTake := c.room > 0 && c.tasks > dealt
+		if canTake && c.requester.load != except {
 			return i
 		}
 	}
@@ -88,6 +104,6 @@ func (c *candidate) relieves(first *candidate) bool {
 
 // leases returns the number of leases that c's session will hold after the commands in flight.
 func (c *candidate) leases() int {
-	t := c.requester
-	return t.load.held + t.load.requested - t.freeing
+	load := c.requester.load
+	return load.held + load.requested - c.requester.freeing
 }

@@ -14,8 +14,19 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// sweepInterval is how often the dispatcher retries failed commands.
+const sweepInterval = time.Second
+
+// errNotLeading is returned while mu is held. Service.withLeader converts it to a
+// raftfsm.NotLeaderError outside the lock.
+var errNotLeading = errors.New("not the leader")
+
 // dispatcher decides when to propose Lease commands, and for which sessions, while this member is
 // the leader. The state machine selects the tasks, by priority, weight and kind.
+//
+// A requester (leaseRequester) is a stream or unary request that wants leases. It is in the wait
+// list of each queue or pattern that its worker serves. When a requester or wait list may need a
+// Lease command, it is marked as dirty, and run then serves it (dispatcher_loop.go).
 //
 // A lost wake-up would leave a task pending while a worker is idle. The dispatcher therefore
 // maintains this invariant for every requester with free capacity and every pending task that it
@@ -36,28 +47,52 @@ type dispatcher struct {
 	node    node.State
 	log     *slog.Logger
 	metrics *dispatchMetrics
-	wake    chan struct{}
+	wake    chan struct{} // see signal
 	// ended is called with the sessions that have ended, or with nil when this member stops serving
 	// all sessions. It must not block.
 	ended func(sessions []uint64)
 
-	mu         sync.Mutex // guards the fields below and the counters of all requesters
-	leader     bool
-	stopped    bool                 // the server is stopping, so leader stays false
+	mu      sync.Mutex // guards the fields below and the counters of all requesters
+	leader  bool
+	stopped bool // the server is stopping, so leader stays false
+
+	// The workers that are being served.
 	waitLists  map[string]*waitList // by queue name or pattern
 	patterns   []*waitList          // the subset of waitLists that belong to patterns
 	requesters map[*leaseRequester]struct{}
-	leaving    map[*leaseRequester]struct{} // dropped requesters that still have a Lease command in flight
+	leaving    map[*leaseRequester]struct{} // dropped, but a Lease command is still in flight
 	streams    map[uint64]*workStream       // by session
-	lost       lostLeases                   // for sessions without a stream
-	losses     lossLedger
-	loads      loadTable
+
+	// What is known about their leases.
+	lost   lostLeases // for sessions without a stream
+	losses lossLedger
+	loads  loadTable
+
+	// The work that is due.
 	dirty      []*leaseRequester
 	dirtyLists []*waitList
 	touched    []*leaseRequester // requesters whose lease count changed in the current entry
 
-	syncing []*leaseRequester // scratch space of the apply goroutine, like counts
+	// Scratch space of the apply goroutine.
+	syncing []*leaseRequester
 	counts  []int
+}
+
+func newDispatcher(
+	n node.State, log *slog.Logger, metrics *dispatchMetrics, ended func([]uint64),
+) *dispatcher {
+	return &dispatcher{
+		node:       n,
+		log:        log,
+		metrics:    metrics,
+		wake:       make(chan struct{}, 1),
+		ended:      ended,
+		waitLists:  map[string]*waitList{},
+		requesters: map[*leaseRequester]struct{}{},
+		leaving:    map[*leaseRequester]struct{}{},
+		streams:    map[uint64]*workStream{},
+		loads:      loadTable{sessions: map[uint64]*sessionLoad{}},
+	}
 }
 
 // run serves requesters until ctx is done.
@@ -100,24 +135,33 @@ func (d *dispatcher) add(t *leaseRequester) error {
 	if !d.leader {
 		return errNotLeading
 	}
+
 	d.requesters[t] = struct{}{}
 	t.load = d.loads.touch(t.session)
 	t.load.requested += t.requested
-	for _, q := range t.queues {
-		l := d.waitLists[q]
-		if l == nil {
-			l = &waitList{name: q}
-			d.waitLists[q] = l
-			if task.IsPattern(q) {
-				d.patterns = append(d.patterns, l)
-			}
-		}
-		l.add(t)
-		t.waitLists = append(t.waitLists, l)
+	for _, queue := range t.queues {
+		list := d.waitListFor(queue)
+		list.add(t)
+		t.waitLists = append(t.waitLists, list)
 	}
+
 	d.push(t)
 	d.signal()
 	return nil
+}
+
+// waitListFor returns the wait list of a queue name or pattern, creating it if necessary. The
+// caller must hold mu.
+func (d *dispatcher) waitListFor(name string) *waitList {
+	if list := d.waitLists[name]; list != nil {
+		return list
+	}
+	list := &waitList{name: name}
+	d.waitLists[name] = list
+	if task.IsPattern(name) {
+		d.patterns = append(d.patterns, list)
+	}
+	return list
 }
 
 // eachWaitList calls fn with the wait list of queue and with those of all patterns that match it.
@@ -140,6 +184,7 @@ func (d *dispatcher) remove(t *leaseRequester) {
 	d.drop(t)
 }
 
+// drop is remove for a caller that holds mu. It also deletes the wait lists that become empty.
 func (d *dispatcher) drop(t *leaseRequester) {
 	t.retired = true
 	if _, ok := d.requesters[t]; !ok {
@@ -149,13 +194,16 @@ func (d *dispatcher) drop(t *leaseRequester) {
 	if t.inFlight > 0 {
 		d.leaving[t] = struct{}{}
 	}
-	for _, q := range t.queues {
-		if l := d.waitLists[q]; l != nil {
-			l.remove(t)
-			if len(l.requesters) == 0 {
-				delete(d.waitLists, q)
-				d.patterns = slices.DeleteFunc(d.patterns, func(other *waitList) bool { return other == l })
-			}
+
+	for _, queue := range t.queues {
+		list := d.waitLists[queue]
+		if list == nil {
+			continue
+		}
+		list.remove(t)
+		if len(list.requesters) == 0 {
+			delete(d.waitLists, queue)
+			d.patterns = slices.DeleteFunc(d.patterns, func(l *waitList) bool { return l == list })
 		}
 	}
 }
@@ -164,7 +212,11 @@ func (d *dispatcher) drop(t *leaseRequester) {
 // tasks are pending for it, or if it has a request ID, for which a result may already be recorded.
 func (d *dispatcher) leaseOnce(t *leaseRequester) {
 	var asks []leaseProposal
-	d.inspect(func(m *task.Machine) { asks = t.ask(nil, t.look(m, t.requestID != "" || t.replaying), nil) })
+	d.inspect(func(m *task.Machine) {
+		mayBeRecorded := t.requestID != "" || t.replaying
+		pending := t.look(m, mayBeRecorded)
+		asks = t.ask(asks, pending, nil /* source */)
+	})
 	d.propose(asks)
 }
 
@@ -177,16 +229,17 @@ func (d *dispatcher) retire(t *leaseRequester) bool {
 	return t.inFlight > 0 || t.concluded
 }
 
+// stats counts the requesters, and those among them whose outboxes are full.
 func (d *dispatcher) stats() Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	out := Stats{Leads: d.leader, Takers: len(d.requesters)}
+	stats := Stats{Leads: d.leader, Takers: len(d.requesters)}
 	for t := range d.requesters {
 		if t.full != nil && t.full.Load() {
-			out.Full++
+			stats.Full++
 		}
 	}
-	return out
+	return stats
 }
 
 // isLeader reports whether this member dispatches tasks.
@@ -223,38 +276,55 @@ func (d *dispatcher) unblock(t *leaseRequester) {
 // finish proposes a worker's outcomes. Unless t is starved, the same entry has a Lease command for
 // the capacity that they free. It requests no more than that, so that the remaining capacity is
 // available to the companions of later entries.
-func (d *dispatcher) finish(t *leaseRequester, outcomes []task.Outcome, done func(task.Result, error)) {
-	cs := make([]task.Command, 1, 2)
-	cs[0] = &task.Finish{Outcomes: outcomes}
+func (d *dispatcher) finish(
+	t *leaseRequester, outcomes []task.Outcome, done func(task.Result, error),
+) {
+	commands := make([]task.Command, 1, 2)
+	commands[0] = &task.Finish{Outcomes: outcomes}
+
 	d.mu.Lock()
 	t.freeing += len(outcomes)
 	d.loads.report(t.session, outcomes[len(outcomes)-1].Kind)
-	n := 0
+	requested := 0
 	if !t.starved() {
-		n = min(max(t.available(), 0), len(outcomes))
-		if n > 0 {
-			cs = append(cs, t.requestLeases(n))
-		}
+		room := max(t.available(), 0)
+		requested = min(room, len(outcomes))
+	}
+	if requested > 0 {
+		commands = append(commands, t.requestLeases(requested))
 	}
 	d.mu.Unlock()
-	d.node.Submit(cs, true, func(rs []task.Result, err error) {
+
+	d.node.Submit(commands, true /* urgent */, func(results []task.Result, err error) {
 		if err != nil {
-			d.finished(t, len(outcomes), 0)
+			d.finished(t, len(outcomes), 0 /* ended */)
 			done(task.Result{}, err)
 		} else {
-			ended := 0
-			for i := range rs[0].Items {
-				if rs[0].Items[i].Code == task.OK {
-					ended++
-				}
-			}
-			d.finished(t, len(outcomes), ended)
-			done(rs[0], nil)
+			d.finished(t, len(outcomes), countAccepted(&results[0]))
+			done(results[0], nil)
 		}
-		if n > 0 {
-			d.granted(t, n, resultAt(rs, 1), err)
+		if requested > 0 {
+			d.granted(t, requested, resultAt(results, 1), err)
 		}
 	})
+}
+
+// countAccepted returns the number of outcomes that a Finish command accepted.
+func countAccepted(result *task.Result) (n int) {
+	for i := range result.Items {
+		if result.Items[i].Code == task.OK {
+			n++
+		}
+	}
+	return n
+}
+
+// resultAt returns the result of a proposal's command i, or the zero result if there is none.
+func resultAt(results []task.Result, i int) task.Result {
+	if i < len(results) {
+		return results[i]
+	}
+	return task.Result{}
 }
 
 // finished updates t's counters after a Finish command has been applied or has failed. Of the sent
@@ -271,32 +341,30 @@ func (d *dispatcher) finished(t *leaseRequester, sent, ended int) {
 }
 
 // granted handles the result of a Lease command. It runs on the apply goroutine.
-func (d *dispatcher) granted(t *leaseRequester, requested int, res task.Result, err error) {
+func (d *dispatcher) granted(t *leaseRequester, requested int, result task.Result, err error) {
 	if err == nil {
-		err = res.Code.Err()
+		err = result.Code.Err()
 	}
-	d.metrics.observeLease(requested, len(res.Items), err)
+	d.metrics.observeLease(requested, len(result.Items), err)
+
 	d.mu.Lock()
-	t.addRequested(-requested)
-	t.inFlight--
-	if t.inFlight == 0 {
-		delete(d.leaving, t)
-	}
-	t.replaying = res.Replayed
-	if !t.replaying { // a replayed result also lists leases that have ended
-		t.held += len(res.Items)
-		d.loads.touch(t.session).held += len(res.Items)
-		d.losses.granted(res.Items, t.heard.Load())
-	}
-	t.updatePayloadSize(res.Leased)
-	t.concluded = t.concluded || (!t.counted && (len(res.Leased) > 0 || err != nil))
-	if !t.counted && len(res.Leased) > 0 { // a unary request returns with its first tasks
+	d.countGrant(t, requested, &result)
+
+	// A unary request returns with its first tasks, or with an error.
+	unary := !t.counted
+	switch {
+	case unary && len(result.Leased) > 0:
+		t.concluded = true
 		t.retired = true
-		t.replayed.Store(res.Replayed)
+		t.replayed.Store(result.Replayed)
+	case unary && err != nil:
+		t.concluded = true
 	}
+
+	noTaskLeft := len(result.Items) < requested && !result.Replayed && !result.Partial
 	switch {
 	case err != nil: // the sweep retries, if the requester is still served
-	case len(res.Items) < requested && !t.replaying && !res.Partial:
+	case noTaskLeft:
 		t.starve()
 	default:
 		d.push(t)
@@ -304,14 +372,36 @@ func (d *dispatcher) granted(t *leaseRequester, requested int, res task.Result, 
 	d.touch(t)
 	d.mu.Unlock()
 	d.signal()
-	if !t.deliver(res.Leased, err) {
-		d.releaseUndelivered(t.session, res.Leased, task.NotRevoked)
+
+	delivered := t.deliver(result.Leased, err)
+	if !delivered {
+		d.releaseUndelivered(t.session, result.Leased, task.NotRevoked)
 	}
+}
+
+// countGrant updates t's counters with the result of a Lease command that is no longer in flight.
+// The caller must hold mu.
+func (d *dispatcher) countGrant(t *leaseRequester, requested int, result *task.Result) {
+	t.addRequested(-requested)
+	t.inFlight--
+	if t.inFlight == 0 {
+		delete(d.leaving, t)
+	}
+
+	t.replaying = result.Replayed
+	if !t.replaying { // a replayed result also lists leases that have ended
+		t.held += len(result.Items)
+		d.loads.touch(t.session).held += len(result.Items)
+		d.losses.granted(result.Items, t.heard.Load())
+	}
+	t.updatePayloadSize(result.Leased)
 }
 
 // releaseUndelivered releases leases that did not reach their worker. This does not count as an
 // attempt.
-func (d *dispatcher) releaseUndelivered(session uint64, leased []task.Leased, why task.RevokeReason) {
+func (d *dispatcher) releaseUndelivered(
+	session uint64, leased []task.Leased, why task.RevokeReason,
+) {
 	if len(leased) == 0 {
 		return
 	}
@@ -322,23 +412,37 @@ func (d *dispatcher) releaseUndelivered(session uint64, leased []task.Leased, wh
 	d.release(session, refs, why)
 }
 
+// release returns leased tasks to their queues.
 func (d *dispatcher) release(session uint64, refs []task.LeaseRef, why task.RevokeReason) {
 	d.endLeases(session, refs, task.OutcomeRelease, why)
 }
 
-func (d *dispatcher) endLeases(session uint64, refs []task.LeaseRef, kind task.OutcomeKind, why task.RevokeReason) {
+// endLeases proposes an outcome for leases on behalf of their worker. It does not wait or retry.
+func (d *dispatcher) endLeases(
+	session uint64, refs []task.LeaseRef, kind task.OutcomeKind, why task.RevokeReason,
+) {
 	if len(refs) == 0 {
 		return
 	}
 	outcomes := make([]task.Outcome, len(refs))
-	for i, r := range refs {
-		outcomes[i] = task.Outcome{ID: r.ID, Token: r.Token, Kind: kind, Session: session, Revoke: why}
+	for i, ref := range refs {
+		outcomes[i] = task.Outcome{
+			ID:      ref.ID,
+			Token:   ref.Token,
+			Kind:    kind,
+			Session: session,
+			Revoke:  why,
+		}
 	}
 	d.metrics.released.Add(float64(len(refs)))
-	d.node.Submit([]task.Command{&task.Finish{Outcomes: outcomes}}, true, func(_ []task.Result, err error) {
+
+	commands := []task.Command{&task.Finish{Outcomes: outcomes}}
+	d.node.Submit(commands, true /* urgent */, func(_ []task.Result, err error) {
 		d.reported(outcomes)
-		if err != nil { // they are released after the worker's next lease list, or when the session ends
-			d.log.Warn("cannot release undelivered leases yet", "session", session, "leases", len(refs), "error", err)
+		if err != nil {
+			// They are released after the worker's next lease list, or when the session ends.
+			d.log.Warn("cannot release undelivered leases yet",
+				"session", session, "leases", len(refs), "error", err)
 		}
 	})
 }
@@ -357,29 +461,6 @@ func (d *dispatcher) recount(t *leaseRequester) {
 	defer d.mu.Unlock()
 	d.touch(t)
 }
-
-const sweepInterval = time.Second
-
-func newDispatcher(n node.State, log *slog.Logger, m *dispatchMetrics, ended func([]uint64)) *dispatcher {
-	return &dispatcher{
-		ended: ended,
-		node:  n, log: log, metrics: m, wake: make(chan struct{}, 1),
-		waitLists: map[string]*waitList{}, requesters: map[*leaseRequester]struct{}{}, streams: map[uint64]*workStream{},
-		leaving: map[*leaseRequester]struct{}{},
-		loads:   loadTable{sessions: map[uint64]*sessionLoad{}},
-	}
-}
-
-func resultAt(rs []task.Result, i int) task.Result {
-	if i < len(rs) {
-		return rs[i]
-	}
-	return task.Result{}
-}
-
-// errNotLeading is returned while mu is held. Service.withLeader converts it to a
-// raftfsm.NotLeaderError outside the lock.
-var errNotLeading = errors.New("not the leader")
 
 // Leadership starts or stops dispatching when this member gains or loses leadership. Losing it ends
 // all streams, so that their workers reconnect to the new leader.
@@ -407,14 +488,15 @@ func (d *dispatcher) stop() {
 
 // endAll ends every stream and every waiting unary request. The caller must hold mu.
 func (d *dispatcher) endAll(cause error) {
-	d.ended(nil)
+	d.ended(nil /* all sessions */)
 	d.lost = nil
 	clear(d.loads.sessions)
-	for _, w := range d.streams {
-		w.end(cause)
+
+	for _, stream := range d.streams {
+		stream.end(cause)
 	}
 	for t := range d.requesters {
-		if !t.counted {
+		if !t.counted { // a unary request
 			t.deliver(nil, cause)
 		}
 		d.drop(t)

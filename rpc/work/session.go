@@ -12,56 +12,96 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A session is a worker's registration in the replicated state: its name, the queues and kinds that
+// it serves, and its leases. It stays open for as long as the worker renews it.
+//
+// This file has the unary methods that open, renew and close a session. A worker that uses the Work
+// stream does the same with messages (stream_session.go).
+
 // openSession validates a worker's description and converts it to an OpenSession command.
 func openSession(ctx context.Context, info *pb.WorkerInfo) (*task.OpenSession, error) {
-	if err := message.CheckLength("worker.", "worker_id", info.GetWorkerId(), message.MaxName); err != nil {
+	if err := checkWorkerInfo(info); err != nil {
 		return nil, err
+	}
+	queues, err := parseServedQueues(info.GetQueues())
+	if err != nil {
+		return nil, err
+	}
+	for _, kind := range info.GetKinds() {
+		if err := message.CheckLength("worker.", "kinds", kind, message.MaxKind); err != nil {
+			return nil, err
+		}
+	}
+
+	open := &task.OpenSession{
+		Worker: info.GetWorkerId(),
+		Pool:   info.GetPool(),
+		Kinds:  info.GetKinds(),
+		Queues: queues,
+		Team:   access.From(ctx).TeamIn(queues[0].Queue),
+	}
+	open.Labels, err = message.Labels("worker.labels", info.GetLabels())
+	return open, err
+}
+
+// checkWorkerInfo validates a worker's names, and the number of its queues and kinds.
+func checkWorkerInfo(info *pb.WorkerInfo) error {
+	name := info.GetWorkerId()
+	if err := message.CheckLength("worker.", "worker_id", name, message.MaxName); err != nil {
+		return err
 	}
 	if err := message.CheckLength("worker.", "pool", info.GetPool(), message.MaxName); err != nil {
-		return nil, err
+		return err
 	}
+
+	queues := len(info.GetQueues())
+	kinds := len(info.GetKinds())
 	switch {
-	case info.GetWorkerId() == "":
-		return nil, fault.Invalid("worker.worker_id is required: a human-readable name")
-	case len(info.GetQueues()) == 0:
-		return nil, fault.Invalid("worker.queues is required: at least one queue to serve")
-	case len(info.GetQueues()) > message.MaxSessionQueues:
-		return nil, fault.OverLimit("worker.queues", len(info.GetQueues()), "queues", message.MaxSessionQueues,
+	case name == "":
+		return fault.Invalid("worker.worker_id is required: a human-readable name")
+	case queues == 0:
+		return fault.Invalid("worker.queues is required: at least one queue to serve")
+	case queues > message.MaxSessionQueues:
+		return fault.OverLimit("worker.queues", queues, "queues", message.MaxSessionQueues,
 			"use a pattern such as tenant-*")
-	case len(info.GetKinds()) > message.MaxSessionKinds:
-		return nil, fault.OverLimit("worker.kinds", len(info.GetKinds()), "kinds", message.MaxSessionKinds,
+	case kinds > message.MaxSessionKinds:
+		return fault.OverLimit("worker.kinds", kinds, "kinds", message.MaxSessionKinds,
 			"split the worker, or omit the list to accept every kind")
 	}
-	out := &task.OpenSession{Worker: info.GetWorkerId(), Pool: info.GetPool(), Kinds: info.GetKinds()}
-	seen := make(map[string]bool, len(info.GetQueues()))
-	for _, q := range info.GetQueues() {
-		if err := message.CheckServed("worker.queues.", "queue", q.GetQueue()); err != nil {
+	return nil
+}
+
+// parseServedQueues validates and converts a worker's queues. The default weight is 1.
+func parseServedQueues(served []*pb.QueueWeight) ([]task.QueueWeight, error) {
+	var queues []task.QueueWeight
+	seen := make(map[string]bool, len(served))
+	for _, queue := range served {
+		name := queue.GetQueue()
+		if err := message.CheckServed("worker.queues.", "queue", name); err != nil {
 			return nil, err
 		}
-		if seen[q.GetQueue()] {
-			return nil, fault.Invalid("worker.queues names %q twice", q.GetQueue())
+		if seen[name] {
+			return nil, fault.Invalid("worker.queues names %q twice", name)
 		}
-		seen[q.GetQueue()] = true
-		if q.GetWeight() > message.MaxQueueWeight {
-			return nil, fault.Invalid("worker.queues.weight must be 1 to %d, not %d", message.MaxQueueWeight, q.GetWeight())
+		seen[name] = true
+
+		if queue.GetWeight() > message.MaxQueueWeight {
+			return nil, fault.Invalid("worker.queues.weight must be 1 to %d, not %d",
+				message.MaxQueueWeight, queue.GetWeight())
 		}
-		if q.GetMaxRunning() > message.MaxHeld {
-			return nil, fault.Invalid("worker.queues.max_running must be 1 to %d, or 0 for no limit, not %d",
-				message.MaxHeld, q.GetMaxRunning())
+		if queue.GetMaxRunning() > message.MaxHeld {
+			return nil, fault.Invalid(
+				"worker.queues.max_running must be 1 to %d, or 0 for no limit, not %d",
+				message.MaxHeld, queue.GetMaxRunning())
 		}
-		out.Queues = append(out.Queues, task.QueueWeight{
-			Queue: q.GetQueue(), Weight: uint16(max(q.GetWeight(), 1)), MaxRunning: uint16(q.GetMaxRunning()),
+
+		queues = append(queues, task.QueueWeight{
+			Queue:      name,
+			Weight:     uint16(max(queue.GetWeight(), 1)),
+			MaxRunning: uint16(queue.GetMaxRunning()),
 		})
 	}
-	for _, k := range info.GetKinds() {
-		if err := message.CheckLength("worker.", "kinds", k, message.MaxKind); err != nil {
-			return nil, err
-		}
-	}
-	out.Team = access.From(ctx).TeamIn(out.Queues[0].Queue)
-	var err error
-	out.Labels, err = message.Labels("worker.labels", info.GetLabels())
-	return out, err
+	return queues, nil
 }
 
 // checkKindsLevel refuses a session with more kinds than the cluster's feature level allows. A
@@ -76,12 +116,16 @@ func (s *Service) checkKindsLevel(kinds []string) error {
 	if level >= need || level == task.BaseLevel {
 		return nil
 	}
-	return fault.Invalid("worker.kinds has %d kinds, which requires feature level %d, but the cluster is at level %d: "+
-		"upgrade all servers, or split the worker", len(kinds), need, level)
+	return fault.Invalid(
+		"worker.kinds has %d kinds, which requires feature level %d, but the cluster is at level %d: "+
+			"upgrade all servers, or split the worker",
+		len(kinds), need, level)
 }
 
 // OpenSession opens a session for a worker that uses unary requests.
-func (s *Service) OpenSession(ctx context.Context, req *pb.OpenSessionRequest) (*pb.OpenSessionResponse, error) {
+func (s *Service) OpenSession(
+	ctx context.Context, req *pb.OpenSessionRequest,
+) (*pb.OpenSessionResponse, error) {
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return nil, err
 	}
@@ -92,30 +136,46 @@ func (s *Service) OpenSession(ctx context.Context, req *pb.OpenSessionRequest) (
 	if err := s.checkKindsLevel(open.Kinds); err != nil {
 		return nil, err
 	}
-	ttl := req.GetTtlSeconds()
-	if ttl != 0 && !(ttl >= 1 && ttl <= message.MaxSessionTTL) { // NaN is refused too
-		return nil, fault.Invalid("ttl_seconds must be 1 to %d, or 0 for the server's setting", message.MaxSessionTTL)
-	}
-	open.TTL = task.Duration(ttl * 1e6)
-	res, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), open), true)
+	open.TTL, err = parseSessionTTL(req.GetTtlSeconds())
 	if err != nil {
 		return nil, err
 	}
-	if len(res.Items) != 1 {
+
+	command := node.Once(req.GetRequestId(), open)
+	result, err := node.Propose(ctx, s.node, command, true /* urgent */)
+	if err != nil {
+		return nil, err
+	}
+	if len(result.Items) != 1 {
 		return nil, fault.ErrMixedUp
 	}
-	s.RenewAs(ctx, uint64(res.Items[0].ID))
-	return &pb.OpenSessionResponse{
-		SessionId: uint64(res.Items[0].ID), TtlSeconds: s.node.Sessions().TTLOf(&task.Session{TTL: open.TTL}).Seconds(),
-	}, nil
+
+	id := uint64(result.Items[0].ID)
+	s.RenewAs(ctx, id)
+	ttl := s.node.Sessions().TTLOf(&task.Session{TTL: open.TTL})
+	return &pb.OpenSessionResponse{SessionId: id, TtlSeconds: ttl.Seconds()}, nil
+}
+
+// parseSessionTTL validates and converts ttl_seconds. Zero selects the server's setting.
+func parseSessionTTL(seconds float64) (task.Duration, error) {
+	inRange := seconds >= 1 && seconds <= message.MaxSessionTTL // false for NaN
+	if seconds != 0 && !inRange {
+		return 0, fault.Invalid("ttl_seconds must be 1 to %d, or 0 for the server's setting",
+			message.MaxSessionTTL)
+	}
+	const microsecondsPerSecond = 1e6
+	return task.Duration(seconds * microsecondsPerSecond), nil
 }
 
 // CloseSession ends a session and returns its leased tasks to their queues.
-func (s *Service) CloseSession(ctx context.Context, req *pb.CloseSessionRequest) (*pb.CloseSessionResponse, error) {
+func (s *Service) CloseSession(
+	ctx context.Context, req *pb.CloseSessionRequest,
+) (*pb.CloseSessionResponse, error) {
 	if err := checkSession(req.GetSessionId()); err != nil {
 		return nil, err
 	}
-	return &pb.CloseSessionResponse{}, s.close(ctx, req.GetSessionId())
+	err := s.close(ctx, req.GetSessionId())
+	return &pb.CloseSessionResponse{}, err
 }
 
 func checkSession(id uint64) error {
@@ -135,68 +195,94 @@ func (s *Service) session(ctx context.Context, id uint64) (session task.Session,
 	case !known:
 		return session, task.UnknownSession
 	}
+
 	if err := permit.From(ctx).Session(&session); err != nil {
 		return session, err
 	}
 	return session, s.node.Sessions().SetRenewer(ctx, id)
 }
 
+// close proposes the end of a session, and waits for the result.
 func (s *Service) close(ctx context.Context, session uint64) error {
-	_, err := node.Propose(ctx, s.node, &task.CloseSession{Session: session}, true)
+	_, err := node.Propose(ctx, s.node, &task.CloseSession{Session: session}, true /* urgent */)
 	return err
 }
 
 // Heartbeat renews a session, and compares the worker's list of leases with the state machine's.
-func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.HeartbeatResponse, error) {
-	if err := checkSession(req.GetSessionId()); err != nil {
+func (s *Service) Heartbeat(
+	ctx context.Context, req *pb.HeartbeatRequest,
+) (*pb.HeartbeatResponse, error) {
+	// Parse the whole request before it has any effect.
+	id := req.GetSessionId()
+	if err := checkSession(id); err != nil {
 		return nil, err
 	}
 	held, err := parseHeldLeases(req.GetHeld())
 	if err != nil {
 		return nil, err
 	}
-	reports := make(map[uint64]task.ProgressItem, len(req.GetProgress()))
-	for _, p := range req.GetProgress() {
-		item, err := progressItem(p)
-		if err != nil {
-			return nil, err
-		}
-		reports[item.Token] = item
+	reports, err := progressByToken(req)
+	if err != nil {
+		return nil, err
 	}
 	steps, err := parseSteps(req.GetRunningSteps(), s.now())
 	if err != nil {
 		return nil, err
 	}
-	session, err := s.session(ctx, req.GetSessionId())
+
+	session, err := s.session(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.node.Sessions().Renew(req.GetSessionId()); err != nil {
+	if err := s.node.Sessions().Renew(id); err != nil {
 		return nil, s.renewalError(err)
 	}
-	foreign, err := s.reconcile(req.GetSessionId(), held, s.unlistedOf(req.GetSessionId()))
+
+	foreign, err := s.reconcile(id, held, s.unlistedOf(id))
 	if err != nil {
 		return nil, err
 	}
-	if err := s.node.Sessions().SaveStarts(ctx, req.GetSessionId()); err != nil {
+	if err := s.node.Sessions().SaveStarts(ctx, id); err != nil {
 		return nil, err
 	}
-	s.replays.prune(req.GetSessionId(), s.endedResponses)
-	s.recordSteps(req.GetSessionId(), steps)
+	s.replays.prune(id, s.endedResponses)
+	s.recordSteps(id, steps)
 	if len(reports) > 0 {
-		s.recordProgress(req.GetSessionId(), reports)
+		s.recordProgress(id, reports)
 	}
-	out := &pb.HeartbeatResponse{TtlSeconds: s.node.Sessions().TTLOf(&session).Seconds()}
-	s.node.Machine(func(m *task.Machine) { out.Draining = m.SessionDrains(req.GetSessionId()) })
-	stopping, cancelling := s.leasesToStop(req.GetSessionId())
-	for _, l := range stopping {
-		out.Stopping = append(out.Stopping, stopRequest(l))
+
+	response := s.heartbeatResponse(&session)
+	response.Revoked = s.revocations(ctx, id, foreign)
+	return response, nil
+}
+
+// progressByToken returns the last progress report of each lease in a heartbeat.
+func progressByToken(req *pb.HeartbeatRequest) (map[uint64]task.ProgressItem, error) {
+	reports := make(map[uint64]task.ProgressItem, len(req.GetProgress()))
+	for _, progress := range req.GetProgress() {
+		item, err := progressItem(progress)
+		if err != nil {
+			return nil, err
+		}
+		reports[item.Token] = item
 	}
-	for _, l := range cancelling {
-		out.Cancelling = append(out.Cancelling, cancelNotice(l))
+	return reports, nil
+}
+
+// heartbeatResponse tells a worker its TTL, whether it is being drained, and which of its tasks are
+// to be stopped or cancelled.
+func (s *Service) heartbeatResponse(session *task.Session) *pb.HeartbeatResponse {
+	response := &pb.HeartbeatResponse{TtlSeconds: s.node.Sessions().TTLOf(session).Seconds()}
+	s.node.Machine(func(m *task.Machine) { response.Draining = m.SessionDrains(session.ID) })
+
+	stopping, cancelling := s.leasesToStop(session.ID)
+	for _, lease := range stopping {
+		response.Stopping = append(response.Stopping, stopRequest(lease))
 	}
-	out.Revoked = s.revocations(ctx, req.GetSessionId(), foreign)
-	return out, nil
+	for _, lease := range cancelling {
+		response.Cancelling = append(response.Cancelling, cancelNotice(lease))
+	}
+	return response
 }
 
 // recordProgress proposes progress reports for the tasks that the session holds. It does not wait
@@ -213,7 +299,9 @@ func (s *Service) recordProgress(session uint64, reports map[uint64]task.Progres
 	if len(items) == 0 {
 		return
 	}
-	s.node.Submit([]task.Command{&task.Progress{Items: items}}, false, func([]task.Result, error) {})
+
+	commands := []task.Command{&task.Progress{Items: items}}
+	s.node.Submit(commands, false /* urgent */, func([]task.Result, error) {})
 }
 
 // unlistedOf returns the tracker of missing leases for a session that uses unary requests, creating
@@ -221,18 +309,19 @@ func (s *Service) recordProgress(session uint64, reports map[uint64]task.Progres
 func (s *Service) unlistedOf(session uint64) *unlisted {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	u := s.unlisted[session]
-	if u == nil {
-		u = &unlisted{}
-		s.unlisted[session] = u
+	tracker := s.unlisted[session]
+	if tracker == nil {
+		tracker = &unlisted{}
+		s.unlisted[session] = tracker
 	}
-	return u
+	return tracker
 }
 
 // forget drops the local state of the given sessions, or of all sessions if sessions is nil.
 func (s *Service) forget(sessions []uint64) {
 	s.replays.forget(sessions)
 	s.steps.forget(sessions)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if sessions == nil {

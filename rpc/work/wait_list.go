@@ -7,6 +7,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A wait list gives the workers of a queue their turns. It collects the candidates for some tasks
+// in round-robin order, and deal (deal.go) divides the tasks among them. There are two occasions:
+//
+//   - share is for tasks that are already pending in the state machine.
+//   - offer is for an arrival: tasks in a log entry that has not been applied yet. Their Lease
+//     commands are added to the same entry (dispatcher_companions.go).
+//
+// If there are enough requesters, both collect one more candidate than there are tasks. That
+// candidate has no turn, but it can relieve the one before it.
+
 // waitList holds the requesters of one queue or queue pattern, which take turns. It is guarded by
 // dispatcher.mu.
 //
@@ -31,7 +41,7 @@ type waitList struct {
 // instead, so their results mark the list as dirty again, and that worker has the next turn.
 func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leaseProposal, examined int) {
 	candidates := make([]candidate, 0, usualCandidates)
-	turns := 1
+	turns := 1 // how many candidates use up their turn; see advancePast
 	var idle idleReplicas
 	for place, t := range l.inTurn {
 		room := t.available()
@@ -42,16 +52,24 @@ func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leasePropos
 			t.starve()
 			continue
 		}
-		if pending := t.look(m, false); pending > 0 {
-			tasks := pending - l.requested
-			candidates = append(candidates, candidate{requester: t, place: place, tasks: tasks, room: room})
-			if tasks < len(candidates) {
+
+		pending := t.look(m, false /* mayBeRecorded */)
+		if pending > 0 {
+			unrequested := pending - l.requested
+			candidates = append(candidates, candidate{
+				requester: t,
+				place:     place,
+				tasks:     unrequested,
+				room:      room,
+			})
+			if unrequested < len(candidates) { // no task is left for this candidate's own turn
 				turns = len(candidates) - 1
 				break
 			}
 		} else {
 			idle.add(t)
 		}
+
 		examined++
 		if examined == maxCandidates {
 			l.advancePast(place) // if there is no candidate, the next search continues here
@@ -62,6 +80,7 @@ func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leasePropos
 	if len(candidates) == 0 || turns == 0 {
 		return asks, examined
 	}
+
 	l.advancePast(candidates[turns-1].place)
 	for _, c := range deal(candidates) {
 		asks = c.requester.ask(asks, c.dealt, l)
@@ -72,14 +91,20 @@ func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leasePropos
 // offer deals the tasks of an arrival to at most limit requesters. candidates is an empty buffer
 // for the result.
 func (l *waitList) offer(candidates []candidate, a *arrival, limit int) []candidate {
-	turns := 1
+	turns := 1 // how many candidates use up their turn; see advancePast
 	for place, t := range l.inTurn {
 		room := t.available()
 		if room <= 0 || !t.accepts(a) || isSurplus(t, candidates) {
 			continue
 		}
-		candidates = append(candidates, candidate{requester: t, place: place, tasks: a.count, room: room, turnOnly: t.emptyCompanion.Load()})
-		if a.count < len(candidates) {
+		candidates = append(candidates, candidate{
+			requester: t,
+			place:     place,
+			tasks:     a.count,
+			room:      room,
+			turnOnly:  t.emptyCompanion.Load(),
+		})
+		if a.count < len(candidates) { // no task is left for this candidate's own turn
 			turns = a.count
 			break
 		}
@@ -87,13 +112,17 @@ func (l *waitList) offer(candidates []candidate, a *arrival, limit int) []candid
 	if len(candidates) == 0 {
 		return nil
 	}
-	if sharing := min(len(candidates), a.count); sharing > limit { // share serves the others later
+
+	// If more than limit candidates would get tasks, the first of them are dealt only their
+	// proportional part. share serves the others later.
+	if sharing := min(len(candidates), a.count); sharing > limit {
 		turns = limit
 		candidates = candidates[:limit]
 		for i := range candidates {
 			candidates[i].tasks = a.count * limit / sharing
 		}
 	}
+
 	l.advancePast(candidates[turns-1].place)
 	return deal(candidates)
 }
@@ -129,8 +158,11 @@ func (l *waitList) advancePast(place int) {
 	l.next = place + 1
 }
 
+// add inserts a requester in the order of sessions.
 func (l *waitList) add(t *leaseRequester) {
-	place := sort.Search(len(l.requesters), func(i int) bool { return l.requesters[i].session > t.session })
+	place := sort.Search(len(l.requesters), func(i int) bool {
+		return l.requesters[i].session > t.session
+	})
 	if t.session <= l.served { // it waits for the next round
 		place = min(place, l.next)
 		l.next++
@@ -138,14 +170,14 @@ func (l *waitList) add(t *leaseRequester) {
 	l.requesters = slices.Insert(l.requesters, place, t)
 }
 
+// remove deletes a requester without changing the order of the others' turns.
 func (l *waitList) remove(t *leaseRequester) {
-	for i, other := range l.requesters {
-		if other == t {
-			l.requesters = append(l.requesters[:i], l.requesters[i+1:]...)
-			if l.next > i {
-				l.next--
-			}
-			return
-		}
+	place := slices.Index(l.requesters, t)
+	if place < 0 {
+		return
+	}
+	l.requesters = slices.Delete(l.requesters, place, place+1)
+	if l.next > place {
+		l.next--
 	}
 }

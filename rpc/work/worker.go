@@ -17,6 +17,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file has the methods that list, inspect, drain and evict workers. In the API, a worker is an
+// open session (session.go). A request names one by its session ID, or by its worker_id: a name
+// that the worker chose, which need not be unique.
+
 // maxWorkerTasks limits the tasks that GetWorker returns.
 const maxWorkerTasks = 100
 
@@ -25,93 +29,137 @@ var errDrained = fault.New(codes.FailedPrecondition, "session_draining",
 	"this session is being drained and gets no more tasks: finish the leased tasks, then close it")
 
 // ListWorkers returns the open sessions that the caller may see.
-func (s *Service) ListWorkers(ctx context.Context, _ *pb.ListWorkersRequest) (*pb.ListWorkersResponse, error) {
+func (s *Service) ListWorkers(
+	ctx context.Context, _ *pb.ListWorkersRequest,
+) (*pb.ListWorkersResponse, error) {
+	granted := permit.From(ctx)
 	var sessions []task.Session
 	var outcomes []*pb.WorkerOutcomes
-	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		sessions = permit.From(ctx).Sessions(v)
+	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
+		sessions = granted.Sessions(v)
 		for i := range sessions {
-			outcomes = append(outcomes, viewOutcomes(permit.From(ctx), v, sessions[i].ID))
+			outcomes = append(outcomes, viewOutcomes(granted, v, sessions[i].ID))
 		}
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	out := &pb.ListWorkersResponse{}
+
+	response := &pb.ListWorkersResponse{}
 	for i := range sessions {
-		out.Workers = append(out.Workers, s.viewWorker(&sessions[i]))
-		out.Workers[i].Outcomes = outcomes[i]
+		worker := s.viewWorker(&sessions[i])
+		worker.Outcomes = outcomes[i]
+		response.Workers = append(response.Workers, worker)
 	}
-	return out, nil
+	return response, nil
 }
 
-func (s *Service) viewWorker(t *task.Session) *pb.Worker {
-	info := &pb.WorkerInfo{WorkerId: t.Worker, Kinds: t.Kinds, Pool: t.Pool, Labels: message.LabelMap(t.Labels)}
-	for _, q := range t.Queues {
-		info.Queues = append(info.Queues, &pb.QueueWeight{Queue: q.Queue, Weight: uint32(q.Weight), MaxRunning: uint32(q.MaxRunning)})
+// viewWorker converts a session to its API message, and adds its last heartbeat and any pause.
+func (s *Service) viewWorker(session *task.Session) *pb.Worker {
+	worker := &pb.Worker{
+		SessionId:   session.ID,
+		Info:        viewWorkerInfo(session),
+		Running:     session.Running,
+		OpenedAt:    message.Timestamp(session.OpenedAt),
+		Draining:    session.Draining,
+		SilentSince: message.Timestamp(session.SilentSince),
 	}
-	w := &pb.Worker{SessionId: t.ID, Info: info, Running: t.Running, OpenedAt: message.Timestamp(t.OpenedAt), Draining: t.Draining, SilentSince: message.Timestamp(t.SilentSince)}
-	if beat := s.node.Sessions().LastBeat(t.ID); !beat.IsZero() {
-		w.HeartbeatAt = message.Timestamp(beat.UnixMicro())
+	if beat := s.node.Sessions().LastBeat(session.ID); !beat.IsZero() {
+		worker.HeartbeatAt = message.Timestamp(beat.UnixMicro())
 	}
-	if pause := s.node.Sessions().Pause(t.ID); pause.Reason != "" {
-		w.PausedReason = pause.Reason
-		w.PausedSince = message.Timestamp(pause.Since.UnixMicro())
+	if pause := s.node.Sessions().Pause(session.ID); pause.Reason != "" {
+		worker.PausedReason = pause.Reason
+		worker.PausedSince = message.Timestamp(pause.Since.UnixMicro())
 	}
-	return w
+	return worker
+}
+
+// viewWorkerInfo returns the description with which a worker opened its session.
+func viewWorkerInfo(session *task.Session) *pb.WorkerInfo {
+	info := &pb.WorkerInfo{
+		WorkerId: session.Worker,
+		Kinds:    session.Kinds,
+		Pool:     session.Pool,
+		Labels:   message.LabelMap(session.Labels),
+	}
+	for _, queue := range session.Queues {
+		info.Queues = append(info.Queues, &pb.QueueWeight{
+			Queue:      queue.Queue,
+			Weight:     uint32(queue.Weight),
+			MaxRunning: uint32(queue.MaxRunning),
+		})
+	}
+	return info
 }
 
 // GetWorker returns a session and its running tasks.
-func (s *Service) GetWorker(ctx context.Context, req *pb.GetWorkerRequest) (*pb.GetWorkerResponse, error) {
-	out := &pb.GetWorkerResponse{}
-	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		session, err := findOwnWorker(permit.From(ctx), v, req.GetWorker())
+func (s *Service) GetWorker(
+	ctx context.Context, req *pb.GetWorkerRequest,
+) (*pb.GetWorkerResponse, error) {
+	granted := permit.From(ctx)
+	response := &pb.GetWorkerResponse{}
+	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
+		session, err := findOwnWorker(granted, v, req.GetWorker())
 		if err != nil {
 			return err
 		}
-		out.Worker = s.viewWorker(&session)
-		out.Worker.Outcomes = viewOutcomes(permit.From(ctx), v, session.ID)
-		out.HasBacklog = new(v.HasBacklog(session.ID) || v.HasUnblocked(session.ID))
-		for _, l := range v.SessionLeases(session.ID) {
-			if len(out.Tasks) == maxWorkerTasks {
-				break
-			}
-			t, ok, err := v.Task(l.ID)
-			if err != nil {
-				return err
-			}
-			if ok && permit.From(ctx).Views(t.Queue) {
-				out.Tasks = append(out.Tasks, message.ViewTask(&t, true))
-			}
-		}
-		return nil
+		response.Worker = s.viewWorker(&session)
+		response.Worker.Outcomes = viewOutcomes(granted, v, session.ID)
+		response.HasBacklog = new(v.HasBacklog(session.ID) || v.HasUnblocked(session.ID))
+		response.Tasks, err = viewLeasedTasks(granted, v, session.ID)
+		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	return response, nil
+}
+
+// viewLeasedTasks returns the tasks of a session that the caller may see, at most maxWorkerTasks.
+func viewLeasedTasks(p *permit.Permit, v *raftfsm.View, session uint64) ([]*pb.Task, error) {
+	var tasks []*pb.Task
+	for _, lease := range v.SessionLeases(session) {
+		if len(tasks) == maxWorkerTasks {
+			break
+		}
+		leased, ok, err := v.Task(lease.ID)
+		if err != nil {
+			return nil, err
+		}
+		if ok && p.Views(leased.Queue) {
+			tasks = append(tasks, message.ViewTask(&leased, true /* omitPayload */))
+		}
+	}
+	return tasks, nil
 }
 
 // DrainWorker marks a session as draining. Its stream is notified when the command is applied.
-func (s *Service) DrainWorker(ctx context.Context, req *pb.DrainWorkerRequest) (*pb.DrainWorkerResponse, error) {
+func (s *Service) DrainWorker(
+	ctx context.Context, req *pb.DrainWorkerRequest,
+) (*pb.DrainWorkerResponse, error) {
 	session, err := s.worker(ctx, req.GetWorker())
 	if err != nil {
 		return nil, err
 	}
-	res, err := node.Propose(ctx, s.node, &task.DrainSession{Session: session.ID}, true)
+
+	drain := &task.DrainSession{Session: session.ID}
+	result, err := node.Propose(ctx, s.node, drain, true /* urgent */)
 	if err != nil {
 		return nil, err
 	}
-	if res.Items[0].Code != task.OK {
+	if result.Items[0].Code != task.OK {
 		return nil, noWorker(req.GetWorker())
 	}
-	session.Draining = true
+
+	session.Draining = true // this copy was read before the command was applied
 	return &pb.DrainWorkerResponse{Worker: s.viewWorker(&session)}, nil
 }
 
 // EvictWorker closes a session on behalf of an operator, with the same effect as CloseSession.
-func (s *Service) EvictWorker(ctx context.Context, req *pb.EvictWorkerRequest) (*pb.EvictWorkerResponse, error) {
+func (s *Service) EvictWorker(
+	ctx context.Context, req *pb.EvictWorkerRequest,
+) (*pb.EvictWorkerResponse, error) {
 	session, err := s.worker(ctx, req.GetWorker())
 	if err != nil {
 		return nil, err
@@ -124,14 +172,15 @@ func (s *Service) EvictWorker(ctx context.Context, req *pb.EvictWorkerRequest) (
 
 // worker finds a session by its ID or worker_id.
 func (s *Service) worker(ctx context.Context, name string) (found task.Session, err error) {
-	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
+	err = s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		found, err = findOwnWorker(permit.From(ctx), v, name)
 		return err
 	})
 	return found, err
 }
 
-// findOwnWorker prefers the caller's sessions, so that two teams can use the same worker_id.
+// findOwnWorker is findWorker with authorization. It prefers the caller's sessions, so that two
+// teams can use the same worker_id.
 func findOwnWorker(p *permit.Permit, v *raftfsm.View, name string) (task.Session, error) {
 	// Workers ask about their own sessions by ID, which must not cost a copy of all others.
 	if id, err := strconv.ParseUint(name, 10, 64); err == nil {
@@ -144,7 +193,9 @@ func findOwnWorker(p *permit.Permit, v *raftfsm.View, name string) (task.Session
 	if err == nil {
 		return own, nil
 	}
-	if other, missing := findWorker(v.Sessions(), name); missing == nil {
+
+	// If the name belongs to a session that the caller cannot list, the permit decides.
+	if other, otherErr := findWorker(v.Sessions(), name); otherErr == nil {
 		return other, p.Session(&other)
 	}
 	return own, err
@@ -155,15 +206,17 @@ func findWorker(all []task.Session, name string) (task.Session, error) {
 	if name == "" {
 		return task.Session{}, fault.Invalid("worker is required: a session's ID, or a worker_id")
 	}
+
 	if id, err := strconv.ParseUint(name, 10, 64); err == nil {
 		if i := slices.IndexFunc(all, func(s task.Session) bool { return s.ID == id }); i >= 0 {
 			return all[i], nil
 		}
 	}
+
 	var named []task.Session
-	for _, s := range all {
-		if s.Worker == name {
-			named = append(named, s)
+	for _, session := range all {
+		if session.Worker == name {
+			named = append(named, session)
 		}
 	}
 	switch len(named) {
@@ -172,18 +225,26 @@ func findWorker(all []task.Session, name string) (task.Session, error) {
 	case 1:
 		return named[0], nil
 	}
-	const shown = 10
-	ids := make([]string, 0, shown)
-	for i := range named[:min(len(named), shown)] {
-		ids = append(ids, strconv.FormatUint(named[i].ID, 10))
+	return task.Session{}, ambiguousWorker(name, named)
+}
+
+// ambiguousWorker returns the error for a worker_id that several sessions have. It lists the first
+// of their IDs.
+func ambiguousWorker(name string, sessions []task.Session) error {
+	const maxShown = 10
+	ids := make([]string, 0, maxShown)
+	for i := range min(len(sessions), maxShown) {
+		ids = append(ids, strconv.FormatUint(sessions[i].ID, 10))
 	}
-	if len(named) > shown {
+	if len(sessions) > maxShown {
 		ids = append(ids, "…")
 	}
-	return task.Session{}, fault.New(codes.FailedPrecondition, "ambiguous",
-		"%d sessions have the worker_id %q: specify a session ID: %s", len(named), message.Clip(name), strings.Join(ids, ", "))
+	return fault.New(codes.FailedPrecondition, "ambiguous",
+		"%d sessions have the worker_id %q: specify a session ID: %s",
+		len(sessions), message.Clip(name), strings.Join(ids, ", "))
 }
 
 func noWorker(name string) error {
-	return fault.NotFound("no worker %q: no open session has this ID or worker_id", message.Clip(name))
+	return fault.NotFound("no worker %q: no open session has this ID or worker_id",
+		message.Clip(name))
 }
