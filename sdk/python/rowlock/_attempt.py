@@ -67,8 +67,10 @@ class Attempt(Handler):
     def connect(self, lease: Message, deadline: float) -> Control:
         """Give the attempt the leased task of the API, and the time at which it times out."""
         state = self.control
-        state.store, state.lease, state.deadline = self.store, lease, deadline
-        state.attempts_left = lease.get("attempts_left") or 0
+        state.steps.store = self.store
+        state.lease = lease
+        state.deadline = deadline
+        state.retrying.attempts_left = lease.get("attempts_left") or 0
         return state
 
     def run(self, task: Task[..., Any, Any], loop: AsyncThread | None = None) -> Outcome:
@@ -106,7 +108,7 @@ class Attempt(Handler):
             return outcome.failed(self.running, e)
         finally:
             target.close()
-            self.control.tell_stop = None
+            self.control.stopping.tell_stop = None
 
     def _for_django(self, middleware: Middleware) -> list[Middleware]:
         """Manage connections only in a worker. Elsewhere they belong to the caller, which may be in a transaction."""
@@ -157,7 +159,8 @@ class Attempt(Handler):
                 end = self._run_on(loop, task) if loop else self._run_on_new_loop(task)
             else:
                 end = self.run(task, AsyncThread(loop) if loop else None)
-        if self.control.interrupted and end.state != "suspended":  # a worker ignores what a stuck handler returns or raises
+        # A worker ignores what a stuck handler returns or raises.
+        if self.control.stopping.interrupted and end.state != "suspended":
             return outcome.failed(
                 running, end.exception if isinstance(end.exception, errors.Stopped) else errors.Stopped("timeout")
             )
@@ -197,7 +200,7 @@ class Attempt(Handler):
         ended.wait(STOP_TIMEOUT)
         while not ended.wait(POLL_INTERVAL):
             if self.target is not None and not _is_debugged(self.target):
-                self.control.abandoned = True
+                self.control.stopping.abandoned = True
                 self.interrupt()
 
 

@@ -1,4 +1,13 @@
-"""The state of an attempt that its handler does not see. Workers, test doubles and steps share it through `control`."""
+"""The state of an attempt that its handler does not see.
+
+Each `RunningTask` has a `Control`, which the `control` function returns. The code that runs the handler (a worker, or a test
+double that stands in for one) shares it with the code that the handler calls, such as steps. It has four parts:
+
+- `Stopping`: whether the handler must stop, and how it has been told.
+- `WorkerLink`: where its progress and output go, and what is known about its worker.
+- `Retrying`: whether a failure is retried, and who is notified of it.
+- `StepState`: what its steps need.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +29,7 @@ from rowlock._steps.timeouts import Limit
 from rowlock.errors import RetryAfter, Snooze
 
 step_limit: ContextVar[Limit | None] = ContextVar("rowlock_step_limit", default=None)
-"""That of the step whose function is running."""
+"""The time limit of the step whose function is running."""
 
 step_stream: ContextVar[StepStream | None] = ContextVar("rowlock_step_stream", default=None)
 """The stream of the step whose function is running, if its worker sends streams."""
@@ -31,7 +40,10 @@ OnStep = Callable[[str, str, float | None], None]
 ARGUMENT_WAIT = 3600.0
 """For how many seconds in a row a task with an unknown argument is postponed before an attempt fails."""
 
-_wait_lock = _fork.Lock()
+_UNREACHED_TIME_LEVEL = 9
+"""The feature level from which the servers measure how long a task has been postponed without reaching its function."""
+
+_wait_lock = _fork.Lock()  # guards the creation of `Stopping._changed`
 
 
 class Listener(Protocol):
@@ -50,51 +62,32 @@ class StepStream(Protocol):
     def end(self) -> None: ...
 
 
-class Control:
-    """Stops a handler, and connects it to the worker or the double that runs it."""
+class Stopping:
+    """Whether the handler must stop, and how it has been told. `Control.stop` sets the cause."""
 
     def __init__(self) -> None:
-        self.cause = ""  # why the handler must stop
+        self.cause = ""  # why the handler must stop; empty while it may continue
+        self.tell_stop: Callable[[], object] | None = None  # cancels an async handler
         self.told: Callable[[], BaseException | None] | None = None  # a weak reference to the latest `Stopped` that it got
         self.interrupted = False  # an exception was raised in the handler at an arbitrary point
         self.abandoned = False  # the worker has reported the attempt as stuck, and ignores its outcome
-        self.tell_stop: Callable[[], object] | None = None
-        self.note: Callable[[int, str], None] | None = None
-        self.note_step: OnStep | None = None
-        self.out: Callable[[str], object] | None = None
-        self.open_stream: Callable[[str, int], StepStream] | None = None  # takes a step's name and iteration
-        self.store: Store | None = None
-        self.lease: Message = {}  # the leased task of the API
-        self.baggage: dict[str, str] = {}  # decoded headers, which stay out of `labels` because handlers may copy those
-        self.deadline = math.inf  # of the attempt, on the clock of `running.now`
-        self.journal: Listener | None = None  # created by the first use of steps
-        self.branches: Branches | None = None
-        self.attempts_left = 0  # that may fail, including this one; 0 if the servers do not say
-        self.restarted = False  # progress has restarted the count of attempts, as far as the worker can tell
-        self.retry_test: Callable[[BaseException], bool] | None = None  # from `retry_on`, once the handler has started
-        self.expects_deploys = False  # a worker with newer code may take the task, which never happens in a test
-        self.concurrency = 0  # of the worker's process; 0 without a worker
-        self.unreached = ""  # why the task is postponed without reaching its function
-        # These get the error of a step that will be retried, and whether its class differs from that of the step's previous error.
-        self.on_step_retry: tuple[Callable[[Exception, bool], object], ...] = ()
-        # After a failure, a worker calls this with the task's earlier errors, in a thread that may block.
-        self.on_earlier_errors: Callable[[list[str]], object] | None = None
         self._changed: threading.Condition | None = None  # created by `wait`, because most handlers never need it
-
-    def retries(self, error: BaseException) -> bool:
-        """Report whether `retry_on` includes an error."""
-        if self.retry_test is None or isinstance(error, RetryAfter) or self.retry_test(error):
-            return True
-        return bool(group := members(error)) and all(map(self.retries, group))
 
     def wait(self, seconds: float, until: Callable[[], bool] = bool) -> None:
         """Block for a time, or until the handler or its step must stop. `wake` also lets it check `until`."""
         with _wait_lock:
-            changed = self._changed = self._changed or threading.Condition()
+            if self._changed is None:
+                self._changed = threading.Condition()
+            changed = self._changed
+
         limit = step_limit.get()
-        left = min(seconds, limit.deadline - time.monotonic() if limit else math.inf)
+        left_of_step = limit.deadline - time.monotonic() if limit else math.inf
+
+        def is_over() -> bool:
+            return bool(self.cause or (limit and limit.cancelled) or until())
+
         with changed:
-            changed.wait_for(lambda: self.cause or (limit and limit.cancelled) or until(), left)
+            changed.wait_for(is_over, min(seconds, left_of_step))
 
     def wake(self) -> None:
         """Let `wait` check whether to return."""
@@ -107,27 +100,103 @@ class Control:
         self.told = weakref.ref(error)
         return error
 
+
+class WorkerLink:
+    """Connects a handler to the worker or the test double that runs it. A callback is None if there is no receiver."""
+
+    def __init__(self) -> None:
+        self.note: Callable[[int, str], None] | None = None  # takes the progress: a percentage and a message
+        self.note_step: OnStep | None = None
+        self.out: Callable[[str], object] | None = None  # takes the task's output
+        self.open_stream: Callable[[str, int], StepStream] | None = None  # takes a step's name and iteration
+        self.expects_deploys = False  # a worker with newer code may take the task, which never happens in a test
+        self.concurrency = 0  # of the worker's process; 0 without a worker
+
+    def disconnect(self) -> None:
+        """Drop the callbacks."""
+        self.out = None
+        self.open_stream = None
+        self.note = None
+        self.note_step = None
+
+
+class Retrying:
+    """Whether a failure of the attempt is retried, and who is notified of failures."""
+
+    def __init__(self) -> None:
+        self.attempts_left = 0  # that may fail, including this one; 0 if the servers do not say
+        self.restarted = False  # progress has restarted the count of attempts, as far as the worker can tell
+        self.retry_test: Callable[[BaseException], bool] | None = None  # from `retry_on`, once the handler has started
+        # These get the error of a step that will be retried, and whether its class differs from that of the step's previous error.
+        self.on_step_retry: tuple[Callable[[Exception, bool], object], ...] = ()
+        # After a failure, a worker calls this with the task's earlier errors, in a thread that may block.
+        self.on_earlier_errors: Callable[[list[str]], object] | None = None
+
+    def retries(self, error: BaseException) -> bool:
+        """Report whether `retry_on` includes an error or, for an exception group, all of its members."""
+        if self.retry_test is None or isinstance(error, RetryAfter) or self.retry_test(error):
+            return True
+        group = members(error)
+        return bool(group) and all(map(self.retries, group))
+
+    def disconnect(self) -> None:
+        """Drop the callbacks that are notified of failures."""
+        self.on_step_retry = ()
+        self.on_earlier_errors = None
+
+
+class StepState:
+    """What the steps of an attempt need."""
+
+    def __init__(self) -> None:
+        self.store: Store | None = None  # None before and after the attempt
+        self.journal: Listener | None = None  # created by the first use of steps
+        self.branches: Branches | None = None  # set when the handler starts
+
+    def disconnect(self) -> None:
+        """Drop everything. The store is first, so that a thread that outlives the handler cannot create another journal."""
+        self.store = None
+        self.journal = None
+        self.branches = None
+
+
+class Control:
+    """The state of one attempt. Its methods are those that involve several of its parts."""
+
+    def __init__(self) -> None:
+        self.lease: Message = {}  # the leased task of the API
+        self.deadline = math.inf  # of the attempt, on the clock of `running.now`
+        self.baggage: dict[str, str] = {}  # decoded headers, which stay out of `labels` because handlers may copy those
+        self.unreached = ""  # why the task is postponed without reaching its function
+
+        self.stopping = Stopping()
+        self.worker = WorkerLink()
+        self.retrying = Retrying()
+        self.steps = StepState()
+
     def cancel(self) -> None:
         """Note that a graceful cancellation waits to be delivered."""
         self.lease["cancel_requested"] = True
-        if (journal := self.journal) is not None:
+        if (journal := self.steps.journal) is not None:
             journal.request_cancellation()
 
     def stop(self, cause: str) -> None:
-        """Ask the handler to stop."""
-        if not self.cause:
-            self.cause = cause
-            self.wake()
-            if (tell := self.tell_stop) is not None:
-                tell()
-            if (journal := self.journal) is not None:
-                journal.on_stop()
+        """Ask the handler to stop. Only the first cause counts."""
+        if self.stopping.cause:
+            return
+        self.stopping.cause = cause
+        self.stopping.wake()
+        if (tell := self.stopping.tell_stop) is not None:
+            tell()
+        if (journal := self.steps.journal) is not None:
+            journal.on_stop()
 
     def disconnect(self) -> None:
         """Drop the references to the worker, after the attempt."""
-        self.out = self.open_stream = self.note = self.tell_stop = self.store = self.journal = self.branches = None
-        self.on_step_retry, self.on_earlier_errors = (), None
-        self.note_step = None
+        self.worker.disconnect()
+        self.stopping.tell_stop = None
+        self.steps.disconnect()
+        self.retrying.disconnect()
 
 
 class Controlled(Protocol):
@@ -147,22 +216,27 @@ def control(task: Controlled) -> Control:
 
 def is_last_attempt(task: Controlled) -> bool:
     """Report whether a failure makes the task a dead letter. Below feature level 10, it is an estimate."""
-    if left := control(task).attempts_left:
+    retrying = control(task).retrying
+    if left := retrying.attempts_left:
         return left == 1
-    return (1 if control(task).restarted else task.attempt - task.worker_deaths) >= task.max_attempts
+    counted = 1 if retrying.restarted else task.attempt - task.worker_deaths
+    return counted >= task.max_attempts
 
 
 def codec_may_shrink(task: Controlled | None) -> bool:
     """Report whether the size of a task's result is known only after the handler, once the codec has encoded it."""
-    store = None if task is None else control(task).store
+    if task is None:
+        return False
+    store = control(task).steps.store
     return store is not None and store.codec_may_shrink
 
 
 def wait_for_worker(task: Controlled, requirement: str) -> float:
     """Report that only another worker can run the task, and return its snooze, which is longer the older it is."""
-    if note := control(task).note:
+    if note := control(task).worker.note:
         note(0, f"waits for a worker {requirement}")
-    return min(max(time.time() - task.enqueued_at.timestamp() if task.enqueued_at else 0.0, 10.0), 300.0)
+    age = time.time() - task.enqueued_at.timestamp() if task.enqueued_at else 0.0
+    return _clamp(age, shortest=10.0, longest=300.0)
 
 
 def postpone_for_argument(task: Controlled, problem: str) -> None:
@@ -172,8 +246,17 @@ def postpone_for_argument(task: Controlled, problem: str) -> None:
     """
     state = control(task)
     waited = state.lease.get("unreached_seconds", 0.0)
-    if state.expects_deploys and state.lease.get("feature_level", 0) >= 9 and waited < ARGUMENT_WAIT:
-        state.unreached = _text.truncate(problem, 500)
-        if state.note:
-            state.note(0, f"waits for a worker with newer code: {state.unreached}")
-        raise Snooze(min(max(waited, 1.0), 60.0, ARGUMENT_WAIT - waited))
+    servers_measure_wait = state.lease.get("feature_level", 0) >= _UNREACHED_TIME_LEVEL
+    may_wait = state.worker.expects_deploys and servers_measure_wait and waited < ARGUMENT_WAIT
+    if not may_wait:
+        return
+
+    state.unreached = _text.truncate(problem, 500)
+    if note := state.worker.note:
+        note(0, f"waits for a worker with newer code: {state.unreached}")
+    snooze = _clamp(waited, shortest=1.0, longest=60.0)
+    raise Snooze(min(snooze, ARGUMENT_WAIT - waited))
+
+
+def _clamp(seconds: float, *, shortest: float, longest: float) -> float:
+    return min(max(seconds, shortest), longest)

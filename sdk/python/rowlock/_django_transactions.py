@@ -46,4 +46,4 @@ def _attempt_without_worker() -> Control | None:
     if running is None:
         return None
     attempt = control(running)
-    return attempt if attempt.store and attempt.store.simulated else None
+    return attempt if attempt.steps.store and attempt.steps.store.simulated else None

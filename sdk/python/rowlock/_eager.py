@@ -59,7 +59,7 @@ class _Tasks(Cluster):
 
     def runs(self, task: RunningTask) -> bool:
         """Report whether a handler is that of one of these tasks."""
-        return control(task).store is self._store
+        return control(task).steps.store is self._store
 
     def _caller(self) -> int:
         """Return the calling thread. An async handler or a branch acts for the thread that runs its task."""

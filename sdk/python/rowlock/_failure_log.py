@@ -32,7 +32,7 @@ def log_failure(running: RunningTask, error: BaseException | None, serious: bool
 def report_failure(message: Message, cause: str, error: BaseException, serious: bool) -> None:
     """Log a failure that the handler did not raise, possibly in another process. `cause` is why it was told to stop."""
     running = read_task(message)
-    control(running).attempts_left = message.get("attempts_left") or 0
+    control(running).retrying.attempts_left = message.get("attempts_left") or 0
     control(running).stop(cause)
 
     remark = ""

@@ -101,7 +101,9 @@ class Handler:
 
     def interrupt(self, cleanup_timeout: float = math.inf) -> None:
         """Raise `Stopped` or `Interrupted` in the handler. While it holds either, wait up to `cleanup_timeout` in total."""
-        state, told, target = self.control, self.control.told, self.occupied()
+        stopping = self.control.stopping
+        told = stopping.told
+        target = self.occupied()
         awaiting = self.coroutine if target is None else None  # it has been cancelled once
         if told or awaiting:
             self.cleanup_ends = min(self.cleanup_ends, now() + cleanup_timeout)
@@ -112,12 +114,12 @@ class Handler:
         if now() < self.interrupt_at or (told and told() and now() < self.cleanup_ends) or target is None:
             return
         self.interrupt_at = now() + INTERVAL
-        base = Interrupted if told or not state.abandoned else errors.Stopped
+        base = Interrupted if told or not stopping.abandoned else errors.Stopped
 
         def initialize(error: BaseException) -> None:  # another thread accepts only a class, which it calls without arguments
-            state.tell(error)
-            state.interrupted = True
-            base.__init__(error, state.cause)  # type: ignore[arg-type]
+            stopping.tell(error)
+            stopping.interrupted = True
+            base.__init__(error, stopping.cause)  # type: ignore[arg-type]
 
         target.throw(type(base.__name__, (base,), {"__init__": initialize, "__module__": base.__module__}))
 

@@ -286,7 +286,7 @@ class Lifecycle:
         running = records.read(RunningTask, message | {"max_attempts": message["max_attempts"] + t.baseline})
         running.enqueued_at = self._now
         running.parents = self._parents(t)
-        control(running).note = lambda percent, text: setattr(t, "progress", {"percent": percent, "message": text})
+        control(running).worker.note = lambda percent, text: setattr(t, "progress", {"percent": percent, "message": text})
         aware = self._journals.of(t.id).cancel_requested
         end = self._attempt(t, self._handlers.get(running.kind) or _handler_for(running), running)
         if t.state != "running":  # it is suspended, or its handler has cancelled it

@@ -167,7 +167,7 @@ def capture_logs() -> None:
 
     def call_handlers(self: logging.Logger, record: logging.LogRecord) -> None:
         original(self, record)  # first, because the filters of log handlers may redact the record
-        store = (task := current.get()) and control(task).store
+        store = (task := current.get()) and control(task).steps.store
         if task and store and not store.simulated and not record.name.startswith("rowlock"):
             with suppress(Exception):  # the log handlers have reported the malformed record
                 task.write(formatter.format(record) + "\n")

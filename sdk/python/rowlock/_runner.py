@@ -108,16 +108,17 @@ class Runner:
         running, token = read_task(message), str(message["token"])
         self._attempts[token] = attempt = Attempt(running, store=self._store, middleware=self._app.middleware)
         state = attempt.connect(message, message.get("timeout_at", math.inf))
-        state.note, state.expects_deploys = partial(self._progress, token), self._app.expects_deploys
-        state.concurrency = self._app.concurrency
+        state.worker.note = partial(self._progress, token)
+        state.worker.expects_deploys = self._app.expects_deploys
+        state.worker.concurrency = self._app.concurrency
         if self._output is not None:
-            state.out = partial(self._output.write, running)
+            state.worker.out = partial(self._output.write, running)
         if self._streams is not None and message.get("feature_level", 0) >= _stream_sender.LEVEL:
-            state.open_stream = self._streams.opener(running)
+            state.worker.open_stream = self._streams.opener(running)
         if message.get("feature_level", 0) >= _running_steps.LEVEL:
-            state.note_step = self._board.note
+            state.worker.note_step = self._board.note
         if (report := self._app.on_failure) is not None:
-            state.on_step_retry += (lambda error, _: report(running, error),)
+            state.retrying.on_step_retry += (lambda error, _: report(running, error),)
         self._new.append(attempt)
 
     def flush(self) -> None:
@@ -150,7 +151,7 @@ class Runner:
         attempt = self._attempts.get(token)
         if attempt is None:
             return ""
-        attempt.control.abandoned = True
+        attempt.control.stopping.abandoned = True
         self._overdue[token] = attempt
         frames = []
         if (target := attempt.occupied()) is not None and (frame := target.frame()):
@@ -169,7 +170,11 @@ class Runner:
         self._overdue = {token: a for token, a in self._overdue.items() if token in self._attempts}
         for attempt in self._overdue.values():
             attempt.interrupt(cleanup_timeout)
-        return [token for token, a in self._overdue.items() if a.control.told or (a.coroutine is not None and a.occupied() is None)]
+        return [
+            token
+            for token, a in self._overdue.items()
+            if a.control.stopping.told or (a.coroutine is not None and a.occupied() is None)
+        ]
 
     def has_suspended(self, token: str) -> bool:
         """Report whether the task was suspended in the place of its handler, which can then record nothing more."""
@@ -226,7 +231,7 @@ class Runner:
 
     def _conclude(self, running: RunningTask, end: Outcome, began: float) -> Message:
         state = control(running)
-        if state.interrupted and not state.abandoned and end.state != "suspended":
+        if state.stopping.interrupted and not state.stopping.abandoned and end.state != "suspended":
             end = Outcome("released")  # at a shutdown; even if it has caught the exception, its work is incomplete
         try:
             end = encode_result(running, self._app.client.codec, end)
@@ -236,7 +241,7 @@ class Runner:
             end = Outcome("failed", error=_text.truncate(cause + outcome.describe(e), outcome.MAX_ERROR), exception=e)
             result = self._encode(running, end)
         try:
-            if end.state in ("failed", "permanent") and not state.abandoned:
+            if end.state in ("failed", "permanent") and not state.stopping.abandoned:
                 if end.exception is not None:
                     running.write("".join(traceback.format_exception(end.exception)))
                 error = end.exception or RuntimeError(end.error)
@@ -251,7 +256,7 @@ class Runner:
             traceback.print_exc()
         if journal := journal_of(running):
             result |= journal.report(end.state)
-        if state.journal is not None and (end.state in ("completed", "permanent") or running.stopped == "cancelled"):
+        if state.steps.journal is not None and (end.state in ("completed", "permanent") or running.stopped == "cancelled"):
             self._store.cache.drop(running.id)
         state.disconnect()
         if self._output is not None:
@@ -261,7 +266,7 @@ class Runner:
         return {"task_id": running.id, "token": str(running.token), "took": now() - began, **result}
 
     def _pass_earlier_errors(self, running: RunningTask) -> None:
-        if (receive := control(running).on_earlier_errors) is not None:
+        if (receive := control(running).retrying.on_earlier_errors) is not None:
             with suppress(errors.RowlockError):  # the worker's token may not read tasks
                 task = self._app.client.call("GET", f"/v1/tasks/{running.id}", query={"omit_payload": True}, retry_for=0.0)["task"]
                 if not task.get("redacted"):

@@ -102,13 +102,13 @@ class _Combined:
                 return results_of(self._fn([item]), 1)[0].get()
 
         state = control(task)
-        member = Member(item, on_end=state.wake)
+        member = Member(item, on_end=state.stopping.wake)
         combiner = self._combiner.get()
         group = combiner.join(ThreadGroup, member, *self._place(task, item))
         try:
             while not group.ended.is_set():
                 task.check()
-                state.wait(threading.TIMEOUT_MAX, until=group.ended.is_set)
+                state.stopping.wait(threading.TIMEOUT_MAX, until=group.ended.is_set)
         except BaseException:
             self._warn_of_timeout(task, group)
             if combiner.leave(group, member):
@@ -138,7 +138,7 @@ class _Combined:
     def _place(self, task: RunningTask, item: Any) -> tuple[Lane, Hashable]:
         """Return the lane and the key of a caller, or raise if it must stop."""
         task.check()
-        concurrency = control(task).concurrency
+        concurrency = control(task).worker.concurrency
         if concurrency < self._size and self._concurrency_warning.acquire(blocking=False):
             text = "the worker's concurrency (%d) is below the size of a combined call (%d); raise it to fill the calls"
             log.warning(text, concurrency, self._size)
@@ -150,7 +150,7 @@ class _Combined:
             log.warning(
                 "a last retry timed out after waiting for a combined call of its own; "
                 "the timeout must exceed concurrency (%d) * call time / calls (%d)",
-                control(task).concurrency,
+                control(task).worker.concurrency,
                 self._calls,
             )
 
@@ -158,7 +158,7 @@ class _Combined:
 def _task_of_worker() -> RunningTask | None:
     """Return the current task, unless a test double or eager mode runs it."""
     task = current.get()
-    return task if task is not None and control(task).concurrency else None
+    return task if task is not None and control(task).worker.concurrency else None
 
 
 @contextmanager

@@ -86,7 +86,7 @@ def run(
     does, inside `around_await`.
     """
     token = current.set(running)
-    control(running).branches = started = branches.Branches()
+    control(running).steps.branches = started = branches.Branches()
     observed = _trace.begin(running)
     try:
         end = _NO_RESULT  # if a middleware suppresses an exception
@@ -125,7 +125,7 @@ def run(
 async def run_async(task: Task[..., Any, Any], running: RunningTask, middleware: Sequence[Middleware] = ()) -> Outcome:
     """Run an async handler."""
     token = current.set(running)
-    control(running).branches = started = branches.Branches(asyncio.current_task())
+    control(running).steps.branches = started = branches.Branches(asyncio.current_task())
     observed = _trace.begin(running)
     try:
         end = _NO_RESULT  # if a middleware suppresses an exception
@@ -159,7 +159,7 @@ def _bind(task: Task[..., Any, Any], running: RunningTask) -> inspect.BoundArgum
     except UnknownArgument as e:
         postpone_for_argument(running, str(e))
         raise TypeError(*e.args) from None  # the class is part of the error's text and fingerprint
-    control(running).retry_test = declared(task).retry_test
+    control(running).retrying.retry_test = declared(task).retry_test
     return bound
 
 
@@ -168,7 +168,7 @@ def cancellable(running: RunningTask, coroutine: Coroutine[Any, Any, T]) -> asyn
     loop = asyncio.get_running_loop()
     branches.watch(loop)
     task = loop.create_task(coroutine)
-    control(running).tell_stop = lambda: loop.call_soon_threadsafe(task.cancel)
+    control(running).stopping.tell_stop = lambda: loop.call_soon_threadsafe(task.cancel)
     if running.stopped:
         task.cancel()
     return task
@@ -291,14 +291,14 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
 
 def why_no_retry(running: RunningTask, e: BaseException) -> str:
     """Explain why an exception that is not `Permanent` ends the task, or return an empty string."""
-    journal, test = journal_of(running), control(running).retry_test
+    journal, test = journal_of(running), control(running).retrying.retry_test
     if reason := vars(e).get(NO_RETRY) or (journal and journal.failures.why_no_retry(e)):
         return str(reason)
     # Timeouts, shutdowns and problems with the journal are not errors of the handler.
     if test is None or running.stopped or (journal and journal.broken is e) or isinstance(e, (Permanent, Snooze, Stopped)):
         return ""
     try:
-        return "" if control(running).retries(e) else "it is not retried, because retry_on does not include it"
+        return "" if control(running).retrying.retries(e) else "it is not retried, because retry_on does not include it"
     except Exception:
         log.exception("retry_on of %s failed, so the task is retried", running.kind)
         return ""

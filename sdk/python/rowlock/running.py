@@ -100,7 +100,7 @@ class RunningTask:
     @property
     def stopped(self) -> str:
         """Why the handler must stop, as in `Stopped`; empty while it may continue."""
-        return self._control.cause
+        return self._control.stopping.cause
 
     @property
     def is_last_attempt(self) -> bool:
@@ -112,20 +112,20 @@ class RunningTask:
 
     def check(self) -> None:
         """Raise `Stopped` if the handler or its step must stop. Call it in long loops; async code is cancelled automatically."""
-        if cause := self._control.cause:
-            raise self._control.tell(Stopped(cause))
+        if cause := self._control.stopping.cause:
+            raise self._control.stopping.tell(Stopped(cause))
         if (limit := step_limit.get()) and (limit.cancelled or time.monotonic() >= limit.deadline):
             raise limit.error()
 
     def sleep(self, duration: Duration) -> None:
         """Sleep, but raise `Stopped` as soon as the handler or its step must stop."""
         self.check()
-        self._control.wait(seconds(duration))
+        self._control.stopping.wait(seconds(duration))
         self.check()
 
     def progress(self, percent: int, message: str = "") -> None:
         """Report progress, from 0 to 100 percent. It does not wait for the servers, and only the latest value is kept."""
-        if (note := self._control.note) is not None:
+        if (note := self._control.worker.note) is not None:
             note(max(0, min(int(percent), 100)), message)
 
     def write(self, text: str) -> int:
@@ -133,7 +133,7 @@ class RunningTask:
 
         `rowlock task logs` shows the output and the handler's log records, during and after the attempt. It never blocks or fails.
         """
-        if (out := self._control.out) is not None:
+        if (out := self._control.worker.out) is not None:
             out(text)
         return len(text)
 

@@ -81,7 +81,7 @@ def _transaction(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
             transaction.set_status("aborted" if outcome.state == "released" else "ok")
             return
         transaction.set_status("deadline_exceeded" if task.stopped == "timeout" else "internal_error")
-        if control(task).abandoned or outcome.exception is None:  # the worker reports a stuck handler
+        if control(task).stopping.abandoned or outcome.exception is None:  # the worker reports a stuck handler
             return
         if outcome.state == "permanent" or is_last_attempt(task):
             # The worker logs the same exception later, outside the trace. Sentry drops that event as a duplicate.
@@ -94,7 +94,7 @@ def _transaction(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
             with capture_internal_exceptions():
                 _capture(error, final=False)
 
-    control(task).on_step_retry += (report_step,)
+    control(task).retrying.on_step_retry += (report_step,)
     with _task_scope(task) as transaction:
         transaction.set_data("messaging.system", "rowlock")
         transaction.set_data("messaging.destination.name", task.queue)
@@ -110,8 +110,8 @@ def _transaction(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
 def _is_unexpected(task: RunningTask, error: BaseException) -> bool:
     """Report whether the handler has not asked for a retry of this error, with `RetryAfter` or `retry_on`."""
     with suppress(Exception):  # the worker logs a `retry_on` that fails
-        if control(task).retry_test is not None:
-            return not control(task).retries(error)
+        if control(task).retrying.retry_test is not None:
+            return not control(task).retrying.retries(error)
     return not isinstance(error, RetryAfter)
 
 
@@ -126,7 +126,7 @@ def _capture_if_first(task: RunningTask, error: BaseException, error_type: str) 
     if task.attempt - task.worker_deaths <= 1:
         _capture(error, final=False)
     else:
-        control(task).on_earlier_errors = compare
+        control(task).retrying.on_earlier_errors = compare
 
 
 def _capture(error: BaseException, final: bool) -> None:

@@ -168,7 +168,8 @@ def idempotency_key(name: str) -> str:
 
     A name that a checkpoint has forgotten gets a new key. To keep the key of a renamed step, pass its old name.
     """
-    state = control(running := current_task())
+    running = current_task()
+    state = control(running).steps
     return f"{running.id}/{name}" if state.store is None and state.journal is None else current_journal().key(name)
 
 

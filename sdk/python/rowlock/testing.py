@@ -74,7 +74,9 @@ class _Single(Cluster):
         self._handlers[new.kind] = handler = handler or handler_of(new.kind)
         while True:
             running = RunningTask(**fields)
-            control(running).note, control(running).out = note, out
+            link = control(running).worker
+            link.note = note
+            link.out = out
             end = self._attempt(t, handler, running)
             while t.reason in SUSPENDED and self._progress(self._family(t), delayed=True):
                 pass

@@ -325,7 +325,7 @@ class RunRules:
         @task
         async def limited():
             limit = await steps.atimer("limit", 0.05)
-            with mock.patch.object(current_task()._control.store, "now", return_value="2000-01-01T00:00:00"):
+            with mock.patch.object(current_task()._control.steps.store, "now", return_value="2000-01-01T00:00:00"):
                 tasks = [asyncio.create_task(limit.aresult()), asyncio.create_task(steps.arun("work", work))]
                 await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
                 winners.append([t.done() for t in tasks])
@@ -383,7 +383,7 @@ class RunRules:
             await asyncio.sleep(10 * LONGEST)
 
         async def cancel():
-            await eventually(lambda: len(effect) == 2 and current_task()._control.journal.waits.all)
+            await eventually(lambda: len(effect) == 2 and current_task()._control.steps.journal.waits.all)
             self.client.cancel(current_task().id, grace="1h")
 
         @task
@@ -429,7 +429,7 @@ class RunRules:
 
             async def work():
                 try:
-                    await eventually(lambda: current_task()._control.journal.waits.all)
+                    await eventually(lambda: current_task()._control.steps.journal.waits.all)
                     cancel()
                     await asyncio.sleep(10 * LONGEST)
                 finally:
@@ -457,7 +457,7 @@ class RunRules:
 
         async def work(how):
             self.client.cancel(current_task().id, grace="1h")
-            await eventually(lambda: current_task()._control.journal.cancel_requested)
+            await eventually(lambda: current_task()._control.steps.journal.cancel_requested)
             await asyncio.sleep(0.02)
             effect(how)
 

@@ -185,7 +185,7 @@ class InWorkers(unittest.TestCase):
 
 def as_task_of_worker(function, *arguments):
     running = RunningTask(max_attempts=25)
-    control(running).concurrency = 16
+    control(running).worker.concurrency = 16
     context = contextvars.Context()
     context.run(current.set, running)
     return context.run(function, *arguments)

@@ -66,7 +66,7 @@ class Play:
             for item in step.get("add", "").split():
                 task = RunningTask(max_attempts=step.get("max_attempts", 25), fair_key=step.get("fair_key", ""))
                 task.attempt, task.worker_deaths = step.get("attempt", 1), step.get("worker_deaths", 0)
-                control(task).concurrency = rule.get("concurrency", 16)
+                control(task).worker.concurrency = rule.get("concurrency", 16)
                 self.add(item, task)
             for item in step.get("stop", "").split():
                 self.stop(item, "cancelled")
@@ -168,7 +168,7 @@ class Async(Play, unittest.TestCase):
             except BaseException as e:
                 self.events.put(f"{item}: {describe(e)}")
 
-        control(task).tell_stop = self.loop.create_task(run()).cancel
+        control(task).stopping.tell_stop = self.loop.create_task(run()).cancel
         self.members[item] = task
         self.settle()
 

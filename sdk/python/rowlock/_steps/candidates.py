@@ -111,7 +111,7 @@ class Candidate:
             return limit.in_thread(partial(_django.in_own_thread, self._function), self._abandoned)
         except Abandoned:
             limit.cancelled = True
-            self._journal.control.wake()
+            self._journal.control.stopping.wake()
             raise
 
     async def _acall(self) -> Any:

@@ -297,7 +297,7 @@ class Step:
     @contextmanager
     def _streaming(self) -> Iterator[None]:
         """Let the function stream text until it ends or is abandoned."""
-        open_stream = self._journal.control.open_stream
+        open_stream = self._journal.control.worker.open_stream
         stream = open_stream(self._name, self._journal.iteration(self._name)) if open_stream else None
         token = step_stream.set(stream)
         try:
@@ -311,7 +311,7 @@ class Step:
     def _reported(self) -> Iterator[None]:
         """Let heartbeats name the step until its function ends or is abandoned."""
         state = self._journal.control
-        note = state.note_step
+        note = state.worker.note_step
         if note is None:
             yield
             return
@@ -376,7 +376,7 @@ class Step:
             write = yield from journal.with_codec(partial(journal.failures.describe, failure, "by_operator"))
             return (yield from journal.write_result(write))
         previous = journal.entries.get(("step", name), {}).get("error", "").removeprefix(retries.prefix(number - 1))
-        for report in journal.control.on_step_retry:
+        for report in journal.control.retrying.on_step_retry:
             report(error, previous.partition(":")[0] != failures.path_of(type(error)))
         journal.waits.expect()
         # The sleep comes first, because a failure without it is final.
@@ -395,7 +395,9 @@ class Step:
     def _is_final(self, error: Exception) -> bool:
         """Report whether the call lists an error as final, or uses the attempts of a task whose `retry_on` excludes it."""
         excluded = (
-            self._options[0] is None and not isinstance(error, errors.StepTimeout) and not self._journal.control.retries(error)
+            self._options[0] is None
+            and not isinstance(error, errors.StepTimeout)
+            and not self._journal.control.retrying.retries(error)
         )
         return excluded or any(isinstance(e, self._final) for e in stacks.causes(error))
 

@@ -50,12 +50,12 @@ def current_journal() -> Journal:
             "no task is running here: steps need a worker or rowlock.testing, and a new thread needs contextvars.copy_context()"
         )
     state = control(running)
-    if state.journal is None:
+    if state.steps.journal is None:
         with _creation_lock:
-            if state.store is None:
+            if state.steps.store is None:
                 raise errors.Stopped(running.stopped or "lease_lost")
-            state.journal = state.journal or Journal(running, state.store)
-    return cast("Journal", state.journal)
+            state.steps.journal = state.steps.journal or Journal(running, state.steps.store)
+    return cast("Journal", state.steps.journal)
 
 
 def blocking_journal(journal: Journal | None = None) -> Journal:
@@ -67,13 +67,13 @@ def blocking_journal(journal: Journal | None = None) -> Journal:
 
 def journal_of(running: RunningTask) -> Journal | None:
     """Return the journal of an attempt that has used steps."""
-    return cast("Journal | None", control(running).journal)
+    return cast("Journal | None", control(running).steps.journal)
 
 
 def journal_to_finish(running: RunningTask) -> Journal | None:
     """Return the journal of a handler that has returned. One that has called no step may have missed recorded ones."""
     state = control(running)
-    return current_journal() if state.store is not None and state.lease.get("journal") else journal_of(running)
+    return current_journal() if state.steps.store is not None and state.lease.get("journal") else journal_of(running)
 
 
 class Journal(JournalState):
@@ -510,7 +510,8 @@ class Journal(JournalState):
             self.request_cancellation(bool(result.get("cancel_requested")))
             self.pause = result.get("pause_seconds") or self.pause
             if left := result.get("attempts_left"):  # responses arrive in any order, but only `forget` can lower the count
-                self.control.attempts_left = left if write.get("forget") else max(left, self.control.attempts_left)
+                retrying = self.control.retrying
+                retrying.attempts_left = left if write.get("forget") else max(left, retrying.attempts_left)
             if "forget_prefix" in write:
                 self._iterations[write["forget_prefix"]] = result.get("iteration", 0)
             entry = result.get("entry")
@@ -550,10 +551,10 @@ class Journal(JournalState):
         entry["value"] = entry.get("value") or ""
         saved = key[0] == "checkpoint" and int(known.get("revision", 0)) < write["revision"] == int(entry["revision"])
         if saved or (key[0] != "checkpoint" and (key[0] == "child" or entry["state"] == "done") and not result.get("existing")):
-            self.control.restarted |= self.level >= 6 or (saved and bool(write.get("forget")))
+            self.control.retrying.restarted |= self.level >= 6 or (saved and bool(write.get("forget")))
             self.recorded = entry if entry["state"] == "done" else self.recorded
         elif key[0] == "checkpoint" and write.get("forget"):  # the forgotten entries were no progress after all
-            self.control.restarted = False
+            self.control.retrying.restarted = False
         if known.get("number", 0) <= entry["number"]:
             self.entries[key] = entry
         return entry

@@ -37,7 +37,7 @@ class Limits:
             if not limit.cancelled and not (limit.deprecated and protected):
                 limit.cancelled = True
                 limit.on_cancel()
-        journal.control.wake()
+        journal.control.stopping.wake()
 
     def watch(self, seconds: float) -> None:
         """Call `give_up` of the running functions after a time. They share a timer, because the task's timeout limits them all."""

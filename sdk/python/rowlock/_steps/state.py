@@ -32,7 +32,7 @@ class JournalState(ABC):
         self.level: int = self.control.lease.get("feature_level") or 5
         self.lock = threading.RLock()
         self.entries: dict[Key, Message] = {}
-        self.branches = self.control.branches or Branches()
+        self.branches = self.control.steps.branches or Branches()
         self.suspension: Message | None = None
         """Once it is set, it is the outcome of the attempt."""
         self.unwinding: BaseException | None = None
@@ -139,7 +139,8 @@ class JournalState(ABC):
         return bool(self.entries.get((entry["kind"], entry["name"]), {}).get("number") == entry["number"])
 
     def _holds_lease(self) -> bool:
-        return self.running.stopped in _LEASE_KEPT and not self.control.interrupted  # an interrupted step may be incomplete
+        # An interrupted step may be incomplete.
+        return self.running.stopped in _LEASE_KEPT and not self.control.stopping.interrupted
 
     def request(self) -> Future[Any]:
         """Return a future for `resolve`, which fails if the lease is lost."""

@@ -225,7 +225,7 @@ class _Attempt:
         self.args = [TaskContext(task_result=self.result), *args] if task.takes_context else args
         backend = self.result.task.get_backend()
         self.signal = {"sender": type(backend), "task_result": self.result}
-        control(self._running).retry_test = getattr(backend, "_retry_test", None)
+        control(self._running).retrying.retry_test = getattr(backend, "_retry_test", None)
         self._function, self._kwargs = task.func, kwargs
         self._postpone_if_unknown(task.func)
 
