@@ -1,5 +1,9 @@
-// Reconstructs a task's history from the task, its output and the audit log. timeline.tsx renders it. What the waterfall of steps shows
-// is left out.
+// Reconstructs a task's history as a list of events, which timeline.tsx renders.
+//
+// The server keeps no such list, so it is pieced together from four sources: the task (its errors, its interruptions and its latest
+// lease), the output of its leases, the audit records that name it, and its journal. What the waterfall of steps shows is left out.
+//
+// Times are timestamps of the API. `unix` converts them to seconds, and a missing one to 0, which is before every other time.
 
 import { namedTasks } from "../audit-target";
 import { finished } from "../filter";
@@ -29,17 +33,26 @@ export interface TaskEvent {
 export interface Sources {
   task: Task;
   /** The leases that wrote output. */
-  runs?: Pick<Run, "token" | "attempt" | "firstAt" | "lastAt">[];
+  runs?: OutputRun[];
   /** The audit records that name the task, if the user may read them. */
   changes?: AuditRecord[];
   entries?: JournalEntry[];
 }
 
+/** What the timeline uses of a lease that wrote output. */
+type OutputRun = Pick<Run, "token" | "attempt" | "firstAt" | "lastAt">;
+
+/** The title of an event whose time only orders it. */
+export const retried = "Retried manually";
+
+/** Returns the events of a task, oldest first. `now` is in seconds since 1970. */
 export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sources, now: number): TaskEvent[] {
-  const all = requests(changes.filter((c) => !c.error && c.changed > 0));
-  const audited = all.filter((c) => !isRepeat(task, c));
-  const repeats = all.filter((c) => isRepeat(task, c)).map((c) => ({ ...change(c), repeats: true }));
+  const effective = requests(changes.filter((record) => !record.error && record.changed > 0));
+  const audited = effective.filter((record) => !isRepeat(task, record));
+  const repeats = effective.filter((record) => isRepeat(task, record));
   const waits = entries.filter(isWait);
+
+  // The sort is stable, so events with the same time stay in this order.
   const past = [
     ...failures(task, audited),
     ...interruptions(task),
@@ -48,110 +61,184 @@ export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sour
     ...lastStart(task, audited, waits),
     ...removedStepFailures(task, entries),
   ];
-  return [enqueued(task), ...omitted(task), ...past.sort((a, b) => unix(a.at) - unix(b.at)), present(task, now), ...repeats];
+  past.sort((a, b) => unix(a.at) - unix(b.at));
+
+  const afterEnd = repeats.map((record) => ({ ...change(record), repeats: true }));
+  return [enqueued(task), ...omitted(task), ...past, present(task, now), ...afterEnd];
 }
 
+/** The end of a title that names a worker, or "" if the worker is unknown. */
+const on = (worker: string) => worker && ` on ${worker}`;
+
+/** The duration between two timestamps, as text. */
+const between = (from: string | undefined, to: string | undefined) => duration(unix(to) - unix(from));
+
+const retryActions = ["retry tasks", "correct tasks", "retry from step"];
+
 /** Whether a request retried a task that had finished, which enqueues a new task. */
-const isRepeat = (t: Task, c: AuditRecord) =>
-  finished(t.state) && unix(c.at) > unix(t.finished_at) && ["retry tasks", "correct tasks", "retry from step"].includes(c.action);
+function isRepeat(task: Task, record: AuditRecord): boolean {
+  const afterEnd = finished(task.state) && unix(record.at) > unix(task.finished_at);
+  return afterEnd && retryActions.includes(record.action);
+}
 
 /** The failed attempts of steps that are no longer in the journal. Consecutive attempts of a step with the same error are one event. */
 function removedStepFailures({ step_errors = [] }: Task, entries: JournalEntry[]): TaskEvent[] {
-  const repeats = (e: TaskError, next?: TaskError) => next !== undefined && next.step === e.step && next.message === e.message;
-  return step_errors
-    .filter((e, i) => !repeats(e, step_errors[i + 1]) && !entries.some((entry) => entry.kind === "step" && entry.name === e.step))
-    .map((e) => ({
-      at: e.at,
+  const events: TaskEvent[] = [];
+  for (const [i, error] of step_errors.entries()) {
+    const next = step_errors[i + 1];
+    const recurs = next !== undefined && next.step === error.step && next.message === error.message;
+    if (recurs) continue;
+    const inJournal = entries.some((entry) => entry.kind === "step" && entry.name === error.step);
+    if (inJournal) continue;
+
+    events.push({
+      at: error.at,
       tone: "failed",
-      title: `Step “${e.step}” failed${on(e.worker_id)}`,
-      remark: plural(e.step_attempt ?? 0, "failed attempt"),
-      summary: e.summary ?? e.message,
-      text: e.message,
-    }));
+      title: `Step “${error.step}” failed${on(error.worker_id)}`,
+      remark: plural(error.step_attempt ?? 0, "failed attempt"),
+      summary: error.summary ?? error.message,
+      text: error.message,
+    });
+  }
+  return events;
 }
 
 function enqueued({ enqueued_at: at, schedule, retry_of }: Task): TaskEvent {
-  return { at, title: schedule ? `Enqueued by schedule ${schedule}` : retry_of ? `Enqueued to repeat task ${retry_of}` : "Enqueued" };
+  if (schedule) return { at, title: `Enqueued by schedule ${schedule}` };
+  if (retry_of) return { at, title: `Enqueued to repeat task ${retry_of}` };
+  return { at, title: "Enqueued" };
 }
 
+/** The failed attempts whose errors the task no longer has. */
 function omitted({ retry_count, errors }: Task): TaskEvent[] {
-  const n = retry_count - errors.length;
-  return n > 0 ? [{ title: `${plural(n, "earlier failed attempt")} (details are not kept)` }] : [];
+  const missing = retry_count - errors.length;
+  return missing > 0 ? [{ title: `${plural(missing, "earlier failed attempt")} (details are not kept)` }] : [];
 }
 
-const causes: Record<string, string> = { permanent: "failed permanently", timeout: "timed out", worker_lost: "lost its worker" };
-
-/** Whether the attempts were reset between an error and a later attempt. A lost worker does not use up an attempt. */
-const wasReset = (before: TaskError, attempt: number) => attempt < before.attempt + (before.cause === "worker_lost" ? 0 : 1);
-
-/** A reset that the audit log does not show has no known time: it is placed directly after the preceding error. */
-function reset(before: TaskError, until: string | undefined, changes: AuditRecord[]): TaskEvent[] {
-  const known = changes.some((c) => unix(c.at) >= unix(before.at) && unix(c.at) <= unix(until));
-  return known ? [] : [{ at: before.at, title: retried, remark: "attempts start again at 1" }];
+/** Whether the attempts were reset between an error and a later attempt. */
+function wasReset(before: TaskError, attempt: number): boolean {
+  const usedAttempt = before.cause !== "worker_lost";
+  const expected = usedAttempt ? before.attempt + 1 : before.attempt;
+  return attempt < expected;
 }
 
-/** The title of an event whose time only orders it. */
-export const retried = "Retried manually";
+/**
+ * The event for a reset of the attempts between an error and `until`, in seconds, unless the audit log has a change in that period.
+ * Its time is unknown, so it is placed directly after the error.
+ */
+function reset(before: TaskError, until: number, changes: AuditRecord[]): TaskEvent[] {
+  const audited = changes.some((record) => unix(record.at) >= unix(before.at) && unix(record.at) <= until);
+  return audited ? [] : [{ at: before.at, title: retried, remark: "attempts start again at 1" }];
+}
 
-/** Consecutive attempts with the same error are one event. */
+/** Consecutive attempts that failed with the same error. */
+interface Streak {
+  first: TaskError;
+  last: TaskError;
+  workers: Set<string>;
+}
+
+/** The failed attempts, with one event for each streak, and the resets between them. */
 function failures({ errors }: Task, changes: AuditRecord[]): TaskEvent[] {
-  const groups: { first: TaskError; last: TaskError; workers: Set<string>; before: TaskEvent[] }[] = [];
-  for (const e of errors) {
-    const group = groups.at(-1);
-    const restarted = group && wasReset(group.last, e.attempt);
-    if (group && !restarted && e.attempt > group.last.attempt && e.message === group.last.message && e.cause === group.last.cause) {
-      group.last = e;
-      group.workers.add(e.worker_id);
-    } else groups.push({ first: e, last: e, workers: new Set([e.worker_id]), before: restarted ? reset(group.last, e.at, changes) : [] });
+  const events: TaskEvent[] = [];
+  let previous: TaskError | undefined;
+  for (const streak of streaks(errors)) {
+    if (previous && wasReset(previous, streak.first.attempt)) {
+      events.push(...reset(previous, unix(streak.first.at), changes));
+    }
+    events.push(failure(streak));
+    previous = streak.last;
   }
-  return groups.flatMap(({ first, last, workers, before }) => [
-    ...before,
-    {
-      at: last.at,
-      tone: "dead_letter",
-      title: `${first === last ? `Attempt ${last.attempt}` : `Attempts ${first.attempt}–${last.attempt}`} ${causes[last.cause] ?? "failed"}${on([...workers].join(", "))}`,
-      remark: first === last ? undefined : `same error, over ${duration(unix(last.at) - unix(first.at))}`,
-      summary: last.summary ?? last.message,
-      text: last.message,
-    },
-  ]);
+  return events;
 }
 
-const on = (worker: string) => worker && ` on ${worker}`;
+function streaks(errors: TaskError[]): Streak[] {
+  const found: Streak[] = [];
+  for (const error of errors) {
+    const streak = found.at(-1);
+    if (streak && continues(streak, error)) {
+      streak.last = error;
+      streak.workers.add(error.worker_id);
+    } else {
+      found.push({ first: error, last: error, workers: new Set([error.worker_id]) });
+    }
+  }
+  return found;
+}
+
+/** Whether an error belongs to a streak. One that follows a reset does not, because its attempt is not a later one. */
+function continues({ last }: Streak, error: TaskError): boolean {
+  return error.attempt > last.attempt && error.message === last.message && error.cause === last.cause;
+}
+
+const causes: Record<string, string> = {
+  permanent: "failed permanently",
+  timeout: "timed out",
+  worker_lost: "lost its worker",
+};
+
+function failure({ first, last, workers }: Streak): TaskEvent {
+  const single = first === last;
+  const attempts = single ? `Attempt ${last.attempt}` : `Attempts ${first.attempt}–${last.attempt}`;
+  const cause = causes[last.cause] ?? "failed";
+  const workerNames = [...workers].join(", ");
+  return {
+    at: last.at,
+    tone: "dead_letter",
+    title: `${attempts} ${cause}${on(workerNames)}`,
+    remark: single ? undefined : `same error, over ${between(first.at, last.at)}`,
+    summary: last.summary ?? last.message,
+    text: last.message,
+  };
+}
 
 /** Servers of earlier versions do not send the field. */
-const interrupted = (t: Task): Interruption[] => t.interruptions ?? [];
+const interrupted = (task: Task): Interruption[] => task.interruptions ?? [];
 
-const interruptions = (t: Task): TaskEvent[] =>
-  interrupted(t).map((i) => ({
-    at: i.started_at,
+function interruptions(task: Task): TaskEvent[] {
+  return interrupted(task).map(({ attempt, worker_id, started_at, ended_at }) => ({
+    at: started_at,
     tone: "running",
-    title: `Attempt ${i.attempt} ran${on(i.worker_id)}`,
-    remark: `interrupted after ${duration(unix(i.ended_at) - unix(i.started_at))}, and returned to the queue`,
+    title: `Attempt ${attempt} ran${on(worker_id)}`,
+    remark: `interrupted after ${between(started_at, ended_at)}, and returned to the queue`,
   }));
+}
+
+/** The tolerance in seconds for comparing the times of output, which has the worker's clock, with those of the task. */
+const maxClockSkew = 2;
 
 /** A lease that ended in a snooze or a suspension, or whose interruption is not kept, leaves a trace only in the output. */
-function otherRuns(t: Task, runs: NonNullable<Sources["runs"]>, suspends: boolean): TaskEvent[] {
-  const { errors, started_at } = t;
-  return runs.flatMap((run, i) => {
-    const at = unix(run.firstAt);
-    if (interrupted(t).some((k) => at >= unix(k.started_at) - maxClockSkew && at <= unix(k.ended_at) + maxClockSkew)) return [];
-    const next = runs[i + 1];
-    if (!next && unix(run.lastAt) >= unix(started_at) - maxClockSkew) return []; // the latest lease
-    const until = unix(next?.firstAt ?? started_at) + maxClockSkew;
-    const from = unix(run.firstAt) - maxClockSkew;
-    if (errors.some((e) => e.attempt === run.attempt && unix(e.at) >= from && unix(e.at) <= until)) return [];
-    if (from < unix(errors[0]?.at) && run.attempt < (errors[0]?.attempt ?? 0)) return []; // its error is no longer kept
-    if (suspends) return [{ at: run.firstAt, tone: "running", title: "Ran and wrote output" }];
-    const seconds = unix(run.lastAt) - at;
-    const remark = seconds > 0 ? `wrote output for ${duration(seconds)}` : "wrote output";
-    return [{ at: run.firstAt, tone: "running", title: `Attempt ${run.attempt} ran`, remark: `${remark}, then returned to the queue` }];
+function otherRuns(task: Task, runs: OutputRun[], suspends: boolean): TaskEvent[] {
+  const unexplained = runs.filter((run, i) => !hasOtherEvent(task, run, runs[i + 1]));
+  return unexplained.map((run) => {
+    const event = { at: run.firstAt, tone: "running" };
+    if (suspends) return { ...event, title: "Ran and wrote output" };
+
+    const seconds = unix(run.lastAt) - unix(run.firstAt);
+    const wrote = seconds > 0 ? `wrote output for ${duration(seconds)}` : "wrote output";
+    return { ...event, title: `Attempt ${run.attempt} ran`, remark: `${wrote}, then returned to the queue` };
   });
 }
 
-/** Output has the worker's clock. In seconds. */
-const maxClockSkew = 2;
+/** Whether a run is already shown as an interruption, the latest lease or a failure. `next` is the run that follows it. */
+function hasOtherEvent(task: Task, run: OutputRun, next: OutputRun | undefined): boolean {
+  const firstAt = unix(run.firstAt);
+  const wasInterrupted = interrupted(task).some(
+    ({ started_at, ended_at }) => firstAt >= unix(started_at) - maxClockSkew && firstAt <= unix(ended_at) + maxClockSkew,
+  );
+  const isLatestLease = !next && unix(run.lastAt) >= unix(task.started_at) - maxClockSkew;
 
+  const from = firstAt - maxClockSkew;
+  const until = unix(next?.firstAt ?? task.started_at) + maxClockSkew;
+  const failed = task.errors.some((error) => error.attempt === run.attempt && unix(error.at) >= from && unix(error.at) <= until);
+
+  const oldestError = task.errors[0];
+  const errorIsOmitted = oldestError !== undefined && from < unix(oldestError.at) && run.attempt < oldestError.attempt;
+
+  return wasInterrupted || isLatestLease || failed || errorIsOmitted;
+}
+
+/** The titles of the actions in the audit log. */
 const actions: Record<string, string> = {
   "retry tasks": "Retried",
   "correct tasks": "Edited and retried",
@@ -164,80 +251,139 @@ const actions: Record<string, string> = {
   "cancel tasks": "Cancellation requested",
 };
 
+/** Records that are this many seconds apart, or more, belong to different requests. */
+const maxRequestSeconds = 10;
+
 /** Combines the records of a large request, each of which names all of its tasks but counts only some. */
 function requests(records: AuditRecord[]): AuditRecord[] {
   const combined: AuditRecord[] = [];
-  for (const r of records.toSorted((a, b) => unix(a.at) - unix(b.at))) {
-    const first = combined.at(-1);
-    const same = first?.target === r.target && first.action === r.action && first.who === r.who && unix(r.at) - unix(first.at) < 10;
-    if (same && first.changed + r.changed <= namedTasks(r.target)) first.changed += r.changed;
-    else combined.push({ ...r });
+  for (const record of records.toSorted((a, b) => unix(a.at) - unix(b.at))) {
+    const request = combined.at(-1);
+    if (request && isPartOf(request, record)) {
+      request.changed += record.changed;
+    } else {
+      combined.push({ ...record });
+    }
   }
   return combined;
 }
 
-/** A record does not say which of its tasks were refused, so the remark shows whether any were. */
-function change(c: AuditRecord): TaskEvent {
-  const named = namedTasks(c.target);
-  const size = c.changed < named ? `the request changed ${count(c.changed)} of its ${count(named)} tasks` : `one of ${count(named)} tasks`;
-  return {
-    at: c.at,
-    title: (actions[c.action] ?? c.action) + (c.who && ` by ${c.who}`),
-    remark: [c.reason, named > 1 && size].filter(Boolean).join(" · ") || undefined,
-  };
+/** Whether a record is another part of a request. A request cannot change more tasks than it names. */
+function isPartOf(request: AuditRecord, record: AuditRecord): boolean {
+  const alike = request.target === record.target && request.action === record.action && request.who === record.who;
+  const soonAfter = unix(record.at) - unix(request.at) < maxRequestSeconds;
+  return alike && soonAfter && request.changed + record.changed <= namedTasks(record.target);
+}
+
+function change(record: AuditRecord): TaskEvent {
+  const action = actions[record.action] ?? record.action;
+  const author = record.who && ` by ${record.who}`;
+  const remarks = [record.reason, requestSize(record)].filter(Boolean);
+  return { at: record.at, title: action + author, remark: remarks.join(" · ") || undefined };
+}
+
+/** Describes a request for several tasks. A record does not say which of them were refused, so this shows whether any were. */
+function requestSize({ target, changed }: AuditRecord): string | undefined {
+  const named = namedTasks(target);
+  if (named <= 1) return undefined;
+  if (changed < named) return `the request changed ${count(changed)} of its ${count(named)} tasks`;
+  return `one of ${count(named)} tasks`;
 }
 
 /** Whether the last lease has not ended in an error. */
-const startedAfterErrors = (t: Task) => unix(t.started_at) > unix(t.errors.at(-1)?.at);
+const startedAfterErrors = (task: Task) => unix(task.started_at) > unix(task.errors.at(-1)?.at);
 
-const lastWasInterrupted = (t: Task) => t.state !== "running" && interrupted(t).some((i) => i.started_at === t.started_at);
-
-function lastStart(t: Task, changes: AuditRecord[], waits: JournalEntry[]): TaskEvent[] {
-  const last = t.errors.at(-1);
-  if (!startedAfterErrors(t)) return last && t.state !== "dead_letter" && wasReset(last, t.attempt + 1) ? reset(last, "9999", changes) : [];
-  // A lease that ends in a suspension is not counted. A cancelled task does not say whether it was suspended.
-  const attempt = t.attempt + (t.state === "scheduled" || t.state === "blocked" || t.state === "pending" ? 1 : 0);
-  const uncertain = t.state === "cancelled" && waits.length > 0;
-  const [failedAt, startedAt] = [unix(last?.at), unix(t.started_at)];
-  const resumed = waits.some((e) => unix(e.started_at) > failedAt && unix(e.started_at) < startedAt);
-  const start: TaskEvent = {
-    at: t.started_at,
-    tone: "running",
-    title: (resumed ? "Resumed" : uncertain ? "Started" : `Attempt ${attempt} started`) + on(t.worker_id),
-    // The task may have run before, so this is not necessarily time spent waiting.
-    remark: `${duration(Math.max(0, unix(t.started_at) - unix(t.enqueued_at)))} after enqueueing`,
-    summary: t.state === "running" && t.progress?.at ? `${t.progress.percent}% ${t.progress.message}` : undefined,
-  };
-  const retry = last && !uncertain && wasReset(last, attempt) ? reset(last, t.started_at, changes) : [];
-  return lastWasInterrupted(t) ? retry : [...retry, start];
+/** Whether the last lease is among the interruptions, and so has an event already. */
+function lastWasInterrupted(task: Task): boolean {
+  return task.state !== "running" && interrupted(task).some(({ started_at }) => started_at === task.started_at);
 }
 
-function present(t: Task, now: number): TaskEvent {
-  const ran =
-    t.finished_at && startedAfterErrors(t) && !lastWasInterrupted(t)
-      ? `${t.journal?.total ? "the last run took" : "ran for"} ${duration(unix(t.finished_at) - unix(t.started_at))}`
-      : undefined;
-  const end = { at: t.finished_at, tone: t.state, remark: ran };
-  const current = { tone: t.state, current: true };
-  if (t.step_retry_at) return { ...current, title: suspension(t), remark: `next attempt ${upcoming(t.step_retry_at, now)}` };
-  if (isSuspended(t))
-    return {
-      ...current,
-      title: word(t.reason),
-      remark: t.run_at && t.reason === "sleeping" ? `resumes ${upcoming(t.run_at, now)}` : undefined,
-    };
-  switch (t.state) {
+/** The events since the last error: a reset of the attempts, and the start of the last lease. */
+function lastStart(task: Task, changes: AuditRecord[], waits: JournalEntry[]): TaskEvent[] {
+  const lastError = task.errors.at(-1);
+  if (!startedAfterErrors(task)) {
+    // No lease has started since, so a reset may have happened at any time after the error.
+    const isReset = lastError && task.state !== "dead_letter" && wasReset(lastError, task.attempt + 1);
+    return isReset ? reset(lastError, Number.POSITIVE_INFINITY, changes) : [];
+  }
+
+  const attempt = attemptOfLastLease(task, waits);
+  const events: TaskEvent[] = [];
+  if (lastError && attempt !== undefined && wasReset(lastError, attempt)) {
+    events.push(...reset(lastError, unix(task.started_at), changes));
+  }
+  if (!lastWasInterrupted(task)) {
+    events.push(started(task, startTitle(task, attempt, waits)));
+  }
+  return events;
+}
+
+/** The attempt to which the last lease belonged, or undefined if that is uncertain. */
+function attemptOfLastLease(task: Task, waits: JournalEntry[]): number | undefined {
+  // A lease that ends in a suspension is not counted. A cancelled task does not say whether it was suspended.
+  if (task.state === "cancelled" && waits.length > 0) return undefined;
+  const uncounted = task.state === "scheduled" || task.state === "blocked" || task.state === "pending";
+  return uncounted ? task.attempt + 1 : task.attempt;
+}
+
+function startTitle(task: Task, attempt: number | undefined, waits: JournalEntry[]): string {
+  const failedAt = unix(task.errors.at(-1)?.at);
+  const startedAt = unix(task.started_at);
+  const resumed = waits.some((wait) => unix(wait.started_at) > failedAt && unix(wait.started_at) < startedAt);
+  if (resumed) return "Resumed";
+  return attempt === undefined ? "Started" : `Attempt ${attempt} started`;
+}
+
+function started(task: Task, title: string): TaskEvent {
+  // The task may have run before, so this is not necessarily time spent waiting.
+  const sinceEnqueue = Math.max(0, unix(task.started_at) - unix(task.enqueued_at));
+  const progress = task.state === "running" ? task.progress : undefined;
+  return {
+    at: task.started_at,
+    tone: "running",
+    title: title + on(task.worker_id),
+    remark: `${duration(sinceEnqueue)} after enqueueing`,
+    summary: progress?.at ? `${progress.percent}% ${progress.message}` : undefined,
+  };
+}
+
+/** How long the last lease of a finished task ran, unless a failure or an interruption ended it. */
+function runTime(task: Task): string | undefined {
+  if (!task.finished_at || !startedAfterErrors(task) || lastWasInterrupted(task)) return undefined;
+  const took = between(task.started_at, task.finished_at);
+  return task.journal?.total ? `the last run took ${took}` : `ran for ${took}`;
+}
+
+/** What the task is doing now, or how it ended. */
+function present(task: Task, now: number): TaskEvent {
+  const current = { tone: task.state, current: true };
+  if (task.step_retry_at) {
+    return { ...current, title: suspension(task), remark: `next attempt ${upcoming(task.step_retry_at, now)}` };
+  }
+  if (isSuspended(task)) {
+    const wakesAt = task.reason === "sleeping" ? task.run_at : undefined;
+    return { ...current, title: word(task.reason), remark: wakesAt ? `resumes ${upcoming(wakesAt, now)}` : undefined };
+  }
+
+  const end = { at: task.finished_at, tone: task.state, remark: runTime(task) };
+  switch (task.state) {
     case "completed":
       return { ...end, title: "Completed" };
-    case "cancelled":
-      return { ...end, title: t.reason && t.reason !== "cancelled" ? `Cancelled: ${word(t.reason).toLowerCase()}` : "Cancelled" };
+    case "cancelled": {
+      const hasCause = task.reason && task.reason !== "cancelled";
+      return { ...end, title: hasCause ? `Cancelled: ${word(task.reason).toLowerCase()}` : "Cancelled" };
+    }
     case "dead_letter":
-      return { ...end, title: `Dead-lettered: ${whyDead(t).toLowerCase()}` };
-    case "running":
-      return { ...current, title: `Running for ${duration(Math.max(0, Math.floor(now - unix(t.started_at))))}` };
+      return { ...end, title: `Dead-lettered: ${whyDead(task).toLowerCase()}` };
+    case "running": {
+      const seconds = Math.max(0, Math.floor(now - unix(task.started_at)));
+      return { ...current, title: `Running for ${duration(seconds)}` };
+    }
     case "scheduled":
-      return { ...current, at: t.run_at, title: t.attempt ? "Next attempt" : "Scheduled to run" };
+      return { ...current, at: task.run_at, title: task.attempt ? "Next attempt" : "Scheduled to run" };
+    case "blocked":
+      return { ...current, title: "Waiting for other tasks" };
     default:
-      return { ...current, title: t.state === "blocked" ? "Waiting for other tasks" : "Waiting for a worker" };
+      return { ...current, title: "Waiting for a worker" };
   }
 }
