@@ -15,6 +15,19 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// Members that have applied the same entries must have the same state. A member whose state differs
+// has diverged. The leader looks for such members in rounds:
+//
+//  1. It proposes a Checksum entry. Every member hashes its state after applying the entry, and
+//     keeps its most recent hashes (checksum.go).
+//  2. It collects the hashes of the voters. A hash that a strict majority of all voters has at one
+//     index is called the verdict.
+//  3. It publishes the verdict in the Checksum entry of the next round. Every member compares the
+//     verdict with its own hash at that index when it applies the entry (fsm.go).
+//
+// Backups use verdicts too: AwaitVerdict confirms that a member had not diverged when it was
+// copied.
+
 const (
 	// collectTimeout is how long a voter may take to report its hashes.
 	collectTimeout = 2 * time.Second
@@ -24,87 +37,126 @@ const (
 	maxSettle     = time.Second
 )
 
-// consistencyChecker compares the voters' states while this member leads. At each interval, it
-// proposes an entry after which every member hashes its state. It then collects the voters' hashes,
-// and publishes the majority's hash, called the verdict, in the next such entry.
+// consistencyChecker compares the voters' states while this member leads. It runs one round at each
+// interval.
 //
 // Invariants:
 //   - The hash of a strict majority of all voters is authoritative. A member with a different hash
 //     stops. If that member is the leader, it stops before publishing the verdict.
 //   - Without such a majority, no member stops. The mismatch is logged and counted.
 type consistencyChecker struct {
-	level     func() uint32 // the cluster's feature level
-	interval  time.Duration
-	fetch     func(ctx context.Context, address string) ([]Checksum, error)
-	self      raft.ServerID
-	servers   func() []raft.Server
-	position  func() uint64 // returns the index of the last applied entry
-	submit    func(cs []task.Command, urgent bool, done func([]task.Result, error))
-	own       *checksums
+	self     raft.ServerID
+	interval time.Duration
+
+	level    func() uint32 // returns the cluster's feature level
+	servers  func() []raft.Server
+	position func() uint64 // returns the index of the last applied entry
+	submit   func(commands []task.Command, urgent bool, done func([]task.Result, error))
+
+	own   *checksums                                                    // this member's hashes
+	fetch func(ctx context.Context, address string) ([]Checksum, error) // another member's hashes
+
 	fatal     *fatal
 	logger    *slog.Logger
 	metrics   *metrics
 	triggered chan struct{} // holds a pending request for an immediate check
 }
 
+// verdictProgress is what consistencyChecker.run carries from one round to the next.
+type verdictProgress struct {
+	verdict   task.Checksum // the result of the last round; zero if it had no verdict
+	changedAt uint64        // index of the first hash that covers the last change of the state
+
+	// unpublished is set while a verdict on the last change has yet to be published. It causes
+	// another round even if the state does not change again.
+	unpublished bool
+}
+
 // trigger requests an immediate check of the current state. A request made during a check causes
 // another check.
-func (j *consistencyChecker) trigger() {
+func (c *consistencyChecker) trigger() {
 	select {
-	case j.triggered <- struct{}{}:
+	case c.triggered <- struct{}{}:
 	default:
 	}
 }
 
 // run performs checks until ctx is done. In an idle cluster, it stops proposing entries once the
 // last verdict is published.
-func (j *consistencyChecker) run(ctx context.Context) {
-	tick := time.NewTicker(j.interval)
+func (c *consistencyChecker) run(ctx context.Context) {
+	tick := time.NewTicker(c.interval)
 	defer tick.Stop()
-	var verdict task.Checksum
-	unpublished := false // the latest verdict has not been published yet
-	var changedAt uint64 // index of the first hash that covers the last change
+
+	var progress verdictProgress
 	for {
 		triggered := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-j.triggered:
+		case <-c.triggered:
 			triggered = true
 		}
-		changed := triggered || j.position() > j.own.last()
-		if (!changed && !unpublished) || (!triggered && len(j.voters()) < 2) || j.level() < task.LevelChecksum {
-			continue
-		}
-		if !j.propose(ctx, verdict) {
-			continue
-		}
-		if changed {
-			changedAt = j.own.last()
-		}
-		published := verdict
-		select {
-		case <-ctx.Done():
+		if stop := c.round(ctx, &progress, triggered); stop {
 			return
-		case <-time.After(min(j.interval/settleDivisor, maxSettle)):
-		}
-		verdict = j.compare(ctx)
-		if j.fatal.get() != nil {
-			return
-		}
-		unpublished = changed || (published.Agreed < changedAt && verdict.Agreed >= changedAt)
-		if triggered && verdict.Agreed != 0 && j.propose(ctx, verdict) {
-			unpublished = false
 		}
 	}
 }
 
+// round publishes the previous verdict and finds the next one, unless there is nothing to check.
+// triggered means that the round was requested. The checker must stop if ctx ends during the wait
+// for the voters, or if this member has failed.
+func (c *consistencyChecker) round(
+	ctx context.Context, progress *verdictProgress, triggered bool,
+) (stop bool) {
+	changed := triggered || c.position() > c.own.last()
+	switch {
+	case !changed && !progress.unpublished:
+		return false // the cluster is idle
+	case !triggered && len(c.voters()) < 2:
+		return false // there is no other voter to compare with
+	case c.level() < task.LevelChecksum:
+		return false
+	}
+
+	published := progress.verdict
+	if ok := c.propose(ctx, published); !ok {
+		return false
+	}
+	if changed {
+		progress.changedAt = c.own.last()
+	}
+
+	settle := min(c.interval/settleDivisor, maxSettle)
+	if !sleep(ctx, settle) {
+		return true
+	}
+	verdict := c.compare(ctx)
+	if c.fatal.get() != nil {
+		return true
+	}
+
+	firstToCoverChange := published.Agreed < progress.changedAt &&
+		verdict.Agreed >= progress.changedAt
+	progress.verdict = verdict
+	progress.unpublished = changed || firstToCoverChange
+
+	// A requested verdict is published at once, instead of in the next round.
+	if triggered && verdict.Agreed != 0 {
+		if ok := c.propose(ctx, verdict); ok {
+			progress.unpublished = false
+		}
+	}
+	return false
+}
+
 // propose publishes the last verdict in an entry that also makes the members hash their states. It
 // returns false if the proposal fails, for example because of overload or lost leadership.
-func (j *consistencyChecker) propose(ctx context.Context, verdict task.Checksum) bool {
+func (c *consistencyChecker) propose(ctx context.Context, verdict task.Checksum) bool {
 	done := make(chan error, 1)
-	j.submit([]task.Command{&verdict}, true, func(_ []task.Result, err error) { done <- err })
+	commands := []task.Command{&verdict}
+	c.submit(commands, true /* urgent */, func(_ []task.Result, err error) { done <- err })
+
 	select {
 	case <-ctx.Done():
 		return false
@@ -115,52 +167,66 @@ func (j *consistencyChecker) propose(ctx context.Context, verdict task.Checksum)
 
 // compare collects the voters' hashes and returns the verdict. It returns the zero value if no
 // majority agrees, or if this member has itself diverged.
-func (j *consistencyChecker) compare(ctx context.Context) (verdict task.Checksum) {
-	voters := j.voters()
-	reports := j.collect(ctx, voters)
-	r := tallyHashes(reports)
-	if r.index == 0 {
-		return verdict
+func (c *consistencyChecker) compare(ctx context.Context) task.Checksum {
+	voters := c.voters()
+	reports := c.collect(ctx, voters)
+	tally := tallyHashes(reports)
+	if tally.index == 0 {
+		return task.Checksum{} // too few voters have reported a common index
 	}
-	if !r.agreed {
-		j.metrics.mismatches.Inc()
-		j.logger.Error("the members' states differ and there is no majority; all members keep running",
-			"index", r.index, "states", r.states)
-		return verdict
+	if !tally.agreed {
+		c.metrics.mismatches.Inc()
+		c.logger.Error(
+			"the members' states differ and there is no majority; all members keep running",
+			"index", tally.index, "states", tally.states)
+		return task.Checksum{}
 	}
-	if err := j.own.check(Checksum{Index: r.index, Hash: r.hash}); err != nil {
-		j.fatal.fail("compare the members' states", err)
-		return verdict
+
+	majority := Checksum{Index: tally.index, Hash: tally.hash}
+	if err := c.own.check(majority); err != nil {
+		c.fatal.fail("compare the members' states", err)
+		return task.Checksum{}
 	}
-	if r.states > 1 {
-		j.metrics.mismatches.Inc()
-		for i, report := range reports {
-			if hash, ok := hashAt(report, r.index); ok && hash != r.hash {
-				j.logger.Error("a member's state differs from the majority's; it will exit", "member", voters[i].ID, "index", r.index)
-			}
-		}
+	if tally.states > 1 {
+		c.metrics.mismatches.Inc()
+		c.logDiverged(voters, reports, majority)
 	}
-	return task.Checksum{Agreed: r.index, Hash: r.hash}
+	return task.Checksum{Agreed: majority.Index, Hash: majority.Hash}
 }
 
-func (j *consistencyChecker) voters() []raft.Server { return votersOf(j.servers()) }
+// logDiverged names the voters whose hash differs from the majority's. reports[i] is the report of
+// voters[i].
+func (c *consistencyChecker) logDiverged(
+	voters []raft.Server, reports [][]Checksum, majority Checksum,
+) {
+	for i, report := range reports {
+		if hash, ok := hashAt(report, majority.Index); ok && hash != majority.Hash {
+			c.logger.Error("a member's state differs from the majority's; it will exit",
+				"member", voters[i].ID, "index", majority.Index)
+		}
+	}
+}
 
-// collect fetches the hashes of all voters concurrently. The report of an unresponsive voter is
-// empty.
-func (j *consistencyChecker) collect(ctx context.Context, voters []raft.Server) [][]Checksum {
+func (c *consistencyChecker) voters() []raft.Server { return votersOf(c.servers()) }
+
+// collect fetches the hashes of all voters concurrently, and returns one report for each voter, in
+// order. The report of an unresponsive voter is empty.
+func (c *consistencyChecker) collect(ctx context.Context, voters []raft.Server) [][]Checksum {
 	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
+
 	reports := make([][]Checksum, len(voters))
 	var wg sync.WaitGroup
-	for i, v := range voters {
-		if v.ID == j.self {
-			reports[i] = j.own.list()
+	for i, voter := range voters {
+		if voter.ID == c.self {
+			reports[i] = c.own.list()
 			continue
 		}
 		wg.Go(func() {
-			report, err := j.fetch(ctx, string(v.Address))
+			report, err := c.fetch(ctx, string(voter.Address))
 			if err != nil {
-				j.logger.Debug("a voter does not report its hashes", "member", v.ID, "error", err)
+				c.logger.Debug("a voter does not report its hashes",
+					"member", voter.ID, "error", err)
 				return
 			}
 			reports[i] = report
@@ -178,44 +244,46 @@ type hashVerdict struct {
 	hash   uint64 // the majority's hash, if agreed
 }
 
-// tallyHashes computes the verdict from reports, which has one element per voter.
+// tallyHashes computes the verdict from reports, which has one element per voter. Voters can lag,
+// so it compares the hashes at the newest index that a majority has reported.
 func tallyHashes(reports [][]Checksum) hashVerdict {
 	majority := len(reports)/2 + 1
-	for _, index := range indexes(reports) {
-		votes := map[uint64]int{}
+	for _, index := range reportedIndexes(reports) {
+		votesByHash := map[uint64]int{}
 		reporters := 0
 		for _, report := range reports {
 			if hash, ok := hashAt(report, index); ok {
-				votes[hash]++
+				votesByHash[hash]++
 				reporters++
 			}
 		}
 		if reporters < majority {
 			continue
 		}
-		r := hashVerdict{index: index, states: len(votes)}
-		for hash, n := range votes {
-			if n >= majority {
-				r.agreed = true
-				r.hash = hash
+
+		tally := hashVerdict{index: index, states: len(votesByHash)}
+		for hash, votes := range votesByHash {
+			if votes >= majority {
+				tally.agreed = true
+				tally.hash = hash
 			}
 		}
-		return r
+		return tally
 	}
 	return hashVerdict{}
 }
 
-// indexes returns the distinct indexes in the reports, newest first.
-func indexes(reports [][]Checksum) []uint64 {
-	var out []uint64
+// reportedIndexes returns the distinct indexes in the reports, newest first.
+func reportedIndexes(reports [][]Checksum) []uint64 {
+	var indexes []uint64
 	for _, report := range reports {
-		for _, c := range report {
-			out = append(out, c.Index)
+		for _, checksum := range report {
+			indexes = append(indexes, checksum.Index)
 		}
 	}
-	slices.Sort(out)
-	slices.Reverse(out)
-	return slices.Compact(out)
+	slices.Sort(indexes)
+	slices.Reverse(indexes)
+	return slices.Compact(indexes)
 }
 
 // verdictRetry is how long AwaitVerdict waits before it requests another check, in case the leader
@@ -241,24 +309,29 @@ func (n *Node) Judge() error {
 // It returns the context's error if no verdict arrives in time, for example because no majority of
 // voters responds. It returns ErrDiverged if this member's state differs from the majority's. The
 // backup must then be discarded.
-func (n *Node) AwaitVerdict(ctx context.Context, b *Backup) (Checksum, error) {
-	if voters := votersOf(n.servers()); len(voters) == 1 && voters[0].ID == identity.ServerID(n.identity) {
-		return Checksum{Index: b.Index, Hash: b.Hash}, nil
+func (n *Node) AwaitVerdict(ctx context.Context, backup *Backup) (Checksum, error) {
+	voters := votersOf(n.servers())
+	onlyVoter := len(voters) == 1 && voters[0].ID == identity.ServerID(n.identity)
+	if onlyVoter {
+		return Checksum{Index: backup.Index, Hash: backup.Hash}, nil
 	}
+
 	for {
-		problem := n.requestConsistencyCheck(ctx)
-		wait, cancel := context.WithTimeout(ctx, verdictRetry)
-		c, err := n.replica.checksums.awaitAgreed(wait, b.Index)
+		requestErr := n.requestConsistencyCheck(ctx)
+
+		waitCtx, cancel := context.WithTimeout(ctx, verdictRetry)
+		verdict, err := n.replica.checksums.awaitAgreed(waitCtx, backup.Index)
 		cancel()
+
 		switch {
 		case err == nil:
-			return c, nil
+			return verdict, nil
 		case errors.Is(n.fatal.get(), ErrDiverged):
 			return Checksum{}, n.fatal.get()
 		case n.stopping.Load() || n.fatal.get() != nil:
 			return Checksum{}, ErrStopped
-		case ctx.Err() != nil && problem != nil:
-			return Checksum{}, fmt.Errorf("%w: cannot query the leader: %w", ctx.Err(), problem)
+		case ctx.Err() != nil && requestErr != nil:
+			return Checksum{}, fmt.Errorf("%w: cannot query the leader: %w", ctx.Err(), requestErr)
 		case ctx.Err() != nil:
 			return Checksum{}, ctx.Err()
 		}
