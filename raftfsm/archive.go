@@ -13,100 +13,151 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// The log archive is a continuous backup. The leader copies applied log entries to a bucket, called
+// the destination, where they extend a full backup. A restore can then reach any point in between.
+//
+// This file connects the archiver (archiver.go) to the Node: it creates the archiver, writes its
+// full backups and reports its status. It also has the methods with which a client copies the log
+// itself. Package logarchive defines the format of the archives.
+
 // verdictTimeout is how long a full backup waits for the members to confirm its state hash.
 const verdictTimeout = 30 * time.Second
 
 // saveFull writes a full backup of this member's state to the archive destination. If the members
 // do not confirm the backup's state hash within verdictTimeout, the backup is saved with
 // Manifest.Agreed unset. The hashes in later log entries can still verify the backup.
-func (n *Node) saveFull(ctx context.Context) (m archive.Manifest, err error) {
-	c := n.config.Archive
-	b, err := n.Backup(ctx)
+func (n *Node) saveFull(ctx context.Context) (manifest archive.Manifest, err error) {
+	config := n.config.Archive
+	backup, err := n.Backup(ctx)
 	if err != nil {
-		return m, err
+		return manifest, err
 	}
-	defer func() { err = errors.Join(err, b.Close()) }()
-	m = b.Manifest(c.Version)
-	m.Created = n.Now().UTC()
-	waiting, cancel := context.WithTimeout(ctx, verdictTimeout)
+	defer func() { err = errors.Join(err, backup.Close()) }()
+	manifest = backup.Manifest(config.Version)
+	manifest.Created = n.Now().UTC()
+
+	verdictCtx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()
-	if v, err := n.AwaitVerdict(waiting, b); err == nil {
-		m.Agreed = &archive.Agreed{Index: v.Index, Hash: archive.HashText(v.Hash)}
-	} else if errors.Is(err, ErrDiverged) {
-		return m, err
+	verdict, err := n.AwaitVerdict(verdictCtx, backup)
+	if errors.Is(err, ErrDiverged) {
+		return manifest, err
 	}
-	_, err = bucket.Stream(ctx, c.Bucket, m.Name().String(), func(_ context.Context, w io.Writer) (err error) {
-		m, err = writeArchive(w, b, c.Options, m)
+	if err == nil {
+		manifest.Agreed = &archive.Agreed{
+			Index: verdict.Index,
+			Hash:  archive.HashText(verdict.Hash),
+		}
+	}
+
+	write := func(_ context.Context, w io.Writer) (err error) {
+		manifest, err = writeArchive(w, backup, config.Options, manifest)
 		return err
-	})
-	return m, err
+	}
+	_, err = bucket.Stream(ctx, config.Bucket, manifest.Name().String(), write)
+	return manifest, err
 }
 
 // writeArchive writes the contents of from to w as an archive, and returns the completed manifest.
-func writeArchive(w io.Writer, from io.Reader, o archive.Options, m archive.Manifest) (archive.Manifest, error) {
-	a, err := archive.Create(w, o)
+func writeArchive(
+	w io.Writer, from io.Reader, options archive.Options, manifest archive.Manifest,
+) (archive.Manifest, error) {
+	writer, err := archive.Create(w, options)
 	if err != nil {
-		return m, err
+		return manifest, err
 	}
-	if _, err := io.Copy(a, from); err != nil {
-		return m, err
+	if _, err := io.Copy(writer, from); err != nil {
+		return manifest, err
 	}
-	return a.Close(m)
+	return writer.Close(manifest)
 }
 
 // Archive returns the status of the log archive, and reports whether this member is configured to
 // archive the log. If it is not, only Index and At are set.
 func (n *Node) Archive() (ArchiveStatus, bool) {
-	var s ArchiveStatus
-	n.replica.read(func(m *task.Machine) {
-		s.Index = m.Archived().Index
-		s.At = m.Archived().At
-	})
-	a := n.leadership.archiver
-	if a == nil {
-		return s, false
+	var replicated task.Archived
+	n.replica.read(func(m *task.Machine) { replicated = m.Archived() })
+	status := ArchiveStatus{Index: replicated.Index, At: replicated.At}
+
+	archiver := n.leadership.archiver
+	if archiver == nil {
+		return status, false
 	}
-	s.To = a.config.Bucket.String()
-	s.Every = a.config.Every
-	c := &a.condition
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	s.Active = c.active
-	s.Success = c.success
-	s.Problem = c.problem
-	s.OtherHistory = c.active && c.foreign
-	s.FailingSince = c.failing
-	if !c.active {
-		return s, true
+	status.To = archiver.config.Bucket.String()
+	status.Every = archiver.config.Every
+
+	condition := &archiver.condition
+	condition.mu.Lock()
+	defer condition.mu.Unlock()
+	status.Active = condition.active
+	status.Success = condition.success
+	status.Problem = condition.problem
+	status.OtherHistory = condition.active && condition.foreign
+	status.FailingSince = condition.failing
+	if !condition.active {
+		return status, true
 	}
-	recorded := s.At
+
 	// Use the archiver's own position, because the replicated position may refer to a full backup
 	// that is not yet written.
-	s.Index = c.end.Index
-	s.At = c.end.StateTime
-	switch {
-	case c.end.Index != 0 && c.end.Index >= n.Applied():
-	case s.At != 0:
-		s.Lag = max(time.Duration(a.clock.Now()-s.At)*time.Microsecond, 0)
-	case recorded != 0 && c.problem != "": // this leader cannot read the destination, so the lag began under an earlier one
-		s.Lag = max(time.Duration(a.clock.Now()-recorded)*time.Microsecond, time.Since(c.since))
-	default:
-		s.Lag = time.Since(c.since)
+	status.Index = condition.end.Index
+	status.At = condition.end.StateTime
+	caughtUp := status.Index != 0 && status.Index >= n.Applied()
+	if !caughtUp {
+		status.Lag = archiver.lag(replicated.At)
 	}
-	return s, true
+	return status, true
 }
 
-// newArchiver returns nil if archiving is not configured.
-func (n *Node) newArchiver(clk *clock.Clock, hold func(index uint64) (release func(linger bool))) *archiver {
-	c := n.config.Archive
+// lag returns ArchiveStatus.Lag for an active archiver that has entries left to archive.
+// replicatedAt is the state time of the replicated position, or 0. The caller holds a.condition.mu.
+func (a *archiver) lag(replicatedAt task.Time) time.Duration {
+	age := func(at task.Time) time.Duration {
+		return time.Duration(a.clock.Now()-at) * time.Microsecond
+	}
+
+	condition := &a.condition
+	switch {
+	case condition.end.StateTime != 0:
+		return max(age(condition.end.StateTime), 0)
+	case replicatedAt != 0 && condition.problem != "":
+		// This leader cannot read the destination, so the lag began under an earlier one.
+		return max(age(replicatedAt), time.Since(condition.since))
+	default:
+		return time.Since(condition.since)
+	}
+}
+
+// newArchiver returns nil if archiving is not configured. It creates the counters in either case.
+func (n *Node) newArchiver(
+	stateClock *clock.Clock, hold func(index uint64) (release func(linger bool)),
+) *archiver {
+	config := n.config.Archive
 	counters := n.metrics.archive()
-	if c == nil {
+	if config == nil {
 		return nil
 	}
 	return &archiver{
-		shipper: logarchive.Shipper{To: c.Bucket, Options: c.Options, Log: n.appliedLog.readAfter},
-		config:  c, full: n.saveFull, hold: hold, cluster: n.identity.ClusterID, nodeID: n.identity.NodeID, log: n.appliedLog, lineage: &lineage{n.appliedLog, n.replica.at}, awaitReadIndex: n.awaitReadIndex, read: n.replica.read,
-		submit: n.proposer.submit, clock: clk, now: n.Now, logger: n.config.Logger, metrics: counters, calls: newBoundedCall(), flushes: make(chan chan struct{}),
+		config:  config,
+		cluster: n.identity.ClusterID,
+		nodeID:  n.identity.NodeID,
+		log:     n.appliedLog,
+		lineage: n.newLineage(),
+		shipper: logarchive.Shipper{
+			To:      config.Bucket,
+			Options: config.Options,
+			Log:     n.appliedLog.readAfter,
+		},
+		awaitReadIndex: n.awaitReadIndex,
+		read:           n.replica.read,
+		submit:         n.proposer.submit,
+		clock:          stateClock,
+		now:            n.Now,
+		full:           n.saveFull,
+		hold:           hold,
+		logger:         n.config.Logger,
+		metrics:        counters,
+		calls:          newBoundedCall(),
+		flushes:        make(chan chan struct{}),
 	}
 }
 
@@ -114,41 +165,42 @@ func (n *Node) newArchiver(clk *clock.Clock, hold func(index uint64) (release fu
 func (m *metrics) archiveGauges(n *Node) {
 	gauge := func(name, help string, value func(s ArchiveStatus) float64) {
 		m.gauge(name, help, func() float64 {
-			s, _ := n.Archive()
-			return value(s)
+			status, _ := n.Archive()
+			return value(status)
 		})
 	}
-	gauge("rowlock_archive_index", "Index of the last log entry known to "+
-		"be archived, or 0.", func(s ArchiveStatus) float64 { return float64(s.Index) })
-	gauge("rowlock_archive_lag_seconds", "Age of the oldest unarchived change, which approximates the data loss if all members are "+
-		"lost. 0 on followers and without `--archive-to`. Leader only.", func(s ArchiveStatus) float64 { return s.Lag.Seconds() })
-	gauge("rowlock_archive_last_success_timestamp_seconds", "Unix time at which this member last had the whole "+
-		"log archived, or 0.", func(s ArchiveStatus) float64 {
-		if s.Success.IsZero() {
-			return 0
-		}
-		return float64(s.Success.UnixNano()) / 1e9
-	})
-	gauge("rowlock_archive_failing", "1 if the last attempt to archive the log failed. Leader only.", func(s ArchiveStatus) float64 {
-		if s.Active && s.Problem != "" {
-			return 1
-		}
-		return 0
-	})
-	gauge("rowlock_archive_other_history", "1 while the destination has archives of a different history with this cluster's ID, "+
-		"for example from a copied data directory. Nothing is written there. Leader only.", func(s ArchiveStatus) float64 {
-		if s.OtherHistory {
-			return 1
-		}
-		return 0
-	})
+
+	gauge("rowlock_archive_index",
+		"Index of the last log entry known to be archived, or 0.",
+		func(s ArchiveStatus) float64 { return float64(s.Index) })
+	gauge("rowlock_archive_lag_seconds",
+		"Age of the oldest unarchived change, which approximates the data loss if all members "+
+			"are lost. 0 on followers and without `--archive-to`. Leader only.",
+		func(s ArchiveStatus) float64 { return s.Lag.Seconds() })
+	gauge("rowlock_archive_last_success_timestamp_seconds",
+		"Unix time at which this member last had the whole log archived, or 0.",
+		func(s ArchiveStatus) float64 {
+			if s.Success.IsZero() {
+				return 0
+			}
+			return float64(s.Success.UnixNano()) / float64(time.Second)
+		})
+	gauge("rowlock_archive_failing",
+		"1 if the last attempt to archive the log failed. Leader only.",
+		func(s ArchiveStatus) float64 { return oneIf(s.Active && s.Problem != "") })
+	gauge("rowlock_archive_other_history",
+		"1 while the destination has archives of a different history with this cluster's ID, "+
+			"for example from a copied data directory. Nothing is written there. Leader only.",
+		func(s ArchiveStatus) float64 { return oneIf(s.OtherHistory) })
 }
 
 // ReadLog calls take for each applied entry with an index above after, in order, until their total
 // size reaches bytes. It returns the index of the last entry, or after if there was none.
 //
 // It returns ErrLogGap if one of the entries is not in this member's log.
-func (n *Node) ReadLog(after uint64, bytes int, take func(LogEntry) error) (last uint64, err error) {
+func (n *Node) ReadLog(
+	after uint64, bytes int, take func(LogEntry) error,
+) (last uint64, err error) {
 	return n.appliedLog.read(after, bytes, take)
 }
 
@@ -167,5 +219,5 @@ func (n *Node) SameHistory(ctx context.Context, b bucket.Bucket, keys archive.Ke
 	if err != nil {
 		return err
 	}
-	return (&lineage{n.appliedLog, n.replica.at}).verifyAll(ctx, b, lines, keys)
+	return n.newLineage().verifyAll(ctx, b, lines, keys)
 }

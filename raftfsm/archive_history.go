@@ -12,31 +12,52 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 )
 
+// Two clusters can have the same ID, for example if one was started from a copy of the other's data
+// directory. From then on, each applies different entries, and so has its own history. If both
+// archived their logs to one destination, they would overwrite each other's archives.
+//
+// This file decides whether an archive belongs to this cluster's history. Indexes and terms are not
+// sufficient, because both histories can use the same ones. It therefore also compares the entries,
+// and their epoch: the part of the log that one leader wrote, identified by the hash of its first
+// command (store.Epoch).
+
 // ErrOtherHistory means that a destination has archives of entries that this cluster never applied.
-var ErrOtherHistory = errors.New("the destination has archives of a different history with this cluster's ID")
+var ErrOtherHistory = errors.New(
+	"the destination has archives of a different history with this cluster's ID")
 
 // otherHistoryRemedy tells the operator what to do about ErrOtherHistory.
 const otherHistoryRemedy = "nothing is written or removed there. If this cluster runs on a copy of another cluster's data, stop it and assign a new ID ('rowlock cluster new-id'); otherwise use an empty destination"
 
-// lineage distinguishes this cluster's archives from those of another cluster with the same ID,
-// such as one started from a copy of a data directory. Indexes and terms are not sufficient,
-// because both histories can use the same ones.
+// otherHistoryError returns ErrOtherHistory with the formatted evidence and the remedy.
+func otherHistoryError(format string, args ...any) error {
+	evidence := fmt.Sprintf(format, args...)
+	return fmt.Errorf("%w: %s: %s", ErrOtherHistory, evidence, otherHistoryRemedy)
+}
+
+// lineage distinguishes this cluster's archives from those of another history.
 //
 // An archive of another history is always detected if this member's log still covers the archive's
 // indexes, or if the epoch at those indexes is known.
 type lineage struct {
 	log *appliedLog
-	at  func() store.Position
+	at  func() store.Position // returns the position of the state, which includes the epochs
 }
 
-func (k *lineage) verifyAll(ctx context.Context, b bucket.Bucket, lines []logarchive.Line, keys archive.Keys) error {
+func (n *Node) newLineage() *lineage {
+	return &lineage{log: n.appliedLog, at: n.replica.at}
+}
+
+// verifyAll verifies the last full backup and the last log archive of each timeline in lines.
+func (l *lineage) verifyAll(
+	ctx context.Context, b bucket.Bucket, lines []logarchive.Line, keys archive.Keys,
+) error {
 	for i := range lines {
 		newest, err := lines[i].Newest(ctx, b, keys)
 		if err != nil {
 			return err
 		}
-		for _, m := range newest {
-			if err := k.verify(ctx, m); err != nil {
+		for _, manifest := range newest {
+			if err := l.verify(ctx, manifest); err != nil {
 				return err
 			}
 		}
@@ -44,62 +65,78 @@ func (k *lineage) verifyAll(ctx context.Context, b bucket.Bucket, lines []logarc
 	return nil
 }
 
-// verify returns ErrOtherHistory if the archive with manifest m does not belong to this cluster's
-// history.
-func (k *lineage) verify(ctx context.Context, m archive.Manifest) error {
-	other := func(format string, a ...any) error {
-		return fmt.Errorf("%w: %s: %s", ErrOtherHistory, fmt.Sprintf(format, a...), otherHistoryRemedy)
+// verify returns ErrOtherHistory if an archive does not belong to this cluster's history. It skips
+// the comparisons that need entries which the log no longer has.
+func (l *lineage) verify(ctx context.Context, manifest archive.Manifest) error {
+	index := manifest.Index
+	applied := l.log.applied()
+	if index > applied {
+		return otherHistoryError("it has entry %d, and the cluster is at %d", index, applied)
 	}
-	applied := k.log.applied()
-	if m.Index > applied {
-		return other("it has entry %d, and the cluster is at %d", m.Index, applied)
+
+	if l.at().Epochs.Judge(index, epochIn(manifest), applied) == store.Foreign {
+		return otherHistoryError("%s was written under a leader that this cluster never had",
+			manifest.Name())
 	}
-	if k.at().Epochs.Judge(m.Index, epochIn(m), applied) == store.Foreign {
-		return other("%s was written under a leader that this cluster never had", m.Name())
-	}
-	term, err := k.log.term(m.Index)
-	if errors.Is(err, ErrLogGap) {
+
+	term, err := l.log.term(index)
+	switch {
+	case errors.Is(err, ErrLogGap):
 		return nil
-	}
-	if err != nil {
+	case err != nil:
 		return err
+	case term != manifest.Term:
+		return otherHistoryError("entry %d has term %d in the archive and term %d in the log",
+			index, manifest.Term, term)
 	}
-	if term != m.Term {
-		return other("entry %d has term %d in the archive and term %d in the log", m.Index, m.Term, term)
+
+	if manifest.Kind != archive.Log {
+		return nil // a full backup has no entries to compare
 	}
-	if m.Kind != archive.Log {
-		return nil
-	}
-	same, err := logarchive.Log(k.log.readAfter).Has(ctx, m)
+	return l.verifyEntries(ctx, manifest)
+}
+
+// verifyEntries returns ErrOtherHistory if a log archive's entries differ from those in the log.
+func (l *lineage) verifyEntries(ctx context.Context, manifest archive.Manifest) error {
+	same, err := logarchive.Log(l.log.readAfter).Has(ctx, manifest)
 	switch {
 	case errors.Is(err, ErrLogGap), errors.Is(err, logarchive.ErrGap):
 		return nil
-	case err == nil && !same:
-		return other("%s has different entries from this cluster's log", m.Name())
+	case err != nil:
+		return err
+	case !same:
+		return otherHistoryError("%s has different entries from this cluster's log",
+			manifest.Name())
 	}
-	return err
+	return nil
 }
 
 // epochIn returns the epoch recorded in a manifest, or the zero value if there is no valid one.
-func epochIn(m archive.Manifest) (e store.Epoch) {
-	if m.Epoch == nil {
-		return e
+func epochIn(manifest archive.Manifest) store.Epoch {
+	recorded := manifest.Epoch
+	if recorded == nil {
+		return store.Epoch{}
 	}
-	sum, err := hex.DecodeString(m.Epoch.SHA256)
-	if err != nil || len(sum) != len(e.Sum) {
-		return e
+	sum, err := hex.DecodeString(recorded.SHA256)
+	if err != nil || len(sum) != len(store.EpochSum{}) {
+		return store.Epoch{}
 	}
-	copy(e.Sum[:], sum)
-	e.Term = m.Epoch.Term
-	e.First = m.Epoch.FirstIndex
-	return e
+	return store.Epoch{
+		Term:  recorded.Term,
+		First: recorded.FirstIndex,
+		Sum:   store.EpochSum(sum),
+	}
 }
 
 // epochOf returns the epoch of the entry at index in manifest form, or nil if it is unknown.
-func epochOf(p store.Position, index uint64) *archive.Epoch {
-	e, ok := p.Epochs.Of(index)
+func epochOf(position store.Position, index uint64) *archive.Epoch {
+	epoch, ok := position.Epochs.Of(index)
 	if !ok {
 		return nil
 	}
-	return &archive.Epoch{Term: e.Term, FirstIndex: e.First, SHA256: hex.EncodeToString(e.Sum[:])}
+	return &archive.Epoch{
+		Term:       epoch.Term,
+		FirstIndex: epoch.First,
+		SHA256:     hex.EncodeToString(epoch.Sum[:]),
+	}
 }

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -14,6 +13,19 @@ import (
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
 )
+
+// The archiver writes the log archive (archive.go). While this member leads, run repeats three
+// steps:
+//
+//  1. Locate the end of the chain, which is a full backup and the consecutive log archives after
+//     it (archive_chain.go).
+//  2. Ship the entries after that end: write them to the destination as a new archive. The new
+//     archive may merge the small ones before it, which are then removed.
+//  3. Announce the new end to the members with a NoteArchived command, so that they can compact
+//     their logs up to it.
+//
+// A restore starts a new timeline, whose entries belong to a new chain. When a member stops, finish
+// ships the entries that are left.
 
 const (
 	// archivePoll is how often the archiver checks whether an archive is due.
@@ -36,65 +48,73 @@ const (
 //     The exception is withdraw.
 //   - A slow or failing destination blocks only the archiver.
 type archiver struct {
-	config         *ArchiveConfig
-	cluster        string
-	nodeID         string
+	config  *ArchiveConfig
+	cluster string // the cluster ID
+	nodeID  string
+	logger  *slog.Logger
+	metrics *archiveMetrics
+
+	// Access to this member.
 	log            *appliedLog
 	lineage        *lineage
-	shipper        logarchive.Shipper
 	awaitReadIndex func(ctx context.Context) error // see Node.awaitReadIndex
 	read           func(fn func(m *task.Machine))
-	submit         func(cs []task.Command, urgent bool, done func([]task.Result, error))
+	submit         func(commands []task.Command, urgent bool, done func([]task.Result, error))
 	clock          *clock.Clock
-	now            func() time.Time // Node.Now
-	full           func(ctx context.Context) (archive.Manifest, error)
+	now            func() time.Time                               // see Node.Now
 	hold           func(index uint64) (release func(linger bool)) // see compactor.hold
-	logger         *slog.Logger
-	metrics        *archiveMetrics
-	calls          *boundedCall
-	condition      archiveCondition
-	flushes        chan chan struct{} // requests an immediate attempt, after which the sent channel is closed
-	erased         atomic.Bool        // the log was erased since the last call of ship
 
-	// The fields below are used only by run, and by finish after run has returned.
-	timeline  string
+	// Access to the destination.
+	shipper logarchive.Shipper
+	full    func(ctx context.Context) (archive.Manifest, error) // see Node.saveFull
+	calls   *boundedCall
+
+	// State that other goroutines use too.
+	condition archiveCondition
+	flushes   chan chan struct{} // requests an attempt now, after which the sent channel is closed
+	erased    atomic.Bool        // the log was erased since the last call of ship
+
+	// All fields below are used only by run, and by finish after run has returned.
+	timeline  string            // the timeline of the chain
 	end       *logarchive.Link  // end of the chain, or nil if it must be located first
 	pieces    logarchive.Pieces // the small archives at the end of the chain that this leader wrote
 	shipped   time.Time         // when the archiver last caught up with the applied log
-	announced time.Time
+	announced time.Time         // when the members were last told the end of the chain
+	backoff   time.Duration     // the delay after the last attempt, if it failed
+	holdoff   logarchive.Holdoff
+
+	// State of the checks in archive_chain.go.
 	located   time.Time // when the chain was last verified at the destination
 	fresh     bool      // set until the first recheck, which looks for another writer
 	resumedAt uint64    // end of the chain when this leader resumed it
 	wrote     []string  // names of the archives written while fresh is set
-
-	lastGap uint64 // end of the chain at the last reported gap
-
-	backoff time.Duration
-	holdoff logarchive.Holdoff
+	lastGap   uint64    // end of the chain at the last reported gap
 }
 
 // run archives the log until ctx is done. A request that is in progress may still complete
 // afterward, which is harmless.
 func (a *archiver) run(ctx context.Context) {
-	a.end = nil
-	a.pieces = logarchive.Pieces{}
+	a.setEnd(nil)
 	a.shipped = time.Time{}
 	a.announced = time.Time{}
 	a.backoff = 0
 	a.condition.begin()
 	defer a.condition.stop()
+
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		var tried chan struct{}
+		var tried chan struct{} // set if flush is waiting for this attempt
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
 		case tried = <-a.flushes:
-			a.shipped = time.Time{}
+			a.shipped = time.Time{} // makes an archive due
 		}
-		timer.Reset(a.attempt(ctx))
+
+		wait := a.attempt(ctx)
+		timer.Reset(wait)
 		if tried != nil {
 			close(tried)
 		}
@@ -108,6 +128,7 @@ func (a *archiver) attempt(ctx context.Context) (wait time.Duration) {
 		a.backoff = 0
 		return min(archivePoll, a.config.Every)
 	}
+
 	a.backoff = min(max(2*a.backoff, minBackoff), maxBackoff)
 	a.condition.fail(err)
 	a.metrics.failures.Inc()
@@ -128,6 +149,7 @@ func (a *archiver) flush(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
+
 	tried := make(chan struct{})
 	select {
 	case a.flushes <- tried:
@@ -149,17 +171,22 @@ func (a *archiver) finish() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
-	pollUntil(ctx, func() bool { return len(a.calls.busy) == 0 }) // the last request of run may still be pending
+
+	// The last request of run may still be pending.
+	pollUntil(ctx, func() bool { return len(a.calls.busy) == 0 })
+
 	err := a.shipRest(ctx)
 	if errors.Is(err, bucket.ErrNotFound) { // the leader merged an archive after it was listed
 		err = a.shipRest(ctx)
 	}
 	if err != nil {
-		a.logger.Error("the archive may be incomplete; keep this data directory until a leader has archived the log",
+		a.logger.Error(
+			"the archive may be incomplete; keep this data directory until a leader has archived the log",
 			"to", a.config.Bucket.String(), "index", a.log.applied(), "error", err)
 		return
 	}
-	a.logger.Info("the archive is complete", "to", a.config.Bucket.String(), "index", a.log.applied())
+	a.logger.Info("the archive is complete",
+		"to", a.config.Bucket.String(), "index", a.log.applied())
 }
 
 // shipRest extends the chain at the destination to the last applied entry. It cannot start a chain,
@@ -168,40 +195,59 @@ func (a *archiver) shipRest(ctx context.Context) error {
 	if a.suspended() {
 		return errors.New("a suspended cluster is not archived")
 	}
-	if a.condition.sawOtherHistory() { // the other cluster may have removed its archives, but it will write them again
+	if a.condition.sawOtherHistory() {
+		// The other cluster may have removed its archives, but it will write them again.
 		return ErrOtherHistory
 	}
+
 	timeline := a.currentTimeline()
-	f, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (chainStatus, error) {
-		if err := a.config.Admit(ctx, a.cluster, false); err != nil {
-			return chainStatus{}, err
-		}
-		lines, err := logarchive.List(ctx, a.config.Bucket, a.cluster)
-		if err != nil {
-			return chainStatus{}, err
-		}
-		f, err := a.findEnd(ctx, lines, timeline)
-		if err != nil || f.gap != nil {
-			return f, cmp.Or(err, f.gap)
-		}
-		// The leader may have archived entries that this member has not applied. They are no
-		// evidence of another history.
-		if f.end.Index > a.log.applied() {
-			return f, nil
-		}
-		if err := a.lineage.verifyAll(ctx, a.config.Bucket, lines, a.config.Options.Keys()); err != nil {
-			return f, err
-		}
-		f.end, err = a.resumePoint(ctx, f)
-		return f, err
-	})
-	a.timeline = timeline
-	a.end = f.end
-	a.pieces = logarchive.Pieces{}
-	for more := true; more && err == nil; {
-		more, err = a.ship(ctx)
+	findEnd := func(ctx context.Context) (*logarchive.Link, error) {
+		return a.findEndAtShutdown(ctx, timeline)
 	}
-	return err
+	end, err := call(ctx, a.calls, a.config.Timeout, findEnd)
+	a.timeline = timeline
+	a.setEnd(end)
+	if err != nil {
+		return err
+	}
+
+	for {
+		more, err := a.ship(ctx)
+		if err != nil || !more {
+			return err
+		}
+	}
+}
+
+// findEndAtShutdown returns the position after which shipRest continues the timeline's chain.
+// Unlike locate, it does not assume that this member is the leader.
+func (a *archiver) findEndAtShutdown(
+	ctx context.Context, timeline string,
+) (*logarchive.Link, error) {
+	if err := a.config.Admit(ctx, a.cluster, false /* record */); err != nil {
+		return nil, err
+	}
+	lines, err := logarchive.List(ctx, a.config.Bucket, a.cluster)
+	if err != nil {
+		return nil, err
+	}
+	chain, err := a.findEnd(ctx, lines, timeline)
+	if err != nil {
+		return nil, err
+	}
+	if chain.gap != nil {
+		return nil, chain.gap
+	}
+
+	// The leader may have archived entries that this member has not applied. They are no evidence
+	// of another history.
+	if chain.end.Index > a.log.applied() {
+		return chain.end, nil
+	}
+	if err := a.verifyHistory(ctx, lines); err != nil {
+		return nil, err
+	}
+	return a.resumePoint(ctx, chain)
 }
 
 // step performs the work that is due. The log of a suspended cluster is not archived, because the
@@ -211,10 +257,10 @@ func (a *archiver) step(ctx context.Context) error {
 		a.condition.wait()
 		return nil
 	}
-	if now := a.currentTimeline(); now != a.timeline || a.end == nil {
-		a.timeline = now
-		a.end = nil
-		a.pieces = logarchive.Pieces{}
+
+	if timeline := a.currentTimeline(); timeline != a.timeline || a.end == nil {
+		a.timeline = timeline
+		a.setEnd(nil)
 		if err := a.locate(ctx); err != nil {
 			return err
 		}
@@ -222,9 +268,16 @@ func (a *archiver) step(ctx context.Context) error {
 	if err := a.recheck(ctx); err != nil {
 		return err
 	}
+
 	if !a.due() {
 		return nil
 	}
+	return a.shipAll(ctx)
+}
+
+// shipAll writes archives until the chain has every applied entry. If the log no longer has the
+// next entry, it starts a new chain instead.
+func (a *archiver) shipAll(ctx context.Context) error {
 	for {
 		more, err := a.ship(ctx)
 		if errors.Is(err, ErrLogGap) {
@@ -233,6 +286,7 @@ func (a *archiver) step(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		a.condition.reach(*a.end)
 		if !more {
 			break
@@ -241,6 +295,7 @@ func (a *archiver) step(ctx context.Context) error {
 			return err
 		}
 	}
+
 	a.shipped = time.Now()
 	a.condition.succeed()
 	return a.maybeAnnounce(ctx)
@@ -263,22 +318,31 @@ func (a *archiver) maybeAnnounce(ctx context.Context) error {
 		known = m.Archived()
 		level = m.FeatureLevel()
 	})
-	switch {
-	case level < task.LevelFeatures || known.Index > a.end.Index:
-		return nil
-	case time.Since(a.announced) >= a.config.NoteEvery:
-	case a.log.log.BytesBehind(known.Index)-min(a.log.log.BytesBehind(known.Index), a.log.log.BytesBehind(a.end.Index)) >= announceBytes:
-	default:
+	if level < task.LevelFeatures || known.Index > a.end.Index {
 		return nil
 	}
-	return a.announce(ctx, a.end.Index)
+
+	intervalElapsed := time.Since(a.announced) >= a.config.NoteEvery
+	if intervalElapsed || a.bytesArchivedAfter(known.Index) >= announceBytes {
+		return a.announce(ctx, a.end.Index)
+	}
+	return nil
+}
+
+// bytesArchivedAfter returns the size of the log between index and the end of the chain.
+func (a *archiver) bytesArchivedAfter(index uint64) uint64 {
+	afterIndex := a.log.log.BytesBehind(index)
+	afterEnd := a.log.log.BytesBehind(a.end.Index)
+	return afterIndex - min(afterIndex, afterEnd)
 }
 
 // announce proposes a command that tells the members that they need not retain the entries up to
 // index for archiving.
 func (a *archiver) announce(ctx context.Context, index uint64) error {
 	done := make(chan error, 1)
-	a.submit([]task.Command{&task.NoteArchived{Index: index}}, true, func(_ []task.Result, err error) { done <- err })
+	commands := []task.Command{&task.NoteArchived{Index: index}}
+	a.submit(commands, true /* urgent */, func(_ []task.Result, err error) { done <- err })
+
 	select {
 	case err := <-done:
 		if err == nil {
@@ -288,6 +352,11 @@ func (a *archiver) announce(ctx context.Context, index uint64) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+func (a *archiver) featureLevel() (level uint32) {
+	a.read(func(m *task.Machine) { level = m.FeatureLevel() })
+	return level
 }
 
 func (a *archiver) suspended() (suspended bool) {
@@ -303,10 +372,11 @@ func (a *archiver) heldOff(ctx context.Context) bool {
 	if !unused {
 		return false
 	}
+
 	// The request can outlive the timeout, so it works on a copy of a.holdoff.
 	holdoff := a.holdoff
 	active, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (bool, error) {
-		return holdoff.Active(ctx, a.config.Bucket, a.cluster, true, a.logger), nil
+		return holdoff.Active(ctx, a.config.Bucket, a.cluster, true /* unused */, a.logger), nil
 	})
 	if err == nil {
 		a.holdoff = holdoff
@@ -314,7 +384,8 @@ func (a *archiver) heldOff(ctx context.Context) bool {
 	return active
 }
 
-// Unused reports whether a cluster has never had a task, has no schedules and has not been restored.
+// Unused reports whether a cluster has never had a task, has no schedules and has not been
+// restored.
 func Unused(m *task.Machine) bool {
 	return !m.HasAssignedIDs() && m.ScheduleCount() == 0 && m.Timeline().ID == 0
 }
@@ -331,34 +402,41 @@ func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 	if a.log.applied() <= a.end.Index {
 		return false, nil
 	}
-	if a.erased.Swap(false) { // a merge would write erased entries again, even after their archives have been pruned
+	if erased := a.erased.Swap(false); erased {
+		// A merge would write erased entries again, even after their archives have been pruned.
 		a.pieces = logarchive.Pieces{}
 	}
-	b, err := a.pieces.Collect(ctx, &a.shipper, *a.end)
-	if err != nil || b.Last() <= a.end.Index {
+
+	batch, err := a.pieces.Collect(ctx, &a.shipper, *a.end)
+	if err != nil || batch.Last() <= a.end.Index {
 		return false, err
 	}
-	if a.currentTimeline() != a.timeline { // a restore intervened, so the entries may belong to the new timeline
-		return false, nil
+	if a.currentTimeline() != a.timeline {
+		return false, nil // a restore intervened, so the entries may belong to the new timeline
 	}
-	more = b.Last() < a.log.applied()
-	manifest := a.baseManifest(b.Last())
-	wrote, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (logarchive.Object, error) {
-		return a.shipper.Put(ctx, b, manifest)
-	})
+	more = batch.Last() < a.log.applied()
+
+	manifest := a.baseManifest(batch.Last())
+	put := func(ctx context.Context) (logarchive.Object, error) {
+		return a.shipper.Put(ctx, batch, manifest)
+	}
+	written, err := call(ctx, a.calls, a.config.Timeout, put)
 	if err != nil {
 		return false, err
 	}
+
+	name := written.Manifest.Name().String()
 	if !a.config.NoMerge {
-		a.discard(ctx, a.pieces.Written(b, wrote.Manifest.Name().String()))
+		merged := a.pieces.Written(batch, name)
+		a.discard(ctx, merged)
 	}
 	if a.fresh {
-		a.wrote = append(a.wrote, wrote.Manifest.Name().String())
+		a.wrote = append(a.wrote, name)
 	}
-	end := logarchive.LinkOf(wrote.Manifest)
+	end := logarchive.LinkOf(written.Manifest)
 	a.end = &end
 	a.metrics.objects.Inc()
-	a.metrics.bytes.Add(float64(wrote.Size))
+	a.metrics.bytes.Add(float64(written.Size))
 	return more, nil
 }
 
@@ -372,19 +450,20 @@ func (a *archiver) discard(ctx context.Context, names []string) {
 		return struct{}{}, logarchive.Discard(ctx, a.config.Bucket, names)
 	})
 	if err != nil && ctx.Err() == nil {
-		a.logger.Warn("cannot remove log archives that have been merged", "at", a.config.Bucket.String(), "error", err)
+		a.logger.Warn("cannot remove log archives that have been merged",
+			"at", a.config.Bucket.String(), "error", err)
 	}
 }
 
 // baseManifest returns the metadata for an archive that ends at index last. The shipper adds the
 // fields that describe the contents.
-func (a *archiver) baseManifest(last uint64) (m archive.Manifest) {
-	m.Epoch = epochOf(a.lineage.at(), last)
-	m.ClusterID = a.cluster
-	m.NodeID = a.nodeID
-	m.Version = a.config.Version
-	m.Timeline = a.timeline
-	m.Created = a.now().UTC()
-	a.read(func(x *task.Machine) { m.FeatureLevel = x.FeatureLevel() })
-	return m
+func (a *archiver) baseManifest(last uint64) (manifest archive.Manifest) {
+	manifest.Epoch = epochOf(a.lineage.at(), last)
+	manifest.ClusterID = a.cluster
+	manifest.NodeID = a.nodeID
+	manifest.Version = a.config.Version
+	manifest.Timeline = a.timeline
+	manifest.Created = a.now().UTC()
+	manifest.FeatureLevel = a.featureLevel()
+	return manifest
 }
