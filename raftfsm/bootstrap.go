@@ -9,6 +9,12 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
+// A server that starts without state must either join a cluster or bootstrap a new one, together
+// with other founders. Config.Form makes that decision, before Raft starts.
+//
+// In both cases, the server first reserves itself for the cluster, by saving the cluster ID in its
+// data directory. It refuses every other cluster from then on, also after a restart.
+
 // Founder is one of the initial members of a cluster.
 type Founder struct{ ServerID, Address string }
 
@@ -38,51 +44,68 @@ type Founding struct {
 func (f Founding) Alone() bool { return f.Bootstrap && len(f.Founders) == 0 }
 
 // findCluster calls Config.Form if the data directory has no state, and commits this member to the
-// resulting cluster.
-func (n *Node) findCluster(p store.Position) (Founding, error) {
-	last, err := n.log.LastIndex()
+// resulting cluster. position is that of the state file.
+func (n *Node) findCluster(position store.Position) (Founding, error) {
+	lastIndex, err := n.log.LastIndex()
 	if err != nil {
 		return Founding{}, err
 	}
-	if n.config.Form == nil || p.Index > 0 || last > 0 {
+	hasState := position.Index > 0 || lastIndex > 0
+	if hasState || n.config.Form == nil {
 		return Founding{}, nil
 	}
-	f, err := n.config.Form(Forming{
-		NodeID: n.identity.NodeID, ClusterID: n.identity.ClusterID, SupportedLevel: n.config.SupportedLevel,
-		Promise: func(clusterID string) error { // called only when bootstrapping, not when joining
-			n.founder = true
-			return n.reserveCluster(clusterID)
+
+	founding, err := n.config.Form(Forming{
+		NodeID: n.identity.NodeID,
+		Self: Founder{
+			ServerID: string(identity.ServerID(n.identity)),
+			Address:  n.network.Addr().String(),
 		},
-		Self: Founder{ServerID: string(identity.ServerID(n.identity)), Address: n.network.Addr().String()},
+		SupportedLevel: n.config.SupportedLevel,
+		ClusterID:      n.identity.ClusterID,
+		Promise:        n.promiseAsFounder,
 	})
 	if err != nil {
 		return Founding{}, err
 	}
-	if err := n.reserveCluster(f.ClusterID); err != nil {
+
+	if err := n.reserveCluster(founding.ClusterID); err != nil {
 		return Founding{}, err
 	}
-	n.config.Bootstrap = f.Bootstrap
-	n.config.Founders = f.Founders
-	return f, nil
+	n.config.Bootstrap = founding.Bootstrap
+	n.config.Founders = founding.Founders
+	return founding, nil
 }
 
+// promiseAsFounder implements Forming.Promise, which is called only when bootstrapping, not when
+// joining.
+func (n *Node) promiseAsFounder(clusterID string) error {
+	n.founder = true
+	return n.reserveCluster(clusterID)
+}
+
+// reserveCluster durably commits this member to a cluster. It may be repeated with the same ID, and
+// returns identity.ErrOtherNode for any other.
 func (n *Node) reserveCluster(clusterID string) error {
 	n.identityMu.Lock()
 	defer n.identityMu.Unlock()
+
 	switch {
 	case clusterID == "" || len(clusterID) > stream.MaxClusterID:
 		return fmt.Errorf("cluster ID %q must have 1 to %d bytes", clusterID, stream.MaxClusterID)
 	case n.identity.ClusterID == clusterID:
 		return nil
 	case n.identity.ClusterID != "":
-		return fmt.Errorf("%w: it is reserved for cluster %s and cannot join %s", identity.ErrOtherNode, n.identity.ClusterID, clusterID)
+		return fmt.Errorf("%w: it is reserved for cluster %s and cannot join %s",
+			identity.ErrOtherNode, n.identity.ClusterID, clusterID)
 	}
-	id := n.identity
-	id.ClusterID = clusterID
-	if err := store.SaveIdentity(n.config.DataDir, id); err != nil {
+
+	reserved := n.identity
+	reserved.ClusterID = clusterID
+	if err := store.SaveIdentity(n.config.DataDir, reserved); err != nil {
 		return errors.Join(errors.New("cannot persist the cluster reservation"), err)
 	}
-	n.identity = id
+	n.identity = reserved
 	n.network.Enter(clusterID)
 	return nil
 }

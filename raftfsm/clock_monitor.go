@@ -13,6 +13,16 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/clock"
 )
 
+// One member's wall clock can be wrong, so no member relies on its own clock alone. Three times are
+// involved:
+//
+//   - The wall clock is this member's own clock.
+//   - The agreed time is the time on which the clocks of a majority of the voters agree. Package
+//     clock derives it from readings of those clocks.
+//   - The cluster's time is what the leader puts in log entries. It can lead the agreed time.
+//
+// This file takes the readings, and reports a clock that differs from the others.
+
 const (
 	// ClockAlarm is how far the cluster's time may be ahead of the agreed time before that is
 	// reported. A smaller lead disappears within minutes.
@@ -20,6 +30,8 @@ const (
 	// clockPollInterval is how often the voters' clocks are read. A reading counts for three such
 	// intervals.
 	clockPollInterval = time.Second
+	// unknownTimePollInterval replaces clockPollInterval until the agreed time is known.
+	unknownTimePollInterval = peerPollInterval / 5
 	// agreementTimeout is how long a new leader waits for the clocks of a majority. It then
 	// continues from the state time.
 	agreementTimeout = 2 * peerTimeout
@@ -37,62 +49,84 @@ type clockMonitor struct {
 	polling   sync.Map // IDs of the voters with a request in progress
 }
 
-// run polls the voters until ctx is done, and logs each change of the verdict on this member's clock.
+// run polls the voters until ctx is done, and logs each change of the verdict on this member's
+// clock.
 func (c *clockMonitor) run(ctx context.Context) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
+	var polls sync.WaitGroup
+	defer polls.Wait()
+
 	logged := clock.Right
-	for pause := time.Duration(0); sleep(ctx, pause); {
+	var pause time.Duration
+	for sleep(ctx, pause) {
 		voters := c.update()
 		c.node.voterPolls.keep(voters)
-		for _, v := range voters {
-			if _, busy := c.polling.LoadOrStore(v.ID, true); !busy {
-				wg.Go(func() {
-					defer c.polling.Delete(v.ID)
-					response := c.poll(ctx, v)
-					_, leader := c.node.raft.LeaderWithID()
-					c.node.voterPolls.record(v.ID, response, leader != "")
-				})
-			}
+		for _, voter := range voters {
+			c.startPoll(ctx, &polls, voter)
 		}
+
 		pause = aligned.Next(clockPollInterval)
 		if !c.agreement.Known() {
-			pause = peerPollInterval / 5
+			pause = unknownTimePollInterval
 		}
-		if verdict, offset := c.agreement.Judge(); verdict != logged && verdict != clock.Unknown {
+
+		verdict, offset := c.agreement.Judge()
+		if verdict != logged && verdict != clock.Unknown {
 			logged = verdict
-			if verdict == clock.Right {
-				c.node.config.Logger.Info("the clock of this member is no longer in doubt")
-			} else {
-				c.node.config.Logger.Warn("check the clock of this member", "because", clockProblem(verdict, offset))
-			}
+			c.logVerdict(verdict, offset)
 		}
 	}
+}
+
+// startPoll polls a voter in the background, unless its previous poll is still in progress. It
+// passes the response on to voterPolls.
+func (c *clockMonitor) startPoll(ctx context.Context, polls *sync.WaitGroup, voter raft.Server) {
+	if _, busy := c.polling.LoadOrStore(voter.ID, true); busy {
+		return
+	}
+	polls.Go(func() {
+		defer c.polling.Delete(voter.ID)
+		response := c.poll(ctx, voter)
+		_, leader := c.node.raft.LeaderWithID()
+		hasLeader := leader != ""
+		c.node.voterPolls.record(voter.ID, response, hasLeader)
+	})
+}
+
+func (c *clockMonitor) logVerdict(verdict clock.Verdict, offset time.Duration) {
+	logger := c.node.config.Logger
+	if verdict == clock.Right {
+		logger.Info("the clock of this member is no longer in doubt")
+		return
+	}
+	logger.Warn("check the clock of this member", "because", clockProblem(verdict, offset))
 }
 
 // update revises the agreed time, and returns the other voters.
 func (c *clockMonitor) update() (others []raft.Server) {
 	var ids []string
-	for _, v := range votersOf(c.node.servers()) {
-		ids = append(ids, string(v.ID))
-		if v.ID != c.node.peerMonitor.self {
-			others = append(others, v)
+	for _, voter := range votersOf(c.node.servers()) {
+		ids = append(ids, string(voter.ID))
+		if voter.ID != c.node.peerMonitor.self {
+			others = append(others, voter)
 		}
 	}
 	c.agreement.Update(ids)
 	return others
 }
 
-// poll reads a voter's clock, and returns its response, or nil if there is none.
-func (c *clockMonitor) poll(ctx context.Context, voter raft.Server) (valid *Description) {
-	d := c.node.peerMonitor.discoverer.Load()
-	if d == nil {
+// poll reads a voter's clock, and returns its response. It returns nil if there is no response, or
+// if another server responds at the voter's address.
+func (c *clockMonitor) poll(ctx context.Context, voter raft.Server) *Description {
+	discoverer := c.node.peerMonitor.discoverer.Load()
+	if discoverer == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
+
+	var valid *Description
 	c.agreement.Measure(string(voter.ID), func() (time.Time, bool) {
-		response, err := (*d).Describe(ctx, string(voter.Address))
+		response, err := (*discoverer).Describe(ctx, string(voter.Address))
 		if err == nil && response.ServerID == string(voter.ID) {
 			valid = &response
 		}
@@ -106,7 +140,10 @@ func (c *clockMonitor) poll(ctx context.Context, voter raft.Server) (valid *Desc
 // just after the machines wake up. The leader calls it before it stamps an entry.
 func (c *clockMonitor) refresh() {
 	for range 2 { // the second reading confirms a jump
-		if !c.agreement.Ahead() || !c.pollMajority() {
+		if !c.agreement.Ahead() {
+			return
+		}
+		if responded := c.pollMajority(); !responded {
 			return
 		}
 	}
@@ -117,18 +154,23 @@ func (c *clockMonitor) refresh() {
 func (c *clockMonitor) pollMajority() bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	var wg sync.WaitGroup
-	var responses atomic.Int64
+
 	others := c.update()
-	for _, v := range others {
-		wg.Go(func() {
-			if c.poll(ctx, v) != nil && 2*int(responses.Add(1)) >= len(others) {
-				cancel()
+	needed := int64(len(others)+1) / 2 // this member completes the majority
+	var responses atomic.Int64
+	var polls sync.WaitGroup
+	for _, voter := range others {
+		polls.Go(func() {
+			if response := c.poll(ctx, voter); response == nil {
+				return
+			}
+			if count := responses.Add(1); count >= needed {
+				cancel() // ends the remaining polls
 			}
 		})
 	}
-	wg.Wait()
-	return ctx.Err() != nil
+	polls.Wait()
+	return ctx.Err() != nil // only a majority cancels ctx
 }
 
 // await waits briefly until the agreed time is known. It returns at once unless this member has
@@ -136,8 +178,16 @@ func (c *clockMonitor) pollMajority() bool {
 func (c *clockMonitor) await(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, agreementTimeout)
 	defer cancel()
+
 	c.update()
-	for !c.agreement.Known() && c.node.peerMonitor.discoverer.Load() != nil && c.node.raft.State() == raft.Leader && sleep(ctx, readyPoll) {
+	for !c.agreement.Known() {
+		canPoll := c.node.peerMonitor.discoverer.Load() != nil
+		if !canPoll || c.node.raft.State() != raft.Leader {
+			return
+		}
+		if !sleep(ctx, readyPoll) {
+			return
+		}
 	}
 }
 
@@ -155,44 +205,58 @@ type ClockStatus struct {
 	Lead time.Duration
 }
 
-// status returns nil if the verdict is clock.Unknown.
+// status describes this member's clock. It returns nil if the verdict is clock.Unknown.
 func (c *clockMonitor) status() *ClockStatus {
 	verdict, offset := c.agreement.Judge()
 	if verdict == clock.Unknown {
 		return nil
 	}
-	s := &ClockStatus{Offset: offset, Problem: clockProblem(verdict, offset), Wrong: verdict == clock.Wrong}
-	if l := c.node.leadership; l.serving() && verdict != clock.Disputed {
-		s.Lead = max(l.clock.Offset(), 0)
+
+	status := &ClockStatus{
+		Offset:  offset,
+		Problem: clockProblem(verdict, offset),
+		Wrong:   verdict == clock.Wrong,
 	}
-	return s
+	leadership := c.node.leadership
+	if leadership.serving() && verdict != clock.Disputed {
+		status.Lead = max(leadership.clock.Offset(), 0)
+	}
+	return status
 }
 
 // problems lists what an operator must correct. s may be nil.
 func (s *ClockStatus) problems() (list []string) {
-	if s != nil && s.Problem != "" {
+	if s == nil {
+		return nil
+	}
+	if s.Problem != "" {
 		list = append(list, s.Problem)
 	}
-	if s != nil && s.Lead > ClockAlarm {
-		list = append(list, fmt.Sprintf("the cluster's time is %s ahead of the clocks", s.Lead.Round(time.Second)))
+	if s.Lead > ClockAlarm {
+		lead := s.Lead.Round(time.Second)
+		list = append(list, fmt.Sprintf("the cluster's time is %s ahead of the clocks", lead))
 	}
 	return list
 }
 
-func clockProblem(v clock.Verdict, offset time.Duration) string {
+// clockProblem returns ClockStatus.Problem for a clock that is offset ahead of the agreed time.
+func clockProblem(verdict clock.Verdict, offset time.Duration) string {
 	size := offset.Abs().Round(time.Second)
 	side := "ahead of"
 	if offset < 0 {
 		side = "behind"
 	}
-	switch v {
+
+	switch verdict {
 	case clock.Wrong:
 		return fmt.Sprintf("its clock is %s %s the majority's", size, side)
 	case clock.Disputed:
 		if offset.Abs() <= clock.Tolerance {
 			return "no majority of the voters' clocks agree; its own clock matches the time in use"
 		}
-		return fmt.Sprintf("no majority of the voters' clocks agree, and its clock is %s %s the time in use", size, side)
+		return fmt.Sprintf(
+			"no majority of the voters' clocks agree, and its clock is %s %s the time in use",
+			size, side)
 	}
 	return ""
 }
