@@ -9,6 +9,16 @@ import (
 	"github.com/rowlock/rowlock/task/cron"
 )
 
+// A tick is one occurrence of a schedule. It has a nominal time, which the schedule's spec names
+// and which identifies the tick, and a due time, at which it fires.
+//
+// A tick is late once it is overdue by more than the schedule's grace period, for example after an
+// outage. The schedule's misfire policy says how many of the most recent late ticks still fire. The
+// earlier ones are recorded as missed, in one item.
+//
+// The state machine does not compute tick times. Each proposed tick therefore carries the times of
+// its successor, which the state machine stores as the schedule's next tick.
+
 const (
 	// fireBatch is the number of ticks after which no more schedules are added to a command. The
 	// remaining schedules fire in later entries, so that other commands can run in between.
@@ -34,44 +44,29 @@ type Scheduler struct {
 }
 
 // New returns a Scheduler that gets the time from now and accesses the state machine through read.
-func New(now func() task.Time, read func(fn func(m *task.Machine)), logger *slog.Logger) *Scheduler {
+func New(
+	now func() task.Time, read func(fn func(m *task.Machine)), logger *slog.Logger,
+) *Scheduler {
 	return &Scheduler{now: now, read: read, logger: logger}
 }
 
 // Commands returns the commands that fire the due ticks, or nil if no tick is due.
 func (s *Scheduler) Commands() []task.Command {
-	var due []task.DueSchedule
 	now := s.now()
+	var due []task.DueSchedule
 	var level uint32
 	s.read(func(m *task.Machine) {
+		// Broken schedules stay due, and must not take the places of the others.
 		due = m.DueSchedules(now, fireBatch+len(s.broken))
 		level = m.FeatureLevel()
 	})
+
 	var fire task.FireSchedules
 	for i := range due {
-		d := &due[i]
 		if len(fire.Ticks) >= fireBatch {
 			break
 		}
-		if spec, known := s.broken[d.Name]; known && spec == d.Spec {
-			continue
-		}
-		parsed, err := cron.Stored(&d.Spec)
-		if err != nil {
-			s.markBroken(d, err)
-			continue
-		}
-		from := len(fire.Ticks)
-		// A quota postpones the stored due time, but lateness counts from the original one.
-		delay := max(d.Due-parsed.Due(d.Name, time.UnixMicro(d.Nominal)).UnixMicro(), 0)
-		d.Due -= delay
-		fire.Ticks = appendTicks(fire.Ticks, parsed, d, now)
-		if first := &fire.Ticks[from]; level >= task.LevelQuotaDelays && delay > 0 && first.Missed == 0 {
-			s.catchUp(first, delay, now, now-d.Due > d.Policy.Grace)
-		}
-		for j := from; j < len(fire.Ticks); j++ {
-			fire.Ticks[j].Offset = cron.Offset(&d.Spec, fire.Ticks[j].Nominal, level)
-		}
+		fire.Ticks = s.appendSchedule(fire.Ticks, &due[i], now, level)
 	}
 	if len(fire.Ticks) == 0 {
 		return nil
@@ -79,29 +74,75 @@ func (s *Scheduler) Commands() []task.Command {
 	return []task.Command{&fire}
 }
 
-// catchUp keeps the overlap policy from skipping ticks because a quota has postponed t by delay.
-// Such a tick waits for the runs before it, and postpones its successor, by a microsecond if that
-// is not due yet. A tick with no other delay ends the chain. So does a late tick, because the state
-// machine must recognize its successors as late.
-func (s *Scheduler) catchUp(t *task.ScheduleTick, delay task.Duration, now task.Time, late bool) {
-	s.read(func(m *task.Machine) { t.OverQuota = m.RunsBlockTick(t.Schedule) })
-	if delay > 1 && t.Next != 0 && !late {
-		t.Due = max(t.Due+1, now)
+// appendSchedule appends the ticks to propose for one due schedule, unless the schedule is broken.
+// level is the cluster's feature level.
+func (s *Scheduler) appendSchedule(
+	ticks []task.ScheduleTick, schedule *task.DueSchedule, now task.Time, level uint32,
+) []task.ScheduleTick {
+	if spec, known := s.broken[schedule.Name]; known && spec == schedule.Spec {
+		return ticks
+	}
+	parsed, err := cron.Stored(&schedule.Spec)
+	if err != nil {
+		s.markBroken(schedule, err)
+		return ticks
+	}
+
+	// A quota postpones the stored due time, but lateness counts from the original one.
+	originalDue := parsed.Due(schedule.Name, time.UnixMicro(schedule.Nominal)).UnixMicro()
+	delay := max(schedule.Due-originalDue, 0)
+	schedule.Due -= delay
+
+	start := len(ticks)
+	ticks = appendTicks(ticks, parsed, schedule, now)
+	added := ticks[start:]
+
+	postponed := level >= task.LevelQuotaDelays && delay > 0
+	if first := &added[0]; postponed && first.Missed == 0 {
+		late := now-schedule.Due > schedule.Policy.Grace
+		s.catchUp(first, delay, now, late)
+	}
+	for i := range added {
+		added[i].Offset = cron.Offset(&schedule.Spec, added[i].Nominal, level)
+	}
+	return ticks
+}
+
+// catchUp adjusts a tick that a quota has postponed by delay. The ticks that became due in the
+// meantime would fire in quick succession, and the overlap policy would skip them.
+//
+// A postponed tick therefore waits for the runs before it. It also postpones its successor, so that
+// the successor waits in turn. If the successor is not due yet, it is postponed by a microsecond.
+// This ends with a tick that has no other delay than that microsecond. It also ends with a late
+// tick, because the state machine must recognize its successors as late.
+func (s *Scheduler) catchUp(
+	tick *task.ScheduleTick, delay task.Duration, now task.Time, late bool,
+) {
+	const minDelay = 1 // microsecond
+
+	s.read(func(m *task.Machine) { tick.OverQuota = m.RunsBlockTick(tick.Schedule) })
+
+	hasSuccessor := tick.Next != 0
+	if delay > minDelay && hasSuccessor && !late {
+		tick.Due = max(tick.Due+minDelay, now) // Due is the successor's due time
 	}
 }
 
 // markBroken logs that this member cannot fire a schedule, and skips the schedule until its spec
 // changes. Another leader may be able to fire it.
-func (s *Scheduler) markBroken(d *task.DueSchedule, err error) {
+func (s *Scheduler) markBroken(schedule *task.DueSchedule, err error) {
 	if s.broken == nil {
 		s.broken = map[string]task.ScheduleSpec{}
 	}
-	s.broken[d.Name] = d.Spec
-	s.logger.Error("this leader cannot fire a schedule", "schedule", d.Name, "error", err)
+	s.broken[schedule.Name] = schedule.Spec
+	s.logger.Error("this leader cannot fire a schedule", "schedule", schedule.Name, "error", err)
 }
 
 // nominalTick is a tick's nominal time and due time. The zero value means that there is no tick.
 type nominalTick struct{ nominal, due task.Time }
+
+// dueBefore reports whether t is a tick, and is due before cutoff.
+func (t nominalTick) dueBefore(cutoff task.Time) bool { return t.nominal != 0 && t.due < cutoff }
 
 // calendar computes a schedule's ticks in state time.
 type calendar struct {
@@ -112,87 +153,114 @@ type calendar struct {
 // after returns the first tick after a nominal time.
 func (c calendar) after(nominal task.Time) nominalTick {
 	next, due := c.Tick(c.name, nominal)
-	return nominalTick{next, due}
+	return nominalTick{nominal: next, due: due}
 }
 
-// appendTicks appends the next tick of d. If that tick is late, it applies the misfire policy to
-// all late ticks instead: it appends one item for the missed ticks, followed by the ticks that may
-// still fire.
-func appendTicks(ticks []task.ScheduleTick, parsed *cron.Schedule, d *task.DueSchedule, now task.Time) []task.ScheduleTick {
-	c := calendar{parsed, d.Name}
-	add := func(from, next nominalTick, missed int, last task.Time) {
-		ticks = append(ticks, task.ScheduleTick{
-			Schedule: d.Name, Revision: d.Revision, Nominal: from.nominal, Next: next.nominal, Due: next.due, Missed: uint32(missed), Last: last,
-		})
+// appendTicks appends the next tick of a schedule. If that tick is late, it applies the misfire
+// policy to all late ticks instead: it appends one item for the missed ticks, followed by the ticks
+// that may still fire.
+func appendTicks(
+	ticks []task.ScheduleTick, parsed *cron.Schedule, schedule *task.DueSchedule, now task.Time,
+) []task.ScheduleTick {
+	calendar := calendar{Schedule: parsed, name: schedule.Name}
+	first := nominalTick{nominal: schedule.Nominal, due: schedule.Due}
+	if now-first.due <= schedule.Policy.Grace {
+		successor := calendar.after(first.nominal)
+		return append(ticks, newItem(schedule, first, successor))
 	}
-	first := nominalTick{d.Nominal, d.Due}
-	if now-d.Due <= d.Policy.Grace {
-		add(first, c.after(first.nominal), 0, 0)
-		return ticks
+
+	cutoff := now - schedule.Policy.Grace
+	if schedule.PausedAt != 0 { // the ticks of a pause neither fire nor count as missed
+		cutoff = min(cutoff, max(schedule.PausedAt, first.due)+1)
 	}
-	cut := now - d.Policy.Grace
-	if d.PausedAt != 0 { // the ticks of a pause neither fire nor count as missed
-		cut = min(cut, max(d.PausedAt, first.due)+1)
-	}
-	late, counted, next := c.late(first, cut, allowed(&d.Policy))
-	fires := late[max(0, len(late)-allowed(&d.Policy)):]
-	if missed := counted - len(fires); missed > 0 {
-		following := next
-		if len(fires) > 0 {
-			following = fires[0]
+	maxFiring := allowed(&schedule.Policy)
+	late, lateCount, next := calendar.late(first, cutoff, maxFiring)
+	firstFiring := max(0, len(late)-maxFiring)
+	firing := late[firstFiring:]
+
+	// firingOrNext returns firing[i], or the first tick that is not late if there is none.
+	firingOrNext := func(i int) nominalTick {
+		if i < len(firing) {
+			return firing[i]
 		}
-		add(first, following, missed, late[len(late)-len(fires)-1].nominal)
+		return next
 	}
-	for i, t := range fires {
-		following := next
-		if i+1 < len(fires) {
-			following = fires[i+1]
-		}
-		add(t, following, 0, 0)
+
+	if missed := lateCount - len(firing); missed > 0 {
+		item := newItem(schedule, first, firingOrNext(0))
+		item.Missed = uint32(missed)
+		item.Last = late[firstFiring-1].nominal
+		ticks = append(ticks, item)
+	}
+	for i, tick := range firing {
+		ticks = append(ticks, newItem(schedule, tick, firingOrNext(i+1)))
 	}
 	return ticks
 }
 
+// newItem returns the item of a FireSchedules command that advances a schedule from tick to
+// successor.
+func newItem(schedule *task.DueSchedule, tick, successor nominalTick) task.ScheduleTick {
+	return task.ScheduleTick{
+		Schedule: schedule.Name,
+		Revision: schedule.Revision,
+		Nominal:  tick.nominal,
+		Next:     successor.nominal,
+		Due:      successor.due,
+	}
+}
+
 // allowed returns the number of late ticks that the misfire policy fires.
-func allowed(p *task.SchedulePolicy) int {
-	switch p.Misfire {
+func allowed(policy *task.SchedulePolicy) int {
+	switch policy.Misfire {
 	case task.MisfireSkip:
 		return 0
 	case task.MisfireCatchUp:
-		return int(min(p.CatchUp, task.MaxCatchUp))
+		return int(min(policy.CatchUp, task.MaxCatchUp))
 	}
 	return 1
 }
 
-// late examines the ticks, starting at first, that were due before cut. It returns the latest of
-// these late ticks: more than keep of them, or all of them if there are at most keep. counted is
-// the total number of late ticks, and may be only a lower bound if it exceeds maxCounted. next is
-// the first tick that is not late.
-func (c calendar) late(first nominalTick, cut task.Time, keep int) (ticks []nominalTick, counted int, next nominalTick) {
-	head, next := c.walk(first, cut, maxCounted)
-	if next.nominal == 0 || next.due >= cut {
-		return head, len(head), next
+// late examines the ticks, starting at first, that were due before cutoff. It returns:
+//
+//   - ticks, the latest of them: more than keep, or all of them if there are at most keep
+//   - counted, their total number, which may be only a lower bound if it exceeds maxCounted
+//   - next, the first tick that is not late
+func (c calendar) late(
+	first nominalTick, cutoff task.Time, keep int,
+) (ticks []nominalTick, counted int, next nominalTick) {
+	head, afterHead := c.walk(first, cutoff, maxCounted)
+	if !afterHead.dueBefore(cutoff) {
+		return head, len(head), afterHead
 	}
-	// There are too many ticks to enumerate. Search backward from cut, doubling the span until it
-	// contains enough ticks.
-	for span := (next.nominal - first.nominal) / maxCounted * task.Duration(keep+2); ; span *= 2 {
-		from := cut - span
-		if from <= next.nominal {
-			rest, end := c.walk(next, cut, unlimited)
+
+	// There are too many ticks to enumerate. Search backward from cutoff, doubling the span until
+	// it contains enough ticks.
+	meanInterval := (afterHead.nominal - first.nominal) / maxCounted
+	for span := meanInterval * task.Duration(keep+2); ; span *= 2 {
+		from := cutoff - span
+		if from <= afterHead.nominal { // the span has reached the head, so no tick is left out
+			rest, end := c.walk(afterHead, cutoff, unlimited)
 			ticks = append(head, rest...)
 			return ticks, len(ticks), end
 		}
-		if tail, end := c.walk(c.after(from), cut, unlimited); len(tail) > keep {
+
+		tail, end := c.walk(c.after(from), cutoff, unlimited)
+		if len(tail) > keep {
 			return tail, len(head) + len(tail), end
 		}
 	}
 }
 
-// walk returns up to limit ticks, starting at t, that were due before cut, and the next tick.
-func (c calendar) walk(t nominalTick, cut task.Time, limit int) (ticks []nominalTick, next nominalTick) {
-	for t.nominal != 0 && t.due < cut && len(ticks) < limit {
-		ticks = append(ticks, t)
-		t = c.after(t.nominal)
+// walk returns up to limit ticks, starting at first, that were due before cutoff, and the next
+// tick.
+func (c calendar) walk(
+	first nominalTick, cutoff task.Time, limit int,
+) (ticks []nominalTick, next nominalTick) {
+	next = first
+	for next.dueBefore(cutoff) && len(ticks) < limit {
+		ticks = append(ticks, next)
+		next = c.after(next.nominal)
 	}
-	return ticks, t
+	return ticks, next
 }
