@@ -17,13 +17,31 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
+// Raft replaces a leader only if its heartbeats stop. A leader can keep sending heartbeats and
+// still be unable to serve well. This file makes such a leader give way.
+//
+// Every member diagnoses itself, and reports the result to the others (Condition.Unfit). The leader
+// also acts on what it finds, in this order:
+//
+//  1. It is stalled: entries wait without being committed. It steps down, without a successor.
+//  2. A majority cannot connect to it (reachability.go). It transfers leadership to a voter that is
+//     connected.
+//  3. It is unfit: it lacks space, has damaged files, a wrong clock or a slow disk, or applies
+//     entries late. It transfers leadership to a voter that is fit.
+//
+// The transfer itself is in leadership_transfer.go.
+
 const (
 	// leaderHealthInterval is how often a member checks whether it is fit to lead.
 	leaderHealthInterval = 250 * time.Millisecond
 	// stallTimeout is how long a leader may go without committing a pending entry before it steps
 	// down. The timeout doubles, up to stallLimit, each time that stepping down does not help, for
 	// example because a majority is down or loading a snapshot.
-	stallTimeout, stallLimit = 5 * time.Second, time.Minute
+	stallTimeout = 5 * time.Second
+	stallLimit   = time.Minute
+	// longestCheckGap is the longest time between two checks that does not count as a pause of this
+	// process.
+	longestCheckGap = 4 * leaderHealthInterval
 	// lagTimeout is how long a leader may take to apply a committed entry.
 	lagTimeout = 5 * time.Second
 	// settleTime is how long a new leader is exempt from transfers for slowness, so that leadership
@@ -33,52 +51,62 @@ const (
 	handOverPause = 2 * time.Second
 )
 
-// leaderHealth transfers leadership away from a leader that has no space for new tasks, has damaged
-// files, a wrong clock or a slow disk, applies entries late, or cannot be called by a majority. It
-// also makes a leader step down if a quorum acknowledges its heartbeats but not its entries.
+// leaderHealth checks whether this member is fit to lead, and gives up leadership if it is not.
 //
 // Leadership is transferred only to a member that reports itself as fit, or that at least has the
 // free space that this member lacks. If there is no such member, the leader stays and continues to
 // serve the requests that need no space.
 type leaderHealth struct {
-	node    *Node
-	space   *disk.Room
-	sending atomic.Int32  // number of members that are receiving a snapshot and so accept no entries
-	wake    chan struct{} // requests an immediate check after a task was rejected for lack of space
-
-	unfit        atomic.Pointer[string] // why another member should lead, or nil
-	quorumFull   atomic.Pointer[string] // set to the reason while too few voters have space for new tasks
-	transferring atomic.Bool            // leadership is being transferred to a member with free space
-
+	node      *Node
+	space     *disk.Room
 	handovers *prometheus.CounterVec
 
-	// The fields below are used only by run.
-	leaderSince    time.Time     // start of this member's leadership, or zero
-	tryAgain       time.Time     // earliest time of the next transfer
-	pause          time.Duration // delay after the next failed transfer
-	committed      uint64        // last commit index seen; the field since is when the stall timer was last reset
-	since          time.Time
+	// Inputs from other goroutines.
+	sending atomic.Int32  // number of members that receive a snapshot, and so accept no entries
+	wake    chan struct{} // requests a check now, after a task was rejected for lack of space
+
+	// Results for other goroutines.
+	unfit        atomic.Pointer[string] // why another member should lead, or nil
+	quorumFull   atomic.Pointer[string] // the result of checkQuorumSpace, or nil if it is empty
+	transferring atomic.Bool            // leadership is being transferred to a member with space
+
+	// All fields below are used only by run.
+	leaderSince time.Time     // start of this member's leadership, or zero
+	tryAgain    time.Time     // earliest time of the next transfer
+	pause       time.Duration // delay after the next failed transfer
+	reached     time.Time     // when this leader was last not known to be unreachable
+	outages     peerOutages
+
+	// The stall timer; see stalled.
+	committed      uint64        // last commit index seen
+	stallSince     time.Time     // when the timer was last reset, or zero if it is not running
 	lastStallCheck time.Time     // time of the last call of stalled
 	stallTimeout   time.Duration // current stall timeout
 	firstStall     time.Duration // its value before any doubling
-	reached        time.Time     // when this leader was last not known to be unreachable
-	outages        peerOutages
 }
 
 func newLeaderHealth(n *Node) *leaderHealth {
+	handovers := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "rowlock_leadership_handovers_total",
+		Help: "Leadership transfers caused by an unhealthy leader: `room` (disk space), " +
+			"`slow_disk`, `apply_lag`, `no_majority`, `clock`, `unreachable`, `damage`.",
+	}, []string{"reason"})
+	reasons := []string{
+		reasonSpace, reasonDisk, reasonApply, reasonStall, reasonClock, reasonReach, reasonDamage,
+	}
+	for _, reason := range reasons {
+		handovers.WithLabelValues(reason) // export a zero, so that the first increment is visible
+	}
+
 	stall := n.config.Raft.scaleLimit(stallTimeout)
-	d := &leaderHealth{
-		node: n, wake: make(chan struct{}, 1), pause: handOverPause, stallTimeout: stall, firstStall: stall,
-		handovers: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "rowlock_leadership_handovers_total",
-			Help: "Leadership transfers caused by an unhealthy leader: `room` (disk space), `slow_disk`, `apply_lag`, `no_majority`, " +
-				"`clock`, `unreachable`, `damage`.",
-		}, []string{"reason"}),
+	return &leaderHealth{
+		node:         n,
+		handovers:    handovers,
+		wake:         make(chan struct{}, 1),
+		pause:        handOverPause,
+		stallTimeout: stall,
+		firstStall:   stall,
 	}
-	for _, reason := range []string{reasonSpace, reasonDisk, reasonApply, reasonStall, reasonClock, reasonReach, reasonDamage} {
-		d.handovers.WithLabelValues(reason) // export a zero, so that the first increment is visible
-	}
-	return d
 }
 
 // Values of the reason label of rowlock_leadership_handovers_total.
@@ -93,7 +121,7 @@ const (
 )
 
 // run checks this member's health periodically until ctx is done.
-func (d *leaderHealth) run(ctx context.Context) {
+func (h *leaderHealth) run(ctx context.Context) {
 	tick := aligned.NewTicker(leaderHealthInterval)
 	defer tick.Stop()
 	for {
@@ -101,89 +129,111 @@ func (d *leaderHealth) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-d.wake:
-		case <-d.node.damage.marked:
+		case <-h.wake:
+		case <-h.node.damage.marked:
 		}
-		d.check(time.Now())
+		h.check(time.Now())
 	}
 }
 
 // check evaluates this member's health once and, on the leader, acts on the result.
-func (d *leaderHealth) check(now time.Time) {
-	if err := d.node.store.CheckPresent(); err != nil {
-		d.node.damage.suspect(err)
+func (h *leaderHealth) check(now time.Time) {
+	node := h.node
+	if err := node.store.CheckPresent(); err != nil {
+		node.damage.suspect(err)
 	}
-	reason, why := d.diagnose(now)
-	d.unfit.Store(nilIfEmpty(why))
-	if d.node.raft.State() != raft.Leader {
-		d.leaderSince = time.Time{}
-		d.since = time.Time{}
-		d.outages = nil
-		d.node.log.forceStepDown.Store(false)
-		d.quorumFull.Store(nil)
-		d.transferring.Store(false)
+	reason, why := h.diagnose(now)
+	h.unfit.Store(nilIfEmpty(why))
+
+	if node.raft.State() != raft.Leader {
+		h.resetLeaderState()
 		return
 	}
-	if d.leaderSince.IsZero() {
-		d.leaderSince = now
-		d.reached = now
+	if h.leaderSince.IsZero() {
+		h.leaderSince = now
+		h.reached = now
 	}
-	d.outages = d.outages.update(d.node, now)
-	if !d.since.IsZero() && d.node.transport.advancedAfter(d.since) { // a follower that the quorum needs may be catching up
-		d.since = now
+	h.outages = h.outages.update(node, now)
+
+	if !h.stallSince.IsZero() && node.transport.advancedAfter(h.stallSince) {
+		h.stallSince = now // a follower that the quorum needs may be catching up
 	}
-	if d.stalled(now, d.node.raft.CommitIndex(), d.node.raft.LastIndex()) {
-		d.stepDown()
+	if h.stalled(now, node.raft.CommitIndex(), node.raft.LastIndex()) {
+		h.stepDown()
 		return
 	}
-	if !d.node.leadership.serving() {
+
+	if node.leadership.serving() {
+		node.reapDeadVoter()
+		h.maybeHandOver(now, reason, why)
+	}
+}
+
+// resetLeaderState forgets what applies only while this member leads.
+func (h *leaderHealth) resetLeaderState() {
+	h.leaderSince = time.Time{}
+	h.stallSince = time.Time{}
+	h.outages = nil
+	h.node.log.forceStepDown.Store(false)
+	h.quorumFull.Store(nil)
+	h.transferring.Store(false)
+}
+
+// maybeHandOver transfers leadership if this leader is unreachable or unfit, and another voter can
+// take over. It also updates quorumFull and transferring. reason and why come from diagnose.
+func (h *leaderHealth) maybeHandOver(now time.Time, reason, why string) {
+	voters := votersOf(h.node.servers())
+	reach := h.node.reachability(voters)
+	quorumFull := h.checkQuorumSpace(voters)
+	h.quorumFull.Store(nilIfEmpty(quorumFull))
+	mayTry := !now.Before(h.tryAgain)
+
+	if to := h.reachableSuccessor(voters, reach, now); to != nil && mayTry {
+		h.handOver(*to, reasonReach, "a majority of the voters cannot connect to this member")
 		return
 	}
-	d.node.reapDeadVoter()
-	voters := votersOf(d.node.servers())
-	reach := d.node.reachability(voters)
-	quorumFull := d.checkQuorumSpace(voters)
-	d.quorumFull.Store(nilIfEmpty(quorumFull))
-	if to := d.reachableSuccessor(voters, reach, now); to != nil && !now.Before(d.tryAgain) {
-		d.handOver(*to, reasonReach, "a majority of the voters cannot connect to this member")
-		return
-	}
-	to := d.successor(slices.DeleteFunc(voters, func(v raft.Server) bool { return reach.unreachable(v.ID) }), reason)
-	transfer := reason != "" && to != nil && quorumFull == "" && !now.Before(d.tryAgain)
+
+	unreachable := func(voter raft.Server) bool { return reach.unreachable(voter.ID) }
+	candidates := slices.DeleteFunc(voters, unreachable)
+	to := h.successor(candidates, reason)
+
 	urgent := reason == reasonSpace || reason == reasonClock || reason == reasonDamage
-	if !urgent && now.Sub(d.leaderSince) < settleTime {
-		transfer = false
-	}
-	d.transferring.Store(transfer && reason == reasonSpace)
+	settled := now.Sub(h.leaderSince) >= settleTime
+	wanted := reason != "" && (urgent || settled)
+	transfer := wanted && mayTry && to != nil && quorumFull == ""
+	h.transferring.Store(transfer && reason == reasonSpace)
 	if transfer {
-		d.handOver(*to, reason, why)
+		h.handOver(*to, reason, why)
 	}
 }
 
 // diagnose returns why this member should not lead, as a metric label and as a message. Both are
-// empty if it is fit.
-func (d *leaderHealth) diagnose(now time.Time) (reason, why string) {
-	n := d.node
-	switch {
-	case n.checkpoints.degraded() != "":
-		return reasonSpace, n.checkpoints.degraded()
-	case n.log.full.Load():
+// empty if it is fit. If there are several reasons, the urgent ones come first.
+func (h *leaderHealth) diagnose(now time.Time) (reason, why string) {
+	node := h.node
+	if degraded := node.checkpoints.degraded(); degraded != "" {
+		return reasonSpace, degraded
+	}
+	if node.log.full.Load() {
 		return reasonSpace, "cannot write the raft log: the disk is full"
 	}
-	if err := d.space.Low(); err != nil {
+	if err := h.space.Low(); err != nil {
 		return reasonSpace, err.Error()
 	}
-	if damage := n.damage.current.Load(); damage != nil {
+	if damage := node.damage.current.Load(); damage != nil {
 		return reasonDamage, damage.summary()
 	}
-	if c := n.clockMonitor.status(); c != nil && c.Wrong {
-		return reasonClock, c.Problem
+	if clock := node.clockMonitor.status(); clock != nil && clock.Wrong {
+		return reasonClock, clock.Problem
 	}
-	if took, slow := n.log.speed.slow(now); slow {
-		return reasonDisk, fmt.Sprintf("each write to the log takes %s or more", took.Round(time.Millisecond))
+
+	if took, slow := node.log.speed.slow(now); slow {
+		took = took.Round(time.Millisecond)
+		return reasonDisk, fmt.Sprintf("each write to the log takes %s or more", took)
 	}
-	if behind, _ := n.peerMonitor.ownLag(n.progress(), now); behind > n.config.Raft.scaleLimit(lagTimeout) &&
-		n.raft.State() == raft.Leader && n.progress() < n.raft.CommitIndex() {
+	behind, _ := node.peerMonitor.ownLag(node.progress(), now)
+	late := behind > node.config.Raft.scaleLimit(lagTimeout)
+	if late && node.raft.State() == raft.Leader && node.progress() < node.raft.CommitIndex() {
 		return reasonApply, fmt.Sprintf("it applies entries %.0f s late", behind.Seconds())
 	}
 	return "", ""
@@ -192,98 +242,127 @@ func (d *leaderHealth) diagnose(now time.Time) (reason, why string) {
 // checkQuorumSpace returns a message that names the full voters if fewer than a majority have space
 // for new tasks, and "" otherwise. Without such a majority, new tasks must be rejected: they would
 // use up the followers' remaining space, and outcomes could no longer be committed.
-func (d *leaderHealth) checkQuorumSpace(voters []raft.Server) string {
+func (h *leaderHealth) checkQuorumSpace(voters []raft.Server) string {
 	var full []string
 	withSpace := 0
-	for _, v := range voters {
-		c, silent := d.conditionOf(v.ID)
+	for _, voter := range voters {
+		condition, silent := h.conditionOf(voter.ID)
 		switch {
-		case c != nil && c.Full:
-			full = append(full, identity.NodeOf(v.ID))
+		case condition != nil && condition.Full:
+			full = append(full, identity.NodeOf(voter.ID))
 		case silent <= freshFor:
 			withSpace++
 		}
 	}
+
 	if len(full) == 0 || withSpace > len(voters)/2 {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d voters have space for new tasks, which is not a majority; %s: the disk is nearly full",
+	return fmt.Sprintf(
+		"%d of %d voters have space for new tasks, which is not a majority; %s: the disk is nearly full",
 		withSpace, len(voters), strings.Join(full, ", "))
 }
 
 // conditionOf returns a voter's last reported condition, and how long the voter has been
 // unresponsive.
-func (d *leaderHealth) conditionOf(id raft.ServerID) (*Condition, time.Duration) {
-	if id == identity.ServerID(d.node.identity) {
-		return &Condition{Full: d.node.checkpoints.backlogged() || d.space.Short() != nil}, 0
+func (h *leaderHealth) conditionOf(id raft.ServerID) (*Condition, time.Duration) {
+	if h.node.isSelf(id) {
+		full := h.node.checkpoints.backlogged() || h.space.Short() != nil
+		return &Condition{Full: full}, 0
 	}
-	status := d.node.peerMonitor.status(id)
+	status := h.node.peerMonitor.status(id)
 	return status.Condition, status.silent()
 }
 
 // successor returns the voter with the longest log among those that are fit to take over, or nil if
 // there is none.
-func (d *leaderHealth) successor(voters []raft.Server, reason string) *raft.Server {
+func (h *leaderHealth) successor(voters []raft.Server, reason string) *raft.Server {
+	node := h.node
+	lastIndex := node.raft.LastIndex()
+	outOfSpace := reason == reasonSpace && h.space.Short() != nil
+
 	var best *raft.Server
-	var length uint64
-	last := d.node.raft.LastIndex()
-	short := reason == reasonSpace && d.space.Short() != nil
-	for _, v := range voters {
-		status := d.node.peerMonitor.status(v.ID)
-		if v.ID == identity.ServerID(d.node.identity) || !status.healthy(d.node.config.Raft.HeartbeatTimeout, last) {
+	var bestIndex uint64
+	for _, voter := range voters {
+		status := node.peerMonitor.status(voter.ID)
+		if node.isSelf(voter.ID) || !status.healthy(node.config.Raft.HeartbeatTimeout, lastIndex) {
 			continue
 		}
-		// A leader that is out of space also accepts an unfit successor that has space, because a
-		// slow leader is better than a full one.
-		if c := status.Condition; c != nil && (c.Full || c.Behind > lagTimeout/2 || (c.Unfit != "" && !short)) {
+		if !fitToSucceed(status.Condition, outOfSpace) {
 			continue
 		}
-		if best == nil || status.LastIndex > length {
-			best = &v
-			length = status.LastIndex
+		if best == nil || status.LastIndex > bestIndex {
+			best = &voter
+			bestIndex = status.LastIndex
 		}
 	}
 	return best
+}
+
+// fitToSucceed reports whether a healthy voter's condition, which may be nil, lets it take over.
+//
+// A leader that is out of space also accepts an unfit successor that has space, because a slow
+// leader is better than a full one.
+func fitToSucceed(condition *Condition, leaderOutOfSpace bool) bool {
+	if condition == nil {
+		return true
+	}
+	if condition.Full || condition.Behind > lagTimeout/2 {
+		return false
+	}
+	return condition.Unfit == "" || leaderOutOfSpace
 }
 
 // reachableSuccessor returns the connected voter with the longest log if this leader has been
 // unreachable for too long, and otherwise nil. That voter need not be healthy or fit. A member that
 // cannot call its leader does not know that it is up to date, and any leader is better than one
 // that receives no requests.
-func (d *leaderHealth) reachableSuccessor(voters []raft.Server, reach reachability, now time.Time) (best *raft.Server) {
-	n := d.node
-	if !reach.unreachable(n.peerMonitor.self) {
-		d.reached = now
+func (h *leaderHealth) reachableSuccessor(
+	voters []raft.Server, reach reachability, now time.Time,
+) *raft.Server {
+	node := h.node
+	if !reach.unreachable(node.peerMonitor.self) {
+		h.reached = now
 	}
-	if now.Sub(d.reached) <= n.config.Raft.scaleLimit(unreachableTimeout) {
+	if now.Sub(h.reached) <= node.config.Raft.scaleLimit(unreachableTimeout) {
 		return nil
 	}
-	var length uint64
-	for _, v := range n.otherVoters(voters) {
-		if last := n.peerMonitor.status(v.ID).LastIndex; reach.connected(v.ID) && (best == nil || last > length) {
-			best = &v
-			length = last
+
+	var best *raft.Server
+	var bestIndex uint64
+	for _, voter := range node.otherVoters(voters) {
+		if !reach.connected(voter.ID) {
+			continue
+		}
+		lastIndex := node.peerMonitor.status(voter.ID).LastIndex
+		if best == nil || lastIndex > bestIndex {
+			best = &voter
+			bestIndex = lastIndex
 		}
 	}
 	return best
 }
 
 // handOver transfers leadership to the given voter, and backs off if the transfer fails.
-func (d *leaderHealth) handOver(to raft.Server, reason, why string) {
-	log := d.node.config.Logger
+func (h *leaderHealth) handOver(to raft.Server, reason, why string) {
+	logger := h.node.config.Logger
 	start := time.Now()
-	err := d.node.handOver(context.Background(), []raft.Server{to})
+	err := h.node.handOver(context.Background(), []raft.Server{to})
+
 	switch {
 	case err == nil:
-		d.handovers.WithLabelValues(reason).Inc()
-		d.pause = handOverPause
-		log.Warn("transferred leadership", "to", to.ID, "because", why, "after", time.Since(start))
+		h.handovers.WithLabelValues(reason).Inc()
+		h.pause = handOverPause
+		logger.Warn("transferred leadership",
+			"to", to.ID, "because", why, "after", time.Since(start))
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrRaftShutdown):
+		// This member no longer leads, so there is nothing to retry.
 	default:
-		log.Warn("leadership transfer failed; retrying", "to", to.ID, "because", why, "in", d.pause, "error", err)
-		d.transferring.Store(false)
-		d.tryAgain = time.Now().Add(d.pause)
-		d.pause = min(2*d.pause, stallLimit)
+		logger.Warn("leadership transfer failed; retrying",
+			"to", to.ID, "because", why, "in", h.pause, "error", err)
+		h.transferring.Store(false)
+		h.tryAgain = time.Now().Add(h.pause)
+		h.pause = min(2*h.pause, stallLimit)
 	}
 }
 
@@ -292,51 +371,55 @@ func (d *leaderHealth) handOver(to raft.Server, reason, why string) {
 // The timer is reset while a snapshot is being sent. The snapshot's recipient accepts no entries,
 // possibly for a long time, and an election would only leave workers without a leader. Time during
 // which this process was paused does not count either.
-func (d *leaderHealth) stalled(now time.Time, commit, last uint64) bool {
-	if gap := now.Sub(d.lastStallCheck); gap > 4*leaderHealthInterval && !d.since.IsZero() {
-		d.since = d.since.Add(gap)
+func (h *leaderHealth) stalled(now time.Time, commitIndex, lastIndex uint64) bool {
+	if gap := now.Sub(h.lastStallCheck); gap > longestCheckGap && !h.stallSince.IsZero() {
+		h.stallSince = h.stallSince.Add(gap)
 	}
-	d.lastStallCheck = now
-	if commit != d.committed || d.since.IsZero() || commit >= last || d.sending.Load() > 0 {
-		if commit > d.committed && !d.since.IsZero() {
-			d.stallTimeout = d.firstStall
-		}
-		d.committed = commit
-		d.since = now
-		return false
+	h.lastStallCheck = now
+
+	timerRuns := !h.stallSince.IsZero()
+	stuck := commitIndex == h.committed && commitIndex < lastIndex
+	sendingSnapshot := h.sending.Load() > 0
+	if timerRuns && stuck && !sendingSnapshot {
+		return now.Sub(h.stallSince) > h.stallTimeout
 	}
-	return now.Sub(d.since) > d.stallTimeout
+
+	if timerRuns && commitIndex > h.committed {
+		h.stallTimeout = h.firstStall // entries are committed again
+	}
+	h.committed = commitIndex
+	h.stallSince = now
+	return false
 }
 
 // stepDown gives up leadership without a successor, to force an election. The election opens new
 // connections to all members and favors the longest log. raft has no method for this, but it steps
 // down when an append fails, so stepDown makes the next append fail.
-func (d *leaderHealth) stepDown() {
-	d.node.config.Logger.Error("stepping down: a quorum acknowledges heartbeats but does not accept entries",
-		"committed", d.committed, "last", d.node.raft.LastIndex(), "for", d.stallTimeout)
-	d.handovers.WithLabelValues(reasonStall).Inc()
-	d.since = time.Time{}
-	d.stallTimeout = min(2*d.stallTimeout, stallLimit)
-	d.node.log.forceStepDown.Store(true)
-	d.node.raft.Barrier(time.Second) // triggers the append that fails
+func (h *leaderHealth) stepDown() {
+	h.node.config.Logger.Error(
+		"stepping down: a quorum acknowledges heartbeats but does not accept entries",
+		"committed", h.committed, "last", h.node.raft.LastIndex(), "for", h.stallTimeout)
+	h.handovers.WithLabelValues(reasonStall).Inc()
+	h.stallSince = time.Time{}
+	h.stallTimeout = min(2*h.stallTimeout, stallLimit)
+
+	h.node.log.forceStepDown.Store(true)
+	h.node.raft.Barrier(time.Second) // triggers the append that fails
 }
 
-// admissionError returns the error with which to reject new tasks, or nil to accept them. err is
-// the result of this member's own space check. Even if err is nil, tasks are rejected while too few
+// admissionError returns the error with which to reject new tasks, or nil to accept them. ownErr is
+// the result of this member's own space check. Even if it is nil, tasks are rejected while too few
 // voters have space.
-func (d *leaderHealth) admissionError(err error) error {
-	switch {
-	case err != nil:
-		select {
-		case d.wake <- struct{}{}:
-		default:
+func (h *leaderHealth) admissionError(ownErr error) error {
+	if ownErr != nil {
+		notify(h.wake)
+		if h.transferring.Load() {
+			return &NotLeaderError{} // the client will retry on the next leader
 		}
-		if d.transferring.Load() { // the client will retry on the next leader
-			return &NotLeaderError{}
-		}
-		return err
-	case d.quorumFull.Load() != nil:
-		return fmt.Errorf("%w: %s", ErrNoSpace, *d.quorumFull.Load())
+		return ownErr
+	}
+	if h.quorumFull.Load() != nil {
+		return fmt.Errorf("%w: %s", ErrNoSpace, *h.quorumFull.Load())
 	}
 	return nil
 }

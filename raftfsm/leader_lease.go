@@ -10,34 +10,37 @@ import (
 	"github.com/rowlock/rowlock/internal/base/aligned"
 )
 
-// leaderLease bounds how long a deposed leader can keep renewing worker sessions. The field length
-// is the lease's duration, counted from the last round or heartbeats that a quorum acknowledged.
-// The lease therefore expires at most that long after a successor is elected.
+// leaderLease bounds how long a deposed leader can keep renewing worker sessions. The lease holds
+// for a fixed time after the leader sent requests that a quorum then acknowledged. It therefore
+// expires at most that long after a successor is elected.
+//
+// Those requests are either raft's heartbeats or a round: one explicit confirmation of leadership
+// by a quorum (confirm_leadership.go). Rounds are batched: all callers that arrive during one round
+// share the next round.
 //
 // A valid lease does not rule out a successor, which an early election or a leadership transfer can
 // produce at any time. Reads must therefore call confirm, never valid.
-//
-// Confirmations are batched: all callers that arrive during one round share the next round.
 type leaderLease struct {
+	length time.Duration // how long the lease holds
+
 	verify func() error // confirms leadership with a quorum
 	alone  func() bool  // reports whether this member is the only voter
 	leads  func() bool  // reports whether raft is in the leader state
-	length time.Duration
 	// ackedWithin reports whether a quorum has accepted requests of this leader's term that were
 	// sent at most that long ago.
 	ackedWithin func(time.Duration) bool
 
-	mu      sync.Mutex // guards the fields below
-	next    *round
-	running bool
-	until   time.Time
-	wg      sync.WaitGroup
+	mu      sync.Mutex     // guards the fields below
+	next    *round         // the round that has waiting callers but has not started, or nil
+	running bool           // runRounds is running
+	until   time.Time      // end of the lease that the last successful round gave
+	wg      sync.WaitGroup // tracks runRounds
 }
 
 // round is one confirmation of leadership by a quorum.
 type round struct {
-	done chan struct{}
-	err  error
+	done chan struct{} // closed when the round has ended
+	err  error         // the result; valid once done is closed
 }
 
 // valid reports whether the lease holds now.
@@ -45,6 +48,7 @@ func (l *leaderLease) valid() bool {
 	if l.alone() {
 		return l.leads()
 	}
+
 	l.mu.Lock()
 	confirmed := time.Now().Before(l.until)
 	l.mu.Unlock()
@@ -60,60 +64,81 @@ func (l *leaderLease) confirm(ctx context.Context) error {
 		}
 		return nil
 	}
-	l.mu.Lock()
-	r := l.next
-	if r == nil {
-		r = &round{done: make(chan struct{})}
-		l.next = r
-		if !l.running {
-			l.running = true
-			l.wg.Go(l.runRounds)
-		}
-	}
-	l.mu.Unlock()
+
+	round := l.joinNextRound()
 	select {
-	case <-r.done:
-		return r.err
+	case <-round.done:
+		return round.err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
+// joinNextRound returns a round that has not started yet, and makes sure that it will run.
+func (l *leaderLease) joinNextRound() *round {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.next != nil {
+		return l.next
+	}
+
+	l.next = &round{done: make(chan struct{})}
+	if !l.running {
+		l.running = true
+		l.wg.Go(l.runRounds)
+	}
+	return l.next
+}
+
 // runRounds runs rounds until no caller is waiting.
 func (l *leaderLease) runRounds() {
 	for {
-		l.mu.Lock()
-		r := l.next
-		l.next = nil
-		if r == nil {
-			l.running = false
-			l.mu.Unlock()
+		round := l.takeNextRound()
+		if round == nil {
 			return
 		}
-		l.mu.Unlock()
+
+		// The lease counts from before the requests were sent, because a successor can be elected
+		// while their responses are in transit.
 		start := time.Now()
-		r.err = l.verify()
-		if r.err == nil {
+		round.err = l.verify()
+		if round.err == nil {
 			l.mu.Lock()
 			l.until = start.Add(l.length)
 			l.mu.Unlock()
 		}
-		close(r.done)
+		close(round.done)
 	}
+}
+
+// takeNextRound returns the waiting round, which later callers can then no longer join. If it
+// returns nil, runRounds must return.
+func (l *leaderLease) takeNextRound() *round {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	next := l.next
+	l.next = nil
+	if next == nil {
+		l.running = false
+	}
+	return next
 }
 
 // keep renews the lease four times per lease period, until ctx is done. An idle leader leaves that
 // to raft's heartbeats while they arrive in time. A busy one runs its own rounds, because they also
 // measure the round trip. lastIndex returns the end of the log.
 func (l *leaderLease) keep(ctx context.Context, lastIndex func() uint64) {
-	var seen uint64
-	for pause := time.Duration(0); sleep(ctx, pause); {
+	var renewedAt uint64 // the end of the log at the last renewal
+	var pause time.Duration
+	for sleep(ctx, pause) {
 		last := lastIndex()
-		if l.alone() || (last == seen && l.ackedWithin(l.length/2)) {
+		idle := last == renewedAt
+		if l.alone() || (idle && l.ackedWithin(l.length/2)) {
 			pause = aligned.Next(l.length / 2)
 			continue
 		}
-		seen = last
+
+		renewedAt = last
 		start := time.Now()
 		_ = l.confirm(ctx) // the lease expires if renewals keep failing
 		pause = l.length/4 - time.Since(start)

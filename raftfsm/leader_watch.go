@@ -14,23 +14,26 @@ import (
 // silenceSteps is the number of measurements per heartbeat timeout while the leader is silent.
 const silenceSteps = 20
 
-// leaderWatch announces changes of the leader, and measures the leader's silence on a follower.
+// leaderWatch announces changes of the leader. On a follower, it also measures the leader's
+// silence, which is the time since the leader's last message. The silence has two thresholds:
+//
+//   - From silentAfter on, requests are no longer forwarded to the leader.
+//   - At lostAfter, failover (failover.go) suspects the leader.
 //
 // Only time in which this process ran counts as silence. After a stall, the leader's heartbeats may
 // be waiting in the socket buffers.
 type leaderWatch struct {
-	// silentAfter is the silence after which requests are no longer forwarded, and lostAfter the
-	// silence after which failover suspects the leader. step is the time between measurements from
-	// silentAfter on.
-	silentAfter, lostAfter, step time.Duration
+	silentAfter time.Duration
+	lostAfter   time.Duration
+	step        time.Duration // the time between measurements from silentAfter on
 
-	contact func() contact
-	silent  atomic.Bool
-	leaders atomic.Int64 // how often this process has learned of a leader, including itself
-	lost    chan contact // receives the last contact once per silence that reaches lostAfter
+	contact func() contact // returns the last contact with the current leader
+	silent  atomic.Bool    // the silence has reached silentAfter
+	leaders atomic.Int64   // how often this process has learned of a leader, including itself
+	lost    chan contact   // receives the last contact once per silence that reaches lostAfter
 
-	mu      sync.Mutex // guards changed
-	changed chan struct{}
+	mu      sync.Mutex    // guards changed
+	changed chan struct{} // closed and replaced by each announcement
 }
 
 // contact is the last message from a leader. It is zero if this member follows no leader.
@@ -45,34 +48,46 @@ type contact struct {
 // lostAfter is a little less than the heartbeat timeout, so that failover's poll ends before any of
 // raft's timers starts a competing campaign. It is not less than the leader lease: a leader that a
 // quorum has not heard for that long steps down in any case.
-func newLeaderWatch(c RaftConfig) *leaderWatch {
-	step := c.HeartbeatTimeout / silenceSteps
+func newLeaderWatch(config RaftConfig) *leaderWatch {
+	step := config.HeartbeatTimeout / silenceSteps
 	return &leaderWatch{
-		silentAfter: c.HeartbeatTimeout / 2, lostAfter: max(c.HeartbeatTimeout-2*step, c.LeaderLeaseTimeout), step: step,
-		lost: make(chan contact, 1), changed: make(chan struct{}),
+		silentAfter: config.HeartbeatTimeout / 2,
+		lostAfter:   max(config.HeartbeatTimeout-2*step, config.LeaderLeaseTimeout),
+		step:        step,
+		lost:        make(chan contact, 1),
+		changed:     make(chan struct{}),
 	}
 }
 
 // observe connects the watch to raft.
 func (w *leaderWatch) observe(r *raft.Raft) {
 	w.contact = func() contact {
-		if _, leader := r.LeaderWithID(); leader != "" && r.State() == raft.Follower {
-			return contact{leader: leader, at: r.LastContact()}
+		_, leader := r.LeaderWithID()
+		if leader == "" || r.State() != raft.Follower {
+			return contact{}
 		}
-		return contact{}
+		return contact{leader: leader, at: r.LastContact()}
 	}
-	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		if seen, ok := o.Data.(raft.LeaderObservation); ok {
-			if seen.LeaderID != "" {
-				w.leaders.Add(1)
-			}
-			w.announce()
-		}
-		return false
-	}))
+
+	observer := raft.NewObserver(nil /* channel */, false /* blocking */, w.onObservation)
+	r.RegisterObserver(observer)
 	if w.contact().leader != "" { // raft was running before the observer
 		w.leaders.Add(1)
 	}
+}
+
+// onObservation announces a change of the leader. It is the filter of a raft.Observer without a
+// channel, so it lets no observation pass.
+func (w *leaderWatch) onObservation(observation *raft.Observation) (pass bool) {
+	change, ok := observation.Data.(raft.LeaderObservation)
+	if !ok {
+		return false
+	}
+	if change.LeaderID != "" {
+		w.leaders.Add(1)
+	}
+	w.announce()
+	return false
 }
 
 // next returns a channel that the next announcement closes.
@@ -82,6 +97,7 @@ func (w *leaderWatch) next() <-chan struct{} {
 	return w.changed
 }
 
+// announce wakes everything that waits on a channel from next.
 func (w *leaderWatch) announce() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -89,32 +105,27 @@ func (w *leaderWatch) announce() {
 	w.changed = make(chan struct{})
 }
 
+// silenceMeasurement is the result of one measurement of the leader's silence.
+type silenceMeasurement struct {
+	at      time.Time
+	contact contact // the last contact at that time
+	silence time.Duration
+	wait    time.Duration // the planned delay until the next measurement
+}
+
 // run measures the silence until ctx is done. While the leader responds, it wakes up together with
 // the health check. It sleeps while this member follows no leader.
 func (w *leaderWatch) run(ctx context.Context) {
-	var last contact
-	var silence, planned time.Duration
-	for measured := time.Now(); ; {
-		changed := w.next()
-		now := time.Now()
-		current := w.contact()
-		before := silence
-		passed := min(now.Sub(measured), planned+w.step) // any further delay was a stall of this process
-		switch {
-		case current.leader == "" || current.leader != last.leader:
-			silence = 0
-		case current != last:
-			silence = min(passed, now.Sub(current.at), w.silentAfter)
-		default:
-			silence += passed
-		}
-		last = current
-		measured = now
-		planned = max(min(w.silentAfter-silence, aligned.Next(leaderHealthInterval)), w.step)
-		w.report(current, before, silence)
+	previous := silenceMeasurement{at: time.Now()}
+	for {
+		changed := w.next() // before the measurement, so that no change is missed
+		current := w.measure(previous)
+		w.report(current.contact, previous.silence, current.silence)
+		previous = current
+
 		var due <-chan time.Time
-		if current.leader != "" {
-			due = time.After(planned)
+		if current.contact.leader != "" {
+			due = time.After(current.wait)
 		}
 		select {
 		case <-ctx.Done():
@@ -125,14 +136,40 @@ func (w *leaderWatch) run(ctx context.Context) {
 	}
 }
 
+// measure takes the measurement that follows previous.
+func (w *leaderWatch) measure(previous silenceMeasurement) silenceMeasurement {
+	now := time.Now()
+	last := w.contact()
+
+	// Any delay of more than a step beyond the plan was a stall of this process.
+	passed := min(now.Sub(previous.at), previous.wait+w.step)
+
+	var silence time.Duration
+	switch {
+	case last.leader == "" || last.leader != previous.contact.leader:
+		silence = 0
+	case last != previous.contact: // the leader has been heard in the meantime
+		silence = min(passed, now.Sub(last.at), w.silentAfter)
+	default:
+		silence = previous.silence + passed
+	}
+
+	wait := min(w.silentAfter-silence, aligned.Next(leaderHealthInterval))
+	return silenceMeasurement{at: now, contact: last, silence: silence, wait: max(wait, w.step)}
+}
+
 // report publishes a measurement. before is the result of the previous one.
 func (w *leaderWatch) report(last contact, before, silence time.Duration) {
-	if silent := silence >= w.silentAfter; w.silent.Swap(silent) != silent {
+	silent := silence >= w.silentAfter
+	wasSilent := w.silent.Swap(silent)
+	if silent != wasSilent {
 		w.announce()
 	}
-	if before < w.lostAfter && silence >= w.lostAfter {
+
+	justLost := before < w.lostAfter && silence >= w.lostAfter
+	if justLost {
 		select {
-		case <-w.lost: // an earlier silence, which has ended
+		case <-w.lost: // discard an earlier silence, which has ended
 		default:
 		}
 		w.lost <- last

@@ -12,9 +12,15 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
+// A leadership transfer makes a chosen voter the leader, without waiting for an election timeout.
+// handOver follows section 3.10 of the Raft dissertation:
+//
+//  1. It waits, while writes continue, until a candidate shows that it keeps up with the log.
+//  2. It pauses writes until that candidate has the last entry.
+//  3. It asks the candidate to start an election, which ends this member's term.
+//
 // raft's own leadership transfer is not used. It rejects all proposals while it waits for the
 // target, without a deadline, and a second attempt can leave it rejecting them forever (raft#696).
-// handOver implements section 3.10 of the Raft dissertation instead.
 
 const (
 	// inFlightTimeout is how long a leadership transfer waits for the entries in flight.
@@ -28,30 +34,34 @@ const (
 // empty. It returns ErrRefused, without having delayed any write, if that voter is unreachable or
 // lags.
 func (n *Node) Transfer(ctx context.Context, id string) error {
-	c, err := n.leaderConfiguration()
+	configuration, err := n.leaderConfiguration()
 	if err != nil {
 		return err
 	}
-	candidates := n.otherVoters(c.Servers)
+	candidates := n.otherVoters(configuration.Servers)
 	if len(candidates) == 0 {
 		return fmt.Errorf("%w: there is no other voter to become leader", ErrRefused)
 	}
+
 	if id != "" {
-		s, err := findMember(c, id)
+		target, err := findMember(configuration, id)
 		switch {
 		case err != nil:
 			return err
-		case s.ID == identity.ServerID(n.identity):
+		case n.isSelf(target.ID):
 			return nil
-		case s.Suffrage != raft.Voter:
-			return fmt.Errorf("%w: %s is a standby; only voters can be the leader", ErrRefused, s.ID)
+		case target.Suffrage != raft.Voter:
+			return fmt.Errorf("%w: %s is a standby; only voters can be the leader",
+				ErrRefused, target.ID)
 		}
-		candidates = []raft.Server{s}
+		candidates = []raft.Server{target}
 	}
+
 	if err := n.awaitHealthy(ctx, candidates); err != nil {
 		return n.transferError(err)
 	}
-	return n.transferError(n.handOver(ctx, n.preferred(candidates)))
+	err = n.handOver(ctx, n.preferred(candidates))
+	return n.transferError(err)
 }
 
 // transferError translates the reason why a transfer failed.
@@ -72,29 +82,33 @@ func (n *Node) stepDown() {
 	if n.raft.State() != raft.Leader || len(candidates) == 0 {
 		return
 	}
-	if err := n.handOver(context.Background(), n.preferred(candidates)); err != nil && !lostLeadership(err) {
+	err := n.handOver(context.Background(), n.preferred(candidates))
+	if err != nil && !lostLeadership(err) {
 		n.config.Logger.Warn("leadership transfer failed", "error", err)
 	}
 }
 
 // otherVoters returns the voters among servers, except this member.
 func (n *Node) otherVoters(servers []raft.Server) []raft.Server {
-	return slices.DeleteFunc(votersOf(servers), func(s raft.Server) bool { return s.ID == identity.ServerID(n.identity) })
+	return slices.DeleteFunc(votersOf(servers), func(s raft.Server) bool { return n.isSelf(s.ID) })
 }
 
 // preferred returns the candidates that are healthy and fit to lead. Failing that, it returns the
 // healthy ones, and failing that all.
 func (n *Node) preferred(candidates []raft.Server) []raft.Server {
 	var healthy, fit []raft.Server
-	for _, s := range candidates {
-		if n.healthOf(s.ID) != nil {
+	for _, candidate := range candidates {
+		if problem := n.healthOf(candidate.ID); problem != nil {
 			continue
 		}
-		healthy = append(healthy, s)
-		if c := n.peerMonitor.status(s.ID).Condition; c == nil || c.Unfit == "" {
-			fit = append(fit, s)
+		healthy = append(healthy, candidate)
+
+		condition := n.peerMonitor.status(candidate.ID).Condition
+		if condition == nil || condition.Unfit == "" {
+			fit = append(fit, candidate)
 		}
 	}
+
 	switch {
 	case len(fit) > 0:
 		return fit
@@ -109,23 +123,29 @@ func (n *Node) preferred(candidates []raft.Server) []raft.Server {
 // that repeated attempts cannot keep writes paused.
 func (n *Node) handOver(ctx context.Context, candidates []raft.Server) error {
 	term := n.raft.CurrentTerm()
-	current, err := n.awaitReplicated(ctx, candidates, 1)
+	upToDate, err := n.awaitReplicated(ctx, candidates, 1 /* enough */)
 	if err != nil {
 		return err
 	}
-	turn, cancel := context.WithTimeout(ctx, preconditionTimeout)
+
+	// n.transferring is a semaphore that admits one transfer.
+	turnCtx, cancel := context.WithTimeout(ctx, preconditionTimeout)
 	defer cancel()
 	select {
 	case n.transferring <- struct{}{}:
-	case <-turn.Done():
-		return errors.New("another transfer is in progress or has just failed; retry in a few seconds")
+	case <-turnCtx.Done():
+		return errors.New(
+			"another transfer is in progress or has just failed; retry in a few seconds")
 	}
+	release := func() { <-n.transferring }
+
 	began := time.Now()
-	if err := n.yieldTo(current[0], term); err != nil {
-		time.AfterFunc(transferRest*time.Since(began), func() { <-n.transferring })
+	if err := n.yieldTo(upToDate[0], term); err != nil {
+		paused := time.Since(began)
+		time.AfterFunc(transferRest*paused, release)
 		return err
 	}
-	<-n.transferring
+	release()
 	return nil
 }
 
@@ -143,20 +163,24 @@ func (n *Node) yieldTo(to raft.Server, term uint64) error {
 	}
 	n.proposer.pause(inFlightTimeout)
 	defer n.proposer.resume()
+
+	// The voter may use half of the time to catch up. The rest is for its election.
 	ctx, cancel := context.WithTimeout(context.Background(), 2*n.config.Raft.ElectionTimeout)
 	defer cancel()
-	catchUp, cancelCatchUp := context.WithTimeout(ctx, n.config.Raft.ElectionTimeout)
+	catchUpCtx, cancelCatchUp := context.WithTimeout(ctx, n.config.Raft.ElectionTimeout)
 	defer cancelCatchUp()
-	complete := pollUntil(catchUp, func() bool {
+
+	caughtUp := pollUntil(catchUpCtx, func() bool {
 		_, index, _ := n.transport.lastAccepted(to.ID)
 		return index >= n.raft.LastIndex() || deposed()
 	})
-	switch {
-	case deposed():
+	if deposed() {
 		return raft.ErrNotLeader
-	case !complete:
+	}
+	if !caughtUp {
 		return fmt.Errorf("%s did not store the last entries in time", identity.NodeOf(to.ID))
 	}
+
 	n.transport.spawn(func() { n.transport.urge(ctx, to) })
 	if !pollUntil(ctx, deposed) {
 		return fmt.Errorf("%s did not start an election in time", identity.NodeOf(to.ID))
@@ -173,9 +197,15 @@ func (n *Node) leads(term uint64) bool {
 // The caller watches for the election instead of a response.
 func (t *transport) urge(ctx context.Context, voter raft.Server) {
 	header := t.header()
-	if t.verifyIdentity(voter.ID, voter.Address, header) == nil && ctx.Err() == nil {
-		_ = t.NetworkTransport.TimeoutNow(voter.ID, voter.Address, &raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{})
+	if err := t.verifyIdentity(voter.ID, voter.Address, header); err != nil {
+		return
 	}
+	if ctx.Err() != nil {
+		return
+	}
+
+	request := &raft.TimeoutNowRequest{RPCHeader: header}
+	_ = t.NetworkTransport.TimeoutNow(voter.ID, voter.Address, request, &raft.TimeoutNowResponse{})
 }
 
 // pause stops sealing entries until resume is called. It returns when no entry is in flight or the
@@ -184,6 +214,7 @@ func (p *proposer) pause(timeout time.Duration) {
 	p.mu.Lock()
 	p.pauses++
 	p.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	pollUntil(ctx, p.drained)
@@ -196,6 +227,7 @@ func (p *proposer) drained() bool {
 	return p.slots == 0
 }
 
+// resume undoes one call of pause.
 func (p *proposer) resume() {
 	p.mu.Lock()
 	p.pauses--
