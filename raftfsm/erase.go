@@ -8,39 +8,53 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
 )
+
+// The data of a deleted task stays on a member's disk for some time: in the state file, in the log
+// entries that carried it, and in the task's output. A vacuum (vacuum.go) rewrites one of the
+// member's files. An erasure is a vacuum that must leave none of that data behind.
+//
+// This file has the work that precedes the rewrite. The member first catches up with the leader, so
+// that it has applied every acknowledged deletion. To erase the log, it then waits until neither
+// the other members nor the log archive need the existing entries, and deletes them all.
 
 const (
 	// eraseTimeout is how long an erasure waits until the log's entries are no longer needed, in
 	// addition to the archive interval.
 	eraseTimeout = 2 * time.Minute
 	// minErasePoll and maxErasePoll bound the delay between its checks, which doubles each time.
-	minErasePoll, maxErasePoll = 50 * time.Millisecond, 2 * time.Second
+	minErasePoll = 50 * time.Millisecond
+	maxErasePoll = 2 * time.Second
 )
 
 // prepareVacuum removes the deleted data that a vacuum of the file would otherwise keep. Unless
 // erase is set, it does not fail, because a member that has no leader or no space must still be
 // able to vacuum.
 func (n *Node) prepareVacuum(ctx context.Context, file string, erase bool) error {
-	switch {
-	case file == LogFile && erase:
-		return n.eraseLog(ctx)
-	case file == LogFile:
+	if file == LogFile {
+		if erase {
+			return n.eraseLog(ctx)
+		}
 		return nil
 	}
-	err := errors.Join(n.awaitAcknowledged(ctx), n.checkpoints.take(nil))
-	switch {
-	case erase && err == nil:
-		return n.SweepOutput(ctx)
-	case erase:
-		return err
-	case err != nil && ctx.Err() == nil:
-		n.config.Logger.Warn("the vacuum may keep recently deleted tasks", "error", err)
+
+	// Bring the state file up to date, so that it has all deletions.
+	catchUpErr := n.awaitAcknowledged(ctx)
+	checkpointErr := n.checkpoints.take(nil /* floor */)
+	err := errors.Join(catchUpErr, checkpointErr)
+
+	if !erase {
+		if err != nil && ctx.Err() == nil {
+			n.config.Logger.Warn("the vacuum may keep recently deleted tasks", "error", err)
+		}
+		return nil
 	}
-	return nil
+	if err != nil {
+		return err
+	}
+	return n.SweepOutput(ctx)
 }
 
 // awaitAcknowledged waits until this member has applied every write that was acknowledged before
@@ -48,15 +62,19 @@ func (n *Node) prepareVacuum(ctx context.Context, file string, erase bool) error
 func (n *Node) awaitAcknowledged(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
+
+	// ReadIndex succeeds only on the leader. Any other member asks the leader for the index.
 	index, err := n.ReadIndex(ctx)
-	if address, _ := n.raft.LeaderWithID(); err != nil && address != "" {
-		index, err = n.peerMonitor.readIndex(ctx, string(address))
+	if leader, _ := n.raft.LeaderWithID(); err != nil && leader != "" {
+		index, err = n.peerMonitor.readIndex(ctx, string(leader))
 	}
 	if err == nil {
 		err = n.AwaitPassed(ctx, index)
 	}
-	if err != nil { // not wrapped, because a NotLeaderError would send the caller to another member
-		return fmt.Errorf("%w: this member cannot catch up with a leader: %s", ErrRefused, err.Error())
+	if err != nil {
+		// err is not wrapped, because a NotLeaderError would send the caller to another member.
+		return fmt.Errorf("%w: this member cannot catch up with a leader: %s",
+			ErrRefused, err.Error())
 	}
 	return nil
 }
@@ -67,6 +85,8 @@ func (n *Node) eraseLog(ctx context.Context) error {
 	if err := n.awaitAcknowledged(ctx); err != nil {
 		return err
 	}
+
+	// Start a new segment, so that the files with the existing entries can be removed.
 	if err := n.log.write(fullTimeout, n.log.Seal); err != nil {
 		return err
 	}
@@ -74,28 +94,33 @@ func (n *Node) eraseLog(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := n.awaitUnneeded(ctx, max(last, n.Applied())); err != nil { // the log is empty after a snapshot
+
+	// The log is empty after a snapshot, so last can be below the applied index.
+	if err := n.awaitUnneeded(ctx, max(last, n.Applied())); err != nil {
 		return err
 	}
-	if a := n.leadership.archiver; a != nil {
-		a.erased.Store(true)
+	if archiver := n.leadership.archiver; archiver != nil {
+		archiver.erased.Store(true) // it must not write these entries again in a merge
 	}
-	return n.checkpoints.takeAndRun(nil, func() error {
+
+	deleteEntries := func() error {
 		first, err := n.log.FirstIndex()
 		if err != nil || first == 0 {
 			return err
 		}
 		return n.compactor.deleteRange(first, last+1)
-	})
+	}
+	return n.checkpoints.takeAndRun(nil /* inspect */, deleteEntries)
 }
 
 // awaitUnneeded waits until the entries up to last can be deleted after the next checkpoint. It
 // asks the members and the archive themselves, because the compactor's pins outlast their need.
 func (n *Node) awaitUnneeded(ctx context.Context, last uint64) error {
 	deadline := time.Now().Add(eraseTimeout)
-	if c := n.config.Archive; c != nil {
-		deadline = deadline.Add(c.Every)
+	if archiving := n.config.Archive; archiving != nil {
+		deadline = deadline.Add(archiving.Every)
 	}
+
 	for pause := minErasePoll; ; pause = min(2*pause, maxErasePoll) {
 		if n.Applied() <= last {
 			// The log must keep the entry at the state file's position. A hash check adds an entry
@@ -103,6 +128,7 @@ func (n *Node) awaitUnneeded(ctx context.Context, last uint64) error {
 			// round.
 			_ = n.requestConsistencyCheck(ctx)
 		}
+
 		need := n.neededByMembers(last)
 		if need == nil {
 			need = n.neededByArchive(ctx, last)
@@ -113,8 +139,11 @@ func (n *Node) awaitUnneeded(ctx context.Context, last uint64) error {
 		case n.stopping.Load():
 			return ErrStopped
 		case time.Now().After(deadline):
-			return fmt.Errorf("%w: cannot erase the log up to entry %d: %s", ErrRefused, last, need.Error())
-		case !sleep(ctx, pause):
+			return fmt.Errorf("%w: cannot erase the log up to entry %d: %s",
+				ErrRefused, last, need.Error())
+		}
+
+		if !sleep(ctx, pause) {
 			return ctx.Err()
 		}
 	}
@@ -128,9 +157,12 @@ func (n *Node) neededByMembers(last uint64) error {
 	if n.raft.State() != raft.Leader {
 		return nil
 	}
-	for _, s := range n.servers() {
-		if p := n.peerMonitor.status(s.ID); s.ID != identity.ServerID(n.identity) && p.err == nil && p.AppliedIndex <= last {
-			return fmt.Errorf("the member at %s has not caught up", s.Address)
+
+	for _, server := range n.servers() {
+		status := n.peerMonitor.status(server.ID)
+		running := status.err == nil
+		if !n.isSelf(server.ID) && running && status.AppliedIndex <= last {
+			return fmt.Errorf("the member at %s has not caught up", server.Address)
 		}
 	}
 	return nil
@@ -144,13 +176,18 @@ func (n *Node) neededByArchive(ctx context.Context, last uint64) error {
 		archived = m.Archived()
 		now = m.Now()
 	})
-	switch a := n.leadership.archiver; {
+
+	archiver := n.leadership.archiver
+	switch {
 	case archived.Index > last:
 		return nil
-	case a != nil: // the replicated position lags by up to NoteEvery
-		return a.checkArchived(ctx, last+1)
-	case archived.Index == 0 || now-archived.At > archiveWait:
-		return nil
+	case archiver != nil:
+		// Ask the destination, because the replicated position lags by up to NoteEvery.
+		return archiver.checkArchived(ctx, last+1)
+	case archived.Index == 0:
+		return nil // the log has never been archived
+	case now-archived.At > archiveWait:
+		return nil // the compactor no longer keeps entries for this archive either
 	}
 	return errors.New("it is not archived: run 'rowlock backup log' while the vacuum waits")
 }
@@ -158,20 +195,23 @@ func (n *Node) neededByArchive(ctx context.Context, last uint64) error {
 // checkArchived returns an error unless the destination has this cluster's log up to index. Any
 // member may call it.
 func (a *archiver) checkArchived(ctx context.Context, index uint64) error {
-	f, err := call(ctx, newBoundedCall(), a.config.Timeout, func(ctx context.Context) (chainStatus, error) {
+	findEnd := func(ctx context.Context) (chainStatus, error) {
 		lines, err := logarchive.List(ctx, a.config.Bucket, a.cluster)
-		if err == nil {
-			err = a.lineage.verifyAll(ctx, a.config.Bucket, lines, a.config.Options.Keys())
-		}
 		if err != nil {
 			return chainStatus{}, err
 		}
+		if err := a.verifyHistory(ctx, lines); err != nil {
+			return chainStatus{}, err
+		}
 		return a.findEnd(ctx, lines, a.currentTimeline())
-	})
-	switch {
-	case err != nil:
+	}
+
+	// a.calls may be busy with a request of run, so this request has its own bound.
+	chain, err := call(ctx, newBoundedCall(), a.config.Timeout, findEnd)
+	if err != nil {
 		return fmt.Errorf("read the log archive: %w", err)
-	case f.gap != nil || f.end.Index < index:
+	}
+	if chain.gap != nil || chain.end.Index < index {
 		return errors.New("it is not archived: check the log archive with 'rowlock doctor'")
 	}
 	return nil

@@ -13,6 +13,12 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
+// Before the leader transfers leadership or changes the members, it checks the members that the
+// cluster will depend on. This file has the two kinds of evidence:
+//
+//   - A member is healthy if its last polled status (peer_monitor.go) shows that it keeps up.
+//   - A member is up to date if it has just acknowledged all of the leader's entries.
+
 const (
 	// preconditionTimeout is how long a change of the leader or the members waits for its
 	// preconditions. It covers a member that has just started, or whose leader has just been
@@ -30,17 +36,29 @@ const (
 // Both the leader's and the member's own lagTracker must agree. Only the member knows that it has
 // restarted since the previous poll, and the report of an older version is more lenient.
 func (s *peerStatus) health(heartbeat time.Duration, last uint64) error {
-	switch {
-	case s.err != nil:
+	if s.err != nil {
 		return s.err
-	case s.LastContact < 0 || s.LastContact > 2*heartbeat:
+	}
+	if !hearsLeader(s.LastContact, heartbeat) {
 		return errors.New("it does not hear from the leader")
-	case s.LastIndex+maxTrailing >= last && s.applied.keepsUp(s.progress, s.at) && (s.Condition == nil || s.Condition.Follows):
+	}
+
+	nearEndOfLog := s.LastIndex+maxTrailing >= last
+	followsByOwnReport := s.Condition == nil || s.Condition.Follows
+	if nearEndOfLog && s.applied.keepsUp(s.progress, s.at) && followsByOwnReport {
 		return nil
-	case s.progress >= last:
+	}
+
+	if s.progress >= last {
 		return errors.New("it was catching up a moment ago")
 	}
 	return fmt.Errorf("it is catching up, and has applied %d of %d entries", s.progress, last)
+}
+
+// hearsLeader reports whether a member's last contact with the leader is at most two heartbeat
+// timeouts old. lastContact is negative if there has been none.
+func hearsLeader(lastContact, heartbeat time.Duration) bool {
+	return lastContact >= 0 && lastContact <= 2*heartbeat
 }
 
 // healthOf returns why another member is not healthy, or nil. Only the leader knows that.
@@ -52,15 +70,18 @@ func (n *Node) healthOf(id raft.ServerID) error {
 // awaitHealthy polls the servers until one of them is healthy. After preconditionTimeout, it
 // returns what is wrong with each.
 func (n *Node) awaitHealthy(ctx context.Context, servers []raft.Server) error {
-	for deadline := time.Now().Add(preconditionTimeout); ; {
+	deadline := time.Now().Add(preconditionTimeout)
+	for {
 		var problems []string
-		for _, s := range servers {
-			err := n.healthOf(s.ID)
+		for _, server := range servers {
+			err := n.healthOf(server.ID)
 			if err == nil {
 				return nil
 			}
-			problems = append(problems, fmt.Sprintf("%s is not healthy: %s", identity.NodeOf(s.ID), err))
+			problem := fmt.Sprintf("%s is not healthy: %s", identity.NodeOf(server.ID), err)
+			problems = append(problems, problem)
 		}
+
 		if n.raft.State() != raft.Leader {
 			return raft.ErrNotLeader
 		}
@@ -71,37 +92,49 @@ func (n *Node) awaitHealthy(ctx context.Context, servers []raft.Server) error {
 	}
 }
 
-// awaitReplicated waits until at least enough of the servers have acknowledged, after the call
-// began, that they have all entries that this leader had then. Unlike a polled status, this shows
-// that replication works at this moment. It returns those servers and, if they are too few after
-// preconditionTimeout, an error that names the others.
-func (n *Node) awaitReplicated(ctx context.Context, servers []raft.Server, enough int) (current []raft.Server, err error) {
+// awaitReplicated waits until at least enough of the servers are up to date: they have
+// acknowledged, after the call began, that they have all entries that this leader had then. Unlike
+// a polled status, this shows that replication works at this moment.
+//
+// It returns those servers and, if they are too few after preconditionTimeout, an error that names
+// the others.
+func (n *Node) awaitReplicated(
+	ctx context.Context, servers []raft.Server, enough int,
+) (upToDate []raft.Server, err error) {
 	began := time.Now()
 	term := n.raft.CurrentTerm()
 	last := n.raft.LastIndex()
 	ctx, cancel := context.WithTimeout(ctx, preconditionTimeout)
 	defer cancel()
+
+	// Make idle followers acknowledge more often; see transport.lastAccepted.
 	n.transport.awaitingAcks.Add(1)
 	defer n.transport.awaitingAcks.Add(-1)
-	lags := func(s raft.Server) bool {
-		at, index, _ := n.transport.lastAccepted(s.ID)
-		return s.ID != identity.ServerID(n.identity) && (at.Before(began) || index < last)
+
+	lags := func(server raft.Server) bool {
+		if n.isSelf(server.ID) {
+			return false
+		}
+		acceptedAt, index, _ := n.transport.lastAccepted(server.ID)
+		return acceptedAt.Before(began) || index < last
 	}
 	pollUntil(ctx, func() bool {
-		current = slices.DeleteFunc(slices.Clone(servers), lags)
-		return len(current) >= enough || !n.leads(term)
+		upToDate = slices.DeleteFunc(slices.Clone(servers), lags)
+		return len(upToDate) >= enough || !n.leads(term)
 	})
-	switch {
-	case !n.leads(term):
+	if !n.leads(term) {
 		return nil, raft.ErrNotLeader
-	case len(current) >= enough:
-		return current, nil
 	}
+	if len(upToDate) >= enough {
+		return upToDate, nil
+	}
+
 	var lagging []string
-	for _, s := range servers {
-		if !slices.Contains(current, s) {
-			lagging = append(lagging, identity.NodeOf(s.ID))
+	for _, server := range servers {
+		if !slices.Contains(upToDate, server) {
+			lagging = append(lagging, identity.NodeOf(server.ID))
 		}
 	}
-	return current, fmt.Errorf("%s did not acknowledge the latest entries within %s", strings.Join(lagging, ", "), preconditionTimeout)
+	return upToDate, fmt.Errorf("%s did not acknowledge the latest entries within %s",
+		strings.Join(lagging, ", "), preconditionTimeout)
 }

@@ -16,6 +16,10 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
+// A member is a voter, or a standby that replicates the log without voting. This file has the
+// requests that change the members: Join adds a standby, Promote and Demote change a member's role,
+// and Remove takes a member out. The automatic changes are in autopilot.go.
+//
 // The leader makes membership changes one at a time. It refuses a change in advance if fewer than a
 // majority of the remaining voters would be reachable and up to date.
 //
@@ -25,6 +29,9 @@ import (
 
 // changeTimeout is how long a configuration change may wait for raft to start it.
 const changeTimeout = 10 * time.Second
+
+// anyConfiguration is the prevIndex argument that makes a configuration change unconditional.
+const anyConfiguration = 0
 
 var (
 	// ErrNoMember means that the cluster has no such member.
@@ -42,12 +49,13 @@ var (
 func (n *Node) lastTerm() uint64 {
 	stats := n.raft.Stats()
 	number := func(name string) uint64 {
-		x, err := strconv.ParseUint(stats[name], 10, 64)
+		value, err := strconv.ParseUint(stats[name], 10, 64)
 		if err != nil {
 			return 0
 		}
-		return x
+		return value
 	}
+
 	if number("last_snapshot_index") > number("last_log_index") {
 		return number("last_snapshot_term")
 	}
@@ -60,15 +68,15 @@ func (n *Node) leaderConfiguration() (raft.Configuration, error) {
 	if !n.leadership.serving() {
 		return raft.Configuration{}, n.leaderError()
 	}
-	f := n.raft.GetConfiguration()
-	return f.Configuration(), f.Error()
+	future := n.raft.GetConfiguration()
+	return future.Configuration(), future.Error()
 }
 
 // findMember returns the member with the given node ID or server ID.
-func findMember(c raft.Configuration, id string) (raft.Server, error) {
-	for _, s := range c.Servers {
-		if string(s.ID) == id || identity.NodeOf(s.ID) == id {
-			return s, nil
+func findMember(configuration raft.Configuration, id string) (raft.Server, error) {
+	for _, server := range configuration.Servers {
+		if string(server.ID) == id || identity.NodeOf(server.ID) == id {
+			return server, nil
 		}
 	}
 	return raft.Server{}, fmt.Errorf("%w: %s", ErrNoMember, id)
@@ -76,11 +84,13 @@ func findMember(c raft.Configuration, id string) (raft.Server, error) {
 
 // member returns the configuration and the member with the given node ID or server ID. It fails
 // unless this member is serving as leader.
-func (n *Node) member(id string) (c raft.Configuration, s raft.Server, err error) {
-	if c, err = n.leaderConfiguration(); err == nil {
-		s, err = findMember(c, id)
+func (n *Node) member(id string) (raft.Configuration, raft.Server, error) {
+	configuration, err := n.leaderConfiguration()
+	if err != nil {
+		return configuration, raft.Server{}, err
 	}
-	return c, s, err
+	server, err := findMember(configuration, id)
+	return configuration, server, err
 }
 
 // Join adds a server to the cluster as a standby, or updates the address of an existing member. It
@@ -90,111 +100,149 @@ func (n *Node) member(id string) (c raft.Configuration, s raft.Server, err error
 // another live member has the same node ID or address or if another process responds as this server
 // at its old address, and a *NotLeaderError if this member is not the leader.
 func (n *Node) Join(ctx context.Context, id, address string, supportedLevel uint32) error {
-	return n.leadership.leveler.admit(id, supportedLevel, func() error { return n.addStandby(ctx, id, address) })
+	add := func() error {
+		return n.addStandby(ctx, raft.ServerID(id), raft.ServerAddress(address))
+	}
+	return n.leadership.leveler.admit(id, supportedLevel, add)
 }
 
-func (n *Node) addStandby(ctx context.Context, id, address string) error {
+// addStandby makes the change for Join, once the server's feature level has been accepted.
+func (n *Node) addStandby(ctx context.Context, id raft.ServerID, address raft.ServerAddress) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
-	c, err := n.leaderConfiguration()
+	configuration, err := n.leaderConfiguration()
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(c.Servers, func(s raft.Server) bool { return string(s.ID) == id }); i >= 0 {
-		if string(c.Servers[i].Address) == address {
+
+	// The server may be a member already, possibly at another address.
+	sameID := func(server raft.Server) bool { return server.ID == id }
+	if i := slices.IndexFunc(configuration.Servers, sameID); i >= 0 {
+		existing := configuration.Servers[i]
+		if existing.Address == address {
 			return nil
 		}
-		if err := n.checkMove(ctx, c, c.Servers[i], address); err != nil {
+		if err := n.checkMove(ctx, configuration, existing, string(address)); err != nil {
 			return err
 		}
 	}
-	for _, s := range c.Servers {
-		if string(s.ID) == id || (identity.NodeOf(s.ID) != identity.NodeOf(raft.ServerID(id)) && string(s.Address) != address) {
+
+	// No other member may keep the server's node ID or address.
+	for _, other := range configuration.Servers {
+		conflicts := identity.NodeOf(other.ID) == identity.NodeOf(id) || other.Address == address
+		if other.ID == id || !conflicts {
 			continue
 		}
-		if err := n.replace(ctx, s); err != nil {
+		if err := n.replace(ctx, other); err != nil {
 			return err
 		}
 	}
-	n.config.Logger.Info("a server is joining", "server", id, "address", address)
-	return n.awaitChange(n.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, changeTimeout))
+
+	n.config.Logger.Info("a server is joining", "server", string(id), "address", string(address))
+	change := n.raft.AddNonvoter(id, address, anyConfiguration, changeTimeout)
+	return n.awaitChange(change)
 }
 
 // replace removes a member whose node ID or address a joining server has taken, for example after
-// the member's disk was wiped. It fails if that member is still alive.
-func (n *Node) replace(ctx context.Context, s raft.Server) error {
-	c, err := n.leaderConfiguration() // an earlier call may have changed the configuration
+// the member's disk was wiped. It fails if that member is still alive. The caller must hold
+// n.membershipMu.
+func (n *Node) replace(ctx context.Context, old raft.Server) error {
+	configuration, err := n.leaderConfiguration() // an earlier call may have changed it
 	if err != nil {
 		return err
 	}
-	n.peerMonitor.refresh(ctx, c.Servers)
-	if s.ID == identity.ServerID(n.identity) || n.peerMonitor.status(s.ID).err == nil {
-		return fmt.Errorf("%w: %s at %s is alive; give each server its own --node-id and address", ErrMemberExists, s.ID, s.Address)
+
+	n.peerMonitor.refresh(ctx, configuration.Servers)
+	if n.memberResponds(old.ID) {
+		return fmt.Errorf("%w: %s at %s is alive; give each server its own --node-id and address",
+			ErrMemberExists, old.ID, old.Address)
 	}
-	if err := n.checkQuorumWithout(c, s.ID); err != nil {
+	if err := n.checkQuorumWithout(configuration, old.ID); err != nil {
 		return err
 	}
-	n.config.Logger.Warn("removing a member that restarted with a new identity", "server", s.ID, "address", s.Address)
-	return n.awaitChange(n.raft.RemoveServer(s.ID, 0, changeTimeout))
+
+	n.config.Logger.Warn("removing a member that restarted with a new identity",
+		"server", old.ID, "address", old.Address)
+	change := n.raft.RemoveServer(old.ID, anyConfiguration, changeTimeout)
+	return n.awaitChange(change)
+}
+
+// memberResponds reports whether a member is this one, or has recently responded to a poll.
+func (n *Node) memberResponds(id raft.ServerID) bool {
+	return n.isSelf(id) || n.peerMonitor.status(id).err == nil
 }
 
 // Remove removes a member from the cluster. If that member is the leader, Remove only transfers
 // leadership and returns a *NotLeaderError, and the caller must repeat the call on the new leader.
 func (n *Node) Remove(ctx context.Context, id string) error {
-	return n.shrink(ctx, id, "removed", func(s raft.Server) raft.IndexFuture {
-		responds := n.peerMonitor.status(s.ID).err == nil
-		f := n.raft.RemoveServer(s.ID, 0, changeTimeout)
-		if responds && f.Error() == nil {
-			n.transport.notifyRemoved(s, f.Index())
+	return n.shrink(ctx, id, "removed", func(server raft.Server) raft.IndexFuture {
+		responds := n.peerMonitor.status(server.ID).err == nil
+		change := n.raft.RemoveServer(server.ID, anyConfiguration, changeTimeout)
+		if responds && change.Error() == nil {
+			n.transport.notifyRemoved(server, change.Index())
 		}
-		return f
+		return change
 	})
 }
 
 // Demote makes a voter a standby until Promote is called. If that voter is the leader, Demote only
 // transfers leadership and the caller must repeat the call, as with Remove.
 func (n *Node) Demote(ctx context.Context, id string) error {
-	c, s, err := n.member(id)
+	configuration, server, err := n.member(id)
 	if err != nil {
 		return err
 	}
-	n.peerMonitor.refresh(ctx, c.Servers)
-	if err := n.checkQuorumWithout(c, s.ID); err != nil {
+
+	// Check the quorum before the member is told to remain a standby, which is durable. shrink
+	// repeats the check under the lock.
+	n.peerMonitor.refresh(ctx, configuration.Servers)
+	if err := n.checkQuorumWithout(configuration, server.ID); err != nil {
 		return err
 	}
-	if s.ID != identity.ServerID(n.identity) {
-		if err := n.setRemoteStandby(ctx, s, true); err != nil {
-			n.config.Logger.Warn("cannot notify a demoted member; it will be promoted when it returns", "server", s.ID, "error", err)
+	if !n.isSelf(server.ID) {
+		if err := n.setRemoteStandby(ctx, server, true /* standby */); err != nil {
+			n.config.Logger.Warn(
+				"cannot notify a demoted member; it will be promoted when it returns",
+				"server", server.ID, "error", err)
 		}
 	}
-	return n.shrink(ctx, id, "demoted", func(s raft.Server) raft.IndexFuture {
-		return n.raft.DemoteVoter(s.ID, 0, changeTimeout)
+
+	return n.shrink(ctx, id, "demoted", func(server raft.Server) raft.IndexFuture {
+		return n.raft.DemoteVoter(server.ID, anyConfiguration, changeTimeout)
 	})
 }
 
 // shrink makes a change that removes or demotes a member, after checking that a quorum remains.
-func (n *Node) shrink(ctx context.Context, id, what string, change func(raft.Server) raft.IndexFuture) error {
+// start begins the change, and what names it in the log. If the member is the leader, shrink
+// transfers leadership instead.
+func (n *Node) shrink(
+	ctx context.Context, id, what string, start func(raft.Server) raft.IndexFuture,
+) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
-	c, s, err := n.member(id)
+	configuration, server, err := n.member(id)
 	if err != nil {
 		return err
 	}
-	n.peerMonitor.refresh(ctx, c.Servers)
-	if err := n.checkQuorumWithout(c, s.ID); err != nil {
+
+	n.peerMonitor.refresh(ctx, configuration.Servers)
+	if err := n.checkQuorumWithout(configuration, server.ID); err != nil {
 		return err
 	}
-	if s.ID == identity.ServerID(n.identity) {
+
+	if n.isSelf(server.ID) {
 		n.stepDown()
 		if n.raft.State() == raft.Leader {
 			return fmt.Errorf("%w: no other member could take over the leadership", ErrRefused)
 		}
 		return n.leaderError()
 	}
-	if err := n.awaitChange(change(s)); err != nil {
+
+	change := start(server)
+	if err := n.awaitChange(change); err != nil {
 		return err
 	}
-	n.config.Logger.Info("membership changed", "change", what, "server", s.ID)
+	n.config.Logger.Info("membership changed", "change", what, "server", server.ID)
 	return nil
 }
 
@@ -203,38 +251,49 @@ func (n *Node) shrink(ctx context.Context, id, what string, change func(raft.Ser
 func (n *Node) Promote(ctx context.Context, id string) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
-	_, s, err := n.member(id)
+	_, server, err := n.member(id)
 	if err != nil {
 		return err
 	}
-	if s.ID == identity.ServerID(n.identity) || s.Suffrage == raft.Voter {
+	if n.isSelf(server.ID) || server.Suffrage == raft.Voter {
 		return nil
 	}
-	n.peerMonitor.refresh(ctx, []raft.Server{s})
-	if err = n.awaitHealthy(ctx, []raft.Server{s}); err == nil {
-		_, err = n.awaitReplicated(ctx, []raft.Server{s}, 1)
-	}
-	switch {
-	case lostLeadership(err):
+
+	err = n.awaitReadyToVote(ctx, server)
+	if lostLeadership(err) {
 		return n.leaderError()
-	case err != nil:
-		return fmt.Errorf("%w: %s can't be promoted: %w", ErrRefused, s.ID, err)
 	}
-	if err := n.setRemoteStandby(ctx, s, false); err != nil {
-		return fmt.Errorf("%w: %s can't be promoted: %w", ErrRefused, s.ID, err)
+	if err == nil {
+		err = n.setRemoteStandby(ctx, server, false /* standby */)
 	}
-	return n.awaitChange(n.raft.AddVoter(s.ID, s.Address, 0, changeTimeout))
+	if err != nil {
+		return fmt.Errorf("%w: %s can't be promoted: %w", ErrRefused, server.ID, err)
+	}
+
+	change := n.raft.AddVoter(server.ID, server.Address, anyConfiguration, changeTimeout)
+	return n.awaitChange(change)
+}
+
+// awaitReadyToVote waits until a standby is healthy and up to date (member_health.go).
+func (n *Node) awaitReadyToVote(ctx context.Context, standby raft.Server) error {
+	servers := []raft.Server{standby}
+	n.peerMonitor.refresh(ctx, servers)
+	if err := n.awaitHealthy(ctx, servers); err != nil {
+		return err
+	}
+	_, err := n.awaitReplicated(ctx, servers, 1 /* enough */)
+	return err
 }
 
 // setRemoteStandby calls SetStandby on another member.
-func (n *Node) setRemoteStandby(ctx context.Context, s raft.Server, standby bool) error {
-	d := n.peerMonitor.discoverer.Load()
-	if d == nil {
+func (n *Node) setRemoteStandby(ctx context.Context, server raft.Server, standby bool) error {
+	discoverer := n.peerMonitor.discoverer.Load()
+	if discoverer == nil {
 		return errNotPolled
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	return (*d).SetStandby(ctx, string(s.Address), standby)
+	return (*discoverer).SetStandby(ctx, string(server.Address), standby)
 }
 
 // SetStandby durably sets whether this member asks to remain a standby, which prevents automatic
@@ -242,9 +301,10 @@ func (n *Node) setRemoteStandby(ctx context.Context, s raft.Server, standby bool
 func (n *Node) SetStandby(standby bool) error {
 	n.identityMu.Lock()
 	defer n.identityMu.Unlock()
-	id := n.identity
-	id.Standby = standby
-	if err := store.SaveIdentity(n.config.DataDir, id); err != nil {
+
+	updated := n.identity
+	updated.Standby = standby
+	if err := store.SaveIdentity(n.config.DataDir, updated); err != nil {
 		return err
 	}
 	n.heldStandby.Store(standby)
@@ -253,30 +313,30 @@ func (n *Node) SetStandby(standby bool) error {
 
 // checkQuorumWithout returns ErrMajority if, without the given member, fewer than a majority of the
 // remaining voters would be reachable, or if commits would then have to wait for a voter that lags.
-func (n *Node) checkQuorumWithout(c raft.Configuration, without raft.ServerID) error {
-	voters := votersOf(c.Servers)
-	votes := len(voters)
-	voters = slices.DeleteFunc(voters, func(s raft.Server) bool { return s.ID == without })
-	if len(voters) == votes { // the member is not a voter
-		return nil
+func (n *Node) checkQuorumWithout(configuration raft.Configuration, without raft.ServerID) error {
+	voters := votersOf(configuration.Servers)
+	leaves := func(voter raft.Server) bool { return voter.ID == without }
+	if !slices.ContainsFunc(voters, leaves) {
+		return nil // the member is not a voter
 	}
-	if len(voters) == 0 {
+	remaining := slices.DeleteFunc(voters, leaves)
+	if len(remaining) == 0 {
 		return fmt.Errorf("%w: %s is the only voter", ErrMajority, without)
 	}
-	alive := 0
+
 	var silent []string
-	for _, s := range voters {
-		if err := n.peerMonitor.status(s.ID).err; s.ID != identity.ServerID(n.identity) && err != nil {
-			silent = append(silent, identity.NodeOf(s.ID))
-			continue
+	for _, voter := range remaining {
+		if !n.memberResponds(voter.ID) {
+			silent = append(silent, identity.NodeOf(voter.ID))
 		}
-		alive++
 	}
-	if alive < len(voters)/2+1 {
+	reachable := len(remaining) - len(silent)
+	if reachable < len(remaining)/2+1 {
 		return fmt.Errorf("%w: without %s, %d of %d voters would be reachable (not %s)",
-			ErrMajority, identity.NodeOf(without), alive, len(voters), strings.Join(silent, ", "))
+			ErrMajority, identity.NodeOf(without), reachable, len(remaining),
+			strings.Join(silent, ", "))
 	}
-	return n.checkLagWithout(voters, without)
+	return n.checkLagWithout(remaining, without)
 }
 
 // checkLagWithout returns ErrMajority if a majority of the voters has the whole log, but a majority
@@ -284,25 +344,33 @@ func (n *Node) checkQuorumWithout(c raft.Configuration, without raft.ServerID) e
 // harm, and may be the repair.
 func (n *Node) checkLagWithout(remaining []raft.Server, without raft.ServerID) error {
 	began := time.Now()
-	current, err := n.awaitReplicated(context.Background(), remaining, len(remaining)/2+1)
+	quorumAfter := len(remaining)/2 + 1
+	upToDate, err := n.awaitReplicated(context.Background(), remaining, quorumAfter)
+	if err == nil {
+		return nil
+	}
 	if lostLeadership(err) {
 		return n.leaderError()
 	}
-	votes := len(current)
-	at, index, _ := n.transport.lastAccepted(without)
-	if without == identity.ServerID(n.identity) || (at.After(began) && index >= n.raft.CommitIndex()) {
-		votes++
+
+	// Too few of the remaining voters are up to date. Count again with the voter that leaves.
+	upToDateNow := len(upToDate)
+	acceptedAt, index, _ := n.transport.lastAccepted(without)
+	keepsUp := acceptedAt.After(began) && index >= n.raft.CommitIndex()
+	if n.isSelf(without) || keepsUp {
+		upToDateNow++
 	}
-	if err == nil || votes <= (len(remaining)+1)/2 {
-		return nil
+	quorumNow := (len(remaining)+1)/2 + 1
+	if upToDateNow < quorumNow {
+		return nil // commits wait for a lagging voter already
 	}
 	return fmt.Errorf("%w: without %s, %d of %d voters would be up to date: %w",
-		ErrMajority, identity.NodeOf(without), len(current), len(remaining), err)
+		ErrMajority, identity.NodeOf(without), len(upToDate), len(remaining), err)
 }
 
 // awaitChange waits for a configuration change and translates its error.
-func (n *Node) awaitChange(f raft.IndexFuture) error {
-	err := f.Error()
+func (n *Node) awaitChange(change raft.IndexFuture) error {
+	err := change.Error()
 	switch {
 	case err == nil:
 		return nil
@@ -333,25 +401,42 @@ func (n *Node) Members() ([]MemberState, error) {
 	if !n.leadership.serving() {
 		return nil, n.leaderError()
 	}
-	st := n.Status()
-	list := make([]MemberState, 0, len(st.Members))
-	for _, m := range st.Members {
-		x := MemberState{Member: m}
-		if m.ServerID == st.ServerID {
-			x.Description = n.Describe()
-			x.Healthy = x.Condition.Follows
+
+	own := n.Status()
+	states := make([]MemberState, 0, len(own.Members))
+	for _, member := range own.Members {
+		if member.ServerID == own.ServerID {
+			states = append(states, n.ownMemberState(member))
 		} else {
-			status := n.peerMonitor.status(raft.ServerID(m.ServerID))
-			x.Description = status.Description
-			x.Silent = status.silent()
-			if status.err != nil {
-				x.Problem = status.err.Error()
-			}
-			x.Healthy = status.healthy(n.config.Raft.HeartbeatTimeout, st.LastIndex)
+			states = append(states, n.peerMemberState(member, own.LastIndex))
 		}
-		list = append(list, x)
 	}
-	return list, nil
+	return states, nil
+}
+
+func (n *Node) ownMemberState(member Member) MemberState {
+	description := n.Describe()
+	return MemberState{
+		Member:      member,
+		Description: description,
+		Healthy:     description.Condition.Follows,
+	}
+}
+
+// peerMemberState returns the last polled state of another member. lastIndex is the end of the
+// leader's log.
+func (n *Node) peerMemberState(member Member, lastIndex uint64) MemberState {
+	status := n.peerMonitor.status(raft.ServerID(member.ServerID))
+	state := MemberState{
+		Member:      member,
+		Description: status.Description,
+		Silent:      status.silent(),
+		Healthy:     status.healthy(n.config.Raft.HeartbeatTimeout, lastIndex),
+	}
+	if status.err != nil {
+		state.Problem = status.err.Error()
+	}
+	return state
 }
 
 // Serving reports whether this member is the leader and ready to serve requests.
@@ -361,24 +446,25 @@ func (n *Node) Serving() bool { return n.leadership.serving() }
 // the time since it last heard from the leader. contact is 0 on the leader, and negative if there
 // has been no contact.
 func (n *Node) Lag() (entries uint64, contact time.Duration) {
-	commit := n.raft.CommitIndex()
+	committed := n.raft.CommitIndex()
 	applied := n.replica.applied.index.Load()
-	at := n.raft.LastContact()
+	entries = committed - min(applied, committed)
+
+	lastContact := n.raft.LastContact()
 	switch {
 	case n.leadership.serving():
-	case at.IsZero():
-		contact = -1
-	default:
-		contact = time.Since(at)
+		return entries, 0
+	case lastContact.IsZero():
+		return entries, -1
 	}
-	return commit - min(applied, commit), contact
+	return entries, time.Since(lastContact)
 }
 
 // OtherLeader returns the leader's Raft address, or "" if this member is the leader or no leader is
 // known.
 func (n *Node) OtherLeader() string {
 	address, id := n.raft.LeaderWithID()
-	if id == identity.ServerID(n.identity) {
+	if n.isSelf(id) {
 		return ""
 	}
 	return string(address)
@@ -387,8 +473,8 @@ func (n *Node) OtherLeader() string {
 // HasMemberAt reports whether a Raft address is in this member's configuration, or is that of the
 // leader, which may have moved.
 func (n *Node) HasMemberAt(address string) bool {
-	listed := slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return string(s.Address) == address })
-	return listed || address == n.OtherLeader()
+	hasAddress := func(server raft.Server) bool { return string(server.Address) == address }
+	return slices.ContainsFunc(n.servers(), hasAddress) || address == n.OtherLeader()
 }
 
 // LeaderAPI returns the leader's API address, or "" if this member is the leader or has not learned

@@ -22,26 +22,28 @@ import (
 func (n *Node) Release(ctx context.Context, nodeIDs []string) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
-	c, err := n.leaderConfiguration()
+	configuration, err := n.leaderConfiguration()
 	if err != nil {
 		return err
 	}
-	n.releasing.Store(&nodeIDs)
-	var leaving []raft.Server
+	n.releasing.Store(&nodeIDs) // see mayPromote
+
+	var leaving []raft.Server // the listed nodes that are still members
 	for _, id := range nodeIDs {
-		if s, err := findMember(c, id); err == nil {
-			leaving = append(leaving, s)
+		if server, err := findMember(configuration, id); err == nil {
+			leaving = append(leaving, server)
 		}
 	}
 	if len(leaving) == 0 {
 		return nil
 	}
-	n.peerMonitor.refresh(ctx, c.Servers)
+
+	n.peerMonitor.refresh(ctx, configuration.Servers)
 	if slices.Contains(nodeIDs, n.identity.NodeID) {
-		return n.transferToRemaining(ctx, c, nodeIDs)
+		return n.transferToRemaining(ctx, configuration, nodeIDs)
 	}
-	for _, s := range leaving {
-		if err := n.release(s); err != nil {
+	for _, server := range leaving {
+		if err := n.release(server); err != nil {
 			return err
 		}
 	}
@@ -50,42 +52,54 @@ func (n *Node) Release(ctx context.Context, nodeIDs []string) error {
 
 // release demotes a leaving voter, or removes a leaving standby that has stopped responding. The
 // caller must hold n.membershipMu.
-func (n *Node) release(s raft.Server) error {
-	status := n.peerMonitor.status(s.ID)
-	c, err := n.leaderConfiguration() // the previous step may have changed the configuration
+func (n *Node) release(server raft.Server) error {
+	status := n.peerMonitor.status(server.ID)
+	configuration, err := n.leaderConfiguration() // the previous step may have changed it
 	if err != nil {
 		return err
 	}
-	log := n.config.Logger.With("server", s.ID, "address", s.Address)
+	logger := n.config.Logger.With("server", server.ID, "address", server.Address)
+
 	switch {
-	case s.Suffrage == raft.Voter:
-		if err := n.checkQuorumWithout(c, s.ID); err != nil {
+	case server.Suffrage == raft.Voter:
+		if err := n.checkQuorumWithout(configuration, server.ID); err != nil {
 			return err
 		}
-		if err := n.awaitChange(n.raft.DemoteVoter(s.ID, 0, changeTimeout)); err != nil {
+		demotion := n.raft.DemoteVoter(server.ID, anyConfiguration, changeTimeout)
+		if err := n.awaitChange(demotion); err != nil {
 			return err
 		}
-		log.Info("demoted a member that is leaving permanently")
+		logger.Info("demoted a member that is leaving permanently")
+
 	case status.silent() > freshFor:
-		if err := n.awaitChange(n.raft.RemoveServer(s.ID, 0, changeTimeout)); err != nil {
+		removal := n.raft.RemoveServer(server.ID, anyConfiguration, changeTimeout)
+		if err := n.awaitChange(removal); err != nil {
 			return err
 		}
-		log.Info("removed a member that has left permanently")
+		logger.Info("removed a member that has left permanently")
 	}
 	return nil
 }
 
-// transferToRemaining transfers leadership to a healthy voter that is not leaving.
-func (n *Node) transferToRemaining(ctx context.Context, c raft.Configuration, nodeIDs []string) error {
-	staying := slices.DeleteFunc(n.otherVoters(c.Servers), func(s raft.Server) bool {
-		return slices.Contains(nodeIDs, identity.NodeOf(s.ID))
-	})
-	if len(staying) == 0 || n.awaitHealthy(ctx, staying) != nil {
+// transferToRemaining transfers leadership to a healthy voter that is not among the leaving nodes.
+// After a transfer it returns a *NotLeaderError, so that the caller continues on the new leader.
+func (n *Node) transferToRemaining(
+	ctx context.Context, configuration raft.Configuration, leaving []string,
+) error {
+	leaves := func(voter raft.Server) bool {
+		return slices.Contains(leaving, identity.NodeOf(voter.ID))
+	}
+	staying := slices.DeleteFunc(n.otherVoters(configuration.Servers), leaves)
+
+	hasSuccessor := len(staying) > 0 && n.awaitHealthy(ctx, staying) == nil
+	if !hasSuccessor {
 		if n.raft.State() != raft.Leader {
 			return n.leaderError()
 		}
-		return fmt.Errorf("%w: the leader %s is leaving, and no remaining voter is healthy", ErrMajority, n.identity.NodeID)
+		return fmt.Errorf("%w: the leader %s is leaving, and no remaining voter is healthy",
+			ErrMajority, n.identity.NodeID)
 	}
+
 	if err := n.handOver(ctx, n.preferred(staying)); err != nil {
 		return n.transferError(err)
 	}
@@ -94,6 +108,6 @@ func (n *Node) transferToRemaining(ctx context.Context, c raft.Configuration, no
 
 // mayPromote reports whether a member may become a voter. A member that is leaving may not.
 func (n *Node) mayPromote(id raft.ServerID) bool {
-	nodeIDs := n.releasing.Load()
-	return nodeIDs == nil || !slices.Contains(*nodeIDs, identity.NodeOf(id))
+	leaving := n.releasing.Load()
+	return leaving == nil || !slices.Contains(*leaving, identity.NodeOf(id))
 }
