@@ -7,14 +7,18 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// leaseReader reads the parts of leased tasks that only the state file has. It opens the file on
-// first use.
+// leaseReader completes leased tasks before they are sent to a worker (hydrator.go). The state
+// machine does not keep all of a task's data in memory. Its payload, the values in its journal and
+// the results of its parents may be only in the state file.
+//
+// A leaseReader opens a view of the file on first use, and must be closed.
 type leaseReader struct {
 	store   *store.Store
-	view    *store.View
+	view    *store.View        // nil until it is needed
 	results map[task.ID][]byte // parent results, cached so that their children share one copy
 }
 
+// open sets r.view, unless it is set already.
 func (r *leaseReader) open() (err error) {
 	if r.view == nil {
 		r.view, err = r.store.View()
@@ -28,41 +32,64 @@ func (r *leaseReader) close() {
 	}
 }
 
-// complete fills in the values of a task's journal, the results of its parents and a small payload.
-// It leaves a large payload to Node.ReadPayloads.
-func (r *leaseReader) complete(l *task.Leased) (err error) {
-	if l.PayloadOnDisk {
-		if err = r.open(); err != nil {
-			return err
-		}
-		if l.Payload, l.Unread, err = r.view.LeasedPayload(l, task.InlinePayload); err != nil {
-			return err
-		}
-		l.PayloadOnDisk = l.Unread > 0
+// complete fills in the parts of a leased task that are only on disk.
+func (r *leaseReader) complete(leased *task.Leased) error {
+	if err := r.fillPayload(leased); err != nil {
+		return err
 	}
-	if l.Journal != nil && slices.ContainsFunc(l.Journal.Entries, func(e task.JournalEntry) bool { return e.OnDisk }) {
-		if err = r.open(); err != nil {
-			return err
-		}
-		if err = r.view.JournalValues(l.ID, l.Journal.Entries); err != nil {
-			return err
-		}
+	if err := r.fillJournal(leased); err != nil {
+		return err
 	}
-	for i := range l.Parents {
-		if p := &l.Parents[i]; p.ResultOnDisk {
-			if p.Result, err = r.result(p.ID); err != nil {
-				return err
-			}
-			p.ResultOnDisk = false
+	return r.fillParentResults(leased)
+}
+
+// fillPayload reads a small payload. It leaves a large one to Node.ReadPayloads.
+func (r *leaseReader) fillPayload(leased *task.Leased) (err error) {
+	if !leased.PayloadOnDisk {
+		return nil
+	}
+	if err := r.open(); err != nil {
+		return err
+	}
+	leased.Payload, leased.Unread, err = r.view.LeasedPayload(leased, task.InlinePayload)
+	if err != nil {
+		return err
+	}
+	leased.PayloadOnDisk = leased.Unread > 0
+	return nil
+}
+
+func (r *leaseReader) fillJournal(leased *task.Leased) error {
+	onDisk := func(entry task.JournalEntry) bool { return entry.OnDisk }
+	if leased.Journal == nil || !slices.ContainsFunc(leased.Journal.Entries, onDisk) {
+		return nil
+	}
+	if err := r.open(); err != nil {
+		return err
+	}
+	return r.view.JournalValues(leased.ID, leased.Journal.Entries)
+}
+
+func (r *leaseReader) fillParentResults(leased *task.Leased) (err error) {
+	for i := range leased.Parents {
+		parent := &leased.Parents[i]
+		if !parent.ResultOnDisk {
+			continue
 		}
+		if parent.Result, err = r.result(parent.ID); err != nil {
+			return err
+		}
+		parent.ResultOnDisk = false
 	}
 	return nil
 }
 
+// result returns a parent's result, which it reads from the state file only once.
 func (r *leaseReader) result(parent task.ID) ([]byte, error) {
 	if result, ok := r.results[parent]; ok {
 		return result, nil
 	}
+
 	if err := r.open(); err != nil {
 		return nil, err
 	}
@@ -70,6 +97,7 @@ func (r *leaseReader) result(parent task.ID) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if r.results == nil {
 		r.results = map[task.ID][]byte{}
 	}

@@ -8,6 +8,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A queue's history is its finished tasks, each with a sequence number that gives their order. It
+// has two parts. The recent tasks finished since the last checkpoint, and are in memory. The older
+// ones are stored in the state file (view.go describes how a task moves from one to the other).
+//
+// This file reads pages of a history across both parts. The state file can still have tasks that
+// the machine has removed, so every read skips two kinds:
+//
+//   - trimmed tasks, whose sequence numbers are below the queue's watermark
+//   - erased tasks, which were deleted individually
+
 // withoutErased removes the tasks that have been deleted but are still on disk. It also corrects
 // the times of tasks that finished before a time rewind.
 func (v *View) withoutErased(tasks []task.Task) []task.Task {
@@ -17,14 +27,12 @@ func (v *View) withoutErased(tasks []task.Task) []task.Task {
 	return slices.DeleteFunc(tasks, func(t task.Task) bool { return v.Erased(t.ID) })
 }
 
-// historyPage collects the tasks of one read of a queue's history, up to a count and a size. The
-// history has two parts: tasks that finished since the last checkpoint are in memory (addRecent),
-// and older tasks are on disk (addStored).
+// historyPage collects the tasks of one read of a queue's history, up to a count and a size.
 type historyPage struct {
 	view  *View
 	tasks []task.Task
 	left  int // how many more tasks may be read; deleted tasks that are still on disk count too
-	bytes int
+	bytes int // the size of tasks
 }
 
 func (p *historyPage) full() bool { return p.left <= 0 || p.bytes >= task.ReadBytes }
@@ -41,6 +49,7 @@ func (p *historyPage) addStored(read func(disk *store.View) ([]task.Task, error)
 		if err != nil || len(tasks) == 0 {
 			return err
 		}
+
 		p.left -= len(tasks)
 		tasks = p.view.withoutErased(tasks)
 		p.bytes += task.SizeOfAll(tasks)
@@ -53,20 +62,31 @@ func (p *historyPage) addStored(read func(disk *store.View) ([]task.Task, error)
 	return nil
 }
 
-// addRecent adds a task from memory, with its payload.
-func (p *historyPage) addRecent(t *task.Task) error {
-	err := p.view.loadPayload(t)
-	if errors.Is(err, store.ErrCorrupt) && !errors.As(err, new(*store.DamagedTasksError)) {
-		damaged := task.FinishedRef{ID: t.ID, Queue: t.QueueNumber, Sequence: t.HistorySequence}
-		return &store.DamagedTasksError{Tasks: []task.FinishedRef{damaged}, Err: err}
+// addRecent adds a task from memory, with its payload. If the payload is corrupt, the error is a
+// *store.DamagedTasksError that identifies the task.
+func (p *historyPage) addRecent(recent *task.Task) error {
+	if err := p.view.loadPayload(recent); err != nil {
+		return withDamagedTask(err, recent)
 	}
-	if err != nil {
+	p.tasks = append(p.tasks, *recent)
+	p.left--
+	p.bytes += recent.Size()
+	return nil
+}
+
+// withDamagedTask adds the finished task that was being read to an error about corrupt data, unless
+// the error identifies tasks already. It returns other errors unchanged.
+func withDamagedTask(err error, finished *task.Task) error {
+	_, identifiesTasks := errors.AsType[*store.DamagedTasksError](err)
+	if identifiesTasks || !errors.Is(err, store.ErrCorrupt) {
 		return err
 	}
-	p.tasks = append(p.tasks, *t)
-	p.left--
-	p.bytes += t.Size()
-	return nil
+	damaged := task.FinishedRef{
+		ID:       finished.ID,
+		Queue:    finished.QueueNumber,
+		Sequence: finished.HistorySequence,
+	}
+	return &store.DamagedTasksError{Tasks: []task.FinishedRef{damaged}, Err: err}
 }
 
 // FinishedFrom returns up to limit tasks of a queue's history, oldest first, starting at sequence
@@ -75,100 +95,140 @@ func (p *historyPage) addRecent(t *task.Task) error {
 // sequence number plus one.
 func (v *View) FinishedFrom(queue uint32, from uint64, limit int) ([]task.Task, error) {
 	from = max(from, v.historyWatermark(queue))
-	p := historyPage{view: v, left: limit}
-	err := p.addStored(func(disk *store.View) ([]task.Task, error) {
-		tasks, err := disk.FinishedFrom(queue, from, p.left)
+	page := historyPage{view: v, left: limit}
+
+	// The older tasks are on disk.
+	err := page.addStored(func(disk *store.View) ([]task.Task, error) {
+		tasks, err := disk.FinishedFrom(queue, from, page.left)
 		if n := len(tasks); n > 0 {
 			from = tasks[n-1].HistorySequence + 1
 		}
 		return tasks, err
 	})
-	if err != nil || p.full() {
-		return p.tasks, err
+	if err != nil || page.full() {
+		return page.tasks, err
 	}
-	recent := v.RecentFinished(queue, from, p.left)
-	for i := 0; i < len(recent) && err == nil && !p.full(); i++ {
-		err = p.addRecent(&recent[i])
+
+	// The newer ones are in memory.
+	recent := v.RecentFinished(queue, from, page.left)
+	for i := 0; i < len(recent) && !page.full(); i++ {
+		if err := page.addRecent(&recent[i]); err != nil {
+			return page.tasks, err
+		}
 	}
-	return p.tasks, err
+	return page.tasks, nil
 }
 
 // FinishedBefore is like FinishedFrom, but returns the tasks with sequence numbers below before,
 // newest first. If before is 0, it starts at the newest task. For the next page, pass the last
 // task's sequence number.
 func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Task, error) {
-	q, ok := v.QueueByNumber(queue)
+	info, ok := v.QueueByNumber(queue)
 	if !ok {
 		return nil, nil
 	}
-	if before == 0 || before > q.History.Next {
-		before = q.History.Next
+	history := &info.History
+	if before == 0 || before > history.Next {
+		before = history.Next
 	}
-	lowest := before // lowest sequence number in memory
-	if recent := v.RecentFinished(queue, q.History.First, 1); len(recent) > 0 {
-		lowest = recent[0].HistorySequence
+	page := historyPage{view: v, left: limit}
+
+	// The newer tasks are in memory.
+	oldestInMemory := before
+	if recent := v.RecentFinished(queue, history.First, 1 /* limit */); len(recent) > 0 {
+		oldestInMemory = recent[0].HistorySequence
 	}
-	p := historyPage{view: v, left: limit}
-	for ; before > lowest && !p.full(); before-- {
-		if t, ok := v.RecentFinishedAt(queue, before-1); ok {
-			if err := p.addRecent(&t); err != nil {
-				return nil, err
-			}
+	for ; before > oldestInMemory && !page.full(); before-- {
+		recent, ok := v.RecentFinishedAt(queue, before-1)
+		if !ok {
+			continue
+		}
+		if err := page.addRecent(&recent); err != nil {
+			return nil, err
 		}
 	}
-	err := p.addStored(func(disk *store.View) ([]task.Task, error) {
-		tasks, err := disk.FinishedBefore(queue, before, q.History.First, p.left)
+
+	// The older ones are on disk.
+	err := page.addStored(func(disk *store.View) ([]task.Task, error) {
+		tasks, err := disk.FinishedBefore(queue, before, history.First, page.left)
 		if n := len(tasks); n > 0 {
 			before = tasks[n-1].HistorySequence
 		}
 		return tasks, err
 	})
-	return p.tasks, err
+	return page.tasks, err
 }
 
-// SiftFinished is Sift with a sieve.
-func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store.Sieve) ([]task.Task, error) {
+// SiftFinished is Sift with a prefilter that tests only payloads.
+func (v *View) SiftFinished(
+	queue uint32, before uint64, limit int, passes store.Sieve,
+) ([]task.Task, error) {
 	return v.Sift(queue, before, limit, store.Prefilter{Payload: passes})
 }
 
 // Sift is like FinishedBefore, but saves a search from decoding tasks that cannot match. Of the
-// next limit tasks on disk, it returns those that f does not reject. It also returns the oldest
-// task that it examined, from which the caller continues; if f has rejected that task, it lacks its
-// payload. If the page starts in memory, Sift ignores f and returns every task.
-func (v *View) Sift(queue uint32, before uint64, limit int, f store.Prefilter) ([]task.Task, error) {
+// next limit tasks on disk, it returns those that prefilter does not reject. It also returns the
+// oldest task that it examined, from which the caller continues; if prefilter has rejected that
+// task, it lacks its payload. If the page starts in memory, Sift ignores prefilter and returns
+// every task.
+func (v *View) Sift(
+	queue uint32, before uint64, limit int, prefilter store.Prefilter,
+) ([]task.Task, error) {
 	first := v.historyWatermark(queue)
-	if recent := v.RecentFinished(queue, first, 1); before <= first || (len(recent) > 0 && recent[0].HistorySequence < before) {
+	recent := v.RecentFinished(queue, first, 1 /* limit */)
+	startsInMemory := len(recent) > 0 && recent[0].HistorySequence < before
+	if startsInMemory || before <= first {
 		return v.FinishedBefore(queue, before, limit)
 	}
+
 	from := before - min(before-first, uint64(limit))
-	p := historyPage{view: v, left: limit}
-	err := p.addStored(func(disk *store.View) ([]task.Task, error) {
-		if len(p.tasks) > 0 { // each read examines up to a limit of bytes, which this page does not count
+	page := historyPage{view: v, left: limit}
+	err := page.addStored(func(disk *store.View) ([]task.Task, error) {
+		// Each read examines up to a limit of bytes, which this page does not count. The page
+		// therefore ends with the first read that adds a task.
+		if len(page.tasks) > 0 {
 			return nil, nil
 		}
-		tasks, err := disk.Sift(queue, from, before, f)
+		tasks, err := disk.Sift(queue, from, before, prefilter)
 		if n := len(tasks); n > 0 {
 			before = tasks[n-1].HistorySequence
 		}
 		return tasks, err
 	})
-	return p.tasks, err
+	return page.tasks, err
 }
 
 // PassFinished calls visit with the headline of each task on disk in a queue's history whose
 // sequence number is in [from, before), until visit returns false. The order is ascending unless
 // backwards is set.
-func (v *View) PassFinished(queue uint32, from, before uint64, backwards bool, visit func(sequence uint64, h task.Headline) (more bool)) error {
-	return v.PassEncoded(queue, from, before, backwards, func(sequence uint64, t task.EncodedTask) bool { return visit(sequence, t.Headline) })
+func (v *View) PassFinished(
+	queue uint32,
+	from, before uint64,
+	backwards bool,
+	visit func(sequence uint64, h task.Headline) (more bool),
+) error {
+	visitHeadline := func(sequence uint64, encoded task.EncodedTask) bool {
+		return visit(sequence, encoded.Headline)
+	}
+	return v.PassEncoded(queue, from, before, backwards, visitHeadline)
 }
 
-// PassEncoded is like PassFinished, but gives visit each task's stored bytes as well as its headline.
-func (v *View) PassEncoded(queue uint32, from, before uint64, backwards bool, visit func(uint64, task.EncodedTask) bool) error {
+// PassEncoded is like PassFinished, but gives visit each task's stored bytes as well as its
+// headline.
+func (v *View) PassEncoded(
+	queue uint32, from, before uint64, backwards bool, visit func(uint64, task.EncodedTask) bool,
+) error {
 	disk, err := v.openDisk()
 	if err != nil {
 		return err
 	}
-	return disk.PassEncoded(queue, max(from, v.historyWatermark(queue)), before, backwards, func(sequence uint64, h task.EncodedTask) bool {
-		return v.Erased(h.ID) || visit(sequence, h)
-	})
+
+	from = max(from, v.historyWatermark(queue))
+	visitUnlessErased := func(sequence uint64, encoded task.EncodedTask) (more bool) {
+		if v.Erased(encoded.ID) {
+			return true
+		}
+		return visit(sequence, encoded)
+	}
+	return disk.PassEncoded(queue, from, before, backwards, visitUnlessErased)
 }

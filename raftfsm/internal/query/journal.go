@@ -7,22 +7,35 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A task's journal has numbered entries for its steps, children and checkpoints, so that a later
+// attempt can continue where an earlier one stopped. This file reads journals for clients.
+//
+// The entries of a live task are in memory, but their values may be only in the state file. The
+// journal of a finished task is part of its record in the history. That record does not change, so
+// the outcome of a child that was still pending is looked up when the journal is read.
+
 // maxChildReads limits the children that are looked up for one page of a finished task's journal,
 // because a view blocks the application of entries. Each child counts as one read, plus one for
 // every childReadBytes of its payload and result.
-const maxChildReads, childReadBytes = 1000, 16 << 10
+const (
+	maxChildReads  = 1000
+	childReadBytes = 16 << 10
+)
 
 // ReadJournal returns the journal entries of a live or finished task with numbers above after, as
 // many as fit in budget bytes. If values is false, it reads only error texts from the disk.
-func (v *View) ReadJournal(id task.ID, after uint32, budget int, values bool) (task.JournalPage, error) {
+func (v *View) ReadJournal(
+	id task.ID, after uint32, budget int, values bool,
+) (task.JournalPage, error) {
 	page, live := v.Journal(id, after, budget)
 	if !live {
-		t, _, err := v.Task(id)
+		finished, _, err := v.Task(id)
 		if err != nil {
 			return task.JournalPage{}, err
 		}
-		return v.FinishedJournal(&t, after, budget, values)
+		return v.FinishedJournal(&finished, after, budget, values)
 	}
+
 	if !values {
 		omitValues(page.Entries)
 	}
@@ -31,62 +44,85 @@ func (v *View) ReadJournal(id task.ID, after uint32, budget int, values bool) (t
 
 // FinishedJournal is ReadJournal for a task from the history. Children that outlived the task are
 // shown in their current state.
-func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bool) (task.JournalPage, error) {
-	page := t.ReadJournal(after, budget)
-	reads := 0
-	for i := range page.Entries {
-		e := &page.Entries[i]
-		e.EndWith(t)
-		if e.IsPendingChild() {
-			if reads >= maxChildReads {
-				page.Entries = page.Entries[:i]
-				page.More = true
-				break
-			}
-			child, err := v.PeekTask(e.Child)
-			if err != nil {
-				return task.JournalPage{}, err
-			}
-			e.FollowInHistory(t, &child)
-			reads += 1 + (len(child.Payload)+len(child.Result))/childReadBytes
-		}
-		budget -= e.Size() // adding a child's outcome makes the entry larger
-		if budget < 0 {
-			page.Entries = page.Entries[:i]
-			page.More = true
-			break
-		}
+func (v *View) FinishedJournal(
+	finished *task.Task, after uint32, budget int, values bool,
+) (task.JournalPage, error) {
+	page := finished.ReadJournal(after, budget)
+	fitting, err := v.settleEntries(finished, page.Entries, budget)
+	if err != nil {
+		return task.JournalPage{}, err
 	}
+	if fitting < len(page.Entries) {
+		page.Entries = page.Entries[:fitting]
+		page.More = true
+	}
+
 	if !values {
 		omitValues(page.Entries)
 	}
 	return page, nil
 }
 
+// settleEntries updates the entries that were still pending when their task finished. It returns
+// how many entries fit in budget bytes and maxChildReads.
+func (v *View) settleEntries(
+	finished *task.Task, entries []task.JournalEntry, budget int,
+) (fitting int, err error) {
+	reads := 0
+	for i := range entries {
+		entry := &entries[i]
+		entry.EndWith(finished)
+
+		if entry.IsPendingChild() {
+			if reads >= maxChildReads {
+				return i, nil
+			}
+			child, err := v.PeekTask(entry.Child)
+			if err != nil {
+				return 0, err
+			}
+			entry.FollowInHistory(finished, &child)
+			reads += 1 + (len(child.Payload)+len(child.Result))/childReadBytes
+		}
+
+		budget -= entry.Size() // adding a child's outcome makes the entry larger
+		if budget < 0 {
+			return i, nil
+		}
+	}
+	return len(entries), nil
+}
+
 // SavedCheckpoint returns a checkpoint of a live or finished task if its entry has a number above
 // after, and otherwise nil.
 func (v *View) SavedCheckpoint(id task.ID, name string, after uint32) (*task.JournalEntry, error) {
-	if e, live := v.NamedEntry(id, task.EntryCheckpoint, name); live {
-		if e.Number <= after {
+	if entry, live := v.NamedEntry(id, task.EntryCheckpoint, name); live {
+		if entry.Number <= after {
 			return nil, nil
 		}
-		found := []task.JournalEntry{e}
+		found := []task.JournalEntry{entry} // JournalValues fills in the value in place
 		return &found[0], v.JournalValues(id, found)
 	}
-	t, _, err := v.Task(id)
-	entries := t.ReadJournal(after, math.MaxInt).Entries
-	if i := slices.IndexFunc(entries, func(e task.JournalEntry) bool { return e.Kind == task.EntryCheckpoint && e.Name == name }); i >= 0 {
-		return &entries[i], err
+
+	finished, _, err := v.Task(id)
+	entries := finished.ReadJournal(after, math.MaxInt).Entries
+	i := slices.IndexFunc(entries, func(entry task.JournalEntry) bool {
+		return entry.Kind == task.EntryCheckpoint && entry.Name == name
+	})
+	if i < 0 {
+		return nil, err
 	}
-	return nil, err
+	return &entries[i], err
 }
 
+// omitValues removes the values from entries, except for the error texts of failed ones.
 func omitValues(entries []task.JournalEntry) {
 	for i := range entries {
-		if e := &entries[i]; e.State != task.EntryFailed && e.ValueLen > 0 {
-			e.Value = nil
-			e.OnDisk = false
-			e.Omitted = true
+		entry := &entries[i]
+		if entry.State != task.EntryFailed && entry.ValueLen > 0 {
+			entry.Value = nil
+			entry.OnDisk = false // so that JournalValues does not read it
+			entry.Omitted = true
 		}
 	}
 }

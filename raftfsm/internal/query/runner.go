@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
 )
+
+// A bulk operation applies one action, such as a retry or a cancellation, to every task that
+// matches a filter. The state machine neither evaluates filters nor reads the disk, so the leader
+// finds the tasks, and proposes them in steps. Each step is a StepOperation command that names some
+// tasks and advances the operation's cursor.
+//
+// An operation can have a rate limit, and a canary: a first few tasks whose results it awaits
+// before it continues. While it waits, the leader proposes steps without tasks, which make the
+// state machine check the canary.
 
 const (
 	// runnerWait is the longest that the runner sleeps while an operation waits for its rate limit
@@ -37,44 +47,53 @@ type Runner struct {
 	clock  *clock.Clock
 	logger *slog.Logger
 	newest atomic.Uint64 // ID of the newest operation as of the last entry
-	wake   chan struct{}
+	wake   chan struct{} // signaled when newest changes
 
 	filters map[task.ID]*filter.Filter // filters of the unfinished operations; used only by Run
 }
 
 // Submitter proposes commands and calls done with their results.
-type Submitter = func(cs []task.Command, urgent bool, done func([]task.Result, error))
+type Submitter = func(commands []task.Command, urgent bool, done func([]task.Result, error))
 
 // NewRunner returns a runner that is idle until Run is called.
 func NewRunner(view Reader, submit Submitter, c *clock.Clock, logger *slog.Logger) *Runner {
-	return &Runner{view: view, submit: submit, clock: c, logger: logger, wake: make(chan struct{}, 1), filters: map[task.ID]*filter.Filter{}}
+	return &Runner{
+		view:    view,
+		submit:  submit,
+		clock:   c,
+		logger:  logger,
+		wake:    make(chan struct{}, 1),
+		filters: map[task.ID]*filter.Filter{},
+	}
 }
 
 // Note records the ID of the newest bulk operation, and wakes the runner if the ID has changed. It
 // is called after each log entry.
-func (o *Runner) Note(newest task.ID) {
-	if o.newest.Swap(uint64(newest)) == uint64(newest) {
+func (r *Runner) Note(newest task.ID) {
+	previous := r.newest.Swap(uint64(newest))
+	if previous == uint64(newest) {
 		return
 	}
 	select {
-	case o.wake <- struct{}{}:
+	case r.wake <- struct{}{}:
 	default:
 	}
 }
 
 // Run advances unfinished operations until ctx is done.
-func (o *Runner) Run(ctx context.Context) {
-	o.newest.Store(0)
-	timer := time.NewTimer(0)
+func (r *Runner) Run(ctx context.Context) {
+	r.newest.Store(0)
+	timer := time.NewTimer(0) // the first round continues the operations of earlier leaders
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-o.wake:
+		case <-r.wake:
 		case <-timer.C:
 		}
-		if wait, more := o.round(ctx); more {
+		if wait, more := r.round(ctx); more {
 			timer.Reset(wait)
 		}
 	}
@@ -82,25 +101,27 @@ func (o *Runner) Run(ctx context.Context) {
 
 // round proposes one step for each unfinished operation that is due, and returns the delay until
 // the next round. If more is false, no round is needed until a new operation starts.
-func (o *Runner) round(ctx context.Context) (wait time.Duration, more bool) {
-	wait = runnerWait
-	if o.suspended() {
-		return wait, true
+func (r *Runner) round(ctx context.Context) (wait time.Duration, more bool) {
+	if r.suspended() {
+		return runnerWait, true
 	}
-	unfinished := o.unfinished()
-	o.forget(unfinished)
-	for i := range unfinished {
+	jobs := r.unfinished()
+	r.forget(jobs)
+
+	wait = runnerWait
+	for i := range jobs {
 		if ctx.Err() != nil {
 			return 0, false
 		}
-		wait = min(wait, o.advance(ctx, &unfinished[i]))
+		delay := r.advance(ctx, &jobs[i])
+		wait = min(wait, delay)
 	}
-	return wait, len(unfinished) > 0
+	return wait, len(jobs) > 0
 }
 
 // suspended reports whether the cluster is suspended, as it is after a restore.
-func (o *Runner) suspended() (suspended bool) {
-	_ = o.view(func(v *View) error { // reading memory doesn't fail
+func (r *Runner) suspended() (suspended bool) {
+	_ = r.view(func(v *View) error { // reading memory does not fail
 		_, suspended = v.Suspended()
 		return nil
 	})
@@ -110,14 +131,15 @@ func (o *Runner) suspended() (suspended bool) {
 // job is an unfinished operation and the status of its canary.
 type job struct {
 	task.Operation
-	open bool // some canary tasks have neither finished nor failed again
+	canaryOpen bool // some canary tasks have neither finished nor failed again
 }
 
-func (o *Runner) unfinished() (jobs []job) {
-	_ = o.view(func(v *View) error { // reading memory doesn't fail
+// unfinished returns a job for each operation that has not ended.
+func (r *Runner) unfinished() (jobs []job) {
+	_ = r.view(func(v *View) error { // reading memory does not fail
 		for _, op := range v.UnfinishedOperations() {
 			known, _ := v.CanaryOf(&op)
-			jobs = append(jobs, job{op, known < len(op.Canary)})
+			jobs = append(jobs, job{Operation: op, canaryOpen: known < len(op.Canary)})
 		}
 		return nil
 	})
@@ -125,102 +147,119 @@ func (o *Runner) unfinished() (jobs []job) {
 }
 
 // forget drops the filters of operations that have ended.
-func (o *Runner) forget(jobs []job) {
-	for id := range o.filters {
-		found := false
-		for i := range jobs {
-			found = found || jobs[i].ID == id
-		}
-		if !found {
-			delete(o.filters, id)
+func (r *Runner) forget(unfinished []job) {
+	for id := range r.filters {
+		if !slices.ContainsFunc(unfinished, func(j job) bool { return j.ID == id }) {
+			delete(r.filters, id)
 		}
 	}
 }
 
 // advance proposes an operation's next step if it is due, and returns the delay until the operation
 // should be checked again.
-func (o *Runner) advance(ctx context.Context, j *job) time.Duration {
-	early := o.clock.Until(j.NextAt)
-	if early > 0 && (j.State != task.OperationWaiting || j.open) {
-		return min(early, runnerWait)
+func (r *Runner) advance(ctx context.Context, job *job) time.Duration {
+	// An operation that waits for its canary is due as soon as all results are known.
+	untilDue := r.clock.Until(job.NextAt)
+	canaryDecided := job.State == task.OperationWaiting && !job.canaryOpen
+	if untilDue > 0 && !canaryDecided {
+		return min(untilDue, runnerWait)
 	}
-	c, err := o.next(ctx, j)
+
+	command, err := r.next(ctx, job)
 	if err == nil {
-		_, err = o.propose(ctx, c)
+		err = r.propose(ctx, command)
 	}
-	if quota, ok := errors.AsType[*task.QuotaError](err); ok { // the operation continues at the quota's rate
+	if err == nil {
+		return 0
+	}
+
+	if quota, ok := errors.AsType[*task.QuotaError](err); ok {
+		// The operation continues at the quota's rate.
 		return min(max(quota.RetryAfter, runnerRetry), runnerWait)
 	}
-	if err != nil {
-		if ctx.Err() == nil {
-			o.logger.Warn("cannot advance a bulk operation", "operation", j.ID, "error", err)
-		}
-		return runnerRetry
+	if ctx.Err() == nil {
+		r.logger.Warn("cannot advance a bulk operation", "operation", job.ID, "error", err)
 	}
-	return 0
+	return runnerRetry
 }
 
 // next builds an operation's next command. A panic in its filter stops the operation, which would
 // otherwise crash one leader after another.
-func (o *Runner) next(ctx context.Context, j *job) (c task.Command, err error) {
+func (r *Runner) next(ctx context.Context, job *job) (command task.Command, err error) {
+	abort := func(why string) task.Command { return &task.AbortOperation{ID: job.ID, Why: why} }
 	defer func() {
-		if r := recover(); r != nil {
-			o.logger.Error("a bulk operation's filter panicked", "operation", j.ID, "panic", r, "stack", string(debug.Stack()))
-			c = &task.AbortOperation{ID: j.ID, Why: fmt.Sprintf("cannot evaluate the filter: internal error: %v", r)}
+		if value := recover(); value != nil {
+			r.logger.Error("a bulk operation's filter panicked",
+				"operation", job.ID, "panic", value, "stack", string(debug.Stack()))
+			command = abort(fmt.Sprintf("cannot evaluate the filter: internal error: %v", value))
 			err = nil
 		}
 	}()
-	if j.State == task.OperationWaiting {
-		return &task.StepOperation{ID: j.ID, From: j.Cursor, To: j.Cursor}, nil
+
+	if job.State == task.OperationWaiting {
+		return &task.StepOperation{ID: job.ID, From: job.Cursor, To: job.Cursor}, nil
 	}
-	f, why := o.filterOf(&j.Operation)
-	if f == nil {
-		return &task.AbortOperation{ID: j.ID, Why: why}, nil
+
+	compiled, err := r.filterOf(&job.Operation)
+	if err != nil {
+		return abort(err.Error()), nil
 	}
-	step, err := o.gather(ctx, &j.Operation, f)
+	step, err := r.gather(ctx, &job.Operation, compiled)
 	if errors.Is(err, store.ErrCorrupt) {
-		return &task.AbortOperation{ID: j.ID, Why: fmt.Sprintf("cannot read the history: %v", err)}, nil
+		return abort(fmt.Sprintf("cannot read the history: %v", err)), nil
 	}
 	return step, err
 }
 
-// filterOf returns an operation's filter, or the reason why the filter cannot be compiled.
-// Compilation can fail if a different version validated the filter.
-func (o *Runner) filterOf(op *task.Operation) (f *filter.Filter, why string) {
-	if f := o.filters[op.ID]; f != nil {
-		return f, ""
+// filterOf returns an operation's filter, which it compiles only once. Compilation can fail if a
+// different version validated the filter.
+func (r *Runner) filterOf(op *task.Operation) (*filter.Filter, error) {
+	if cached := r.filters[op.ID]; cached != nil {
+		return cached, nil
 	}
-	f, err := filter.Stored(filter.OfPlan(&op.OperationPlan))
+	compiled, err := filter.Stored(filter.OfPlan(&op.OperationPlan))
 	if err != nil {
-		return nil, err.Error()
+		return nil, err
 	}
-	o.filters[op.ID] = f
-	return f, ""
+	r.filters[op.ID] = compiled
+	return compiled, nil
 }
 
-// gather scans for the tasks of the next step, until it has enough tasks or bytes, gatherTime has
-// elapsed, or the scan ends.
-func (o *Runner) gather(ctx context.Context, op *task.Operation, f *filter.Filter) (*task.StepOperation, error) {
+// gather scans for the tasks of the next step, until it has enough tasks or bytes, the filter has
+// failed for too many tasks, gatherTime has elapsed, or the scan ends.
+func (r *Runner) gather(
+	ctx context.Context, op *task.Operation, compiled *filter.Filter,
+) (*task.StepOperation, error) {
 	step := &task.StepOperation{ID: op.ID, From: op.Cursor, To: op.Cursor}
-	scan := Scan{Queue: op.Queue, Kind: op.Kind, States: op.States, Below: op.ID, Filter: f, At: op.Cursor}
+	scan := Scan{
+		Queue:  op.Queue,
+		Kind:   op.Kind,
+		States: op.States,
+		Below:  op.ID, // excludes the tasks that were created after the operation
+		Filter: compiled,
+		At:     op.Cursor,
+	}
 	limit := stepSize(op)
 	bytes := 0
-	for begin := time.Now(); ctx.Err() == nil && time.Since(begin) < gatherTime && len(step.Tasks) < limit && len(scan.Failed) < task.MaxOperationStep; {
-		scan.Now = o.clock.Now()
-		tasks, err := scan.Next(ctx, o.view, limit-len(step.Tasks))
+
+	begin := time.Now()
+	for ctx.Err() == nil && time.Since(begin) < gatherTime {
+		if len(step.Tasks) >= limit || len(scan.Failed) >= task.MaxOperationStep {
+			break
+		}
+		scan.Now = r.clock.Now()
+		tasks, err := scan.Next(ctx, r.view, limit-len(step.Tasks))
 		if err != nil {
 			return nil, err
 		}
-		for i := range tasks {
-			t := &tasks[i]
-			bytes += weight(t)
-			step.Tasks = append(step.Tasks, task.OperationTask{ID: t.ID, State: t.State, Queue: t.QueueNumber, Sequence: t.HistorySequence})
-		}
+
+		bytes += addToStep(step, tasks)
 		step.To = scan.At
 		step.End = scan.End
 		step.Visited = scan.Visited
 		step.Failed = scan.Failed
-		if len(step.Tasks) == limit { // a full canary stage must be awaited even if no more tasks follow
+		if len(step.Tasks) == limit {
+			// A full canary stage must be awaited even if no more tasks follow.
 			step.To = scan.After(&tasks[len(tasks)-1])
 			step.End = false
 		}
@@ -231,29 +270,41 @@ func (o *Runner) gather(ctx context.Context, op *task.Operation, f *filter.Filte
 	return step, ctx.Err()
 }
 
-// stepSize returns the maximum number of tasks in the next step.
-func stepSize(op *task.Operation) int {
-	n := op.StageLeft()
-	if op.Rate > 0 {
-		n = min(n, max(int(op.Rate)/stepsPerSecond, 1))
+// addToStep adds tasks to a step, and returns their total weight.
+func addToStep(step *task.StepOperation, tasks []task.Task) (bytes int) {
+	for i := range tasks {
+		found := &tasks[i]
+		bytes += weight(found)
+		step.Tasks = append(step.Tasks, task.OperationTask{
+			ID:       found.ID,
+			State:    found.State,
+			Queue:    found.QueueNumber,
+			Sequence: found.HistorySequence,
+		})
 	}
-	return n
+	return bytes
 }
 
-func (o *Runner) propose(ctx context.Context, c task.Command) (task.Result, error) {
-	type response struct {
-		results []task.Result
-		err     error
+// stepSize returns the maximum number of tasks in the next step.
+func stepSize(op *task.Operation) int {
+	size := op.StageLeft()
+	if op.Rate > 0 {
+		perStep := max(int(op.Rate)/stepsPerSecond, 1)
+		size = min(size, perStep)
 	}
-	done := make(chan response, 1)
-	o.submit([]task.Command{c}, false, func(rs []task.Result, err error) { done <- response{rs, err} })
+	return size
+}
+
+// propose submits a command and waits until it has been applied.
+func (r *Runner) propose(ctx context.Context, command task.Command) error {
+	done := make(chan error, 1)
+	commands := []task.Command{command}
+	r.submit(commands, false /* urgent */, func(_ []task.Result, err error) { done <- err })
+
 	select {
-	case a := <-done:
-		if a.err != nil {
-			return task.Result{}, a.err
-		}
-		return a.results[0], nil
+	case err := <-done:
+		return err
 	case <-ctx.Done():
-		return task.Result{}, ctx.Err()
+		return ctx.Err()
 	}
 }

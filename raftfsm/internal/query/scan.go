@@ -9,6 +9,20 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
+// A scan finds the tasks that match a filter. Reading the state blocks the application of log
+// entries, and a filter can be slow, so each call advances the scan by one portion, in two phases:
+//
+//  1. fill holds the state lock. It evaluates only the cheap conditions of the filter, and copies
+//     the tasks that may match into the portion.
+//  2. sift runs without the lock, and evaluates the whole filter for those copies
+//     (scan_portion.go).
+//
+// The machine's summary index groups similar live tasks. Before the first portion, survey evaluates
+// the filter once for each group, so that the scan can skip or count whole groups.
+//
+// This file fills portions with live tasks. scan_finished.go fills them with finished tasks, and
+// scan_count.go counts those.
+
 const (
 	// scanTasks is the most tasks that one call of Next returns. The limit is scanPayloads if
 	// payloads are included, because they may have to be read from disk.
@@ -18,8 +32,13 @@ const (
 	scanVisits = 8192
 	// ScanTime is the longest time for which a scan of live tasks holds the state lock.
 	ScanTime = time.Millisecond
-	// quickPayload is the size in bytes of the largest payload that is examined under the state lock.
+	// quickPayload is the size in bytes of the largest payload that is examined under the state
+	// lock.
 	quickPayload = 4 << 10
+	// A scan reads the clock only after this many tasks, because that costs more than examining
+	// most tasks. The smaller number applies if more than a task's outline is needed.
+	outlinesPerClockCheck   = 64
+	wholeTasksPerClockCheck = 8
 )
 
 // Scan iterates over tasks in portions. It holds the state lock for about a millisecond at a time,
@@ -42,17 +61,20 @@ type Scan struct {
 	// End reports that the scan is complete.
 	End bool
 
-	Visited uint64    // number of tasks visited, matching or not
-	Failed  []task.ID // tasks for which the filter returned an error; the scan pauses at task.MaxOperationStep of them
+	// Visited is the number of tasks visited, matching or not.
+	Visited uint64
+	// Failed has the tasks for which the filter returned an error. The scan pauses at
+	// task.MaxOperationStep of them.
+	Failed []task.ID
 
 	Examples int         // maximum number of matching tasks that Count adds to Found
 	Found    []task.Task // examples collected by Count, without payloads
 
 	pacer    cpuquota.Pacer
-	surveyed bool
+	surveyed bool       // survey has set poll
 	poll     *task.Poll // the filter's result for each group of live tasks, or nil if unknown
 	portion  portion    // reused for each portion
-	lanes    []lane     // the queues that a count of finished tasks has yet to complete; nil until it starts
+	lanes    []lane     // the queues left in a count of finished tasks; nil until it starts
 }
 
 // After returns the cursor that resumes the scan after t, which the scan has returned.
@@ -60,7 +82,12 @@ func (s *Scan) After(t *task.Task) task.OperationCursor {
 	if t.State.Finished() {
 		return task.OperationCursor{A: uint64(t.QueueNumber), B: t.HistorySequence + 1}
 	}
-	return task.OperationCursor{A: uint64(t.ID), B: s.At.B}
+	return s.afterLive(t.ID)
+}
+
+// afterLive returns the cursor that resumes the scan after a live task, in the same direction.
+func (s *Scan) afterLive(id task.ID) task.OperationCursor {
+	return task.OperationCursor{A: uint64(id), B: s.At.B}
 }
 
 // Reader runs fn on a view of the state, as Node.Read does. A scan calls it several times.
@@ -75,14 +102,16 @@ func (s *Scan) Next(ctx context.Context, read Reader, limit int) (found []task.T
 	if s.Payload {
 		limit = min(limit, scanPayloads)
 	}
-	p, err := s.fill(ctx, read, false)
+
+	portion, err := s.fill(ctx, read, false /* tally */)
 	if err != nil {
 		return nil, err
 	}
-	defer p.close()
+	defer portion.close()
+
 	bytes := 0
-	err = s.sift(ctx, p, func(i int) bool {
-		found = append(found, p.copy(i, s.Payload))
+	err = s.sift(ctx, portion, func(i int) (more bool) {
+		found = append(found, portion.copy(i, s.Payload))
 		bytes += weight(&found[len(found)-1])
 		return len(found) < limit && bytes < task.WorkBytes
 	})
@@ -104,13 +133,15 @@ func (s *Scan) Each(ctx context.Context, read Reader, visit func(t *task.Task)) 
 			return nil
 		})
 	}
-	p, err := s.fill(ctx, read, false)
+
+	portion, err := s.fill(ctx, read, false /* tally */)
 	if err != nil {
 		return err
 	}
-	defer p.close()
-	return s.sift(ctx, p, func(i int) bool {
-		visit(p.whole(i))
+	defer portion.close()
+
+	return s.sift(ctx, portion, func(i int) (more bool) {
+		visit(portion.whole(i))
 		return true
 	})
 }
@@ -123,29 +154,33 @@ func (s *Scan) Count(ctx context.Context, read Reader) (n uint64, err error) {
 	if !s.Live() {
 		return s.countFinished(ctx, read)
 	}
-	if s.At == (task.OperationCursor{}) && s.Below == 0 {
-		if n, known, err := s.total(ctx, read); known || err != nil {
-			return n, err
+
+	coversAllIDs := s.At == (task.OperationCursor{}) && s.Below == 0
+	if coversAllIDs {
+		matching, known, err := s.total(ctx, read)
+		if known || err != nil {
+			return matching, err
 		}
 	}
 	return s.countPortion(ctx, read)
 }
 
 // countPortion counts the matching tasks of the next portion.
-func (s *Scan) countPortion(ctx context.Context, read Reader) (n uint64, err error) {
-	p, err := s.fill(ctx, read, true)
+func (s *Scan) countPortion(ctx context.Context, read Reader) (uint64, error) {
+	portion, err := s.fill(ctx, read, true /* tally */)
 	if err != nil {
 		return 0, err
 	}
-	defer p.close()
-	err = s.sift(ctx, p, func(i int) bool {
-		p.counted++
+	defer portion.close()
+
+	err = s.sift(ctx, portion, func(i int) (more bool) {
+		portion.counted++
 		if len(s.Found) < s.Examples {
-			s.Found = append(s.Found, p.copy(i, false))
+			s.Found = append(s.Found, portion.copy(i, false /* withPayload */))
 		}
 		return true
 	})
-	return p.counted, err
+	return portion.counted, err
 }
 
 // Live reports whether the scan covers live tasks rather than finished ones.
@@ -155,25 +190,30 @@ func (s *Scan) listFilter() task.ListFilter {
 	return task.ListFilter{Queue: s.Queue, Within: s.Within, Kind: s.Kind, States: s.States}
 }
 
-// total counts all matching live tasks if that is possible without examining individual tasks.
-func (s *Scan) total(ctx context.Context, read Reader) (n uint64, known bool, err error) {
-	var all uint64
+// total counts all matching live tasks and completes the scan, if that is possible without
+// examining individual tasks. known reports whether it is.
+func (s *Scan) total(ctx context.Context, read Reader) (matching uint64, known bool, err error) {
+	var visited uint64
 	if s.Filter.All() {
-		f := s.listFilter()
+		selection := s.listFilter()
 		err = read(func(v *View) error {
-			n = v.Total(&f)
+			matching = v.Total(&selection)
 			return nil
 		})
+		visited = matching
 		known = true
-		all = n
-	} else if err = s.survey(ctx, read); err == nil && s.poll != nil {
-		all, n, known = s.poll.Total()
+	} else {
+		err = s.survey(ctx, read)
+		if err == nil && s.poll != nil {
+			visited, matching, known = s.poll.Total()
+		}
 	}
+
 	if known && err == nil {
 		s.End = true
-		s.Visited += all
+		s.Visited += visited
 	}
-	return n, known, err
+	return matching, known, err
 }
 
 // survey evaluates the filter for each group in the summary index. It does so only once per scan.
@@ -181,16 +221,20 @@ func (s *Scan) survey(ctx context.Context, read Reader) error {
 	if s.surveyed || s.Filter.All() {
 		return nil
 	}
-	f := s.listFilter()
-	if err := read(func(v *View) error {
-		s.poll = v.Poll(&f)
+
+	// List the groups under the state lock, and evaluate the filter without it.
+	selection := s.listFilter()
+	err := read(func(v *View) error {
+		s.poll = v.Poll(&selection)
 		return nil
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	s.surveyed = true
 	if s.poll != nil {
-		s.poll.Ask(s.Filter.At(s.Now, ctx.Err).Chance)
+		judge := s.Filter.At(s.Now, ctx.Err)
+		s.poll.Ask(judge.Chance)
 	}
 	return nil
 }
@@ -198,33 +242,67 @@ func (s *Scan) survey(ctx context.Context, read Reader) error {
 // fill loads the next tasks into a portion. If tally is set, tasks that certainly match are counted
 // instead of loaded.
 func (s *Scan) fill(ctx context.Context, read Reader, tally bool) (*portion, error) {
-	p := &s.portion
-	p.reset(s, tally)
+	portion := &s.portion
+	portion.reset(s, tally)
 	if !s.Live() {
-		return p, read(func(v *View) error { return s.fillFinished(ctx, v, p) })
+		err := read(func(v *View) error { return s.fillFinished(ctx, v, portion) })
+		return portion, err
 	}
+
 	if err := s.survey(ctx, read); err != nil {
 		return nil, err
 	}
-	return p, read(func(v *View) error { return s.fillLive(ctx, v, p) })
+	err := read(func(v *View) error { return s.fillLive(ctx, v, portion) })
+	return portion, err
 }
 
+// search returns the search of the live tasks that continues from the scan's position.
 func (s *Scan) search(tally bool) task.Search {
-	f := task.Search{Tally: tally, Poll: s.poll, ListFilter: s.listFilter()}
-	f.Below = s.Below
-	f.After = task.ID(s.At.A)
-	f.Scan = scanVisits
+	search := task.Search{ListFilter: s.listFilter(), Poll: s.poll, Tally: tally}
+	search.Scan = scanVisits
+
+	lastVisited := task.ID(s.At.A)
 	if s.At.Backwards() {
-		f.Below = f.After
-		f.After = 0
-		f.Backwards = true
-	}
-	if s.Filter.All() {
-		f.Other = task.FullChance
+		search.Backwards = true
+		search.Below = lastVisited
 	} else {
-		f.Label = s.Filter.Label()
+		search.After = lastVisited
+		search.Below = s.Below
 	}
-	return f
+
+	if s.Filter.All() {
+		search.Other = task.FullChance
+	} else {
+		search.Label = s.Filter.Label()
+	}
+	return search
+}
+
+// endSearch advances the scan past a search of the live tasks. cursor is the result of the search,
+// which is 0 if no tasks remain.
+func (s *Scan) endSearch(search *task.Search, cursor task.ID) {
+	s.Visited += search.Visited
+	s.End = cursor == 0
+	if !s.End {
+		s.At = s.afterLive(cursor)
+	}
+}
+
+// lockTimer limits the time for which a search holds the state lock to about ScanTime.
+type lockTimer struct {
+	begin      time.Time
+	checkEvery int // the number of visits between two readings of the clock
+	visits     int
+}
+
+func startLockTimer(checkEvery int) lockTimer {
+	return lockTimer{begin: time.Now(), checkEvery: checkEvery}
+}
+
+// visited counts the visit of one task, and reports whether the search may continue.
+func (t *lockTimer) visited() (more bool) {
+	t.visits++
+	return t.visits%t.checkEvery != 0 || time.Since(t.begin) < ScanTime
 }
 
 // fillLive copies the next live tasks that may match into p. It runs under the state lock, so it
@@ -232,38 +310,36 @@ func (s *Scan) search(tally bool) task.Search {
 func (s *Scan) fillLive(ctx context.Context, v *View, p *portion) error {
 	search := s.search(p.tally)
 	judge := s.Filter.At(s.Now, ctx.Err)
-	payload := s.Payload || s.Filter.NeedsPayload()
-	count := p.tally && judge.Sure()
-	begin := time.Now()
-	visits := 0
-	clockEvery := 64 // reading the clock costs more than examining most tasks
+	needsPayload := s.Payload || s.Filter.NeedsPayload()
+	countsWithoutCopy := p.tally && judge.Sure() // the cheap conditions decide the filter
+	timer := startLockTimer(outlinesPerClockCheck)
 	if judge.Asks(filter.Whole) {
-		clockEvery = 8
+		timer.checkEvery = wholeTasksPerClockCheck
 	}
-	next := v.Search(&search, func(t *task.Sight) bool {
+
+	cursor := v.Search(&search, func(t *task.Sight) (more bool) {
 		switch {
 		case !mayMatch(judge, t):
-		case count && len(s.Found)+p.live.Len() >= s.Examples:
-			p.counted++
+			// The task is skipped.
+		case countsWithoutCopy && len(s.Found)+p.live.Len() >= s.Examples:
+			p.counted++ // there are enough examples already
 		default:
-			p.live.Add(t, payload)
-			p.positions = append(p.positions, scanPosition{task.OperationCursor{A: uint64(t.ID), B: s.At.B}, s.Visited + search.Visited})
+			p.live.Add(t, needsPayload)
+			after := scanPosition{at: s.afterLive(t.ID), visited: s.Visited + search.Visited}
+			p.positions = append(p.positions, after)
 			if p.live.Len() == portionTasks || p.live.Size() >= portionBytes {
 				return false
 			}
 		}
-		visits++
-		return visits%clockEvery != 0 || time.Since(begin) < ScanTime
+		return timer.visited()
 	})
 	p.counted += search.Sure
-	s.Visited += search.Visited
-	s.End = next == 0
-	if !s.End {
-		s.At.A = uint64(next)
-	}
-	if !payload {
+	s.endSearch(&search, cursor)
+
+	if !needsPayload {
 		return nil
 	}
+	// Evicted payloads are read later, from the state file as it is now.
 	var err error
 	p.disk, err = v.takeDisk()
 	return err
@@ -271,41 +347,39 @@ func (s *Scan) fillLive(ctx context.Context, v *View, p *portion) error {
 
 // visitLive calls visit for the next live tasks without copying them.
 func (s *Scan) visitLive(v *View, visit func(t *task.Task)) {
-	const clockEvery = 8 // tasks between two readings of the clock
-	search := s.search(false)
-	begin := time.Now()
-	visits := 0
-	next := v.Search(&search, func(t *task.Sight) bool {
+	search := s.search(false /* tally */)
+	timer := startLockTimer(wholeTasksPerClockCheck)
+	cursor := v.Search(&search, func(t *task.Sight) (more bool) {
 		t.FillLastError()
 		visit(&t.Task)
-		visits++
-		return visits%clockEvery != 0 || time.Since(begin) < ScanTime
+		return timer.visited()
 	})
-	s.Visited += search.Visited
-	s.End = next == 0
-	if !s.End {
-		s.At.A = uint64(next)
-	}
+	s.endSearch(&search, cursor)
 }
 
 // mayMatch reports whether a task may match the filter. It checks the cheapest parts first, because
-// they rule out most tasks.
+// they rule out most tasks, and decodes each part only if the filter needs it. Payloads that are
+// large or on disk are left to sift.
 func mayMatch(judge *filter.Judge, t *task.Sight) bool {
 	if !judge.May(&t.Task, filter.Outline) {
 		return false
 	}
+
+	// Look in the encoded task for the text that the filter requires.
 	if judge.Sifts() && t.PayloadLen <= quickPayload && len(t.Encoded()) <= quickPayload {
 		t.FillPayload()
 		if !t.PayloadOnDisk && !judge.MayEncoded(t.Queue, t.Kind, t.Encoded(), t.Payload) {
 			return false
 		}
 	}
+
 	if judge.Asks(filter.Whole) {
 		t.Fill()
 		if !judge.May(&t.Task, filter.Whole) {
 			return false
 		}
 	}
+
 	if judge.Asks(filter.Payload) && t.PayloadLen <= quickPayload {
 		t.FillPayload()
 		return t.PayloadOnDisk || judge.May(&t.Task, filter.Payload)
@@ -313,6 +387,10 @@ func mayMatch(judge *filter.Judge, t *task.Sight) bool {
 	return true
 }
 
+// selectsQueue reports whether a queue satisfies both Queue and Within.
 func (s *Scan) selectsQueue(name string) bool {
-	return (s.Queue == "" || name == s.Queue) && (s.Within == nil || task.MatchAnyQueue(s.Within, name))
+	if s.Queue != "" && name != s.Queue {
+		return false
+	}
+	return s.Within == nil || task.MatchAnyQueue(s.Within, name)
 }
