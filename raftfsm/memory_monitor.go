@@ -12,6 +12,13 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// Every member holds the whole state in memory, and has a budget for its size. The state must fit
+// on all of them, so the cluster's budget is the smallest budget of any member.
+//
+// This file has the background work for that limit: it finds the cluster's budget, and frees memory
+// as the state approaches it. memory_guard.go refuses proposals that would exceed the budget, and
+// defines the thresholds.
+
 // memoryInterval is how often a member updates its clusterMemory.
 const memoryInterval = 250 * time.Millisecond
 
@@ -36,11 +43,14 @@ func (s MemoryStatus) StepsTakeTurns() bool {
 }
 
 func (n *Node) memoryStatus() MemoryStatus {
-	c := n.memory.cluster.Load()
+	cluster := n.memory.cluster.Load()
 	heapFull := n.config.Memory.HeapFull
 	return MemoryStatus{
-		Used: n.replica.footprint.Load(), Budget: n.config.memoryBudget(), ClusterBudget: c.budget, LimitedBy: c.limitedBy,
-		HeapFull: heapFull != nil && heapFull(),
+		Used:          n.replica.footprint.Load(),
+		Budget:        n.config.memoryBudget(),
+		ClusterBudget: cluster.budget,
+		LimitedBy:     cluster.limitedBy,
+		HeapFull:      heapFull != nil && heapFull(),
 	}
 }
 
@@ -51,6 +61,7 @@ type memoryMonitor struct {
 	full bool // whether memory was last logged as full
 }
 
+// run does the monitor's work every memoryInterval, until ctx is done.
 func (m *memoryMonitor) run(ctx context.Context) {
 	tick := aligned.NewTicker(memoryInterval)
 	defer tick.Stop()
@@ -58,6 +69,7 @@ func (m *memoryMonitor) run(ctx context.Context) {
 		m.node.memory.cluster.Store(m.survey())
 		m.evict(ctx)
 		m.logChange()
+
 		select {
 		case <-ctx.Done():
 			return
@@ -67,45 +79,66 @@ func (m *memoryMonitor) run(ctx context.Context) {
 }
 
 // survey finds the smallest budget of all members. A member that is down still counts, because it
-// must be able to load the state when it returns. Followers learn the result from the leader, so
-// that the result survives an election.
+// must be able to load the state when it returns.
 func (m *memoryMonitor) survey() *clusterMemory {
-	n := m.node
-	known := *n.memory.cluster.Load()
-	own := n.memoryStatus()
-	if _, leader := n.raft.LeaderWithID(); n.raft.State() != raft.Leader {
-		if peer := n.peerMonitor.status(leader); peer.err == nil && peer.Condition != nil {
-			known = clusterMemory{budget: peer.Condition.Memory.ClusterBudget, limitedBy: peer.Condition.Memory.LimitedBy, surveyed: true}
-		}
-	}
+	node := m.node
+	known := m.lastSurvey()
 	next := &clusterMemory{surveyed: true}
-	next.include(n.identity.NodeID, own)
-	for _, s := range n.servers() {
-		id := identity.NodeOf(s.ID)
-		peer := n.peerMonitor.status(s.ID)
-		if id == n.identity.NodeID {
+	next.include(node.identity.NodeID, node.memoryStatus())
+
+	for _, server := range node.servers() {
+		id := identity.NodeOf(server.ID)
+		if id == node.identity.NodeID {
 			continue
 		}
+
+		peer := node.peerMonitor.status(server.ID)
 		switch {
 		case peer.Condition != nil:
+			// The member's last report. Its budget outlasts an outage, but a full heap does not.
 			status := peer.Condition.Memory
 			status.HeapFull = status.HeapFull && peer.err == nil
 			next.include(id, status)
 		case id == known.limitedBy:
+			// There is no report, but the last survey has the member's budget.
 			next.include(id, MemoryStatus{Budget: known.budget})
-		case errors.Is(peer.err, errNotPolled) && n.peerMonitor.discoverer.Load() != nil:
+		case errors.Is(peer.err, errNotPolled) && node.peerMonitor.discoverer.Load() != nil:
+			// The member has yet to be asked, so this survey is only as complete as the last.
 			next.surveyed = known.surveyed
 		}
 	}
 	return next
 }
 
-func (c *clusterMemory) include(nodeID string, s MemoryStatus) {
-	if s.Budget != 0 && (c.budget == 0 || s.Budget < c.budget) {
-		c.budget = s.Budget
+// lastSurvey returns the result on which the next survey builds. Followers learn it from the
+// leader, so that it survives an election.
+func (m *memoryMonitor) lastSurvey() clusterMemory {
+	node := m.node
+	own := *node.memory.cluster.Load()
+	_, leaderID := node.raft.LeaderWithID()
+	if node.raft.State() == raft.Leader {
+		return own
+	}
+
+	leader := node.peerMonitor.status(leaderID)
+	if leader.err != nil || leader.Condition == nil {
+		return own
+	}
+	return clusterMemory{
+		budget:    leader.Condition.Memory.ClusterBudget,
+		limitedBy: leader.Condition.Memory.LimitedBy,
+		surveyed:  true,
+	}
+}
+
+// include adds one member's report to a survey.
+func (c *clusterMemory) include(nodeID string, status MemoryStatus) {
+	smallest := c.unlimited() || status.Budget < c.budget
+	if status.Budget != 0 && smallest {
+		c.budget = status.Budget
 		c.limitedBy = nodeID
 	}
-	if s.HeapFull {
+	if status.HeapFull {
 		c.heapFull = nodeID
 	}
 }
@@ -113,19 +146,28 @@ func (c *clusterMemory) include(nodeID string, s MemoryStatus) {
 // evict proposes the eviction of records of finished work while memory is short, so that those
 // records do not block new tasks. It returns after at most memoryInterval.
 func (m *memoryMonitor) evict(ctx context.Context) {
-	n := m.node
-	c := m.node.memory.cluster.Load()
+	node := m.node
+	cluster := node.memory.cluster.Load()
+	if cluster.unlimited() {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, memoryInterval)
 	defer cancel()
-	for c.budget != 0 && n.leadership.serving() && n.replica.footprint.Load() >= c.percent(evictPercent) {
-		command := &task.EvictFinished{KeepBytes: c.percent(keepPercent), MaxRequestBytes: c.percent(requestsPercent)}
-		possible := false
-		now := n.leadership.clock.Now()
-		n.replica.read(func(machine *task.Machine) { possible = machine.CanEvict(command, now) })
-		if !possible {
+
+	threshold := cluster.percent(evictPercent)
+	for node.leadership.serving() && node.replica.footprint.Load() >= threshold {
+		command := &task.EvictFinished{
+			KeepBytes:       cluster.percent(keepPercent),
+			MaxRequestBytes: cluster.percent(requestsPercent),
+		}
+		now := node.leadership.clock.Now()
+		var canEvict bool
+		node.replica.read(func(machine *task.Machine) { canEvict = machine.CanEvict(command, now) })
+		if !canEvict {
 			return
 		}
-		if _, err := n.Propose(ctx, command); err != nil {
+
+		if _, err := node.Propose(ctx, command); err != nil {
 			return // retried after the next interval
 		}
 	}
@@ -133,15 +175,25 @@ func (m *memoryMonitor) evict(ctx context.Context) {
 
 // logChange logs when memory becomes full, and when it has clearly recovered.
 func (m *memoryMonitor) logChange() {
-	n := m.node
-	switch err := n.memory.refusal(); {
-	case err != nil && !m.full:
+	node := m.node
+	refusal := node.memory.refusal()
+	switch {
+	case refusal != nil && !m.full:
 		var queue string
-		n.replica.read(func(machine *task.Machine) { queue, _ = machine.LargestQueue() })
-		n.config.Logger.Warn("memory is full; new tasks are refused", "largest_queue", queue, "error", err)
+		node.replica.read(func(machine *task.Machine) { queue, _ = machine.LargestQueue() })
+		node.config.Logger.Warn("memory is full; new tasks are refused",
+			"largest_queue", queue, "error", refusal)
 		m.full = true
-	case err == nil && m.full && n.replica.footprint.Load() < n.memory.cluster.Load().percent(briefPercent):
-		n.config.Logger.Info("memory is available again; new tasks are accepted")
+
+	case refusal == nil && m.full && m.clearlyRecovered():
+		node.config.Logger.Info("memory is available again; new tasks are accepted")
 		m.full = false
 	}
+}
+
+// clearlyRecovered reports whether the state is well below the budget. Without this margin, a state
+// that stays near the budget would be logged as full and as available in turn.
+func (m *memoryMonitor) clearlyRecovered() bool {
+	used := m.node.replica.footprint.Load()
+	return used < m.node.memory.cluster.Load().percent(briefPercent)
 }
