@@ -5,6 +5,25 @@ import (
 	"strings"
 )
 
+// A batch is a set of tasks, its members, whose outcomes are counted together. It enqueues a stored
+// task, a callback, when they have all ended or when one becomes a dead letter. A batch has no list
+// of its members. Instead, each member names its batch, and updates the counts when it changes
+// state.
+//
+// A batch goes through these stages:
+//
+//	open      Tasks can be added. CloseBatch, CancelBatch or the idle timeout closes it.
+//	closed    It waits for its members to end.
+//	ended     No member is waiting or running. Retrying a dead letter makes it closed again.
+//	finished  Its callbacks have finished too, and it has no dead letter, so it can be evicted.
+//
+// It is dropped BatchTTL after it has ended and its callbacks have finished, even if it has dead
+// letters.
+//
+// This file creates, closes, cancels and drops batches. batch_command.go declares the commands,
+// batch_member.go counts the members, batch_callback.go enqueues the callbacks, batch_results.go
+// keeps the members' results for them, and batch_record.go has the stored form.
+
 const (
 	// maxBatches limits live and finished batches together below LevelEviction.
 	maxBatches = 100_000
@@ -66,7 +85,12 @@ type batches struct {
 	size       int // estimated memory of all batches
 }
 
-func newBatches() batches { return batches{byID: map[ID]*batch{}, byCallback: map[ID][]ID{}} }
+func newBatches() batches {
+	return batches{
+		byID:       map[ID]*batch{},
+		byCallback: map[ID][]ID{},
+	}
+}
 
 // size estimates the record's memory in bytes.
 func (b *batch) size() int {
@@ -77,10 +101,12 @@ func (b *batch) size() int {
 	return size
 }
 
+// add indexes a batch that has been created or loaded. Its ID must be the highest so far.
 func (bs *batches) add(b *batch) {
 	bs.byID[b.id] = b
 	bs.size += b.size()
 	bs.order = append(bs.order, b.id)
+
 	for i := range b.callbacks {
 		bs.bytes += len(b.callbacks[i].template)
 		if b.callbacks[i].state == CallbackDue {
@@ -108,7 +134,8 @@ func removeID(list *[]ID, id ID) {
 
 // compactIDs removes the IDs of dropped records from a list once they make up half of the list.
 func compactIDs[T any](list []ID, byID map[ID]*T) []ID {
-	if len(list) <= 2*len(byID)+64 {
+	const slack = 64 // a short list is not worth compacting
+	if len(list) <= 2*len(byID)+slack {
 		return list
 	}
 	return slices.DeleteFunc(list, func(id ID) bool { return byID[id] == nil })
@@ -124,6 +151,8 @@ func (m *Machine) touchBatch(b *batch) {
 	m.meter.noteItem(KindBatch, uint64(b.id))
 }
 
+// CreateBatch implements Command.
+
 func (*CreateBatch) opcode() opcode    { return opCreateBatch }
 func (*CreateBatch) creates() creation { return creation{otherIDs: 1} }
 
@@ -132,61 +161,80 @@ func (c *CreateBatch) level() uint32 {
 	if !c.Owner.isZero() {
 		level = LevelBatchOwner
 	}
-	for _, t := range c.Callbacks {
-		if t != nil {
-			level = max(level, t.level())
+	for _, template := range c.Callbacks {
+		if template != nil {
+			level = max(level, template.level())
 		}
 	}
 	return level
 }
 
-func (c *CreateBatch) needs(w *needWalk) {
-	var names []string
-	size := batchBaseSize + len(c.Name)
+// needs charges the batch's memory to the quotas of its owner's queues and its callbacks' queues.
+func (c *CreateBatch) needs(walk *needWalk) {
+	var queues []string
 	if c.Owner != nil {
-		names = slices.Clone(c.Owner.Queues)
+		queues = slices.Clone(c.Owner.Queues)
 	}
-	for _, t := range c.Callbacks {
-		if t != nil {
-			names = append(names, t.Queue)
-			size += len(t.Payload)
+	size := batchBaseSize + len(c.Name)
+	for _, template := range c.Callbacks {
+		if template != nil {
+			queues = append(queues, template.Queue)
+			size += len(template.Payload)
 		}
 	}
-	d := QuotaNeed{Quotas: w.m.quotasOfAll(names), Adds: QuotaUse{MemoryBytes: uint64(size)}, templates: c.Callbacks[:]}
-	w.yield(w.markFollowUp(c.follows, d))
+
+	need := QuotaNeed{
+		Quotas:    walk.m.quotasOfAll(queues),
+		Adds:      QuotaUse{MemoryBytes: uint64(size)},
+		templates: c.Callbacks[:],
+	}
+	need = walk.markFollowUp(c.follows, need)
+	walk.yield(need)
 }
 
+// apply creates an open batch without members.
 func (c *CreateBatch) apply(m *Machine) Result {
-	bs := &m.batches
-	b := &batch{id: m.nextID, name: strings.Clone(c.Name), created: m.now, active: m.now, idle: first(c.IdleTimeout, DefaultBatchIdle)}
-	if b.idle < 0 || b.idle > MaxBatchIdle {
+	created := &batch{
+		id:      m.nextID,
+		name:    strings.Clone(c.Name),
+		created: m.now,
+		active:  m.now,
+		idle:    first(c.IdleTimeout, DefaultBatchIdle),
+	}
+	if created.idle < 0 || created.idle > MaxBatchIdle {
 		return Result{Code: Invalid}
 	}
-	size := 0
-	for i, t := range c.Callbacks {
-		if t == nil {
+
+	callbackBytes := 0
+	for kind, template := range c.Callbacks {
+		if template == nil {
 			continue
 		}
-		if !t.validCallback() {
+		if !template.validCallback() {
 			return Result{Code: Invalid}
 		}
-		b.callbacks[i] = callback{state: CallbackWaiting, template: t.append(nil)}
-		size += len(b.callbacks[i].template)
+		encoded := template.append(nil)
+		created.callbacks[kind] = callback{state: CallbackWaiting, template: encoded}
+		callbackBytes += len(encoded)
 	}
-	switch {
-	case size > MaxBatchCallbackBytes:
+	if callbackBytes > MaxBatchCallbackBytes {
 		return Result{Code: Invalid}
-	case m.level < LevelEviction && (len(bs.byID) >= maxBatches || bs.bytes+size > maxCallbackBytes):
+	}
+
+	tooMany := len(m.batches.byID) >= maxBatches
+	tooLarge := m.batches.bytes+callbackBytes > maxCallbackBytes
+	if m.level < LevelEviction && (tooMany || tooLarge) {
 		return Result{Code: TooManyBatches}
 	}
+
 	if m.level >= LevelBatchOwner {
-		b.owner = c.Owner.clone()
+		created.owner = c.Owner.clone()
 	}
 	m.nextID++
-	bs.add(b)
-	m.touchBatch(b)
-	m.armBatchIdle(b)
-	return Result{Items: []Item{{ID: b.id}}}
+	m.batches.add(created)
+	m.touchBatch(created)
+	m.armBatchIdle(created)
+	return Result{Items: []Item{{ID: created.id}}}
 }
 
 // validCallback reports whether t can be a callback: it has no dependencies, is not a retry of
@@ -195,20 +243,7 @@ func (t *NewTask) validCallback() bool {
 	return t.Batch == 0 && len(t.DependsOn) == 0 && len(t.ParentsDone) == 0 && t.RetryOf == 0
 }
 
-// admitToBatch returns OK if t has no batch or may be added to it, and otherwise the reason for the
-// refusal.
-func (m *Machine) admitToBatch(t *NewTask) Code {
-	if t.Batch == 0 {
-		return OK
-	}
-	switch b := m.batches.byID[t.Batch]; {
-	case b == nil:
-		return NoSuchBatch
-	case b.closed != 0 && !m.addsToBatch(t.AddedBy, b):
-		return BatchClosed
-	}
-	return OK
-}
+// CloseBatch implements Command.
 
 func (*CloseBatch) opcode() opcode    { return opCloseBatch }
 func (*CloseBatch) level() uint32     { return LevelFeatures }
@@ -225,28 +260,56 @@ func (c *CloseBatch) apply(m *Machine) Result {
 	return Result{Items: []Item{{ID: b.id}}}
 }
 
+// markBatchClosed closes an open batch, which ends it if no member is waiting or running.
 func (m *Machine) markBatchClosed(b *batch) {
-	if b.closed == 0 {
-		b.closed = m.now
-		m.touchBatch(b)
-		m.updateBatchEnd(b)
+	if b.closed != 0 {
+		return
 	}
+	b.closed = m.now
+	m.touchBatch(b)
+	m.updateBatchEnd(b)
+}
+
+// updateBatchEnd updates whether a batch has ended, and marks the callbacks that are due as a
+// result. Retrying a dead letter reopens the batch, but does not repeat callbacks.
+func (m *Machine) updateBatchEnd(b *batch) {
+	if b.closed == 0 || b.counts.Unfinished() > 0 {
+		b.ended = 0
+		return
+	}
+	justEnded := b.ended == 0
+	if justEnded {
+		b.ended = m.now
+	}
+
+	allCompleted := b.counts.Completed == b.counts.Total()
+	if allCompleted && !b.cancelled && !b.expired {
+		m.makeDue(b, CallbackSuccess)
+	}
+	m.makeDue(b, CallbackComplete)
+
+	if justEnded {
+		m.armBatchRemoval(b)
+	}
+	m.finishBatch(b)
 }
 
 // dropBatch removes a batch. Its dead letters remain, but are no longer counted.
 func (m *Machine) dropBatch(b *batch) {
-	bs := &m.batches
+	all := &m.batches
 	m.touchBatch(b)
-	bs.hashes.drop(b)
-	delete(bs.byID, b.id)
-	removeID(&bs.due, b.id)
-	removeID(&bs.cancelling, b.id)
+	all.hashes.drop(b)
+
+	delete(all.byID, b.id)
+	removeID(&all.due, b.id)
+	removeID(&all.cancelling, b.id)
+	all.order = compactIDs(all.order, all.byID)
+	all.finished.remove(&b.eviction)
+
 	for i := range b.callbacks {
-		bs.bytes -= len(b.callbacks[i].template)
+		all.bytes -= len(b.callbacks[i].template)
 	}
-	bs.order = compactIDs(bs.order, bs.byID)
-	bs.finished.remove(&b.eviction)
-	bs.size -= b.size()
+	all.size -= b.size()
 	m.releaseResults(b)
 }
 
@@ -256,22 +319,25 @@ func (b *batch) removalTime() Time {
 	if b.ended == 0 {
 		return 0
 	}
-	last := max(b.ended, b.callbackFinishedAt)
+
+	lastChange := max(b.ended, b.callbackFinishedAt)
 	for i := range b.callbacks {
-		switch c := &b.callbacks[i]; c.state {
+		callback := &b.callbacks[i]
+		switch callback.state {
 		case CallbackDue, CallbackRefused:
 			return 0
 		case CallbackDone:
-			if c.live {
+			if callback.live {
 				return 0
 			}
-			last = max(last, c.at)
+			lastChange = max(lastChange, callback.at)
 		}
 	}
-	return after(last, BatchTTL)
+	return after(lastChange, BatchTTL)
 }
 
-// armBatchRemoval sets the alarm that drops a batch. It must be called whenever removalTime changes.
+// armBatchRemoval sets the alarm that drops a batch. It must be called whenever removalTime
+// changes.
 func (m *Machine) armBatchRemoval(b *batch) {
 	if at := b.removalTime(); at != 0 {
 		m.alarms.push(alarm{at: at, kind: alarmBatch, id: uint64(b.id)})
@@ -317,16 +383,20 @@ func (m *Machine) batchIdleAlarm(id ID, firedAt Time) bool {
 	if b == nil {
 		return false
 	}
+
 	b.idleArmed = false
 	if at := b.expiresAt(); at == 0 || m.firedEarly(firedAt, at) {
 		m.armBatchIdle(b)
 		return false
 	}
+
 	b.expired = true
 	m.effects.ExpiredBatches++
 	m.markBatchClosed(b)
 	return true
 }
+
+// CancelBatch implements Command.
 
 func (*CancelBatch) opcode() opcode    { return opCancelBatch }
 func (*CancelBatch) level() uint32     { return LevelFeatures }
@@ -341,175 +411,66 @@ func (c *CancelBatch) apply(m *Machine) Result {
 	if b == nil {
 		return Result{Code: NoSuchBatch}
 	}
-	n := b.counts.Unfinished()
-	if n > 0 || b.closed == 0 {
+
+	// A batch that has already ended keeps its outcome.
+	unfinished := b.counts.Unfinished()
+	if unfinished > 0 || b.closed == 0 {
 		b.cancelled = true
 		m.touchBatch(b)
 	}
 	m.markBatchClosed(b)
-	if n > 0 {
+
+	if unfinished > 0 {
 		b.mark = m.nextID
 		b.cursor = b.id // all tasks of the batch have higher IDs than the batch
 		insertID(&m.batches.cancelling, b.id)
 	}
-	return Result{Items: []Item{{ID: b.id, Other: n}}}
+	return Result{Items: []Item{{ID: b.id, Other: unfinished}}}
 }
 
 // stepBatchCancel continues cancelling the oldest batch, and reports whether that cancellation is
 // complete.
 func (m *Machine) stepBatchCancel() bool {
 	b := m.batches.byID[m.batches.cancelling[0]]
-	scan := m.bounds.scan
-	planned := 0
-	var targets []slot
-	finished := true
-	m.index.after(b.cursor, func(s slot) bool {
-		r := m.tasks.at(s)
-		if r.id >= b.mark || uint64(len(targets)) == b.counts.Unfinished() {
-			return false
-		}
-		if scan == 0 || m.budget == len(targets) || !m.mayWork(planned) {
-			finished = false
-			return false
-		}
-		scan--
-		b.cursor = r.id
-		if r.state != DeadLetter && m.batchOf(r) == b.id {
-			targets = append(targets, s)
-			planned += m.transitionBytes(r, Cancelled) + m.stepValueBytes(r)
-		}
-		return true
-	})
-	m.budget -= len(targets)
-	for _, s := range targets {
-		_ = m.cancel(s, m.tasks.at(s)) // cannot fail for a live task
+	members, complete := m.nextMembersToCancel(b)
+	m.budget -= len(members)
+	for _, slot := range members {
+		_ = m.cancel(slot, m.tasks.at(slot)) // cannot fail for a live task
 	}
-	if finished {
+
+	if complete {
 		b.mark = 0
 		b.cursor = 0
 		removeID(&m.batches.cancelling, b.id)
 	}
 	m.touchBatch(b)
-	return finished
+	return complete
 }
 
-// batchOf returns the task's own batch, or 0. The batch is the first cold field, so the others need
-// not be decoded.
-func (m *Machine) batchOf(r *record) ID {
-	if r.flags&flagBatch == 0 {
-		return 0
-	}
-	rd := reader{b: m.coldBytes(r)[1:]}
-	return ID(rd.uint())
-}
+// nextMembersToCancel searches the live tasks for the batch's unfinished members, and advances its
+// cursor. complete is false if the limits of one Tick have stopped the search.
+func (m *Machine) nextMembersToCancel(b *batch) (members []slot, complete bool) {
+	scansLeft := m.bounds.scan
+	plannedBytes := 0
+	complete = true
+	m.index.after(b.cursor, func(slot slot) bool {
+		rec := m.tasks.at(slot)
+		foundAll := uint64(len(members)) == b.counts.Unfinished()
+		if rec.id >= b.mark || foundAll {
+			return false
+		}
+		if scansLeft == 0 || len(members) == m.budget || !m.mayWork(plannedBytes) {
+			complete = false
+			return false
+		}
 
-// isInBatch reports whether a batch counts a task.
-func (m *Machine) isInBatch(r *record, batch ID) bool {
-	return m.batchOf(r) == batch || (r.flags&flagJoined != 0 && slices.Contains(m.coldOf(r).joined, batch))
-}
-
-// batchesOf returns the batches that count a task: its own, followed by the batches that it joined.
-func (m *Machine) batchesOf(r *record) (ids []ID) {
-	if id := m.batchOf(r); id != 0 {
-		ids = append(ids, id)
-	}
-	if r.flags&flagJoined != 0 {
-		ids = append(ids, m.coldOf(r).joined...)
-	}
-	return ids
-}
-
-// countBatches recounts the live tasks of every batch.
-func (m *Machine) countBatches() map[ID]Counts {
-	counted := map[ID]Counts{}
-	m.index.after(0, func(s slot) bool {
-		r := m.tasks.at(s)
-		for _, id := range m.batchesOf(r) {
-			counted[id] = counted[id].with(r.state)
+		scansLeft--
+		b.cursor = rec.id
+		if rec.state != DeadLetter && m.batchOf(rec) == b.id {
+			members = append(members, slot)
+			plannedBytes += m.transitionBytes(rec, Cancelled) + m.stepValueBytes(rec)
 		}
 		return true
 	})
-	return counted
-}
-
-// countInBatches updates the counts of a task's batches for a transition. It must be called before
-// the record is discarded. For a new task, from is None.
-func (m *Machine) countInBatches(r *record, from, to State) {
-	if b := m.batches.byID[m.batchOf(r)]; b != nil { // a dead letter can outlive its batch
-		m.countInBatch(b, from, to)
-	}
-	if r.flags&flagJoined == 0 {
-		return
-	}
-	for _, id := range m.coldOf(r).joined {
-		if b := m.batches.byID[id]; b != nil {
-			m.countInBatch(b, from, to)
-		}
-	}
-}
-
-func (m *Machine) countInBatch(b *batch, from, to State) {
-	m.touchBatch(b)
-	b.counts.move(from, to)
-	if from == None || countsForQuota(from) != countsForQuota(to) {
-		b.active = m.now
-	}
-	if to == DeadLetter {
-		m.makeDue(b, CallbackDeath)
-	}
-	m.updateBatchEnd(b)
-	m.armBatchIdle(b)
-}
-
-// updateBatchEnd updates whether a batch has ended, and marks the callbacks that are due as a
-// result. Retrying a dead letter reopens the batch, but does not repeat callbacks.
-func (m *Machine) updateBatchEnd(b *batch) {
-	if b.closed == 0 || b.counts.Unfinished() > 0 {
-		b.ended = 0
-		return
-	}
-	first := b.ended == 0
-	if first {
-		b.ended = m.now
-	}
-	if !b.cancelled && !b.expired && b.counts.Completed == b.counts.Total() {
-		m.makeDue(b, CallbackSuccess)
-	}
-	m.makeDue(b, CallbackComplete)
-	if first {
-		m.armBatchRemoval(b)
-	}
-	m.finishBatch(b)
-}
-
-// maxJoined is how many batches may count a task besides its own.
-const maxJoined = 1000
-
-// mayJoinBatch reports whether the holder of a unique key has joined fewer than maxJoined batches.
-// It also returns true if mode would not return the holder in place of the new task.
-func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
-	s := m.index.get(m.unique[key].holder)
-	return s == 0 || (mode != UniqueReturn && mode != UniqueDebounce) || m.tasks.at(s).flags&flagJoined == 0 || len(m.coldOf(m.tasks.at(s)).joined) < maxJoined
-}
-
-// joinBatch adds the existing task that a unique key returned to the batch of the requested task,
-// so that the batch waits for the work regardless of who enqueued it first. Cancelling the batch
-// does not cancel the existing task. A finished task is not added, because there is nothing to wait
-// for.
-func (m *Machine) joinBatch(batch ID, resp Item) Item {
-	s := m.index.get(resp.ID)
-	if batch == 0 || resp.Code != Existing || s == 0 || m.level < levelDuplicateJoinsBatch {
-		return resp
-	}
-	r := m.tasks.at(s)
-	if m.isInBatch(r, batch) {
-		return resp
-	}
-	m.touch(s, r)
-	c := m.coldOf(r)
-	c.joined = append(slices.DeleteFunc(c.joined, func(id ID) bool { return m.batches.byID[id] == nil }), batch)
-	m.setCold(r, c)
-	r.flags |= flagJoined
-	m.countInBatch(m.batches.byID[batch], None, r.state)
-	return resp
+	return members, complete
 }

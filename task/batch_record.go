@@ -2,8 +2,18 @@ package task
 
 import "strings"
 
-// append encodes a batch. The lists of pending work and the alarms are derived from this record on
-// loading.
+// This file encodes batches (batch.go) for the state file, which has one record of KindBatch for
+// each, under its ID:
+//
+//	batch     version | name | times | expired | counts | cancellation | 3 callbacks | tail
+//	callback  state | template | at | task | code | tries | since | next
+//
+// A callback that the batch does not have consists only of its state. The tail has the optional
+// fields that later versions added, each after its tag; see tail.go.
+//
+// The lists of pending work and the alarms are not stored. Loading derives them from the records.
+
+// append encodes the record of a batch, which readBatch reads.
 func (b *batch) append(to []byte) []byte {
 	to = append(to, recordVersion)
 	to = appendBytes(to, b.name)
@@ -13,98 +23,23 @@ func (b *batch) append(to []byte) []byte {
 	to = appendInt(to, b.idle)
 	to = appendInt(to, b.active)
 	to = appendBool(to, b.expired)
-	for _, n := range b.totals() {
-		to = appendUint(to, *n)
+	for _, count := range b.totals() {
+		to = appendUint(to, *count)
 	}
 	to = appendBool(to, b.cancelled)
 	to = appendUint(to, uint64(b.mark))
 	to = appendUint(to, uint64(b.cursor))
 	for i := range b.callbacks {
-		c := &b.callbacks[i]
-		to = append(to, byte(c.state))
-		if c.state != CallbackNone {
-			to = appendBytes(to, c.template)
-			to = appendInt(to, c.at)
-			to = appendUint(to, uint64(c.task))
-			to = append(to, byte(c.code))
-			to = appendUint(to, uint64(c.tries))
-			to = appendInt(to, c.since)
-			to = appendInt(to, c.next)
-		}
+		to = b.callbacks[i].append(to)
 	}
 	return b.appendTags(to)
 }
 
-// Tags of the optional fields that follow a batch record from level 5 on. They are part of the
-// state file's format.
-const (
-	tagBatchOwner = iota + 1
-	tagBatchHold
-	tagBatchLiveCallback
-	tagBatchCallbackFinished
-)
-
-func (b *batch) appendTags(to []byte) []byte {
-	if b.owner != nil {
-		to = append(to, tagBatchOwner)
-		to = b.owner.append(to)
-	}
-	for _, h := range b.holds {
-		to = append(to, tagBatchHold)
-		to = appendUint(to, uint64(h.queue))
-		to = appendUint(to, h.sequence)
-	}
-	for k := range b.callbacks {
-		if b.callbacks[k].live {
-			to = append(to, tagBatchLiveCallback, byte(k))
-		}
-	}
-	if b.callbackFinishedAt != 0 {
-		to = append(to, tagBatchCallbackFinished)
-		to = appendInt(to, b.callbackFinishedAt)
-	}
-	return to
-}
-
-func (b *batch) readTags(r *reader) {
-	for len(r.b) > 0 {
-		switch r.byte() {
-		case tagBatchOwner:
-			b.owner = readBatchOwner(r).clone()
-		case tagBatchHold:
-			h := &resultHold{
-				queue:    uint32(r.uintMax(maxQueueNumbers)),
-				sequence: r.uint(),
-			}
-			if n := len(b.holds); h.queue == 0 || (n > 0 && h.queue <= b.holds[n-1].queue) {
-				r.fail()
-			}
-			b.holds = append(b.holds, h)
-		case tagBatchLiveCallback:
-			c := &b.callbacks[r.byteMax(byte(callbackKinds-1))]
-			c.live = true
-			if c.state != CallbackDone {
-				r.fail()
-			}
-		case tagBatchCallbackFinished:
-			b.callbackFinishedAt = r.int()
-		default:
-			r.fail()
-		}
-	}
-}
-
-// totals returns pointers to the counts in their encoding order.
-func (b *batch) totals() []*uint64 {
-	c := &b.counts
-	return []*uint64{&c.Waiting, &c.Running, &c.Completed, &c.Cancelled, &c.Deleted, &c.DeadLetter}
-}
-
-// readBatch decodes a batch and adds it to the machine.
-func (m *Machine) readBatch(id ID, v []byte) error {
-	r := reader{b: v}
+// readBatch decodes a batch and adds it to the machine. Batches must be read by ascending ID.
+func (m *Machine) readBatch(id ID, value []byte) error {
+	r := reader{b: value}
 	version := r.byte()
-	b := &batch{
+	loaded := &batch{
 		id:      id,
 		name:    strings.Clone(r.string()),
 		created: r.int(),
@@ -114,51 +49,96 @@ func (m *Machine) readBatch(id ID, v []byte) error {
 		active:  r.int(),
 		expired: r.bool(),
 	}
-	for _, n := range b.totals() {
-		*n = r.uint()
+	for _, count := range loaded.totals() {
+		*count = r.uint()
 	}
-	b.cancelled = r.bool()
-	b.mark = ID(r.uint())
-	b.cursor = ID(r.uint())
-	for i := range b.callbacks {
-		b.callbacks[i].read(&r)
+	loaded.cancelled = r.bool()
+	loaded.mark = ID(r.uint())
+	loaded.cursor = ID(r.uint())
+	for i := range loaded.callbacks {
+		loaded.callbacks[i].read(&r)
 	}
-	b.readTags(&r)
-	known := m.batches.order
-	outOfOrder := len(known) > 0 && id <= known[len(known)-1]
-	if r.done() != nil || version != recordVersion || id >= m.nextID || outOfOrder {
+	loaded.readTags(&r)
+	if r.done() != nil || version != recordVersion {
 		return errCorrupt
 	}
-	m.batches.add(b)
-	m.batches.hashes.changed(b)
-	m.armBatchRemoval(b)
-	m.armBatchIdle(b)
-	for i := range b.callbacks {
-		if c := &b.callbacks[i]; c.state == CallbackRefused {
-			m.armCallbackRetry(b, c)
-		}
+
+	known := m.batches.order
+	outOfOrder := len(known) > 0 && id <= known[len(known)-1]
+	if outOfOrder || id >= m.nextID {
+		return errCorrupt
 	}
+
+	m.batches.add(loaded)
+	m.batches.hashes.changed(loaded)
+	m.armLoadedBatch(loaded)
 	return nil
 }
 
+// armLoadedBatch sets the alarms that a batch had when it was saved.
+func (m *Machine) armLoadedBatch(b *batch) {
+	m.armBatchRemoval(b)
+	m.armBatchIdle(b)
+	for i := range b.callbacks {
+		if callback := &b.callbacks[i]; callback.state == CallbackRefused {
+			m.armCallbackRetry(b, callback)
+		}
+	}
+}
+
+// totals returns pointers to the counts in their encoding order.
+func (b *batch) totals() []*uint64 {
+	return []*uint64{
+		&b.counts.Waiting,
+		&b.counts.Running,
+		&b.counts.Completed,
+		&b.counts.Cancelled,
+		&b.counts.Deleted,
+		&b.counts.DeadLetter,
+	}
+}
+
+// append encodes a callback, apart from callback.live, which is in the tail of its batch.
+func (c *callback) append(b []byte) []byte {
+	b = append(b, byte(c.state))
+	if c.state == CallbackNone {
+		return b
+	}
+
+	b = appendBytes(b, c.template)
+	b = appendInt(b, c.at)
+	b = appendUint(b, uint64(c.task))
+	b = append(b, byte(c.code))
+	b = appendUint(b, uint64(c.tries))
+	b = appendInt(b, c.since)
+	return appendInt(b, c.next)
+}
+
+// read decodes and validates the output of append.
 func (c *callback) read(r *reader) {
 	c.state = CallbackState(r.byteMax(byte(callbackStates - 1)))
 	if c.state == CallbackNone {
 		return
 	}
-	c.template = append([]byte(nil), r.bytes()...)
+
+	c.template = append([]byte(nil), r.bytes()...) // a copy, because it outlives the input
 	c.at = r.int()
 	c.task = ID(r.uint())
 	c.code = Code(r.byteMax(byte(codeCount - 1)))
 	c.tries = r.uint32()
 	c.since = r.int()
 	c.next = r.int()
-	t := reader{b: c.template}
-	var n NewTask
-	n.read(&t)
-	if t.done() != nil || !n.validCallback() || !c.validNext() {
+	if !c.validTemplate() || !c.validNext() {
 		r.fail()
 	}
+}
+
+// validTemplate reports whether the template decodes to a task that can be a callback.
+func (c *callback) validTemplate() bool {
+	r := reader{b: c.template}
+	var task NewTask
+	task.read(&r)
+	return r.done() == nil && task.validCallback()
 }
 
 // validNext reports whether the retry time is consistent with the state. A callback that is due for
@@ -173,6 +153,80 @@ func (c *callback) validNext() bool {
 	return c.next == 0
 }
 
+// Tags of the optional fields that follow a batch record from level 5 on. They are part of the
+// state file's format.
+const (
+	tagBatchOwner            = iota + 1 // a BatchOwner
+	tagBatchHold                        // a resultHold; repeated by ascending queue number
+	tagBatchLiveCallback                // the kind of a callback whose task is live; repeated
+	tagBatchCallbackFinished            // batch.callbackFinishedAt
+)
+
+// appendTags encodes the tail of a batch's record.
+func (b *batch) appendTags(to []byte) []byte {
+	if b.owner != nil {
+		to = append(to, tagBatchOwner)
+		to = b.owner.append(to)
+	}
+	for _, hold := range b.holds {
+		to = append(to, tagBatchHold)
+		to = appendUint(to, uint64(hold.queue))
+		to = appendUint(to, hold.sequence)
+	}
+	for kind := range b.callbacks {
+		if b.callbacks[kind].live {
+			to = append(to, tagBatchLiveCallback, byte(kind))
+		}
+	}
+	if b.callbackFinishedAt != 0 {
+		to = append(to, tagBatchCallbackFinished)
+		to = appendInt(to, b.callbackFinishedAt)
+	}
+	return to
+}
+
+// readTags decodes the output of appendTags. The callbacks must have been read already.
+func (b *batch) readTags(r *reader) {
+	for len(r.b) > 0 {
+		switch r.byte() {
+		case tagBatchOwner:
+			b.owner = readBatchOwner(r).clone()
+		case tagBatchHold:
+			b.readHold(r)
+		case tagBatchLiveCallback:
+			b.readLiveCallback(r)
+		case tagBatchCallbackFinished:
+			b.callbackFinishedAt = r.int()
+		default:
+			r.fail()
+		}
+	}
+}
+
+// readHold decodes the value of tagBatchHold. Queue numbers start at 1, and must ascend.
+func (b *batch) readHold(r *reader) {
+	hold := &resultHold{
+		queue:    uint32(r.uintMax(maxQueueNumbers)),
+		sequence: r.uint(),
+	}
+	outOfOrder := len(b.holds) > 0 && hold.queue <= b.holds[len(b.holds)-1].queue
+	if hold.queue == 0 || outOfOrder {
+		r.fail()
+	}
+	b.holds = append(b.holds, hold)
+}
+
+// readLiveCallback decodes the value of tagBatchLiveCallback. Only a callback that has been
+// enqueued can have a live task.
+func (b *batch) readLiveCallback(r *reader) {
+	kind := r.byteMax(byte(callbackKinds - 1))
+	b.callbacks[kind].live = true
+	if b.callbacks[kind].state != CallbackDone {
+		r.fail()
+	}
+}
+
+// hashNow returns the batch's part of the state hash.
 func (b *batch) hashNow(m *Machine) uint64 {
 	m.scratch = b.append(m.scratch[:0])
 	return hashOf(uint64(b.id), m.scratch)

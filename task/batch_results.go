@@ -6,6 +6,17 @@ import (
 	"slices"
 )
 
+// The callback of a batch (batch.go) may read the results of the batch's members. Those are in the
+// histories of the members' queues, whose retention could drop them before a long batch has ended.
+// This file keeps them until the batch has finished, which includes the tasks of its callbacks:
+//
+//  1. When a member enters a history, holdResult gives the batch a resultHold there.
+//  2. Retention keeps a history's oldest block while history.oldestIsHeld.
+//  3. awaitCallback and callbackFinished track the callbacks' tasks.
+//  4. finishBatch releases the holds.
+//
+// A resultHold is unrelated to the holds of hold.go, which stop the leasing of tasks.
+
 // Limits on how far unfinished batches can extend a queue's retention. Beyond either limit, the
 // oldest history is dropped regardless.
 const (
@@ -17,76 +28,95 @@ const (
 // finished, the history is kept from that member onward. A history can only be trimmed at its old
 // end, so the hold also keeps later tasks that are not members.
 type resultHold struct {
-	queue    uint32
-	sequence uint64
-	place    int // position in the queue's heap of holds, from 1; 0 once released
+	queue    uint32 // the number of the queue
+	sequence uint64 // the member's position in the queue's history
+	place    int    // position in the queue's heap of holds, from 1; 0 once released
 }
 
+// bySequence orders the heap of a history's holds, oldest first.
 type bySequence struct{}
 
-func (bySequence) less(a, b *resultHold) bool           { return a.sequence < b.sequence }
-func (bySequence) setPosition(h *resultHold, place int) { h.place = place }
+func (bySequence) less(a, b *resultHold) bool              { return a.sequence < b.sequence }
+func (bySequence) setPosition(hold *resultHold, place int) { hold.place = place }
 
 // oldestIsHeld reports whether an unfinished batch needs the history's oldest block.
 func (h *history) oldestIsHeld() bool {
-	return len(h.holds) > 0 && h.holds[0].sequence < h.first+h.blocks[0].count
+	if len(h.holds) == 0 {
+		return false
+	}
+	blockEnd := h.first + h.blocks[0].count
+	return h.holds[0].sequence < blockEnd
 }
 
 // holdResult keeps the result of a task that is entering the history, for every batch that counts
 // the task.
-func (m *Machine) holdResult(r *record, q *queue) {
-	if r.flags&(flagBatch|flagJoined) == 0 || m.level < levelBatchResults {
+func (m *Machine) holdResult(rec *record, queue *queue) {
+	if rec.flags&(flagBatch|flagJoined) == 0 || m.level < levelBatchResults {
 		return
 	}
-	m.holdHistory(m.batchOf(r), q)
-	if r.flags&flagJoined != 0 {
-		for _, id := range m.coldOf(r).joined {
-			m.holdHistory(id, q)
+
+	m.holdHistory(m.batchOf(rec), queue)
+	if rec.flags&flagJoined != 0 {
+		for _, id := range m.coldOf(rec).joined {
+			m.holdHistory(id, queue)
 		}
 	}
 }
 
-func (m *Machine) holdHistory(id ID, q *queue) {
+// holdHistory gives a batch a hold at the end of a queue's history, unless it has one in that
+// queue.
+func (m *Machine) holdHistory(id ID, queue *queue) {
 	b := m.batches.byID[id]
 	if b == nil {
 		return
 	}
-	at, found := slices.BinarySearchFunc(b.holds, q.number, func(h *resultHold, n uint32) int { return cmp.Compare(h.queue, n) })
+	byQueue := func(hold *resultHold, number uint32) int { return cmp.Compare(hold.queue, number) }
+	index, found := slices.BinarySearchFunc(b.holds, queue.number, byQueue)
 	if found {
 		return
 	}
-	h := &resultHold{queue: q.number, sequence: q.history.next}
-	b.holds = slices.Insert(b.holds, at, h)
-	q.history.holds.add(bySequence{}, h)
+
+	hold := &resultHold{queue: queue.number, sequence: queue.history.next}
+	b.holds = slices.Insert(b.holds, index, hold)
+	queue.history.holds.add(bySequence{}, hold)
 	m.batches.size += resultHoldSize
 	m.touchBatch(b)
 }
 
 // releaseResults releases a batch's holds, so that the results of its members are subject to the
-// normal retention of their queues again.
+// normal retention of their queues again. The holds stay in the batch, for resultsDropped.
 func (m *Machine) releaseResults(b *batch) {
-	for _, h := range b.holds {
-		if q := m.queues[h.queue]; h.place != 0 && q != m.tombstone {
-			q.history.holds.remove(bySequence{}, h.place-1)
-			m.invalidateRetentionAlarm(q)
-			m.enforceRetention(q)
+	for _, hold := range b.holds {
+		queue := m.queues[hold.queue]
+		if hold.place == 0 || queue == m.tombstone {
+			continue // already released, or the queue has been deleted
 		}
+		queue.history.holds.remove(bySequence{}, hold.place-1)
+		m.invalidateRetentionAlarm(queue)
+		m.enforceRetention(queue)
 	}
 }
 
 // resultsDropped reports whether a member of a batch has left the history through retention or the
 // deletion of its queue.
 func (m *Machine) resultsDropped(b *batch) bool {
-	return slices.ContainsFunc(b.holds, func(h *resultHold) bool { return h.sequence < m.queues[h.queue].history.first })
+	return slices.ContainsFunc(b.holds, func(hold *resultHold) bool {
+		return hold.sequence < m.queues[hold.queue].history.first
+	})
 }
 
 // awaitCallback keeps a batch unfinished while the task of a callback is live. That task may be an
 // existing task that stands in for the callback because of its unique key. It may also be a dead
 // letter, which can be retried.
-func (m *Machine) awaitCallback(b *batch, c *callback) {
-	if m.level >= levelBatchResults && c.code.Err() == nil && m.index.get(c.task) != 0 {
-		c.live = true
-		m.batches.byCallback[c.task] = append(m.batches.byCallback[c.task], b.id)
+func (m *Machine) awaitCallback(b *batch, callback *callback) {
+	if m.level < levelBatchResults {
+		return
+	}
+	task := callback.task
+	accepted := callback.code.Err() == nil
+	if accepted && m.index.get(task) != 0 {
+		callback.live = true
+		m.batches.byCallback[task] = append(m.batches.byCallback[task], b.id)
 	}
 }
 
@@ -97,12 +127,15 @@ func (m *Machine) callbackFinished(task ID) {
 		return
 	}
 	delete(m.batches.byCallback, task)
-	slices.Sort(waiting) // a restarted member has the batches in this order
+
+	// All members must notify the batches in the same order, and a restarted member has them by
+	// ascending ID.
+	slices.Sort(waiting)
 	for _, id := range slices.Compact(waiting) {
 		b := m.batches.byID[id]
 		for i := range b.callbacks {
-			if c := &b.callbacks[i]; c.task == task {
-				c.live = false
+			if b.callbacks[i].task == task {
+				b.callbacks[i].live = false
 			}
 		}
 		b.callbackFinishedAt = m.now
@@ -118,50 +151,63 @@ func (b *batch) isFinished() bool { return b.removalTime() != 0 && b.counts.Dead
 
 // finishBatch releases a batch's results and makes it evictable, if it has finished.
 func (m *Machine) finishBatch(b *batch) {
-	if b.isFinished() {
-		m.batches.finished.put(&b.eviction, uint64(b.id), b.removalTime()-BatchTTL, b.size())
-		m.releaseResults(b)
+	if !b.isFinished() {
+		return
 	}
+	finishedAt := b.removalTime() - BatchTTL
+	m.batches.finished.put(&b.eviction, uint64(b.id), finishedAt, b.size())
+	m.releaseResults(b)
 }
 
-// linkBatches rebuilds the indexes that connect loaded batches with histories and callback tasks.
+// linkBatches rebuilds the indexes that connect loaded batches with histories and callback tasks. A
+// reference to a missing queue or task is an error, unless the state file is being repaired.
 func (l *Loader) linkBatches() error {
 	m := l.m
 	for _, id := range m.batches.order {
 		b := m.batches.byID[id]
-		if m.dropBrokenLinks(b) {
-			if l.repair == nil {
-				return fmt.Errorf("batch %v refers to a missing queue or callback task: %w", id, errCorrupt)
-			}
+		broken := m.dropBrokenLinks(b)
+		if broken && l.repair == nil {
+			return fmt.Errorf("batch %v refers to a missing queue or callback task: %w",
+				id, errCorrupt)
+		}
+		if broken {
 			l.repair.note("batch %v referred to a lost queue or callback task", id)
 			l.repair.markChanged(KindBatch, uint64(id))
 			m.armBatchRemoval(b)
 		}
-		for i := range b.callbacks {
-			if c := &b.callbacks[i]; c.live {
-				m.awaitCallback(b, c)
-			}
-		}
-		for _, h := range b.holds {
-			if q := m.queues[h.queue]; q != m.tombstone && !b.isFinished() {
-				q.history.holds.add(bySequence{}, h)
-			}
-		}
-		m.finishBatch(b)
+		m.linkLoadedBatch(b)
 	}
 	return nil
+}
+
+// linkLoadedBatch registers a batch with its live callback tasks. It then puts the batch's holds
+// into their histories or, if the batch has finished, makes it evictable.
+func (m *Machine) linkLoadedBatch(b *batch) {
+	for i := range b.callbacks {
+		if callback := &b.callbacks[i]; callback.live {
+			m.awaitCallback(b, callback)
+		}
+	}
+	for _, hold := range b.holds {
+		if queue := m.queues[hold.queue]; queue != m.tombstone && !b.isFinished() {
+			queue.history.holds.add(bySequence{}, hold)
+		}
+	}
+	m.finishBatch(b)
 }
 
 // dropBrokenLinks removes a loaded batch's references to missing queues and tasks, and reports
 // whether it had any.
 func (m *Machine) dropBrokenLinks(b *batch) bool {
-	before := b.size()
-	b.holds = slices.DeleteFunc(b.holds, func(h *resultHold) bool { return int(h.queue) >= len(m.queues) })
-	m.batches.size += b.size() - before
-	broken := b.size() != before
+	oldSize := b.size()
+	lacksQueue := func(hold *resultHold) bool { return int(hold.queue) >= len(m.queues) }
+	b.holds = slices.DeleteFunc(b.holds, lacksQueue)
+	m.batches.size += b.size() - oldSize
+	broken := b.size() != oldSize
+
 	for i := range b.callbacks {
-		if c := &b.callbacks[i]; c.live && m.index.get(c.task) == 0 {
-			c.live = false
+		if callback := &b.callbacks[i]; callback.live && m.index.get(callback.task) == 0 {
+			callback.live = false
 			broken = true
 		}
 	}

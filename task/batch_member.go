@@ -1,0 +1,151 @@
+package task
+
+import "slices"
+
+// This file connects tasks with the batches (batch.go) that count them. A task becomes a member of
+// a batch in one of two ways:
+//
+//   - It is enqueued with NewTask.Batch. That is its own batch, and it has flagBatch.
+//   - It holds a unique key, and is returned in place of a new task of the batch. It has then
+//     joined the batch, and has flagJoined.
+//
+// A batch waits for both kinds of member, but its cancellation covers only the first.
+
+// maxJoined is how many batches may count a task besides its own.
+const maxJoined = 1000
+
+// admitToBatch returns OK if a new task has no batch or may be added to it, and otherwise the
+// reason for the refusal.
+func (m *Machine) admitToBatch(task *NewTask) Code {
+	if task.Batch == 0 {
+		return OK
+	}
+
+	b := m.batches.byID[task.Batch]
+	if b == nil {
+		return NoSuchBatch
+	}
+	if b.closed != 0 && !m.addsToBatch(task.AddedBy, b) {
+		return BatchClosed
+	}
+	return OK
+}
+
+// mayJoinBatch reports whether the holder of a unique key has joined fewer than maxJoined batches.
+// It also returns true if mode would not return the holder in place of the new task.
+func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
+	slot := m.index.get(m.unique[key].holder)
+	returnsHolder := mode == UniqueReturn || mode == UniqueDebounce
+	if slot == 0 || !returnsHolder {
+		return true
+	}
+	holder := m.tasks.at(slot)
+	return holder.flags&flagJoined == 0 || len(m.coldOf(holder).joined) < maxJoined
+}
+
+// joinBatch adds the existing task that a unique key returned to the batch of the requested task,
+// so that the batch waits for the work regardless of who enqueued it first. A finished task is not
+// added, because there is nothing to wait for. joinBatch returns resp unchanged.
+func (m *Machine) joinBatch(batch ID, resp Item) Item {
+	if batch == 0 || resp.Code != Existing || m.level < levelDuplicateJoinsBatch {
+		return resp
+	}
+	slot := m.index.get(resp.ID)
+	if slot == 0 {
+		return resp
+	}
+	rec := m.tasks.at(slot)
+	if m.isInBatch(rec, batch) {
+		return resp
+	}
+
+	m.touch(slot, rec)
+	cold := m.coldOf(rec)
+	isDropped := func(id ID) bool { return m.batches.byID[id] == nil }
+	cold.joined = slices.DeleteFunc(cold.joined, isDropped)
+	cold.joined = append(cold.joined, batch)
+	m.setCold(rec, cold)
+	rec.flags |= flagJoined
+
+	m.countInBatch(m.batches.byID[batch], None, rec.state)
+	return resp
+}
+
+// batchOf returns the task's own batch, or 0. The batch is the first cold field, so the others need
+// not be decoded.
+func (m *Machine) batchOf(rec *record) ID {
+	if rec.flags&flagBatch == 0 {
+		return 0
+	}
+	r := reader{b: m.coldBytes(rec)[1:]}
+	return ID(r.uint())
+}
+
+// isInBatch reports whether a batch counts a task.
+func (m *Machine) isInBatch(rec *record, batch ID) bool {
+	if m.batchOf(rec) == batch {
+		return true
+	}
+	return rec.flags&flagJoined != 0 && slices.Contains(m.coldOf(rec).joined, batch)
+}
+
+// batchesOf returns the batches that count a task: its own, followed by the batches that it joined.
+func (m *Machine) batchesOf(rec *record) (ids []ID) {
+	if id := m.batchOf(rec); id != 0 {
+		ids = append(ids, id)
+	}
+	if rec.flags&flagJoined != 0 {
+		ids = append(ids, m.coldOf(rec).joined...)
+	}
+	return ids
+}
+
+// countBatches recounts the live tasks of every batch.
+func (m *Machine) countBatches() map[ID]Counts {
+	counted := map[ID]Counts{}
+	m.index.after(0, func(slot slot) bool {
+		rec := m.tasks.at(slot)
+		for _, id := range m.batchesOf(rec) {
+			counted[id] = counted[id].with(rec.state)
+		}
+		return true
+	})
+	return counted
+}
+
+// countInBatches updates the counts of a task's batches for a transition. It must be called before
+// the record is discarded. For a new task, from is None.
+func (m *Machine) countInBatches(rec *record, from, to State) {
+	own := m.batches.byID[m.batchOf(rec)]
+	if own != nil { // a dead letter can outlive its batch
+		m.countInBatch(own, from, to)
+	}
+
+	if rec.flags&flagJoined == 0 {
+		return
+	}
+	for _, id := range m.coldOf(rec).joined {
+		if joined := m.batches.byID[id]; joined != nil {
+			m.countInBatch(joined, from, to)
+		}
+	}
+}
+
+// countInBatch counts a member's transition, and updates what depends on the counts: the idle
+// timeout, the callbacks and the end of the batch.
+func (m *Machine) countInBatch(b *batch, from, to State) {
+	m.touchBatch(b)
+	b.counts.move(from, to)
+
+	added := from == None
+	endedOrRevived := countsForQuota(from) != countsForQuota(to)
+	if added || endedOrRevived {
+		b.active = m.now
+	}
+
+	if to == DeadLetter {
+		m.makeDue(b, CallbackDeath)
+	}
+	m.updateBatchEnd(b)
+	m.armBatchIdle(b)
+}
