@@ -2,6 +2,23 @@ package task
 
 import "slices"
 
+// A task can depend on other tasks, its parents, and is then their child. Each dependency is an
+// edge with a condition, such as that the parent completes (dependency_edge.go). The child is
+// Blocked until all its parents have ended, which means that they have finished, have become dead
+// letters or have been deleted.
+//
+//  1. At the enqueue, resolveParents determines the parents for which the task must wait. The
+//     machine cannot read the history on disk, so the proposer of the command supplies the outcomes
+//     of the parents that have finished.
+//  2. await adds the child to Machine.blockedOn, under each of those parents.
+//  3. When a parent ends, parentEnded only queues a cascade, because a parent can have more
+//     children than one log entry may change.
+//  4. The following Tick commands run the cascade. notifyChild lets each child continue, or ends it
+//     if the edge's condition can no longer be met.
+//
+// dependency_parent.go keeps the parents' outcomes for their children. The children that a handler
+// spawns as durable steps are a different mechanism; see journal_child.go.
+
 // resolvedParents is the result of resolving a new task's dependencies.
 type resolvedParents struct {
 	parents   []Edge // distinct edges to store with the task
@@ -10,68 +27,84 @@ type resolvedParents struct {
 }
 
 // resolveParents resolves a new task's dependencies against the current state.
-func (m *Machine) resolveParents(t *NewTask) (l resolvedParents, code Code) {
-	if len(t.DependsOn) == 0 && len(t.Edges) == 0 {
-		return l, OK
+func (m *Machine) resolveParents(task *NewTask) (resolved resolvedParents, code Code) {
+	if len(task.DependsOn) == 0 && len(task.Edges) == 0 {
+		return resolved, OK
 	}
-	for _, id := range t.DependsOn {
-		if code := m.resolveParent(&l, t, Edge{Parent: id}); code != OK {
-			return l, code
+
+	for _, id := range task.DependsOn {
+		if code := m.resolveParent(&resolved, task, Edge{Parent: id}); code != OK {
+			return resolved, code
 		}
 	}
-	for _, e := range t.Edges {
-		if code := m.resolveParent(&l, t, e); code != OK {
-			return l, code
+	for _, edge := range task.Edges {
+		if code := m.resolveParent(&resolved, task, edge); code != OK {
+			return resolved, code
 		}
 	}
-	return l, OK
+	return resolved, OK
 }
 
-func (m *Machine) resolveParent(l *resolvedParents, t *NewTask, e Edge) Code {
-	if e.Member != 0 { // member edges are valid only in a graph
+// resolveParent adds one edge of a new task to resolved, or returns the reason for refusing the
+// task.
+func (m *Machine) resolveParent(resolved *resolvedParents, task *NewTask, edge Edge) Code {
+	if edge.Member != 0 { // member edges are valid only in a graph
 		return Invalid
 	}
-	s := m.index.get(e.Parent)
-	live := s != 0
-	ended := !live || m.tasks.at(s).state == DeadLetter
-	completed := !live && t.parentCompleted(e.Parent)
-	switch {
-	case !live && !completed && !t.parentCancelled(e.Parent):
-		return ResolveAgain
-	case !ended:
-		if !slices.Contains(l.waits, e.Parent) {
-			l.waits = append(l.waits, e.Parent)
-		}
-	case e.When.possible(completed):
-	case e.When == OnSuccess:
-		return DependencyFailed
-	case l.notNeeded == 0:
-		l.notNeeded = e.Parent
+
+	slot := m.index.get(edge.Parent)
+	live := slot != 0
+	ended := !live || m.tasks.at(slot).state == DeadLetter
+	completed := !live && task.parentCompleted(edge.Parent)
+	if !live && !completed && !task.parentCancelled(edge.Parent) {
+		return ResolveAgain // the command does not say how the parent has ended
 	}
-	if m.level >= LevelFeatures || len(t.Edges) > 0 {
-		if !slices.ContainsFunc(l.parents, func(p Edge) bool { return p.Parent == e.Parent }) {
-			l.parents = append(l.parents, Edge{Parent: e.Parent, When: e.When})
+
+	switch {
+	case !ended:
+		if !slices.Contains(resolved.waits, edge.Parent) {
+			resolved.waits = append(resolved.waits, edge.Parent)
 		}
+	case edge.When.possible(completed):
+		// The condition is already met.
+	case edge.When == OnSuccess:
+		return DependencyFailed
+	case resolved.notNeeded == 0:
+		resolved.notNeeded = edge.Parent
+	}
+
+	storesEdges := m.level >= LevelFeatures || len(task.Edges) > 0
+	if storesEdges && !resolved.hasEdgeTo(edge.Parent) {
+		resolved.parents = append(resolved.parents, Edge{Parent: edge.Parent, When: edge.When})
 	}
 	return OK
 }
 
-// parentCompleted reports whether the proposer found a parent completed.
-func (t *NewTask) parentCompleted(id ID) bool {
-	return slices.Contains(t.ParentsDone, id) ||
-		slices.ContainsFunc(t.Ended, func(o ParentOutcome) bool { return o.ID == id && o.State == Completed })
+func (p *resolvedParents) hasEdgeTo(parent ID) bool {
+	return slices.ContainsFunc(p.parents, func(edge Edge) bool { return edge.Parent == parent })
 }
 
-func (t *NewTask) parentCancelled(id ID) bool {
-	return slices.ContainsFunc(t.Ended, func(o ParentOutcome) bool { return o.ID == id && o.State == Cancelled })
+// parentCompleted reports whether the proposer found a parent completed.
+func (t *NewTask) parentCompleted(id ID) bool {
+	return slices.Contains(t.ParentsDone, id) || t.listsParentAs(id, Completed)
+}
+
+// parentCancelled reports whether the proposer found a parent cancelled.
+func (t *NewTask) parentCancelled(id ID) bool { return t.listsParentAs(id, Cancelled) }
+
+// listsParentAs reports whether t.Ended has a parent with the given state.
+func (t *NewTask) listsParentAs(id ID, state State) bool {
+	return slices.ContainsFunc(t.Ended, func(outcome ParentOutcome) bool {
+		return outcome.ID == id && outcome.State == state
+	})
 }
 
 // parentOutcome returns the outcome that the proposer found for a finished parent. A parent that is
 // not in Ended has completed.
 func (t *NewTask) parentOutcome(id ID) ParentOutcome {
-	for _, o := range t.Ended {
-		if o.ID == id && o.State.Finished() {
-			return o
+	for _, outcome := range t.Ended {
+		if outcome.ID == id && outcome.State.Finished() {
+			return outcome
 		}
 	}
 	return ParentOutcome{ID: id, State: Completed}
@@ -83,290 +116,178 @@ type blockedChildren struct {
 	waiting  int  // number of children that still wait
 }
 
+// insert adds a child to the list, unless it is already there.
+func (b *blockedChildren) insert(child ID) {
+	if n := len(b.children); n == 0 || b.children[n-1] < child {
+		b.children = append(b.children, child) // a new task has the highest ID
+		return
+	}
+	insertID(&b.children, child) // a retried or imported task has an old ID
+}
+
+// drop removes children[i] by shifting the preceding elements, which is cheap because i is small.
+func (b *blockedChildren) drop(i int) {
+	copy(b.children[1:], b.children[:i])
+	b.children = b.children[1:]
+}
+
+// await registers a blocked task with the parents that it waits for.
+func (m *Machine) await(child ID, parents []ID) {
+	for _, parent := range parents {
+		blocked := m.blockedOn[parent]
+		if blocked == nil {
+			blocked = &blockedChildren{}
+			m.blockedOn[parent] = blocked
+		}
+		blocked.waiting++
+		blocked.insert(child)
+	}
+}
+
+// stopWaiting decrements a parent's count of waiting children. The child stays in the list as a
+// stale entry, until a cascade reaches it or no child waits any more.
+func (m *Machine) stopWaiting(parent ID) {
+	blocked := m.blockedOn[parent]
+	if blocked == nil {
+		return
+	}
+	blocked.waiting--
+	if blocked.waiting == 0 {
+		delete(m.blockedOn, parent)
+	}
+}
+
+// waitsFor reports whether a task is blocked on parent.
+func (m *Machine) waitsFor(rec *record, parent ID) bool {
+	return rec.state == Blocked && slices.Contains(m.coldOf(rec).waits, parent)
+}
+
+// retriedParents returns the parents that a retried dead letter must wait for: those that are live
+// and not dead letters, typically because they were retried too. The other parents are ignored.
+func (m *Machine) retriedParents(cold *cold) (waits []ID) {
+	for _, edge := range cold.parents {
+		slot := m.index.get(edge.Parent)
+		if slot != 0 && m.tasks.at(slot).state != DeadLetter {
+			waits = append(waits, edge.Parent)
+		}
+	}
+	return waits
+}
+
 // cascade is a parent that has ended and whose children have yet to be notified by Ticks.
+//
+// A parent that is a dead letter can be retried before its cascade has run, and get new children.
+// Those must wait for its next end. The cascade recognizes them by their rank, a number from the
+// sequence of task IDs that says when a task began to wait; see Machine.waitsSince.
 type cascade struct {
 	parent ID
 	ok     bool // the parent completed
 	below  ID   // children of this rank or higher wait for a later retry of the parent
 }
 
-// await registers a blocked task with the parents that it waits for.
-func (m *Machine) await(child ID, parents []ID) {
-	for _, p := range parents {
-		f := m.blockedOn[p]
-		if f == nil {
-			f = &blockedChildren{}
-			m.blockedOn[p] = f
-		}
-		f.waiting++
-		if n := len(f.children); n == 0 || f.children[n-1] < child {
-			f.children = append(f.children, child)
-		} else if i, there := slices.BinarySearch(f.children, child); !there { // a retried or imported task has an old ID
-			f.children = slices.Insert(f.children, i, child)
-		}
-	}
-}
-
-// stopWaiting decrements a parent's count of waiting children.
-func (m *Machine) stopWaiting(parent ID) {
-	if f := m.blockedOn[parent]; f != nil {
-		f.waiting--
-		if f.waiting == 0 {
-			delete(m.blockedOn, parent)
-		}
-	}
-}
-
-// parentEnded schedules the notification of a parent's children. ok reports whether the parent
-// completed.
-func (m *Machine) parentEnded(id ID, ok bool) {
+// parentEnded schedules the notification of a parent's children.
+func (m *Machine) parentEnded(id ID, completed bool) {
 	if m.blockedOn[id] != nil {
-		m.cascades = append(m.cascades, cascade{id, ok, m.nextID})
+		m.cascades = append(m.cascades, cascade{parent: id, ok: completed, below: m.nextID})
 	}
 }
 
 // cascadeNotNeeded makes the next Tick cancel a new task that requires the failure of a parent that
 // has already completed.
 func (m *Machine) cascadeNotNeeded(parent ID) {
-	if n := len(m.cascades); n > 0 && m.cascades[n-1].parent == parent && m.cascades[n-1].ok {
-		m.cascades[n-1].below = m.nextID
-		return
+	if n := len(m.cascades); n > 0 {
+		if last := &m.cascades[n-1]; last.parent == parent && last.ok {
+			last.below = m.nextID // extend it to the new task
+			return
+		}
 	}
-	m.cascades = append(m.cascades, cascade{parent, true, m.nextID})
+	m.cascades = append(m.cascades, cascade{parent: parent, ok: true, below: m.nextID})
 }
 
 // stepCascades notifies children, oldest cascade first, until the budget is used up. A child that
 // ends as a result appends its own cascade.
 func (m *Machine) stepCascades() {
 	for len(m.cascades) > 0 {
-		c := m.cascades[0]
-		later := 0 // skipped children that wait for a retry of the parent
-		for f := m.blockedOn[c.parent]; f != nil && later < len(f.children) && f.children[later] < c.below; f = m.blockedOn[c.parent] {
-			s := m.index.get(f.children[later])
-			waiting := s != 0 && m.waitsFor(m.tasks.at(s), c.parent)
-			if waiting && m.waitsSince(m.tasks.at(s)) >= c.below {
-				later++
-				continue
-			}
-			// Stale entries of f.children vanish at a restart, so they must not affect where the
-			// Tick stops, or members would diverge.
-			if m.budget == 0 && (waiting || m.level < LevelFeatures) {
-				return
-			}
-			f.drop(later)
-			if waiting {
-				m.budget--
-				m.notifyChild(s, m.tasks.at(s), c)
-			}
+		complete := m.runCascade(m.cascades[0])
+		if !complete {
+			return
 		}
 		m.cascades = m.cascades[1:]
 	}
 }
 
-// waitsFor reports whether r is blocked on parent.
-func (m *Machine) waitsFor(r *record, parent ID) bool {
-	return r.state == Blocked && slices.Contains(m.coldOf(r).waits, parent)
-}
+// runCascade notifies the children of one parent. It returns false if the budget is used up first.
+func (m *Machine) runCascade(ended cascade) (complete bool) {
+	next := 0 // the children before this index wait for a retry of the parent
+	for {
+		// Notifying a child can delete the parent's list, so it is looked up each time.
+		blocked := m.blockedOn[ended.parent]
+		if blocked == nil || next >= len(blocked.children) {
+			return true
+		}
+		child := blocked.children[next]
+		if child >= ended.below {
+			return true
+		}
 
-// retriedParents returns the parents that a retried dead letter must wait for: those that are live
-// and not dead letters, typically because they were retried too. The other parents are ignored.
-func (m *Machine) retriedParents(c *cold) (waits []ID) {
-	for _, e := range c.parents {
-		if s := m.index.get(e.Parent); s != 0 && m.tasks.at(s).state != DeadLetter {
-			waits = append(waits, e.Parent)
+		slot := m.index.get(child)
+		waiting := slot != 0 && m.waitsFor(m.tasks.at(slot), ended.parent)
+		if waiting && m.waitsSince(m.tasks.at(slot)) >= ended.below {
+			next++
+			continue
+		}
+
+		// Stale entries of the list vanish at a restart, so they must not affect where the Tick
+		// stops, or members would diverge.
+		if m.budget == 0 && (waiting || m.level < LevelFeatures) {
+			return false
+		}
+		blocked.drop(next)
+		if waiting {
+			m.budget--
+			m.notifyChild(slot, m.tasks.at(slot), ended)
 		}
 	}
-	return waits
 }
 
-// drop removes children[i] by shifting the preceding elements, which is cheap because i is small.
-func (f *blockedChildren) drop(i int) {
-	copy(f.children[1:], f.children[:i])
-	f.children = f.children[1:]
-}
-
-func (m *Machine) notifyChild(s slot, r *record, c cascade) {
-	if m.sweep(s, r) {
+// notifyChild applies the end of a parent to a child that is blocked on it.
+func (m *Machine) notifyChild(slot slot, rec *record, ended cascade) {
+	swept := m.sweep(slot, rec) // a purge or cancellation in progress may cover the child
+	if swept {
 		return
 	}
-	cold := m.coldOf(r)
-	if when := cold.whenOf(c.parent); !when.possible(c.ok) {
+
+	cold := m.coldOf(rec)
+	when := cold.whenOf(ended.parent)
+	if !when.possible(ended.ok) {
 		switch {
 		case when == OnFailure:
-			m.toFinished(s, r, Cancelled, ReasonNotNeeded, nil)
+			m.toFinished(slot, rec, Cancelled, ReasonNotNeeded, nil)
 		case cold.onFailure == ParentFailureCancel:
-			m.toFinished(s, r, Cancelled, ReasonDependency, nil)
+			m.toFinished(slot, rec, Cancelled, ReasonDependency, nil)
 		default:
-			m.toDeadLetter(s, r, ReasonDependency)
+			m.toDeadLetter(slot, rec, ReasonDependency)
 		}
 		return
 	}
-	m.touch(s, r)
-	cold.waits = slices.DeleteFunc(cold.waits, func(id ID) bool { return id == c.parent })
-	m.setCold(r, cold)
-	m.stopWaiting(c.parent)
+
+	m.touch(slot, rec)
+	cold.waits = slices.DeleteFunc(cold.waits, func(id ID) bool { return id == ended.parent })
+	m.setCold(rec, cold)
+	m.stopWaiting(ended.parent)
+
 	if len(cold.waits) == 0 {
-		m.toBegunAt(s, r, m.tasks.extra(r).at)
+		runAt := m.tasks.extra(rec).at
+		m.toBegunAt(slot, rec, runAt)
 	}
 }
 
 // whenOf returns the condition of the task's dependency on parent.
 func (c *cold) whenOf(parent ID) EdgeWhen {
-	for _, e := range c.parents {
-		if e.Parent == parent {
-			return e.When
+	for _, edge := range c.parents {
+		if edge.Parent == parent {
+			return edge.When
 		}
 	}
 	return OnSuccess
-}
-
-// maxParentResults limits the total bytes of parent results that a leased task receives.
-const maxParentResults = 256 << 10
-
-// EdgeWhen is the outcome of a parent that lets its child run.
-type EdgeWhen uint8
-
-// The kinds of edges. Their numbers are part of the on-disk formats.
-const (
-	// OnSuccess lets the child run when the parent has completed.
-	OnSuccess EdgeWhen = iota
-	// OnFailure lets the child run when the parent is dead-lettered, cancelled or deleted. If the
-	// parent completes, the child is cancelled.
-	OnFailure
-	// OnAny lets the child run when the parent has ended, with any outcome.
-	OnAny
-
-	edgeWhenCount
-)
-
-var edgeWhenNames = [edgeWhenCount]string{"success", "failure", "any"}
-
-// String returns the name that users see.
-func (w EdgeWhen) String() string {
-	if w < edgeWhenCount {
-		return edgeWhenNames[w]
-	}
-	return "invalid"
-}
-
-// possible reports whether the condition is satisfied by a parent that has ended.
-func (w EdgeWhen) possible(completed bool) bool {
-	return w == OnAny || completed == (w == OnSuccess)
-}
-
-// Edge is a dependency of a task on another.
-type Edge struct {
-	Parent ID
-	// Member identifies the parent by its position in the same graph, starting at 1. It replaces
-	// Parent, whose ID is not yet known.
-	Member uint32
-	When   EdgeWhen
-}
-
-// ParentFailure determines what happens to a task whose parent can no longer complete.
-type ParentFailure uint8
-
-// The policies. Their numbers are part of the on-disk formats.
-const (
-	// ParentFailureDeadLetter makes the task a dead letter.
-	ParentFailureDeadLetter ParentFailure = iota
-	// ParentFailureCancel cancels the task.
-	ParentFailureCancel
-
-	parentFailureCount
-)
-
-var parentFailureNames = [parentFailureCount]string{"dead_letter", "cancel"}
-
-// String returns the name that users see.
-func (p ParentFailure) String() string {
-	if p < parentFailureCount {
-		return parentFailureNames[p]
-	}
-	return "invalid"
-}
-
-// ParentOutcome is the final or current state of a task's parent. State is None if the parent was
-// deleted.
-type ParentOutcome struct {
-	ID     ID
-	Ref    string // its name in its workflow
-	State  State
-	Result []byte
-	// Omitted means that the result was left out because the parents' results together are too large.
-	Omitted bool
-	// ResultOnDisk means that Result is nil and must be read from the state file. It is never part
-	// of a command.
-	ResultOnDisk bool
-}
-
-func (o *ParentOutcome) append(b []byte) []byte {
-	b = appendUint(b, uint64(o.ID))
-	b = append(b, byte(o.State))
-	b = appendBytes(b, o.Ref)
-	b = appendBytes(b, o.Result)
-	return appendBool(b, o.Omitted)
-}
-
-func (o *ParentOutcome) read(r *reader) {
-	o.ID = ID(r.uint())
-	o.State = State(r.byteMax(byte(stateCount - 1)))
-	o.Ref = r.string()
-	o.Result = r.bytes()
-	o.Omitted = r.bool()
-}
-
-func appendEdges(b []byte, edges []Edge) []byte {
-	b = appendUint(b, uint64(len(edges)))
-	for _, e := range edges {
-		b = appendUint(b, uint64(e.Parent))
-		b = appendUint(b, uint64(e.Member))
-		b = append(b, byte(e.When))
-	}
-	return b
-}
-
-func (r *reader) edges() []Edge {
-	n := r.count()
-	if n == 0 {
-		return nil
-	}
-	edges := make([]Edge, n)
-	for i := range edges {
-		edges[i] = Edge{
-			Parent: ID(r.uint()),
-			Member: r.uint32(),
-			When:   EdgeWhen(r.byteMax(byte(edgeWhenCount - 1))),
-		}
-	}
-	return edges
-}
-
-// usesGraph reports whether t sets any of the fields that appendGraph encodes.
-func (t *NewTask) usesGraph() bool {
-	return len(t.Edges) > 0 || len(t.Ended) > 0 || t.OnParentFailure != 0 || t.Ref != ""
-}
-
-// appendGraph encodes the fields for workflows and conditional dependencies.
-func (t *NewTask) appendGraph(b []byte) []byte {
-	b = appendBytes(b, t.Ref)
-	b = append(b, byte(t.OnParentFailure))
-	b = appendEdges(b, t.Edges)
-	b = appendUint(b, uint64(len(t.Ended)))
-	for i := range t.Ended {
-		b = t.Ended[i].append(b)
-	}
-	return b
-}
-
-func (t *NewTask) readGraph(r *reader) {
-	t.Ref = r.string()
-	t.OnParentFailure = ParentFailure(r.byteMax(byte(parentFailureCount - 1)))
-	t.Edges = r.edges()
-	if n := r.count(); n > 0 {
-		t.Ended = make([]ParentOutcome, n)
-		for i := range t.Ended {
-			t.Ended[i].read(r)
-		}
-	}
 }

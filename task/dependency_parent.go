@@ -6,8 +6,27 @@ import (
 	"strings"
 )
 
-// parent is a task that live tasks depend on. Its outcome is kept for those tasks independently of
-// history retention.
+// A task that depends on other tasks (dependency.go) receives their outcomes and results with its
+// lease. By then, those parents have usually left memory, and the retention of their queues may
+// have dropped them from the history. This file therefore keeps the outcome of each parent for as
+// long as it has a live child:
+//
+//  1. addParentRefs counts a child that enters memory.
+//  2. retainOutcome stores the outcome of a parent that leaves memory, as a record of KindParent.
+//  3. Once the state file has that record, evictResults may free the result's copy in memory.
+//  4. releaseParentRefs drops the parent when its last child leaves memory.
+
+const (
+	// maxParentResults limits the total bytes of parent results that a leased task receives.
+	maxParentResults = 256 << 10
+
+	// maxCachedResults is how many bytes of parents' results stay in memory after they are written
+	// to the state file. Completions can't be refused, so without this bound a backlog of workflows
+	// would grow by up to 1 MiB per completed task.
+	maxCachedResults = 4 << 20
+)
+
+// parent is a task that live tasks depend on.
 //
 // Invariant: children counts the live tasks that have an edge to the parent, and the parent exists
 // exactly while that count is positive. The outcome of an ended parent is stored in the state file,
@@ -15,14 +34,18 @@ import (
 // limited by maxCachedResults.
 type parent struct {
 	children uint32
-	ended    bool
-	state    State // None if it was deleted
-	omitted  bool
-	ref      string // its name in its workflow
-	result   ref    // 0 if the result is empty or only on disk
-	length   uint32
-	hash     uint64
+	ended    bool // the task has left memory, and the following fields have its outcome
+
+	state   State  // None if it was deleted
+	omitted bool   // the proposer has left out the result; see ParentOutcome.Omitted
+	ref     string // its name in its workflow
+	result  ref    // in the arena; 0 if the result is empty or only on disk
+	length  uint32 // the size of the result, even if it is only on disk
+	hash    uint64 // its part of parents.sum
 }
+
+// resultOnDisk reports whether only the state file has the result.
+func (p *parent) resultOnDisk() bool { return p.result == 0 && p.length > 0 }
 
 // parents holds the parents of all live tasks.
 type parents struct {
@@ -36,211 +59,208 @@ type parents struct {
 func newParents() parents { return parents{byID: map[ID]*parent{}} }
 
 // addParentRefs registers a task that has entered memory with its parents.
-func (m *Machine) addParentRefs(r *record, edges []Edge) {
+func (m *Machine) addParentRefs(rec *record, edges []Edge) {
 	if len(edges) == 0 {
 		return
 	}
-	r.flags |= flagParents
+
+	rec.flags |= flagParents
 	m.parents.edges += len(edges)
-	for _, e := range edges {
-		p := m.parents.byID[e.Parent]
-		if p == nil {
-			p = &parent{}
-			m.parents.byID[e.Parent] = p
+	for _, edge := range edges {
+		kept := m.parents.byID[edge.Parent]
+		if kept == nil {
+			kept = &parent{}
+			m.parents.byID[edge.Parent] = kept
 		}
-		p.children++
+		kept.children++
 	}
 }
 
-// addNewParentRefs is addParentRefs for a new task. It also stores the outcomes that t carries for
-// parents that have left memory.
-func (m *Machine) addNewParentRefs(r *record, t *NewTask, edges []Edge) {
-	m.addParentRefs(r, edges)
-	for _, e := range edges {
-		if m.index.get(e.Parent) == 0 && !m.parents.byID[e.Parent].ended {
-			o := t.parentOutcome(e.Parent)
-			m.keepOutcome(e.Parent, o.State, o.Ref, o.Result)
-			m.parents.byID[e.Parent].omitted = o.Omitted
-			m.rehashParent(e.Parent, m.parents.byID[e.Parent])
+// addNewParentRefs is addParentRefs for a new task. It also stores the outcomes that the task
+// carries for parents that have left memory.
+func (m *Machine) addNewParentRefs(rec *record, task *NewTask, edges []Edge) {
+	m.addParentRefs(rec, edges)
+	for _, edge := range edges {
+		if m.index.get(edge.Parent) != 0 {
+			continue // it is live
 		}
+		parent := m.parents.byID[edge.Parent]
+		if parent.ended {
+			continue // the outcome is already stored
+		}
+
+		outcome := task.parentOutcome(edge.Parent)
+		m.keepOutcome(edge.Parent, outcome.State, outcome.Ref, outcome.Result)
+		parent.omitted = outcome.Omitted
+		m.rehashParent(edge.Parent, parent)
 	}
 }
 
 // releaseParentRefs unregisters a task that is leaving memory, and drops the parents that have no
 // other children.
-func (m *Machine) releaseParentRefs(r *record) {
-	for _, e := range m.coldOf(r).parents {
-		p := m.parents.byID[e.Parent]
+func (m *Machine) releaseParentRefs(rec *record) {
+	for _, edge := range m.coldOf(rec).parents {
+		parent := m.parents.byID[edge.Parent]
 		m.parents.edges--
-		p.children--
-		if p.children > 0 {
+		parent.children--
+		if parent.children > 0 {
 			continue
 		}
-		if p.ended {
-			m.parents.sum -= p.hash
-			m.dirty.markID(KindParent, uint64(e.Parent))
+
+		if parent.ended {
+			m.parents.sum -= parent.hash
+			m.dirty.markID(KindParent, uint64(edge.Parent))
 		}
-		m.releaseResult(p)
-		delete(m.parents.byID, e.Parent)
+		m.releaseResult(parent)
+		delete(m.parents.byID, edge.Parent)
 	}
 }
 
 // retainOutcome stores the outcome of a task that is leaving memory, if live tasks depend on it.
-func (m *Machine) retainOutcome(r *record, to State, result []byte) {
-	if len(m.parents.byID) == 0 || m.parents.byID[r.id] == nil {
+func (m *Machine) retainOutcome(rec *record, to State, result []byte) {
+	if len(m.parents.byID) == 0 || m.parents.byID[rec.id] == nil {
 		return
 	}
-	if to == None && r.state == DeadLetter { // a deleted dead letter still counts as a dead letter
+
+	// A deleted dead letter still counts as a dead letter.
+	if to == None && rec.state == DeadLetter {
 		to = DeadLetter
 	}
-	_, ref := m.membership(r)
-	m.keepOutcome(r.id, to, ref, result)
+	_, name := m.membership(rec)
+	m.keepOutcome(rec.id, to, name, result)
 }
 
+// keepOutcome stores a copy of the outcome of a registered parent. name is the parent's name in its
+// workflow.
 func (m *Machine) keepOutcome(id ID, state State, name string, result []byte) {
-	p := m.parents.byID[id]
-	p.ended = true
-	p.state = state
-	p.ref = strings.Clone(name)
-	if n := len(result); n > 0 && n <= maxPayload {
-		p.result = m.arena.put(result)
-		p.length = uint32(n)
-		m.resident += n
-		m.parents.cached += n
+	parent := m.parents.byID[id]
+	parent.ended = true
+	parent.state = state
+	parent.ref = strings.Clone(name)
+	if size := len(result); size > 0 && size <= maxPayload {
+		parent.result = m.arena.put(result)
+		parent.length = uint32(size)
+		m.resident += size
+		m.parents.cached += size
 	}
-	m.rehashParent(id, p)
+	m.rehashParent(id, parent)
+
 	if !m.loading {
 		m.dirty.markID(KindParent, uint64(id))
 		m.dirty.bytes += recordOverhead + len(result)
 	}
 }
 
-func (m *Machine) rehashParent(id ID, p *parent) {
-	m.parents.sum -= p.hash
-	o := m.outcomeOf(id, p)
-	m.scratch = o.append(m.scratch[:0])
-	p.hash = hashOf(uint64(id), m.scratch)
-	m.parents.sum += p.hash
+// rehashParent updates an ended parent's part of the state hash. Its result must be in memory.
+func (m *Machine) rehashParent(id ID, parent *parent) {
+	m.parents.sum -= parent.hash
+	outcome := m.outcomeOf(id, parent)
+	m.scratch = outcome.append(m.scratch[:0])
+	parent.hash = hashOf(uint64(id), m.scratch)
+	m.parents.sum += parent.hash
 }
 
-// outcomeOf returns the outcome of an ended parent. The result aliases the arena.
-func (m *Machine) outcomeOf(id ID, p *parent) ParentOutcome {
-	o := ParentOutcome{ID: id, Ref: p.ref, State: p.state, Omitted: p.omitted}
-	if p.result != 0 {
-		o.Result = m.arena.get(p.result, int(p.length))
+// outcomeOf returns the outcome of an ended parent. The result aliases the arena, and is nil if it
+// is only on disk.
+func (m *Machine) outcomeOf(id ID, parent *parent) ParentOutcome {
+	outcome := ParentOutcome{
+		ID:      id,
+		Ref:     parent.ref,
+		State:   parent.state,
+		Omitted: parent.omitted,
 	}
-	return o
+	if parent.result != 0 {
+		outcome.Result = m.arena.get(parent.result, int(parent.length))
+	}
+	return outcome
 }
 
 // Parents returns the final or current states of a live task's parents, in the order of its
 // dependencies. It includes up to 256 KiB of results in total.
 func (m *Machine) Parents(id ID) []ParentOutcome {
-	s := m.index.get(id)
-	if s == 0 {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return nil
 	}
-	return m.outcomes(m.tasks.at(s), map[ID][]byte{})
+	return m.outcomes(m.tasks.at(slot), map[ID][]byte{})
 }
 
-// outcomes implements Parents. Calls that pass the same map as copies share one copy of each result.
-func (m *Machine) outcomes(r *record, copies map[ID][]byte) []ParentOutcome {
-	if r.flags&flagParents == 0 {
+// outcomes implements Parents. Calls that pass the same map as copies share one copy of each
+// result.
+func (m *Machine) outcomes(rec *record, copies map[ID][]byte) []ParentOutcome {
+	if rec.flags&flagParents == 0 {
 		return nil
 	}
-	edges := m.coldOf(r).parents
-	out := make([]ParentOutcome, len(edges))
-	remaining := maxParentResults
-	for i, e := range edges {
-		if s := m.index.get(e.Parent); s != 0 {
-			live := m.tasks.at(s)
+
+	edges := m.coldOf(rec).parents
+	outcomes := make([]ParentOutcome, len(edges))
+	bytesLeft := maxParentResults
+	for i, edge := range edges {
+		if slot := m.index.get(edge.Parent); slot != 0 {
+			live := m.tasks.at(slot)
 			_, name := m.membership(live)
-			out[i] = ParentOutcome{ID: e.Parent, Ref: strings.Clone(name), State: live.state}
+			outcomes[i] = ParentOutcome{
+				ID:    edge.Parent,
+				Ref:   strings.Clone(name),
+				State: live.state,
+			}
 			continue
 		}
-		p := m.parents.byID[e.Parent]
-		o := m.outcomeOf(e.Parent, p)
-		if p.resultOnDisk() {
-			o.ResultOnDisk = int(p.length) <= remaining
-			if o.ResultOnDisk {
-				remaining -= int(p.length)
-			} else {
-				o.Omitted = true
-			}
-		}
-		if len(o.Result) > remaining {
-			o.Result = nil
-			o.Omitted = true
-		}
-		if n := len(o.Result); n > 0 {
-			remaining -= n
-			if copies[o.ID] == nil {
-				copies[o.ID] = slices.Clone(o.Result)
-			}
-			o.Result = copies[o.ID]
-		}
-		out[i] = o
+
+		outcome, size := m.copyParentOutcome(edge.Parent, bytesLeft, copies)
+		outcomes[i] = outcome
+		bytesLeft -= size
 	}
-	return out
+	return outcomes
 }
 
-// appendParent encodes a parent's outcome for the state file. It returns nil if no outcome is stored.
-func (m *Machine) appendParent(b []byte, id ID) []byte {
-	p := m.parents.byID[id]
-	if p == nil || !p.ended {
-		return nil
-	}
-	o := m.outcomeOf(id, p)
-	b = append(b, recordVersion)
-	return o.append(b)
-}
+// copyParentOutcome returns the outcome of an ended parent, and the size of the result that it
+// includes. A result of more than limit bytes is omitted. A result on disk counts like one in
+// memory, because the caller will read it.
+func (m *Machine) copyParentOutcome(id ID, limit int, copies map[ID][]byte) (ParentOutcome, int) {
+	parent := m.parents.byID[id]
+	outcome := m.outcomeOf(id, parent)
+	size := int(parent.length)
 
-// readParent loads a parent's outcome from the state file.
-func (m *Machine) readParent(id ID, b []byte) error {
-	r := reader{b: b}
-	version := r.byte()
-	var o ParentOutcome
-	o.read(&r)
-	if r.done() != nil || version != recordVersion || o.ID != id || len(o.Result) > maxPayload ||
-		(o.State != None && o.State != DeadLetter && !o.State.Finished()) {
-		return errCorrupt
-	}
-	p := &parent{omitted: o.Omitted}
-	m.parents.byID[id] = p
-	m.keepOutcome(id, o.State, o.Ref, o.Result)
-	return nil
-}
-
-// checkParents reports whether every loaded parent has a child, and is either live or has a stored
-// outcome.
-func (m *Machine) checkParents() bool {
-	for id, p := range m.parents.byID {
-		if p.children == 0 || p.ended == (m.index.get(id) != 0) {
-			return false
+	switch {
+	case size > limit:
+		outcome.Result = nil
+		outcome.Omitted = true
+		return outcome, 0
+	case parent.resultOnDisk():
+		outcome.ResultOnDisk = true
+	case size > 0:
+		if copies[id] == nil {
+			copies[id] = slices.Clone(outcome.Result)
 		}
+		outcome.Result = copies[id]
 	}
-	return true
+	return outcome, size
 }
-
-// maxCachedResults is how many bytes of parents' results stay in memory after they are written to
-// the state file. Completions can't be refused, so without this bound a backlog of workflows would
-// grow by up to 1 MiB per completed task.
-const maxCachedResults = 4 << 20
-
-// resultOnDisk reports whether only the state file has the result.
-func (p *parent) resultOnDisk() bool { return p.result == 0 && p.length > 0 }
 
 // releaseResult frees the in-memory copy of a result, if there is one.
-func (m *Machine) releaseResult(p *parent) {
-	if p.result == 0 {
+func (m *Machine) releaseResult(parent *parent) {
+	if parent.result == 0 {
 		return
 	}
-	m.resident -= int(p.length)
-	m.parents.cached -= int(p.length)
-	m.arena.release(p.result)
-	p.result = 0
+	m.resident -= int(parent.length)
+	m.parents.cached -= int(parent.length)
+	m.arena.release(parent.result)
+	parent.result = 0
 }
 
-// evictResult frees a result that the state file has, if too many result bytes are cached.
+// evictResults calls evictResult for the parents in a committed checkpoint, newest first, because
+// their children are leased last.
+func (m *Machine) evictResults(committed []Record) {
+	for i := len(committed) - 1; i >= 0 && m.parents.cached > maxCachedResults; i-- {
+		if saved := &committed[i]; saved.Kind == KindParent && saved.Value != nil {
+			m.evictResult(saved.Key)
+		}
+	}
+}
+
+// evictResult frees a result that the state file has under key, if too many result bytes are
+// cached.
 //
 // Invariant: the record of an evicted result is never encoded again, because an outcome does not
 // change until it is deleted.
@@ -248,33 +268,70 @@ func (m *Machine) evictResult(key []byte) {
 	if m.parents.cached <= maxCachedResults {
 		return
 	}
+
 	id := binary.BigEndian.Uint64(key)
 	if _, changed := m.dirty.records.has[recordKey{kind: KindParent, id: id}]; changed {
-		return
+		return // the next checkpoint will encode it
 	}
-	if p := m.parents.byID[ID(id)]; p != nil {
-		m.releaseResult(p)
+	if parent := m.parents.byID[ID(id)]; parent != nil {
+		m.releaseResult(parent)
 	}
 }
 
-// evictResults calls evictResult for the parents in a committed checkpoint, newest first, because
-// their children are leased last.
-func (m *Machine) evictResults(committed []Record) {
-	for i := len(committed) - 1; i >= 0 && m.parents.cached > maxCachedResults; i-- {
-		if r := &committed[i]; r.Kind == KindParent && r.Value != nil {
-			m.evictResult(r.Key)
-		}
+// appendParent encodes a parent's outcome for the state file. It returns nil if no outcome is
+// stored.
+func (m *Machine) appendParent(b []byte, id ID) []byte {
+	parent := m.parents.byID[id]
+	if parent == nil || !parent.ended {
+		return nil
 	}
+	outcome := m.outcomeOf(id, parent)
+	b = append(b, recordVersion)
+	return outcome.append(b)
+}
+
+// decodeParentRecord decodes the output of appendParent. The outcome aliases the record.
+func decodeParentRecord(record []byte) (ParentOutcome, error) {
+	r := reader{b: record}
+	version := r.byte()
+	var outcome ParentOutcome
+	outcome.read(&r)
+	if r.done() != nil || version != recordVersion {
+		return ParentOutcome{}, errCorrupt
+	}
+	return outcome, nil
 }
 
 // ReadParentResult returns the result in a record of KindParent. The result aliases the record.
 func ReadParentResult(record []byte) ([]byte, error) {
-	r := reader{b: record}
-	version := r.byte()
-	var o ParentOutcome
-	o.read(&r)
-	if r.done() != nil || version != recordVersion {
-		return nil, errCorrupt
+	outcome, err := decodeParentRecord(record)
+	return outcome.Result, err
+}
+
+// readParent loads a parent's outcome from the state file.
+func (m *Machine) readParent(id ID, record []byte) error {
+	outcome, err := decodeParentRecord(record)
+	if err != nil {
+		return err
 	}
-	return o.Result, nil
+	hasEnded := outcome.State == None || outcome.State == DeadLetter || outcome.State.Finished()
+	if outcome.ID != id || len(outcome.Result) > maxPayload || !hasEnded {
+		return errCorrupt
+	}
+
+	m.parents.byID[id] = &parent{omitted: outcome.Omitted}
+	m.keepOutcome(id, outcome.State, outcome.Ref, outcome.Result)
+	return nil
+}
+
+// checkParents reports whether every loaded parent has a child, and is either live or has a stored
+// outcome.
+func (m *Machine) checkParents() bool {
+	for id, parent := range m.parents.byID {
+		live := m.index.get(id) != 0
+		if parent.children == 0 || parent.ended == live {
+			return false
+		}
+	}
+	return true
 }

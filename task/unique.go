@@ -7,9 +7,30 @@ import (
 	"strings"
 )
 
+// A unique key prevents duplicates within a queue. The task that was enqueued with a key is its
+// holder until it finishes, is deleted or becomes a dead letter. If the task has a window, the key
+// stays taken for at least that long after the enqueue, even if the holder ends earlier.
+//
+// The UniqueMode of a new task says what happens if its key is taken. The task is refused, the
+// holder is returned in its place, the holder is replaced, or the holder is debounced: it gets the
+// new task's payload and is postponed.
+//
+// An enqueue first tries debounce. Otherwise claim decides, and takeKey makes the new task the
+// holder. The key's entry is dropped by releaseUnique when the holder ends, or by windowEnded when
+// the window does, whichever is later.
+
 // uniqueKey is the first half of the SHA-256 of a queue number and a user's key. The hash makes
 // deliberate collisions impractical, and the type contains no pointer.
 type uniqueKey [16]byte
+
+func makeUniqueKey(queue uint32, key string) uniqueKey {
+	const queueBytes = 4
+	b := make([]byte, queueBytes, queueBytes+len(key))
+	binary.BigEndian.PutUint32(b, queue)
+	b = append(b, key...)
+	sum := sha256.Sum256(b)
+	return uniqueKey(sum[:len(uniqueKey{})])
+}
 
 // uniqueEntry records the holder of a unique key.
 //
@@ -20,85 +41,118 @@ type uniqueEntry struct {
 	until  Time // end of its window, or 0
 }
 
-func makeUniqueKey(queue uint32, key string) uniqueKey {
-	b := make([]byte, 4, 4+len(key))
-	binary.BigEndian.PutUint32(b, queue)
-	sum := sha256.Sum256(append(b, key...))
-	return uniqueKey(sum[:16])
-}
-
 // claim decides whether a new task may take a key, without changing anything. If free is false,
 // resp is the response for the new task. Otherwise victim is the task that must first give up the
 // key, or 0.
 func (m *Machine) claim(key uniqueKey, mode UniqueMode) (resp Item, victim slot, free bool) {
-	e, taken := m.unique[key]
+	entry, taken := m.unique[key]
 	if !taken {
 		return Item{}, 0, true
 	}
-	return m.claimOf(e, !m.hasKey(e.holder, key), mode)
+	ended := !m.hasKey(entry.holder, key)
+	return m.claimOf(entry, ended, mode)
 }
 
-// isRerun reports whether t is a retry of the ended task whose window still holds the key. An
-// explicit retry may take the key despite the window.
-func (m *Machine) isRerun(key uniqueKey, t *NewTask) bool {
-	e, taken := m.unique[key]
-	return taken && t.RetryOf == e.holder && !m.hasKey(e.holder, key) && m.level >= levelRetryInUniqueWindow
-}
-
-// claimOf is like claim, for a key with the entry e. ended reports whether the key's holder has
+// claimOf is like claim, for a key with the given entry. ended says whether the key's holder has
 // ended.
-func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (resp Item, victim slot, free bool) {
-	if ended && e.until <= m.now {
+func (m *Machine) claimOf(
+	entry uniqueEntry, ended bool, mode UniqueMode,
+) (resp Item, victim slot, free bool) {
+	// The window of an ended holder does not keep out a task that would replace or debounce it.
+	ignoresWindow := mode == UniqueReplace || mode == UniqueDebounce
+	if ended && (entry.until <= m.now || ignoresWindow) {
 		return Item{}, 0, true
 	}
+
 	switch mode {
 	case UniqueReturn:
-		return Item{ID: e.holder, Code: Existing}, 0, false
+		return Item{ID: entry.holder, Code: Existing}, 0, false
 	case UniqueReplace:
-		if ended {
-			return Item{}, 0, true
-		}
-		if s := m.index.get(e.holder); !m.isInProgress(m.tasks.at(s)) {
-			return Item{}, s, true
+		holder := m.index.get(entry.holder)
+		if !m.isInProgress(m.tasks.at(holder)) {
+			return Item{}, holder, true
 		}
 	case UniqueDebounce: // Machine.debounce has already handled a holder that keeps the key
-		if ended {
-			return Item{}, 0, true
-		}
-		return Item{}, m.index.get(e.holder), true
+		return Item{}, m.index.get(entry.holder), true
 	}
-	return Item{ID: e.holder, Code: UniqueTaken}, 0, false
+	return Item{ID: entry.holder, Code: UniqueTaken}, 0, false
+}
+
+// isRerun reports whether a new task is a retry of the ended task whose window still holds the key.
+// An explicit retry may take the key despite the window.
+func (m *Machine) isRerun(key uniqueKey, task *NewTask) bool {
+	entry, taken := m.unique[key]
+	if !taken || m.level < levelRetryInUniqueWindow {
+		return false
+	}
+	return task.RetryOf == entry.holder && !m.hasKey(entry.holder, key)
+}
+
+// hasKey reports whether the task is live and holds the key. Comparing the key matters: a dead
+// letter that was moved and retried holds its key in the new queue, while its window may continue
+// in the old queue.
+func (m *Machine) hasKey(id ID, key uniqueKey) bool {
+	slot := m.index.get(id)
+	if slot == 0 {
+		return false
+	}
+	rec := m.tasks.at(slot)
+	return rec.flags&flagHoldsUnique != 0 && m.hashedUniqueKeyOf(rec) == key
+}
+
+// hashedUniqueKeyOf returns the task's key in the queue that it is in now.
+func (m *Machine) hashedUniqueKeyOf(rec *record) uniqueKey {
+	return makeUniqueKey(m.tasks.shape(rec).queue, m.coldOf(rec).uniqueKey)
+}
+
+// isKeyTakenByOther reports whether a task other than id holds the key, or has an open window on
+// it.
+func (m *Machine) isKeyTakenByOther(key uniqueKey, id ID) bool {
+	entry, taken := m.unique[key]
+	if !taken || entry.holder == id {
+		return false
+	}
+	return entry.until > m.now || m.hasKey(entry.holder, key)
 }
 
 // KeyWindow returns the holder of a unique key and the end of the key's window. Both are 0 unless a
 // window is open.
 func (m *Machine) KeyWindow(queue, key string) (holder ID, until Time) {
-	if q := m.queueNames[queue]; q != nil {
-		if e := m.unique[makeUniqueKey(q.number, key)]; e.until > m.now {
-			return e.holder, e.until
-		}
+	named := m.queueNames[queue]
+	if named == nil {
+		return 0, 0
 	}
-	return 0, 0
+	entry := m.unique[makeUniqueKey(named.number, key)]
+	if entry.until <= m.now {
+		return 0, 0
+	}
+	return entry.holder, entry.until
 }
 
-// takeKey makes the task id the holder of a key in q.
-func (m *Machine) takeKey(q *queue, key uniqueKey, id ID, window Duration) {
-	if dead := m.keptKeys[key]; dead != 0 && !m.loading {
-		s := m.index.get(dead)
-		m.dropKeptKey(s, m.tasks.at(s))
+// takeKey makes the task id the holder of a key in a queue. window counts from now, and there is
+// none unless it is positive.
+func (m *Machine) takeKey(queue *queue, key uniqueKey, id ID, window Duration) {
+	// A dead letter receives the messages for its former key only until the key has a new holder.
+	if deadLetter := m.keptKeys[key]; deadLetter != 0 && !m.loading {
+		slot := m.index.get(deadLetter)
+		m.dropKeptKey(slot, m.tasks.at(slot))
 	}
-	e := uniqueEntry{holder: id}
+
+	entry := uniqueEntry{holder: id}
 	if window > 0 {
-		e.until = after(m.now, window)
-		if m.level >= levelIdleQueueEviction && !m.loading && e.until > q.keysUntil {
-			q.keysUntil = e.until
-			m.touchQueue(q)
+		entry.until = after(m.now, window)
+
+		// An idle queue must not be evicted while it has an open window.
+		if m.level >= levelIdleQueueEviction && !m.loading && entry.until > queue.keysUntil {
+			queue.keysUntil = entry.until
+			m.touchQueue(queue)
 		}
-		m.alarms.push(alarm{at: e.until, kind: alarmUnique, key: key})
+		m.alarms.push(alarm{at: entry.until, kind: alarmUnique, key: key})
 	}
-	m.unique[key] = e
+	m.unique[key] = entry
+
 	if m.meter.mode == meterAll {
-		m.meterWindow(key, q.name)
+		m.meterWindow(key, queue.name)
 	}
 	if !m.loading {
 		m.dirty.markUnique(key)
@@ -108,50 +162,53 @@ func (m *Machine) takeKey(q *queue, key uniqueKey, id ID, window Duration) {
 // protectUniqueWindows prevents the eviction of any queue until all existing unique windows have
 // ended. Keys are hashed, so the queue of a window is unknown.
 func (m *Machine) protectUniqueWindows() {
-	last := Time(0)
-	for _, e := range m.unique {
-		last = max(last, e.until)
+	var lastEnd Time
+	for _, entry := range m.unique {
+		lastEnd = max(lastEnd, entry.until)
 	}
-	if last <= m.now {
+	if lastEnd <= m.now {
 		return
 	}
-	for q := range m.allQueues() {
-		q.keysUntil = last
-		m.touchQueue(q)
+
+	for queue := range m.allQueues() {
+		queue.keysUntil = lastEnd
+		m.touchQueue(queue)
 	}
 }
 
 // releaseUnique releases the key of a task that has ended. The key's entry remains until the key's
 // window ends.
-func (m *Machine) releaseUnique(r *record) {
-	if r.flags&flagHoldsUnique == 0 {
+func (m *Machine) releaseUnique(rec *record) {
+	if rec.flags&flagHoldsUnique == 0 {
 		return
 	}
-	m.tasks.setUnique(r, false)
-	key := makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey)
-	e := m.unique[key]
-	if e.holder != r.id {
+	m.tasks.setUnique(rec, false /* holds */)
+
+	key := m.hashedUniqueKeyOf(rec)
+	entry := m.unique[key]
+	if entry.holder != rec.id {
 		return
 	}
 	m.dirty.markUnique(key)
-	if e.until <= m.now {
+	if entry.until <= m.now {
 		m.dropKey(key)
 	}
 }
 
 // retakeUnique gives a retried dead letter its key again if the key is available. Otherwise the
 // task runs without it.
-func (m *Machine) retakeUnique(r *record, c *cold) {
-	if c.uniqueKey == "" {
+func (m *Machine) retakeUnique(rec *record, cold *cold) {
+	if cold.uniqueKey == "" {
 		return
 	}
-	key := makeUniqueKey(m.tasks.shape(r).queue, c.uniqueKey)
-	e, taken := m.unique[key]
-	if taken && e.holder != r.id && (e.until > m.now || m.hasKey(e.holder, key)) {
+	key := makeUniqueKey(m.tasks.shape(rec).queue, cold.uniqueKey)
+	if m.isKeyTakenByOther(key, rec.id) {
 		return
 	}
-	m.tasks.setUnique(r, true)
-	m.takeKey(m.queueOf(r), key, r.id, c.windowEnd(r.enqueued)-m.now)
+
+	m.tasks.setUnique(rec, true /* holds */)
+	windowLeft := cold.windowEnd(rec.enqueued) - m.now
+	m.takeKey(m.queueOf(rec), key, rec.id, windowLeft)
 }
 
 // windowEnd returns the time until which a task's key stays taken even if the task ends, or 0 if it
@@ -163,23 +220,11 @@ func (c *cold) windowEnd(enqueued Time) Time {
 	return after(enqueued, c.uniqueWindow)
 }
 
-// hasKey reports whether the task is live and holds the key. Comparing the key matters: a dead
-// letter that was moved and retried holds its key in the new queue, while its window may continue
-// in the old queue.
-func (m *Machine) hasKey(id ID, key uniqueKey) bool {
-	s := m.index.get(id)
-	if s == 0 {
-		return false
-	}
-	r := m.tasks.at(s)
-	return r.flags&flagHoldsUnique != 0 && makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey) == key
-}
-
-// windowEnded drops the entry of a key whose window and holder have both ended, and reports whether
-// it did.
+// windowEnded handles the alarm at the end of a window. It drops the key's entry if its window and
+// holder have both ended, and reports whether it did.
 func (m *Machine) windowEnded(key uniqueKey, firedAt Time) bool {
-	e, ok := m.unique[key]
-	if !ok || m.firedEarly(firedAt, e.until) || m.hasKey(e.holder, key) {
+	entry, ok := m.unique[key]
+	if !ok || m.firedEarly(firedAt, entry.until) || m.hasKey(entry.holder, key) {
 		return false
 	}
 	m.dropKey(key)
@@ -187,72 +232,84 @@ func (m *Machine) windowEnded(key uniqueKey, firedAt Time) bool {
 	return true
 }
 
-// isOtherKind reports whether data that was encoded for t must not be given to r.
-func (m *Machine) isOtherKind(r *record, t *NewTask) bool {
-	return m.level >= levelPayloadKeepsMeaning && m.kindOf(r) != t.Kind
-}
-
-// isBeyondTemplate reports whether r would pass the payload of a scoped template to a queue that
-// the template does not name. Its author was authorized only for the queues that it names.
-func (m *Machine) isBeyondTemplate(r *record, t *NewTask) bool {
-	if !t.Scoped {
-		return false
-	}
-	queue := first(m.coldOf(r).handler.Queue, t.Queue)
-	return queue != t.Queue && queue != t.OnFailure.Queue
-}
-
-// yieldsKey reports whether r, the live holder of a key, continues unchanged and without the key
-// when t is enqueued with it.
-func (m *Machine) yieldsKey(r *record, t *NewTask) bool {
-	return t.UniqueMode == UniqueDebounce && (m.isInProgress(r) || m.isOtherKind(r, t) || m.isBeyondTemplate(r, t))
-}
-
-// DebouncedBy returns the task that would receive the payload of t, or 0.
-func (m *Machine) DebouncedBy(t *NewTask) ID {
-	q := m.queueNames[t.Queue]
-	if q == nil || t.UniqueMode != UniqueDebounce {
-		return 0
-	}
-	return m.debouncedHolder(makeUniqueKey(q.number, t.UniqueKey), t)
-}
-
-// debouncedHolder returns the live holder of a key, or 0 if there is none or it yields the key to t.
-func (m *Machine) debouncedHolder(key uniqueKey, t *NewTask) ID {
-	e, taken := m.unique[key]
-	if !taken || !m.hasKey(e.holder, key) {
-		return 0
-	}
-	if m.yieldsKey(m.tasks.at(m.index.get(e.holder)), t) {
-		return 0
-	}
-	return e.holder
-}
-
-// debounce gives the waiting holder of a key the payload, labels and cost of t, postpones it and
-// restarts its GiveUpAfter period. The holder's other options are unchanged. It returns false if
-// the key has no holder or the holder yields it.
-func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
-	holder := m.debouncedHolder(key, t)
+// debounce gives the waiting holder of a key the payload, labels and cost of a new task, postpones
+// it and restarts its GiveUpAfter period. The holder's other options are unchanged. It returns
+// false if the key has no holder or the holder yields it.
+func (m *Machine) debounce(queue *queue, key uniqueKey, task *NewTask) (Item, bool) {
+	holder := m.debouncedHolder(key, task)
 	if holder == 0 {
 		return Item{}, false
 	}
-	s := m.index.get(holder)
-	r := m.tasks.at(s)
-	if !q.admitsPayloadChange(r, len(t.Payload)) {
-		return Item{ID: r.id, Code: QueueFull}, true
+	slot := m.index.get(holder)
+	rec := m.tasks.at(slot)
+	if !queue.admitsPayloadChange(rec, len(task.Payload)) {
+		return Item{ID: rec.id, Code: QueueFull}, true
 	}
-	m.touch(s, r)
-	m.replacePayload(q, r, t.Payload)
-	c := m.coldOf(r)
-	if labels := m.debouncedLabels(c.labels, t.Labels); !slices.Equal(c.labels, labels) || c.cost != t.Cost {
-		c.cost = t.Cost
-		c.labels = labels
-		m.setCold(r, c)
-		m.summaryIndex.setLabels(s, m.labelBitsOf(r))
+
+	m.touch(slot, rec)
+	m.replacePayload(queue, rec, task.Payload)
+
+	cold := m.coldOf(rec)
+	labels := m.debouncedLabels(cold.labels, task.Labels)
+	if !slices.Equal(cold.labels, labels) || cold.cost != task.Cost {
+		cold.cost = task.Cost
+		cold.labels = labels
+		m.setCold(rec, cold)
+		m.summaryIndex.setLabels(slot, m.labelBitsOf(rec))
 	}
-	m.postpone(s, r, t)
-	return Item{ID: r.id, Code: Existing, State: r.state}, true
+
+	m.postpone(slot, rec, task)
+	return Item{ID: rec.id, Code: Existing, State: rec.state}, true
+}
+
+// DebouncedBy returns the task that would receive the payload of a new task, or 0.
+func (m *Machine) DebouncedBy(task *NewTask) ID {
+	queue := m.queueNames[task.Queue]
+	if queue == nil || task.UniqueMode != UniqueDebounce {
+		return 0
+	}
+	key := makeUniqueKey(queue.number, task.UniqueKey)
+	return m.debouncedHolder(key, task)
+}
+
+// debouncedHolder returns the live holder of a key, or 0 if there is none or it yields the key to
+// the new task.
+func (m *Machine) debouncedHolder(key uniqueKey, task *NewTask) ID {
+	entry, taken := m.unique[key]
+	if !taken || !m.hasKey(entry.holder, key) {
+		return 0
+	}
+	slot := m.index.get(entry.holder)
+	if m.yieldsKey(m.tasks.at(slot), task) {
+		return 0
+	}
+	return entry.holder
+}
+
+// yieldsKey reports whether the live holder of a key continues unchanged and without the key when a
+// new task is enqueued with it.
+func (m *Machine) yieldsKey(holder *record, task *NewTask) bool {
+	if task.UniqueMode != UniqueDebounce {
+		return false
+	}
+	return m.isInProgress(holder) || m.isOtherKind(holder, task) || m.isBeyondTemplate(holder, task)
+}
+
+// isOtherKind reports whether an existing task must not get data that was encoded for a new one,
+// because their kinds differ.
+func (m *Machine) isOtherKind(existing *record, task *NewTask) bool {
+	return m.level >= levelPayloadKeepsMeaning && m.kindOf(existing) != task.Kind
+}
+
+// isBeyondTemplate reports whether the holder's failure handler would pass the payload of a scoped
+// template to a queue that the template does not name. The template's author was authorized only
+// for the queues that it names.
+func (m *Machine) isBeyondTemplate(holder *record, template *NewTask) bool {
+	if !template.Scoped {
+		return false
+	}
+	handlerQueue := first(m.coldOf(holder).handler.Queue, template.Queue)
+	return handlerQueue != template.Queue && handlerQueue != template.OnFailure.Queue
 }
 
 // typesLabel is the prefix of the labels in which the TypeScript SDK describes a payload. They
@@ -261,44 +318,56 @@ const typesLabel = "rowlock.types"
 
 // debouncedLabels returns a task's labels after a debounce with the given labels.
 func (m *Machine) debouncedLabels(old, given []Label) []Label {
-	switch {
-	case m.level < levelPayloadKeepsMeaning:
+	if m.level < levelPayloadKeepsMeaning {
 		return old
-	case m.level < levelDebounceKeepsLabels || len(given) > 0:
+	}
+	if m.level < levelDebounceKeepsLabels || len(given) > 0 {
 		return given
 	}
-	return slices.DeleteFunc(slices.Clone(old), func(l Label) bool { return strings.HasPrefix(l.Key, typesLabel) })
+
+	kept := slices.Clone(old)
+	return slices.DeleteFunc(kept, func(label Label) bool {
+		return strings.HasPrefix(label.Key, typesLabel)
+	})
 }
 
-// postpone moves a debounced task to the run time of t, but no later than t.MaxWait after the
-// task's own enqueue, and no earlier than the end of its backoff. A pending task that has reached
-// MaxWait keeps its position, because continuous debouncing would otherwise starve it.
-func (m *Machine) postpone(s slot, r *record, t *NewTask) {
-	at := t.runAt(m.now)
-	x := m.tasks.extra(r)
-	basis := basisLater
-	if t.MaxWait > 0 {
-		at = min(at, after(r.enqueued, t.MaxWait))
+// postpone moves a debounced task to the run time of the new task, but no later than task.MaxWait
+// after its own enqueue, and no earlier than the end of its backoff. A pending task that has
+// reached MaxWait keeps its position, because continuous debouncing would otherwise starve it.
+func (m *Machine) postpone(slot slot, rec *record, task *NewTask) {
+	requested := task.runAt(m.now)
+	runAt := requested
+	if task.MaxWait > 0 {
+		runAt = min(requested, after(rec.enqueued, task.MaxWait))
 	}
-	if at < t.runAt(m.now) && m.level >= LevelJumps {
+
+	// The basis says what the run time was computed from, in case the state time is set back.
+	basis := basisLater
+	if runAt < requested && m.level >= LevelJumps {
 		basis = basisEnqueue
 	}
-	m.restartGiveUp(s, r, t.GiveUpAfter, at, t.Delay)
+
+	extra := m.tasks.extra(rec)
+	m.restartGiveUp(slot, rec, task.GiveUpAfter, runAt, task.Delay)
 	switch {
-	case r.state == Blocked:
-		m.moveExpiry(r, at)
-		m.noteBasis(r, t.Delay, basis)
-		m.tasks.setAt(r, at) // the task's run time once it is unblocked
-		m.timers.set(s, m.deadline(r))
-	case r.state == Scheduled && x.failures > 0 && x.at > at:
-	case at > m.now:
-		m.leave(s, r)
-		m.moveExpiry(r, at)
-		m.noteBasis(r, t.Delay, basis)
-		m.tasks.setAt(r, at)
-		m.transit(s, r, Scheduled)
-	case r.state == Scheduled:
-		m.moveExpiry(r, at)
-		m.toPending(s, r)
+	case rec.state == Blocked:
+		m.moveExpiry(rec, runAt)
+		m.noteBasis(rec, task.Delay, basis)
+		m.tasks.setAt(rec, runAt) // the task's run time once it is unblocked
+		m.timers.set(slot, m.deadline(rec))
+
+	case rec.state == Scheduled && extra.failures > 0 && extra.at > runAt:
+		// Its backoff ends later.
+
+	case runAt > m.now:
+		m.leave(slot, rec)
+		m.moveExpiry(rec, runAt)
+		m.noteBasis(rec, task.Delay, basis)
+		m.tasks.setAt(rec, runAt)
+		m.transit(slot, rec, Scheduled)
+
+	case rec.state == Scheduled:
+		m.moveExpiry(rec, runAt)
+		m.toPending(slot, rec)
 	}
 }
