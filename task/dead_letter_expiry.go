@@ -1,38 +1,55 @@
 package task
 
-// deadLetterExpiry deletes the dead letters that have outlived their queue's DeadLetterRetention.
-// It makes passes over the live tasks, which costs a dead letter no memory and lets a new setting
-// apply to the existing ones.
+// A dead letter is a task that has failed permanently. It stays in memory so that an operator can
+// inspect or retry it. This file deletes the dead letters that have outlived their queue's
+// DeadLetterRetention.
+//
+// A dead letter has no timer. Instead, the machine makes passes over the live tasks by ascending
+// ID, which costs a dead letter no memory and lets a new setting apply to the existing ones. A pass
+// is spread over several Tick commands. The next pass is planned for the earliest expiry among the
+// dead letters that this one has kept, and those that have been added since.
+
+// deadLetterExpiry is the state of the passes. It is part of the replicated state.
 type deadLetterExpiry struct {
 	due    Time // when the next pass starts, or 0 if none is needed
 	cursor ID   // the task at which the current pass continues, or 0 between passes
 }
 
 // expirySlack returns how long a dead letter may outlive its retention, so that one pass deletes
-// many.
+// many: 1% of the retention, and at least a second.
 func expirySlack(retention Duration) Duration { return max(retention/100, second) }
 
 // expiresAt returns when a dead letter's retention ends, or 0 if it is kept. Members of workflows
 // and batches are kept, because deleting them would change the outcome of their group.
-func (m *Machine) expiresAt(r *record) Time {
-	retention := m.queueOf(r).settings.DeadLetterRetention
-	if retention == 0 || r.flags&(flagWorkflow|flagBatch|flagJoined) != 0 {
+func (m *Machine) expiresAt(rec *record) Time {
+	retention := m.queueOf(rec).settings.DeadLetterRetention
+	inGroup := rec.flags&(flagWorkflow|flagBatch|flagJoined) != 0
+	if retention == 0 || inGroup {
 		return 0
 	}
-	return after(m.tasks.extra(r).at, retention)
+	diedAt := m.tasks.extra(rec).at
+	return after(diedAt, retention)
 }
 
-// isStillNeeded reports whether another task depends on an expired dead letter: a retry of a live
-// parent also retries its dead children.
-func (m *Machine) isStillNeeded(r *record) bool {
-	return r.flags&flagChild != 0 && m.index.get(m.spawnerOf(r)) != 0
+// isStillNeeded reports whether an expired dead letter was spawned by a task that is still live. It
+// is then kept, because a retry of that parent also retries its dead children.
+func (m *Machine) isStillNeeded(rec *record) bool {
+	if rec.flags&flagChild == 0 {
+		return false
+	}
+	parent := m.spawnerOf(rec)
+	return m.index.get(parent) != 0
 }
 
 // watch plans a pass for a dead letter that is new in its queue, or that the current pass has kept.
-func (e *deadLetterExpiry) watch(m *Machine, r *record) {
-	if at := m.expiresAt(r); at != 0 {
-		e.plan(after(max(at, m.now), expirySlack(m.queueOf(r).settings.DeadLetterRetention)))
+func (e *deadLetterExpiry) watch(m *Machine, rec *record) {
+	expiry := m.expiresAt(rec)
+	if expiry == 0 {
+		return
 	}
+	expiry = max(expiry, m.now) // one that is still needed may have expired already
+	slack := expirySlack(m.queueOf(rec).settings.DeadLetterRetention)
+	e.plan(after(expiry, slack))
 }
 
 // plan makes the next pass start no later than at.
@@ -44,46 +61,61 @@ func (e *deadLetterExpiry) plan(at Time) {
 
 // step starts or continues a pass, within the limits of one Tick.
 func (e *deadLetterExpiry) step(m *Machine) {
-	if e.cursor == 0 && e.due != 0 && e.due <= m.now {
-		e.cursor = 1
+	isDue := e.due != 0 && e.due <= m.now
+	if e.cursor == 0 && isDue {
+		e.cursor = 1 // the lowest ID
 		e.due = 0
 	}
 	if e.cursor == 0 {
 		return
 	}
-	from := e.cursor - 1
-	scan := m.bounds.scan
-	limit := min(m.budget, maxPurgeStep)
-	planned := 0
-	var expired []ID
-	e.cursor = 0
-	m.index.between(from, 0, false, func(id ID, s slot) bool {
-		if scan == 0 || len(expired) >= limit || !m.mayWork(planned) {
-			e.cursor = id
-			return false
-		}
-		scan--
-		if m.summaryIndex.at(s).state() != DeadLetter {
-			return true
-		}
-		r := m.tasks.at(s)
-		if at := m.expiresAt(r); at == 0 || at > m.now || m.isStillNeeded(r) {
-			e.watch(m, r)
-		} else {
-			expired = append(expired, id)
-			planned += m.transitionBytes(r, None)
-		}
-		return true
-	})
+
+	expired := e.findExpired(m)
 	m.budget -= len(expired)
 	for _, id := range expired {
-		if s := m.index.get(id); s != 0 {
-			_ = m.delete(s, m.tasks.at(s), DeadLetter) // refused only if an earlier deletion has changed the task
+		// The task is missing, or its deletion is refused, only if an earlier deletion has changed
+		// it.
+		if slot := m.index.get(id); slot != 0 {
+			_ = m.delete(slot, m.tasks.at(slot), DeadLetter)
 		}
 	}
 }
 
-// rewind plans a pass for the end of a rewind, which changes when the dead letters expire.
+// findExpired continues the pass, and returns the dead letters to delete in this Tick. It moves the
+// cursor to the first task that it has not examined, or to 0 if the pass is complete.
+func (e *deadLetterExpiry) findExpired(m *Machine) (expired []ID) {
+	scansLeft := m.bounds.scan
+	limit := min(m.budget, maxPurgeStep)
+	plannedBytes := 0
+
+	above := e.cursor - 1
+	e.cursor = 0
+	m.index.between(above, 0 /* no upper bound */, false /* backwards */, func(id ID, slot slot) bool {
+		if scansLeft == 0 || len(expired) >= limit || !m.mayWork(plannedBytes) {
+			e.cursor = id
+			return false
+		}
+		scansLeft--
+		if m.summaryIndex.at(slot).state() != DeadLetter {
+			return true
+		}
+
+		rec := m.tasks.at(slot)
+		expiry := m.expiresAt(rec)
+		hasExpired := expiry != 0 && expiry <= m.now
+		if !hasExpired || m.isStillNeeded(rec) {
+			e.watch(m, rec)
+			return true
+		}
+		expired = append(expired, id)
+		plannedBytes += m.transitionBytes(rec, None)
+		return true
+	})
+	return expired
+}
+
+// rewind plans a pass for the time to which the state time was set back (time_rewind.go), because
+// that changes when the dead letters expire.
 func (e *deadLetterExpiry) rewind(to Time) {
 	if *e != (deadLetterExpiry{}) {
 		e.plan(to)
@@ -95,6 +127,7 @@ func (e *deadLetterExpiry) append(b []byte) []byte {
 	return appendUint(b, uint64(e.cursor))
 }
 
+// read decodes the output of append. It rejects the zero value, which is never stored.
 func (e *deadLetterExpiry) read(r *reader) {
 	e.due = r.int()
 	e.cursor = ID(r.uint())

@@ -7,6 +7,15 @@ import (
 	"sort"
 )
 
+// An event reports a change to a task, such as a new state, to the clients that watch it. While
+// the machine applies a log entry, the emit functions add its events to a ring buffer, which
+// overwrites the oldest ones. Readers call Events or ScanEvents.
+//
+// Every event has a position (position.go): the index of its log entry, and its ordinal within that
+// entry. A reader asks for the events after the last position that it has seen. Positions are the
+// same on every member, so it can continue on another one. If some of those events are no longer in
+// the buffer, it gets ErrPositionLost instead of a gap.
+
 // EventKind is the type of an event.
 type EventKind uint8
 
@@ -44,12 +53,12 @@ type Event struct {
 // numbers stay valid because queue numbers are never reused, and the record holds a reference to
 // its kind in the interner.
 type eventRecord struct {
-	index     uint64
+	index     uint64 // of the log entry
 	at        Time
 	id        ID
-	ordinal   uint32
+	ordinal   uint32 // within the log entry
 	queue     uint32
-	fromQueue uint32
+	fromQueue uint32 // 0 unless the task has moved
 	taskKind  uint32
 	attempt   uint16
 	failures  uint16
@@ -64,15 +73,19 @@ func (e *eventRecord) position() Position { return Position{Index: e.index, Ordi
 // member chooses the buffer's size, and after a restart the buffer starts with the events of the
 // replayed entries. An event at a given position is the same on every member.
 type eventLog struct {
-	ring          []eventRecord     // its length is a power of two
-	total         uint64            // events so far; the newest is at total-1
-	since         uint64            // this machine has seen all events after this entry
-	index         uint64            // current or last applied entry
-	ordinal       uint32            // of the entry's next event
-	firstMark     Position          // the first value of Machine.lastMark on this machine; zero if there has been none
-	deletedQueues map[uint32]string // names of recently deleted queues
-	// pruneAt is the size of deletedQueues at which the names that no event refers to are removed.
-	pruneAt int
+	// Events are numbered from 0, and ring[number % len(ring)] is the place of each.
+	ring  []eventRecord // its length is a power of two
+	total uint64        // events so far; the newest has the number total-1
+
+	since     uint64   // this machine has seen all events after this log entry
+	index     uint64   // the current or last applied log entry
+	ordinal   uint32   // of that entry's next event
+	firstMark Position // the first value of Machine.lastMark on this machine, or zero
+
+	// deletedQueues has the names of recently deleted queues. When its size reaches pruneAt, the
+	// names that no event refers to are removed.
+	deletedQueues map[uint32]string
+	pruneAt       int
 
 	activity Activity // also local to the member
 	tally    *tallier // nil until KeepEvents
@@ -82,9 +95,15 @@ type eventLog struct {
 // power of two. If number is 0, no events are kept. since is the index of the last entry that the
 // state includes. Call KeepEvents once, before Apply.
 func (m *Machine) KeepEvents(number int, since uint64) {
-	m.events = eventLog{since: since, index: since, firstMark: m.lastMark, tally: &tallier{Tally: Tally{Since: since, SinceTime: m.now}}}
+	m.events = eventLog{
+		since:     since,
+		index:     since,
+		firstMark: m.lastMark,
+		tally:     &tallier{Tally: Tally{Since: since, SinceTime: m.now}},
+	}
 	if number > 0 {
-		m.events.ring = make([]eventRecord, 1<<bits.Len(uint(number-1)))
+		exponent := bits.Len(uint(number - 1))
+		m.events.ring = make([]eventRecord, 1<<exponent)
 	}
 }
 
@@ -103,125 +122,136 @@ func (m *Machine) EventsSince() uint64 { return m.events.since }
 func (m *Machine) OldestEvents() Position { return m.events.oldestPosition() }
 
 // countActivity records a state transition in the activity counts.
-func (m *Machine) countActivity(r *record, from, to State) {
-	x := m.tasks.extra(r)
-	q := m.queueOf(r)
-	m.events.activity.countTransition(q, r, x, from, to, m.now)
-	m.tallyTransition(q, r, x, from, to)
+func (m *Machine) countActivity(rec *record, from, to State) {
+	extra := m.tasks.extra(rec)
+	queue := m.queueOf(rec)
+	m.events.activity.countTransition(queue, rec, extra, from, to, m.now)
+	m.tallyTransition(queue, rec, extra, from, to)
 }
 
 // emit records a state transition in the events.
-func (m *Machine) emit(r *record, from, to State) {
-	x := m.tasks.extra(r)
-	if e := m.nextEvent(r, x); e != nil {
-		e.kind = EventState
-		e.from = from
-		e.to = to
-		e.detail = uint8(x.reason)
-		e.at = m.now
+func (m *Machine) emit(rec *record, from, to State) {
+	extra := m.tasks.extra(rec)
+	if event := m.nextEvent(rec, extra); event != nil {
+		event.kind = EventState
+		event.from = from
+		event.to = to
+		event.detail = uint8(extra.reason)
 	}
 }
 
 // emitMoved records that a task has moved from another queue.
-func (m *Machine) emitMoved(r *record, from *queue) {
-	x := m.tasks.extra(r)
-	if e := m.nextEvent(r, x); e != nil {
-		e.kind = EventMoved
-		e.from = r.state
-		e.to = r.state
-		e.detail = uint8(x.reason)
-		e.at = m.now
-		e.fromQueue = from.number
+func (m *Machine) emitMoved(rec *record, from *queue) {
+	extra := m.tasks.extra(rec)
+	if event := m.nextEvent(rec, extra); event != nil {
+		event.kind = EventMoved
+		event.from = rec.state
+		event.to = rec.state
+		event.detail = uint8(extra.reason)
+		event.fromQueue = from.number
 	}
 }
 
 // emitProgress records a progress report.
-func (m *Machine) emitProgress(r *record, percent uint8) {
-	x := m.tasks.extra(r)
-	if e := m.nextEvent(r, x); e != nil {
-		e.kind = EventProgress
-		e.from = r.state
-		e.to = r.state
-		e.detail = percent
-		e.at = m.now
+func (m *Machine) emitProgress(rec *record, percent uint8) {
+	extra := m.tasks.extra(rec)
+	if event := m.nextEvent(rec, extra); event != nil {
+		event.kind = EventProgress
+		event.from = rec.state
+		event.to = rec.state
+		event.detail = percent
 	}
 }
 
-// emitCheckpoint records that a checkpoint was saved.
-func (m *Machine) emitCheckpoint(r *record) {
+// emitCheckpoint records that a handler has saved a checkpoint in its journal.
+func (m *Machine) emitCheckpoint(rec *record) {
 	if m.level < LevelCheckpointEvents {
 		return
 	}
-	if e := m.nextEvent(r, m.tasks.extra(r)); e != nil {
-		e.kind = EventCheckpoint
-		e.from = r.state
-		e.to = r.state
-		e.detail = 0
-		e.at = m.now
+	extra := m.tasks.extra(rec)
+	if event := m.nextEvent(rec, extra); event != nil {
+		event.kind = EventCheckpoint
+		event.from = rec.state
+		event.to = rec.state
+		event.detail = 0
 	}
 }
 
-// nextEvent allocates the next event and fills in the task's fields. It returns nil if no events
-// are kept.
-func (m *Machine) nextEvent(r *record, x *extra) *eventRecord {
-	l := &m.events
+// nextEvent allocates the next event, or returns nil if no events are kept. The record is reused,
+// so the caller must set the fields that nextEvent does not: kind, from, to and detail.
+func (m *Machine) nextEvent(rec *record, extra *extra) *eventRecord {
+	// Positions must be the same on all members, so one that keeps no events counts them too.
+	log := &m.events
 	m.markNextEvent()
-	ordinal := l.ordinal
-	l.ordinal++
-	if len(l.ring) == 0 {
+	ordinal := log.ordinal
+	log.ordinal++
+	if len(log.ring) == 0 {
 		return nil
 	}
-	e := l.at(l.total)
-	if e.taskKind != 0 {
-		m.kinds.release(e.taskKind)
+
+	// Replace the overwritten event's reference to its kind.
+	event := log.at(log.total)
+	if event.taskKind != 0 {
+		m.kinds.release(event.taskKind)
 	}
-	shape := m.tasks.shape(r)
+	shape := m.tasks.shape(rec)
 	if shape.kind != 0 {
 		m.kinds.hold(shape.kind)
 	}
-	e.index = l.index
-	e.ordinal = ordinal
-	e.id = r.id
-	e.queue = shape.queue
-	e.taskKind = shape.kind
-	e.fromQueue = 0
-	e.attempt = x.attempt
-	e.failures = x.failures
-	l.total++
-	return e
+
+	event.index = log.index
+	event.ordinal = ordinal
+	event.at = m.now
+	event.id = rec.id
+	event.queue = shape.queue
+	event.taskKind = shape.kind
+	event.fromQueue = 0
+	event.attempt = extra.attempt
+	event.failures = extra.failures
+	log.total++
+	return event
 }
 
-// oldestPosition returns the oldest position after which no event is missing.
-func (l *eventLog) oldestPosition() Position {
-	if n := uint64(len(l.ring)); n > 0 && l.total > n {
-		return l.ring[l.total&(n-1)].position() // events before the oldest one were overwritten
-	}
-	// The entries between the last event and a restart, such as those of earlier restarts, have no
-	// events to miss.
-	if p := l.firstMark; p.Index != 0 && p.Index <= l.since {
-		return Position{Index: p.Index, Ordinal: p.Ordinal}
-	}
-	return EndOf(l.since)
-}
-
-// firstAfter returns the number of the first retained event after p, or l.total if there is none.
-func (l *eventLog) firstAfter(p Position) uint64 {
-	oldest := l.total - l.retained()
-	return oldest + uint64(sort.Search(int(l.retained()), func(i int) bool { return p.Before(l.at(oldest + uint64(i)).position()) }))
-}
-
-// lastUpTo returns the last retained event that is not after p, or nil.
-func (l *eventLog) lastUpTo(p Position) *eventRecord {
-	if n := l.firstAfter(p); n > l.total-l.retained() {
-		return l.at(n - 1)
-	}
-	return nil
-}
-
+// retained returns the number of events in the ring.
 func (l *eventLog) retained() uint64 { return min(l.total, uint64(len(l.ring))) }
 
 // at returns the place in the ring of the event with the given number.
 func (l *eventLog) at(number uint64) *eventRecord { return &l.ring[number&uint64(len(l.ring)-1)] }
+
+// oldestPosition returns the oldest position after which no event is missing.
+func (l *eventLog) oldestPosition() Position {
+	// Once the ring has wrapped around, the place of the next event holds the oldest one.
+	if capacity := uint64(len(l.ring)); capacity > 0 && l.total > capacity {
+		return l.at(l.total).position()
+	}
+
+	// The entries between the last event and a restart, such as those of earlier restarts, have no
+	// events to miss.
+	if mark := l.firstMark; mark.Index != 0 && mark.Index <= l.since {
+		return Position{Index: mark.Index, Ordinal: mark.Ordinal}
+	}
+	return EndOf(l.since)
+}
+
+// firstAfter returns the number of the first retained event after a position, or l.total if there
+// is none.
+func (l *eventLog) firstAfter(position Position) uint64 {
+	oldest := l.total - l.retained()
+	skipped := sort.Search(int(l.retained()), func(i int) bool {
+		event := l.at(oldest + uint64(i))
+		return position.Before(event.position())
+	})
+	return oldest + uint64(skipped)
+}
+
+// lastUpTo returns the last retained event that is not after a position, or nil.
+func (l *eventLog) lastUpTo(position Position) *eventRecord {
+	oldest := l.total - l.retained()
+	if next := l.firstAfter(position); next > oldest {
+		return l.at(next - 1)
+	}
+	return nil
+}
 
 // EventFilter selects events. Zero fields select all.
 type EventFilter struct {
@@ -235,13 +265,16 @@ type EventFilter struct {
 
 // Matches reports whether the filter selects an event.
 func (f *EventFilter) Matches(e *Event) bool {
-	if (f.Queue != "" && f.Queue != e.Queue && f.Queue != e.FromQueue) || (f.TaskKind != "" && f.TaskKind != e.TaskKind) {
+	switch {
+	case f.Queue != "" && f.Queue != e.Queue && f.Queue != e.FromQueue:
 		return false
-	}
-	if e.Kind == EventCheckpoint && !f.Checkpoints {
+	case f.TaskKind != "" && f.TaskKind != e.TaskKind:
 		return false
-	}
-	if (e.Kind == EventProgress && !f.Progress) || (len(f.States) > 0 && !slices.Contains(f.States, e.To)) {
+	case e.Kind == EventCheckpoint && !f.Checkpoints:
+		return false
+	case e.Kind == EventProgress && !f.Progress:
+		return false
+	case len(f.States) > 0 && !slices.Contains(f.States, e.To):
 		return false
 	}
 	_, listed := f.IDs[e.ID]
@@ -255,85 +288,103 @@ var ErrPositionLost = errors.New("the events after this position are no longer a
 // Events returns up to limit events after a position that match the filter, examining at most scan
 // events. It also returns the position from which to continue, which is the end of the last entry
 // if there are no more events. It returns ErrPositionLost if events are missing.
-func (m *Machine) Events(f *EventFilter, after Position, limit, scan int) ([]Event, Position, error) {
-	var out []Event
-	next, err := m.ScanEvents(after, func(e *Event) bool {
-		if len(out) == limit || scan == 0 {
+func (m *Machine) Events(
+	filter *EventFilter, after Position, limit, scan int,
+) ([]Event, Position, error) {
+	var matches []Event
+	next, err := m.ScanEvents(after, func(event *Event) bool {
+		if len(matches) == limit || scan == 0 {
 			return false
 		}
 		scan--
-		if f.Matches(e) {
-			out = append(out, *e)
+		if filter.Matches(event) {
+			matches = append(matches, *event)
 		}
 		return true
 	})
-	return out, next, err
+	return matches, next, err
 }
 
 // ScanEvents passes the events after a position to accept, until accept returns false. The event is
 // valid only during that call. The results are those of Events; the position precedes the event
 // that was not accepted.
 func (m *Machine) ScanEvents(after Position, accept func(*Event) bool) (Position, error) {
-	l := &m.events
-	end := EndOf(l.index)
-	if len(l.ring) == 0 || after.Before(l.oldestPosition()) {
+	log := &m.events
+	end := EndOf(log.index)
+	if len(log.ring) == 0 || after.Before(log.oldestPosition()) {
 		return end, ErrPositionLost
 	}
 	if !after.Before(end) {
 		return after, nil
 	}
-	var e Event
-	for i := l.firstAfter(after); i < l.total; i++ {
-		e = m.event(l.at(i))
-		if !accept(&e) {
+
+	var event Event // declared once, because passing its address moves it to the heap
+	for number := log.firstAfter(after); number < log.total; number++ {
+		event = m.event(log.at(number))
+		if !accept(&event) {
 			return after, nil
 		}
-		after = e.Position
+		after = event.Position
 	}
 	return end, nil
 }
 
+// event converts a record to an Event.
+func (m *Machine) event(stored *eventRecord) Event {
+	event := Event{
+		Position: stored.position(),
+		Kind:     stored.kind,
+		At:       stored.at,
+		ID:       stored.id,
+		Queue:    m.nameOf(stored.queue),
+		TaskKind: *m.kinds.at(stored.taskKind),
+		From:     stored.from,
+		To:       stored.to,
+		Attempt:  stored.attempt,
+		Failures: stored.failures,
+	}
+	if stored.fromQueue != 0 {
+		event.FromQueue = m.nameOf(stored.fromQueue)
+	}
+	if stored.kind == EventProgress {
+		event.Percent = stored.detail
+	} else {
+		event.Reason = Reason(stored.detail)
+	}
+	return event
+}
+
+// nameOf returns the name of the queue with a number, which may have been deleted.
+func (m *Machine) nameOf(number uint32) string {
+	if queue := m.queues[number]; queue != m.tombstone {
+		return queue.name
+	}
+	return m.events.deletedQueues[number]
+}
+
 // rememberDeleted keeps the name of a deleted queue for as long as events refer to it.
-func (l *eventLog) rememberDeleted(q *queue) {
+func (l *eventLog) rememberDeleted(queue *queue) {
 	if len(l.ring) == 0 {
 		return
 	}
 	if len(l.deletedQueues) >= l.pruneAt {
-		kept := map[uint32]string{}
-		for i := range l.ring {
-			for _, number := range []uint32{l.ring[i].queue, l.ring[i].fromQueue} {
-				if name, ok := l.deletedQueues[number]; ok {
-					kept[number] = name
-				}
+		l.pruneDeletedQueues()
+	}
+	l.deletedQueues[queue.number] = queue.name
+}
+
+// pruneDeletedQueues removes the names that no event refers to. It scans the whole ring, so it
+// leaves room for many deletions before the next call. The first call creates the map.
+func (l *eventLog) pruneDeletedQueues() {
+	kept := map[uint32]string{}
+	for i := range l.ring {
+		event := &l.ring[i]
+		for _, number := range []uint32{event.queue, event.fromQueue} {
+			if name, ok := l.deletedQueues[number]; ok {
+				kept[number] = name
 			}
 		}
-		l.deletedQueues = kept
-		l.pruneAt = 2*len(kept) + maxQueues
 	}
-	l.deletedQueues[q.number] = q.name
-}
-
-// nameOf returns the name of a queue, which may have been deleted.
-func (m *Machine) nameOf(queue uint32) string {
-	if q := m.queues[queue]; q != m.tombstone {
-		return q.name
-	}
-	return m.events.deletedQueues[queue]
-}
-
-// event converts a record to an Event.
-func (m *Machine) event(e *eventRecord) Event {
-	v := Event{
-		Position: e.position(), Kind: e.kind, At: e.at, ID: e.id, Queue: m.nameOf(e.queue), TaskKind: *m.kinds.at(e.taskKind),
-		From: e.from, To: e.to, Attempt: e.attempt, Failures: e.failures,
-	}
-	if e.fromQueue != 0 {
-		v.FromQueue = m.nameOf(e.fromQueue)
-	}
-	if e.kind == EventProgress {
-		v.Percent = e.detail
-	} else {
-		v.Reason = Reason(e.detail)
-	}
-	return v
+	l.deletedQueues = kept
+	l.pruneAt = 2*len(kept) + maxQueues
 }
