@@ -2,12 +2,24 @@ package task
 
 import "slices"
 
+// An import recreates tasks that were exported, possibly from another cluster. Unlike an enqueue,
+// it keeps each task's ID, state and attempt history.
+//
+// An ID must not be imported if a finished task has it. The machine cannot read the history on
+// disk, so the proposer of the command looks up the IDs there, and the command carries the results.
+// Other log entries can be applied between that lookup and the command. ImportTasks therefore works
+// in three steps:
+//
+//  1. isStale refuses the whole command if a lookup may be outdated, so that the proposer repeats
+//     it.
+//  2. validateImport (import_validate.go) accepts or refuses each task.
+//  3. createImported creates each accepted task.
+//
+// import_id.go deals with IDs that are taken, import_encode.go has the encodings, and
+// journal_import.go restores the journals of tasks with durable steps.
+
 // MaxImportTasks is how many tasks one ImportTasks command may have.
 const MaxImportTasks = 1000
-
-// importSlack is how far an imported ID may exceed the first ID of a restore at the current time.
-// It allows for about an hour of clock skew.
-const importSlack ID = 1 << 32
 
 // ImportedTask is a task to import under its own ID, together with its state and attempt history.
 type ImportedTask struct {
@@ -20,8 +32,8 @@ type ImportedTask struct {
 	// other task waits for no parent, and keeps only the edges to parents that are live or in
 	// Ended.
 	//
-	// DependsOn lists the parents for which a dead letter was waiting when it expired. It is ignored
-	// for any other task, and below levelGuardedExpiry.
+	// DependsOn lists the parents for which a dead letter was waiting when it expired. It is
+	// ignored for any other task, and below levelGuardedExpiry.
 	//
 	// A pending child in Steps has a Deadline if the proposer did not find it. Otherwise the child
 	// was live.
@@ -71,26 +83,29 @@ type imports struct{ count uint64 }
 // looks up the tasks.
 func (m *Machine) ImportMark() (next ID, imports uint64) { return m.nextID, m.imports.count }
 
+// ImportTasks implements Command.
+
 func (*ImportTasks) opcode() opcode    { return opImportTasks }
 func (*ImportTasks) creates() creation { return creation{} }
 
 func (c *ImportTasks) level() uint32 {
 	level := LevelFeatures
 	for i := range c.Tasks {
-		level = max(level, c.Tasks[i].level(), c.Tasks[i].counterLevel(), c.Tasks[i].errorLevel())
-		if c.Tasks[i].Started {
+		task := &c.Tasks[i]
+		level = max(level, task.level(), task.counterLevel(), task.errorLevel())
+		if task.Started {
 			level = max(level, levelCarriedKeys)
 		}
-		if c.Tasks[i].GiveUpAt != 0 {
+		if task.GiveUpAt != 0 {
 			level = max(level, levelGiveUp)
 		}
 	}
 	return level
 }
 
-func (c *ImportTasks) needs(w *needWalk) {
+func (c *ImportTasks) needs(walk *needWalk) {
 	for i := range c.Tasks {
-		w.yieldImport(&c.Tasks[i])
+		walk.yieldImport(&c.Tasks[i])
 	}
 }
 
@@ -102,14 +117,18 @@ func (c *ImportTasks) apply(m *Machine) Result {
 	if m.isStale(c) {
 		return Result{Code: ResolveAgain}
 	}
+
 	items := make([]Item, len(c.Tasks))
 	carriers := m.importedCarriers(c.Tasks)
-	some := false
+	importedAny := false
 	for i := range c.Tasks {
 		items[i] = m.importOne(c, &c.Tasks[i], carriers[i])
-		some = some || items[i].Code == OK
+		if items[i].Code == OK {
+			importedAny = true
+		}
 	}
-	if some {
+
+	if importedAny {
 		m.imports.count++
 		m.dirty.markID(KindImport, 0)
 	}
@@ -126,22 +145,47 @@ func (m *Machine) CheckImport(c *ImportTasks) []Item {
 	return items
 }
 
-// isStale reports whether a task that the proposer did not find in the history may have entered the
-// history since the lookup.
+// isStale reports whether the proposer's lookup of a task, or of one of its parents or children,
+// may be outdated.
 func (m *Machine) isStale(c *ImportTasks) bool {
-	before := make(map[ID]struct{}, len(c.Tasks))
+	earlier := make(map[ID]struct{}, len(c.Tasks)) // the tasks that precede this one in c
 	for i := range c.Tasks {
-		t := &c.Tasks[i]
-		if !t.Found.Finished() && m.index.get(t.ID) == 0 && (t.Found != None || !m.stillAbsent(c, t.ID)) {
+		task := &c.Tasks[i]
+		if m.ownLookupIsStale(c, task) {
 			return true
 		}
-		if t.State == Blocked && m.parentsAreStale(c, t, before) {
+		if task.State == Blocked && m.parentsAreStale(c, task, earlier) {
 			return true
 		}
-		if m.childrenAreStale(c, t) {
+		if m.childrenAreStale(c, task) {
 			return true
 		}
-		before[t.ID] = struct{}{}
+		earlier[task.ID] = struct{}{}
+	}
+	return false
+}
+
+// ownLookupIsStale reports whether a task with the imported task's ID may have entered the history
+// since the lookup.
+func (m *Machine) ownLookupIsStale(c *ImportTasks, task *ImportedTask) bool {
+	if task.Found.Finished() || m.index.get(task.ID) != 0 {
+		return false // the ID is known to be taken
+	}
+	wasLive := task.Found != None
+	return wasLive || !m.stillAbsent(c, task.ID)
+}
+
+// parentsAreStale reports whether a parent of a blocked task may have finished since the lookup.
+// Parents in earlier are imported by the same command.
+func (m *Machine) parentsAreStale(c *ImportTasks, task *ImportedTask, earlier map[ID]struct{}) bool {
+	for _, edge := range task.Edges {
+		_, importedFirst := earlier[edge.Parent]
+		if importedFirst || m.isKnownParent(task, edge.Parent) {
+			continue
+		}
+		if !task.parentMissing(edge.Parent) || !m.stillAbsent(c, edge.Parent) {
+			return true
+		}
 	}
 	return false
 }
@@ -149,153 +193,205 @@ func (m *Machine) isStale(c *ImportTasks) bool {
 // stillAbsent reports whether a task that the proposer did not find, and that is not live, cannot
 // have been created and finished since.
 func (m *Machine) stillAbsent(c *ImportTasks, id ID) bool {
-	return c.Imports == m.imports.count && (id < c.Next || id >= m.nextID)
+	importedSince := c.Imports != m.imports.count
+	assignedSince := id >= c.Next && id < m.nextID
+	return !importedSince && !assignedSince
 }
 
-func (m *Machine) parentsAreStale(c *ImportTasks, t *ImportedTask, before map[ID]struct{}) bool {
-	for _, e := range t.Edges {
-		if _, together := before[e.Parent]; together || m.index.get(e.Parent) != 0 || t.parentCompleted(e.Parent) || t.parentCancelled(e.Parent) {
-			continue
-		}
-		if !t.parentMissing(e.Parent) || !m.stillAbsent(c, e.Parent) {
-			return true
-		}
-	}
-	return false
+// isKnownParent reports whether a parent of an imported task is live, or the proposer found it
+// finished.
+func (m *Machine) isKnownParent(task *ImportedTask, parent ID) bool {
+	return m.index.get(parent) != 0 || task.parentCompleted(parent) || task.parentCancelled(parent)
 }
 
 // parentMissing reports whether the proposer looked for a parent and did not find it.
-func (t *ImportedTask) parentMissing(id ID) bool {
-	return slices.ContainsFunc(t.Ended, func(o ParentOutcome) bool { return o.ID == id && o.State == None })
-}
+func (t *ImportedTask) parentMissing(id ID) bool { return t.listsParentAs(id, None) }
 
-func (m *Machine) importOne(c *ImportTasks, t *ImportedTask, carries bool) Item {
-	item, deps := m.validateImport(c, t, m.evictForQueues)
+// importOne imports a task, or refuses it. carries means that the task holds its singleton key from
+// the start; see importedCarriers.
+func (m *Machine) importOne(c *ImportTasks, task *ImportedTask, carries bool) Item {
+	item, deps := m.validateImport(c, task, m.evictForQueues)
 	if item.Code != OK {
 		return item
 	}
-	if s := m.index.get(t.ID); s != 0 {
-		_ = m.delete(s, m.tasks.at(s), None) // cannot fail, because the task is not running
+
+	if replaced := m.index.get(task.ID); replaced != 0 {
+		_ = m.delete(replaced, m.tasks.at(replaced), None) // cannot fail: it is not running
 	}
-	item.State = m.createImported(t, &deps, carries)
+	item.State = m.createImported(task, &deps, carries)
 	return item
 }
 
 // createImported creates a task that validateImport has accepted, and returns its state.
-func (m *Machine) createImported(t *ImportedTask, deps *resolvedParents, carries bool) State {
-	q, _ := m.queueFor(t.Queue) // validateImport has made space
-	s, r := m.tasks.alloc()
-	r.id = t.ID
-	m.nextID = max(m.nextID, t.ID+1)
-	shape := shape{queue: q.number, kind: m.kinds.acquire(t.Kind), priority: t.Priority}
-	m.applyLimits(r, &shape, &t.NewTask, &QueueSettings{}) // the task's limits are already resolved
-	r.enqueued = notLater(t.EnqueuedAt, m.now)
-	x := extra{expires: t.ExpiresAt, attempt: t.Attempt, failures: t.Failures, deaths: t.Deaths}
-	if m.level >= levelTTLEndsAtLease && x.attempt > 0 { // the task started before its TTL ended
-		x.expires = 0
-	}
-	m.tasks.setExtra(r, x)
-	m.takePayload(r, t.Payload)
+func (m *Machine) createImported(task *ImportedTask, deps *resolvedParents, carries bool) State {
+	// A task that requires the failure of a completed parent is blocked on that parent, until a
+	// cascade cancels it.
 	if deps.notNeeded != 0 {
 		deps.waits = append(deps.waits, deps.notNeeded)
 	}
-	m.setCold(r, t.cold(m, deps))
-	cold := m.coldOf(r)
-	if cold.ordered {
-		r.flags |= flagOrdered
+
+	queue, _ := m.queueFor(task.Queue) // validateImport has made space
+	slot, rec := m.tasks.alloc()
+	rec.id = task.ID
+	m.nextID = max(m.nextID, task.ID+1)
+	cold := m.fillImported(rec, queue, task, deps)
+	m.adoptImportedSteps(rec, task)
+
+	// Register the task with the index, its queue, its keys and its parents.
+	m.index.put(rec.id, slot)
+	m.dirty.reimported = append(m.dirty.reimported, rec.id)
+	m.clearParentOutcome(rec.id)
+	queue.enqueued++
+	queue.live[None]++
+	if task.UniqueKey != "" && task.State != DeadLetter {
+		key := makeUniqueKey(queue.number, task.UniqueKey)
+		windowLeft := cold.windowEnd(rec.enqueued) - m.now
+		m.tasks.setUnique(rec, true /* holds */)
+		m.takeKey(queue, key, rec.id, windowLeft)
 	}
-	shape.keys = m.dispatchKeys.acquire(m.dispatchKeysOf(&cold), &m.requirements)
-	m.tasks.setShape(r, shape)
-	m.adoptSteps(r, &t.NewTask)
-	m.inherit(r, t.Inherits)
-	if len(t.Steps) > 0 && m.level >= LevelStepRules { // progress may have restarted the count of failures
-		m.setBaseline(r, uint16(max(int(t.Attempt)-int(t.Failures)-int(t.Deaths), 0)))
-	}
-	m.index.put(r.id, s)
-	m.dirty.reimported = append(m.dirty.reimported, r.id)
-	m.clearParentOutcome(r.id)
-	q.enqueued++
-	q.live[None]++
-	if t.UniqueKey != "" && t.State != DeadLetter {
-		m.tasks.setUnique(r, true)
-		m.takeKey(q, makeUniqueKey(q.number, t.UniqueKey), r.id, cold.windowEnd(r.enqueued)-m.now)
-	}
-	m.addNewParentRefs(r, &t.NewTask, deps.parents)
-	m.await(r.id, deps.waits)
+	m.addNewParentRefs(rec, &task.NewTask, deps.parents)
+	m.await(rec.id, deps.waits)
 	if deps.notNeeded != 0 {
 		m.cascadeNotNeeded(deps.notNeeded)
 	}
 	if carries {
-		m.holdCarriedKey(r)
+		m.holdCarriedKey(rec)
 	}
-	m.setImportedState(s, r, t, len(deps.waits) > 0)
-	m.setGiveUp(s, r, t.giveUp(m.now))
-	m.rejoinChildren(s, r, t.Steps)
-	m.rejoinParent(r)
-	return r.state
+
+	blocked := len(deps.waits) > 0
+	m.setImportedState(slot, rec, task, blocked)
+	m.setGiveUp(slot, rec, task.giveUp(m.now))
+
+	m.rejoinChildren(slot, rec, task.Steps)
+	m.rejoinParent(rec)
+	return rec.state
+}
+
+// fillImported stores the options, counters and payload of an imported task in its new record, and
+// returns the cold fields.
+func (m *Machine) fillImported(
+	rec *record, queue *queue, task *ImportedTask, deps *resolvedParents,
+) cold {
+	shape := shape{
+		queue:    queue.number,
+		kind:     m.kinds.acquire(task.Kind),
+		priority: task.Priority,
+	}
+	noDefaults := &QueueSettings{} // the task's limits are already resolved
+	m.applyLimits(rec, &shape, &task.NewTask, noDefaults)
+	rec.enqueued = notLater(task.EnqueuedAt, m.now)
+
+	extra := extra{
+		expires:  task.ExpiresAt,
+		attempt:  task.Attempt,
+		failures: task.Failures,
+		deaths:   task.Deaths,
+	}
+	if m.level >= levelTTLEndsAtLease && extra.attempt > 0 {
+		extra.expires = 0 // the task started before its TTL ended
+	}
+	m.tasks.setExtra(rec, extra)
+	m.takePayload(rec, task.Payload)
+
+	m.setCold(rec, task.cold(m, deps))
+	cold := m.coldOf(rec)
+	if cold.ordered {
+		rec.flags |= flagOrdered
+	}
+	shape.keys = m.dispatchKeys.acquire(m.dispatchKeysOf(&cold), &m.requirements)
+	m.tasks.setShape(rec, shape)
+	return cold
+}
+
+// adoptImportedSteps gives an imported task its journal and its stepState.
+func (m *Machine) adoptImportedSteps(rec *record, task *ImportedTask) {
+	m.adoptSteps(rec, &task.NewTask)
+	m.inherit(rec, task.Inherits)
+
+	// Progress restarts the count of failures, so the attempts that no counter explains have
+	// preceded the task's last progress; see stepState.attemptBaseline.
+	if len(task.Steps) > 0 && m.level >= LevelStepRules {
+		uncounted := int(task.Attempt) - int(task.Failures) - int(task.Deaths)
+		m.setBaseline(rec, uint16(max(uncounted, 0)))
+	}
 }
 
 // clearParentOutcome discards the stored outcome of an imported task that has dependents, because
 // the task is now a live parent again.
 func (m *Machine) clearParentOutcome(id ID) {
-	p := m.parents.byID[id]
-	if p == nil || !p.ended {
+	kept := m.parents.byID[id]
+	if kept == nil || !kept.ended {
 		return
 	}
-	m.parents.sum -= p.hash
-	m.releaseResult(p)
-	*p = parent{children: p.children}
+	m.parents.sum -= kept.hash
+	m.releaseResult(kept)
+	*kept = parent{children: kept.children}
 	m.dirty.markID(KindParent, uint64(id))
 }
 
 // setImportedState gives an imported task its first state.
-func (m *Machine) setImportedState(s slot, r *record, t *ImportedTask, blocked bool) {
-	if t.State == DeadLetter {
-		x := m.tasks.extend(r)
-		x.at = notLater(t.DiedAt, m.now)
-		x.reason = t.Reason
-		m.transit(s, r, DeadLetter)
+func (m *Machine) setImportedState(slot slot, rec *record, task *ImportedTask, blocked bool) {
+	if task.State == DeadLetter {
+		extra := m.tasks.extend(rec)
+		extra.at = notLater(task.DiedAt, m.now)
+		extra.reason = task.Reason
+		m.transit(slot, rec, DeadLetter)
 		return
 	}
-	at := t.RunAt
-	if t.State == Pending {
-		at = 0
+
+	runAt := task.RunAt
+	if task.State == Pending {
+		runAt = 0
 	}
-	if at > m.now || (t.ExpiresAt != 0 && m.level >= LevelJumps) {
-		m.noteBasis(r, 0, basisAbsolute)
+
+	// The task's times were not computed from the state time, which matters if that is set back.
+	notesExpiry := task.ExpiresAt != 0 && m.level >= LevelJumps
+	if runAt > m.now || notesExpiry {
+		m.noteBasis(rec, 0 /* delay */, basisAbsolute)
 	}
+
 	if blocked {
-		m.tasks.setAt(r, at)
-		m.transit(s, r, Blocked)
+		m.tasks.setAt(rec, runAt)
+		m.transit(slot, rec, Blocked)
 		return
 	}
-	m.toScheduled(s, r, at)
+	m.toScheduled(slot, rec, runAt)
 }
 
 // cold returns the cold fields of an imported task. The task does not rejoin its workflow, batch or
 // schedule, which have already counted the task as ended.
 func (t *ImportedTask) cold(m *Machine, deps *resolvedParents) cold {
-	n := t.NewTask
-	n.Batch = 0
-	n.callbackOf = 0
-	n.callback = 0
-	c := newCold(&n, deps)
-	c.ordered = m.keepsOrder(&n)
-	for _, e := range t.Errors {
-		c.addError(e)
+	options := t.NewTask
+	options.Batch = 0
+	options.callbackOf = 0
+	options.callback = 0
+	fields := newCold(&options, deps)
+	fields.ordered = m.keepsOrder(&options)
+	for _, attemptError := range t.Errors {
+		fields.addError(attemptError)
 	}
-	if t.State == DeadLetter && t.Reason == ReasonExpired && m.level >= levelGuardedExpiry {
-		for _, edge := range c.parents {
+	if t.State != DeadLetter {
+		return fields
+	}
+
+	// A dead letter that expired while it was blocked keeps the parents that it waited for.
+	if t.Reason == ReasonExpired && m.level >= levelGuardedExpiry {
+		for _, edge := range fields.parents {
 			if slices.Contains(t.DependsOn, edge.Parent) {
-				c.waits = append(c.waits, edge.Parent)
+				fields.waits = append(fields.waits, edge.Parent)
 			}
 		}
 	}
-	if t.State == DeadLetter && t.Origin != t.Queue && t.Origin != "" {
-		q, _ := m.queueFor(t.Origin, t.Queue) // validateImport has made space
-		c.origin = q.name
+	if t.diedInOtherQueue() {
+		origin, _ := m.queueFor(t.Origin, t.Queue) // validateImport has made space
+		fields.origin = origin.name
 	}
-	return c
+	return fields
+}
+
+// diedInOtherQueue reports whether the task is a dead letter that was moved from the queue Origin.
+func (t *ImportedTask) diedInOtherQueue() bool {
+	return t.State == DeadLetter && t.Origin != "" && t.Origin != t.Queue
 }
 
 // notLater returns t, or now if t is unset or in the future.
@@ -304,194 +400,4 @@ func notLater(t, now Time) Time {
 		return now
 	}
 	return t
-}
-
-// minImport is the smallest encoding of an ImportedTask.
-const minImport = minNewTask + 12
-
-// Each tag in the tail of an ImportTasks is followed by the index of a task, and then by the
-// field's value unless that is a boolean.
-const (
-	tagStarted = iota + 1
-	tagGiveUpAt
-)
-
-func (c *ImportTasks) appendTags(b []byte) []byte {
-	for i := range c.Tasks {
-		if c.Tasks[i].Started {
-			b = append(b, tagStarted)
-			b = appendUint(b, uint64(i))
-		}
-		if at := c.Tasks[i].GiveUpAt; at != 0 {
-			b = append(b, tagGiveUpAt)
-			b = appendUint(b, uint64(i))
-			b = appendInt(b, at)
-		}
-	}
-	return b
-}
-
-func (c *ImportTasks) readTag(tag byte, r *reader) {
-	i := r.uint()
-	if i >= uint64(len(c.Tasks)) {
-		r.fail()
-		return
-	}
-	switch tag {
-	case tagStarted:
-		c.Tasks[i].Started = true
-	case tagGiveUpAt:
-		c.Tasks[i].GiveUpAt = r.int()
-	default:
-		r.fail()
-	}
-}
-
-func (c *ImportTasks) encode(b []byte) []byte {
-	b = appendBool(b, c.Replace)
-	b = appendUint(b, uint64(c.Next))
-	b = appendUint(b, c.Imports)
-	b = appendUint(b, uint64(len(c.Tasks)))
-	for i := range c.Tasks {
-		b = c.Tasks[i].append(b)
-	}
-	return b
-}
-
-func (c *ImportTasks) decode(r *reader) {
-	c.Replace = r.bool()
-	c.Next = ID(r.uint())
-	c.Imports = r.uint()
-	c.Tasks = make([]ImportedTask, r.countOf(minImport))
-	for i := range c.Tasks {
-		c.Tasks[i].read(r)
-	}
-}
-
-func (t *ImportedTask) append(b []byte) []byte {
-	b = appendUint(b, uint64(t.ID))
-	b = t.NewTask.append(b)
-	b = append(b, byte(t.State))
-	b = append(b, byte(t.Reason))
-	b = append(b, byte(t.Found))
-	b = append(b, t.Deaths)
-	b = appendInt(b, t.EnqueuedAt)
-	b = appendInt(b, t.ExpiresAt)
-	b = appendInt(b, t.DiedAt)
-	b = appendUint(b, uint64(t.Attempt))
-	b = appendUint(b, uint64(t.Failures))
-	b = appendErrors(b, t.Errors)
-	return appendBytes(b, t.Origin)
-}
-
-func (t *ImportedTask) read(r *reader) {
-	t.ID = ID(r.uint())
-	t.NewTask.read(r)
-	t.State = State(r.byteMax(byte(stateCount - 1)))
-	t.Reason = Reason(r.byteMax(byte(reasonCount - 1)))
-	t.Found = State(r.byteMax(byte(stateCount - 1)))
-	t.Deaths = r.byte()
-	t.EnqueuedAt = r.int()
-	t.ExpiresAt = r.int()
-	t.DiedAt = r.int()
-	t.Attempt = r.uint16()
-	t.Failures = r.uint16()
-	t.Errors = r.errors()
-	t.Origin = r.string()
-}
-
-func (i *imports) append(b []byte) []byte {
-	b = append(b, recordVersion)
-	return appendUint(b, i.count)
-}
-
-func (i *imports) read(b []byte) error {
-	r := reader{b: b}
-	if r.byte() != recordVersion {
-		return errCorrupt
-	}
-	i.count = r.uint()
-	return r.done()
-}
-
-// hash returns the counter's contribution to the state hash, which is 0 before the first import.
-func (i *imports) hash(m *Machine) uint64 {
-	if i.count == 0 {
-		return 0
-	}
-	m.scratch = i.append(m.scratch[:0])
-	return hashOf(uint64(KindImport)<<56, m.scratch)
-}
-
-// Different clusters assign the same IDs, so an imported task's ID may be taken. The task is then
-// imported under an alternative ID, or place. Places are derived from the original ID, so that a
-// repeated import finds the task again. They are above the IDs that count from 1, and below those
-// that follow the clock (see idsPerSecond).
-const (
-	placesBegin ID = 1 << 49
-	placesEnd   ID = 1 << 50
-	// The low placeBits bits of an ID are preserved, because the index is most compact for
-	// consecutive IDs.
-	placeBits = 20
-)
-
-// Places is the number of alternative IDs under which a task may be imported.
-const Places = 4
-
-// Place returns the n-th alternative ID, or id itself if n is 0.
-func (id ID) Place(n int) ID {
-	if n == 0 {
-		return id
-	}
-	x := uint64(id>>placeBits)<<8 | uint64(n) // mixed with the SplitMix64 finalizer
-	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
-	x = (x ^ x>>27) * 0x94d049bb133111eb
-	x ^= x >> 31
-	return placesBegin | ID(x)<<placeBits&(placesBegin-1) | id&(1<<placeBits-1)
-}
-
-// MayBe reports whether other is id or one of its alternative IDs.
-func (id ID) MayBe(other ID) bool {
-	for n := range Places + 1 {
-		if id.Place(n) == other {
-			return true
-		}
-	}
-	return false
-}
-
-// HasPlaces reports whether any task may have been imported under an alternative ID.
-func (m *Machine) HasPlaces() bool { return m.nextID >= placesEnd }
-
-// Reserve returns a command that advances the ID counter past the given tasks and their pending
-// children, so that no new task takes one of their IDs. It returns nil if the counter is already
-// past them.
-func (m *Machine) Reserve(tasks []ImportedTask) *AdvanceCounters {
-	var highest ID
-	reserve := func(id ID) {
-		if m.admitID(id) != OK {
-			return
-		}
-		if id >= placesBegin && id < placesEnd {
-			id = placesEnd - 1
-		}
-		highest = max(highest, id)
-	}
-	for i := range tasks {
-		reserve(tasks[i].ID)
-		for k := range tasks[i].Steps {
-			if e := &tasks[i].Steps[k]; e.IsPendingChild() {
-				reserve(e.Child)
-			}
-		}
-	}
-	switch {
-	case highest < m.nextID:
-		return nil
-	case m.level >= LevelClockIDs: // the other forms also move the fencing tokens
-		return &AdvanceCounters{Least: Counters{NextID: highest + 1}}
-	case highest-m.nextID < maxSpare:
-		return &AdvanceCounters{Spare: uint64(highest-m.nextID) + 1}
-	}
-	return &AdvanceCounters{Now: Time(highest/idsPerSecond+1) * second}
 }

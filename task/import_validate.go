@@ -1,102 +1,102 @@
 package task
 
+import "slices"
+
+// This file decides whether a task can be imported (import.go). validateImport checks its ID, its
+// own fields and its queues, its unique key, and its parents, in that order. The first check that
+// fails determines the task's code.
+//
+// The same checks serve ImportTasks and its dry run, CheckImport. They differ only in their
+// queueAdmission: the command may evict idle queues to make room for new ones, and the dry run only
+// asks whether that is possible.
+
 // queueAdmission reports whether n more queues can be created without evicting one that is spared.
 type queueAdmission func(n int, spared func(name string) bool) bool
 
 // validateImport decides whether a task can be imported, and returns its dependencies. It changes
-// nothing itself, but the function admit may evict idle queues.
-func (m *Machine) validateImport(c *ImportTasks, t *ImportedTask, admit queueAdmission) (Item, resolvedParents) {
-	item := Item{ID: t.ID}
-	s := m.index.get(t.ID)
-	switch {
-	case s != 0:
-		item.State = m.tasks.at(s).state
-		item.Code = m.mayReplace(c, m.tasks.at(s))
-	case t.Found.Finished():
-		item.State = t.Found
-		item.Code = TaskExists
-	default:
-		item.Code = m.admitID(t.ID)
+// nothing itself, but the function admit may evict idle queues. If the task is refused, the item
+// has the state of the existing task with its ID, if there is one.
+func (m *Machine) validateImport(
+	c *ImportTasks, task *ImportedTask, admit queueAdmission,
+) (item Item, deps resolvedParents) {
+	item.ID = task.ID
+	item.State, item.Code = m.checkImportedID(c, task)
+	if item.Code != OK {
+		return item, deps
 	}
-	if item.Code == OK {
-		item.Code = m.admitImport(t, admit)
+
+	item.Code = m.admitImport(task, admit)
+	if item.Code != OK {
+		return item, deps
 	}
-	if item.Code == OK {
-		item.Other, item.Code = m.admitKey(t)
+
+	item.Other, item.Code = m.admitKey(task)
+	if item.Code != OK {
+		return item, deps
 	}
-	var deps resolvedParents
-	if item.Code == OK {
-		deps, item.Code = m.parentsOf(t)
+
+	deps, item.Code = m.parentsOf(task)
+	if item.Code != OK {
+		return item, deps
 	}
-	if item.Code == OK {
-		item.State = None
-	}
+
+	item.State = None
 	return item, deps
 }
 
-// mayReplace decides whether an imported task may replace r, a live task with the same ID.
-func (m *Machine) mayReplace(c *ImportTasks, r *record) Code {
-	switch {
-	case !c.Replace || r.state == Running:
+// checkImportedID decides whether an imported task may have its ID. It also returns the state of
+// the existing task with that ID, or None.
+func (m *Machine) checkImportedID(c *ImportTasks, task *ImportedTask) (State, Code) {
+	if slot := m.index.get(task.ID); slot != 0 {
+		existing := m.tasks.at(slot)
+		return existing.state, m.mayReplace(c, existing)
+	}
+	if task.Found.Finished() {
+		return task.Found, TaskExists
+	}
+	return None, m.admitID(task.ID)
+}
+
+// mayReplace decides whether an imported task may replace a live task with the same ID.
+func (m *Machine) mayReplace(c *ImportTasks, existing *record) Code {
+	if !c.Replace || existing.state == Running {
 		return TaskExists
-	// Deleting the live task would end the wait of the tasks that depend on it.
-	case m.blockedOn[r.id] != nil || m.parents.byID[r.id] != nil || m.index.get(m.spawnerOf(r)) != 0:
+	}
+
+	// Deleting the live task would end the wait of the tasks that depend on it, and that of the
+	// task that has spawned it.
+	if m.HasDependants(existing.id) {
+		return HasDependants
+	}
+	if spawner := m.spawnerOf(existing); m.index.get(spawner) != 0 {
 		return HasDependants
 	}
 	return OK
 }
 
-// admitID refuses an implausibly high ID, because importing it would use up all lower IDs.
-func (m *Machine) admitID(id ID) Code {
-	if id == 0 || (id >= m.nextID && id > ID(m.now/second)<<20+importSlack) {
-		return IDOutOfRange
-	}
-	return OK
-}
-
-// IsAhead reports whether an ID is too high to import only because of the time. Either the cluster
-// that assigned it had a clock that was ahead, or this one has applied no entry for a while.
-func (m *Machine) IsAhead(id ID) bool { return id != 0 && id < 1<<52 && m.admitID(id) != OK }
-
 // admitImport validates the task's own fields and checks that its queues can accept it.
-func (m *Machine) admitImport(t *ImportedTask, admit queueAdmission) Code {
-	if len(t.Payload) > maxPayload || !t.validSteps(&m.bounds) || !importable(t.State) || (t.State == DeadLetter && t.Reason == NoReason) {
+func (m *Machine) admitImport(task *ImportedTask, admit queueAdmission) Code {
+	if !task.isWellFormed(&m.bounds) {
 		return Invalid
 	}
-	q := m.queueNames[t.Queue]
-	missing := b2i(q == nil)
-	planned := newQueues{}
-	allowed := q != nil || m.admitsQueue(t.Queue, planned)
-	if t.State == DeadLetter && t.Origin != "" && t.Origin != t.Queue && m.queueNames[t.Origin] == nil {
-		missing++
-		allowed = allowed && m.admitsQueue(t.Origin, planned)
+
+	queue := m.queueNames[task.Queue]
+	if code := m.admitImportQueues(task, admit); code != OK {
+		return code
 	}
-	if !allowed {
-		return QuotaExceeded
+	if queue == nil {
+		return OK // it will be created
 	}
-	if missing > 0 && !admit(missing, func(name string) bool { return name == t.Queue || name == t.Origin }) {
-		return TooManyQueues
+	return m.admitImportInto(queue, task)
+}
+
+// isWellFormed reports whether the task's own fields are valid and within the limits.
+func (t *ImportedTask) isWellFormed(limits *bounds) bool {
+	if len(t.Payload) > maxPayload || !t.validSteps(limits) {
+		return false
 	}
-	switch {
-	case q == nil:
-		return OK
-	case q.mode == QueueDraining:
-		return Draining
-	case !countsForQuota(t.State):
-		return OK
-	case t.ID < q.purgeMark && t.ID > q.purgeCursor: // the purge would delete the task immediately
-		return BeingPurged
-	}
-	var replaced *record
-	if s := m.index.get(t.ID); s != 0 {
-		if r := m.tasks.at(s); m.queueOf(r) == q && countsForQuota(r.state) {
-			replaced = r
-		}
-	}
-	if !q.admits(len(t.Payload), replaced) {
-		return QueueFull
-	}
-	return OK
+	lacksReason := t.State == DeadLetter && t.Reason == NoReason
+	return importable(t.State) && !lacksReason
 }
 
 // importable reports whether a task may be imported in state s.
@@ -104,66 +104,112 @@ func importable(s State) bool {
 	return s == Scheduled || s == Blocked || s == Pending || s == DeadLetter
 }
 
+// admitImportQueues checks that the queues that a task needs exist or can be created: its own, and
+// for a dead letter the one in which it died.
+func (m *Machine) admitImportQueues(task *ImportedTask, admit queueAdmission) Code {
+	missing := 0
+	planned := newQueues{}
+	if m.queueNames[task.Queue] == nil {
+		missing++
+		if !m.admitsQueue(task.Queue, planned) {
+			return QuotaExceeded
+		}
+	}
+	if task.diedInOtherQueue() && m.queueNames[task.Origin] == nil {
+		missing++
+		if !m.admitsQueue(task.Origin, planned) {
+			return QuotaExceeded
+		}
+	}
+	if missing == 0 {
+		return OK
+	}
+
+	isNeeded := func(name string) bool { return name == task.Queue || name == task.Origin }
+	hasRoom := admit(missing, isNeeded)
+	if !hasRoom {
+		return TooManyQueues
+	}
+	return OK
+}
+
+// admitImportInto checks that an existing queue accepts an imported task.
+func (m *Machine) admitImportInto(queue *queue, task *ImportedTask) Code {
+	switch {
+	case queue.mode == QueueDraining:
+		return Draining
+	case !countsForQuota(task.State):
+		return OK // a dead letter
+	case task.ID > queue.purgeCursor && task.ID < queue.purgeMark:
+		return BeingPurged // the purge would delete the task immediately
+	}
+
+	// The task that the import replaces frees its part of the queue's limits.
+	var replaced *record
+	if slot := m.index.get(task.ID); slot != 0 {
+		existing := m.tasks.at(slot)
+		if m.queueOf(existing) == queue && countsForQuota(existing.state) {
+			replaced = existing
+		}
+	}
+	if !queue.admits(len(task.Payload), replaced) {
+		return QueueFull
+	}
+	return OK
+}
+
 // admitKey checks that an imported task's unique key is available, and otherwise returns the key's
 // holder. A dead letter needs no key.
-func (m *Machine) admitKey(t *ImportedTask) (holder uint64, code Code) {
-	q := m.queueNames[t.Queue]
-	if t.UniqueKey == "" || t.State == DeadLetter || q == nil {
+func (m *Machine) admitKey(task *ImportedTask) (holder uint64, code Code) {
+	queue := m.queueNames[task.Queue]
+	if task.UniqueKey == "" || task.State == DeadLetter || queue == nil {
 		return 0, OK
 	}
-	key := makeUniqueKey(q.number, t.UniqueKey)
-	e, taken := m.unique[key]
-	if taken && e.holder != t.ID && (e.until > m.now || m.hasKey(e.holder, key)) {
-		return uint64(e.holder), UniqueTaken
+
+	key := makeUniqueKey(queue.number, task.UniqueKey)
+	if m.isKeyTakenByOther(key, task.ID) {
+		return uint64(m.unique[key].holder), UniqueTaken
 	}
 	return 0, OK
 }
 
-// parentsOf resolves the dependencies of an imported task.
-func (m *Machine) parentsOf(t *ImportedTask) (resolvedParents, Code) {
-	n := NewTask{Edges: t.Edges, Ended: t.Ended}
-	if t.State == Blocked {
-		for _, e := range t.Edges {
-			if e.Parent == t.ID {
-				return resolvedParents{}, Invalid
-			}
-			if m.index.get(e.Parent) != 0 || t.parentCompleted(e.Parent) || t.parentCancelled(e.Parent) {
-				if m.hasPendingCascade(t, e.Parent) {
-					return resolvedParents{}, DependencyFailed
-				}
-				continue
-			}
+// parentsOf resolves the dependencies of an imported task. A blocked task needs all its parents,
+// and waits for them as after an enqueue.
+func (m *Machine) parentsOf(task *ImportedTask) (resolvedParents, Code) {
+	if task.State != Blocked {
+		return m.knownParentsOf(task), OK
+	}
+
+	for _, edge := range task.Edges {
+		switch {
+		case edge.Parent == task.ID:
+			return resolvedParents{}, Invalid
+		case !m.isKnownParent(task, edge.Parent):
 			return resolvedParents{}, ParentMissing
-		}
-		return m.resolveParents(&n)
-	}
-	var deps resolvedParents
-	for _, e := range t.Edges {
-		kept := m.index.get(e.Parent) != 0 || t.parentCompleted(e.Parent) || t.parentCancelled(e.Parent)
-		if kept && e.Member == 0 && e.Parent != t.ID && deps.whenOf(e.Parent) == edgeWhenCount {
-			deps.parents = append(deps.parents, Edge{Parent: e.Parent, When: e.When})
+		case m.hasPendingCascade(task, edge.Parent):
+			return resolvedParents{}, DependencyFailed
 		}
 	}
-	return deps, OK
+	return m.resolveParents(&NewTask{Edges: task.Edges, Ended: task.Ended})
 }
 
-// whenOf returns the condition of the edge to parent, or edgeWhenCount if there is no such edge.
-func (l *resolvedParents) whenOf(parent ID) EdgeWhen {
-	for _, e := range l.parents {
-		if e.Parent == parent {
-			return e.When
+// knownParentsOf returns the dependencies of an imported task that is not blocked. It waits for no
+// parent, so edges that are invalid, repeated or lead to an unknown task are dropped.
+func (m *Machine) knownParentsOf(task *ImportedTask) (deps resolvedParents) {
+	for _, edge := range task.Edges {
+		valid := edge.Member == 0 && edge.Parent != task.ID
+		if valid && m.isKnownParent(task, edge.Parent) && !deps.hasEdgeTo(edge.Parent) {
+			deps.parents = append(deps.parents, Edge{Parent: edge.Parent, When: edge.When})
 		}
 	}
-	return edgeWhenCount
+	return deps
 }
 
-// hasPendingCascade reports whether a pending cascade for an earlier end of parent covers t's ID.
-// That cascade would wrongly notify t, which is meant to wait for the parent's next run.
-func (m *Machine) hasPendingCascade(t *ImportedTask, parent ID) bool {
-	for _, c := range m.cascades {
-		if c.parent == parent && t.ID < c.below {
-			return true
-		}
-	}
-	return false
+// hasPendingCascade reports whether a pending cascade (dependency.go) for an earlier end of parent
+// covers the task's ID. That cascade would wrongly notify the task, which is meant to wait for the
+// parent's next run.
+func (m *Machine) hasPendingCascade(task *ImportedTask, parent ID) bool {
+	return slices.ContainsFunc(m.cascades, func(pending cascade) bool {
+		return pending.parent == parent && task.ID < pending.below
+	})
 }
