@@ -2,6 +2,15 @@ package task
 
 import "slices"
 
+// This file implements CompleteStep, with which an operator supplies the result of a durable step
+// that has failed, for example after doing the step's work by hand. The command replaces the
+// failure in the task's journal (journal.go) with the result, so that the handler's next run finds
+// the step done.
+//
+// That is safe only if nothing in the journal depends on the failure. Otherwise the next run would
+// take another path than the one that is recorded. journal.completable decides that, in the terms
+// of journal_failure.go.
+
 // CompleteStep records a result in place of a step's failure, so that the task continues without
 // running the step: Items[0] = {ID, Code, State}. It requires LevelStepRepairs.
 //
@@ -26,63 +35,80 @@ func (c *CompleteStep) decode(r *reader) {
 	c.Result = r.bytes()
 }
 
+// CompleteStep implements Command.
+
 func (*CompleteStep) opcode() opcode    { return opCompleteStep }
 func (*CompleteStep) level() uint32     { return LevelStepRepairs }
 func (*CompleteStep) creates() creation { return creation{} }
 
-func (c *CompleteStep) needs(w *needWalk) {
-	w.yieldChange(&Correct{ID: c.ID, Retry: true})
-	w.yieldJournalEntry(c.ID, QuotaUse{PayloadBytes: uint64(len(c.Result))})
+// needs yields the needs of retrying the task and of storing the result.
+func (c *CompleteStep) needs(walk *needWalk) {
+	walk.yieldChange(&Correct{ID: c.ID, Retry: true})
+	walk.yieldJournalEntry(c.ID, QuotaUse{PayloadBytes: uint64(len(c.Result))})
 }
 
 func (c *CompleteStep) apply(m *Machine) Result {
-	return m.applyToTasks([]ID{c.ID}, None, func(s slot, r *record) Code {
-		switch {
-		case m.level < LevelStepRepairs || !validEntry(c.Name, c.Result):
-			return Invalid
-		case r.state == Running:
-			return WrongState
-		case m.sweep(s, r):
-			return NotLive
-		}
-		replaced, code := m.admitResult(m.journalOf(r), c)
-		if code != OK {
-			return code
-		}
-		if m.isSuspended(r) { // an awaited entry cannot be removed
-			m.toPending(s, r)
-		}
-		m.touch(s, r)
-		m.supplyResult(r, c, replaced)
-		if r.state != DeadLetter {
-			m.noteProgress(s, r, EntryStep)
-		}
-		if r.state == Blocked || (r.state == DeadLetter && len(m.journalOf(r).completable()) > 0) {
-			return OK
-		}
-		return m.retry(s, r)
+	return m.applyToTasks([]ID{c.ID}, None, func(slot slot, rec *record) Code {
+		return c.applyTo(m, slot, rec)
 	})
 }
 
+// applyTo stores the result in a live task's journal, and lets the task continue if it can.
+func (c *CompleteStep) applyTo(m *Machine, slot slot, rec *record) Code {
+	if m.level < LevelStepRepairs || !validEntry(c.Name, c.Result) {
+		return Invalid
+	}
+	if rec.state == Running {
+		return WrongState
+	}
+	swept := m.sweep(slot, rec) // a purge or cancellation in progress may cover the task
+	if swept {
+		return NotLive
+	}
+	replaced, code := m.admitResult(m.journalOf(rec), c)
+	if code != OK {
+		return code
+	}
+
+	if m.isSuspended(rec) {
+		m.toPending(slot, rec) // an awaited entry cannot be removed
+	}
+	m.touch(slot, rec)
+	m.supplyResult(rec, c, replaced)
+	if rec.state != DeadLetter {
+		m.noteProgress(slot, rec, EntryStep)
+	}
+
+	if rec.state == Blocked {
+		return OK // it still waits for its dependencies
+	}
+	if rec.state == DeadLetter && len(m.journalOf(rec).completable()) > 0 {
+		return OK // a retry would run another step that the operator may want to complete
+	}
+	return m.retry(slot, rec)
+}
+
 // admitResult returns the numbers of the entries that a supplied result replaces, or the reason for
-// refusing it.
-func (m *Machine) admitResult(j journal, c *CompleteStep) (replaced []uint32, code Code) {
-	_, step := j.findByName(EntryStep, c.Name)
+// refusing it. Those entries are the failure and, if the step waits for a retry, its backoff.
+func (m *Machine) admitResult(journal journal, c *CompleteStep) (replaced []uint32, code Code) {
+	_, step := journal.findByName(EntryStep, c.Name)
 	switch {
 	case step == nil:
 		return nil, NoSuchStep
 	case step.state() != EntryFailed:
 		return nil, StepNotFailing
-	case !containsSorted(j.completable(), step.number()):
+	case !containsSorted(journal.completable(), step.number()):
 		return nil, FailureHandled
 	}
-	usage := j.usage()
-	for _, e := range []entry{step, j.backoffOf(c.Name)} {
-		if e != nil {
-			usage.remove(e)
-			replaced = append(replaced, e.number())
-		}
+
+	usage := journal.usage()
+	usage.remove(step)
+	replaced = append(replaced, step.number())
+	if backoff := journal.backoffOf(c.Name); backoff != nil {
+		usage.remove(backoff)
+		replaced = append(replaced, backoff.number())
 	}
+
 	if !usage.fitsEntry(&m.bounds, c.Name, c.Result) {
 		return nil, JournalFull
 	}
@@ -90,28 +116,36 @@ func (m *Machine) admitResult(j journal, c *CompleteStep) (replaced []uint32, co
 }
 
 // completable returns the sorted numbers of the failed steps on whose failures no recorded work can
-// depend. A worker confirms a failure written with JournalWrite.Run before it continues. For any
-// other final failure, only the absence of later entries proves that.
+// depend.
 func (j journal) completable() []uint32 {
-	retrying := j.stepNamesWithBackoff()
 	numbers := j.unmarkedFailures()
-	for _, r := range j.stepRetries() {
-		numbers = append(numbers, r.step.number())
+	for _, retry := range j.stepRetries() {
+		numbers = append(numbers, retry.step.number())
 	}
-	return union(numbers, j.numbers(func(e entry) bool {
-		return e.kind() == EntryStep && j.provisional(e) && !retrying[string(e.name())] &&
-			(e.failedInRun() || e.number() >= j.get(journalFurthest))
-	}))
+
+	// A worker confirms a failure written with JournalWrite.Run before it continues, so nothing
+	// depends on one that is still provisional. For any other final failure, only the absence of
+	// later entries proves that.
+	retrying := j.stepNamesWithBackoff()
+	final := j.numbers(func(e entry) bool {
+		if !j.isProvisionalStep(e) || retrying[string(e.name())] {
+			return false
+		}
+		return e.failedInRun() || !j.continuedAfter(e)
+	})
+	return union(numbers, final)
 }
 
 // supplyResult changes the journal as the step's success would: the result gets a new number, and
 // keeps the failure's position.
-func (m *Machine) supplyResult(r *record, c *CompleteStep, replaced []uint32) {
-	_, failure := m.journalOf(r).findByName(EntryStep, c.Name)
+func (m *Machine) supplyResult(rec *record, c *CompleteStep, replaced []uint32) {
+	_, failure := m.journalOf(rec).findByName(EntryStep, c.Name)
 	position := failure.position()
-	m.removeEntries(r, func(e entry) bool { return slices.Contains(replaced, e.number()) })
-	j, offset := m.appendEntry(r, EntryStep, c.Name, m.now, 0, nil)
-	e := m.setEntry(r, j, offset, EntryDone, m.now, c.Result).at(offset)
-	e.setPosition(position)
-	e.setMark(markSupplied)
+	m.removeEntries(rec, func(e entry) bool { return slices.Contains(replaced, e.number()) })
+
+	journal, offset := m.appendEntry(rec, EntryStep, c.Name, m.now, 0 /* ref */, nil /* extension */)
+	journal = m.setEntry(rec, journal, offset, EntryDone, m.now, c.Result)
+	supplied := journal.at(offset)
+	supplied.setPosition(position)
+	supplied.setMark(markSupplied)
 }

@@ -2,10 +2,22 @@ package task
 
 import "slices"
 
-// A failed or timed-out entry either stands, or is provisional, in which case a retry may undo it.
-// A worker that sets ConfirmsFailures marks each failure explicitly. For any other worker, a
-// failure stands once the worker has written to the journal under a lease that began after the
-// failure (journalWriterStart).
+// This file decides which failures in a journal (journal.go) a retry of the task may undo.
+//
+// A handler can catch the error of a step, a child or a wait, and continue with other work, such as
+// a refund. If a retry then ran the failed step again, and it succeeded, both the step and the
+// refund would have happened. A failed or timed-out entry is therefore in one of two conditions:
+//
+//   - It stands if work may depend on it. Every later run gets the same error from the journal.
+//   - Otherwise it is provisional, and a retry may undo it.
+//
+// A worker that sets JournalWrite.ConfirmsFailures confirms each failure that its handler acts on,
+// which makes it stand. For any other worker, a failure stands once the worker has written to the
+// journal under a lease that began after the failure (journalWriterStart).
+//
+// A retry undoes the failure of a step by reopening it (reopenSteps), and that of a child by making
+// its entry pending again (undoChildFailure). journal_retry.go has the retries of operators, and
+// docs/adr/0024-rules-for-failures-in-durable-steps.md explains the rules.
 
 // entryMark says what is known about an entry besides its state. It is stored in the entry's flags.
 type entryMark uint8
@@ -44,16 +56,25 @@ const (
 	ReopenAlways
 )
 
-func (e entry) mark() entryMark { return entryMark(e[entryFlags] & entryMarkBits >> entryMarkShift) }
+func (e entry) mark() entryMark {
+	bits := e[entryFlags] & entryMarkBits
+	return entryMark(bits >> entryMarkShift)
+}
 
-// setMark also clears entryReopened.
-func (e entry) setMark(k entryMark) {
-	e[entryFlags] = e[entryFlags]&^(entryMarkBits|entryReopened) | byte(k)<<entryMarkShift
+// setMark replaces the entry's mark. It also clears entryReopened.
+func (e entry) setMark(mark entryMark) {
+	e[entryFlags] &^= entryMarkBits | entryReopened
+	e[entryFlags] |= byte(mark) << entryMarkShift
 }
 
 // failed reports whether the entry failed or timed out.
 func (e entry) failed() bool { return e.state() == EntryFailed || e.state() == EntryTimedOut }
 
+// isUnmarkedStep reports whether the entry is a step without a mark. If it has failed, its worker
+// has not said whether a retry may undo the failure.
+func (e entry) isUnmarkedStep() bool { return e.kind() == EntryStep && e.mark() == unmarked }
+
+// failureMark returns the mark of the failed step that the write records.
 func (w *JournalWrite) failureMark() entryMark {
 	switch {
 	case w.Reopen == ReopenByRetry:
@@ -73,9 +94,19 @@ func (j journal) unhandled(e entry) bool {
 	return e.ended() > j.time(journalWriterStart) && e.mark() != markConfirmed
 }
 
+// provisional reports whether e is a failure that a retry may undo. The failure of an unmarked step
+// never is; journal.unmarkedFailures has the rule for those.
 func (j journal) provisional(e entry) bool {
-	return e.failed() && j.unhandled(e) && (e.kind() != EntryStep || e.mark() != unmarked)
+	return e.failed() && j.unhandled(e) && !e.isUnmarkedStep()
 }
+
+func (j journal) isProvisionalStep(e entry) bool {
+	return e.kind() == EntryStep && j.provisional(e)
+}
+
+// continuedAfter reports whether the handler has reached a new entry, or saved a checkpoint, since
+// e was added.
+func (j journal) continuedAfter(e entry) bool { return e.number() < j.get(journalFurthest) }
 
 // toConfirm returns the entries that a write confirms, or false if a repair has undone one of the
 // failures. Unknown numbers are ignored, because an earlier try of the write may have removed them.
@@ -83,125 +114,146 @@ func (j journal) toConfirm(numbers []uint32) (entries []entry, ok bool) {
 	if len(numbers) == 0 {
 		return nil, true
 	}
+
 	numbers = slices.Sorted(slices.Values(numbers))
 	for _, e := range j.all() {
-		switch {
-		case !containsSorted(numbers, e.number()):
-		case e.failed():
-			entries = append(entries, e)
-		case e.state() != EntryCancelled:
+		if !containsSorted(numbers, e.number()) || e.state() == EntryCancelled {
+			continue
+		}
+		if !e.failed() {
 			return nil, false
 		}
+		entries = append(entries, e)
 	}
 	return entries, true
 }
 
 // confirmStepFailures makes the provisional failures of steps stand when a lease ends without an
 // outcome. The attempt may have acted on them without recording that work.
-func (m *Machine) confirmStepFailures(s slot, r *record) {
+func (m *Machine) confirmStepFailures(slot slot, rec *record) {
 	if m.level < LevelStepRules {
 		return
 	}
-	for _, e := range m.journalOf(r).all() {
-		if k := e.mark(); (k == markByRetry || k == markByOperator) && !e.has(entryReopened) {
-			m.touch(s, r)
+	for _, e := range m.journalOf(rec).all() {
+		reopenable := e.mark() == markByRetry || e.mark() == markByOperator
+		if reopenable && !e.has(entryReopened) {
+			m.touch(slot, rec)
 			e.setMark(markConfirmed)
 		}
 	}
 }
 
 // reopenSteps reopens the provisional failures of steps whose marks are at most limit. The next
-// attempt then decides whether each of these steps runs again. If the only provisional failure is
-// also the last entry, nothing can depend on it, so it is removed instead. With several failures,
-// the last one is kept, because it may be the compensation of an earlier one.
-func (m *Machine) reopenSteps(s slot, r *record, limit entryMark) {
+// attempt then decides whether each of these steps runs again.
+func (m *Machine) reopenSteps(slot slot, rec *record, limit entryMark) {
 	if m.level < LevelStepRules {
 		return
 	}
-	j := m.journalOf(r)
-	var open []entry
-	var latest uint32
-	for _, e := range j.all() {
+
+	journal := m.journalOf(rec)
+	var failures []entry
+	var latest uint32 // the highest number or position of an entry that the handler has reached
+	for _, e := range journal.all() {
 		if e.position() != 0 {
 			latest = max(latest, e.position(), e.number())
 		}
-		if e.kind() == EntryStep && e.mark() <= limit && j.provisional(e) {
-			open = append(open, e)
+		if journal.isProvisionalStep(e) && e.mark() <= limit {
+			failures = append(failures, e)
 		}
 	}
-	if len(open) == 0 {
+	if len(failures) == 0 {
 		return
 	}
-	m.touch(s, r)
-	retrying := j.stepNamesWithBackoff()
-	last := uint32(0)
-	undecided := j.numbers(func(e entry) bool { return e.kind() == EntryStep && j.provisional(e) && !retrying[string(e.name())] })
-	for _, e := range open {
+
+	// A step that has a backoff will run again in any case.
+	m.touch(slot, rec)
+	retrying := journal.stepNamesWithBackoff()
+	var lastReopened uint32
+	for _, e := range failures {
 		if !retrying[string(e.name())] {
 			e[entryFlags] |= entryReopened
-			last = e.number()
+			lastReopened = e.number()
 		}
 	}
-	if last == latest && len(undecided) == 1 {
-		m.removeEntries(r, func(e entry) bool { return e.number() == last })
-	}
-}
 
-// undoChildFailure makes the failed entry at an offset pending again. If the running attempt has
-// seen the failure, the entry is flagged entryReopened until that lease ends. A worker that
-// confirms failures then learns of the change at its next confirmation. A write by any other worker
-// restores the failure.
-func (m *Machine) undoChildFailure(s slot, r *record, j journal, offset int) journal {
-	m.touch(s, r)
-	e := j.at(offset)
-	seen := r.state == Running && (e.ended() <= m.tasks.extra(r).started || e.has(entryReopened))
-	j = m.setEntry(r, j, offset, EntryPending, 0, nil)
-	if !seen {
-		return j
-	}
-	j.at(offset)[entryFlags] |= entryReopened
-	st := m.stepStateOf(r)
-	st.childFailureUndone = true
-	m.setStepState(r, &st)
-	return m.journalOf(r)
-}
-
-const undoneChild = "the task failed, and was retried after its parent had acted on the failure"
-
-// settleUndone ends the effect of undoChildFailure on the current lease. With restore, the failures
-// stand after all.
-func (m *Machine) settleUndone(r *record, restore bool) {
-	st := m.stepStateOf(r)
-	if !st.childFailureUndone {
-		return
-	}
-	st.childFailureUndone = false
-	m.setStepState(r, &st)
-	j := m.journalOf(r)
-	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
-		e := j.at(offset)
-		if e.kind() != EntryChild || !e.has(entryReopened) {
-			continue
-		}
-		e[entryFlags] &^= entryReopened
-		if restore {
-			j = m.setEntry(r, j, offset, EntryFailed, m.now, []byte(undoneChild))
-			j.at(offset).setMark(markConfirmed)
-		}
+	// If the only provisional failure is also the last entry, nothing can depend on it, so it is
+	// removed instead. With several failures, the last one is kept, because it may be the
+	// compensation of an earlier one.
+	provisional := journal.numbers(func(e entry) bool {
+		return journal.isProvisionalStep(e) && !retrying[string(e.name())]
+	})
+	if len(provisional) == 1 && lastReopened == latest {
+		m.removeEntries(rec, func(e entry) bool { return e.number() == lastReopened })
 	}
 }
 
 // childRetried is called when a child that is a dead letter is retried. If its failure is
 // provisional in the parent's journal, the entry becomes pending again.
 func (m *Machine) childRetried(child *record) {
-	s := m.index.get(m.spawnerOf(child))
-	if s == 0 || m.level < LevelStepRules {
+	slot := m.index.get(m.spawnerOf(child))
+	if slot == 0 || m.level < LevelStepRules {
 		return
 	}
-	r := m.tasks.at(s)
-	j := m.journalOf(r)
-	if offset := j.ofChild(child.id); offset != 0 && j.provisional(j.at(offset)) && child.youngerThan(r) {
-		m.undoChildFailure(s, r, j, offset)
+
+	parent := m.tasks.at(slot)
+	journal := m.journalOf(parent)
+	offset := journal.ofChild(child.id)
+	if offset == 0 {
+		return
+	}
+	if journal.provisional(journal.at(offset)) && child.youngerThan(parent) {
+		m.undoChildFailure(slot, parent, journal, offset)
+	}
+}
+
+// undoChildFailure makes the failed entry at an offset pending again, and returns the new journal.
+//
+// The running attempt may have seen the failure, and may be about to act on it. In that case the
+// entry is flagged entryReopened until the lease ends. A worker that confirms failures then learns
+// of the change at its next confirmation. A write by any other worker restores the failure.
+func (m *Machine) undoChildFailure(slot slot, rec *record, j journal, offset int) journal {
+	m.touch(slot, rec)
+	failure := j.at(offset)
+	precedesLease := failure.ended() <= m.tasks.extra(rec).started
+	seen := rec.state == Running && (precedesLease || failure.has(entryReopened))
+
+	j = m.setEntry(rec, j, offset, EntryPending, 0 /* ended */, nil /* value */)
+	if !seen {
+		return j
+	}
+
+	j.at(offset)[entryFlags] |= entryReopened
+	steps := m.stepStateOf(rec)
+	steps.childFailureUndone = true
+	m.setStepState(rec, &steps)
+	return m.journalOf(rec)
+}
+
+// undoneChild is the error of a child whose failure settleUndone has restored.
+const undoneChild = "the task failed, and was retried after its parent had acted on the failure"
+
+// settleUndone ends the effect of undoChildFailure on the current lease. With restore, the failures
+// stand after all.
+func (m *Machine) settleUndone(rec *record, restore bool) {
+	steps := m.stepStateOf(rec)
+	if !steps.childFailureUndone {
+		return
+	}
+	steps.childFailureUndone = false
+	m.setStepState(rec, &steps)
+
+	// Restoring a failure resizes the journal, so this loop cannot use journal.all.
+	journal := m.journalOf(rec)
+	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
+		e := journal.at(offset)
+		if e.kind() != EntryChild || !e.has(entryReopened) {
+			continue
+		}
+		e[entryFlags] &^= entryReopened
+		if restore {
+			journal = m.setEntry(rec, journal, offset, EntryFailed, m.now, []byte(undoneChild))
+			journal.at(offset).setMark(markConfirmed)
+		}
 	}
 }
 
@@ -210,32 +262,51 @@ type StandingFailure struct {
 	JournalEntry // without its value
 	// Next is the entry that the handler reached next. Its kind is NoEntry if there is none.
 	Next JournalEntry
-	// Undecided means that the next attempt decides whether the later entries depend on the failure.
+	// Undecided means that the next attempt decides whether the later entries depend on the
+	// failure.
 	Undecided bool
 }
 
 // StandingFailures returns up to limit failures of a live task that a retry does not simply undo,
 // the most recent first, and their number.
 func (m *Machine) StandingFailures(id ID, limit int) (failures []StandingFailure, total int) {
-	s := m.index.get(id)
-	if s == 0 {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return nil, 0
 	}
-	j := m.journalOf(m.tasks.at(s))
-	last := j.unmarkedFailures()
+
+	journal := m.journalOf(m.tasks.at(slot))
+	standing := journal.standingFailures()
+	recent := standing[max(0, len(standing)-limit):]
+	for _, e := range slices.Backward(recent) {
+		failures = append(failures, StandingFailure{
+			JournalEntry: journal.view(e),
+			Next:         journal.reachedAfter(e),
+			Undecided:    journal.provisional(e),
+		})
+	}
+	return failures, len(standing)
+}
+
+// standingFailures returns the failures that stand, and the provisional failures of steps after
+// which the handler has continued.
+func (j journal) standingFailures() (found []entry) {
+	repeated := j.unmarkedFailures()
 	retrying := j.stepNamesWithBackoff()
-	var found []entry
 	for _, e := range j.all() {
-		switch step := e.kind() == EntryStep; {
-		case !e.failed() || containsSorted(last, e.number()) || (step && retrying[string(e.name())]):
-		case !j.provisional(e) || (step && e.number() < j.get(journalFurthest)):
+		if !e.failed() {
+			continue
+		}
+		isStep := e.kind() == EntryStep
+		runsAgain := containsSorted(repeated, e.number()) || (isStep && retrying[string(e.name())])
+		if runsAgain {
+			continue
+		}
+		if !j.provisional(e) || (isStep && j.continuedAfter(e)) {
 			found = append(found, e)
 		}
 	}
-	for _, e := range slices.Backward(found[max(0, len(found)-limit):]) {
-		failures = append(failures, StandingFailure{JournalEntry: j.view(e), Next: j.reachedAfter(e), Undecided: j.provisional(e)})
-	}
-	return failures, len(found)
+	return found
 }
 
 // reachedAfter returns the first entry that began after a failure. A step that was already running
@@ -243,8 +314,12 @@ func (m *Machine) StandingFailures(id ID, limit int) (failures []StandingFailure
 // together with the next step.
 func (j journal) reachedAfter(failure entry) JournalEntry {
 	for _, e := range j.all() {
-		follows := e.started() >= failure.ended() || (e.kind() == EntryStep && failure.mark() == unmarked)
-		if e.number() > failure.number() && e.position() != 0 && follows {
+		if e.number() <= failure.number() || e.position() == 0 {
+			continue
+		}
+		beganLater := e.started() >= failure.ended()
+		mayBeRecordedTogether := e.kind() == EntryStep && failure.mark() == unmarked
+		if beganLater || mayBeRecordedTogether {
 			return j.view(e)
 		}
 	}
@@ -255,12 +330,16 @@ func (j journal) reachedAfter(failure entry) JournalEntry {
 // may end differently. These are the failures that the retry may undo, and the children that have
 // completed after since.
 func (m *Machine) RetryProspects(id ID, since Time) []JournalEntry {
-	s := m.index.get(id)
-	if s == 0 {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return nil
 	}
-	j := m.journalOf(m.tasks.at(s))
-	return j.views(union(j.unmarkedFailures(), j.numbers(func(e entry) bool {
-		return j.provisional(e) || (e.kind() == EntryChild && e.state() == EntryDone && e.ended() > since)
-	})))
+
+	journal := m.journalOf(m.tasks.at(slot))
+	numbers := journal.numbers(func(e entry) bool {
+		completedChild := e.kind() == EntryChild && e.state() == EntryDone
+		return journal.provisional(e) || (completedChild && e.ended() > since)
+	})
+	numbers = union(journal.unmarkedFailures(), numbers)
+	return journal.views(numbers)
 }

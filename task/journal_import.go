@@ -5,33 +5,98 @@ import (
 	"slices"
 )
 
+// A task normally starts without a journal (journal.go). An imported task, or the rerun of a
+// finished one, instead starts with an initial journal, which NewTask.Steps gives as a list of
+// JournalEntry values. This file turns that list into a stored journal:
+//
+//  1. LimitTo lets the proposer remove the fields that the cluster's feature level does not have.
+//  2. validSteps checks the list, which may come from a user's file.
+//  3. adoptSteps stores it. That is the reverse of journal.view.
+//
+// new_task_journal.go encodes the list for the log, and journal_import_child.go restores the links
+// between imported tasks and the children that they have spawned.
+
+// LimitTo removes what a cluster at a lower feature level cannot store and does not need: it
+// decides by time which failures stand, and its workers derive keys from the task's ID. A task with
+// other data of LevelStepRules still requires that level.
+func (t *NewTask) LimitTo(level uint32) {
+	if level >= LevelStepRepairs {
+		return
+	}
+
+	t.Steps = slices.Clone(t.Steps)
+	for i := range t.Steps {
+		t.Steps[i].limitTo(level)
+	}
+	if level < LevelStepRules {
+		t.Inherits = nil
+	}
+}
+
+// limitTo is NewTask.LimitTo for one entry, and a level below LevelStepRepairs.
+func (e *JournalEntry) limitTo(level uint32) {
+	e.PlainSleep = false
+	e.Supplied = false
+	e.SaveNumber = 0
+	if level >= LevelStepAttempts {
+		return
+	}
+
+	// Lower levels have the attempt's number at the start of the error text.
+	if e.Attempt != 0 && !e.Omitted {
+		prefix := []byte(AttemptPrefix(e.Attempt))
+		e.Value = append(prefix, e.Value...)
+	}
+	e.Attempt = 0
+
+	if level < LevelRun {
+		e.Run = false
+	}
+	if level < LevelStepRules {
+		e.Provisional = false
+		e.ByOperator = false
+		e.Reopened = false
+		e.Confirmed = false
+	}
+}
+
 // validSteps reports whether a new task's initial journal is within the limits, and has each name
 // and child once.
-func (t *NewTask) validSteps(b *bounds) bool {
+func (t *NewTask) validSteps(limits *bounds) bool {
 	if t.Inherits != nil && !t.Inherits.valid() {
 		return false
 	}
 	if len(t.Steps) == 0 {
 		return true
 	}
+
 	type identity struct {
 		kind EntryKind
 		name string
 	}
-	names := map[identity]bool{}
+	taken := map[identity]bool{}
 	children := map[ID]bool{}
+
+	// An entry's size is counted without its value, so room is set aside for the inline values.
 	usage := journalUsage{bytes: journalHeader + maxInlineJournal}
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		if !e.valid() || names[identity{e.Kind, e.Name}] || (e.Child != 0 && children[e.Child]) {
+		if !e.valid() {
 			return false
 		}
-		size := entryHeader + len(e.Name) + extensionSize(len(e.extension(nil)))
-		if !usage.fitsSizes(b, size, len(e.Value)) {
+
+		id := identity{kind: e.Kind, name: e.Name}
+		if taken[id] || (e.Child != 0 && children[e.Child]) {
 			return false
 		}
-		names[identity{e.Kind, e.Name}] = e.Kind != EntryMessage
+		taken[id] = e.Kind != EntryMessage // the messages of a mailbox share its name
 		children[e.Child] = true
+
+		extension := e.extension(nil /* journal */)
+		size := entryHeader + len(e.Name) + extensionSize(len(extension))
+		if !usage.fitsSizes(limits, size, len(e.Value)) {
+			return false
+		}
 		usage.entries++
 		usage.bytes += size
 		usage.valueBytes += len(e.Value)
@@ -39,38 +104,150 @@ func (t *NewTask) validSteps(b *bounds) bool {
 	return true
 }
 
+// valid reports whether an entry of an initial journal is well formed.
 func (e *JournalEntry) valid() bool {
-	ends := e.Kind == EntrySignal || e.Kind == EntryChild || e.Kind == EntryRace || (e.Kind == EntrySleep && e.Deadline > 0)
-	if e.State == EntryPending && !ends {
-		return false // the pending entry could never finish
+	// The entries that follow this one need numbers too.
+	const highestNumber = math.MaxUint32 - MaxJournalEntries
+
+	switch {
+	case e.Kind == NoEntry || e.State == 0:
+		return false
+	case e.State == EntryPending && !e.canEnd():
+		return false
+	case !validEntry(e.Name, e.Value):
+		return false
+	case e.Number > highestNumber || e.Position > highestNumber:
+		return false
 	}
-	return e.Kind != NoEntry && e.State != 0 && validEntry(e.Name, e.Value) &&
-		max(e.Number, e.Position) <= math.MaxUint32-MaxJournalEntries && e.validRules()
+	return e.validRules()
 }
 
+// canEnd reports whether the entry could ever finish if it were pending.
+func (e *JournalEntry) canEnd() bool {
+	switch e.Kind {
+	case EntrySignal, EntryChild, EntryRace:
+		return true
+	case EntrySleep:
+		return e.Deadline > 0
+	}
+	return false
+}
+
+// validRules checks the kinds and fields that require LevelStepRules or a later level.
 func (e *JournalEntry) validRules() bool {
-	return (len(e.Candidates) > 0) == (e.Kind == EntryRace) && (e.Kind != EntryMessage || e.State == EntryDone) &&
-		(e.Mailbox == "" || (e.Kind == EntrySignal && len(e.Mailbox) <= MaxEntryName)) &&
-		e.Attempt <= MaxStepAttempt && (!e.PlainSleep || NamesBackoff(e.Kind, e.Name)) &&
-		(!e.Supplied || (e.Kind == EntryStep && e.State == EntryDone)) && (e.SaveNumber == 0 || e.Kind == EntryCheckpoint) &&
-		((e.DetailLen == 0 && !e.Run && e.Attempt == 0) || (e.Kind == EntryStep && e.State == EntryFailed && int(e.DetailLen) < max(len(e.Value), 1)))
+	doneStep := e.Kind == EntryStep && e.State == EntryDone
+	failedStep := e.Kind == EntryStep && e.State == EntryFailed
+	describesFailure := e.DetailLen != 0 || e.Run || e.Attempt != 0
+
+	// Each of these fields is allowed only in certain kinds of entry.
+	switch {
+	case (len(e.Candidates) > 0) != (e.Kind == EntryRace),
+		e.Kind == EntryMessage && e.State != EntryDone,
+		e.Mailbox != "" && e.Kind != EntrySignal,
+		e.PlainSleep && !NamesBackoff(e.Kind, e.Name),
+		e.Supplied && !doneStep,
+		e.SaveNumber != 0 && e.Kind != EntryCheckpoint,
+		describesFailure && !failedStep:
+		return false
+	}
+
+	// A detail must be preceded by an error text.
+	detailFits := int(e.DetailLen) < max(len(e.Value), 1)
+	return detailFits && len(e.Mailbox) <= MaxEntryName && e.Attempt <= MaxStepAttempt
 }
 
-// extension returns the extension of the entry when it is added to j.
-func (e *JournalEntry) extension(j journal) []byte {
+// extension returns the extension of the entry when it is added to a journal, or nil.
+func (e *JournalEntry) extension(journal journal) []byte {
+	hasEnvelopeData := e.Mailbox != "" || e.Digest != 0 || e.Starts
 	switch {
 	case e.Kind == EntryRace:
 		return encodeCandidates(e.Candidates)
-	case e.Kind == EntryMessage || (e.Kind == EntrySignal && (e.Mailbox != "" || e.Digest != 0 || e.Starts)):
-		return newEnvelope(0, e.Digest, e.Starts, e.Mailbox)
+	case e.Kind == EntryMessage, e.Kind == EntrySignal && hasEnvelopeData:
+		return newEnvelope(0 /* origin */, e.Digest, e.Starts, e.Mailbox)
 	case e.DetailLen != 0:
-		return j.errorStart(e.Value[:len(e.Value)-int(e.DetailLen)])
+		text := e.Value[:len(e.Value)-int(e.DetailLen)]
+		return journal.errorStart(text)
 	case e.PlainSleep:
 		return []byte(plainSleepExtension)
 	case e.SaveNumber != 0:
 		return encodeSaveNumber(e.SaveNumber)
 	}
 	return nil
+}
+
+// adoptSteps gives a task that is being created its parent and its initial journal.
+func (m *Machine) adoptSteps(rec *record, task *NewTask) {
+	if task.SpawnedBy != 0 {
+		rec.flags |= flagChild
+	}
+	if len(task.Steps) == 0 {
+		return
+	}
+
+	var furthest uint32
+	for i := range task.Steps {
+		adopted := m.adoptEntry(rec, &task.Steps[i])
+		furthest = max(furthest, adopted.lastReached())
+	}
+
+	// If an entry is provisional, the entries say which failures stand, so the time must not.
+	journal := m.journalOf(rec)
+	if slices.ContainsFunc(task.Steps, func(e JournalEntry) bool { return e.Provisional }) {
+		journal.setTime(journalWriterStart, 0)
+	}
+	journal.set(journalFurthest, furthest)
+	journal.set(journalLastNumber, max(journal.get(journalLastNumber), furthest))
+}
+
+// adoptEntry appends an entry of the initial journal, and returns the stored entry.
+func (m *Machine) adoptEntry(rec *record, e *JournalEntry) entry {
+	// The entries keep their numbers if the numbers ascend, because entry positions are compared
+	// with entry numbers.
+	journal := m.openJournal(rec)
+	if e.Number > journal.get(journalLastNumber) {
+		journal.set(journalLastNumber, e.Number-1)
+	}
+
+	extension := e.extension(journal)
+	journal, offset := m.appendEntry(rec, e.Kind, e.Name, e.StartedAt, e.ref(), extension)
+	position := e.adoptedPosition(journal.get(journalLastNumber))
+	journal.at(offset).setPosition(position)
+	if e.State != EntryPending {
+		journal = m.setEntry(rec, journal, offset, e.State, e.FinishedAt, e.Value)
+	}
+
+	adopted := journal.at(offset)
+	if e.Omitted && e.State != EntryPending && len(e.Value) == 0 {
+		adopted.omitValue()
+	}
+	e.restoreMark(adopted)
+	if m.level >= LevelJumps && adopted.endsAfterDuration() {
+		adopted.setMark(markAbsolute) // another clock may have set the deadline
+	}
+
+	// A worker wrote any other entry, under a lease that began no later than e.StartedAt.
+	if !e.wasSent() {
+		writerStart := max(journal.time(journalWriterStart), e.StartedAt)
+		journal.setTime(journalWrittenAt, m.now)
+		journal.setTime(journalWriterStart, writerStart)
+	}
+	return adopted
+}
+
+// wasSent reports whether the entry holds a signal or message that a client has sent.
+func (e *JournalEntry) wasSent() bool {
+	return e.State == EntryDone && (e.Kind == EntrySignal || e.Kind == EntryMessage)
+}
+
+// adoptedPosition returns the position of the entry when it is stored under the given number.
+func (e *JournalEntry) adoptedPosition(number uint32) uint32 {
+	switch {
+	case e.Position == 0 && !e.wasSent():
+		return number // a worker wrote it, so the handler has reached it
+	case e.Kind == EntryMessage:
+		return 0
+	}
+	return e.Position
 }
 
 // restoreMark gives an adopted entry the mark that e describes.
@@ -81,266 +258,17 @@ func (e *JournalEntry) restoreMark(adopted entry) {
 	case e.Supplied:
 		adopted.setMark(markSupplied)
 	case !adopted.failed():
+		// The remaining marks are those of failures.
 	case e.Confirmed:
 		adopted.setMark(markConfirmed)
 	case e.Provisional && e.Kind == EntryStep:
-		adopted.setMark(markByRetry)
+		mark := markByRetry
 		if e.ByOperator {
-			adopted.setMark(markByOperator)
+			mark = markByOperator
 		}
-		adopted[entryFlags] |= byte(b2i(e.Reopened)) * entryReopened
-	}
-}
-
-// adoptSteps gives a task that is being created its parent and its initial journal. The entries
-// keep their numbers if the numbers ascend, because entry positions are compared with entry
-// numbers.
-func (m *Machine) adoptSteps(r *record, t *NewTask) {
-	if t.SpawnedBy != 0 {
-		r.flags |= flagChild
-	}
-	if len(t.Steps) == 0 {
-		return
-	}
-	var furthest uint32
-	for i := range t.Steps {
-		e := &t.Steps[i]
-		if j := m.openJournal(r); e.Number > j.get(journalLastNumber) {
-			j.set(journalLastNumber, e.Number-1)
-		}
-		j, offset := m.appendEntry(r, e.Kind, e.Name, e.StartedAt, e.ref(), e.extension(m.journalOf(r)))
-		position := e.Position
-		sent := e.State == EntryDone && (e.Kind == EntrySignal || e.Kind == EntryMessage)
-		if position == 0 && !sent {
-			position = j.get(journalLastNumber)
-		} else if e.Kind == EntryMessage {
-			position = 0
-		}
-		j.at(offset).setPosition(position)
-		furthest = max(furthest, j.at(offset).lastReached())
-		if e.State != EntryPending {
-			j = m.setEntry(r, j, offset, e.State, e.FinishedAt, e.Value)
-		}
-		if e.Omitted && e.State != EntryPending && len(e.Value) == 0 {
-			j.at(offset).omitValue()
-		}
-		e.restoreMark(j.at(offset))
-		if m.level >= LevelJumps && j.at(offset).endsAfterDuration() { // another clock may have set the deadline
-			j.at(offset).setMark(markAbsolute)
-		}
-		if !sent { // a worker wrote the entry, under a lease that began no later than e.StartedAt
-			j.setTime(journalWrittenAt, m.now)
-			j.setTime(journalWriterStart, max(j.time(journalWriterStart), e.StartedAt))
+		adopted.setMark(mark)
+		if e.Reopened {
+			adopted[entryFlags] |= entryReopened
 		}
 	}
-	j := m.journalOf(r)
-	if slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.Provisional }) { // the entries say which failures stand
-		j.setTime(journalWriterStart, 0)
-	}
-	j.set(journalFurthest, furthest)
-	j.set(journalLastNumber, max(j.get(journalLastNumber), furthest))
-}
-
-// LimitTo removes what a cluster at a lower feature level cannot store and does not need: it
-// decides by time which failures stand, and its workers derive keys from the task's ID. A task with
-// other data of LevelStepRules still requires that level.
-func (t *NewTask) LimitTo(level uint32) {
-	if level >= LevelStepRepairs {
-		return
-	}
-	t.Steps = slices.Clone(t.Steps)
-	for i := range t.Steps {
-		e := &t.Steps[i]
-		e.PlainSleep = false
-		e.Supplied = false
-		e.SaveNumber = 0
-		if level >= LevelStepAttempts {
-			continue
-		}
-		if e.Attempt != 0 && !e.Omitted {
-			e.Value = append([]byte(AttemptPrefix(e.Attempt)), e.Value...)
-		}
-		e.Attempt = 0
-		e.Run = e.Run && level >= LevelRun
-		if level < LevelStepRules {
-			e.Provisional = false
-			e.ByOperator = false
-			e.Reopened = false
-			e.Confirmed = false
-		}
-	}
-	if level < LevelStepRules {
-		t.Inherits = nil
-	}
-}
-
-// An import may bring a parent and its children in any order and in separate commands, while
-// workers already run the tasks that have arrived. The import of the parent or the child, whichever
-// comes second, restores the link between them. The proposer looks up children that finished before
-// their parent arrived.
-
-// ChildImportWait is how long an imported parent waits for a child to be imported too.
-const ChildImportWait = 3600 * second
-
-const neverImported = "the task was not imported with its parent, and its outcome is unknown"
-
-// childrenAreStale reports whether a pending child may have finished since the proposer looked for
-// it.
-func (m *Machine) childrenAreStale(c *ImportTasks, t *ImportedTask) bool {
-	for i := range t.Steps {
-		if e := &t.Steps[i]; e.IsPendingChild() && m.index.get(e.Child) == 0 && (e.Deadline <= 0 || !m.stillAbsent(c, e.Child)) {
-			return true
-		}
-	}
-	return false
-}
-
-// rejoinChildren links an imported task with the children that were imported before it, and sets a
-// deadline for the import of its other pending children. The task's journal must have the entries
-// of steps, in the same order.
-func (m *Machine) rejoinChildren(s slot, r *record, steps []JournalEntry) {
-	j := m.journalOf(r)
-	offset := journalHeader
-	for i := range steps {
-		e := &steps[i]
-		if child := m.index.get(j.at(offset).child()); child != 0 {
-			m.followMovedParent(child, r, e)
-			j = m.rejoin(s, r, j, offset)
-		} else if e.IsPendingChild() {
-			j.at(offset).setImportDeadline(e.Deadline)
-		}
-		offset += len(j.at(offset))
-	}
-}
-
-// followMovedParent updates a child that names its parent by the parent's original ID, because the
-// child was imported before the parent got a new ID.
-func (m *Machine) followMovedParent(s slot, parent *record, e *JournalEntry) {
-	child := m.tasks.at(s)
-	c := m.coldOf(child)
-	unfinished := e.State == EntryPending || e.State == EntryFailed // the proposer has translated the child IDs only of these entries
-	if unfinished && c.spawner != 0 && c.spawner != parent.id && c.spawner.MayBe(parent.id) && child.youngerThan(parent) {
-		m.touch(s, child)
-		c.spawner = parent.id
-		m.setCold(child, c)
-	}
-}
-
-// rejoinParent links an imported child with a parent that was imported before it.
-func (m *Machine) rejoinParent(child *record) {
-	s := m.index.get(m.spawnerOf(child))
-	if s == 0 {
-		return
-	}
-	r := m.tasks.at(s)
-	j := m.journalOf(r)
-	if offset := j.ofChild(child.id); offset != 0 {
-		m.rejoin(s, r, j, offset)
-		m.decideRaces(s, r)
-		m.resumeIfReady(s, r)
-	}
-}
-
-// rejoin reconciles a child entry with a child that was imported separately from its parent, and
-// returns the parent's journal.
-func (m *Machine) rejoin(s slot, parent *record, j journal, offset int) journal {
-	e := j.at(offset)
-	switch child := m.liveChild(parent, e); {
-	case child == nil:
-	case e.state() == EntryCancelled:
-		m.abandoned = append(m.abandoned, child.id)
-	case e.state() != EntryPending:
-	case child.state == DeadLetter:
-		return m.finishEntry(s, parent, j, offset, EntryFailed, []byte(m.deathText(child)))
-	default:
-		m.touch(s, parent)
-		e.setImportDeadline(0)
-	}
-	return j
-}
-
-// ofChild returns the offset of a child's last entry, or 0.
-func (j journal) ofChild(id ID) (last int) {
-	for offset, e := range j.all() {
-		if e.child() == id {
-			last = offset
-		}
-	}
-	return last
-}
-
-// HasChild reports whether the journal of a live task has an entry for a child.
-func (m *Machine) HasChild(parent, child ID) bool {
-	s := m.index.get(parent)
-	return s != 0 && child != 0 && m.journalOf(m.tasks.at(s)).ofChild(child) != 0
-}
-
-// A child reports only to a live parent. The following methods derive the entry of a child whose
-// parent had finished, or had not been imported yet, from the child itself.
-
-// IsPendingChild reports whether the entry is a child whose outcome is not recorded.
-func (e *JournalEntry) IsPendingChild() bool {
-	return e.Kind == EntryChild && e.State == EntryPending && e.Child != 0
-}
-
-// IsChildOf reports whether t was spawned by the task parent, to which an import may have given a
-// new ID.
-func (t *Task) IsChildOf(parent ID) bool { return t.SpawnedBy != 0 && t.SpawnedBy.MayBe(parent) }
-
-// Follow gives a pending entry the outcome of its child, if the child has one. A result of more
-// than maxBytes is omitted, and an error is truncated.
-func (e *JournalEntry) Follow(child *Task, maxBytes int) {
-	e.Deadline = 0
-	switch child.State {
-	case Completed:
-		e.end(EntryDone, child.FinishedAt, child.Result)
-		if len(e.Value) > maxBytes {
-			e.Value = nil
-			e.Omitted = true
-		}
-	case Cancelled:
-		e.end(EntryCancelled, child.FinishedAt, nil)
-	case DeadLetter:
-		e.end(EntryFailed, child.FinishedAt, []byte(cut(deathText(child.Reason, child.Errors), maxBytes)))
-	}
-}
-
-// Lose ends a pending entry whose child is not known any more.
-func (e *JournalEntry) Lose(at Time) { e.end(EntryFailed, at, []byte(lostChild)) }
-
-// FollowInHistory updates a pending child in the journal of a finished task. child is the task with
-// the entry's ID, or the zero value.
-func (e *JournalEntry) FollowInHistory(parent, child *Task) {
-	switch {
-	case child.IsChildOf(parent.ID):
-		e.Follow(child, maxInlineValue)
-	case parent.State == Cancelled:
-		e.end(EntryCancelled, parent.FinishedAt, nil)
-	default:
-		e.Lose(parent.FinishedAt)
-	}
-}
-
-// EndWith ends a pending sleep or wait in the journal of a finished task.
-func (e *JournalEntry) EndWith(t *Task) {
-	switch {
-	case e.State != EntryPending || e.Kind == EntryChild:
-	case e.Deadline == 0 || e.Deadline > t.FinishedAt:
-		e.State = EntryCancelled
-		e.FinishedAt = t.FinishedAt
-	case e.Kind == EntrySleep:
-		e.State = EntryDone
-		e.FinishedAt = e.Deadline
-	default:
-		e.State = EntryTimedOut
-		e.FinishedAt = e.Deadline
-	}
-}
-
-func (e *JournalEntry) end(state EntryState, at Time, value []byte) {
-	e.State = state
-	e.FinishedAt = at
-	e.Deadline = 0
-	e.Value = value
-	e.ValueLen = uint32(len(value))
 }

@@ -7,10 +7,18 @@ import (
 	"strconv"
 )
 
-// A mailbox consists of the message entries with its name, and of any signal with that name that
-// arrived before its wait. A signal entry receives the oldest of them. A message's value stays
-// under the entry number with which it arrived (its origin), because Apply cannot move a value that
-// is only on disk.
+// A mailbox is a named queue of the messages that clients have sent to a task (journal_signal.go).
+// It has no structure of its own, and consists of entries in the task's journal (journal.go): the
+// message entries with its name, and any signal with that name that arrived before its wait.
+//
+// A handler waits for a message with a pending signal entry. A message moves between entries:
+//
+//	message entry  --- match --->         signal entry, which has now received it
+//	message entry  <-- returns.take ---   signal entry that is cancelled, as when it loses a race
+//
+// A signal entry receives the oldest message. The message's metadata, its envelope, moves with it.
+// Its value stays under the entry number with which it arrived, its origin, because Apply cannot
+// move a value that is only on disk.
 //
 // Invariant: no mailbox has both a message and a signal entry that can still receive one.
 
@@ -26,6 +34,7 @@ const (
 	envelopeMailbox = 13 // the rest: the mailbox of a signal entry, if that is not its name
 )
 
+// The flags of an envelope.
 const (
 	// envelopeStarts: the message was sent with Signal.Start.
 	envelopeStarts = 1 << iota
@@ -34,9 +43,14 @@ const (
 )
 
 func newEnvelope(origin uint32, digest uint64, starts bool, mailbox string) []byte {
+	var flags byte
+	if starts {
+		flags = envelopeStarts
+	}
+
 	b := binary.LittleEndian.AppendUint32(nil, origin)
 	b = binary.LittleEndian.AppendUint64(b, digest)
-	b = append(b, byte(b2i(starts))*envelopeStarts)
+	b = append(b, flags)
 	return append(b, mailbox...)
 }
 
@@ -50,40 +64,30 @@ func (e entry) envelope() []byte {
 
 // origin is the number in the key of the entry's value. It also orders the messages of a mailbox.
 func (e entry) origin() uint32 {
-	if v := e.envelope(); v != nil {
-		return first(binary.LittleEndian.Uint32(v[envelopeOrigin:]), e.number())
+	if envelope := e.envelope(); envelope != nil {
+		origin := binary.LittleEndian.Uint32(envelope[envelopeOrigin:])
+		return first(origin, e.number())
 	}
 	return e.number()
 }
 
+// digest returns the hash of the ID of the entry's message, or 0.
 func (e entry) digest() uint64 {
-	if v := e.envelope(); v != nil {
-		return binary.LittleEndian.Uint64(v[envelopeDigest:])
+	if envelope := e.envelope(); envelope != nil {
+		return binary.LittleEndian.Uint64(envelope[envelopeDigest:])
 	}
 	return 0
 }
 
 func (e entry) envelopeHas(flag byte) bool {
-	v := e.envelope()
-	return v != nil && v[envelopeFlags]&flag != 0
+	envelope := e.envelope()
+	return envelope != nil && envelope[envelopeFlags]&flag != 0
 }
 
-// noteTold records that the result of a write includes e and, if that is a race, its winner.
-func (j journal) noteTold(e entry) {
-	if race := e; race.kind() == EntryRace && race.state() == EntryDone {
-		for _, candidate := range j.all() {
-			if candidate.isReceived() && candidate.won(race) {
-				e = candidate
-			}
-		}
-	}
-	if v := e.envelope(); v != nil && e.state() == EntryDone {
-		v[envelopeFlags] |= envelopeTold
-	}
-}
-
+// hasMailbox reports whether the entry is a signal entry whose mailbox differs from its name.
 func (e entry) hasMailbox() bool { return len(e.envelope()) > envelopeMailbox }
 
+// mailbox returns the name of the mailbox that a message is in, or that a signal entry waits on.
 func (e entry) mailbox() []byte {
 	if e.hasMailbox() {
 		return e.envelope()[envelopeMailbox:]
@@ -91,18 +95,40 @@ func (e entry) mailbox() []byte {
 	return e.name()
 }
 
+// isReceived reports whether the entry is a signal entry that has its value.
 func (e entry) isReceived() bool { return e.kind() == EntrySignal && e.state() == EntryDone }
 
-// isUnreceived reports whether the entry holds a signal or message that the handler has not reached.
+// isUnreceived reports whether the entry holds a signal or message that the handler has not
+// reached. A signal that arrived before its wait satisfies both this and isReceived.
 func (e entry) isUnreceived() bool {
 	return e.kind() == EntryMessage || (e.isReceived() && e.position() == 0)
 }
 
-func (j journal) unreceived() (n uint32) {
+// unreceived returns the number of signals and messages that the handler has not reached.
+func (j journal) unreceived() (count uint32) {
 	for _, e := range j.all() {
-		n += uint32(b2i(e.isUnreceived()))
+		if e.isUnreceived() {
+			count++
+		}
 	}
-	return n
+	return count
+}
+
+// noteTold records that the result of a write includes the message of an entry. The result of a
+// decided race includes the message of its winner.
+func (j journal) noteTold(written entry) {
+	told := written
+	if written.kind() == EntryRace && written.state() == EntryDone {
+		for _, candidate := range j.all() {
+			if candidate.isReceived() && candidate.won(written) {
+				told = candidate
+			}
+		}
+	}
+
+	if envelope := told.envelope(); envelope != nil && told.state() == EntryDone {
+		envelope[envelopeFlags] |= envelopeTold
+	}
 }
 
 // awaitedMailboxes returns the sorted names of the signals and mailboxes that a suspended task
@@ -119,34 +145,46 @@ func (j journal) awaitedMailboxes() (names []string) {
 
 // mailboxView is the result of one scan for a mailbox. Offsets are 0 if there is no such entry.
 type mailboxView struct {
-	oldest   int // the message to receive next
-	receiver int // the oldest signal entry that can receive one
-	own      int // the signal entry with the mailbox's name
-	racing   bool
+	oldest   int  // the offset of the message to receive next
+	receiver int  // the offset of the oldest signal entry that can receive one
+	own      int  // the offset of the signal entry with the mailbox's name
+	racing   bool // the journal has a pending race
 
 	messages, messageBytes int // in all mailboxes
 }
 
-func (j journal) openMailbox(name string, now Time) (v mailboxView) {
+// openMailbox scans the journal for a mailbox. A signal entry whose deadline has passed by now
+// cannot receive a message.
+func (j journal) openMailbox(name string, now Time) (view mailboxView) {
 	for offset, e := range j.all() {
-		v.racing = v.racing || e.isOpenRace()
-		if e.kind() == EntryMessage {
-			v.messages++
-			v.messageBytes += e.storedBytes()
-		} else if e.kind() != EntrySignal {
-			continue
-		} else if string(e.name()) == name {
-			v.own = offset
+		if e.isOpenRace() {
+			view.racing = true
 		}
+		switch e.kind() {
+		case EntryMessage:
+			view.messages++
+			view.messageBytes += e.storedBytes()
+		case EntrySignal:
+			if string(e.name()) == name {
+				view.own = offset
+			}
+		default:
+			continue
+		}
+		if string(e.mailbox()) != name {
+			continue
+		}
+
+		holdsMessage := e.isUnreceived() && !e.hasMailbox()
+		canReceive := e.state() == EntryPending && e.endBy(now) == 0
 		switch {
-		case string(e.mailbox()) != name:
-		case e.isUnreceived() && !e.hasMailbox() && (v.oldest == 0 || e.origin() < j.at(v.oldest).origin()):
-			v.oldest = offset
-		case e.state() == EntryPending && e.endBy(now) == 0 && v.receiver == 0:
-			v.receiver = offset
+		case holdsMessage && (view.oldest == 0 || e.origin() < j.at(view.oldest).origin()):
+			view.oldest = offset
+		case canReceive && view.receiver == 0:
+			view.receiver = offset
 		}
 	}
-	return v
+	return view
 }
 
 // carrying returns a copy of e with the message that the entry from holds. e is either the signal
@@ -156,171 +194,241 @@ func (e entry) carrying(from entry) entry {
 	if e.hasMailbox() {
 		mailbox = string(e.mailbox())
 	}
-	out := e.withExtension(newEnvelope(from.origin(), from.digest(), from.envelopeHas(envelopeStarts), mailbox))
+	envelope := newEnvelope(from.origin(), from.digest(), from.envelopeHas(envelopeStarts), mailbox)
+	out := e.withExtension(envelope)
+
+	storage := from[entryFlags] & (entryExternal | entryOmitted)
 	out[entryState] = byte(EntryDone)
-	out[entryFlags] = entryExtended | from[entryFlags]&(entryExternal|entryOmitted)
-	binary.LittleEndian.PutUint64(out[entryStarted:], uint64(min(e.started(), from.ended())))
+	out[entryFlags] = entryExtended | storage
+
+	// The entry ends when the message arrived, and must not start later than that.
+	started := min(e.started(), from.ended())
+	binary.LittleEndian.PutUint64(out[entryStarted:], uint64(started))
 	copy(out[entryEnded:entryRef], from[entryEnded:])
-	copy(out[entryValueLen:entryPosition], from[entryValueLen:])
+
+	copy(out[entryValueLen:entryPosition], from[entryValueLen:]) // the length and the checksum
 	return append(out, from.inlineValue()...)
 }
 
 // match gives the messages of a mailbox to the entries that wait for them, and reports whether it
 // changed the journal. The caller calls resumeIfReady afterwards.
-func (m *Machine) match(s slot, r *record, mailbox string) (changed bool) {
+func (m *Machine) match(slot slot, rec *record, mailbox string) (changed bool) {
 	for {
-		j := m.journalOf(r)
-		v := j.openMailbox(mailbox, m.now)
-		if v.oldest == 0 || v.receiver == 0 {
+		view := m.journalOf(rec).openMailbox(mailbox, m.now)
+		if view.oldest == 0 || view.receiver == 0 {
 			return changed
 		}
-		m.touch(s, r)
-		message := j.at(v.oldest)
-		receiver := j.at(v.receiver)
-		received := receiver.carrying(message)
-		progress := j.countEnd(r, receiver, EntryDone)
-		j.add(journalCount, -1)
-		j = m.spliceJournal(r, j, v.oldest, len(message), nil)
-		if v.oldest < v.receiver {
-			v.receiver -= len(message)
-		}
-		m.spliceJournal(r, j, v.receiver, len(receiver), received)
+
+		m.receiveOldest(slot, rec, view)
 		changed = true
-		if progress {
-			m.noteProgress(s, r, EntrySignal)
+		if view.racing {
+			m.decideRaces(slot, rec)
 		}
-		if v.racing {
-			m.decideRaces(s, r)
-		}
-		if v.messages <= 1 && v.own == 0 { // that was the only message
-			return true
+		if view.messages <= 1 && view.own == 0 {
+			return true // that was the only message, so another scan is not needed
 		}
 	}
 }
 
-// returns collects messages that go back to their mailboxes.
+// receiveOldest moves the oldest message of a mailbox into its receiver, and removes the entry that
+// held it.
+func (m *Machine) receiveOldest(slot slot, rec *record, view mailboxView) {
+	m.touch(slot, rec)
+	journal := m.journalOf(rec)
+	message := journal.at(view.oldest)
+	receiver := journal.at(view.receiver)
+	received := receiver.carrying(message)
+	progress := journal.countEnd(rec, receiver, EntryDone)
+
+	journal.add(journalCount, -1)
+	journal = m.spliceJournal(rec, journal, view.oldest, len(message), nil)
+	receiverOffset := view.receiver
+	if view.oldest < view.receiver {
+		receiverOffset -= len(message)
+	}
+	m.spliceJournal(rec, journal, receiverOffset, len(receiver), received)
+
+	if progress {
+		m.noteProgress(slot, rec, EntrySignal)
+	}
+}
+
+// returns collects the messages of one task that go back to their mailboxes. The caller walks the
+// journal and calls take, and then calls deliver once.
 type returns struct {
 	m        *Machine
-	r        *record
-	usage    journalUsage
-	messages []entry
+	rec      *record
+	usage    journalUsage // includes the collected messages
+	messages []entry      // new message entries, still without numbers
 }
 
-func (m *Machine) newReturns(r *record) returns {
-	return returns{m: m, r: r, usage: m.journalOf(r).usage()}
+func (m *Machine) newReturns(rec *record) returns {
+	return returns{m: m, rec: rec, usage: m.journalOf(rec).usage()}
 }
 
-// take cancels the signal entry at an offset, and collects its message. Returning the message needs
-// a new entry, so take does nothing if the journal lacks room for that entry and for the largest
-// race, which the caller may still add. If removed is set, the signal entry is about to be removed,
-// which makes enough room.
-func (t *returns) take(j journal, offset int, removed bool) journal {
-	e := j.at(offset)
-	message := newEntry(EntryMessage, string(e.mailbox()), 0, e.ended(), 0).carrying(e)
-	if t.usage.lastNumber == math.MaxUint32 || (!removed && !t.usage.fitsSizes(&t.m.bounds, len(message)+maxRaceBytes, 0)) {
+// take cancels the signal entry at an offset, collects its message, and returns the new journal.
+//
+// Returning the message needs a new entry, so take does nothing if the journal lacks room for that
+// entry and for the largest race, which the caller may still add. If removed is set, the signal
+// entry is about to be removed, which makes enough room.
+func (r *returns) take(j journal, offset int, removed bool) journal {
+	signal := j.at(offset)
+	mailbox := string(signal.mailbox())
+	message := newEntry(EntryMessage, mailbox, 0 /* number */, signal.ended(), 0 /* ref */)
+	message = message.carrying(signal)
+
+	size := len(message) + maxRaceBytes
+	hasNumber := r.usage.lastNumber < math.MaxUint32
+	hasRoom := removed || r.usage.fitsSizes(&r.m.bounds, size, 0 /* valueSize */)
+	if !hasNumber || !hasRoom {
 		return j
 	}
-	t.usage.entries++
-	t.usage.bytes += len(message)
-	t.usage.lastNumber++
-	t.messages = append(t.messages, message)
-	cancelled := e.withOutcome(EntryCancelled, t.m.now, nil, 0)
-	if v := cancelled.envelope(); v != nil {
-		clear(v[:envelopeMailbox])
+	r.usage.entries++
+	r.usage.bytes += len(message)
+	r.usage.lastNumber++
+	r.messages = append(r.messages, message)
+
+	// The value now belongs to the message, so it is not released, and journalValueBytes does not
+	// change. Of its envelope, the signal entry keeps only the mailbox.
+	cancelled := signal.withOutcome(EntryCancelled, r.m.now, nil /* value */, 0 /* storage */)
+	if envelope := cancelled.envelope(); envelope != nil {
+		clear(envelope[:envelopeMailbox])
 	}
-	return t.m.spliceJournal(t.r, j, offset, len(e), cancelled) // the value stays, and so does journalValueBytes
+	return r.m.spliceJournal(r.rec, j, offset, len(signal), cancelled)
 }
 
-// deliver adds the messages to the journal again.
-func (t *returns) deliver(s slot) {
-	if len(t.messages) == 0 {
+// deliver adds the collected messages to the journal again, where other signal entries may receive
+// them.
+func (r *returns) deliver(slot slot) {
+	if len(r.messages) == 0 {
 		return
 	}
-	j := t.m.journalOf(t.r)
+
+	journal := r.m.journalOf(r.rec)
 	var encoded []byte
-	var mailboxes []string
-	for _, e := range t.messages {
-		j.add(journalLastNumber, 1)
-		binary.LittleEndian.PutUint32(e[entryNumber:], j.get(journalLastNumber))
-		encoded = append(encoded, e...)
-		mailboxes = append(mailboxes, string(e.name()))
+	for _, message := range r.messages {
+		journal.add(journalLastNumber, 1)
+		binary.LittleEndian.PutUint32(message[entryNumber:], journal.get(journalLastNumber))
+		encoded = append(encoded, message...)
 	}
-	j.add(journalCount, len(t.messages))
-	j = t.m.spliceJournal(t.r, j, len(j), 0, encoded)
-	waiting := map[string]bool{}
-	for _, e := range j.all() {
+	journal.add(journalCount, len(r.messages))
+	journal = r.m.spliceJournal(r.rec, journal, len(journal), 0 /* length */, encoded)
+
+	// Match each mailbox that has a receiver once, in the order of the messages.
+	hasReceiver := map[string]bool{}
+	for _, e := range journal.all() {
 		if e.kind() == EntrySignal && e.state() == EntryPending {
-			waiting[string(e.mailbox())] = true
+			hasReceiver[string(e.mailbox())] = true
 		}
 	}
-	for _, name := range mailboxes {
-		if waiting[name] {
-			waiting[name] = false
-			t.m.match(s, t.r, name)
+	for _, message := range r.messages {
+		if mailbox := string(message.name()); hasReceiver[mailbox] {
+			hasReceiver[mailbox] = false
+			r.m.match(slot, r.rec, mailbox)
 		}
 	}
 }
 
+// neverReceived is the error of a task that would otherwise run again forever.
 const neverReceived = "the handler completed without receiving any of the messages for which it was started: " +
 	"check the names of its mailboxes, and see 'rowlock task steps'"
 
-// keepForMessages is called when a handler completes. If a message that was sent with Start is
-// unreceived, it runs the task again with an empty journal and returns true. A run that received
+// keepForMessages is called when a handler completes, and reports whether the task must not.
+//
+// A message that was sent with Signal.Start would have started a new task if it had arrived a
+// moment later. If such a message is unreceived, the task therefore runs again. A run that received
 // none of the messages for which it began would repeat forever, so it fails instead.
-func (m *Machine) keepForMessages(s slot, r *record) bool {
-	m.returnUntold(s, r)
-	st := m.stepStateOf(r)
-	var held, heldUpTo, left uint32
-	starts := false
-	for _, e := range m.journalOf(r).all() {
-		if e.isUnreceived() {
-			starts = starts || e.envelopeHas(envelopeStarts)
-			held++
-			heldUpTo = max(heldUpTo, e.origin())
-			left += uint32(b2i(e.origin() <= st.lastMessageAtStart))
+func (m *Machine) keepForMessages(slot slot, rec *record) bool {
+	m.returnUntold(slot, rec)
+
+	steps := m.stepStateOf(rec)
+	var (
+		mustRunAgain bool
+		unreceived   uint32
+		lastOrigin   uint32 // of the newest unreceived message
+		sinceStart   uint32 // how many of them were already waiting when this run began
+	)
+	for _, e := range m.journalOf(rec).all() {
+		if !e.isUnreceived() {
+			continue
+		}
+		mustRunAgain = mustRunAgain || e.envelopeHas(envelopeStarts)
+		unreceived++
+		lastOrigin = max(lastOrigin, e.origin())
+		if e.origin() <= steps.lastMessageAtStart {
+			sinceStart++
 		}
 	}
-	switch {
-	case !starts:
+	if !mustRunAgain {
 		return false
-	case st.messagesAtStart != 0 && left >= st.messagesAtStart:
-		m.fail(s, r, CausePermanent, neverReceived, 0)
+	}
+
+	receivedNone := steps.messagesAtStart != 0 && sinceStart >= steps.messagesAtStart
+	if receivedNone {
+		m.fail(slot, rec, CausePermanent, neverReceived, 0 /* minDelay */)
 		return true
 	}
-	m.leave(s, r)
-	st = m.stepStateOf(r)
-	prefix := r.id.String() + "-" + strconv.FormatUint(uint64(m.journalOf(r).get(journalLastNumber)), 10)
-	m.setStepState(r, &stepState{keyPrefix: prefix, digests: st.digests, cancel: st.cancel, messagesAtStart: held, lastMessageAtStart: heldUpTo})
-	m.removeEntries(r, func(e entry) bool { return !e.isUnreceived() })
-	m.clearLostLeases(r)
-	x := m.tasks.extend(r)
-	x.attempt = 0
-	x.deaths = 0
-	m.resetFailures(r)
-	m.placeBegun(r)
-	m.transit(s, r, Pending)
+	m.restartForMessages(slot, rec, unreceived, lastOrigin)
 	return true
+}
+
+// restartForMessages makes a running task pending, with new counts of attempts and a journal that
+// has only its unreceived messages. count is their number, and lastOrigin that of the newest.
+func (m *Machine) restartForMessages(slot slot, rec *record, count, lastOrigin uint32) {
+	m.leave(slot, rec)
+
+	// The new run repeats the names of the steps, so it needs other idempotency keys.
+	lastNumber := m.journalOf(rec).get(journalLastNumber)
+	keyPrefix := rec.id.String() + "-" + strconv.FormatUint(uint64(lastNumber), 10)
+	old := m.stepStateOf(rec)
+	m.setStepState(rec, &stepState{
+		keyPrefix:          keyPrefix,
+		digests:            old.digests,
+		cancel:             old.cancel,
+		messagesAtStart:    count,
+		lastMessageAtStart: lastOrigin,
+	})
+	m.removeEntries(rec, func(e entry) bool { return !e.isUnreceived() })
+
+	m.clearLostLeases(rec)
+	extra := m.tasks.extend(rec)
+	extra.attempt = 0
+	extra.deaths = 0
+	m.resetFailures(rec)
+
+	m.placeBegun(rec)
+	m.transit(slot, rec, Pending)
 }
 
 // returnUntold returns messages to their mailboxes if pending entries received them during the
 // attempt, but the worker never saw them.
-func (m *Machine) returnUntold(s slot, r *record) {
-	j := m.journalOf(r)
-	returns := m.newReturns(r)
-	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
-		e := j.at(offset)
-		if e.isReceived() && e.position() != 0 && e.envelope() != nil && !e.envelopeHas(envelopeTold) && e.ended() > m.tasks.extra(r).started {
-			m.touch(s, r)
-			j = returns.take(j, offset, false)
+func (m *Machine) returnUntold(slot slot, rec *record) {
+	journal := m.journalOf(rec)
+	returns := m.newReturns(rec)
+	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
+		e := journal.at(offset)
+		if e.isUntold() && e.ended() > m.tasks.extra(rec).started {
+			m.touch(slot, rec)
+			journal = returns.take(journal, offset, false /* removed */)
 		}
 	}
-	if len(returns.messages) > 0 { // no other entry may receive them
-		m.finishEntries(s, r, func(e entry) (EntryState, string) {
-			if e.kind() == EntrySignal || e.kind() == EntryRace {
-				return EntryCancelled, ""
-			}
-			return EntryPending, ""
-		})
-		returns.deliver(s)
+	if len(returns.messages) == 0 {
+		return
 	}
+
+	// No other entry may receive the messages, so the remaining waits are cancelled first.
+	m.finishEntries(slot, rec, func(e entry) (EntryState, string) {
+		if e.kind() == EntrySignal || e.kind() == EntryRace {
+			return EntryCancelled, ""
+		}
+		return EntryPending, ""
+	})
+	returns.deliver(slot)
+}
+
+// isUntold reports whether the entry is a wait that has received a message, and no result of a
+// write has included that message.
+func (e entry) isUntold() bool {
+	waitHasReceived := e.isReceived() && e.position() != 0
+	return waitHasReceived && e.envelope() != nil && !e.envelopeHas(envelopeTold)
 }

@@ -6,17 +6,89 @@ import (
 	"strings"
 )
 
+// A missed step is a step that a task's journal (journal.go) has recorded, but that the handler did
+// not reach in its last run. A handler that runs again should pass all its recorded steps, so a
+// missed step suggests that a deploy has renamed or removed it. A renamed step repeats its work
+// under the new name.
+//
+// Only the worker knows which steps the handler has reached. It lists the missed ones in
+// Outcome.MissedSteps when the handler suspends or completes, and noteMissedSteps stores the list
+// in stepState.missed. The list has two uses:
+//
+//   - Operators see it in Task.MissedSteps, and can search for the affected tasks.
+//   - A missed step that has failed does not count as being retried; see cold.activeRetries.
+
 // MaxMissedSteps is the number of missed steps that a task keeps.
 const MaxMissedSteps = 10
 
-// nameList is an encoded list of entry names.
+// noteMissedSteps replaces a task's missed steps by those of a completion or suspension. It ignores
+// names that the journal does not have.
+func (m *Machine) noteMissedSteps(slot slot, rec *record, outcome *Outcome) {
+	if !rec.hasJournal() || m.level < LevelStepRepairs {
+		return
+	}
+	if outcome.Kind != OutcomeComplete && outcome.Kind != OutcomeSuspend {
+		return // the other outcomes report no missed steps, so the old list stays
+	}
+
+	names := outcome.MissedSteps
+	names = names[:min(len(names), MaxMissedSteps)]
+	names = m.journalOf(rec).recorded(names)
+	missed := newNameList(names)
+
+	steps := m.stepStateOf(rec)
+	if bytes.Equal(missed, steps.missed) {
+		return
+	}
+	m.touch(slot, rec)
+	steps.missed = missed
+	m.setStepState(rec, &steps)
+}
+
+// noteReached removes a step from a task's missed steps, so that its new failure counts before the
+// handler next suspends. The caller must have called touch.
+func (m *Machine) noteReached(rec *record, step string) {
+	steps := m.stepStateOf(rec)
+	names, _ := steps.missed.decode()
+	index := slices.Index(names, step)
+	if index < 0 {
+		return
+	}
+
+	names = slices.Delete(names, index, index+1)
+	steps.missed = newNameList(names)
+	m.setStepState(rec, &steps)
+}
+
+// recorded returns those of the names that belong to an entry of the journal.
+func (j journal) recorded(names []string) (found []string) {
+	for _, name := range names {
+		if j.hasEntryNamed(name) {
+			found = append(found, name)
+		}
+	}
+	return found
+}
+
+// hasEntryNamed reports whether an entry of any kind has the name.
+func (j journal) hasEntryNamed(name string) bool {
+	for _, e := range j.all() {
+		if string(e.name()) == name {
+			return true
+		}
+	}
+	return false
+}
+
+// nameList is an encoded list of entry names, each preceded by its length. The log and the
+// stepState both store missed steps in this form.
 type nameList []byte
 
-func newNameList(names []string) (l nameList) {
+func newNameList(names []string) (list nameList) {
 	for _, name := range names {
-		l = appendBytes(l, name)
+		list = appendBytes(list, name)
 	}
-	return l
+	return list
 }
 
 // decode returns copies of the names, and whether the encoding is valid.
@@ -30,66 +102,30 @@ func (l nameList) decode() (names []string, ok bool) {
 
 func (o Outcome) missesSteps() bool { return len(o.MissedSteps) > 0 }
 
-// appendMissedSteps ends the encoding of a Finish. It adds nothing unless an outcome has missed
-// steps.
+// appendMissedSteps ends the encoding of a Finish with one nameList for each outcome. It adds
+// nothing unless an outcome has missed steps, so that older versions can read other commands.
 func (c *Finish) appendMissedSteps(b []byte) []byte {
 	if !slices.ContainsFunc(c.Outcomes, Outcome.missesSteps) {
 		return b
 	}
 	for i := range c.Outcomes {
-		b = appendBytes(b, newNameList(c.Outcomes[i].MissedSteps))
+		missed := newNameList(c.Outcomes[i].MissedSteps)
+		b = appendBytes(b, missed)
 	}
 	return b
 }
 
+// readMissedSteps decodes the output of appendMissedSteps. c.Outcomes must have been read already.
 func (c *Finish) readMissedSteps(r *reader) {
 	if len(r.b) == 0 {
 		return
 	}
 	for i := range c.Outcomes {
-		names, ok := nameList(r.bytes()).decode()
+		missed := nameList(r.bytes())
+		names, ok := missed.decode()
 		if !ok {
 			r.fail()
 		}
 		c.Outcomes[i].MissedSteps = names
 	}
-}
-
-// noteMissedSteps replaces a task's missed steps by those of a completion or suspension. It ignores
-// names that the journal does not have.
-func (m *Machine) noteMissedSteps(s slot, r *record, o *Outcome) {
-	if r.flags&flagJournal == 0 || m.level < LevelStepRepairs || (o.Kind != OutcomeComplete && o.Kind != OutcomeSuspend) {
-		return
-	}
-	st := m.stepStateOf(r)
-	missed := newNameList(m.journalOf(r).recorded(o.MissedSteps[:min(len(o.MissedSteps), MaxMissedSteps)]))
-	if !bytes.Equal(missed, st.missed) {
-		m.touch(s, r)
-		st.missed = missed
-		m.setStepState(r, &st)
-	}
-}
-
-// noteReached removes a step from a task's missed steps, so that its new failure counts before the
-// handler next suspends. The caller must have called touch.
-func (m *Machine) noteReached(r *record, step string) {
-	st := m.stepStateOf(r)
-	names, _ := st.missed.decode()
-	if i := slices.Index(names, step); i >= 0 {
-		st.missed = newNameList(slices.Delete(names, i, i+1))
-		m.setStepState(r, &st)
-	}
-}
-
-// recorded returns the names that an entry has.
-func (j journal) recorded(names []string) (found []string) {
-	for _, name := range names {
-		for _, e := range j.all() {
-			if string(e.name()) == name {
-				found = append(found, name)
-				break
-			}
-		}
-	}
-	return found
 }

@@ -5,6 +5,18 @@ import (
 	"slices"
 )
 
+// A finished task cannot run again, because it is in the history. An operator's retry of it
+// therefore enqueues a new task, a rerun. If the task has durable steps, the rerun starts with a
+// part of its journal (journal.go), so that it does not repeat the work that is recorded there. It
+// also inherits the task's idempotency keys.
+//
+// This file plans that journal. It is not part of Apply: the proposer reads the finished task from
+// the history, and puts the plan into the NewTask (journal_import.go).
+//
+// A task that was cancelled gracefully (journal_cancel.go) needs care. Once that cancellation was
+// delivered to it, the handler may have begun a compensation, which undoes its earlier steps.
+// Cancellation.Delivered is the position in the journal at which the compensation begins.
+
 // Rerun is what a new task takes over from the finished task that it repeats.
 type Rerun struct {
 	// Steps is the initial journal. An entry whose value the history did not keep has Omitted set.
@@ -20,55 +32,91 @@ type Rerun struct {
 // If the new task must finish or repeat a compensation, it inherits the graceful cancellation,
 // without a deadline.
 func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
-	j := t.journal
-	st := decodeStepState(t.steps)
-	removed := []uint32(nil)
-	from := uint32(math.MaxUint32)
+	var removed []uint32           // the sorted numbers of the entries to repeat
+	from := uint32(math.MaxUint32) // the position from which the handler starts again
 	switch {
 	case c.Name != "":
-		removed, from = j.repeated(c)
+		removed, from = t.journal.repeated(c)
 		if len(removed) == 0 {
 			return plan, false
 		}
-		plan.Removed = j.views(removed)
+		plan.Removed = t.journal.views(removed)
 	case t.State == Completed:
-		removed = j.numbers(func(entry) bool { return true })
+		removed = t.journal.numbers(func(entry) bool { return true })
 	}
+
 	cancel := t.continuedCancellation(c.Name, plan.Removed)
 	if t.State == Cancelled {
-		removed = union(removed, j.undoneWithCancellation(cancel.Delivered))
+		undone := t.journal.undoneWithCancellation(cancel.Delivered)
+		removed = union(removed, undone)
 	}
-	st.replace(j.views(removed))
-	plan.Inherits = &Inheritance{KeyPrefix: first(t.KeyPrefix, t.ID.String()), Iterations: st.iterations.list(), Replaced: st.replaced.list()}
-	for _, e := range t.ReadJournal(0, maxJournalPage).Entries {
+
+	steps := decodeStepState(t.steps)
+	steps.replace(t.journal.views(removed))
+	plan.Inherits = &Inheritance{
+		KeyPrefix:  first(t.KeyPrefix, t.ID.String()),
+		Iterations: steps.iterations.list(),
+		Replaced:   steps.replaced.list(),
+		Cancel:     cancel,
+	}
+	plan.Steps = t.entriesForRerun(removed, from, cancel)
+	plan.Inherits.Digests = recentMessageDigests(plan.Steps)
+	return plan, true
+}
+
+// entriesForRerun returns the entries that a rerun keeps: all but those with the sorted numbers,
+// and messages whose values the history did not keep. Those from the position from on count as not
+// yet reached. cancel is the cancellation that the rerun continues, if any.
+func (t *Task) entriesForRerun(
+	removed []uint32, from uint32, cancel Cancellation,
+) (kept []JournalEntry) {
+	for _, e := range t.ReadJournal(0 /* after */, maxJournalPage).Entries {
+		lostMessage := e.Kind == EntryMessage && e.Omitted
+		if lostMessage || containsSorted(removed, e.Number) {
+			continue
+		}
+
 		if e.Position >= from {
 			e.Position = 0
 		}
-		if e.IsPendingChild() && e.Number < cancel.Delivered { // it is part of the cancelled work
-			e.end(EntryCancelled, t.FinishedAt, nil)
+		if e.IsPendingChild() && e.Number < cancel.Delivered {
+			e.end(EntryCancelled, t.FinishedAt, nil) // it is part of the cancelled work
 		}
-		if !containsSorted(removed, e.Number) && (e.Kind != EntryMessage || !e.Omitted) {
-			plan.Steps = append(plan.Steps, e)
-			if e.Digest != 0 {
-				plan.Inherits.Digests = append(plan.Inherits.Digests, e.Digest)
-			}
+		kept = append(kept, e)
+	}
+	return kept
+}
+
+// recentMessageDigests returns the digests of the last MaxMessages entries that have a message ID.
+func recentMessageDigests(entries []JournalEntry) (digests []uint64) {
+	for i := range entries {
+		if digest := entries[i].Digest; digest != 0 {
+			digests = append(digests, digest)
 		}
 	}
-	plan.Inherits.Digests = plan.Inherits.Digests[max(0, len(plan.Inherits.Digests)-MaxMessages):]
-	plan.Inherits.Cancel = cancel
-	return plan, true
+	return digests[max(0, len(digests)-MaxMessages):]
 }
 
 // continuedCancellation returns the cancellation that a rerun takes over, if any. Without it, the
 // handler would continue the work that its compensation has undone. name is the entry to repeat, or
 // "", and removed includes that entry.
 func (t *Task) continuedCancellation(name string, removed []JournalEntry) Cancellation {
-	c := Cancellation{Reason: t.Cancellation.Reason, Delivered: t.Cancellation.Delivered}
-	precedes := func(e JournalEntry) bool { return e.Name == name && e.Position < c.Delivered }
-	if c.Delivered == 0 || (name == "" && !t.CompensationUnfinished()) || slices.ContainsFunc(removed, precedes) {
+	delivered := t.Cancellation.Delivered
+	if delivered == 0 {
 		return Cancellation{}
 	}
-	return c
+	if name == "" && !t.CompensationUnfinished() {
+		return Cancellation{}
+	}
+
+	// An operator who names an entry from before the cancellation wants that work to run again.
+	precedesCancellation := func(e JournalEntry) bool {
+		return e.Name == name && e.Position < delivered
+	}
+	if slices.ContainsFunc(removed, precedesCancellation) {
+		return Cancellation{}
+	}
+	return Cancellation{Reason: t.Cancellation.Reason, Delivered: delivered}
 }
 
 // undoneWithCancellation returns the sorted numbers of the entries that a rerun of a cancelled task
@@ -76,21 +124,30 @@ func (t *Task) continuedCancellation(name string, removed []JournalEntry) Cancel
 // the rerun continues the cancellation, so only the children with at least that number and their
 // races are repeated.
 func (j journal) undoneWithCancellation(from uint32) []uint32 {
-	ended := j.numbers(func(e entry) bool {
-		cancelledChild := e.kind() == EntryChild && (e.state() == EntryPending || (j.provisional(e) && e.mark() == unmarked))
-		return (from == 0 && e.mark() == markInterrupted) || (e.number() >= from && cancelledChild)
+	undone := j.numbers(func(e entry) bool {
+		if from == 0 && e.mark() == markInterrupted {
+			return true
+		}
+		if e.kind() != EntryChild || e.number() < from {
+			return false
+		}
+		unhandledFailure := j.provisional(e) && e.mark() == unmarked
+		return e.state() == EntryPending || unhandledFailure
 	})
-	return union(ended, j.numbers(func(e entry) bool {
-		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return containsSorted(ended, n) })
-	}))
+	return union(undone, j.openRacesOf(undone))
 }
 
 // Compensation returns the name of the first step or child that a task from DecodeFinished recorded
 // after its graceful cancellation was delivered, or "".
 func (t *Task) Compensation() string {
+	delivered := t.Cancellation.Delivered
+	if delivered == 0 {
+		return ""
+	}
+
 	for _, e := range t.journal.all() {
-		works := (e.kind() == EntryStep || e.kind() == EntryChild) && e.mark() != markInterrupted
-		if from := t.Cancellation.Delivered; from != 0 && e.position() >= from && works {
+		isWork := e.kind() == EntryStep || e.kind() == EntryChild
+		if isWork && e.mark() != markInterrupted && e.position() >= delivered {
 			return string(e.name())
 		}
 	}

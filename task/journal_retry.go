@@ -8,179 +8,356 @@ import (
 	"github.com/rowlock/rowlock/internal/base/protocol"
 )
 
+// A handler that runs again gets its recorded results and errors from its journal (journal.go). To
+// make a live task repeat work, entries must therefore be removed or reset. An operator has two
+// ways to do that, which are called repairs:
+//
+//   - A retry of a dead letter undoes only the failures on which no later work depends; see
+//     reopenFailures, and journal_failure.go for the rule.
+//   - A Rewind removes the entries with a given name, whatever their outcome, and normally all that
+//     the handler reached later; see journal.repeated.
+//
+// "Later" refers to an entry's position, the order in which the handler reached it, and not to its
+// number. journal_rerun.go applies the same rules to a task that has finished.
+
+// reopenFailures resets the provisional failures in the journal of a dead letter that is being
+// retried. Failed steps will run again, and the task will wait again for signals that timed out and
+// for failed children. Children that are dead letters are retried too.
+func (m *Machine) reopenFailures(slot slot, rec *record) {
+	if m.journalOf(rec) == nil {
+		return
+	}
+
+	deadChildren := m.resetFailedChildren(rec)
+	m.removeUnhandledFailures(rec)
+	m.reopenSteps(slot, rec, markByOperator)
+
+	for _, id := range deadChildren {
+		childSlot := m.index.get(id)
+		_ = m.retry(childSlot, m.tasks.at(childSlot)) // a dead letter is never refused
+	}
+}
+
+// resetFailedChildren makes the entries of failed children pending again, if the child is live and
+// the handler has not acted on the failure. It returns those of the children that are dead letters.
+func (m *Machine) resetFailedChildren(rec *record) (dead []ID) {
+	journal := m.journalOf(rec)
+	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
+		e := journal.at(offset)
+		if e.state() != EntryFailed || !journal.unhandled(e) {
+			continue
+		}
+		child := m.liveChild(rec, e)
+		if child == nil {
+			continue
+		}
+
+		if child.state == DeadLetter {
+			dead = append(dead, child.id)
+		}
+		journal = m.setEntry(rec, journal, offset, EntryPending, 0 /* ended */, nil /* value */)
+	}
+	return dead
+}
+
+// removeUnhandledFailures removes the failures that the handler has not acted on and that a retry
+// repeats from the start: unmarked steps, timeouts, and children that were never spawned because
+// their unique key was taken.
+func (m *Machine) removeUnhandledFailures(rec *record) {
+	journal := m.journalOf(rec) // stays valid during the callbacks of removeEntries
+	failedSteps := journal.unmarkedFailures()
+	m.removeEntries(rec, func(e entry) bool {
+		if containsSorted(failedSteps, e.number()) {
+			return true
+		}
+		timedOut := e.state() == EntryTimedOut
+		unspawned := e.kind() == EntryChild && e.child() == 0 && e.failed()
+		repeats := timedOut || (unspawned && m.level >= LevelStepRules)
+		return repeats && journal.unhandled(e)
+	})
+}
+
 // unmarkedFailures returns the sorted numbers of the failed steps that an operator's retry repeats
 // although their worker did not say so: those that are not waiting for a retry, and after which the
 // handler has not continued.
 func (j journal) unmarkedFailures() (numbers []uint32) {
 	retrying := j.stepNamesWithBackoff()
 	for _, e := range j.all() {
-		if e.kind() == EntryStep && e.state() == EntryFailed && e.mark() == unmarked && !retrying[string(e.name())] &&
-			e.number() >= j.get(journalFurthest) {
+		if !e.isFailedStep() || e.mark() != unmarked {
+			continue
+		}
+		if !retrying[string(e.name())] && !j.continuedAfter(e) {
 			numbers = append(numbers, e.number())
 		}
 	}
 	return numbers
 }
 
-// reopenFailures resets the provisional failures in the journal of a dead letter that is being
-// retried. Failed steps will run again, and the task will wait again for signals that timed out and
-// for failed children. Children that are dead letters are retried too.
-func (m *Machine) reopenFailures(s slot, r *record) {
-	j := m.journalOf(r)
-	if j == nil {
-		return
-	}
-	var dead []ID
-	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
-		e := j.at(offset)
-		if e.state() != EntryFailed || !j.unhandled(e) {
-			continue
-		}
-		if child := m.liveChild(r, e); child != nil {
-			if child.state == DeadLetter {
-				dead = append(dead, child.id)
-			}
-			j = m.setEntry(r, j, offset, EntryPending, 0, nil)
-		}
-	}
-	failed := j.unmarkedFailures()
-	m.removeEntries(r, func(e entry) bool { // j stays valid during the callbacks
-		unspawned := e.kind() == EntryChild && e.child() == 0 && m.level >= LevelStepRules // its unique key was taken
-		return containsSorted(failed, e.number()) || ((e.state() == EntryTimedOut || (unspawned && e.failed())) && j.unhandled(e))
-	})
-	m.reopenSteps(s, r, markByOperator)
-	for _, id := range dead {
-		s := m.index.get(id)
-		_ = m.retry(s, m.tasks.at(s)) // a dead letter is never refused
-	}
-}
+// Rewind implements Command.
 
-func (*Rewind) opcode() opcode      { return opRewind }
-func (c *Rewind) level() uint32     { return stepLevel(c.Only) }
-func (*Rewind) creates() creation   { return creation{} }
-func (c *Rewind) needs(w *needWalk) { w.yieldChange(&Correct{ID: c.ID, Retry: true}) }
+func (*Rewind) opcode() opcode         { return opRewind }
+func (c *Rewind) level() uint32        { return stepLevel(c.Only) }
+func (*Rewind) creates() creation      { return creation{} }
+func (c *Rewind) needs(walk *needWalk) { walk.yieldChange(&Correct{ID: c.ID, Retry: true}) }
 
 func (c *Rewind) apply(m *Machine) Result {
-	return m.applyToTasks([]ID{c.ID}, None, func(s slot, r *record) Code {
-		j := m.journalOf(r)
-		removed, from := j.repeated(c)
-		failure := j.failedChild(c)
-		switch {
-		case c.Only && m.level < LevelStepRules:
-			return Invalid
-		case r.state == Running:
-			return WrongState
-		case len(removed) == 0:
-			return NoSuchStep
-		case failure != nil && m.liveChild(r, failure) == nil && c.Child.ID != failure.child():
-			return ResolveAgain
-		case m.sweep(s, r):
-			return NotLive
-		}
-		if m.isSuspended(r) {
-			m.toPending(s, r)
-		}
-		m.touch(s, r)
-		if kept := m.repeatChild(s, r, c); kept != 0 {
-			removed = slices.DeleteFunc(removed, func(n uint32) bool { return n == kept })
-		}
-		m.removeForRepair(r, removed, from)
-		switch {
-		case r.state == Blocked:
-			return OK
-		case c.Only:
-			return m.retryWith(s, r, func(slot, *record) {})
-		}
-		return m.retry(s, r)
+	return m.applyToTasks([]ID{c.ID}, None, func(slot slot, rec *record) Code {
+		return c.applyTo(m, slot, rec)
 	})
 }
 
-// removeForRepair removes the entries with the sorted numbers and cancels their children. The
-// handler will reach the other signals from a position on again.
-func (m *Machine) removeForRepair(r *record, removed []uint32, from uint32) {
-	if m.level >= LevelStepRules {
-		st := m.stepStateOf(r)
-		entries := m.journalOf(r).views(removed)
-		st.replace(entries)
-		if slices.ContainsFunc(entries, func(e JournalEntry) bool { return e.Interrupted }) {
-			st.cancel.Delivered = 0 // the handler would not see the cancellation otherwise
-		}
-		m.setStepState(r, &st)
+// applyTo rewinds the journal of a live task, and retries the task.
+func (c *Rewind) applyTo(m *Machine, slot slot, rec *record) Code {
+	journal := m.journalOf(rec)
+	removed, from := journal.repeated(c)
+	switch {
+	case c.Only && m.level < LevelStepRules:
+		return Invalid
+	case rec.state == Running:
+		return WrongState
+	case len(removed) == 0:
+		return NoSuchStep
+	case c.lacksChildOutcome(m, rec):
+		return ResolveAgain
 	}
-	m.removeEntries(r, func(e entry) bool {
-		if !containsSorted(removed, e.number()) {
-			if e.position() >= from {
-				e.setPosition(0)
-			}
-			return false
+	swept := m.sweep(slot, rec) // a purge or cancellation in progress may cover the task
+	if swept {
+		return NotLive
+	}
+
+	if m.isSuspended(rec) {
+		m.toPending(slot, rec) // an awaited entry cannot be removed
+	}
+	m.touch(slot, rec)
+	kept := m.repeatChild(slot, rec, c)
+	if kept != 0 {
+		removed = slices.DeleteFunc(removed, func(number uint32) bool { return number == kept })
+	}
+	m.removeForRepair(rec, removed, from)
+
+	switch {
+	case rec.state == Blocked:
+		return OK // it still waits for its dependencies
+	case c.Only:
+		return m.retryWith(slot, rec, keepOtherFailures)
+	}
+	return m.retry(slot, rec)
+}
+
+// keepOtherFailures takes the place of reopenFailures in a retry that repeats only the named
+// entries.
+func keepOtherFailures(slot, *record) {}
+
+// lacksChildOutcome reports whether the command repeats a failed child that is no longer live,
+// without saying how that child has ended.
+func (c *Rewind) lacksChildOutcome(m *Machine, rec *record) bool {
+	failure := m.journalOf(rec).failedChild(c)
+	if failure == nil {
+		return false
+	}
+	return m.liveChild(rec, failure) == nil && c.Child.ID != failure.child()
+}
+
+// removeForRepair removes the entries with the sorted numbers and cancels their children. The other
+// entries from the position from on, which are signals, count as not yet reached.
+func (m *Machine) removeForRepair(rec *record, removed []uint32, from uint32) {
+	if m.level >= LevelStepRules {
+		steps := m.stepStateOf(rec)
+		entries := m.journalOf(rec).views(removed)
+		steps.replace(entries)
+		if slices.ContainsFunc(entries, func(e JournalEntry) bool { return e.Interrupted }) {
+			steps.cancel.Delivered = 0 // the handler would not see the cancellation otherwise
 		}
-		m.abandon(r, e)
-		return true
+		m.setStepState(rec, &steps)
+	}
+
+	m.removeEntries(rec, func(e entry) bool {
+		if containsSorted(removed, e.number()) {
+			m.abandon(rec, e)
+			return true
+		}
+		if e.position() >= from {
+			e.setPosition(0)
+		}
+		return false
 	})
 }
 
 // failedChild returns the entry of the spawned child that c repeats alone, if that has failed.
+// Otherwise it returns nil.
 func (j journal) failedChild(c *Rewind) entry {
-	if _, e := j.findByName(EntryChild, c.Name); c.Only && e != nil && e.state() == EntryFailed && e.child() != 0 {
-		return e
+	if !c.Only {
+		return nil
 	}
-	return nil
+	_, e := j.findByName(EntryChild, c.Name)
+	if e == nil || e.state() != EntryFailed || e.child() == 0 {
+		return nil
+	}
+	return e
 }
 
 // FailedChild returns the child whose outcome a Rewind of a live task needs, or 0.
 func (m *Machine) FailedChild(c *Rewind) ID {
-	if s := m.index.get(c.ID); s != 0 {
-		if e := m.journalOf(m.tasks.at(s)).failedChild(c); e != nil {
-			return e.child()
-		}
+	slot := m.index.get(c.ID)
+	if slot == 0 {
+		return 0
+	}
+	journal := m.journalOf(m.tasks.at(slot))
+	if failure := journal.failedChild(c); failure != nil {
+		return failure.child()
 	}
 	return 0
 }
 
-// repeatChild makes the failure that c repeats alone follow its child, and returns the entry's
-// number. It returns 0 if there is no such failure, or if the child must be spawned again.
-func (m *Machine) repeatChild(s slot, r *record, c *Rewind) (kept uint32) {
-	j := m.journalOf(r)
-	e := j.failedChild(c)
-	if e == nil {
+// repeatChild handles a Rewind that repeats only a failed child. If the child is live, the entry
+// waits for it again. If it has completed since, the entry gets its result. repeatChild returns the
+// number of the entry, or 0 if there is no such failure or the child must be spawned again.
+func (m *Machine) repeatChild(slot slot, rec *record, c *Rewind) (kept uint32) {
+	journal := m.journalOf(rec)
+	failure := journal.failedChild(c)
+	if failure == nil {
 		return 0
 	}
-	offset, _ := j.findByName(EntryChild, c.Name)
-	kept = e.number()
-	switch child := m.liveChild(r, e); {
+	offset, _ := journal.findByName(EntryChild, c.Name)
+	kept = failure.number()
+
+	child := m.liveChild(rec, failure)
+	switch {
 	case child != nil:
-		m.undoChildFailure(s, r, j, offset)
+		m.undoChildFailure(slot, rec, journal, offset)
 		if child.state == DeadLetter {
 			_ = m.retry(m.index.get(child.id), child) // a dead letter is never refused
 		}
 	case c.Child.State == Completed:
-		m.setEntry(r, j, offset, EntryDone, m.now, []byte(c.Child.Result))
+		m.setEntry(rec, journal, offset, EntryDone, m.now, []byte(c.Child.Result))
 	default:
 		return 0
 	}
 	return kept
 }
 
+// RepeatedBy returns the entries of a live task that a Rewind would repeat, by position and without
+// values.
+func (m *Machine) RepeatedBy(c *Rewind) []JournalEntry {
+	slot := m.index.get(c.ID)
+	if slot == 0 {
+		return nil
+	}
+	journal := m.journalOf(m.tasks.at(slot))
+	removed, _ := journal.repeated(c)
+	return journal.views(removed)
+}
+
 // repeated returns the sorted numbers of the entries that c repeats, or nil if no entry has its
-// name. from is the position from which the handler starts again. A race that is repeated takes its
-// cancelled losers along, and a candidate takes its pending races along.
+// name. from is the position from which the handler starts again. Repeating a race also repeats its
+// cancelled losers, and repeating a candidate also repeats its pending races.
 func (j journal) repeated(c *Rewind) (removed []uint32, from uint32) {
 	removed, from = j.rewound(c.Name, c.Only)
-	var losers, races []uint32
+	removed = union(removed, j.cancelledCandidatesOf(removed))
+	removed = union(removed, j.openRacesOf(removed))
+	return removed, from
+}
+
+// cancelledCandidatesOf returns the sorted numbers of the cancelled candidates of the races among
+// the entries with the sorted numbers.
+func (j journal) cancelledCandidatesOf(sorted []uint32) []uint32 {
+	var candidates []uint32
 	for _, e := range j.all() {
-		if e.kind() == EntryRace && containsSorted(removed, e.number()) {
-			losers = append(losers, e.candidates()...)
+		if e.kind() == EntryRace && containsSorted(sorted, e.number()) {
+			candidates = append(candidates, e.candidates()...)
 		}
 	}
-	slices.Sort(losers)
-	losers = slices.DeleteFunc(j.numbers(func(e entry) bool { return e.state() == EntryCancelled }), func(n uint32) bool {
-		return !containsSorted(losers, n)
+	slices.Sort(candidates)
+
+	return j.numbers(func(e entry) bool {
+		return e.state() == EntryCancelled && containsSorted(candidates, e.number())
 	})
-	removed = union(removed, losers)
-	races = j.numbers(func(e entry) bool {
-		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return containsSorted(removed, n) })
-	})
-	return union(removed, races), from
+}
+
+// rewound returns the sorted numbers of the entries that a rewind to name removes, or nil if no
+// entry has that name. from is the position at which the rewind starts. With only, or for a signal
+// that the handler has not reached, no later entry is removed.
+//
+// A later signal that has arrived is kept, because its sender received an acknowledgement and will
+// not resend it.
+func (j journal) rewound(name string, only bool) (removed []uint32, from uint32) {
+	from, found := j.firstPositionOf(name)
+	if !found {
+		return nil, from
+	}
+	if only {
+		from = math.MaxUint32
+	}
+
+	// A step can record the winner of a race (steps.First). If it is removed, so are the entries
+	// that its race cancelled, because a cancelled entry counts as ready and would win the repeated
+	// race. They are recognized by their end time, which is that of the step. No step has cancelled
+	// the candidates of race entries or interrupted entries, which need LevelStepRules.
+	losers := map[Time][]uint32{} // by end time
+	raced := j.raced()
+
+	backoffName := name + protocol.RetrySuffix
+	for _, e := range j.all() {
+		isNamed := e.isNamedByRewind(name) || (e.isBackoff() && string(e.name()) == backoffName)
+		isLater := e.lastReached() >= from && !e.isReceived()
+		remove := isNamed || isLater
+
+		mayHaveLost := e.state() == EntryCancelled && e.mark() != markInterrupted
+		if remove {
+			removed = append(removed, e.number())
+		} else if mayHaveLost && !containsSorted(raced, e.number()) {
+			losers[e.ended()] = append(losers[e.ended()], e.number())
+		}
+
+		if e.kind() == EntryStep {
+			if remove {
+				removed = append(removed, losers[e.ended()]...)
+			}
+			delete(losers, e.ended())
+		}
+	}
+	slices.Sort(removed)
+	return removed, from
+}
+
+// isNamedByRewind reports whether a rewind to name refers to the entry. It never refers to a
+// message, whose name is that of its mailbox.
+func (e entry) isNamedByRewind(name string) bool {
+	return string(e.name()) == name && e.kind() != EntryMessage
+}
+
+// firstPositionOf returns the position at which the handler first reached an entry that a rewind
+// names, or math.MaxUint32 if it has reached none. found reports whether there is such an entry.
+func (j journal) firstPositionOf(name string) (position uint32, found bool) {
+	position = math.MaxUint32
+	for _, e := range j.all() {
+		if !e.isNamedByRewind(name) {
+			continue
+		}
+		found = true
+		if e.position() != 0 {
+			position = min(position, e.position())
+		}
+	}
+	return position, found
+}
+
+// lastReached returns the entry's position or, for a checkpoint, the position at which its value
+// was last saved.
+func (e entry) lastReached() uint32 {
+	if e.kind() == EntryCheckpoint {
+		return e.number()
+	}
+	return e.position()
+}
+
+// raced returns the sorted numbers of the candidates of all race entries.
+func (j journal) raced() (numbers []uint32) {
+	for _, e := range j.all() {
+		numbers = append(numbers, e.candidates()...)
+	}
+	slices.Sort(numbers)
+	return numbers
 }
 
 // numbers returns the sorted numbers of the entries that selects accepts.
@@ -193,74 +370,11 @@ func (j journal) numbers(selects func(entry) bool) (numbers []uint32) {
 	return numbers
 }
 
+// union returns the distinct numbers of two lists, sorted.
 func union(a, b []uint32) []uint32 {
 	all := slices.Concat(a, b)
 	slices.Sort(all)
 	return slices.Compact(all)
-}
-
-// lastReached returns the entry's position or, for a checkpoint, the position at which its value
-// was last saved.
-func (e entry) lastReached() uint32 {
-	if e.kind() == EntryCheckpoint {
-		return e.number()
-	}
-	return e.position()
-}
-
-// rewound returns the sorted numbers of the entries that a rewind to name removes, or nil if no
-// entry has that name. from is the position at which the rewind starts. With only, or for a signal
-// that the handler has not reached, no later entry is removed.
-//
-// A later signal that has arrived is kept, because its sender received an acknowledgement and will
-// not resend it. If the step that recorded the winner of a race (steps.First) is removed, so are
-// the entries that the race cancelled. A cancelled entry counts as ready, and would otherwise win
-// the repeated race. No step has cancelled the candidates of race entries or interrupted entries,
-// which need LevelStepRules.
-func (j journal) rewound(name string, only bool) (removed []uint32, from uint32) {
-	found := false
-	from = math.MaxUint32
-	for _, e := range j.all() {
-		if string(e.name()) == name && e.kind() != EntryMessage {
-			found = true
-			from = min(from, cmp.Or(e.position(), from))
-		}
-	}
-	if !found {
-		return nil, from
-	}
-	if only {
-		from = math.MaxUint32
-	}
-	losers := map[Time][]uint32{} // cancelled entries, by cancellation time, which is when the step that records the winner ended
-	backoff := name + protocol.RetrySuffix
-	raced := j.raced()
-	for _, e := range j.all() {
-		named := (string(e.name()) == name && e.kind() != EntryMessage) || (e.isBackoff() && string(e.name()) == backoff)
-		remove := named || (e.lastReached() >= from && (e.kind() != EntrySignal || e.state() != EntryDone))
-		if remove {
-			removed = append(removed, e.number())
-		} else if e.state() == EntryCancelled && e.mark() != markInterrupted && !containsSorted(raced, e.number()) {
-			losers[e.ended()] = append(losers[e.ended()], e.number())
-		}
-		if e.kind() == EntryStep {
-			if remove {
-				removed = append(removed, losers[e.ended()]...)
-			}
-			delete(losers, e.ended())
-		}
-	}
-	slices.Sort(removed)
-	return removed, from
-}
-
-// raced returns the sorted numbers of the candidates of all race entries.
-func (j journal) raced() (numbers []uint32) {
-	for _, e := range j.all() {
-		numbers = append(numbers, e.candidates()...)
-	}
-	slices.Sort(numbers)
-	return numbers
 }
 
 // views returns the entries with the sorted numbers, by position and without values.
@@ -270,18 +384,8 @@ func (j journal) views(numbers []uint32) (entries []JournalEntry) {
 			entries = append(entries, j.view(e))
 		}
 	}
-	slices.SortStableFunc(entries, func(a, b JournalEntry) int { return cmp.Compare(a.Position, b.Position) })
+	slices.SortStableFunc(entries, func(a, b JournalEntry) int {
+		return cmp.Compare(a.Position, b.Position)
+	})
 	return entries
-}
-
-// RepeatedBy returns the entries of a live task that a Rewind would repeat, by position and without
-// values.
-func (m *Machine) RepeatedBy(c *Rewind) []JournalEntry {
-	s := m.index.get(c.ID)
-	if s == 0 {
-		return nil
-	}
-	j := m.journalOf(m.tasks.at(s))
-	removed, _ := j.repeated(c)
-	return j.views(removed)
 }

@@ -1,17 +1,31 @@
 package task
 
 import (
+	"encoding/binary"
 	"math"
 	"slices"
 )
+
+// This file is the read API of journals, which record the durable steps of a task. A stored journal
+// is a sequence of bytes that any change can move (journal.go), so readers get copies: a
+// JournalEntry for each entry, in pages of limited size.
+//
+// Copying an entry has two steps. journal.view copies everything but the value, which is enough to
+// tell whether the entry fits in a page. Machine.copyValue then adds the value if it is in memory.
+// The machine does no I/O, so a value that is only in the state file is marked OnDisk, and the
+// caller reads it.
 
 const (
 	// JournalPageBytes is the size of the first page of a journal, which comes with a lease or a
 	// task.
 	JournalPageBytes = 256 << 10
-	// entryOverhead approximates the size of an entry in a response, without its name and value.
-	entryOverhead  = 96
+	// maxJournalPage is the size of a page that holds any journal.
 	maxJournalPage = math.MaxInt
+
+	// entryOverhead approximates the size of an entry in a response, without its name and value.
+	entryOverhead = 96
+	// iterationOverhead approximates the size of an Iteration in a response, without its prefix.
+	iterationOverhead = 16
 )
 
 // JournalEntry is a copy of one entry of a journal.
@@ -22,33 +36,41 @@ type JournalEntry struct {
 	State      EntryState
 	Name       string
 	Value      []byte // for a failed entry, the error text and then its detail
-	ValueLen   uint32
-	Omitted    bool // Value is nil, and the journal does not have it
-	OnDisk     bool // Value is nil: read it from the state file and call SetValue
-	Awaited    bool
+	ValueLen   uint32 // the size of the value, even if Value is nil
+	Omitted    bool   // Value is nil, and the journal does not have it
+	OnDisk     bool   // Value is nil: read it from the state file and call SetValue
+	Awaited    bool   // the task is suspended and waits for the entry
 	StartedAt  Time
 	FinishedAt Time
 	Deadline   Time   // of a sleep, a wait, or a pending child that has not been imported yet
 	Child      ID     // set only for a child entry
 	Revision   uint64 // set only for a checkpoint
 
-	// The following fields require LevelStepRules.
+	// The remaining fields require at least LevelStepRules. These describe a failure; see
+	// journal_failure.go.
 	DetailLen   uint32 // the size of the detail at the end of a failed step's Value
 	Provisional bool   // a retry may undo the failure
 	ByOperator  bool   // only an operator's retry may undo a step's provisional failure
-	Reopened    bool   // a retry wants the step to run again, unless later entries depend on its failure
-	Confirmed   bool   // the failure stands; a step of an older worker is neither this nor Provisional
-	Interrupted bool   // a graceful cancellation was delivered here
-	Mailbox     string // of a signal, if that is not its name
-	Digest      uint64 // of a message's ID
-	Starts      bool   // the message was sent with Signal.Start
-	Candidates  []uint32
-	Keep        bool   // the race does not cancel its losers
-	Run         bool   // the failure was written with JournalWrite.Run; requires LevelRun
-	Attempt     uint32 // as in JournalWrite; requires LevelStepAttempts
-	PlainSleep  bool   // as in JournalWrite; requires LevelStepRepairs
-	Supplied    bool   // the result came from CompleteStep; likewise
-	SaveNumber  uint64 // as in JournalWrite; likewise
+	Reopened    bool   // a retry wants the step to run again, unless later entries depend on it
+	Confirmed   bool   // the failure stands; an older worker's step is neither this nor Provisional
+
+	Interrupted bool // a graceful cancellation was delivered here
+
+	// These describe a signal or message; see journal_mailbox.go.
+	Mailbox string // of a signal, if that is not its name
+	Digest  uint64 // of a message's ID
+	Starts  bool   // the message was sent with Signal.Start
+
+	// These describe a race; see journal_race.go.
+	Candidates []uint32 // the numbers of the entries that take part
+	Keep       bool     // the race does not cancel its losers
+
+	// These require later levels.
+	Run        bool   // the failure was written with JournalWrite.Run; requires LevelRun
+	Attempt    uint32 // as in JournalWrite; requires LevelStepAttempts
+	PlainSleep bool   // as in JournalWrite; requires LevelStepRepairs
+	Supplied   bool   // the result came from CompleteStep; requires LevelStepRepairs
+	SaveNumber uint64 // as in JournalWrite; requires LevelStepRepairs
 
 	sum    uint32 // checksum of the value, if OnDisk is set
 	origin uint32 // the number in the value's key, if that is not Number
@@ -56,13 +78,15 @@ type JournalEntry struct {
 
 // Size approximates the size of the entry in a response, with its value.
 func (e *JournalEntry) Size() int {
-	n := entryOverhead + len(e.Name) + len(e.Mailbox) + 5*len(e.Candidates)
+	size := entryOverhead + len(e.Name) + len(e.Mailbox)
+	size += len(e.Candidates) * binary.MaxVarintLen32
 	if e.Omitted {
-		return n
+		return size
 	}
-	return n + max(int(e.ValueLen), len(e.Value))
+	return size + max(int(e.ValueLen), len(e.Value))
 }
 
+// ref returns the field entryRef of the stored entry, whose meaning depends on the kind.
 func (e *JournalEntry) ref() uint64 {
 	switch e.Kind {
 	case EntrySleep, EntrySignal:
@@ -90,14 +114,22 @@ type JournalPage struct {
 }
 
 // Size approximates the size of the page in a response.
-func (p *JournalPage) Size() (n int) {
+func (p *JournalPage) Size() (size int) {
 	for i := range p.Entries {
-		n += p.Entries[i].Size()
+		size += p.Entries[i].Size()
 	}
-	for _, i := range p.Iterations {
-		n += len(i.Prefix) + 16
+	for _, iteration := range p.Iterations {
+		size += iterationOverhead + len(iteration.Prefix)
 	}
-	return n
+	return size
+}
+
+// addState adds what the task's stepState has to the page of the entries after a number.
+func (p *JournalPage) addState(steps stepState, after uint32) {
+	p.Iterations = steps.iterations.list()
+	if after == 0 { // the first page
+		p.Digests = steps.digests.list()
+	}
 }
 
 // summary returns a page that has the journal's totals but no entries.
@@ -106,85 +138,121 @@ func (j journal) summary() JournalPage {
 	if total == 0 {
 		return JournalPage{}
 	}
-	return JournalPage{Total: total, More: true, Bytes: len(j) + int(j.get(journalValueBytes)) + int(total)*entryOverhead}
+	valueBytes := int(j.get(journalValueBytes))
+	return JournalPage{
+		Total: total,
+		More:  true,
+		Bytes: len(j) + valueBytes + int(total)*entryOverhead,
+	}
 }
 
 // page copies the entries whose numbers are greater than after, as many as fit in budget bytes. It
 // calls fill to add each entry's value.
 func (j journal) page(after uint32, budget int, fill func(*JournalEntry, entry)) JournalPage {
-	return j.pageWithout(func(entry) bool { return false }, after, budget, fill)
+	skipNone := func(entry) bool { return false }
+	return j.pageWithout(skipNone, after, budget, fill)
 }
 
 // pageWithout is like page, but omits the entries for which skip returns true. It calls skip by
 // ascending number.
-func (j journal) pageWithout(skip func(entry) bool, after uint32, budget int, fill func(*JournalEntry, entry)) JournalPage {
-	p := j.summary()
-	p.More = false
+func (j journal) pageWithout(
+	skip func(entry) bool, after uint32, budget int, fill func(*JournalEntry, entry),
+) JournalPage {
+	page := j.summary()
+	page.More = false
 	for _, e := range j.all() {
 		if e.number() <= after || skip(e) {
 			continue
 		}
+
 		out := j.view(e)
 		budget -= out.Size()
 		if budget < 0 {
-			p.More = true
+			page.More = true
 			break
 		}
 		fill(&out, e)
-		p.Entries = append(p.Entries, out)
+		page.Entries = append(page.Entries, out)
 	}
-	return p
+	return page
 }
 
 // view copies an entry without its value.
 func (j journal) view(e entry) JournalEntry {
 	out := JournalEntry{
-		Number: e.number(), Kind: e.kind(), State: e.state(), Name: string(e.name()), ValueLen: uint32(e.valueLen()),
-		Omitted: e.has(entryOmitted), Awaited: e.has(entryAwaited), StartedAt: e.started(), FinishedAt: e.ended(),
-		Deadline: e.deadline(), Child: e.child(), Position: e.position(),
+		Number:      e.number(),
+		Position:    e.position(),
+		Kind:        e.kind(),
+		State:       e.state(),
+		Name:        string(e.name()),
+		ValueLen:    uint32(e.valueLen()),
+		Omitted:     e.has(entryOmitted),
+		Awaited:     e.has(entryAwaited),
+		StartedAt:   e.started(),
+		Deadline:    e.deadline(),
+		Child:       e.child(),
+		Interrupted: e.mark() == markInterrupted,
+		Supplied:    e.mark() == markSupplied,
 	}
-	if e.state() == EntryPending {
-		out.FinishedAt = 0
+	if e.state() != EntryPending { // a pending child has its deadline in this field
+		out.FinishedAt = e.ended()
 	}
 	if e.kind() == EntryCheckpoint {
 		out.Revision = e.ref()
 		out.SaveNumber = e.saveNumber()
 	}
 	if e.failed() {
-		out.DetailLen = uint32(e.detailLen())
-		out.Provisional = j.provisional(e)
-		out.Run = e.failedInRun()
-		out.Attempt = e.attempt()
-		out.Confirmed = !out.Provisional && (e.kind() != EntryStep || e.mark() != unmarked)
-		out.ByOperator = out.Provisional && e.mark() == markByOperator
-		out.Reopened = out.Provisional && e.kind() == EntryStep && e.has(entryReopened)
+		out.copyFailure(e, j.provisional(e))
 	}
-	out.Interrupted = e.mark() == markInterrupted
-	out.Supplied = e.mark() == markSupplied
 	if e.has(entryExtended) {
-		out.PlainSleep = e.kind() == EntrySleep
-		out.Candidates = e.candidates()
-		out.Keep = e.kind() == EntryRace && e.ref() != 0
-		out.Digest = e.digest()
-		out.Starts = e.envelopeHas(envelopeStarts)
-		out.origin = e.origin()
-		if e.hasMailbox() {
-			out.Mailbox = string(e.mailbox())
-		}
+		out.copyExtension(e)
 	}
 	return out
 }
 
-// copyValue adds the value to an entry of a live task, from the cache if it is external.
-func (m *Machine) copyValue(out *JournalEntry, id ID, e entry) {
+// copyFailure sets the fields that describe a failed or timed-out entry.
+func (e *JournalEntry) copyFailure(stored entry, provisional bool) {
+	e.DetailLen = uint32(stored.detailLen())
+	e.Run = stored.failedInRun()
+	e.Attempt = stored.attempt()
+
+	e.Provisional = provisional
+	if provisional {
+		e.ByOperator = stored.mark() == markByOperator
+		e.Reopened = stored.kind() == EntryStep && stored.has(entryReopened)
+	} else {
+		e.Confirmed = !stored.isUnmarkedStep()
+	}
+}
+
+// copyExtension sets the fields that only an entry with an extension has.
+func (e *JournalEntry) copyExtension(stored entry) {
+	e.PlainSleep = stored.kind() == EntrySleep // a sleep has no other extension
+
+	e.Candidates = stored.candidates()
+	e.Keep = stored.keepsLosers()
+
+	e.Digest = stored.digest()
+	e.Starts = stored.envelopeHas(envelopeStarts)
+	e.origin = stored.origin()
+	if stored.hasMailbox() {
+		e.Mailbox = string(stored.mailbox())
+	}
+}
+
+// copyValue adds the value to an entry of a live task, from the cache if it is external. It also
+// clears the fields that the cluster's feature level does not have yet.
+func (m *Machine) copyValue(out *JournalEntry, id ID, stored entry) {
 	if m.level < LevelStepRules {
 		out.Provisional = false
 		out.Confirmed = false
 	}
-	if e.has(entryExternal) {
-		out.fill(e, m.cachedValue(valueKey{id, e.origin()}))
+
+	if stored.has(entryExternal) {
+		key := valueKey{id, stored.origin()}
+		out.fill(stored, m.cachedValue(key))
 	} else {
-		out.fill(e, e.inlineValue())
+		out.fill(stored, stored.inlineValue())
 	}
 }
 
@@ -202,97 +270,111 @@ func (e *JournalEntry) fill(stored entry, value []byte) {
 // Journal returns a live task's entries whose numbers are greater than after, as many as fit in
 // budget bytes. It returns false if the task is not live.
 func (m *Machine) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
-	s := m.index.get(id)
-	if s == 0 {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return JournalPage{}, false
 	}
-	return m.journalPage(m.tasks.at(s), after, budget), true
+	return m.journalPage(m.tasks.at(slot), after, budget), true
+}
+
+// journalPage implements Journal.
+func (m *Machine) journalPage(rec *record, after uint32, budget int) JournalPage {
+	fill := func(out *JournalEntry, e entry) { m.copyValue(out, rec.id, e) }
+	page := m.journalOf(rec).page(after, budget, fill)
+	page.addState(m.stepStateOf(rec), after)
+	return page
+}
+
+// workerPage is journalPage without the messages, which a worker gets only by receiving them, and
+// without the entries that skip accepts.
+func (m *Machine) workerPage(
+	rec *record, skip func(entry) bool, after uint32, budget int,
+) JournalPage {
+	journal := m.journalOf(rec)
+	hidden := func(e entry) bool { return e.kind() == EntryMessage || skip(e) }
+	fill := func(out *JournalEntry, e entry) { m.copyValue(out, rec.id, e) }
+	page := journal.pageWithout(hidden, after, budget, fill)
+	if m.level < LevelStepRules {
+		return page // there are no messages or iterations yet
+	}
+
+	for _, e := range journal.all() {
+		if e.kind() == EntryMessage {
+			page.Total--
+		}
+	}
+	page.Iterations = m.stepStateOf(rec).iterations.list()
+	return page
 }
 
 // NamedEntry returns an entry of a live task's journal. Its kind is NoEntry if there is no such
 // entry. It returns false if the task is not live.
 func (m *Machine) NamedEntry(id ID, kind EntryKind, name string) (out JournalEntry, live bool) {
-	s := m.index.get(id)
-	if s == 0 {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return out, false
 	}
-	j := m.journalOf(m.tasks.at(s))
-	if _, e := j.findByName(kind, name); e != nil {
-		out = j.view(e)
-		m.copyValue(&out, id, e)
+
+	journal := m.journalOf(m.tasks.at(slot))
+	if _, stored := journal.findByName(kind, name); stored != nil {
+		out = journal.view(stored)
+		m.copyValue(&out, id, stored)
 	}
 	return out, true
-}
-
-func (m *Machine) journalPage(r *record, after uint32, budget int) JournalPage {
-	p := m.journalOf(r).page(after, budget, func(out *JournalEntry, e entry) { m.copyValue(out, r.id, e) })
-	p.addState(m.stepStateOf(r), after)
-	return p
-}
-
-func (p *JournalPage) addState(st stepState, after uint32) {
-	p.Iterations = st.iterations.list()
-	if after == 0 {
-		p.Digests = st.digests.list()
-	}
-}
-
-// workerPage is journalPage without the messages, which a worker gets only by receiving them, and
-// without the entries that skip accepts.
-func (m *Machine) workerPage(r *record, skip func(entry) bool, after uint32, budget int) JournalPage {
-	j := m.journalOf(r)
-	hidden := func(e entry) bool { return e.kind() == EntryMessage || skip(e) }
-	p := j.pageWithout(hidden, after, budget, func(out *JournalEntry, e entry) { m.copyValue(out, r.id, e) })
-	if m.level < LevelStepRules {
-		return p
-	}
-	for _, e := range j.all() {
-		p.Total -= uint32(b2i(e.kind() == EntryMessage))
-	}
-	p.Iterations = m.stepStateOf(r).iterations.list()
-	return p
 }
 
 // Awaited returns up to limit of the entries that a suspended task waits for, how many there are,
 // and whether one is enough to resume it.
 func (m *Machine) Awaited(id ID, limit int) (entries []JournalEntry, total int, first bool) {
-	s := m.index.get(id)
-	if s == 0 {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return nil, 0, false
 	}
-	j := m.journalOf(m.tasks.at(s))
-	for e := range j.watched() {
-		if e.kind() == EntryRace { // its candidates follow
-			continue
+
+	journal := m.journalOf(m.tasks.at(slot))
+	for e := range journal.watched() {
+		if e.kind() == EntryRace {
+			continue // its candidates follow
 		}
 		total++
 		if total <= limit {
-			entries = append(entries, j.view(e))
+			entries = append(entries, journal.view(e))
 		}
 	}
-	return entries, total, int(j.get(journalRemaining)) < total
+	needed := int(journal.get(journalRemaining))
+	return entries, total, needed < total
 }
 
 // AwaitsSignal reports whether the recipient of a signal has a pending wait for it.
 func (m *Machine) AwaitsSignal(c *Signal) bool {
-	s := m.index.get(m.recipient(c))
-	if s == 0 {
+	slot := m.index.get(m.recipient(c))
+	if slot == 0 {
 		return false
 	}
-	return m.journalOf(m.tasks.at(s)).openMailbox(c.Name, 0).receiver != 0
+	journal := m.journalOf(m.tasks.at(slot))
+	mailbox := journal.openMailbox(c.Name, 0 /* now */) // ignores the deadlines
+	return mailbox.receiver != 0
 }
 
 // UnexpectedSignals returns the names of up to limit signals that a live task has received since it
 // last started, and that it was not waiting for.
 func (m *Machine) UnexpectedSignals(id ID, limit int) (names []string) {
-	s := m.index.get(id)
-	if s == 0 {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return nil
 	}
-	r := m.tasks.at(s)
-	for _, e := range m.journalOf(r).all() {
-		if e.isUnreceived() && e.ended() > m.tasks.extra(r).started && len(names) < limit && !slices.Contains(names, string(e.name())) {
-			names = append(names, string(e.name()))
+
+	rec := m.tasks.at(slot)
+	lastStart := m.tasks.extra(rec).started
+	for _, e := range m.journalOf(rec).all() {
+		if len(names) >= limit {
+			break
+		}
+		if !e.isUnreceived() || e.ended() <= lastStart {
+			continue
+		}
+		if name := string(e.name()); !slices.Contains(names, name) {
+			names = append(names, name)
 		}
 	}
 	return names
@@ -300,21 +382,27 @@ func (m *Machine) UnexpectedSignals(id ID, limit int) (names []string) {
 
 // ReadJournal is Machine.Journal for a task from DecodeFinished or DecodeTask.
 func (t *Task) ReadJournal(after uint32, budget int) JournalPage {
-	p := t.journal.page(after, budget, func(out *JournalEntry, e entry) {
-		switch {
-		case !e.has(entryExternal) || !t.State.Finished():
-			out.fill(e, e.inlineValue())
-		case e.detailLen() > 0 && len(e.extension()) > 1:
-			out.Value = slices.Clone(e.extension())
-			out.ValueLen = uint32(len(e.extension()))
-			out.DetailLen = 0
-		default:
-			out.Omitted = true
-			out.DetailLen = 0
-		}
-	})
-	p.addState(decodeStepState(t.steps), after)
-	return p
+	page := t.journal.page(after, budget, t.copyEntryValue)
+	page.addState(decodeStepState(t.steps), after)
+	return page
+}
+
+// copyEntryValue is Machine.copyValue for a decoded task.
+func (t *Task) copyEntryValue(out *JournalEntry, stored entry) {
+	if !stored.has(entryExternal) || !t.State.Finished() {
+		out.fill(stored, stored.inlineValue())
+		return
+	}
+
+	// The history does not keep external values. A failed step with a detail has the start of its
+	// error text in its extension, unless that was cut to one byte; see journal.errorStart.
+	out.DetailLen = 0
+	if text := stored.extension(); stored.detailLen() > 0 && len(text) > 1 {
+		out.Value = slices.Clone(text)
+		out.ValueLen = uint32(len(text))
+		return
+	}
+	out.Omitted = true
 }
 
 // HasSignal reports whether a task from DecodeFinished received a signal.

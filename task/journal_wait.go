@@ -2,89 +2,136 @@ package task
 
 import "slices"
 
-// A suspended task is Scheduled or Blocked, and its reason says what it waits for.
+// A handler that must wait for a sleep, a signal or a child does not occupy a worker meanwhile. It
+// records a pending entry in its journal (journal.go) and ends its attempt with OutcomeSuspend. The
+// task is then suspended: it is Scheduled if it waits only for sleeps, and otherwise Blocked. Its
+// reason says what it waits for.
+//
+//  1. suspendTask flags the awaited entries, and stores in journalRemaining how many must end.
+//  2. A signal, the end of a child or a deadline ends an entry, and countEnd counts it.
+//  3. resumeIfReady makes the task pending when none remains, and its handler runs again.
+//
+// The watched entries are the awaited ones and the candidates of the races among them
+// (journal_race.go).
 //
 // Invariant: exactly the pending entries that the task waits for are flagged entryAwaited,
 // journalRemaining is between 1 and the number of those entries, and the task's timer is the
-// earliest of their deadlines and those of their races' candidates.
+// earliest deadline of the watched entries.
 
 // Suspended reports whether the reason is that of a task that waits for journal entries.
 func (r Reason) Suspended() bool {
 	return r == ReasonSleeping || r == ReasonWaitingForSignal || r == ReasonWaitingForChildren
 }
 
-func (m *Machine) isSuspended(r *record) bool { return m.tasks.extra(r).reason.Suspended() }
+func (m *Machine) isSuspended(rec *record) bool { return m.tasks.extra(rec).reason.Suspended() }
 
 // suspendTask ends a task's lease without counting the attempt, and suspends the task until the
-// entries that the outcome awaits are ready.
-func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
-	m.touch(s, r)
-	m.expireEntries(s, r)
-	m.failLostChildren(s, r)
-	m.leave(s, r)
-	m.clearLostLeases(r)
-	m.setShielded(r, o.Shielded)
-	x := m.tasks.extend(r)
-	x.attempt--
-	x.deaths = 0
-	x.expires = 0
+// entries that the outcome awaits are ready. If there is nothing to wait for, the task becomes
+// pending instead.
+func (m *Machine) suspendTask(slot slot, rec *record, outcome *Outcome) {
+	m.touch(slot, rec)
+	m.expireEntries(slot, rec)
+	m.failLostChildren(slot, rec)
 
-	j := m.journalOf(r)
-	numbers := slices.Compact(slices.Sorted(slices.Values(o.Await)))
-	var awaited []entry
-	for _, e := range j.all() {
-		if e.state() == EntryPending && (len(numbers) == 0 || containsSorted(numbers, e.number())) {
-			awaited = append(awaited, e)
-		}
-	}
-	ready := len(awaited) == 0 || (o.First && len(awaited) < len(numbers))
-	if ready || (!o.Shielded && m.interruptWait(s, r, numbers)) {
-		if ready && j.isAnswered(numbers, x.started) {
-			m.placeBegun(r)
+	m.leave(slot, rec)
+	m.clearLostLeases(rec)
+	m.setShielded(rec, outcome.Shielded)
+	extra := m.tasks.extend(rec)
+	extra.attempt--
+	extra.deaths = 0
+	extra.expires = 0
+
+	// The entries may have ended since the worker last saw them.
+	journal := m.journalOf(rec)
+	numbers := slices.Sorted(slices.Values(outcome.Await))
+	numbers = slices.Compact(numbers)
+	awaited := journal.pendingAmong(numbers)
+	someEnded := len(awaited) < len(numbers)
+	if len(awaited) == 0 || (outcome.First && someEnded) {
+		if journal.isAnswered(numbers, extra.started) {
+			m.placeBegun(rec)
 		} else {
-			m.placeLast(r)
+			m.placeLast(rec)
 		}
-		m.transit(s, r, Pending)
+		m.transit(slot, rec, Pending)
 		return
 	}
-	for _, e := range awaited {
+
+	// A graceful cancellation ends the wait at once, unless the handler has shielded it.
+	if !outcome.Shielded {
+		interrupted := m.interruptWait(slot, rec, numbers)
+		if interrupted {
+			m.placeLast(rec)
+			m.transit(slot, rec, Pending)
+			return
+		}
+	}
+
+	journal.markAwaited(awaited, outcome.First)
+	extra.reason, extra.at = journal.waitsFor()
+	if extra.reason == ReasonSleeping {
+		m.transit(slot, rec, Scheduled)
+	} else {
+		m.transit(slot, rec, Blocked)
+	}
+}
+
+// isInAwaitList reports whether the sorted numbers of Outcome.Await select the entry. An empty list
+// selects all entries.
+func (e entry) isInAwaitList(sorted []uint32) bool {
+	return len(sorted) == 0 || containsSorted(sorted, e.number())
+}
+
+// pendingAmong returns the pending entries with the sorted numbers, or all pending entries if there
+// are no numbers.
+func (j journal) pendingAmong(sorted []uint32) (pending []entry) {
+	for _, e := range j.all() {
+		if e.state() == EntryPending && e.isInAwaitList(sorted) {
+			pending = append(pending, e)
+		}
+	}
+	return pending
+}
+
+// markAwaited records that the task waits for all of the entries or, with anyOne, for the first of
+// them.
+func (j journal) markAwaited(entries []entry, anyOne bool) {
+	for _, e := range entries {
 		e[entryFlags] |= entryAwaited
 	}
-	j.set(journalRemaining, uint32(len(awaited)))
-	if o.First {
-		j.set(journalRemaining, 1)
+	remaining := uint32(len(entries))
+	if anyOne {
+		remaining = 1
 	}
-	x.reason, x.at = j.waitsFor()
-	if x.reason == ReasonSleeping {
-		m.transit(s, r, Scheduled)
-	} else {
-		m.transit(s, r, Blocked)
-	}
+	j.set(journalRemaining, remaining)
 }
 
 // interruptWait delivers a requested cancellation to the entries that a task is about to wait for,
 // and reports whether it did.
-func (m *Machine) interruptWait(s slot, r *record, sorted []uint32) bool {
-	numbers := m.toInterrupt(r, sorted)
-	if len(numbers) > 0 {
-		m.interrupt(s, r, numbers)
+func (m *Machine) interruptWait(slot slot, rec *record, sorted []uint32) bool {
+	numbers := m.toInterrupt(rec, sorted)
+	if len(numbers) == 0 {
+		return false
 	}
-	return len(numbers) > 0
+	m.interrupt(slot, rec, numbers)
+	return true
 }
 
 // toInterrupt returns the entries that get a requested cancellation if the task waits for those
 // with the sorted numbers.
-func (m *Machine) toInterrupt(r *record, sorted []uint32) []uint32 {
-	if !m.stepStateOf(r).cancel.awaitsDelivery() {
+func (m *Machine) toInterrupt(rec *record, sorted []uint32) []uint32 {
+	if !m.stepStateOf(rec).cancel.awaitsDelivery() {
 		return nil
 	}
-	return m.journalOf(r).interruptibleOf(sorted)
+	return m.journalOf(rec).interruptibleOf(sorted)
 }
 
-// interruptibleOf is interruptible for the entries with the sorted numbers, or for all, and for the
-// candidates of their races.
+// interruptibleOf returns the numbers of the entries that a graceful cancellation can interrupt,
+// among those with the sorted numbers and the candidates of their races. Without numbers, it
+// considers all entries.
 func (j journal) interruptibleOf(sorted []uint32) (numbers []uint32) {
-	for e := range j.withCandidates(func(e entry) bool { return len(sorted) == 0 || containsSorted(sorted, e.number()) }) {
+	isListed := func(e entry) bool { return e.isInAwaitList(sorted) }
+	for e := range j.withCandidates(isListed) {
 		numbers = append(numbers, e.number())
 	}
 	return j.filterInterruptible(numbers)
@@ -93,20 +140,29 @@ func (j journal) interruptibleOf(sorted []uint32) (numbers []uint32) {
 // InterruptsWait reports whether a task would get a requested cancellation if it waited for the
 // given entries.
 func (m *Machine) InterruptsWait(id ID, await []uint32) bool {
-	s := m.index.get(id)
-	return s != 0 && len(m.toInterrupt(m.tasks.at(s), slices.Sorted(slices.Values(await)))) > 0
+	slot := m.index.get(id)
+	if slot == 0 {
+		return false
+	}
+	sorted := slices.Sorted(slices.Values(await))
+	interrupted := m.toInterrupt(m.tasks.at(slot), sorted)
+	return len(interrupted) > 0
 }
 
-// waitsFor returns the reason and the timer of a suspended task.
+// waitsFor returns the reason and the timer of a suspended task. If it waits for several kinds of
+// entry, a signal determines the reason before a child, and a child before a sleep.
 func (j journal) waitsFor() (why Reason, at Time) {
 	why = ReasonSleeping
 	for e := range j.watched() {
-		if d := e.deadline(); d != 0 && (at == 0 || d < at) {
-			at = d
+		deadline := e.deadline()
+		if deadline != 0 && (at == 0 || deadline < at) {
+			at = deadline
 		}
-		if e.kind() == EntrySignal {
+
+		switch {
+		case e.kind() == EntrySignal:
 			why = ReasonWaitingForSignal
-		} else if e.kind() == EntryChild && why == ReasonSleeping {
+		case e.kind() == EntryChild && why == ReasonSleeping:
 			why = ReasonWaitingForChildren
 		}
 	}
@@ -115,86 +171,112 @@ func (j journal) waitsFor() (why Reason, at Time) {
 
 // endSuspension clears a task's awaited flags and its reason. It is called when a suspended task
 // leaves its state.
-func (m *Machine) endSuspension(r *record) {
-	j := m.journalOf(r)
-	for _, e := range j.all() {
+func (m *Machine) endSuspension(rec *record) {
+	journal := m.journalOf(rec)
+	for _, e := range journal.all() {
 		e[entryFlags] &^= entryAwaited
 	}
-	j.set(journalRemaining, 0)
-	m.tasks.extend(r).reason = NoReason
+	journal.set(journalRemaining, 0)
+	m.tasks.extend(rec).reason = NoReason
 }
 
-// finishEntry ends the pending entry at an offset. The caller calls resumeIfReady afterwards.
-func (m *Machine) finishEntry(s slot, r *record, j journal, offset int, state EntryState, value []byte) journal {
-	m.touch(s, r)
-	e := j.at(offset)
-	progress := j.countEnd(r, e, state)
-	undone := e[entryFlags] & entryReopened
+// finishEntry ends the pending entry at an offset, and returns the new journal. The caller calls
+// resumeIfReady afterwards.
+func (m *Machine) finishEntry(
+	slot slot, rec *record, j journal, offset int, state EntryState, value []byte,
+) journal {
+	m.touch(slot, rec)
+	pending := j.at(offset)
+	progress := j.countEnd(rec, pending, state)
+
+	// The deadline may be noticed late, and the end time decides the winner of a race.
 	ended := m.now
-	if d := e.deadline(); d != 0 { // the deadline may be noticed late, and the end time decides the winner of a race
-		ended = min(ended, d)
+	if deadline := pending.deadline(); deadline != 0 {
+		ended = min(ended, deadline)
 	}
-	j = m.setEntry(r, j, offset, state, ended, value)
-	j.at(offset)[entryFlags] |= undone
+
+	// setEntry clears the flag of undoChildFailure, which must last until the lease ends.
+	reopened := pending[entryFlags] & entryReopened
+	j = m.setEntry(rec, j, offset, state, ended, value)
+	j.at(offset)[entryFlags] |= reopened
+
 	if progress && m.level >= LevelStepRules {
-		m.noteProgress(s, r, j.at(offset).kind())
-		return m.journalOf(r)
+		m.noteProgress(slot, rec, j.at(offset).kind())
+		return m.journalOf(rec) // noteProgress may have moved it
 	}
 	return j
 }
 
-// countEnd updates the number of remaining entries for an entry that is about to end, and reports
-// whether that end is progress.
-func (j journal) countEnd(r *record, e entry, state EntryState) (progress bool) {
-	if e.has(entryAwaited) && j.get(journalRemaining) > 0 {
+// countEnd updates the number of remaining entries for an entry that is about to end in a state,
+// and reports whether that end is progress.
+func (j journal) countEnd(rec *record, e entry, state EntryState) (progress bool) {
+	awaited := e.has(entryAwaited)
+	if awaited && j.get(journalRemaining) > 0 {
 		j.add(journalRemaining, -1)
 	}
-	return (e.has(entryAwaited) || r.state == Running) && e.position() != 0 && e.isProgress(state)
+
+	if !awaited && rec.state != Running {
+		return false
+	}
+	reached := e.position() != 0
+	return reached && e.isProgress(state)
 }
 
-// isProgress reports whether it restarts the count of failures if the entry gets a state.
+// isProgress reports whether the entry's ending in a state restarts the task's count of failures;
+// see Machine.noteProgress.
 func (e entry) isProgress(state EntryState) bool {
 	return state == EntryDone && !e.isBackoff()
 }
 
 // finishEntries passes each pending entry to outcome, and ends the entry with the returned state
 // and error text, unless that state is EntryPending. It then decides the races that this affects.
-func (m *Machine) finishEntries(s slot, r *record, outcome func(entry) (EntryState, string)) {
-	j := m.journalOf(r)
+func (m *Machine) finishEntries(slot slot, rec *record, outcome func(entry) (EntryState, string)) {
 	changed := false
-	racing := false
-	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
-		if e := j.at(offset); e.state() == EntryPending {
-			racing = racing || e.kind() == EntryRace
-			if state, text := outcome(e); state != EntryPending {
-				j = m.finishEntry(s, r, j, offset, state, []byte(text))
-				changed = true
-			}
+	hasOpenRace := false
+
+	// Ending an entry can resize the journal, so this loop cannot use journal.all.
+	journal := m.journalOf(rec)
+	for offset := journalHeader; offset < len(journal); offset += len(journal.at(offset)) {
+		e := journal.at(offset)
+		if e.state() != EntryPending {
+			continue
+		}
+		if e.kind() == EntryRace {
+			hasOpenRace = true
+		}
+
+		state, text := outcome(e)
+		if state != EntryPending {
+			journal = m.finishEntry(slot, rec, journal, offset, state, []byte(text))
+			changed = true
 		}
 	}
-	if changed && racing {
-		m.decideRaces(s, r)
+
+	if changed && hasOpenRace {
+		m.decideRaces(slot, rec)
 	}
 }
 
 // expireEntries decides races, and ends the entries whose deadlines have passed. Only watched
 // entries have a timer, so the others are checked whenever their state matters.
-func (m *Machine) expireEntries(s slot, r *record) {
-	due := false
-	racing := false
-	for _, e := range m.journalOf(r).all() {
+func (m *Machine) expireEntries(slot slot, rec *record) {
+	anyDue := false
+	hasOpenRace := false
+	for _, e := range m.journalOf(rec).all() {
 		if e.state() == EntryPending {
-			due = due || e.endBy(m.now) != 0
-			racing = racing || e.kind() == EntryRace
+			anyDue = anyDue || e.endBy(m.now) != 0
+			hasOpenRace = hasOpenRace || e.kind() == EntryRace
 		}
 	}
-	if racing { // a loser is cancelled, even if its deadline has passed since
-		m.decideRaces(s, r)
+
+	// Races come first, so that a loser is cancelled even if its deadline has passed since.
+	if hasOpenRace {
+		m.decideRaces(slot, rec)
 	}
-	if !due {
+	if !anyDue {
 		return
 	}
-	m.finishEntries(s, r, func(e entry) (EntryState, string) {
+	m.finishEntries(slot, rec, func(e entry) (EntryState, string) {
 		if e.endBy(m.now) == 0 {
 			return EntryPending, ""
 		}
@@ -215,39 +297,40 @@ func (e entry) atDeadline() (EntryState, string) {
 }
 
 // isWaitOver reports whether a task is suspended, and enough of its entries have finished.
-func (m *Machine) isWaitOver(r *record) bool {
-	return m.isSuspended(r) && m.journalOf(r).get(journalRemaining) == 0
-}
-
-// resumeAnswered is resumeIfReady after a signal or the end of a child. timedOut means that a
-// deadline had already ended the wait.
-func (m *Machine) resumeAnswered(s slot, r *record, timedOut bool) {
-	if m.isWaitOver(r) && !timedOut {
-		m.toBegun(s, r)
-		return
-	}
-	m.resumeIfReady(s, r)
+func (m *Machine) isWaitOver(rec *record) bool {
+	return m.isSuspended(rec) && m.journalOf(rec).get(journalRemaining) == 0
 }
 
 // resumeIfReady makes a suspended task pending if enough entries have finished, and otherwise
 // updates its reason and timer.
-func (m *Machine) resumeIfReady(s slot, r *record) {
+func (m *Machine) resumeIfReady(slot slot, rec *record) {
 	switch {
-	case m.isWaitOver(r):
-		m.toPending(s, r)
-	case m.isSuspended(r):
-		m.touch(s, r)
-		x := m.tasks.extend(r)
-		x.reason, x.at = m.journalOf(r).waitsFor()
-		m.timers.set(s, m.deadline(r))
+	case m.isWaitOver(rec):
+		m.toPending(slot, rec)
+	case m.isSuspended(rec):
+		m.touch(slot, rec)
+		extra := m.tasks.extend(rec)
+		extra.reason, extra.at = m.journalOf(rec).waitsFor()
+		m.timers.set(slot, m.deadline(rec))
 	}
+}
+
+// resumeAnswered is resumeIfReady after a signal or the end of a child. The task then resumes as
+// work in progress (begun_first.go), unless timedOut says that a deadline had already ended the
+// wait.
+func (m *Machine) resumeAnswered(slot slot, rec *record, timedOut bool) {
+	if m.isWaitOver(rec) && !timedOut {
+		m.toBegun(slot, rec)
+		return
+	}
+	m.resumeIfReady(slot, rec)
 }
 
 // rescheduleSleep moves the end of the sleeps that a suspended task waits for. A task that waits
 // for no sleep is refused, unless c.KeepTime is set.
-func (m *Machine) rescheduleSleep(s slot, r *record, c *Reschedule) Code {
+func (m *Machine) rescheduleSleep(slot slot, rec *record, c *Reschedule) Code {
 	var sleeps []entry
-	for e := range m.journalOf(r).watched() {
+	for e := range m.journalOf(rec).watched() {
 		if e.kind() == EntrySleep {
 			sleeps = append(sleeps, e)
 		}
@@ -255,21 +338,26 @@ func (m *Machine) rescheduleSleep(s slot, r *record, c *Reschedule) Code {
 	if len(sleeps) == 0 && !c.KeepTime {
 		return TaskSuspended
 	}
-	m.touch(s, r)
+
+	m.touch(slot, rec)
 	if c.Priority != KeepPriority {
-		m.setPriority(s, r, c.Priority)
+		m.setPriority(slot, rec, c.Priority)
 	}
 	if c.KeepTime {
 		return OK
 	}
-	for _, e := range sleeps {
-		e.setRef(uint64(max(c.RunAt, after(m.now, c.Delay), 1)))
-		e.setMark(unmarked)
-		if c.RunAt == e.deadline() && m.level >= LevelStepRules {
-			e.setMark(markAbsolute)
-		}
+
+	deadline := max(c.RunAt, after(m.now, c.Delay), 1) // 0 would mean no deadline
+	mark := unmarked
+	if deadline == c.RunAt && m.level >= LevelStepRules {
+		mark = markAbsolute
 	}
-	m.expireEntries(s, r)
-	m.resumeIfReady(s, r)
+	for _, sleep := range sleeps {
+		sleep.setDeadline(deadline)
+		sleep.setMark(mark)
+	}
+
+	m.expireEntries(slot, rec)
+	m.resumeIfReady(slot, rec)
 	return OK
 }
