@@ -10,9 +10,9 @@ import (
 // into one item of the arena, the machine's allocator for byte strings (arena.go), and a task
 // without them has no item. To change one, decode them, edit the copy and store it again:
 //
-//	c := m.coldOf(r)
+//	c := m.coldOf(rec)
 //	c.origin = name
-//	m.setCold(r, c)
+//	m.setCold(rec, c)
 //
 // The encoding is a sequence of fields, each a tag byte followed by its value. A field that is not
 // set is omitted, and a boolean is only its tag. The same bytes end the task's record in the state
@@ -42,18 +42,20 @@ type cold struct {
 	batch        ID
 	callbackOf   ID // the batch that enqueued it
 	callback     CallbackKind
-	origin       string         // queue that a dead letter came from, if it was moved to a dead letter queue
-	rank         ID             // its position for a purge, or 0 for its ID; see Machine.rank
-	blockedRank  ID             // rank at which a retry blocked it again, or 0; see Machine.waitsSince
-	joined       []ID           // the batches that count it besides its own
-	ordered      bool           // it runs in enqueue order within its singleton key
-	spawner      ID             // the task whose child it is
-	steps        []byte         // an encoded stepState, or nil
-	journal      journal        // the encoded record of its durable steps, or nil
-	handler      FailureHandler // the task to enqueue if it fails; see failure_task.go
-	failure      *FailedTask    // the task whose failure it handles, or nil
-	giveUp       giveUp
-	cost         uint32
+
+	origin      string // the queue that it came from, if it was moved to a dead letter queue
+	rank        ID     // its position for a purge, or 0 for its ID; see Machine.rank
+	blockedRank ID     // rank at which a retry blocked it again, or 0; see Machine.waitsSince
+	joined      []ID   // the batches that count it besides its own
+	ordered     bool   // it runs in enqueue order within its singleton key
+
+	spawner ID             // the task whose child it is
+	steps   []byte         // an encoded stepState, or nil
+	journal journal        // the encoded record of its durable steps, or nil
+	handler FailureHandler // the task to enqueue if it fails; see failure_task.go
+	failure *FailedTask    // the task whose failure it handles, or nil
+	giveUp  giveUp
+	cost    uint32
 
 	interruptions []Interruption // oldest first
 	delayed       attemptDelay   // see NoteDelay
@@ -145,6 +147,7 @@ func newCold(t *NewTask, resolved *resolvedParents) cold {
 
 // append appends the encoding of the fields that are set to b.
 func (c *cold) append(b []byte) []byte {
+	// Some readers decode only these first fields.
 	if c.batch != 0 { // batchOf relies on the batch being the first field
 		b = append(b, coldBatch)
 		b = appendUint(b, uint64(c.batch))
@@ -173,6 +176,7 @@ func (c *cold) append(b []byte) []byte {
 		b = append(b, coldLabels)
 		b = appendLabels(b, c.labels)
 	}
+
 	if c.trace != "" {
 		b = append(b, coldTrace)
 		b = appendBytes(b, c.trace)
@@ -189,6 +193,7 @@ func (c *cold) append(b []byte) []byte {
 		b = append(b, coldRetryOf)
 		b = appendUint(b, uint64(c.retryOf))
 	}
+
 	if len(c.errors) > 0 {
 		b = append(b, coldErrors)
 		b = appendErrors(b, c.errors)
@@ -199,6 +204,7 @@ func (c *cold) append(b []byte) []byte {
 		b = append(b, p.Percent)
 		b = appendBytes(b, p.Message)
 	}
+
 	if c.singleton != "" {
 		b = append(b, coldSingleton)
 		b = appendBytes(b, c.singleton)
@@ -211,6 +217,7 @@ func (c *cold) append(b []byte) []byte {
 		b = append(b, coldSticky)
 		b = appendBytes(b, c.sticky)
 	}
+
 	if c.tick.schedule != "" {
 		b = append(b, coldTick)
 		b = appendBytes(b, c.tick.schedule)
@@ -237,6 +244,7 @@ func (c *cold) append(b []byte) []byte {
 		b = appendUint(b, uint64(c.callbackOf))
 		b = append(b, byte(c.callback))
 	}
+
 	if c.rank != 0 {
 		b = append(b, coldRank)
 		b = appendUint(b, uint64(c.rank))
@@ -256,6 +264,7 @@ func (c *cold) append(b []byte) []byte {
 		b = append(b, coldSpawner)
 		b = appendUint(b, uint64(c.spawner))
 	}
+
 	if len(c.interruptions) > 0 {
 		b = append(b, coldInterruptions)
 		b = appendInterruptions(b, c.interruptions)
@@ -273,6 +282,7 @@ func (c *cold) append(b []byte) []byte {
 		b = appendInt(b, c.unreached.Since)
 		b = appendBytes(b, c.unreached.Reason)
 	}
+
 	if c.handler.Kind != "" {
 		b = append(b, coldHandler)
 		b = c.handler.append(b)
@@ -296,7 +306,8 @@ func (c *cold) append(b []byte) []byte {
 		b = append(b, coldSteps)
 		b = appendBytes(b, c.steps)
 	}
-	if c.journal != nil {
+
+	if c.journal != nil { // last, because it takes the remaining bytes
 		b = append(b, coldJournal)
 		b = append(b, c.journal...)
 	}
@@ -434,19 +445,19 @@ func (c *cold) readField(r *reader, tag byte) {
 }
 
 // coldBytes returns the encoded cold fields, valid until the next change of the task.
-func (m *Machine) coldBytes(r *record) []byte {
-	if r.cold == 0 {
+func (m *Machine) coldBytes(rec *record) []byte {
+	if rec.cold == 0 {
 		return nil
 	}
-	rd := reader{b: m.arena.get(r.cold, m.arena.size(r.cold))}
-	return rd.bytes()
+	r := reader{b: m.arena.get(rec.cold, m.arena.size(rec.cold))}
+	return r.bytes()
 }
 
 // coldOf decodes a task's cold fields. Its strings alias the arena: they are valid until the next
 // change of the task.
-func (m *Machine) coldOf(r *record) cold {
+func (m *Machine) coldOf(rec *record) cold {
 	var c cold
-	m.readCold(r, &c)
+	m.readCold(rec, &c)
 	return c
 }
 
@@ -473,40 +484,40 @@ func (m *Machine) leadingCold(rec *record) (limit giveUp, cost uint32) {
 }
 
 // readCold is like coldOf, but decodes into c. It does not clear the fields that the task lacks.
-func (m *Machine) readCold(r *record, c *cold) {
-	if b := m.coldBytes(r); b != nil {
+func (m *Machine) readCold(rec *record, c *cold) {
+	if b := m.coldBytes(rec); b != nil {
 		c.decode(b)
 	}
 }
 
 // decode decodes fields that setCold stored. It panics if they are corrupt.
 func (c *cold) decode(b []byte) {
-	rd := reader{b: b}
-	c.read(&rd)
-	if rd.bad {
+	r := reader{b: b}
+	c.read(&r)
+	if r.bad {
 		panic("task: cold fields in memory don't decode")
 	}
 }
 
 // setCold replaces a task's cold fields. As for any change, Machine.touch must precede it.
-func (m *Machine) setCold(r *record, c cold) {
+func (m *Machine) setCold(rec *record, c cold) {
 	// Three facts are duplicated outside the cold fields, where they can be read without decoding:
 	// whether the task gives up, whether it has errors, and its count of lost leases, capped at
 	// isolateAfterLost.
-	r.flags &^= flagGivesUp | flagErrors
+	rec.flags &^= flagGivesUp | flagErrors
 	if c.giveUp.at != 0 {
-		r.flags |= flagGivesUp
+		rec.flags |= flagGivesUp
 	}
 	if len(c.errors) > 0 {
-		r.flags |= flagErrors
+		rec.flags |= flagErrors
 	}
-	if lost := uint8(min(c.lostLeases, isolateAfterLost)); lost != m.tasks.extra(r).lostLeases {
-		m.tasks.extend(r).lostLeases = lost
+	if lost := uint8(min(c.lostLeases, isolateAfterLost)); lost != m.tasks.extra(rec).lostLeases {
+		m.tasks.extend(rec).lostLeases = lost
 	}
 
 	before := m.tasks.cold.total
-	m.setColdBytes(r, c.append(nil))
-	if r.gen == m.dirty.gen {
+	m.setColdBytes(rec, c.append(nil))
+	if rec.gen == m.dirty.gen {
 		// The task is in the next checkpoint. touch has added its old size to the estimated size of
 		// that checkpoint, so only the growth is missing.
 		m.dirty.bytes += max(m.tasks.cold.total-before, 0)
@@ -515,17 +526,17 @@ func (m *Machine) setCold(r *record, c cold) {
 
 // setColdBytes replaces a task's encoded cold fields, and updates the memory that its queue is
 // charged for them. An arena item may be larger than its contents, so b is stored with its length.
-func (m *Machine) setColdBytes(r *record, b []byte) {
-	old := r.cold
-	r.cold = 0
+func (m *Machine) setColdBytes(rec *record, b []byte) {
+	old := rec.cold
+	rec.cold = 0
 	if len(b) > 0 {
 		const lengthRoom = 4 // capacity for the varint that precedes b
 		framed := appendBytes(make([]byte, 0, len(b)+lengthRoom), b)
-		r.cold = m.arena.put(framed)
+		rec.cold = m.arena.put(framed)
 	}
-	queue := m.tasks.shape(r).queue
+	queue := m.tasks.shape(rec).queue
 	m.tasks.cold.add(queue, old, -1)
-	m.tasks.cold.add(queue, r.cold, +1)
+	m.tasks.cold.add(queue, rec.cold, +1)
 	if old != 0 { // released last, because the new fields may alias the old item
 		m.arena.release(old)
 	}

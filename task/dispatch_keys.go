@@ -6,6 +6,16 @@ import (
 	"strings"
 )
 
+// A task's dispatch keys decide when it may be leased, and by which worker:
+//   - Tasks with the same fair key take turns with those of other fair keys.
+//   - Of the tasks with the same singleton key, only one runs at a time.
+//   - A sticky key reserves a task for the worker that last leased a task with that key.
+//   - The required labels restrict a task to the workers that have them.
+//
+// The keys are among the task's cold fields (cold.go), which must be decoded to be read. Dispatch
+// uses a copy in dispatchKeyTable, which has each distinct set of keys once. A task's shape has the
+// number of its set.
+
 // dispatchKeys are the attributes of a task that affect dispatch, besides its queue, kind and
 // priority.
 type dispatchKeys struct {
@@ -39,8 +49,13 @@ func (m *Machine) dispatchKeysOf(c *cold) dispatchKeys {
 	if m.level < LevelFeatures {
 		return dispatchKeys{}
 	}
-	keys := dispatchKeys{fairKey: c.fairKey, singleton: c.singleton, sticky: c.sticky, require: c.require}
-	if c.failure != nil {
+	keys := dispatchKeys{
+		fairKey:   c.fairKey,
+		singleton: c.singleton,
+		sticky:    c.sticky,
+		require:   c.require,
+	}
+	if c.failure != nil { // only a worker that names its kind may run a failure task
 		keys.require = append([]Label{namedKind}, c.require...)
 	}
 	return keys
@@ -49,17 +64,20 @@ func (m *Machine) dispatchKeysOf(c *cold) dispatchKeys {
 // dispatchKeyTable interns the dispatch keys of live tasks. The empty set of keys has the number 0.
 type dispatchKeyTable struct {
 	numbered[internedKeys]
-	byKey map[string]uint32
-	key   []byte
-	bytes int // estimated memory
+	byKey map[string]uint32 // by the encoding of the keys
+	key   []byte            // reused buffer for that encoding
+	bytes int               // estimated memory
 }
 
+// internedKeys is a set of keys in a dispatchKeyTable.
 type internedKeys struct {
 	dispatchKeys
-	key  string
-	refs uint32
+	key  string // its key in dispatchKeyTable.byKey
+	refs uint32 // the number of tasks that have it
+
 	// requirement is the interned number of the required labels, or 0 if there are none.
 	requirement uint32
+
 	// keyHint and lane cache the fair key and lane of the last task with these keys, or are 0. They
 	// may be stale, and must be validated before use.
 	keyHint, lane uint32
@@ -69,47 +87,53 @@ func newDispatchKeyTable() dispatchKeyTable {
 	return dispatchKeyTable{numbered: newNumbered[internedKeys](), byKey: map[string]uint32{}}
 }
 
-// acquire returns the number of f and adds a reference to it. The strings in f are cloned.
-func (t *dispatchKeyTable) acquire(f dispatchKeys, requirements *interner[string]) uint32 {
-	if f.isZero() {
+// acquire returns the number of a set of keys, and adds a reference to it. The strings in keys are
+// cloned.
+func (t *dispatchKeyTable) acquire(keys dispatchKeys, requirements *interner[string]) uint32 {
+	if keys.isZero() {
 		return 0
 	}
-	t.key = f.append(t.key[:0])
-	if n, ok := t.byKey[string(t.key)]; ok {
-		t.at(n).refs++
-		return n
+	t.key = keys.append(t.key[:0])
+	if number, ok := t.byKey[string(t.key)]; ok {
+		t.at(number).refs++
+		return number
 	}
-	h := internedKeys{key: string(t.key), refs: 1}
-	h.dispatchKeys = dispatchKeys{
-		fairKey:   strings.Clone(f.fairKey),
-		singleton: strings.Clone(f.singleton),
-		sticky:    strings.Clone(f.sticky),
-		require:   cloneLabels(f.require),
+
+	interned := internedKeys{key: string(t.key), refs: 1}
+	interned.dispatchKeys = dispatchKeys{
+		fairKey:   strings.Clone(keys.fairKey),
+		singleton: strings.Clone(keys.singleton),
+		sticky:    strings.Clone(keys.sticky),
+		require:   cloneLabels(keys.require),
 	}
-	if len(f.require) > 0 {
-		h.requirement = requirements.acquire(string(appendLabels(nil, f.require)))
+	if len(keys.require) > 0 {
+		encoded := appendLabels(nil, keys.require)
+		interned.requirement = requirements.acquire(string(encoded))
 	}
-	n := t.add(h)
-	t.bytes += h.footprint()
-	t.byKey[h.key] = n
-	return n
+
+	number := t.add(interned)
+	t.bytes += interned.footprint()
+	t.byKey[interned.key] = number
+	return number
 }
 
-func (t *dispatchKeyTable) release(n uint32, requirements *interner[string]) {
-	if n == 0 {
+// release removes a reference that acquire added, and drops the set of keys with the last one.
+func (t *dispatchKeyTable) release(number uint32, requirements *interner[string]) {
+	if number == 0 {
 		return
 	}
-	h := t.at(n)
-	h.refs--
-	if h.refs > 0 {
+	interned := t.at(number)
+	interned.refs--
+	if interned.refs > 0 {
 		return
 	}
-	delete(t.byKey, h.key)
-	t.bytes -= h.footprint()
-	if h.requirement != 0 {
-		requirements.release(h.requirement)
+
+	delete(t.byKey, interned.key)
+	t.bytes -= interned.footprint()
+	if interned.requirement != 0 {
+		requirements.release(interned.requirement)
 	}
-	t.drop(n)
+	t.drop(number)
 }
 
 // satisfies reports whether the session has all required labels, and meets the requirement
@@ -123,14 +147,19 @@ func (s *session) satisfies(require []Label) bool {
 
 // Satisfies reports whether the session's worker has all required labels. The worker's pool counts
 // as the label "pool".
-func (s *Session) Satisfies(require []Label) bool { return matchesLabels(s.Labels, s.Pool, require) }
+func (s *Session) Satisfies(require []Label) bool {
+	return matchesLabels(s.Labels, s.Pool, require)
+}
 
+// matchesLabels reports whether a worker with the given labels and pool has all required labels. It
+// ignores namedKind, which is not a label of the worker.
 func matchesLabels(labels []Label, pool string, require []Label) bool {
-	for _, l := range require {
-		if l == namedKind || (l.Key == poolLabel && l.Value == pool) {
+	for _, required := range require {
+		if required == namedKind {
 			continue
 		}
-		if !slices.Contains(labels, l) {
+		isOwnPool := required.Key == poolLabel && required.Value == pool
+		if !isOwnPool && !slices.Contains(labels, required) {
 			return false
 		}
 	}
@@ -143,41 +172,54 @@ const poolLabel = "pool"
 // enableFairKeys makes the fair keys of existing tasks affect dispatch. It runs when the cluster
 // reaches LevelFeatures.
 func (m *Machine) enableFairKeys() {
-	var pending []slot
-	m.index.after(0, func(s slot) bool {
-		r := m.tasks.at(s)
-		if r.cold == 0 {
+	var moving []slot // pending tasks that belong in another lane
+	m.index.after(0, func(slot slot) bool {
+		rec := m.tasks.at(slot)
+		if rec.cold == 0 {
 			return true
 		}
-		c := m.coldOf(r)
-		f := m.dispatchKeysOf(&c)
-		if f.isZero() {
-			return true
-		}
-		if r.state == Pending && f.needsOwnLane() {
-			pending = append(pending, s)
-			return true
-		}
-		m.setDispatchKeys(r, f)
-		if r.state == Running {
-			m.occupy(r)
+		cold := m.coldOf(rec)
+		keys := m.dispatchKeysOf(&cold)
+
+		switch {
+		case keys.isZero():
+		case rec.state == Pending && keys.needsOwnLane():
+			moving = append(moving, slot)
+		default:
+			m.setDispatchKeys(rec, keys)
+			if rec.state == Running {
+				m.occupy(rec)
+			}
 		}
 		return true
 	})
-	slices.SortFunc(pending, func(a, b slot) int { return cmp.Compare(m.tasks.at(a).order, m.tasks.at(b).order) })
-	for _, s := range pending {
-		r := m.tasks.at(s)
-		c := m.coldOf(r)
-		m.touch(s, r)
-		m.unlink(r)
-		m.setDispatchKeys(r, m.dispatchKeysOf(&c))
-		m.link(s, r)
-		m.timers.set(s, m.deadline(r))
-		m.touchQueue(m.queueOf(r))
+
+	// The tasks move by ascending order, so that each is appended to its new lane.
+	slices.SortFunc(moving, func(a, b slot) int {
+		return cmp.Compare(m.tasks.at(a).order, m.tasks.at(b).order)
+	})
+	for _, slot := range moving {
+		m.relinkWithKeys(slot)
 	}
 }
 
+// relinkWithKeys sets the dispatch keys of a pending task that has none, and moves it to their lane.
+func (m *Machine) relinkWithKeys(slot slot) {
+	rec := m.tasks.at(slot)
+	cold := m.coldOf(rec)
+	m.touch(slot, rec)
+
+	m.unlink(rec)
+	m.setDispatchKeys(rec, m.dispatchKeysOf(&cold))
+	m.link(slot, rec)
+
+	m.timers.set(slot, m.deadline(rec))
+	m.touchQueue(m.queueOf(rec))
+}
+
 // setDispatchKeys sets the dispatch keys of a task that has none.
-func (m *Machine) setDispatchKeys(r *record, f dispatchKeys) {
-	m.tasks.reshape(r, func(s *shape) { s.keys = m.dispatchKeys.acquire(f, &m.requirements) })
+func (m *Machine) setDispatchKeys(rec *record, keys dispatchKeys) {
+	m.tasks.reshape(rec, func(s *shape) {
+		s.keys = m.dispatchKeys.acquire(keys, &m.requirements)
+	})
 }

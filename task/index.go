@@ -3,6 +3,8 @@ package task
 import "slices"
 
 const (
+	// pageBits is the number of low bits of an ID that select its position in a page. The other
+	// bits are the page's base.
 	pageBits = 4
 	pageSize = 1 << pageBits
 	// blockPages is the maximum number of pages in a block.
@@ -12,7 +14,14 @@ const (
 // index maps task IDs to slots and iterates over tasks in ID order. IDs are assigned sequentially,
 // so it is a sorted list of pages of 16 consecutive IDs, which takes about five bytes per task
 // where IDs are dense. Pages are grouped into blocks, so that a change moves the pages of at most
-// one block, however many tasks there are.
+// one block, however many tasks there are. For example, with three pages per block:
+//
+//	firsts   0                      7
+//	bases    0     1      4         7        8
+//	IDs      0-15  16-31  64-79     112-127  128-143
+//
+// A page that becomes empty stays until its block is compacted. The methods identify a page by two
+// indexes: b for its block, and i for the page within that block.
 type index struct {
 	firsts []uint64 // the first base of each block, ascending
 	blocks []*indexBlock
@@ -25,66 +34,73 @@ type indexBlock struct {
 	empty int // pages without a task
 }
 
+// indexPage has the slots of pageSize consecutive IDs.
 type indexPage struct {
-	slots [pageSize]slot
-	used  uint32
+	slots [pageSize]slot // 0 for an ID without a live task
+	used  uint32         // the number of slots that are not 0
 }
 
 // seek locates the first page at or after base. It returns the block's index, the page's index in
 // that block, and whether the page for base exists. The page's index may equal the block's length.
-func (x *index) seek(base uint64) (b, i int, there bool) {
-	n := len(x.blocks)
-	if n == 0 || base < x.firsts[0] {
+func (x *index) seek(base uint64) (b, i int, found bool) {
+	if len(x.blocks) == 0 || base < x.firsts[0] {
 		return 0, 0, false
 	}
-	b = n - 1
+
+	b = len(x.blocks) - 1 // the block with the newest IDs needs no search
 	if base < x.firsts[b] {
-		var first bool
-		b, first = slices.BinarySearch(x.firsts, base)
-		if !first {
+		var startsBlock bool
+		b, startsBlock = slices.BinarySearch(x.firsts, base)
+		if !startsBlock {
 			b--
 		}
 	}
-	i, there = x.blocks[b].seek(base)
-	return b, i, there
+	i, found = x.blocks[b].seek(base)
+	return b, i, found
 }
 
 // seek is index.seek within one block. Pages are usually contiguous, so it tries the offset from
 // each end before a binary search.
 func (k *indexBlock) seek(base uint64) (int, bool) {
-	n := len(k.bases)
-	if base > k.bases[n-1] {
-		return n, false
+	count := uint64(len(k.bases))
+	last := count - 1
+	if base > k.bases[last] {
+		return int(count), false
 	}
-	if g := base - k.bases[0]; g < uint64(n) && k.bases[g] == base {
-		return int(g), true
+
+	if offset := base - k.bases[0]; offset < count && k.bases[offset] == base {
+		return int(offset), true
 	}
-	if g := k.bases[n-1] - base; g < uint64(n) && k.bases[uint64(n-1)-g] == base {
-		return n - 1 - int(g), true
+	if offset := k.bases[last] - base; offset < count && k.bases[last-offset] == base {
+		return int(last - offset), true
 	}
 	return slices.BinarySearch(k.bases, base)
 }
 
+// get returns the slot of a task, or 0 if the task is not live.
 func (x *index) get(id ID) slot {
-	b, i, there := x.seek(uint64(id) >> pageBits)
-	if !there {
+	b, i, found := x.seek(uint64(id) >> pageBits)
+	if !found {
 		return 0
 	}
 	return x.blocks[b].pages[i].slots[id&(pageSize-1)]
 }
 
-func (x *index) put(id ID, s slot) {
+// put adds a task, which must not be in the index.
+func (x *index) put(id ID, slot slot) {
 	base := uint64(id) >> pageBits
-	b, i, there := x.seek(base)
-	if !there {
+	b, i, found := x.seek(base)
+	if !found {
 		b, i = x.insert(b, i, base)
 	}
-	k := x.blocks[b]
-	if k.pages[i].used == 0 {
-		k.empty--
+
+	block := x.blocks[b]
+	page := &block.pages[i]
+	if page.used == 0 {
+		block.empty--
 	}
-	k.pages[i].slots[id&(pageSize-1)] = s
-	k.pages[i].used++
+	page.slots[id&(pageSize-1)] = slot
+	page.used++
 }
 
 // insert adds an empty page at the position that seek returned, and returns the page's final
@@ -93,7 +109,7 @@ func (x *index) insert(b, i int, base uint64) (int, int) {
 	switch {
 	case len(x.blocks) == 0:
 		x.insertBlock(0, &indexBlock{})
-	case len(x.blocks[b].pages) < blockPages:
+	case len(x.blocks[b].pages) < blockPages: // the block has room
 	case i == blockPages: // appending: leave the block full and start a new one
 		b++
 		i = 0
@@ -103,35 +119,37 @@ func (x *index) insert(b, i int, base uint64) (int, int) {
 		b, i, _ = x.seek(base)
 		return x.insert(b, i, base)
 	}
-	k := x.blocks[b]
-	k.bases = slices.Insert(k.bases, i, base)
-	k.pages = slices.Insert(k.pages, i, indexPage{})
-	k.empty++
-	x.firsts[b] = k.bases[0]
+
+	block := x.blocks[b]
+	block.bases = slices.Insert(block.bases, i, base)
+	block.pages = slices.Insert(block.pages, i, indexPage{})
+	block.empty++
+	x.firsts[b] = block.bases[0]
 	return b, i
 }
 
 // relieve frees space in a full block by dropping its empty pages or, if there are none, by
 // splitting it.
 func (x *index) relieve(b int) {
-	k := x.blocks[b]
+	block := x.blocks[b]
 	end := blockPages
-	if k.empty == 0 {
+	if block.empty == 0 {
 		end /= 2
-		x.insertBlock(b+1, newIndexBlock(k.bases[end:], k.pages[end:]))
+		upperHalf := newIndexBlock(block.bases[end:], block.pages[end:])
+		x.insertBlock(b+1, upperHalf)
 	}
-	x.blocks[b] = newIndexBlock(k.bases[:end], k.pages[:end])
+	x.blocks[b] = newIndexBlock(block.bases[:end], block.pages[:end])
 	x.firsts[b] = x.blocks[b].bases[0]
 }
 
 // insertBlock inserts a block at index b. If the block is empty, the caller sets firsts[b] when it
 // adds a page.
-func (x *index) insertBlock(b int, k *indexBlock) {
+func (x *index) insertBlock(b int, block *indexBlock) {
 	first := uint64(0)
-	if len(k.bases) > 0 {
-		first = k.bases[0]
+	if len(block.bases) > 0 {
+		first = block.bases[0]
 	}
-	x.blocks = slices.Insert(x.blocks, b, k)
+	x.blocks = slices.Insert(x.blocks, b, block)
 	x.firsts = slices.Insert(x.firsts, b, first)
 }
 
@@ -142,82 +160,87 @@ func (x *index) deleteBlock(b int) {
 
 // newIndexBlock returns a block with copies of the nonempty pages.
 func newIndexBlock(bases []uint64, pages []indexPage) *indexBlock {
-	k := &indexBlock{}
+	block := &indexBlock{}
 	for i := range pages {
 		if pages[i].used > 0 {
-			k.bases = append(k.bases, bases[i])
-			k.pages = append(k.pages, pages[i])
+			block.bases = append(block.bases, bases[i])
+			block.pages = append(block.pages, pages[i])
 		}
 	}
-	return k
+	return block
 }
 
 // spareEmpty is how many empty pages the last block may keep without compaction. New IDs constantly
 // create and empty pages there.
 const spareEmpty = 64
 
+// remove removes a task, and compacts its block once most of the block's pages are empty.
 func (x *index) remove(id ID) {
-	b, i, there := x.seek(uint64(id) >> pageBits)
-	if !there {
+	b, i, found := x.seek(uint64(id) >> pageBits)
+	if !found {
 		return
 	}
-	k := x.blocks[b]
-	p := &k.pages[i]
-	p.slots[id&(pageSize-1)] = 0
-	p.used--
-	if p.used > 0 {
+
+	block := x.blocks[b]
+	page := &block.pages[i]
+	page.slots[id&(pageSize-1)] = 0
+	page.used--
+	if page.used > 0 {
 		return
 	}
-	k.empty++
-	if k.empty > len(k.pages)/2 && (k.empty > spareEmpty || b < len(x.blocks)-1) {
+
+	block.empty++
+	mostlyEmpty := block.empty > len(block.pages)/2
+	spared := b == len(x.blocks)-1 && block.empty <= spareEmpty
+	if mostlyEmpty && !spared {
 		x.compact(b)
 	}
 }
 
 // compact drops a block's empty pages, and merges it into the previous block if both are small.
 func (x *index) compact(b int) {
-	k := newIndexBlock(x.blocks[b].bases, x.blocks[b].pages)
-	if b > 0 && len(x.blocks[b-1].pages)+len(k.pages) <= blockPages/2 {
-		before := x.blocks[b-1]
-		before.bases = append(before.bases, k.bases...)
-		before.pages = append(before.pages, k.pages...)
-		k.pages = nil
-	}
-	if len(k.pages) == 0 {
+	block := newIndexBlock(x.blocks[b].bases, x.blocks[b].pages)
+	merges := b > 0 && len(x.blocks[b-1].pages)+len(block.pages) <= blockPages/2
+
+	switch {
+	case merges:
+		previous := x.blocks[b-1]
+		previous.bases = append(previous.bases, block.bases...)
+		previous.pages = append(previous.pages, block.pages...)
 		x.deleteBlock(b)
-		return
+	case len(block.pages) == 0:
+		x.deleteBlock(b)
+	default:
+		x.blocks[b] = block
+		x.firsts[b] = block.bases[0]
 	}
-	x.blocks[b] = k
-	x.firsts[b] = k.bases[0]
 }
 
 // after calls fn for every task with an ID greater than id, in ascending order, until fn returns
 // false.
 func (x *index) after(id ID, fn func(slot) bool) {
-	x.between(id, 0, false, func(_ ID, s slot) bool { return fn(s) })
+	x.between(id, 0 /* below */, false /* backwards */, func(_ ID, s slot) bool { return fn(s) })
 }
 
 // between calls fn for every task with an ID strictly between above and below, in ascending or
 // descending order, until fn returns false. If below is 0, there is no upper bound. It reports
 // whether it visited the whole range.
 func (x *index) between(above, below ID, backwards bool, fn func(ID, slot) bool) bool {
-	first := uint64(above) + 1
-	last := uint64(below) - 1 // below == 0 wraps to the largest ID
 	if above == ^ID(0) || len(x.blocks) == 0 {
 		return true
 	}
+	first := uint64(above) + 1
+	last := uint64(below) - 1 // below == 0 wraps to the largest ID
+
 	b, i, _ := x.seek(first >> pageBits)
 	step := 1
 	if backwards {
-		var there bool
-		b, i, there = x.seek(last >> pageBits)
-		if !there {
-			i--
-		}
+		b, i = x.seekBackwards(last >> pageBits)
 		step = -1
 	}
+
 	for ; ; i += step {
-		if i < 0 || i >= len(x.blocks[b].pages) {
+		if i < 0 || i >= len(x.blocks[b].pages) { // continue in the adjacent block
 			b += step
 			if b < 0 || b >= len(x.blocks) {
 				return true
@@ -227,19 +250,33 @@ func (x *index) between(above, below ID, backwards bool, fn func(ID, slot) bool)
 				i = len(x.blocks[b].pages) - 1
 			}
 		}
-		p := &x.blocks[b].pages[i]
-		id := x.blocks[b].bases[i] << pageBits
-		if id > last || id+pageSize-1 < first {
+
+		page := &x.blocks[b].pages[i]
+		pageStart := x.blocks[b].bases[i] << pageBits
+		if pageStart > last || pageStart+pageSize-1 < first {
 			return true
 		}
-		for k := range pageSize {
+		for offset := range pageSize {
 			if backwards {
-				k = pageSize - 1 - k
+				offset = pageSize - 1 - offset
 			}
-			at := id + uint64(k)
-			if s := p.slots[k]; s != 0 && at >= first && at <= last && !fn(ID(at), s) {
+			id := pageStart + uint64(offset)
+			slot := page.slots[offset]
+			if slot == 0 || id < first || id > last {
+				continue
+			}
+			if !fn(ID(id), slot) {
 				return false
 			}
 		}
 	}
+}
+
+// seekBackwards locates the last page at or before base. The page's index is -1 if there is none.
+func (x *index) seekBackwards(base uint64) (b, i int) {
+	b, i, found := x.seek(base)
+	if !found {
+		i--
+	}
+	return b, i
 }

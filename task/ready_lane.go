@@ -1,5 +1,14 @@
 package task
 
+// This file adds pending tasks to the ready tree (ready_tree.go) and removes them from it. The tree
+// groups a queue's tasks into classes by kind, priority and risk, each class into shares by fair
+// key, and each share into lanes by singleton key. A lane is a doubly linked list of tasks, sorted by
+// record.order.
+//
+// A node exists only while it has tasks: link creates the nodes that a task needs, and unlink drops
+// those that become empty. Both then bring the counts and heap positions of the lane's ancestors up
+// to date.
+
 // priorities is the number of priority levels. They range from 0 to 9, and 9 is leased first.
 const priorities = 10
 
@@ -7,248 +16,338 @@ const priorities = 10
 //
 // Invariant: the orders of a lane's tasks ascend. Insertion takes constant time because a new order
 // is below or above all earlier ones, and a state file's tasks are linked by ascending order. There
-// are two exceptions. setPriority inserts between two tasks in the lane of a singleton key. A task
-// with a heldOrder or an undone lease is inserted among the other returned tasks at the front,
-// which are about as few as the workers hold at once.
-func (m *Machine) link(s slot, r *record) { m.linkFor(s, r, m.reserve(r)) }
+// are two exceptions:
+//   - setPriority inserts between two tasks in the lane of a singleton key.
+//   - A task with a heldOrder or an undone lease is inserted among the other returned tasks at the
+//     front, which are about as few as the workers hold at once.
+func (m *Machine) link(slot slot, rec *record) {
+	session := m.reserve(rec)
+	m.linkFor(slot, rec, session)
+}
 
 // linkFor inserts a task into a lane that is reserved for session, or into an unreserved lane if
 // session is 0.
-func (m *Machine) linkFor(s slot, r *record, session uint64) {
-	q := m.queueOf(r)
-	f := m.keysOf(r)
-	t := m.fairKeyOf(q, f)
-	m.addPending(q, t)
-	g := m.singletonFor(q, f.singleton)
-	lane := m.laneFor(q, t, g, session, r)
-	m.tree.countInShare(q, t, m.tree.at(m.tree.at(lane).parent), +1)
-	m.enterLane(s, r, lane)
-	m.keepOrder(g, r, +1)
+func (m *Machine) linkFor(slot slot, rec *record, session uint64) {
+	queue := m.queueOf(rec)
+	keys := m.keysOf(rec)
+	fairKey := m.fairKeyOf(queue, keys)
+	m.addPending(queue, fairKey)
+
+	singleton := m.singletonFor(queue, keys.singleton)
+	lane := m.laneFor(queue, fairKey, singleton, session, rec)
+	share := m.tree.at(m.tree.at(lane).parent)
+	m.tree.countInShare(queue, fairKey, share, +1)
+	m.enterLane(slot, rec, lane)
+	m.keepOrder(singleton, rec, +1)
 }
 
-func (m *Machine) enterLane(s slot, r *record, n uint32) {
-	l := m.tree.at(n)
-	was := m.tree.contribution(n)
-	l.count++
-	r.owner = n
-	r.next = 0
-	r.prev = 0
+// enterLane inserts a task into the list of a lane, at the position that its order requires.
+func (m *Machine) enterLane(slot slot, rec *record, number uint32) {
+	lane := m.tree.at(number)
+	counted := m.tree.contribution(number)
+	lane.count++
+	rec.owner = number
+	rec.next = 0
+	rec.prev = 0
+
 	switch {
-	case l.head == 0:
-		l.head = s
-		l.tail = s
-	case r.order < m.tasks.at(l.head).order:
-		r.next = l.head
-		m.tasks.at(l.head).prev = s
-		l.head = s
-	case r.order < m.tasks.at(l.tail).order:
-		r.next = m.successor(n, r.order)
-		m.lastInserted = s
-		r.prev = m.tasks.at(r.next).prev
-		m.tasks.at(r.prev).next = s
-		m.tasks.at(r.next).prev = s
-	default:
-		r.prev = l.tail
-		m.tasks.at(l.tail).next = s
-		l.tail = s
-		m.tree.countAppended(n, m.stages.all)
+	case lane.head == 0: // as the only task
+		lane.head = slot
+		lane.tail = slot
+	case rec.order < m.tasks.at(lane.head).order: // at the front
+		rec.next = lane.head
+		m.tasks.at(lane.head).prev = slot
+		lane.head = slot
+	case rec.order < m.tasks.at(lane.tail).order: // between two tasks
+		rec.next = m.successor(number, rec.order)
+		m.lastInserted = slot
+		rec.prev = m.tasks.at(rec.next).prev
+		m.tasks.at(rec.prev).next = slot
+		m.tasks.at(rec.next).prev = slot
+	default: // at the back, which changes no heap position
+		rec.prev = lane.tail
+		m.tasks.at(lane.tail).next = slot
+		lane.tail = slot
+		m.tree.countAppended(number, m.stages.all)
 		return
 	}
-	m.updateNode(n, was)
+	m.updateNode(number, counted)
 }
 
 // successor returns the lane's first task with a higher order than the given one, which must lie
-// between the orders of the lane's head and tail. It searches from both ends. A worker returns its
-// tasks in order, so it skips to the last insertion if it can.
+// between the orders of the lane's head and tail. It searches from both ends.
 func (m *Machine) successor(lane uint32, order int64) slot {
-	l := m.tree.at(lane)
-	from := l.head
-	if hint := m.tasks.at(m.lastInserted); hint.state == Pending && hint.owner == lane && hint.order < order {
-		from = m.lastInserted
+	node := m.tree.at(lane)
+	front := node.head
+	back := node.tail
+
+	// A worker returns its tasks in order, so the search skips to the last insertion if it can.
+	hint := m.tasks.at(m.lastInserted)
+	if hint.state == Pending && hint.owner == lane && hint.order < order {
+		front = m.lastInserted
 	}
-	for front, back := from, l.tail; ; front, back = m.tasks.at(front).next, m.tasks.at(back).prev {
+
+	for {
 		if m.tasks.at(front).order > order {
 			return front
 		}
-		if r := m.tasks.at(back); r.order < order {
-			return r.next
+		if rec := m.tasks.at(back); rec.order < order {
+			return rec.next
 		}
+		front = m.tasks.at(front).next
+		back = m.tasks.at(back).prev
 	}
 }
 
 // unlink removes a task from its lane, and drops the nodes that become empty.
-func (m *Machine) unlink(r *record) {
-	n := r.owner
-	l := m.tree.at(n)
-	was := m.tree.contribution(n)
-	l.count--
-	if r.next != 0 {
-		m.tasks.at(r.next).prev = r.prev
+func (m *Machine) unlink(rec *record) {
+	number := rec.owner
+	lane := m.tree.at(number)
+	counted := m.tree.contribution(number)
+	lane.count--
+
+	if rec.next != 0 {
+		m.tasks.at(rec.next).prev = rec.prev
 	} else {
-		l.tail = r.prev
+		lane.tail = rec.prev
 	}
-	if r.prev != 0 {
-		m.tasks.at(r.prev).next = r.next
+	if rec.prev != 0 {
+		m.tasks.at(rec.prev).next = rec.next
 	} else {
-		l.head = r.next
+		lane.head = rec.next
 	}
-	r.owner = 0
-	r.next = 0
-	r.prev = 0
-	q := m.queueOf(r)
-	share := m.tree.at(l.parent)
-	t := m.fairKeys.get(share.key)
-	g := m.singletons.of(l)
-	m.tree.countInShare(q, t, share, -1)
-	m.updateNode(n, was)
-	if l.count == 0 {
-		m.dropLane(q, n)
+	rec.owner = 0
+	rec.next = 0
+	rec.prev = 0
+
+	// The keys are found through the nodes, so they are looked up before dropLane releases those.
+	queue := m.queueOf(rec)
+	share := m.tree.at(lane.parent)
+	fairKey := m.fairKeys.get(share.key)
+	singleton := m.singletons.of(lane)
+
+	m.tree.countInShare(queue, fairKey, share, -1)
+	m.updateNode(number, counted)
+	if lane.count == 0 {
+		m.dropLane(queue, number)
 	}
-	m.keepOrder(g, r, -1)
-	m.removePending(q, t)
+	m.keepOrder(singleton, rec, -1)
+	m.removePending(queue, fairKey)
 }
 
-// laneFor returns the lane for a task, creating the lane, share and class if necessary.
-func (m *Machine) laneFor(q *queue, t *fairKey, g *singleton, session uint64, r *record) uint32 {
-	f := m.keysOf(r)
-	if g == nil && m.isLaneFor(f.lane, q, t, session, r) {
-		return f.lane
+// laneFor returns the lane for a task, creating the lane, share and class if necessary. singleton
+// is nil if the task has no singleton key. The lane of such a task is cached in its dispatch keys.
+func (m *Machine) laneFor(
+	queue *queue, fairKey *fairKey, singleton *singleton, session uint64, rec *record,
+) uint32 {
+	keys := m.keysOf(rec)
+	if singleton == nil && m.isLaneFor(keys.lane, queue, fairKey, session, rec) {
+		return keys.lane
 	}
-	st := m.stageFor(q, stageKey{f.requirement, isBegun(r.order), session}, f.require)
-	shape := m.tasks.shape(r)
-	key := classKey{queue: q.number, kind: shape.kind, stage: st.number, risk: m.tasks.riskOf(r), priority: shape.priority}
-	class, ok := m.tree.classes[key]
-	if !ok {
-		class = m.tree.addParent(node{head: q.number, key: key.stage, index: key.kind, risk: key.risk, priority: key.priority})
-		m.tree.at(class).held = q.isKindHeld(m, key.kind)
-		m.tree.at(class).paused = q.isKindPaused(m, key.kind)
-		m.tree.classes[key] = class
-		st.classes++
-		m.tree.at(class).tail = slot(len(q.classes))
-		q.classes = append(q.classes, class)
-		m.patterns.pending.add(q.number)
-	}
-	share := m.tree.child(class, t.number)
+
+	class := m.readyClassFor(queue, session, rec)
+	share := m.tree.child(class, fairKey.number)
 	if share == 0 {
-		share = m.tree.addParent(node{parent: class, key: t.number, index: uint32(len(t.shares))})
-		t.shares = append(t.shares, share)
+		share = m.tree.addParent(node{
+			parent: class,
+			key:    fairKey.number,
+			index:  uint32(len(fairKey.shares)),
+		})
+		fairKey.shares = append(fairKey.shares, share)
 		m.tree.addChild(class, share)
 	}
-	own := g.laneKey(r)
-	lane := m.tree.child(share, own)
+
+	laneKey := singleton.laneKey(rec)
+	lane := m.tree.child(share, laneKey)
 	if lane == 0 {
-		lane = m.tree.add(node{parent: share, key: own})
-		if g != nil {
-			m.tree.at(lane).index = uint32(len(g.lanes))
-			g.lanes = append(g.lanes, lane)
+		lane = m.tree.add(node{parent: share, key: laneKey})
+		if singleton != nil {
+			m.tree.at(lane).index = uint32(len(singleton.lanes))
+			singleton.lanes = append(singleton.lanes, lane)
 		}
 		m.tree.addChild(share, lane)
 	}
-	if g == nil {
-		f.lane = lane
+
+	if singleton == nil {
+		keys.lane = lane
 	}
 	return lane
 }
 
+// readyClassFor returns the class for a task, creating the class and its stage if necessary.
+func (m *Machine) readyClassFor(queue *queue, session uint64, rec *record) uint32 {
+	keys := m.keysOf(rec)
+	stage := m.stageFor(queue, stageKey{keys.requirement, isBegun(rec.order), session}, keys.require)
+	shape := m.tasks.shape(rec)
+	key := classKey{
+		queue:    queue.number,
+		kind:     shape.kind,
+		stage:    stage.number,
+		risk:     m.tasks.riskOf(rec),
+		priority: shape.priority,
+	}
+	if class, ok := m.tree.classes[key]; ok {
+		return class
+	}
+
+	class := m.tree.addParent(node{
+		head:     queue.number,
+		tail:     uint32(len(queue.classes)),
+		key:      key.stage,
+		index:    key.kind,
+		risk:     key.risk,
+		priority: key.priority,
+	})
+	m.tree.at(class).held = queue.isKindHeld(m, key.kind)
+	m.tree.at(class).paused = queue.isKindPaused(m, key.kind)
+
+	m.tree.classes[key] = class
+	stage.classes++
+	queue.classes = append(queue.classes, class)
+	m.patterns.pending.add(queue.number)
+	return class
+}
+
+// classKeyIn returns the key in tree.classes of a class of the given queue.
+func (n *node) classKeyIn(queue *queue) classKey {
+	return classKey{
+		queue:    queue.number,
+		kind:     n.index,
+		stage:    n.key,
+		risk:     n.risk,
+		priority: n.priority,
+	}
+}
+
 // isLaneFor validates a cached lane number for a task without a singleton key. The node may have
 // been reused since it was cached.
-func (m *Machine) isLaneFor(lane uint32, q *queue, t *fairKey, session uint64, r *record) bool {
-	l := m.tree.at(lane)
-	share := m.tree.at(l.parent)
-	if share.parent == 0 || l.children != nil || l.key != 0 {
+func (m *Machine) isLaneFor(
+	lane uint32, queue *queue, fairKey *fairKey, session uint64, rec *record,
+) bool {
+	node := m.tree.at(lane)
+	share := m.tree.at(node.parent)
+	isLane := share.parent != 0 && node.children == nil
+	if !isLane || node.key != 0 {
 		return false
 	}
-	n := m.tree.at(share.parent)
-	shape := m.tasks.shape(r)
-	return n.head == q.number && n.index == shape.kind && n.priority == shape.priority && n.risk == m.tasks.riskOf(r) && share.key == t.number &&
-		m.stages.all[n.key].key == stageKey{m.dispatchKeys.at(shape.keys).requirement, isBegun(r.order), session}
+
+	class := m.tree.at(share.parent)
+	shape := m.tasks.shape(rec)
+	inClass := class.head == queue.number &&
+		class.index == shape.kind &&
+		class.priority == shape.priority &&
+		class.risk == m.tasks.riskOf(rec)
+	if !inClass || share.key != fairKey.number {
+		return false
+	}
+
+	requirement := m.dispatchKeys.at(shape.keys).requirement
+	return m.stages.all[class.key].key == stageKey{requirement, isBegun(rec.order), session}
 }
 
 // dropLane removes an empty lane, and also its share and class if they become empty.
-func (m *Machine) dropLane(q *queue, lane uint32) {
-	tr := &m.tree
-	share := tr.at(lane).parent
-	class := tr.at(share).parent
-	if g := m.singletons.of(tr.at(lane)); g != nil {
-		tr.removeFromList(&g.lanes, lane)
-		m.dropSingleton(g)
+func (m *Machine) dropLane(queue *queue, lane uint32) {
+	tree := &m.tree
+	share := tree.at(lane).parent
+	class := tree.at(share).parent
+
+	if singleton := m.singletons.of(tree.at(lane)); singleton != nil {
+		tree.removeFromList(&singleton.lanes, lane)
+		m.dropSingleton(singleton)
 	}
-	left := tr.removeChild(share, lane)
-	tr.release(lane)
-	if left > 0 {
+	lanesLeft := tree.removeChild(share, lane)
+	tree.release(lane)
+	if lanesLeft > 0 {
 		return
 	}
-	tr.removeFromList(&m.fairKeys.get(tr.at(share).key).shares, share)
-	left = tr.removeChild(class, share)
-	tr.release(share)
-	if left > 0 {
-		return
+
+	fairKey := m.fairKeys.get(tree.at(share).key)
+	tree.removeFromList(&fairKey.shares, share)
+	sharesLeft := tree.removeChild(class, share)
+	tree.release(share)
+	if sharesLeft == 0 {
+		m.dropReadyClass(queue, class)
 	}
-	n := *tr.at(class)
-	delete(tr.classes, classKey{queue: q.number, kind: n.index, stage: n.key, risk: n.risk, priority: n.priority})
-	last := len(q.classes) - 1
-	q.classes[n.tail] = q.classes[last]
-	tr.at(q.classes[n.tail]).tail = n.tail
-	q.classes = q.classes[:last]
-	if last == 0 {
-		m.patterns.pending.remove(q.number)
-	}
-	m.leaveStage(q, m.stages.all[n.key])
-	tr.release(class)
 }
 
-// updateNode updates the heap positions and counts of node i and its ancestors, after the node's
-// tasks or eligibility changed. The second argument is the number of tasks that the parent counted
-// for this node before the change.
-func (m *Machine) updateNode(i uint32, was uint32) {
-	tr := &m.tree
+// dropReadyClass removes an empty class, and also its stage if that becomes empty.
+func (m *Machine) dropReadyClass(queue *queue, number uint32) {
+	tree := &m.tree
+	class := *tree.at(number)
+	delete(tree.classes, class.classKeyIn(queue))
+
+	// The queue's last class fills the gap. The tail of a class is its index in queue.classes.
+	last := len(queue.classes) - 1
+	moved := queue.classes[last]
+	queue.classes[class.tail] = moved
+	tree.at(moved).tail = class.tail
+	queue.classes = queue.classes[:last]
+	if len(queue.classes) == 0 {
+		m.patterns.pending.remove(queue.number)
+	}
+
+	m.leaveStage(queue, m.stages.all[class.key])
+	tree.release(number)
+}
+
+// updateNode updates the heap positions and counts of a node and its ancestors, after the node's
+// tasks or eligibility changed. counted is the number of tasks that the parent counted for this
+// node before the change.
+func (m *Machine) updateNode(number uint32, counted uint32) {
+	tree := &m.tree
 	for {
-		n := tr.at(i)
-		open := m.refresh(n)
-		if n.parent == 0 {
-			s := m.stages.all[n.key]
-			s.arrange(tr, i, open)
-			s.ready[n.risk] += uint64(tr.contribution(i)) - uint64(was)
+		node := tree.at(number)
+		open := m.refresh(node)
+		if node.parent == 0 { // a class, whose heap is in its stage
+			stage := m.stages.all[node.key]
+			stage.arrange(tree, number, open)
+			stage.ready[node.risk] += uint64(tree.contribution(number)) - uint64(counted)
 			return
 		}
-		tr.arrange(&tr.at(n.parent).children.heap, i, open)
-		parent := n.parent
-		before := tr.contribution(parent)
-		tr.at(parent).count += tr.contribution(i) - was
-		i = parent
-		was = before
+
+		parent := node.parent
+		tree.arrange(&tree.at(parent).children.heap, number, open)
+		parentCounted := tree.contribution(parent)
+		tree.at(parent).count += tree.contribution(number) - counted
+
+		number = parent
+		counted = parentCounted
 	}
 }
 
 // refresh recomputes a node's sort key from its first child or task, and reports whether the node
 // is open.
-func (m *Machine) refresh(n *node) bool {
-	switch {
-	case n.children == nil:
-		if n.head == 0 {
+func (m *Machine) refresh(node *node) bool {
+	if node.children == nil { // a lane
+		if node.head == 0 {
 			return false
 		}
-		n.order = m.tasks.at(n.head).order
-		g := m.singletons.of(n)
-		return g == nil || g.admits(n)
-	case len(n.children.heap) == 0:
+		node.order = m.tasks.at(node.head).order
+		singleton := m.singletons.of(node)
+		return singleton == nil || singleton.admits(node)
+	}
+	if len(node.children.heap) == 0 {
 		return false
 	}
-	first := m.tree.at(n.children.heap[0])
-	n.load = first.load
-	n.reading = first.reading
-	n.turn = first.turn
-	n.order = first.order
-	if n.parent == 0 {
-		return !n.held && !n.paused
+
+	first := m.tree.at(node.children.heap[0])
+	node.order = first.order
+	if node.parent == 0 { // a class
+		node.load = first.load
+		node.reading = first.reading
+		node.turn = first.turn
+		return !node.held && !node.paused
 	}
-	t := m.fairKeys.get(n.key)
-	n.load = t.load
-	n.reading = t.reading
-	n.turn = t.turn
-	return !t.closed && !t.held
+
+	// A share is ordered by its fair key.
+	fairKey := m.fairKeys.get(node.key)
+	node.load = fairKey.load
+	node.reading = fairKey.reading
+	node.turn = fairKey.turn
+	return !fairKey.closed && !fairKey.held
 }
 
+// b2i returns 1 for true and 0 for false.
 func b2i(b bool) int {
 	if b {
 		return 1

@@ -1,5 +1,10 @@
 package task
 
+// The summary index lets searches and counts examine many live tasks without reading their records.
+// Tasks with the same queue, kind and priority that either have or have not failed form a cohort,
+// which counts them by state. For each slot, the index has a mark, which names the task's cohort
+// and state, and a Bloom filter of the task's labels.
+
 // summaryIndex records each live task's queue, kind, state, priority and whether it has failed, in
 // four bytes per task, and counts the tasks with each combination. Queries over many tasks use it
 // instead of the records, which are twenty times as large and rarely in the CPU cache.
@@ -20,6 +25,7 @@ type cohort struct {
 	live [1 << markStates]uint32 // by state
 }
 
+// cohortKey holds the attributes that the tasks of a cohort share.
 type cohortKey struct {
 	queue, kind uint32
 	priority    uint8
@@ -27,19 +33,26 @@ type cohortKey struct {
 }
 
 // cohortOf returns the key of a task's cohort.
-func (m *Machine) cohortOf(r *record) cohortKey {
-	s := m.tasks.shape(r)
-	return cohortKey{s.queue, s.kind, s.priority, r.flags&flagErrors != 0 || m.tasks.extra(r).failures > 0}
+func (m *Machine) cohortOf(rec *record) cohortKey {
+	shape := m.tasks.shape(rec)
+	return cohortKey{
+		queue:    shape.queue,
+		kind:     shape.kind,
+		priority: shape.priority,
+		failed:   rec.flags&flagErrors != 0 || m.tasks.extra(rec).failures > 0,
+	}
 }
 
 // mark packs a task's cohort number and, in the low bits, its state. It is 0 for an empty slot.
 type mark uint32
 
-func (k mark) state() State { return State(k & (1<<markStates - 1)) }
+func (k mark) state() State         { return State(k & (1<<markStates - 1)) }
+func (k mark) cohortNumber() uint32 { return uint32(k >> markStates) }
 
 const (
 	markStates = 3 // number of bits for the state
 
+	// The high bits of a slot select its chunk, and the low summaryBits its position in the chunk.
 	summaryBits  = 12
 	summaryChunk = 1 << summaryBits
 
@@ -54,32 +67,38 @@ func newSummaryIndex() summaryIndex {
 	return summaryIndex{cohorts: newNumbered[cohort](), byKey: map[cohortKey]uint32{}}
 }
 
+// at returns the mark of a slot, whose chunk must exist.
 func (c *summaryIndex) at(s slot) mark { return c.marks[s>>summaryBits][s&(summaryChunk-1)] }
 
 // updateSummary records a task's cohort and its new state, to. It must be called whenever the
 // cohort or the state changes.
-func (m *Machine) updateSummary(s slot, r *record, to State) {
-	c := &m.summaryIndex
-	for int(s>>summaryBits) >= len(c.marks) {
-		c.marks = append(c.marks, make([]mark, summaryChunk))
-		c.labels = append(c.labels, nil)
+func (m *Machine) updateSummary(slot slot, rec *record, to State) {
+	index := &m.summaryIndex
+	chunk := int(slot >> summaryBits)
+	for chunk >= len(index.marks) {
+		index.marks = append(index.marks, make([]mark, summaryChunk))
+		index.labels = append(index.labels, nil)
 	}
-	p := &c.marks[s>>summaryBits][s&(summaryChunk-1)]
-	n := uint32(*p >> markStates)
-	if n != 0 {
-		c.cohorts.at(n).live[*p&(1<<markStates-1)]--
+
+	stored := &index.marks[chunk][slot&(summaryChunk-1)]
+	number := stored.cohortNumber()
+	isNew := number == 0
+	if isNew {
+		index.setLabels(slot, m.labelBitsOf(rec))
 	} else {
-		c.setLabels(s, m.labelBitsOf(r))
+		index.cohorts.at(number).live[stored.state()]--
 	}
 	if to == None || to.Finished() {
-		*p = 0
+		*stored = 0
 		return
 	}
-	if key := m.cohortOf(r); n == 0 || c.cohorts.at(n).cohortKey != key {
-		n = c.cohort(key)
+
+	key := m.cohortOf(rec)
+	if isNew || index.cohorts.at(number).cohortKey != key {
+		number = index.cohort(key)
 	}
-	c.cohorts.at(n).live[to]++
-	*p = mark(n)<<markStates | mark(to)
+	index.cohorts.at(number).live[to]++
+	*stored = mark(number)<<markStates | mark(to)
 }
 
 // cohort returns the number of a cohort, creating it if necessary.
@@ -87,16 +106,17 @@ func (c *summaryIndex) cohort(key cohortKey) uint32 {
 	if c.cohorts.at(c.last).cohortKey == key {
 		return c.last
 	}
-	if n, ok := c.byKey[key]; ok {
-		c.last = n
-		return n
+	if number, ok := c.byKey[key]; ok {
+		c.last = number
+		return number
 	}
+
 	if len(c.byKey) >= fewCohorts {
 		c.reclaimCohorts()
 	}
-	n := c.cohorts.add(cohort{cohortKey: key})
-	c.byKey[key] = n
-	return n
+	number := c.cohorts.add(cohort{cohortKey: key})
+	c.byKey[key] = number
+	return number
 }
 
 // reclaimCohorts examines a few cohorts and frees the empty ones. Each call continues where the
@@ -105,8 +125,11 @@ func (c *summaryIndex) reclaimCohorts() {
 	c.last = 0
 	for range reclaimChecks {
 		c.hand = (c.hand + 1) % uint32(c.cohorts.top())
-		if o := c.cohorts.at(c.hand); o.live == (cohort{}).live && o.cohortKey != (cohortKey{}) {
-			delete(c.byKey, o.cohortKey)
+		candidate := c.cohorts.at(c.hand)
+		exists := candidate.cohortKey != cohortKey{}
+		isEmpty := candidate.live == cohort{}.live
+		if exists && isEmpty {
+			delete(c.byKey, candidate.cohortKey)
 			c.cohorts.drop(c.hand)
 		}
 	}
@@ -115,16 +138,21 @@ func (c *summaryIndex) reclaimCohorts() {
 // labelBits is a Bloom filter of a task's labels.
 type labelBits uint32
 
+// bits returns the label's part of the Bloom filter. Each of the top three 5-bit fields of the
+// label's FNV-1a hash selects one bit.
 func (l Label) bits() labelBits {
-	const prime = 0x01000193 // FNV-1a
-	h := uint32(0x811c9dc5)
+	const (
+		offsetBasis = 0x811c9dc5
+		prime       = 0x01000193
+	)
+	hash := uint32(offsetBasis)
 	for _, text := range [2]string{l.Key, l.Value} {
 		for i := range len(text) {
-			h = (h ^ uint32(text[i])) * prime
+			hash = (hash ^ uint32(text[i])) * prime
 		}
-		h = (h ^ 0xff) * prime // separates the key from the value
+		hash = (hash ^ 0xff) * prime // separates the key from the value
 	}
-	return 1<<(h>>27) | 1<<(h>>22&31) | 1<<(h>>17&31)
+	return 1<<(hash>>27) | 1<<(hash>>22&31) | 1<<(hash>>17&31)
 }
 
 // setLabels stores the label bits of a task that enters a slot, or whose labels a debounce has
@@ -147,49 +175,54 @@ func (c *summaryIndex) mayHave(s slot, bits labelBits) bool {
 }
 
 // eachLabel calls fn for each label of a task, until fn returns false. The labels alias the arena.
-func (m *Machine) eachLabel(r *record, fn func(l Label) bool) {
-	if r.cold == 0 {
+//
+// It decodes the cold fields only up to the labels, so it must know every field that cold.append
+// writes before them.
+func (m *Machine) eachLabel(rec *record, fn func(l Label) bool) {
+	if rec.cold == 0 {
 		return
 	}
-	rd := reader{b: m.coldBytes(r)}
-	for len(rd.b) > 0 {
-		switch rd.byte() { // in the order in which cold.append writes them
+	r := reader{b: m.coldBytes(rec)}
+	for len(r.b) > 0 {
+		switch r.byte() {
 		case coldBatch, coldCost:
-			rd.uint()
-		case coldOutside:
+			r.uint()
+		case coldOutside: // has no value
 		case coldGiveUp:
-			rd.giveUp()
+			r.giveUp()
 		case coldUnique:
-			rd.string()
-			rd.int()
+			r.string()
+			r.int()
 		case coldFairKey:
-			rd.string()
+			r.string()
 		case coldLabels:
-			for range rd.count() {
-				if !fn(Label{Key: rd.string(), Value: rd.string()}) {
+			for range r.count() {
+				label := Label{Key: r.string(), Value: r.string()}
+				if !fn(label) {
 					return
 				}
 			}
 			return
-		default:
+		default: // a later field, so the task has no labels
 			return
 		}
 	}
 }
 
-func (m *Machine) labelBitsOf(r *record) (bits labelBits) {
-	m.eachLabel(r, func(l Label) bool {
-		bits |= l.bits()
+// labelBitsOf computes the Bloom filter of a task's labels.
+func (m *Machine) labelBitsOf(rec *record) (bits labelBits) {
+	m.eachLabel(rec, func(label Label) bool {
+		bits |= label.bits()
 		return true
 	})
 	return bits
 }
 
 // hasLabel reports whether a task has a label.
-func (m *Machine) hasLabel(r *record, want Label) (has bool) {
-	m.eachLabel(r, func(l Label) bool {
-		has = l == want
-		return !has
+func (m *Machine) hasLabel(rec *record, want Label) (found bool) {
+	m.eachLabel(rec, func(label Label) bool {
+		found = label == want
+		return !found
 	})
-	return has
+	return found
 }

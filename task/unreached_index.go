@@ -1,5 +1,10 @@
 package task
 
+// A task is unreached while its leases end because the worker cannot pass it to its handler, for
+// example because an HTTP endpoint is down (unreached.go). That fact is in the task's cold fields.
+// Each queue also indexes its unreached tasks, so that an outage can be reported without examining
+// all tasks of the queue.
+
 // unreachedIndex finds the tasks of a queue that cannot reach their handler. It is not part of the
 // replicated state.
 type unreachedIndex struct {
@@ -12,26 +17,26 @@ type unreachedIndex struct {
 }
 
 // set adds a task, or removes it if since is 0.
-func (x *unreachedIndex) set(s slot, since Time) {
+func (x *unreachedIndex) set(task slot, since Time) {
 	switch {
 	case since != 0 && x.since == nil:
-		x.since = map[slot]Time{s: since}
+		x.since = map[slot]Time{task: since}
 	case since != 0:
-		x.since[s] = since
+		x.since[task] = since
 	case x.since != nil:
-		delete(x.since, s)
-		if len(x.since) == 0 { // a map never shrinks
-			x.since = nil
+		delete(x.since, task)
+		if len(x.since) == 0 {
+			x.since = nil // frees the memory, because a map never shrinks
 		}
 	}
 }
 
 // indexedSince returns the value that a task must have in its queue's index.
-func (m *Machine) indexedSince(r *record) Time {
-	if r.cold == 0 || r.state == DeadLetter {
+func (m *Machine) indexedSince(rec *record) Time {
+	if rec.cold == 0 || rec.state == DeadLetter {
 		return 0
 	}
-	return m.coldOf(r).unreached.Since
+	return m.coldOf(rec).unreached.Since
 }
 
 // UnreachedGrace is how long tasks may fail to reach their handler in a working system, for example
@@ -60,59 +65,77 @@ func (m *Machine) UnreachedTasks(queue string, now Time) (found UnreachedTasks) 
 	if !ok {
 		return found
 	}
-	var pending UnreachedTasks
-	failing := q.live[Running] == 0
-	left := maxLanesSeen
-	for s, since := range q.unreached.since {
-		left--
-		if left < 0 {
+
+	var pending UnreachedTasks // added to found only if the handler still appears to be down
+	failedRecently := false
+	examined := 0
+	for slot, since := range q.unreached.since {
+		examined++
+		if examined > maxLanesSeen {
 			break
 		}
-		r := m.tasks.at(s)
-		x := m.tasks.extra(r)
-		recent := now-x.started < UnreachedGrace
-		failing = failing || (recent && r.state != Running)
-		if _, held := m.HoldOn(r.id); held {
+		rec := m.tasks.at(slot)
+		extra := m.tasks.extra(rec)
+		leasedRecently := now-extra.started < UnreachedGrace
+		if leasedRecently && rec.state != Running {
+			failedRecently = true
+		}
+		if _, held := m.HoldOn(rec.id); held {
 			continue
 		}
-		one := UnreachedTasks{ID: r.id, Since: since, OldestAt: r.enqueued}
+
+		task := UnreachedTasks{ID: rec.id, Since: since, OldestAt: rec.enqueued}
+		outlastedGrace := extra.started-since >= UnreachedGrace
 		switch {
-		case r.state == Scheduled, r.state == Running && recent && x.started-since >= UnreachedGrace:
-			found.add(one)
-		case r.state == Pending && x.token > q.unreached.reached:
-			pending.add(one)
+		case rec.state == Scheduled:
+			found.add(task)
+		case rec.state == Running && leasedRecently && outlastedGrace:
+			found.add(task)
+		case rec.state == Pending && extra.token > q.unreached.reached:
+			pending.add(task)
 		}
 	}
-	if failing && pending.ID != 0 {
+
+	appearsDown := failedRecently || q.live[Running] == 0
+	if appearsDown && pending.ID != 0 {
 		found.add(pending)
 	}
 	return found
 }
 
-func (u *UnreachedTasks) add(o UnreachedTasks) {
+// add merges the description of further tasks into u. A tie goes to the lower ID, so the result
+// does not depend on the order of the calls.
+func (u *UnreachedTasks) add(other UnreachedTasks) {
 	if u.ID == 0 {
-		*u = o
+		*u = other
+		return
 	}
-	if o.Since < u.Since || (o.Since == u.Since && o.ID < u.ID) {
-		u.ID = o.ID
-		u.Since = o.Since
+	if other.Since < u.Since || (other.Since == u.Since && other.ID < u.ID) {
+		u.ID = other.ID
+		u.Since = other.Since
 	}
-	u.OldestAt = min(u.OldestAt, o.OldestAt)
+	u.OldestAt = min(u.OldestAt, other.OldestAt)
 }
 
-// unreachedIndexes checks each queue's index against its tasks.
+// unreachedIndexes checks that each entry in a queue's index belongs to one of its tasks, and has
+// that task's time.
 func (c *checker) unreachedIndexes() {
 	m := c.m
-	indexed := 0
-	counted := 0
-	c.each(func(s slot, r *record) {
-		if queue := m.tasks.shape(r).queue; int(queue) < len(m.queues) && m.queues[queue].unreached.since[s] != 0 {
-			counted++
-			c.expect("unreached tasks", r.id, "the indexed time", m.queues[queue].unreached.since[s], m.indexedSince(r))
+	matched := 0
+	c.each(func(slot slot, rec *record) {
+		number := m.tasks.shape(rec).queue
+		if int(number) >= len(m.queues) {
+			return // reported by tasks
+		}
+		if since := m.queues[number].unreached.since[slot]; since != 0 {
+			matched++
+			c.expect("unreached tasks", rec.id, "the indexed time", since, m.indexedSince(rec))
 		}
 	})
-	for q := range m.allQueues() {
-		indexed += len(q.unreached.since)
+
+	indexed := 0
+	for queue := range m.allQueues() {
+		indexed += len(queue.unreached.since)
 	}
-	c.expect("unreached tasks", 0, "their number", int64(indexed), int64(counted))
+	c.expect("unreached tasks", 0, "their number", int64(indexed), int64(matched))
 }
