@@ -6,6 +6,14 @@ import (
 	"maps"
 )
 
+// The machine maintains much of its data incrementally: counts, indexes, heaps and cached hashes.
+// Check recomputes that data from the records and reports each difference as a Problem.
+//
+// A check is a method of checker, and the row of each kind of record in recordKinds lists the checks
+// for that kind. This file checks the tasks, the queues and the smaller tables. check_ready.go
+// checks the order of dispatch, check_links.go the references between records, check_groups.go the
+// records that stand for many tasks, and check_quotas.go the use of quotas.
+
 // Problem is a violated invariant that Check found.
 type Problem struct {
 	Part string // affected part of the state, such as index, queue or lanes
@@ -50,7 +58,8 @@ type checker struct {
 // report records a problem.
 func (c *checker) report(part string, id ID, format string, args ...any) {
 	if len(c.found) < c.limit {
-		c.found = append(c.found, Problem{part, id, fmt.Sprintf(format, args...)})
+		text := fmt.Sprintf(format, args...)
+		c.found = append(c.found, Problem{Part: part, ID: id, Text: text})
 	}
 }
 
@@ -69,247 +78,332 @@ func (c *checker) each(fn func(s slot, r *record)) {
 	})
 }
 
+// indexRecount has the running totals of a pass over the task index.
+type indexRecount struct {
+	tasks        uint64
+	payloadBytes int    // of the payloads that are in memory
+	lastBase     uint64 // of the previous page
+}
+
 // tasks checks the task index and each task's own fields.
 func (c *checker) tasks() {
 	m := c.m
-	x := &c.m.index
-	total := uint64(0)
-	resident := 0
-	last := uint64(0)
-	for b, block := range x.blocks {
-		empty := 0
-		for i := range block.pages {
-			page := &block.pages[i]
-			base := block.bases[i]
-			used := uint32(0)
-			for k, s := range page.slots {
-				if s == 0 {
-					continue
-				}
-				used++
-				id := ID(base<<pageBits + uint64(k))
-				if s >= m.tasks.top || m.tasks.at(s).id != id {
-					c.report("index", id, "it leads to another task's record")
-					continue
-				}
-				r := m.tasks.at(s)
-				if r.payload != 0 {
-					resident += int(r.payloadLen)
-				}
-				c.task(id, r)
-			}
-			c.expect("index", ID(base<<pageBits), "the number of tasks of a page", int64(page.used), int64(used))
-			total += uint64(used)
-			empty += b2i(used == 0)
-			if base <= last && b+i > 0 {
-				c.report("index", 0, "page %d of block %d is out of order", i, b)
-			}
-			last = base
-		}
-		c.expect("index", 0, "the number of empty pages of a block", int64(block.empty), int64(empty))
-		if len(block.pages) == 0 || x.firsts[b] != block.bases[0] {
-			c.report("index", 0, "block %d doesn't begin where it says", b)
+	var recount indexRecount
+	for b := range m.index.blocks {
+		c.indexBlock(b, &recount)
+	}
+	c.expect("tasks", 0, "the number of live tasks", int64(m.tasks.live), int64(recount.tasks))
+
+	resident := recount.payloadBytes
+	for _, parent := range m.parents.byID {
+		if parent.result != 0 {
+			resident += int(parent.length)
 		}
 	}
-	c.expect("tasks", 0, "the number of live tasks", int64(m.tasks.live), int64(total))
-	for _, p := range m.parents.byID {
-		if p.result != 0 {
-			resident += int(p.length)
-		}
+	for _, value := range m.values {
+		resident += value.length
 	}
-	for _, v := range m.values {
-		resident += v.length
-	}
-	c.expect("tasks", 0, "the bytes of payloads and of parents' results in memory", int64(m.resident), int64(resident))
+	c.expect("tasks", 0, "the bytes of payloads and of parents' results in memory",
+		int64(m.resident), int64(resident))
 }
 
-// task checks the fields of one task.
-func (c *checker) task(id ID, r *record) {
+// indexBlock checks block b of the task index.
+func (c *checker) indexBlock(b int, recount *indexRecount) {
+	block := c.m.index.blocks[b]
+	emptyPages := 0
+	for i := range block.pages {
+		base := block.bases[i]
+		used := c.indexPage(&block.pages[i], base, recount)
+		emptyPages += b2i(used == 0)
+
+		isFirstPage := b == 0 && i == 0
+		if !isFirstPage && base <= recount.lastBase {
+			c.report("index", 0, "page %d of block %d is out of order", i, b)
+		}
+		recount.lastBase = base
+	}
+
+	c.expect("index", 0, "the number of empty pages of a block",
+		int64(block.empty), int64(emptyPages))
+	if len(block.pages) == 0 || c.m.index.firsts[b] != block.bases[0] {
+		c.report("index", 0, "block %d doesn't begin where it says", b)
+	}
+}
+
+// indexPage checks a page of the task index and its tasks. It returns the number of those tasks.
+func (c *checker) indexPage(page *indexPage, base uint64, recount *indexRecount) (used uint32) {
 	m := c.m
-	queue := c.m.tasks.shape(r).queue
+	firstID := ID(base << pageBits)
+	for offset, slot := range page.slots {
+		if slot == 0 {
+			continue
+		}
+		used++
+		id := firstID + ID(offset)
+		if slot >= m.tasks.top || m.tasks.at(slot).id != id {
+			c.report("index", id, "it leads to another task's record")
+			continue
+		}
+
+		rec := m.tasks.at(slot)
+		if rec.payload != 0 {
+			recount.payloadBytes += int(rec.payloadLen)
+		}
+		c.task(id, rec)
+	}
+
+	c.expect("index", firstID, "the number of tasks of a page", int64(page.used), int64(used))
+	recount.tasks += uint64(used)
+	return used
+}
+
+// task checks the fields of one task, and reports only the first that is wrong.
+func (c *checker) task(id ID, rec *record) {
+	m := c.m
+	queue := m.tasks.shape(rec).queue
+	belongsInList := rec.state == Running || rec.state == Pending
+
 	switch {
 	case id >= m.nextID:
 		c.report("tasks", id, "its ID has not been assigned: the next one is %v", m.nextID)
-	case r.state == None || r.state.Finished() || r.state >= stateCount:
-		c.report("tasks", id, "it is live and %v", r.state)
+	case rec.state == None || rec.state.Finished() || rec.state >= stateCount:
+		c.report("tasks", id, "it is live and %v", rec.state)
 	case queue == 0 || int(queue) >= len(m.queues):
 		c.report("tasks", id, "its queue, %d, doesn't exist", queue)
-	case m.tasks.extra(r).token > m.lastToken:
-		c.report("tasks", id, "its token %d has not been assigned: the last one was %d", m.tasks.extra(r).token, m.lastToken)
-	case r.state == Pending && r.order != heldOrder(id) && (r.order <= m.front || readyOrder(r.order) >= m.back):
-		c.report("tasks", id, "its order %d isn't between %d and %d", r.order, m.front, m.back)
-	case (r.state == Running || r.state == Pending) && r.owner == 0:
-		c.report("tasks", id, "it is %v and in no list", r.state)
+	case m.tasks.extra(rec).token > m.lastToken:
+		c.report("tasks", id, "its token %d has not been assigned: the last one was %d",
+			m.tasks.extra(rec).token, m.lastToken)
+	case rec.state == Pending && !c.isAssignedOrder(id, rec.order):
+		c.report("tasks", id, "its order %d isn't between %d and %d", rec.order, m.front, m.back)
+	case belongsInList && rec.owner == 0:
+		c.report("tasks", id, "it is %v and in no list", rec.state)
 	}
 }
 
-// queues checks each queue's counts and history accounting.
+// isAssignedOrder reports whether the machine can have given an order to the pending task id.
+func (c *checker) isAssignedOrder(id ID, order int64) bool {
+	if order == heldOrder(id) {
+		return true
+	}
+	return order > c.m.front && readyOrder(order) < c.m.back
+}
+
+// queueRecount has the recounted totals of a queue's live tasks.
+type queueRecount struct {
+	live  [stateCount]int64
+	bytes int64 // of the payloads that count toward MaxBytes
+}
+
+// queues checks each queue, and the tables that refer to queues.
 func (c *checker) queues() {
 	m := c.m
-	live := make([][stateCount]int64, len(m.queues))
-	bytes := make([]int64, len(m.queues))
-	c.each(func(_ slot, r *record) {
-		if queue := m.tasks.shape(r).queue; int(queue) < len(live) && r.state < stateCount {
-			live[queue][r.state]++
-			if countsForQuota(r.state) {
-				bytes[queue] += int64(r.payloadLen)
-			}
+	recounts := make([]queueRecount, len(m.queues))
+	c.each(func(_ slot, rec *record) {
+		number := m.tasks.shape(rec).queue
+		if int(number) >= len(recounts) || rec.state >= stateCount {
+			return // reported by tasks
+		}
+		recounts[number].live[rec.state]++
+		if countsForQuota(rec.state) {
+			recounts[number].bytes += int64(rec.payloadLen)
 		}
 	})
+
 	named := int64(0)
-	feeders := map[string]int{}
-	for q := range m.allQueues() {
+	sources := map[string]int{} // by the name of their dead letter queue
+	for queue := range m.allQueues() {
 		named++
-		part := "queue " + q.name
-		if m.queues[q.number] != q || m.queueNames[q.name] != q {
-			c.report(part, 0, "it isn't found by its name")
-		}
-		for _, s := range []State{Scheduled, Blocked, Pending, Running, DeadLetter} {
-			c.expect(part, 0, "the number of "+s.String()+" tasks", int64(q.live[s]), live[q.number][s])
-		}
-		c.expect(part, 0, "the bytes of the tasks that count for the quota", int64(q.bytes), bytes[q.number])
-		c.history(part, &q.history)
-		if m.isQueueIdle(q) && !m.idle.has(q.number) {
-			c.report(part, 0, "it is idle but not marked as evictable")
-		}
-		if dead := q.settings.DeadLetterQueue; dead != "" && dead != q.name {
-			feeders[dead]++
+		c.queue(queue, &recounts[queue.number])
+		if target := queue.settings.DeadLetterQueue; target != "" && target != queue.name {
+			sources[target]++
 		}
 	}
-	if !maps.Equal(feeders, m.deadLetterSources) {
-		c.report("queues", 0, "the dead letter queue references are %v, not %v", feeders, m.deadLetterSources)
+	if !maps.Equal(sources, m.deadLetterSources) {
+		c.report("queues", 0, "the dead letter queue references are %v, not %v",
+			sources, m.deadLetterSources)
 	}
 	c.expect("queues", 0, "the number of names", int64(len(m.queueNames)), named)
-	for _, n := range m.purges {
-		if n == 0 || int(n) >= len(m.queues) {
-			c.report("queues", 0, "a queue that doesn't exist, %d, is being purged", n)
+
+	for _, number := range m.purges {
+		if number == 0 || int(number) >= len(m.queues) {
+			c.report("queues", 0, "a queue that doesn't exist, %d, is being purged", number)
 		}
 	}
 }
 
-func (c *checker) history(part string, h *history) {
-	tasks := uint64(0)
-	bytes := uint64(0)
-	for i, b := range h.blocks {
-		tasks += b.count
-		bytes += b.bytes
-		if b.count == 0 || b.start > b.last || (i > 0 && h.blocks[i-1].last > b.last) {
+// queue checks one queue's counts and history accounting.
+func (c *checker) queue(queue *queue, recount *queueRecount) {
+	m := c.m
+	part := "queue " + queue.name
+	if m.queues[queue.number] != queue || m.queueNames[queue.name] != queue {
+		c.report(part, 0, "it isn't found by its name")
+	}
+
+	for _, state := range []State{Scheduled, Blocked, Pending, Running, DeadLetter} {
+		c.expect(part, 0, "the number of "+state.String()+" tasks",
+			int64(queue.live[state]), recount.live[state])
+	}
+	c.expect(part, 0, "the bytes of the tasks that count for the quota",
+		int64(queue.bytes), recount.bytes)
+	c.history(part, &queue.history)
+
+	if m.isQueueIdle(queue) && !m.idle.has(queue.number) {
+		c.report(part, 0, "it is idle but not marked as evictable")
+	}
+}
+
+// history checks the blocks that account for a queue's finished tasks.
+func (c *checker) history(part string, history *history) {
+	var tasks, bytes uint64
+	for i, block := range history.blocks {
+		tasks += block.count
+		bytes += block.bytes
+		endsBeforePrevious := i > 0 && history.blocks[i-1].last > block.last
+		if block.count == 0 || block.start > block.last || endsBeforePrevious {
 			c.report(part, 0, "block %d of the history is out of order", i)
 		}
 	}
-	for _, e := range h.erasedRanges {
-		if e.first >= e.next || e.next > h.next {
+	for _, erased := range history.erasedRanges {
+		if erased.first >= erased.next || erased.next > history.next {
 			c.report(part, 0, "a deletion refers to a sequence beyond the end of the history")
 		}
 	}
-	c.expect(part, 0, "the number of tasks in the history", int64(h.next-h.first), int64(tasks))
-	c.expect(part, 0, "the bytes of the history", int64(h.bytes), int64(bytes))
+
+	c.expect(part, 0, "the number of tasks in the history",
+		int64(history.next-history.first), int64(tasks))
+	c.expect(part, 0, "the bytes of the history", int64(history.bytes), int64(bytes))
 }
 
 // names checks the reference counts of shapes, kinds and dispatch keys.
 func (c *checker) names() {
 	m := c.m
-	kinds := make([]int64, m.kinds.held.top())
-	keySets := make([]int64, m.dispatchKeys.top())
-	shapes := make([]int64, m.tasks.shapes.held.top())
+	byKind := make([]int64, m.kinds.held.top())
+	byKeys := make([]int64, m.dispatchKeys.top())
+	byShape := make([]int64, m.tasks.shapes.held.top())
 	extras := int64(0)
-	c.each(func(_ slot, r *record) {
-		extras += int64(b2i(r.extra != 0))
-		shapes[r.shape]++
-		shape := m.tasks.shape(r)
-		if int(shape.kind) >= len(kinds) || int(shape.keys) >= len(keySets) {
-			c.report("tasks", r.id, "its kind or dispatch keys are unknown")
+	c.each(func(_ slot, rec *record) {
+		extras += int64(b2i(rec.extra != 0))
+		byShape[rec.shape]++
+		shape := m.tasks.shape(rec)
+		if int(shape.kind) >= len(byKind) || int(shape.keys) >= len(byKeys) {
+			c.report("tasks", rec.id, "its kind or dispatch keys are unknown")
 			return
 		}
-		kinds[shape.kind]++
-		keySets[shape.keys]++
+		byKind[shape.kind]++
+		byKeys[shape.keys]++
 	})
-	for i, n := range kinds {
-		if kind := m.kinds.held.at(uint32(i)); int64(kind.refs) < n { // events also hold references
-			c.report("kinds", 0, "kind %q has %d references but %d tasks", kind.value, kind.refs, n)
+
+	// A kind may have more references than tasks, because events also hold references.
+	for number, tasks := range byKind {
+		if kind := m.kinds.held.at(uint32(number)); int64(kind.refs) < tasks {
+			c.report("kinds", 0, "kind %q has %d references but %d tasks",
+				kind.value, kind.refs, tasks)
 		}
 	}
+
 	c.expect("tasks", 0, "the number of extras", int64(m.tasks.extras.live), extras)
 	if none := m.tasks.extra(&record{}); *none != (extra{}) {
 		c.report("tasks", 0, "the default extra fields are not zero: %+v", *none)
 	}
-	for i, n := range shapes[1:] {
-		c.expect("shapes", 0, fmt.Sprintf("the number of tasks of shape %d", i+1), int64(m.tasks.shapes.held.at(uint32(i+1)).refs), n)
+
+	// Number 0 is reserved in both tables.
+	for number := 1; number < len(byShape); number++ {
+		what := fmt.Sprintf("the number of tasks of shape %d", number)
+		refs := m.tasks.shapes.held.at(uint32(number)).refs
+		c.expect("shapes", 0, what, int64(refs), byShape[number])
 	}
-	for i, n := range keySets[1:] {
-		c.expect("flows", 0, fmt.Sprintf("the number of tasks with dispatch keys %d", i+1), int64(m.dispatchKeys.at(uint32(i+1)).refs), n)
+	for number := 1; number < len(byKeys); number++ {
+		what := fmt.Sprintf("the number of tasks with dispatch keys %d", number)
+		refs := m.dispatchKeys.at(uint32(number)).refs
+		c.expect("flows", 0, what, int64(refs), byKeys[number])
 	}
 }
 
 // requests checks the responses that are recorded for request IDs.
 func (c *checker) requests() {
-	l := &c.m.requests
-	for i := range l.entries.len() {
-		e := l.entries.at(i)
-		if sequence, there := l.byID[e.id]; !there || sequence != l.first+uint64(i) {
-			c.report("requests", 0, "request %q isn't found by its ID", e.id)
+	requests := &c.m.requests
+	count := requests.entries.len()
+	for i := range count {
+		entry := requests.entries.at(i)
+		if sequence, ok := requests.byID[entry.id]; !ok || sequence != requests.first+uint64(i) {
+			c.report("requests", 0, "request %q isn't found by its ID", entry.id)
 		}
-		if i > 0 && l.entries.at(i-1).at > e.at {
-			c.report("requests", 0, "request %q is older than its predecessor", e.id)
+		if i > 0 && requests.entries.at(i-1).at > entry.at {
+			c.report("requests", 0, "request %q is older than its predecessor", entry.id)
 		}
-		if _, err := readItems(e.items); err != nil || e.code >= codeCount {
-			c.report("requests", 0, "the stored response to request %q cannot be decoded", e.id)
+		if _, err := readItems(entry.items); err != nil || entry.code >= codeCount {
+			c.report("requests", 0, "the stored response to request %q cannot be decoded", entry.id)
 		}
 	}
-	c.expect("requests", 0, "the number of IDs", int64(len(l.byID)), int64(l.entries.len()))
-	if l.entries.len() > maxRequests {
-		c.report("requests", 0, "%d are kept, but the limit is %d", l.entries.len(), maxRequests)
+
+	c.expect("requests", 0, "the number of IDs", int64(len(requests.byID)), int64(count))
+	if count > maxRequests {
+		c.report("requests", 0, "%d are kept, but the limit is %d", count, maxRequests)
 	}
-	if end := l.first + uint64(l.entries.len()); l.firstUnsaved > end {
-		c.report("requests", 0, "requests below %d are marked as saved, but the next sequence is %d", l.firstUnsaved, end)
+	if next := requests.first + uint64(count); requests.firstUnsaved > next {
+		c.report("requests", 0,
+			"requests below %d are marked as saved, but the next sequence is %d",
+			requests.firstUnsaved, next)
 	}
 }
 
 // documents checks the indexes, order and total size of the documents.
 func (c *checker) documents() {
-	m := c.m
-	bytes := 0
-	number := 0
-	for space, s := range m.documents.spaces {
-		for i, d := range s.sorted {
-			number++
-			bytes += d.size()
-			if d.Space != space || m.documents.byKey[documentKey(space, d.Name)] != d || (i > 0 && s.sorted[i-1].Name >= d.Name) {
-				c.report("documents", 0, "document %q isn't found by its name", d.Name)
+	table := &c.m.documents
+	var count, bytes int
+	for space, documents := range table.spaces {
+		for i, doc := range documents.sorted {
+			count++
+			bytes += doc.size()
+
+			indexed := doc.Space == space && table.byKey[documentKey(space, doc.Name)] == doc
+			inOrder := i == 0 || documents.sorted[i-1].Name < doc.Name
+			if !indexed || !inOrder {
+				c.report("documents", 0, "document %q isn't found by its name", doc.Name)
 			}
-			if d.Revision > m.lastToken {
-				c.report("documents", 0, "revision %d of document %q has not been assigned", d.Revision, d.Name)
+			if doc.Revision > c.m.lastToken {
+				c.report("documents", 0, "revision %d of document %q has not been assigned",
+					doc.Revision, doc.Name)
 			}
 		}
 	}
-	c.expect("documents", 0, "the number of documents", int64(len(m.documents.byKey)), int64(number))
-	c.expect("documents", 0, "the bytes of documents", int64(m.documents.bytes), int64(bytes))
-	checkHashes(c, "documents", &c.m.documents.hashes, maps.Values(c.m.documents.byKey))
+
+	c.expect("documents", 0, "the number of documents", int64(len(table.byKey)), int64(count))
+	c.expect("documents", 0, "the bytes of documents", int64(table.bytes), int64(bytes))
+	checkHashes(c, "documents", &table.hashes, maps.Values(table.byKey))
 }
 
-// audit checks the hash chain and total size of the audit log.
+// audit checks the hash chain, the reserve (audit_reserve.go) and the total size of the audit log.
 func (c *checker) audit() {
-	a := &c.m.audit
+	log := &c.m.audit
 	bytes := 0
-	for _, e := range a.entries {
-		bytes += len(e.value)
+	for _, entry := range log.entries {
+		bytes += len(entry.value)
 	}
-	c.expect("audit", 0, "the bytes of the records", int64(a.bytes), int64(bytes))
-	first, before := c.m.AuditChain()
-	records := c.m.Audit(0, len(a.entries))
-	if err := VerifyAudit(before, records); err != nil {
+	c.expect("audit", 0, "the bytes of the records", int64(log.bytes), int64(bytes))
+
+	first, previousHash := c.m.AuditChain()
+	records := c.m.Audit(0 /* after */, len(log.entries))
+	if err := VerifyAudit(previousHash, records); err != nil {
 		c.report("audit", 0, "%v", err)
 	}
 	if len(records) > 0 && records[0].Sequence != first {
 		c.report("audit", 0, "the first record is %d, not %d", records[0].Sequence, first)
 	}
-	for i := range a.kept {
-		if e := &a.kept[i]; e.sequence >= first || sha256.Sum256(e.value[:e.hashedLen]) != e.hash {
-			c.report("audit", 0, "record %d of the reserve was modified, or does not precede record %d", e.sequence, first)
+
+	for i := range log.kept {
+		kept := &log.kept[i]
+		if kept.sequence >= first || sha256.Sum256(kept.value[:kept.hashedLen]) != kept.hash {
+			c.report("audit", 0,
+				"record %d of the reserve was modified, or does not precede record %d",
+				kept.sequence, first)
 		}
 	}
-	if a.savedBelow > a.nextSequence() {
-		c.report("audit", 0, "the records below %d are marked as saved, but the next sequence is %d", a.savedBelow, a.nextSequence())
+
+	if log.savedBelow > log.nextSequence() {
+		c.report("audit", 0,
+			"the records below %d are marked as saved, but the next sequence is %d",
+			log.savedBelow, log.nextSequence())
 	}
 }
 
@@ -317,83 +411,118 @@ func (c *checker) audit() {
 func (c *checker) producers() {
 	m := c.m
 	alarms := firstAlarms(m, alarmProducer, func(a *alarm) uint64 { return a.id })
-	for id, p := range m.producers {
-		bytes := 0
-		for sequence, responses := range p.responses {
-			if sequence < p.floor {
-				c.report("producers", 0, "producer %d has a response for sequence %d, below its lowest sequence %d", id, sequence, p.floor)
-			}
-			parts := map[uint32]bool{}
-			for _, a := range responses {
-				bytes += len(a.items)
-				if _, err := readItems(a.items); err != nil || parts[a.part] {
-					c.report("producers", 0, "producer %d has a corrupt or duplicate response for part %d of sequence %d",
-						id, a.part, sequence)
-				}
-				parts[a.part] = true
-			}
-		}
-		c.expect("producers", 0, "the size of a producer's responses", int64(p.bytes), int64(bytes))
-		if q, at := m.producerOwners[p.owner], p.ofOwner.place-1; q == nil || at < 0 || at >= len(q.heap) || q.heap[at] != &p.ofOwner {
+	for id, producer := range m.producers {
+		bytes := c.producerResponses(id, producer)
+		c.expect("producers", 0, "the size of a producer's responses",
+			int64(producer.bytes), int64(bytes))
+
+		if !c.isListedForOwner(producer) {
 			c.report("producers", 0, "producer %d is not listed for its owner", id)
 		}
-		if p.id != id || id > m.lastProducer {
+		if producer.id != id || id > m.lastProducer {
 			c.report("producers", 0, "producer %d isn't found, or wasn't opened yet", id)
 		}
-		if len(p.responses) > maxResponses || (bytes > maxResponseBytes && len(p.responses) > 1) {
-			c.report("producers", 0, "producer %d has %d responses of %d bytes, which exceeds the limit", id, len(p.responses), bytes)
+
+		count := len(producer.responses)
+		tooLarge := bytes > maxResponseBytes && count > 1
+		if count > maxResponses || tooLarge {
+			c.report("producers", 0,
+				"producer %d has %d responses of %d bytes, which exceeds the limit",
+				id, count, bytes)
 		}
-		if at, there := alarms[id]; !there || at > after(p.lastUsed, ProducerTTL) {
+		if at, armed := alarms[id]; !armed || at > after(producer.lastUsed, ProducerTTL) {
 			c.report("producers", 0, "producer %d has no expiry alarm", id)
 		}
 	}
 }
 
-// firstAlarms returns the time of each record's earliest alarm of the given kind. The callback
-// returns the key of the record that an alarm belongs to.
-func firstAlarms[K comparable](m *Machine, kind alarmKind, about func(*alarm) K) map[K]Time {
-	first := map[K]Time{}
-	for i := range m.alarms {
-		a := &m.alarms[i]
-		if a.kind != kind {
-			continue
+// producerResponses checks the recorded responses of a producer, and returns their total size.
+func (c *checker) producerResponses(id uint64, producer *producer) (bytes int) {
+	for sequence, responses := range producer.responses {
+		if sequence < producer.floor {
+			c.report("producers", 0,
+				"producer %d has a response for sequence %d, below its lowest sequence %d",
+				id, sequence, producer.floor)
 		}
-		if at, there := first[about(a)]; !there || a.at < at {
-			first[about(a)] = a.at
+
+		seenParts := map[uint32]bool{}
+		for _, response := range responses {
+			bytes += len(response.items)
+			if _, err := readItems(response.items); err != nil || seenParts[response.part] {
+				c.report("producers", 0,
+					"producer %d has a corrupt or duplicate response for part %d of sequence %d",
+					id, response.part, sequence)
+			}
+			seenParts[response.part] = true
 		}
 	}
-	return first
+	return bytes
 }
 
-// summaryIndex checks each task's mark and label bits, and recounts the cohorts.
-func (c *checker) summaryIndex() {
-	x := &c.m.summaryIndex
-	counted := make([]cohort, x.cohorts.top())
-	c.each(func(s slot, r *record) {
-		if int(s>>summaryBits) >= len(x.marks) {
-			c.report("census", r.id, "it is missing from the index")
-			return
+// isListedForOwner reports whether a producer is at its recorded position among the producers of
+// its owner.
+func (c *checker) isListedForOwner(producer *producer) bool {
+	owned := c.m.producerOwners[producer.owner]
+	index := producer.ofOwner.place - 1
+	if owned == nil || index < 0 || index >= len(owned.heap) {
+		return false
+	}
+	return owned.heap[index] == &producer.ofOwner
+}
+
+// firstAlarms returns the time of each record's earliest alarm of the given kind. keyOf returns the
+// key of the record that an alarm belongs to.
+func firstAlarms[K comparable](m *Machine, kind alarmKind, keyOf func(*alarm) K) map[K]Time {
+	earliest := map[K]Time{}
+	for i := range m.alarms {
+		alarm := &m.alarms[i]
+		if alarm.kind != kind {
+			continue
 		}
-		n := x.at(s) >> markStates
-		state := State(x.at(s) & (1<<markStates - 1))
-		if int(n) >= x.cohorts.top() || x.cohorts.at(uint32(n)).cohortKey != c.m.cohortOf(r) || state != r.state {
-			c.report("census", r.id, "it is counted in the wrong cohort")
-			return
-		}
-		counted[n].live[state]++
-		var marked labelBits
-		if chunk := x.labels[s>>summaryBits]; chunk != nil {
-			marked = chunk[s&(summaryChunk-1)]
-		}
-		if marked != c.m.labelBitsOf(r) {
-			c.report("census", r.id, "its indexed labels are wrong")
-		}
-	})
-	for n := range counted {
-		if of := x.cohorts.at(uint32(n)); of.live != counted[n].live {
-			c.report("census", 0, "queue %d and kind %d have counts %v, but a recount gives %v",
-				of.queue, of.kind, of.live, counted[n].live)
+		key := keyOf(alarm)
+		if at, seen := earliest[key]; !seen || alarm.at < at {
+			earliest[key] = alarm.at
 		}
 	}
-	c.expect("census", 0, "the number of cohorts", int64(x.cohorts.live()), int64(len(x.byKey)))
+	return earliest
+}
+
+// summaryIndex checks each task's mark and label bits, and recounts the cohorts; see
+// summary_index.go.
+func (c *checker) summaryIndex() {
+	m := c.m
+	index := &m.summaryIndex
+	counted := make([]cohort, index.cohorts.top())
+	c.each(func(slot slot, rec *record) {
+		if int(slot>>summaryBits) >= len(index.marks) {
+			c.report("census", rec.id, "it is missing from the index")
+			return
+		}
+		mark := index.at(slot)
+		number := mark.cohortNumber()
+		inOwnCohort := int(number) < index.cohorts.top() &&
+			index.cohorts.at(number).cohortKey == m.cohortOf(rec)
+		if !inOwnCohort || mark.state() != rec.state {
+			c.report("census", rec.id, "it is counted in the wrong cohort")
+			return
+		}
+		counted[number].live[rec.state]++
+
+		var indexedLabels labelBits
+		if chunk := index.labels[slot>>summaryBits]; chunk != nil {
+			indexedLabels = chunk[slot&(summaryChunk-1)]
+		}
+		if indexedLabels != m.labelBitsOf(rec) {
+			c.report("census", rec.id, "its indexed labels are wrong")
+		}
+	})
+
+	for number := range counted {
+		if cohort := index.cohorts.at(uint32(number)); cohort.live != counted[number].live {
+			c.report("census", 0, "queue %d and kind %d have counts %v, but a recount gives %v",
+				cohort.queue, cohort.kind, cohort.live, counted[number].live)
+		}
+	}
+	c.expect("census", 0, "the number of cohorts",
+		int64(index.cohorts.live()), int64(len(index.byKey)))
 }

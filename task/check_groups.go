@@ -6,67 +6,84 @@ import (
 	"slices"
 )
 
+// This file has the checks (check.go) of the records that stand for many tasks: batches, workflows,
+// schedules and bulk operations. It also checks the cached parts of the state hash, and the order in
+// which finished records are evicted.
+
 // batches checks the counts of the batches against their tasks.
 func (c *checker) batches() {
-	m := c.m
-	bs := &c.m.batches
-	counted := m.countBatches()
-	bytes := 0
-	for id, b := range bs.byID {
-		c.counts("batches", id, b.counts, counted[id])
-		if (b.ended != 0) != (b.closed != 0 && b.counts.Unfinished() == 0) {
+	table := &c.m.batches
+	counted := c.m.countBatches()
+	callbackBytes := 0
+	for id, batch := range table.byID {
+		c.counts("batches", id, batch.counts, counted[id])
+		shouldHaveEnded := batch.closed != 0 && batch.counts.Unfinished() == 0
+		if (batch.ended != 0) != shouldHaveEnded {
 			c.report("batches", id, "its end time does not match its task counts")
 		}
-		due := false
-		for i := range b.callbacks {
-			bytes += len(b.callbacks[i].template)
-			due = due || b.callbacks[i].state == CallbackDue
+
+		hasDueCallback := false
+		for i := range batch.callbacks {
+			callback := &batch.callbacks[i]
+			callbackBytes += len(callback.template)
+			hasDueCallback = hasDueCallback || callback.state == CallbackDue
 		}
-		if _, listed := slices.BinarySearch(bs.due, id); listed != due {
+		if _, listed := slices.BinarySearch(table.due, id); listed != hasDueCallback {
 			c.report("batches", id, "its callbacks disagree with the list of due callbacks")
 		}
-		if _, listed := slices.BinarySearch(bs.cancelling, id); listed != (b.cursor != 0) {
+		if _, listed := slices.BinarySearch(table.cancelling, id); listed != (batch.cursor != 0) {
 			c.report("batches", id, "its cursor disagrees with the list of cancellations")
 		}
-		if _, listed := slices.BinarySearch(bs.order, id); !listed {
+		if _, listed := slices.BinarySearch(table.order, id); !listed {
 			c.report("batches", id, "it isn't in the list of batches")
 		}
 	}
-	c.expect("batches", 0, "the bytes of callbacks", int64(bs.bytes), int64(bytes))
+
+	c.expect("batches", 0, "the bytes of callbacks", int64(table.bytes), int64(callbackBytes))
 	c.batchAlarms()
 	c.waiters()
-	checkHashes(c, "batches", &c.m.batches.hashes, maps.Values(c.m.batches.byID))
+	checkHashes(c, "batches", &table.hashes, maps.Values(table.byID))
 }
 
 // counts compares the maintained counts of live tasks with a recount.
 func (c *checker) counts(part string, id ID, kept, counted Counts) {
 	c.expect(part, id, "the number of waiting tasks", int64(kept.Waiting), int64(counted.Waiting))
 	c.expect(part, id, "the number of running tasks", int64(kept.Running), int64(counted.Running))
-	c.expect(part, id, "the number of dead letters", int64(kept.DeadLetter), int64(counted.DeadLetter))
+	c.expect(part, id, "the number of dead letters",
+		int64(kept.DeadLetter), int64(counted.DeadLetter))
 }
 
-// batchAlarms checks that every deadline of a batch has an alarm.
+// batchAlarms checks that every deadline of a batch has an alarm. The alarms for a removal and for
+// the retry of a callback must have the exact time. The idle alarm may be early.
 func (c *checker) batchAlarms() {
-	type at struct {
+	type deadline struct {
 		kind alarmKind
 		id   ID
 		at   Time
 	}
-	exact := map[at]bool{}
-	for _, a := range c.m.alarms {
-		exact[at{a.kind, ID(a.id), a.at}] = true
+	armed := map[deadline]bool{}
+	for _, alarm := range c.m.alarms {
+		armed[deadline{alarm.kind, ID(alarm.id), alarm.at}] = true
 	}
-	earliest := firstAlarms(c.m, alarmBatchIdle, func(a *alarm) ID { return ID(a.id) })
-	for id, b := range c.m.batches.byID {
-		if t := b.removalTime(); t != 0 && !exact[at{alarmBatch, id, t}] {
+	idleAlarms := firstAlarms(c.m, alarmBatchIdle, func(a *alarm) ID { return ID(a.id) })
+
+	for id, batch := range c.m.batches.byID {
+		if at := batch.removalTime(); at != 0 && !armed[deadline{alarmBatch, id, at}] {
 			c.report("batches", id, "it has no expiry alarm")
 		}
-		first, there := earliest[id]
-		if t := b.expiresAt(); (t != 0 && (!there || first > t)) || (b.idleArmed && !there) {
+
+		alarmAt, hasAlarm := idleAlarms[id]
+		expiry := batch.expiresAt()
+		missing := !hasAlarm && (expiry != 0 || batch.idleArmed)
+		late := hasAlarm && expiry != 0 && alarmAt > expiry
+		if missing || late {
 			c.report("batches", id, "its idle alarm is missing or late")
 		}
-		for i := range b.callbacks {
-			if k := &b.callbacks[i]; k.state == CallbackRefused && !exact[at{alarmCallback, id, k.next}] {
+
+		for i := range batch.callbacks {
+			callback := &batch.callbacks[i]
+			retry := deadline{alarmCallback, id, callback.next}
+			if callback.state == CallbackRefused && !armed[retry] {
 				c.report("batches", id, "its %s has no retry alarm", CallbackKind(i))
 			}
 		}
@@ -75,105 +92,147 @@ func (c *checker) batchAlarms() {
 
 // workflows checks the counts of the workflows against their tasks.
 func (c *checker) workflows() {
-	m := c.m
+	table := &c.m.workflows
 	counted := map[ID]Counts{}
-	c.each(func(_ slot, r *record) {
-		id, _ := m.membership(r)
+	c.each(func(_ slot, rec *record) {
+		id, _ := c.m.membership(rec)
 		if id == 0 {
 			return
 		}
-		if w := m.workflows.byID[id]; w == nil || r.id < w.id || r.id >= w.id+ID(w.members) {
-			c.report("workflows", r.id, "it is in workflow %v, which doesn't have it", id)
+		// A workflow's tasks have consecutive IDs, starting with the ID of the workflow.
+		workflow := table.byID[id]
+		if workflow == nil || rec.id < workflow.id || rec.id >= workflow.id+ID(workflow.members) {
+			c.report("workflows", rec.id, "it is in workflow %v, which doesn't have it", id)
 		}
-		counted[id] = counted[id].with(r.state)
+		counted[id] = counted[id].with(rec.state)
 	})
-	for id, w := range m.workflows.byID {
-		c.counts("workflows", id, w.counts, counted[id])
-		c.expect("workflows", id, "the number of its tasks", int64(w.members), int64(w.counts.Total()))
-		if (w.ended != 0) != (w.counts.live() == 0) {
+
+	for id, workflow := range table.byID {
+		c.counts("workflows", id, workflow.counts, counted[id])
+		c.expect("workflows", id, "the number of its tasks",
+			int64(workflow.members), int64(workflow.counts.Total()))
+		if (workflow.ended != 0) != (workflow.counts.live() == 0) {
 			c.report("workflows", id, "its end time does not match its task counts")
 		}
-		if _, listed := slices.BinarySearch(m.workflows.cancelling, id); listed != (w.cursor != 0) {
+
+		cancelling := workflow.cursor != 0
+		if _, listed := slices.BinarySearch(table.cancelling, id); listed != cancelling {
 			c.report("workflows", id, "its cursor disagrees with the list of cancellations")
 		}
-		if _, listed := slices.BinarySearch(m.workflows.order, id); !listed {
+		if _, listed := slices.BinarySearch(table.order, id); !listed {
 			c.report("workflows", id, "it is missing from the list of workflows")
 		}
 	}
-	checkHashes(c, "workflows", &c.m.workflows.hashes, maps.Values(c.m.workflows.byID))
+	checkHashes(c, "workflows", &table.hashes, maps.Values(table.byID))
 }
 
 // schedules checks the schedules' indexes, their live tasks and the heap of due ticks.
 func (c *checker) schedules() {
-	x := &c.m.schedules
-	bytes := 0
-	runs := 0
-	for i, s := range x.sorted {
-		bytes += s.size()
-		runs += len(s.runs.ended)
-		if !s.runs.isValid() {
-			c.report("schedule "+s.name, 0, "its recorded runs are out of order, or do not match its last success")
-		}
-		if x.byName[s.name] != s || x.byID[s.id] != s || (i > 0 && x.sorted[i-1].name >= s.name) {
-			c.report("schedule "+s.name, 0, "it isn't found by its name")
-		}
-		if (s.paused && s.next != 0) || (s.next != 0) != (s.heapPosition != 0) || (s.heapPosition != 0 && x.due[s.heapPosition-1] != s) {
-			c.report("schedule "+s.name, 0, "its next tick is missing from the heap or misplaced")
-		}
-		if t := s.progress; (t.ended != NotEnded && s.next != 0) || (t.ended == NotEnded && (reachedLimit(t.runs, s.policy.MaxRuns) || reachedLimit(t.failures, s.policy.MaxFailures))) {
-			c.report("schedule "+s.name, 0, "its end state does not match its limits or its next tick")
-		}
-		for _, id := range s.live {
-			if !c.m.mayTrack(id) {
-				c.report("schedule "+s.name, id, "it has ended, and is counted among the schedule's tasks")
-			}
-		}
-		if !slices.IsSorted(s.live) {
-			c.report("schedule "+s.name, 0, "its tasks are out of order")
+	table := &c.m.schedules
+	var bytes, runs int
+	for i, schedule := range table.sorted {
+		bytes += schedule.size()
+		runs += len(schedule.runs.ended)
+		c.scheduleAt(i)
+	}
+
+	for i, schedule := range table.due {
+		if i > 0 && (byDue{}).less(schedule, table.due[(i-1)/indexedArity]) {
+			c.report("schedule "+schedule.name, 0, "it is out of order in the heap of due schedules")
 		}
 	}
-	for i, s := range x.due {
-		if i > 0 && (byDue{}).less(s, x.due[(i-1)/indexedArity]) {
-			c.report("schedule "+s.name, 0, "it is out of order in the heap of due schedules")
+
+	c.expect("schedules", 0, "the number of recorded runs", int64(table.runCount), int64(runs))
+	c.expect("schedules", 0, "the bytes of definitions", int64(table.bytes), int64(bytes))
+	c.expect("schedules", 0, "the number of schedules",
+		int64(len(table.byID)), int64(len(table.sorted)))
+	checkHashes(c, "schedules", &table.hashes, slices.Values(table.sorted))
+}
+
+// scheduleAt checks the schedule at index i of the list that is sorted by name.
+func (c *checker) scheduleAt(i int) {
+	table := &c.m.schedules
+	schedule := table.sorted[i]
+	part := "schedule " + schedule.name
+	if !schedule.runs.isValid() {
+		c.report(part, 0, "its recorded runs are out of order, or do not match its last success")
+	}
+
+	indexed := table.byName[schedule.name] == schedule && table.byID[schedule.id] == schedule
+	inOrder := i == 0 || table.sorted[i-1].name < schedule.name
+	if !indexed || !inOrder {
+		c.report(part, 0, "it isn't found by its name")
+	}
+	if !c.hasValidNextTick(schedule) {
+		c.report(part, 0, "its next tick is missing from the heap or misplaced")
+	}
+	if !schedule.hasValidEndState() {
+		c.report(part, 0, "its end state does not match its limits or its next tick")
+	}
+
+	for _, id := range schedule.live {
+		if !c.m.mayTrack(id) {
+			c.report(part, id, "it has ended, and is counted among the schedule's tasks")
 		}
 	}
-	c.expect("schedules", 0, "the number of recorded runs", int64(x.runCount), int64(runs))
-	c.expect("schedules", 0, "the bytes of definitions", int64(x.bytes), int64(bytes))
-	c.expect("schedules", 0, "the number of schedules", int64(len(x.byID)), int64(len(x.sorted)))
-	checkHashes(c, "schedules", &c.m.schedules.hashes, slices.Values(c.m.schedules.sorted))
+	if !slices.IsSorted(schedule.live) {
+		c.report(part, 0, "its tasks are out of order")
+	}
+}
+
+// hasValidNextTick reports whether a schedule is in the heap of due schedules exactly if it has a
+// next tick. A paused schedule must have none.
+func (c *checker) hasValidNextTick(schedule *schedule) bool {
+	inHeap := schedule.heapPosition != 0
+	if schedule.next == 0 {
+		return !inHeap
+	}
+	return !schedule.paused && inHeap && c.m.schedules.due[schedule.heapPosition-1] == schedule
+}
+
+// hasValidEndState reports whether the schedule has no next tick if it has ended, and is below its
+// limits if it has not.
+func (s *schedule) hasValidEndState() bool {
+	if s.progress.ended != NotEnded {
+		return s.next == 0
+	}
+	return !reachedLimit(s.progress.runs, s.policy.MaxRuns) &&
+		!reachedLimit(s.progress.failures, s.policy.MaxFailures)
 }
 
 // taskHashes checks the cached hashes of the live tasks, and their sum.
 func (c *checker) taskHashes() {
 	m := c.m
 	sum := uint64(0)
-	var b []byte
-	c.each(func(_ slot, r *record) {
-		sum += r.hash
-		if r.flags&flagNeedsRehash != 0 {
+	var encoded []byte
+	c.each(func(_ slot, rec *record) {
+		sum += rec.hash
+		if rec.flags&flagNeedsRehash != 0 {
 			return
 		}
-		b = m.appendTask(b[:0], r)
-		if hashOf(uint64(r.id), b) != r.hash {
-			c.report("state hash", r.id, "its cached hash is wrong")
+		encoded = m.appendTask(encoded[:0], rec)
+		if hashOf(uint64(rec.id), encoded) != rec.hash {
+			c.report("state hash", rec.id, "its cached hash is wrong")
 		}
 	})
+
 	if sum != m.hashSum {
 		c.report("state hash", 0, "the sum of the task hashes is wrong")
 	}
 }
 
 // checkHashes checks the cached hashes of all records of one kind, and their sum.
-func checkHashes[T hashed](c *checker, part string, s *hashSum, all iter.Seq[T]) {
+func checkHashes[T hashed](c *checker, part string, hashes *hashSum, records iter.Seq[T]) {
 	sum := uint64(0)
-	for x := range all {
-		p := x.part()
-		sum += p.hash
-		if !p.stale && x.hashNow(c.m) != p.hash {
+	for record := range records {
+		cached := record.part()
+		sum += cached.hash
+		if !cached.stale && record.hashNow(c.m) != cached.hash {
 			c.report("state hash", 0, "one of the %s has a wrong cached hash", part)
 		}
 	}
-	if sum != s.sum {
+
+	if sum != hashes.sum {
 		c.report("state hash", 0, "the sum of the hashes of the %s is wrong", part)
 	}
 }
@@ -182,84 +241,120 @@ func checkHashes[T hashed](c *checker, part string, s *hashSum, all iter.Seq[T])
 func (c *checker) waiters() {
 	m := c.m
 	waiting := map[waiter]bool{}
-	for q := range m.allQueues() {
-		least := waiter{}
-		for _, w := range q.waitingCallbacks {
-			b := m.batches.byID[w.batch]
-			if b == nil {
-				continue
+	for queue := range m.allQueues() {
+		c.waitersOf(queue, waiting)
+	}
+
+	for id, batch := range m.batches.byID {
+		for i := range batch.callbacks {
+			callback := &batch.callbacks[i]
+			waiter := waiter{batch: id, kind: CallbackKind(i)}
+			lost := callback.waitsForSpace() && !callback.listed &&
+				m.queueNames[callback.newTask().Queue] != nil
+			if callback.listed != waiting[waiter] || lost {
+				c.report("batches", id,
+					"its %s was refused but is not among its queue's waiters", waiter.kind)
 			}
-			if k := &b.callbacks[w.kind]; !k.listed || k.queue != q.number || waiting[w] {
-				c.report("batches", w.batch, "its %s has an unmarked or duplicate entry among the waiters of queue %s", w.kind, q.name)
-			}
-			waiting[w] = true
-			if b.callbacks[w.kind].waitsForSpace() && (least.batch == 0 || w.before(&least)) {
-				least = w
-			}
-		}
-		if _, listed := slices.BinarySearch(m.batches.queuesWithSpace, q.number); listed != q.mayHaveSpace {
-			c.report("batches", 0, "queue %s disagrees with the list of queues that can accept callbacks", q.name)
-		}
-		if least.batch == 0 || q.mayHaveSpace || q.mode == QueueDraining {
-			continue
-		}
-		if q.admits(m.batches.byID[least.batch].callbacks[least.kind].size, nil) {
-			c.report("batches", least.batch, "queue %s can accept its %s, but no retry is pending", q.name, least.kind)
 		}
 	}
-	for id, b := range m.batches.byID {
-		for i := range b.callbacks {
-			k := &b.callbacks[i]
-			w := waiter{id, CallbackKind(i)}
-			lost := k.waitsForSpace() && !k.listed && m.queueNames[k.newTask().Queue] != nil
-			if k.listed != waiting[w] || lost {
-				c.report("batches", id, "its %s was refused but is not among its queue's waiters", w.kind)
-			}
+}
+
+// waitersOf checks the callbacks that wait for one queue, and adds them to waiting.
+func (c *checker) waitersOf(queue *queue, waiting map[waiter]bool) {
+	table := &c.m.batches
+	var next waiter // the callback that is retried first
+	for _, waiter := range queue.waitingCallbacks {
+		batch := table.byID[waiter.batch]
+		if batch == nil {
+			continue
 		}
+		callback := &batch.callbacks[waiter.kind]
+		if !callback.listed || callback.queue != queue.number || waiting[waiter] {
+			c.report("batches", waiter.batch,
+				"its %s has an unmarked or duplicate entry among the waiters of queue %s",
+				waiter.kind, queue.name)
+		}
+		waiting[waiter] = true
+		if callback.waitsForSpace() && (next.batch == 0 || waiter.before(&next)) {
+			next = waiter
+		}
+	}
+
+	_, listed := slices.BinarySearch(table.queuesWithSpace, queue.number)
+	if listed != queue.mayHaveSpace {
+		c.report("batches", 0,
+			"queue %s disagrees with the list of queues that can accept callbacks", queue.name)
+	}
+
+	// A queue that is not marked for a retry must be unable to accept its first callback.
+	if next.batch == 0 || queue.mayHaveSpace || queue.mode == QueueDraining {
+		return
+	}
+	size := table.byID[next.batch].callbacks[next.kind].size
+	if queue.admits(size, nil /* replaced */) {
+		c.report("batches", next.batch, "queue %s can accept its %s, but no retry is pending",
+			queue.name, next.kind)
 	}
 }
 
 // operations checks the counts and progress of the bulk operations.
 func (c *checker) operations() {
-	m := c.m
-	unfinished := 0
-	ended := 0
-	for id, o := range m.operations.all {
-		if o.State.Ended() {
+	table := &c.m.operations
+	var unfinished, ended int
+	for id, op := range table.all {
+		if op.State.Ended() {
 			ended++
 		} else {
 			unfinished++
 		}
-		if o.ID != id || id > m.operations.newest || id >= m.nextID {
-			c.report("operations", id, "it isn't found by its ID, or wasn't started yet")
-		}
-		c.expect("operations", id, "the number of tasks that matched", int64(o.Matched), int64(o.Changed+o.Skipped+o.Failed+o.DependencyFailed))
-		c.expect("operations", id, "the number of errors", int64(len(o.Errors)), int64(min(o.Failed, maxOperationErrors)))
-		if o.State.Ended() != (o.EndedAt != 0) {
-			c.report("operations", id, "its state %v does not match its end time", o.State)
-		}
-		c.canary(o)
+		c.operation(id, op)
 	}
-	c.expect("operations", 0, "the number of unfinished operations", int64(m.operations.unfinished), int64(unfinished))
+
+	c.expect("operations", 0, "the number of unfinished operations",
+		int64(table.unfinished), int64(unfinished))
 	if unfinished > MaxOperations+Reserve(MaxOperations) || ended > maxEndedOperations {
-		c.report("operations", 0, "%d are unfinished and %d have ended, which exceeds the limit", unfinished, ended)
+		c.report("operations", 0, "%d are unfinished and %d have ended, which exceeds the limit",
+			unfinished, ended)
 	}
-	checkHashes(c, "operations", &c.m.operations.hashes, maps.Values(c.m.operations.all))
+	checkHashes(c, "operations", &table.hashes, maps.Values(table.all))
 }
 
-// canary checks an operation's canary tasks.
-func (c *checker) canary(o *operation) {
-	limit := o.StageLimit()
-	c.expect("operations", o.ID, "the number of failures that are known of its canary", int64(len(o.CanarySetbacks)), int64(len(o.Canary)))
-	switch n := len(o.Canary); {
-	case n > limit || uint64(n) > o.Changed:
-		c.report("operations", o.ID, "its canary has %d tasks with a limit of %d; it has changed %d", n, limit, o.Changed)
-	case o.State == OperationWaiting && (n < limit || limit == 0):
-		c.report("operations", o.ID, "it is waiting before its canary has reached %d tasks", limit)
+// operation checks the bulk operation that is listed under id.
+func (c *checker) operation(id ID, op *operation) {
+	if op.ID != id || id > c.m.operations.newest || id >= c.m.nextID {
+		c.report("operations", id, "it isn't found by its ID, or wasn't started yet")
 	}
-	for _, id := range o.Canary {
-		if id >= o.ID {
-			c.report("operations", o.ID, "task %v of its canary came after it", id)
+
+	handled := op.Changed + op.Skipped + op.Failed + op.DependencyFailed
+	c.expect("operations", id, "the number of tasks that matched", int64(op.Matched), int64(handled))
+	c.expect("operations", id, "the number of errors",
+		int64(len(op.Errors)), int64(min(op.Failed, maxOperationErrors)))
+
+	if op.State.Ended() != (op.EndedAt != 0) {
+		c.report("operations", id, "its state %v does not match its end time", op.State)
+	}
+	c.canary(op)
+}
+
+// canary checks an operation's canary: the tasks whose outcomes it awaits before it retries more.
+func (c *checker) canary(op *operation) {
+	limit := op.StageLimit()
+	tasks := len(op.Canary)
+	c.expect("operations", op.ID, "the number of failures that are known of its canary",
+		int64(len(op.CanarySetbacks)), int64(tasks))
+
+	switch {
+	case tasks > limit || uint64(tasks) > op.Changed:
+		c.report("operations", op.ID,
+			"its canary has %d tasks with a limit of %d; it has changed %d",
+			tasks, limit, op.Changed)
+	case op.State == OperationWaiting && (tasks < limit || limit == 0):
+		c.report("operations", op.ID, "it is waiting before its canary has reached %d tasks", limit)
+	}
+
+	for _, id := range op.Canary {
+		if id >= op.ID {
+			c.report("operations", op.ID, "task %v of its canary came after it", id)
 		}
 	}
 }
@@ -268,24 +363,29 @@ func (c *checker) canary(o *operation) {
 func (c *checker) eviction() {
 	m := c.m
 	workflows := map[uint64]evictable{}
+	workflowSize := 0
+	for id, workflow := range m.workflows.byID {
+		workflowSize += workflow.size()
+		if workflow.ended != 0 {
+			workflows[uint64(id)] = evictable{since: workflow.ended, size: workflow.size()}
+		}
+	}
+
 	batches := map[uint64]evictable{}
+	batchSize := 0
+	for id, batch := range m.batches.byID {
+		batchSize += batch.size()
+		if batch.isFinished() {
+			finishedAt := batch.removalTime() - BatchTTL
+			batches[uint64(id)] = evictable{since: finishedAt, size: batch.size()}
+		}
+	}
+
 	producers := map[uint64]evictable{}
-	var workflowSize, batchSize int
-	for id, w := range m.workflows.byID {
-		workflowSize += w.size()
-		if w.ended != 0 {
-			workflows[uint64(id)] = evictable{since: w.ended, size: w.size()}
-		}
+	for id, producer := range m.producers {
+		producers[id] = evictable{since: producer.lastUsed, size: producer.size()}
 	}
-	for id, b := range m.batches.byID {
-		batchSize += b.size()
-		if b.isFinished() {
-			batches[uint64(id)] = evictable{since: b.removalTime() - BatchTTL, size: b.size()}
-		}
-	}
-	for id, p := range m.producers {
-		producers[id] = evictable{since: p.lastUsed, size: p.size()}
-	}
+
 	c.expect("workflows", 0, "the estimated memory", int64(m.workflows.size), int64(workflowSize))
 	c.expect("batches", 0, "the estimated memory", int64(m.batches.size), int64(batchSize))
 	c.evictionQueue("workflows", &m.workflows.finished, workflows)
@@ -293,42 +393,60 @@ func (c *checker) eviction() {
 	c.evictionQueue("producers", &m.producersByUse, producers)
 }
 
-func (c *checker) evictionQueue(part string, q *evictionQueue, want map[uint64]evictable) {
+// evictionQueue checks that queue has exactly the entries in want, and that its heap is ordered.
+func (c *checker) evictionQueue(part string, queue *evictionQueue, want map[uint64]evictable) {
 	bytes := 0
-	for i, e := range q.heap {
-		bytes += e.size
-		w := want[e.id]
-		if w.since != e.since || w.size != e.size || e.place != i+1 || (byAge{}).less(e, q.heap[(i-1)/indexedArity]) {
-			c.report(part, 0, "record %d has a wrong entry in the eviction queue", e.id)
+	for i, entry := range queue.heap {
+		bytes += entry.size
+		wanted := want[entry.id]
+		outdated := entry.since != wanted.since || entry.size != wanted.size
+		parent := queue.heap[(i-1)/indexedArity] // the root is its own parent
+		misplaced := entry.place != i+1 || (byAge{}).less(entry, parent)
+		if outdated || misplaced {
+			c.report(part, 0, "record %d has a wrong entry in the eviction queue", entry.id)
 		}
 	}
-	c.expect(part, 0, "the number of evictable records", int64(len(q.heap)), int64(len(want)))
-	c.expect(part, 0, "the size of evictable records", int64(q.bytes), int64(bytes))
+
+	c.expect(part, 0, "the number of evictable records", int64(len(queue.heap)), int64(len(want)))
+	c.expect(part, 0, "the size of evictable records", int64(queue.bytes), int64(bytes))
 }
 
 // resultHolds checks that exactly the unfinished batches hold history, and that each batch is
 // registered with its live callback tasks.
 func (c *checker) resultHolds() {
 	m := c.m
-	held := map[*queue]int64{}
-	for id, b := range m.batches.byID {
-		for _, h := range b.holds {
-			q := m.queues[h.queue]
-			if q == m.tombstone || b.isFinished() {
+	holdsByQueue := map[*queue]int64{}
+	for id, batch := range m.batches.byID {
+		for _, hold := range batch.holds {
+			queue := m.queues[hold.queue]
+			if queue == m.tombstone || batch.isFinished() {
 				continue
 			}
-			held[q]++
-			if h.place == 0 || h.place > len(q.history.holds) || q.history.holds[h.place-1] != h {
-				c.report("batches", id, "its results in queue %s are not held", q.name)
+			holdsByQueue[queue]++
+			heap := queue.history.holds
+			if hold.place == 0 || hold.place > len(heap) || heap[hold.place-1] != hold {
+				c.report("batches", id, "its results in queue %s are not held", queue.name)
 			}
 		}
-		for i := range b.callbacks {
-			if k := &b.callbacks[i]; k.live && (m.index.get(k.task) == 0 || !slices.Contains(m.batches.byCallback[k.task], id)) {
-				c.report("batches", id, "it will not learn when its %s task finishes", CallbackKind(i))
-			}
-		}
+		c.liveCallbacks(id, batch)
 	}
-	for q := range m.allQueues() {
-		c.expect("queue "+q.name, 0, "the number of batches that hold its history", int64(len(q.history.holds)), held[q])
+
+	for queue := range m.allQueues() {
+		c.expect("queue "+queue.name, 0, "the number of batches that hold its history",
+			int64(len(queue.history.holds)), holdsByQueue[queue])
+	}
+}
+
+// liveCallbacks checks that each callback task that a batch waits for exists and refers back to it.
+func (c *checker) liveCallbacks(id ID, batch *batch) {
+	for i := range batch.callbacks {
+		callback := &batch.callbacks[i]
+		if !callback.live {
+			continue
+		}
+		exists := c.m.index.get(callback.task) != 0
+		if !exists || !slices.Contains(c.m.batches.byCallback[callback.task], id) {
+			c.report("batches", id, "it will not learn when its %s task finishes", CallbackKind(i))
+		}
 	}
 }

@@ -5,93 +5,132 @@ import (
 	"slices"
 )
 
-// leases checks that each running task is in its session's list, oldest lease first, and checks the
-// sessions' counts.
+// This file has the checks (check.go) of the references between records: from tasks to their
+// sessions, timers, parents, keys and journals, and back. Most references are stored at both ends,
+// so a check follows them from one end and compares the other.
+
+// leases checks each session, and that the sessions together hold all running tasks.
 func (c *checker) leases() {
 	m := c.m
 	listed := int64(0)
 	for _, id := range m.sessions.ids() {
 		place := m.sessions.byID[id]
-		s := m.sessions.all[place]
-		if s == nil || s.id != id || id > m.lastSession {
+		session := m.sessions.all[place]
+		if session == nil || session.id != id || id > m.lastSession {
 			c.report("sessions", 0, "session %d isn't found, or wasn't opened yet", id)
 			continue
 		}
-		running := int64(0)
-		byRisk := [riskCount]int64{}
-		digest := uint64(0)
-		runs := map[uint32]uint32{}
-		previous := slot(0)
-		for i := s.head; i != 0 && running <= int64(s.running); previous, i = i, m.tasks.at(i).next {
-			r := m.tasks.at(i)
-			running++
-			runs[m.tasks.shape(r).queue]++
-			byRisk[m.tasks.riskOf(r)]++
-			digest ^= LeaseDigest(m.tasks.extra(r).token)
-			if r.state != Running || r.owner != place || r.prev != previous || (previous != 0 && m.tasks.extra(m.tasks.at(previous)).token >= m.tasks.extra(r).token) {
-				c.report("sessions", r.id, "it is misplaced among the leases of session %d", id)
-			}
-		}
-		c.expect("sessions", 0, "the number of leases of a session", int64(s.running), running)
-		for k, n := range byRisk {
-			c.expect("sessions", 0, "the number of its leases of tasks with one risk", int64(s.byRisk[k]), n)
-		}
-		if s.digest != digest || s.tail != previous {
-			c.report("sessions", 0, "session %d has a wrong lease digest or list tail", id)
-		}
-		if s.runningByQueue != nil && !maps.Equal(s.runningByQueue, runs) {
-			c.report("sessions", 0, "session %d has wrong per-queue lease counts", id)
-		}
-		for i := range s.queues {
-			if sq := &s.queues[i]; sq.isPattern != (sq.pattern != nil) || (sq.isPattern && sq.pattern != m.patterns.all[sq.name]) {
-				c.report("sessions", 0, "the pattern %q of session %d isn't known", sq.name, id)
-			}
-		}
-		listed += running
+		listed += c.leasesOf(session, place)
+		c.patternsOf(session)
 	}
-	leased := int64(0)
-	for q := range m.allQueues() {
-		leased += int64(q.live[Running])
+
+	running := int64(0)
+	for queue := range m.allQueues() {
+		running += int64(queue.live[Running])
 	}
-	c.expect("sessions", 0, "the number of leases", listed, leased)
+	c.expect("sessions", 0, "the number of leases", listed, running)
+}
+
+// leasesOf checks a session's list of leases, which has the oldest first, and the counts that are
+// derived from it. place is the session's index in the table. It returns the length of the list.
+func (c *checker) leasesOf(session *session, place uint32) (leases int64) {
+	m := c.m
+	var (
+		byQueue  = map[uint32]uint32{}
+		byRisk   [riskCount]int64
+		digest   uint64
+		previous slot
+	)
+	// The bound on leases ends the walk even if the list has a cycle.
+	for slot := session.head; slot != 0 && leases <= int64(session.running); {
+		rec := m.tasks.at(slot)
+		token := m.tasks.extra(rec).token
+		leases++
+		byQueue[m.tasks.shape(rec).queue]++
+		byRisk[m.tasks.riskOf(rec)]++
+		digest ^= LeaseDigest(token)
+
+		linked := rec.state == Running && rec.owner == place && rec.prev == previous
+		inOrder := previous == 0 || m.tasks.extra(m.tasks.at(previous)).token < token
+		if !linked || !inOrder {
+			c.report("sessions", rec.id, "it is misplaced among the leases of session %d", session.id)
+		}
+		previous = slot
+		slot = rec.next
+	}
+
+	c.expect("sessions", 0, "the number of leases of a session", int64(session.running), leases)
+	for risk, counted := range byRisk {
+		c.expect("sessions", 0, "the number of its leases of tasks with one risk",
+			int64(session.byRisk[risk]), counted)
+	}
+	if session.digest != digest || session.tail != previous {
+		c.report("sessions", 0, "session %d has a wrong lease digest or list tail", session.id)
+	}
+	if session.runningByQueue != nil && !maps.Equal(session.runningByQueue, byQueue) {
+		c.report("sessions", 0, "session %d has wrong per-queue lease counts", session.id)
+	}
+	return leases
+}
+
+// patternsOf checks that each queue pattern that a session serves refers to the shared pattern.
+func (c *checker) patternsOf(session *session) {
+	for i := range session.queues {
+		served := &session.queues[i]
+		hasPattern := served.pattern != nil
+		isStale := hasPattern && served.pattern != c.m.patterns.all[served.name]
+		if served.isPattern != hasPattern || isStale {
+			c.report("sessions", 0, "the pattern %q of session %d isn't known",
+				served.name, session.id)
+		}
+	}
 }
 
 // patterns checks the cached matches of each pattern, and the set of queues with pending tasks.
 func (c *checker) patterns() {
 	m := c.m
-	for q := range m.allQueues() {
-		if m.patterns.pending.has(q.number) != (q.live[Pending] > 0) {
-			c.report("queue "+q.name, 0, "its pending flag is wrong")
+	for queue := range m.allQueues() {
+		part := "queue " + queue.name
+		if m.patterns.pending.has(queue.number) != (queue.live[Pending] > 0) {
+			c.report(part, 0, "its pending flag is wrong")
 		}
-		for text, x := range m.patterns.all {
-			if x.queues.has(q.number) != MatchQueue(text, q.name) {
-				c.report("queue "+q.name, 0, "the pattern %q has a wrong cached match for it", text)
+		for text, pattern := range m.patterns.all {
+			if pattern.queues.has(queue.number) != MatchQueue(text, queue.name) {
+				c.report(part, 0, "the pattern %q has a wrong cached match for it", text)
 			}
 		}
 	}
 }
 
-// timers checks that each task has the timer that its state requires, and that the heaps are ordered.
+// timers checks that each task has the timer that its state requires, and that the heaps of timers
+// and alarms are ordered.
 func (c *checker) timers() {
 	m := c.m
 	for i := range m.timers.heap.len() {
-		t := *m.timers.heap.at(i)
-		r := m.tasks.at(t.slot)
-		if m.tasks.extra(r).timer != uint32(i+1) || m.deadline(r) != t.at {
-			c.report("timers", r.id, "its timer is set to %d, and it is due at %d", t.at, m.deadline(r))
+		timer := *m.timers.heap.at(i)
+		rec := m.tasks.at(timer.slot)
+		if m.tasks.extra(rec).timer != uint32(i+1) || m.deadline(rec) != timer.at {
+			c.report("timers", rec.id, "its timer is set to %d, and it is due at %d",
+				timer.at, m.deadline(rec))
 		}
-		if i > 0 && m.timers.less(t, *m.timers.heap.at((i - 1) / timerArity)) {
-			c.report("timers", r.id, "its timer is out of order")
+		parent := (i - 1) / timerArity
+		if i > 0 && m.timers.less(timer, *m.timers.heap.at(parent)) {
+			c.report("timers", rec.id, "its timer is out of order")
 		}
 	}
-	due := int64(0)
-	c.each(func(_ slot, r *record) {
-		if at := m.deadline(r); (at != 0) != (m.tasks.extra(r).timer != 0) {
-			c.report("timers", r.id, "it is due at %d, but its timer is missing or unexpected", at)
+
+	withDeadline := int64(0)
+	c.each(func(_ slot, rec *record) {
+		deadline := m.deadline(rec)
+		hasTimer := m.tasks.extra(rec).timer != 0
+		if (deadline != 0) != hasTimer {
+			c.report("timers", rec.id,
+				"it is due at %d, but its timer is missing or unexpected", deadline)
 		}
-		due += int64(b2i(m.deadline(r) != 0))
+		withDeadline += int64(b2i(deadline != 0))
 	})
-	c.expect("timers", 0, "the number of timers", int64(m.timers.heap.len()), due)
+	c.expect("timers", 0, "the number of timers", int64(m.timers.heap.len()), withDeadline)
+
 	for i := range m.alarms {
 		if i > 0 && m.alarms[i].before(&m.alarms[(i-1)/2]) {
 			c.report("timers", 0, "alarm %d is out of order", i)
@@ -102,64 +141,86 @@ func (c *checker) timers() {
 // blockedChildren checks the index of blocked tasks by parent.
 func (c *checker) blockedChildren() {
 	m := c.m
-	waiting := map[ID]int64{}
-	c.each(func(_ slot, r *record) {
-		if r.state != Blocked || m.isSuspended(r) {
+	waiting := map[ID]int64{} // by parent
+	c.each(func(_ slot, rec *record) {
+		if rec.state != Blocked || m.isSuspended(rec) {
 			return
 		}
-		cold := m.coldOf(r)
-		waits := cold.waits
-		if _, listed := m.roomWaiters.find(cold.awaitedQueue()); len(waits) == 0 && !listed {
-			c.report("dependencies", r.id, "it is blocked and waits for nothing")
+		cold := m.coldOf(rec)
+		_, waitsForRoom := m.roomWaiters.find(cold.awaitedQueue())
+		if len(cold.waits) == 0 && !waitsForRoom {
+			c.report("dependencies", rec.id, "it is blocked and waits for nothing")
 		}
-		for _, p := range waits {
-			waiting[p]++
-			f := m.blockedOn[p]
-			if f == nil {
-				c.report("dependencies", r.id, "its dependency on task %v is not indexed", p)
-				continue
-			}
-			if _, there := slices.BinarySearch(f.children, r.id); !there {
-				c.report("dependencies", r.id, "it isn't among the tasks that wait for %v", p)
-			}
-			if s := m.index.get(p); (s == 0 || m.tasks.at(s).state == DeadLetter) && !m.cascadePending(p, r) {
-				c.report("dependencies", r.id, "it waits for task %v, which has ended, but no notification is pending", p)
-			}
+		for _, parent := range cold.waits {
+			waiting[parent]++
+			c.dependency(rec, parent)
 		}
 	})
-	for p, f := range m.blockedOn {
-		c.expect("dependencies", p, "the number of tasks that wait for it", int64(f.waiting), waiting[p])
-		if !slices.IsSorted(f.children) {
-			c.report("dependencies", p, "the tasks that wait for it are out of order")
+
+	for parent, blocked := range m.blockedOn {
+		c.expect("dependencies", parent, "the number of tasks that wait for it",
+			int64(blocked.waiting), waiting[parent])
+		if !slices.IsSorted(blocked.children) {
+			c.report("dependencies", parent, "the tasks that wait for it are out of order")
 		}
 	}
 }
 
+// dependency checks that a blocked child will learn of the end of a parent that it waits for.
+func (c *checker) dependency(child *record, parent ID) {
+	blocked := c.m.blockedOn[parent]
+	if blocked == nil {
+		c.report("dependencies", child.id, "its dependency on task %v is not indexed", parent)
+		return
+	}
+	if _, listed := slices.BinarySearch(blocked.children, child.id); !listed {
+		c.report("dependencies", child.id, "it isn't among the tasks that wait for %v", parent)
+	}
+	if c.m.missedParentEnd(parent, child) {
+		c.report("dependencies", child.id,
+			"it waits for task %v, which has ended, but no notification is pending", parent)
+	}
+}
+
+// missedParentEnd reports whether parent has ended, and nothing will notify the waiting child.
+func (m *Machine) missedParentEnd(parent ID, child *record) bool {
+	slot := m.index.get(parent)
+	ended := slot == 0 || m.tasks.at(slot).state == DeadLetter
+	return ended && !m.cascadePending(parent, child)
+}
+
 // cascadePending reports whether a pending cascade will notify child that parent has ended.
 func (m *Machine) cascadePending(parent ID, child *record) bool {
-	return slices.ContainsFunc(m.cascades, func(k cascade) bool { return k.parent == parent && m.waitsSince(child) < k.below })
+	return slices.ContainsFunc(m.cascades, func(pending cascade) bool {
+		return pending.parent == parent && m.waitsSince(child) < pending.below
+	})
 }
 
 // parents checks the outcomes that are kept for tasks that depend on them.
 func (c *checker) parents() {
 	m := c.m
-	children := map[ID]int64{}
-	c.each(func(_ slot, r *record) {
-		if r.flags&flagParents != 0 {
-			for _, e := range m.coldOf(r).parents {
-				children[e.Parent]++
-			}
+	children := map[ID]int64{} // by parent
+	c.each(func(_ slot, rec *record) {
+		if rec.flags&flagParents == 0 {
+			return
+		}
+		for _, edge := range m.coldOf(rec).parents {
+			children[edge.Parent]++
 		}
 	})
+
 	sum := uint64(0)
-	for id, p := range m.parents.byID {
-		sum += p.hash
-		c.expect("parents", id, "the number of tasks that depend on it", int64(p.children), children[id])
-		if p.ended == (m.index.get(id) != 0) {
+	for id, parent := range m.parents.byID {
+		sum += parent.hash
+		c.expect("parents", id, "the number of tasks that depend on it",
+			int64(parent.children), children[id])
+		live := m.index.get(id) != 0
+		if parent.ended == live {
 			c.report("parents", id, "it must be either live or have a stored outcome")
 		}
-		delete(children, id)
+		delete(children, id) // leaves the parents that have no record
 	}
+
 	c.expect("parents", 0, "the number of parents that aren't known", 0, int64(len(children)))
 	if sum != m.parents.sum {
 		c.report("parents", 0, "their hashes don't add up")
@@ -169,21 +230,25 @@ func (c *checker) parents() {
 // unique checks the holders of unique keys.
 func (c *checker) unique() {
 	m := c.m
-	c.each(func(_ slot, r *record) {
-		if r.flags&flagHoldsUnique == 0 {
+	c.each(func(_ slot, rec *record) {
+		if rec.flags&flagHoldsUnique == 0 {
 			return
 		}
-		key := m.coldOf(r).uniqueKey
-		if e, ok := m.unique[makeUniqueKey(m.tasks.shape(r).queue, key)]; !ok || e.holder != r.id {
-			c.report("unique keys", r.id, "it holds %q, which isn't known", key)
+		name := m.coldOf(rec).uniqueKey
+		key := makeUniqueKey(m.tasks.shape(rec).queue, name)
+		if entry, ok := m.unique[key]; !ok || entry.holder != rec.id {
+			c.report("unique keys", rec.id, "it holds %q, which isn't known", name)
 		}
-		if r.state == DeadLetter {
-			c.report("unique keys", r.id, "it is a dead letter and holds %q", key)
+		if rec.state == DeadLetter {
+			c.report("unique keys", rec.id, "it is a dead letter and holds %q", name)
 		}
 	})
-	for key, e := range m.unique {
-		if e.until == 0 && !m.hasKey(e.holder, key) {
-			c.report("unique keys", e.holder, "it is recorded as the holder of a key that it does not hold")
+
+	// Only a key with a window can outlive its holder.
+	for key, entry := range m.unique {
+		if entry.until == 0 && !m.hasKey(entry.holder, key) {
+			c.report("unique keys", entry.holder,
+				"it is recorded as the holder of a key that it does not hold")
 		}
 	}
 }
@@ -192,21 +257,23 @@ func (c *checker) unique() {
 func (c *checker) sticky() {
 	m := c.m
 	sum := uint64(0)
-	stuck := map[uint64]int64{}
-	for key, e := range m.sticky.byKey {
-		sum += e.hash(key)
-		stuck[e.session]++
-		s, ok := m.sessions.get(e.session)
-		if !ok || !slices.Contains(s.stickyUses, stickyUse{key, e.token}) {
-			c.report("sticky keys", 0, "a key is missing from the index of session %d", e.session)
+	keysBySession := map[uint64]int64{}
+	for key, entry := range m.sticky.byKey {
+		sum += entry.hash(key)
+		keysBySession[entry.session]++
+		session, ok := m.sessions.get(entry.session)
+		if !ok || !slices.Contains(session.stickyUses, stickyUse{key, entry.token}) {
+			c.report("sticky keys", 0, "a key is missing from the index of session %d", entry.session)
 		}
 	}
 	if sum != m.sticky.sum {
 		c.report("sticky keys", 0, "their hashes don't add up")
 	}
+
 	for _, id := range m.sessions.ids() {
-		s, _ := m.sessions.get(id)
-		c.expect("sticky keys", 0, "the number of keys of a session", int64(s.stickyCount), stuck[id])
+		session, _ := m.sessions.get(id)
+		c.expect("sticky keys", 0, "the number of keys of a session",
+			int64(session.stickyCount), keysBySession[id])
 	}
 }
 
@@ -214,29 +281,32 @@ func (c *checker) sticky() {
 // records.
 func (c *checker) lists() {
 	m := c.m
-	batch := func(id ID) bool { return m.batches.byID[id] != nil }
-	workflow := func(id ID) bool { return m.workflows.byID[id] != nil }
+	batchExists := func(id ID) bool { return m.batches.byID[id] != nil }
 	c.list("batches", "batches", m.batches.order, nil) // may include dropped batches
-	c.list("batches", "batches whose callbacks are due", m.batches.due, batch)
-	c.list("batches", "batches that are being cancelled", m.batches.cancelling, batch)
-	c.list("workflows", "workflows", m.workflows.order, nil)
-	c.list("workflows", "workflows that are being cancelled", m.workflows.cancelling, workflow)
-	due := 0
-	for _, s := range m.schedules.sorted {
-		due += b2i(s.next != 0)
+	c.list("batches", "batches whose callbacks are due", m.batches.due, batchExists)
+	c.list("batches", "batches that are being cancelled", m.batches.cancelling, batchExists)
+
+	workflowExists := func(id ID) bool { return m.workflows.byID[id] != nil }
+	c.list("workflows", "workflows", m.workflows.order, nil) // may include dropped workflows
+	c.list("workflows", "workflows that are being cancelled", m.workflows.cancelling, workflowExists)
+
+	withNextTick := 0
+	for _, schedule := range m.schedules.sorted {
+		withNextTick += b2i(schedule.next != 0)
 	}
-	c.expect("schedules", 0, "the number of schedules that will be due", int64(len(m.schedules.due)), int64(due))
+	c.expect("schedules", 0, "the number of schedules that will be due",
+		int64(len(m.schedules.due)), int64(withNextTick))
+
 	c.windows()
 }
 
-// list checks that ids are in ascending order. If the function there is not nil, list also calls it
-// to check that each ID exists.
-func (c *checker) list(part, what string, ids []ID, there func(ID) bool) {
+// list checks that ids are in ascending order. If exists is not nil, it must accept each ID.
+func (c *checker) list(part, what string, ids []ID, exists func(ID) bool) {
 	for i, id := range ids {
 		if i > 0 && ids[i-1] >= id {
 			c.report(part, id, "it is out of order in the list of %s", what)
 		}
-		if there != nil && !there(id) {
+		if exists != nil && !exists(id) {
 			c.report(part, id, "it is in the list of %s, and doesn't exist", what)
 		}
 	}
@@ -246,96 +316,152 @@ func (c *checker) list(part, what string, ids []ID, there func(ID) bool) {
 func (c *checker) windows() {
 	m := c.m
 	alarms := firstAlarms(m, alarmUnique, func(a *alarm) uniqueKey { return a.key })
-	for key, e := range m.unique {
-		if at, there := alarms[key]; e.until > m.now && (!there || at > e.until) {
-			c.report("unique keys", e.holder, "its unique window has no expiry alarm")
+	for key, entry := range m.unique {
+		if entry.until <= m.now {
+			continue
+		}
+		if at, armed := alarms[key]; !armed || at > entry.until {
+			c.report("unique keys", entry.holder, "its unique window has no expiry alarm")
 		}
 	}
 }
 
 // journals checks each journal against its task's state, its children and the cached values.
 func (c *checker) journals() {
-	m := c.m
-	cached := int64(0)
-	alarms := firstAlarms(m, alarmCancel, func(a *alarm) ID { return ID(a.id) })
-	c.each(func(_ slot, r *record) {
-		cold := m.coldOf(r)
-		j := cold.journal
-		x := m.tasks.extra(r)
-		if (j != nil) != (r.flags&flagJournal != 0) || (cold.spawner != 0) != (r.flags&flagChild != 0) || (j != nil && !j.valid()) {
-			c.report("journals", r.id, "its journal or its flags are inconsistent")
-			return
-		}
-		awaited := uint32(0)
-		c.stepRules(r, &cold, alarms)
-		for _, e := range j.all() {
-			if value := m.cachedValue(valueKey{r.id, e.origin()}); value != nil && e.has(entryExternal) {
-				cached++
-				if !e.hasValue(value) {
-					c.report("journals", r.id, "the cached value of entry %d is wrong", e.number())
-				}
-			}
-			if !e.has(entryAwaited) {
-				continue
-			}
-			child := m.liveChild(r, e)
-			lost := e.kind() == EntryChild && e.deadline() == 0 && (child == nil || child.state == DeadLetter)
-			awaited++
-			if e.state() != EntryPending || lost {
-				c.report("journals", r.id, "it waits for entry %d, which cannot finish", e.number())
-			}
-		}
-		remaining := j.get(journalRemaining)
-		if !x.reason.Suspended() {
-			c.expect("journals", r.id, "the number of awaited entries", int64(awaited+remaining), 0)
-			return
-		}
-		if why, at := j.waitsFor(); remaining == 0 || remaining > awaited || why != x.reason || at != x.at || (r.state != Scheduled && r.state != Blocked) {
-			c.report("journals", r.id, "it is %v and %v, which does not match the %d entries that it waits for", r.state, x.reason, awaited)
-		}
+	alarms := firstAlarms(c.m, alarmCancel, func(a *alarm) ID { return ID(a.id) })
+	cachedValues := int64(0)
+	c.each(func(_ slot, rec *record) {
+		cachedValues += c.journal(rec, alarms)
 	})
-	c.expect("journals", 0, "the number of cached values", int64(len(m.values)), cached)
+	c.expect("journals", 0, "the number of cached values", int64(len(c.m.values)), cachedValues)
+}
+
+// journal checks the journal of one task, and returns the number of its values that are cached.
+func (c *checker) journal(rec *record, cancelAlarms map[ID]Time) (cachedValues int64) {
+	cold := c.m.coldOf(rec)
+	hasJournal := cold.journal != nil
+	journalFlagMatches := hasJournal == (rec.flags&flagJournal != 0)
+	childFlagMatches := (cold.spawner != 0) == (rec.flags&flagChild != 0)
+	if !journalFlagMatches || !childFlagMatches || (hasJournal && !cold.journal.valid()) {
+		c.report("journals", rec.id, "its journal or its flags are inconsistent")
+		return 0
+	}
+	c.stepRules(rec, &cold, cancelAlarms)
+
+	awaited := uint32(0)
+	for _, entry := range cold.journal.all() {
+		value := c.m.cachedValue(valueKey{rec.id, entry.origin()})
+		if value != nil && entry.has(entryExternal) {
+			cachedValues++
+			if !entry.hasValue(value) {
+				c.report("journals", rec.id, "the cached value of entry %d is wrong", entry.number())
+			}
+		}
+		if entry.has(entryAwaited) {
+			awaited++
+			c.awaitedEntry(rec, entry)
+		}
+	}
+	c.suspension(rec, cold.journal, awaited)
+	return cachedValues
+}
+
+// awaitedEntry checks that a journal entry that its task waits for can still finish.
+func (c *checker) awaitedEntry(rec *record, entry entry) {
+	child := c.m.liveChild(rec, entry)
+	needsChild := entry.kind() == EntryChild && entry.deadline() == 0
+	childLost := needsChild && (child == nil || child.state == DeadLetter)
+	if entry.state() != EntryPending || childLost {
+		c.report("journals", rec.id, "it waits for entry %d, which cannot finish", entry.number())
+	}
+}
+
+// suspension checks that a task is suspended exactly if it waits for journal entries, and that its
+// state, reason and deadline match those entries. awaited is their number.
+func (c *checker) suspension(rec *record, journal journal, awaited uint32) {
+	extra := c.m.tasks.extra(rec)
+	remaining := journal.get(journalRemaining)
+	if !extra.reason.Suspended() {
+		c.expect("journals", rec.id, "the number of awaited entries", int64(awaited+remaining), 0)
+		return
+	}
+
+	reason, deadline := journal.waitsFor()
+	canResume := remaining > 0 && remaining <= awaited
+	matchesEntries := extra.reason == reason && extra.at == deadline
+	isWaiting := rec.state == Scheduled || rec.state == Blocked
+	if !canResume || !matchesEntries || !isWaiting {
+		c.report("journals", rec.id,
+			"it is %v and %v, which does not match the %d entries that it waits for",
+			rec.state, extra.reason, awaited)
+	}
 }
 
 // stepRules checks a task's mailboxes, races and graceful cancellation.
-func (c *checker) stepRules(r *record, cold *cold, alarms map[ID]Time) {
-	st := cold.stepState()
-	j := cold.journal
-	if at, armed := alarms[r.id]; st.cancel.At != 0 && (r.state != DeadLetter || st.cancel.At > c.m.now) && (!armed || at > st.cancel.At) {
-		c.report("journals", r.id, "its graceful cancellation has no alarm")
+func (c *checker) stepRules(rec *record, cold *cold, cancelAlarms map[ID]Time) {
+	steps := cold.stepState()
+	cancelAt := steps.cancel.At
+	needsAlarm := cancelAt != 0 && (rec.state != DeadLetter || cancelAt > c.m.now)
+	if at, armed := cancelAlarms[rec.id]; needsAlarm && (!armed || at > cancelAt) {
+		c.report("journals", rec.id, "its graceful cancellation has no alarm")
 	}
-	if st.childFailureUndone && r.state != Running {
-		c.report("journals", r.id, "it has an undone failure, but no lease")
+	if steps.childFailureUndone && rec.state != Running {
+		c.report("journals", rec.id, "it has an undone failure, but no lease")
 	}
-	if missed, _ := st.missed.decode(); len(missed) > MaxMissedSteps || (len(missed) > 0 && j == nil) {
-		c.report("journals", r.id, "it has %d missed steps, which its journal cannot explain", len(missed))
+
+	missed, _ := steps.missed.decode()
+	if len(missed) > MaxMissedSteps || (len(missed) > 0 && cold.journal == nil) {
+		c.report("journals", rec.id,
+			"it has %d missed steps, which its journal cannot explain", len(missed))
 	}
-	if j == nil {
-		return
+
+	if cold.journal != nil {
+		c.journalEntries(rec, cold.journal)
 	}
-	held := map[string]bool{}
-	origins := map[uint32]bool{}
-	for _, e := range j.all() {
-		plain := e.kind() == EntrySleep && e.has(entryExtended)
-		if (plain && !NamesBackoff(e.kind(), string(e.name()))) || (e.mark() == markSupplied && (e.kind() != EntryStep || e.state() != EntryDone)) {
-			c.report("journals", r.id, "entry %d has a mark that does not apply to it", e.number())
+}
+
+// journalEntries checks the marks and values of a journal's entries, and that no wait or race is
+// pending although it could end.
+func (c *checker) journalEntries(rec *record, journal journal) {
+	hasMessage := map[string]bool{} // by mailbox
+	origins := map[uint32]bool{}    // of the values that are stored separately
+	for _, entry := range journal.all() {
+		if entry.hasStrayMark() {
+			c.report("journals", rec.id,
+				"entry %d has a mark that does not apply to it", entry.number())
 		}
-		if e.kind() == EntryMessage {
-			held[string(e.name())] = true
+		if entry.kind() == EntryMessage {
+			hasMessage[string(entry.name())] = true
 		}
-		if e.has(entryExternal) {
-			if origins[e.origin()] {
-				c.report("journals", r.id, "entry %d shares its value with another entry", e.number())
+		if entry.has(entryExternal) {
+			if origins[entry.origin()] {
+				c.report("journals", rec.id,
+					"entry %d shares its value with another entry", entry.number())
 			}
-			origins[e.origin()] = true
+			origins[entry.origin()] = true
 		}
 	}
-	for e := range j.watched() {
-		if e.kind() == EntrySignal && held[string(e.mailbox())] && e.endBy(c.m.now) == 0 {
-			c.report("journals", r.id, "entry %d waits although its mailbox has a message", e.number())
+
+	for entry := range journal.watched() {
+		canReceive := entry.kind() == EntrySignal && hasMessage[string(entry.mailbox())]
+		if canReceive && entry.endBy(c.m.now) == 0 {
+			c.report("journals", rec.id,
+				"entry %d waits although its mailbox has a message", entry.number())
 		}
 	}
-	if races, _ := j.contests(0); len(races) > 0 && c.m.isSuspended(r) {
-		c.report("journals", r.id, "race %d is pending although it can be decided", races[0].number())
+	if races, _ := journal.contests(0 /* now */); len(races) > 0 && c.m.isSuspended(rec) {
+		c.report("journals", rec.id,
+			"race %d is pending although it can be decided", races[0].number())
 	}
+}
+
+// hasStrayMark reports whether the entry has a mark that does not apply to it. Only a sleep that is
+// named like a step's backoff needs to be marked as a plain sleep, and only a step that is done can
+// have a supplied value.
+func (e entry) hasStrayMark() bool {
+	markedAsPlainSleep := e.kind() == EntrySleep && e.has(entryExtended)
+	if markedAsPlainSleep && !NamesBackoff(e.kind(), string(e.name())) {
+		return true
+	}
+	return e.mark() == markSupplied && (e.kind() != EntryStep || e.state() != EntryDone)
 }

@@ -2,55 +2,69 @@ package task
 
 import "slices"
 
-// quotas checks the quotas' use against a recount.
+// quotaRecount has the use of each quota as Check (check.go) measures it from the records, without
+// the totals that the meter (quota_meter.go) maintains.
+type quotaRecount map[*Quota]QuotaUse
+
+// add counts use toward each of the quotas.
+func (r quotaRecount) add(quotas []*Quota, use QuotaUse) {
+	for _, quota := range quotas {
+		sum := r[quota]
+		sum.Add(use)
+		r[quota] = sum
+	}
+}
+
+// quotas checks each queue's list of quotas, and the quotas' use against a recount.
 func (c *checker) quotas() {
 	m := c.m
-	counted := map[*Quota]QuotaUse{}
-	add := func(list []*Quota, use QuotaUse) {
-		for _, quota := range list {
-			sum := counted[quota]
-			sum.Add(use)
-			counted[quota] = sum
+	counted := quotaRecount{}
+	for queue := range m.allQueues() {
+		if !slices.Equal(queue.quotas, m.quotas.matching(queue.name)) {
+			c.report("queue "+queue.name, 0, "its list of quotas is wrong")
 		}
-	}
-	for q := range m.allQueues() {
-		if !slices.Equal(q.quotas, m.quotas.matching(q.name)) {
-			c.report("queue "+q.name, 0, "its list of quotas is wrong")
-		}
-		add(q.quotas, q.exactUse())
+		counted.add(queue.quotas, queue.exactUse())
 	}
 	if len(m.quotas.sorted) == 0 {
 		return
 	}
-	c.meteredTasks(add)
+
+	c.meteredTasks(counted)
 	for key := range m.meteredItems() {
-		if use, ok := m.measureItem(key); ok {
-			add(m.quotasOfAll(m.itemQueues(key)), use)
+		if use, live := m.measureItem(key); live {
+			queues := m.itemQueues(key)
+			counted.add(m.quotasOfAll(queues), use)
 		}
 	}
 	for _, number := range m.meter.windows {
-		add(m.quotas.matching(m.meter.accounts[number].name), windowUse)
+		queue := m.meter.accounts[number].name
+		counted.add(m.quotas.matching(queue), windowUse)
 	}
+
 	for _, quota := range m.quotas.sorted {
 		if quota.Use != counted[quota] {
-			c.report("quota "+quota.Pattern, 0, "its use is %+v, but a recount gives %+v", quota.Use, counted[quota])
+			c.report("quota "+quota.Pattern, 0, "its use is %+v, but a recount gives %+v",
+				quota.Use, counted[quota])
 		}
 	}
 }
 
-func (c *checker) meteredTasks(add func([]*Quota, QuotaUse)) {
-	type shared struct {
+// meteredTasks adds the use of the live tasks to counted. The tasks of a queue that have the same
+// shape share its memory, so that memory is counted for the first of them only.
+func (c *checker) meteredTasks(counted quotaRecount) {
+	type queueShape struct {
 		queue string
 		shape uint32
 	}
-	seen := map[shared]bool{}
-	c.each(func(_ slot, r *record) {
-		queue, charge := c.m.measureTask(r)
+	seen := map[queueShape]bool{}
+	c.each(func(_ slot, rec *record) {
+		queue, charge := c.m.measureTask(rec)
 		use := charge.use()
-		if key := (shared{queue, r.shape}); !seen[key] {
+		key := queueShape{queue, rec.shape}
+		if !seen[key] {
 			seen[key] = true
 			use.MemoryBytes += uint64(charge.shapeBytes)
 		}
-		add(c.m.quotasOf(queue), use)
+		counted.add(c.m.quotasOf(queue), use)
 	})
 }

@@ -2,294 +2,443 @@ package task
 
 import "cmp"
 
+// This file has the checks (check.go) of the ready tree, which orders the pending tasks for
+// dispatch, and of the fair keys and singleton keys that refer to it. The checks descend the tree:
+//
+//	stage   the tasks of a queue that the same workers may take
+//	class   those of a stage with the same kind, priority and risk
+//	share   those of a class with the same fair key
+//	lane    those of a share with the same singleton key, as a list
+//
+// A node is open if a task below it may be leased. It is then in its parent's heap, and its place
+// is not 0. ready_tree.go says what the other fields of a node mean at each level.
+
 // lanes checks the tree of pending tasks. Each task must be in the correct lane and in order, and
 // each node's position and count must match its children.
 func (c *checker) lanes() {
 	m := c.m
-	nodes := 1
-	pending := int64(0)
-	for q := range m.allQueues() {
-		ready := map[uint32]*[riskCount]uint64{}
-		open := map[uint32]int{}
-		for i, class := range q.classes {
-			n := m.tree.at(class)
-			nodes++
-			if n.children == nil || n.head != q.number || int(n.tail) != i || int(n.key) >= len(m.stages.all) || m.stages.all[n.key] == nil {
-				c.report("lanes", 0, "class %d of queue %s is inconsistent", i, q.name)
-				continue
-			}
-			tasks, below := c.class(q, class)
-			pending += tasks
-			nodes += below
-			if ready[n.key] == nil {
-				ready[n.key] = &[riskCount]uint64{}
-			}
-			if n.place != 0 {
-				open[n.key]++
-				ready[n.key][n.risk] += uint64(n.count)
-			}
-		}
-		for _, s := range q.stages {
-			c.stage(q, s, ready[s.number], open[s.number])
-		}
+	var inLanes, pending int64
+	nodes := 1 // number 0 is reserved
+	for queue := range m.allQueues() {
+		queueTasks, queueNodes := c.readyTreeOf(queue)
+		inLanes += queueTasks
+		nodes += queueNodes
+		pending += int64(queue.live[Pending])
 	}
-	waiting := int64(0)
-	for q := range m.allQueues() {
-		waiting += int64(q.live[Pending])
-	}
-	c.expect("lanes", 0, "the number of tasks in lanes", pending, waiting)
+
+	c.expect("lanes", 0, "the number of tasks in lanes", inLanes, pending)
 	c.expect("lanes", 0, "the number of nodes", int64(m.tree.live()+1), int64(nodes))
 }
 
-// stage checks the heaps of a stage.
-func (c *checker) stage(q *queue, s *stage, ready *[riskCount]uint64, open int) {
-	if ready == nil {
-		ready = &[riskCount]uint64{}
+// stageRecount has the recounted totals of a stage's open classes.
+type stageRecount struct {
+	classes int
+	ready   [riskCount]uint64 // tasks that may be leased
+}
+
+// readyTreeOf checks the classes and stages of a queue, and returns the numbers of its pending tasks
+// and nodes.
+func (c *checker) readyTreeOf(queue *queue) (tasks int64, nodes int) {
+	m := c.m
+	byStage := map[uint32]stageRecount{}
+	for i, number := range queue.classes {
+		class := m.tree.at(number)
+		nodes++
+		inQueue := class.head == queue.number && int(class.tail) == i
+		hasStage := int(class.key) < len(m.stages.all) && m.stages.all[class.key] != nil
+		if class.children == nil || !inQueue || !hasStage {
+			c.report("lanes", 0, "class %d of queue %s is inconsistent", i, queue.name)
+			continue
+		}
+
+		tasksBelow, nodesBelow := c.class(queue, number)
+		tasks += tasksBelow
+		nodes += nodesBelow
+		if class.place != 0 {
+			recount := byStage[class.key]
+			recount.classes++
+			recount.ready[class.risk] += uint64(class.count)
+			byStage[class.key] = recount
+		}
 	}
-	part := "queue " + q.name
+
+	for _, stage := range queue.stages {
+		c.stage(queue, stage, byStage[stage.number])
+	}
+	return tasks, nodes
+}
+
+// stage checks the heaps of a stage.
+func (c *checker) stage(queue *queue, stage *stage, recount stageRecount) {
+	part := "queue " + queue.name
 	inHeaps := 0
-	for k := range s.heaps {
-		c.expect(part, 0, "the number of tasks that may be leased", int64(s.ready[k]), int64(ready[k]))
-		for priority, h := range cmp.Or(s.heaps[k], new([priorities]nodes)) {
-			inHeaps += len(h)
-			c.heap(part, h)
-			if (s.nonEmpty[k]&(1<<priority) != 0) != (len(h) > 0) {
+	for risk := range stage.heaps {
+		c.expect(part, 0, "the number of tasks that may be leased",
+			int64(stage.ready[risk]), int64(recount.ready[risk]))
+
+		heaps := cmp.Or(stage.heaps[risk], new([priorities]nodes))
+		for priority, heap := range heaps {
+			inHeaps += len(heap)
+			c.heap(part, heap)
+			flagged := stage.nonEmpty[risk]&(1<<priority) != 0
+			if flagged != (len(heap) > 0) {
 				c.report(part, 0, "priority %d has a wrong pending flag", priority)
 			}
 		}
 	}
-	c.expect(part, 0, "the number of open classes", int64(inHeaps), int64(open))
+	c.expect(part, 0, "the number of open classes", int64(inHeaps), int64(recount.classes))
 }
 
 // heap checks the recorded positions and the order of a heap of nodes.
-func (c *checker) heap(part string, h []uint32) {
-	t := &c.m.tree
-	for i, n := range h {
-		if t.at(n).place != uint32(i+1) {
-			c.report(part, 0, "a node at heap position %d records position %d", i, int(t.at(n).place)-1)
+func (c *checker) heap(part string, heap []uint32) {
+	tree := &c.m.tree
+	for i, number := range heap {
+		if place := tree.at(number).place; place != uint32(i+1) {
+			c.report(part, 0, "a node at heap position %d records position %d", i, int(place)-1)
 		}
-		if i > 0 && t.less(n, h[(i-1)/indexedArity]) {
+		if i > 0 && tree.less(number, heap[(i-1)/indexedArity]) {
 			c.report(part, 0, "a heap of nodes is out of order at %d", i)
 		}
 	}
 }
 
-// children lists all children of a node, open or not.
-func (t *tree) children(i uint32) []uint32 {
-	k := t.at(i).children
-	if k.only != 0 {
-		return []uint32{k.only}
+// children lists all children of a node, open or not, by ascending key.
+func (t *tree) children(parent uint32) []uint32 {
+	children := t.at(parent).children
+	if children.only != 0 {
+		return []uint32{children.only}
 	}
-	all := make([]uint32, 0, len(k.byKey))
-	for _, key := range sortedKeys(k.byKey) {
-		all = append(all, k.byKey[key])
+	all := make([]uint32, 0, len(children.byKey))
+	for _, key := range sortedKeys(children.byKey) {
+		all = append(all, children.byKey[key])
 	}
 	return all
 }
 
 // class checks a class, and returns the numbers of tasks and nodes below it.
-func (c *checker) class(q *queue, class uint32) (tasks int64, nodes int) {
-	m := c.m
-	n := m.tree.at(class)
-	key := classKey{queue: q.number, kind: n.index, stage: n.key, risk: n.risk, priority: n.priority}
-	if m.tree.classes[key] != class {
-		c.report("lanes", 0, "a class of queue %s isn't found by its key", q.name)
+func (c *checker) class(queue *queue, class uint32) (tasks int64, nodes int) {
+	tree := &c.m.tree
+	node := tree.at(class)
+	if tree.classes[node.classKeyIn(queue)] != class {
+		c.report("lanes", 0, "a class of queue %s isn't found by its key", queue.name)
 	}
-	for _, share := range m.tree.children(class) {
-		nodes++
-		s := m.tree.at(share)
-		if s.children == nil || s.parent != class || int(s.key) >= m.fairKeys.top() || m.fairKeys.get(s.key) == nil {
-			c.report("lanes", 0, "a share of queue %s is inconsistent", q.name)
-			continue
-		}
-		t := m.fairKeys.get(s.key)
-		if int(s.index) >= len(t.shares) || t.shares[s.index] != share {
-			c.report("lanes", 0, "fair key %q of queue %s does not list one of its shares", t.at.key, q.name)
-		}
-		for _, lane := range m.tree.children(share) {
-			nodes++
-			tasks += c.lane(q, class, share, lane)
-		}
-		c.parentNode(q, share, t.closed || t.held)
-		if s.place != 0 && s.turn != t.turn {
-			c.report("lanes", 0, "the turn of fair key %q of queue %s is %d, and a share has %d", t.at.key, q.name, t.turn, s.turn)
-		}
-		if s.place != 0 && (s.load != t.load || s.reading != t.reading) {
-			c.report("lanes", 0, "a share does not have the standing of fair key %q of queue %s", t.at.key, q.name)
-		}
+
+	for _, share := range tree.children(class) {
+		shareTasks, lanes := c.share(queue, class, share)
+		tasks += shareTasks
+		nodes += 1 + lanes
 	}
-	c.parentNode(q, class, n.held || n.paused)
+	c.parentNode(queue, class, node.held || node.paused)
 	return tasks, nodes
 }
 
-// parentNode checks the fields that a node derives from its children.
-func (c *checker) parentNode(q *queue, i uint32, closed bool) {
-	t := &c.m.tree
-	n := t.at(i)
-	children := t.children(i)
-	open := 0
-	count := uint32(0)
-	for _, k := range children {
-		open += b2i(t.at(k).place != 0)
-		count += t.contribution(k)
+// share checks a share against its fair key, and returns the numbers of tasks and lanes below it.
+func (c *checker) share(queue *queue, class, share uint32) (tasks int64, lanes int) {
+	m := c.m
+	node := m.tree.at(share)
+	key := c.fairKeyOfShare(node)
+	if node.children == nil || node.parent != class || key == nil {
+		c.report("lanes", 0, "a share of queue %s is inconsistent", queue.name)
+		return 0, 0
 	}
-	c.heap("queue "+q.name, n.children.heap)
-	c.expect("lanes", 0, "the number of children", int64(n.children.n), int64(len(children)))
-	c.expect("lanes", 0, "the number of open children", int64(len(n.children.heap)), int64(open))
-	c.expect("lanes", 0, "the number of tasks below a node", int64(n.count), int64(count))
-	if (n.place != 0) != (open > 0 && !closed) {
-		c.report("lanes", 0, "a node of queue %s has a wrong open flag", q.name)
+	if int(node.index) >= len(key.shares) || key.shares[node.index] != share {
+		c.report("lanes", 0, "fair key %q of queue %s does not list one of its shares",
+			key.at.key, queue.name)
 	}
-	if open > 0 && t.at(n.children.heap[0]).order != n.order {
-		c.report("lanes", 0, "a node of queue %s has order %d, and its first child %d", q.name, n.order, t.at(n.children.heap[0]).order)
+
+	for _, lane := range m.tree.children(share) {
+		lanes++
+		tasks += c.lane(queue, class, share, lane)
+	}
+	c.parentNode(queue, share, key.closed || key.held)
+
+	// An open share has a copy of the fields by which its fair key is ordered.
+	isOpen := node.place != 0
+	if isOpen && node.turn != key.turn {
+		c.report("lanes", 0, "the turn of fair key %q of queue %s is %d, and a share has %d",
+			key.at.key, queue.name, key.turn, node.turn)
+	}
+	if isOpen && (node.load != key.load || node.reading != key.reading) {
+		c.report("lanes", 0, "a share does not have the standing of fair key %q of queue %s",
+			key.at.key, queue.name)
+	}
+	return tasks, lanes
+}
+
+// fairKeyOfShare returns the fair key of a share, or nil if the share refers to none that exists.
+func (c *checker) fairKeyOfShare(share *node) *fairKey {
+	if int(share.key) >= c.m.fairKeys.top() {
+		return nil
+	}
+	return c.m.fairKeys.get(share.key)
+}
+
+// parentNode checks the fields that a share or class derives from its children. closed means that
+// the node must not be open even if a child is.
+func (c *checker) parentNode(queue *queue, number uint32, closed bool) {
+	tree := &c.m.tree
+	node := tree.at(number)
+	children := tree.children(number)
+	openChildren := 0
+	tasks := uint32(0)
+	for _, child := range children {
+		openChildren += b2i(tree.at(child).place != 0)
+		tasks += tree.contribution(child)
+	}
+
+	heap := node.children.heap
+	c.heap("queue "+queue.name, heap)
+	c.expect("lanes", 0, "the number of children", int64(node.children.n), int64(len(children)))
+	c.expect("lanes", 0, "the number of open children", int64(len(heap)), int64(openChildren))
+	c.expect("lanes", 0, "the number of tasks below a node", int64(node.count), int64(tasks))
+
+	shouldBeOpen := openChildren > 0 && !closed
+	if (node.place != 0) != shouldBeOpen {
+		c.report("lanes", 0, "a node of queue %s has a wrong open flag", queue.name)
+	}
+	if openChildren > 0 && tree.at(heap[0]).order != node.order {
+		c.report("lanes", 0, "a node of queue %s has order %d, and its first child %d",
+			queue.name, node.order, tree.at(heap[0]).order)
 	}
 }
 
-// lane checks a lane and its tasks.
-func (c *checker) lane(q *queue, class, share, lane uint32) int64 {
+// lane checks a lane and its tasks, and returns the number of those tasks.
+func (c *checker) lane(queue *queue, class, share, lane uint32) int64 {
 	m := c.m
-	l := m.tree.at(lane)
-	if l.children != nil || l.parent != share || int(l.key&^heldLane) >= m.singletons.top() {
-		c.report("lanes", 0, "a lane of queue %s is inconsistent", q.name)
+	node := m.tree.at(lane)
+	singletonNumber := int(node.key &^ heldLane)
+	if node.children != nil || node.parent != share || singletonNumber >= m.singletons.top() {
+		c.report("lanes", 0, "a lane of queue %s is inconsistent", queue.name)
 		return 0
 	}
-	g := m.singletons.of(l)
-	tasks := int64(0)
-	previous := slot(0)
-	for s := l.head; s != 0 && tasks <= int64(l.count); previous, s = s, m.tasks.at(s).next {
-		tasks++
-		r := m.tasks.at(s)
-		if r.prev != previous || (previous != 0 && m.tasks.at(previous).order >= r.order) {
-			c.report("lanes", r.id, "it is out of order in its lane")
-		}
-		if !c.belongs(q, class, share, lane, r) {
-			c.report("lanes", r.id, "it is in a lane that it doesn't belong to")
-		}
-	}
-	c.expect("lanes", 0, "the number of tasks of a lane of queue "+q.name, int64(l.count), tasks)
+
+	tasks, last := c.laneTasks(queue, class, share, lane)
+	c.expect("lanes", 0, "the number of tasks of a lane of queue "+queue.name,
+		int64(node.count), tasks)
+
+	isOpen := node.place != 0
 	switch {
-	case l.tail != previous || l.head == 0:
-		c.report("lanes", 0, "a lane of queue %s has a wrong tail", q.name)
-	case l.place != 0 && l.order != m.tasks.at(l.head).order:
-		c.report("lanes", 0, "a lane of queue %s has order %d, and its first task %d", q.name, l.order, m.tasks.at(l.head).order)
+	case node.tail != last || node.head == 0:
+		c.report("lanes", 0, "a lane of queue %s has a wrong tail", queue.name)
+	case isOpen && node.order != m.tasks.at(node.head).order:
+		c.report("lanes", 0, "a lane of queue %s has order %d, and its first task %d",
+			queue.name, node.order, m.tasks.at(node.head).order)
 	}
-	if (l.place != 0) != (l.head != 0 && (g == nil || g.admits(l))) {
-		c.report("lanes", 0, "a lane of queue %s has a wrong open flag", q.name)
+
+	singleton := m.singletons.of(node)
+	shouldBeOpen := node.head != 0 && (singleton == nil || singleton.admits(node))
+	if isOpen != shouldBeOpen {
+		c.report("lanes", 0, "a lane of queue %s has a wrong open flag", queue.name)
 	}
-	if g != nil && (int(l.index) >= len(g.lanes) || g.lanes[l.index] != lane) {
-		c.report("lanes", 0, "singleton key %q of queue %s does not list one of its lanes", g.at.key, q.name)
+	if singleton == nil {
+		return tasks
+	}
+	if int(node.index) >= len(singleton.lanes) || singleton.lanes[node.index] != lane {
+		c.report("lanes", 0, "singleton key %q of queue %s does not list one of its lanes",
+			singleton.at.key, queue.name)
 	}
 	return tasks
 }
 
-// belongs reports whether a task is in the lane where dispatch would look for it.
-func (c *checker) belongs(q *queue, class, share, lane uint32, r *record) bool {
+// laneTasks checks the list of a lane's tasks, and returns its length and its last task.
+func (c *checker) laneTasks(queue *queue, class, share, lane uint32) (tasks int64, last slot) {
 	m := c.m
-	n := m.tree.at(class)
-	s := m.tasks.shape(r)
-	f := m.keysOf(r)
-	t := m.fairKeys.get(m.tree.at(share).key)
-	g := m.singletons.of(m.tree.at(lane))
-	single := ""
-	if g != nil {
-		single = g.at.key
+	node := m.tree.at(lane)
+	// The bound on tasks ends the walk even if the list has a cycle.
+	for slot := node.head; slot != 0 && tasks <= int64(node.count); {
+		rec := m.tasks.at(slot)
+		tasks++
+		inOrder := last == 0 || m.tasks.at(last).order < rec.order
+		if rec.prev != last || !inOrder {
+			c.report("lanes", rec.id, "it is out of order in its lane")
+		}
+		if !c.belongs(queue, class, share, lane, rec) {
+			c.report("lanes", rec.id, "it is in a lane that it doesn't belong to")
+		}
+		last = slot
+		slot = rec.next
 	}
-	return r.state == Pending && r.owner == lane && s.queue == q.number && s.kind == n.index && s.priority == n.priority &&
-		n.risk == m.tasks.riskOf(r) && t.at == queueKey{q.number, f.fairKey} && single == f.singleton && m.tree.at(lane).key == g.laneKey(r) &&
-		m.stages.all[n.key].key.requirement == f.requirement && m.stages.all[n.key].key.begun == isBegun(r.order)
+	return tasks, last
+}
+
+// belongs reports whether a task is in the lane where dispatch would look for it.
+func (c *checker) belongs(queue *queue, class, share, lane uint32, rec *record) bool {
+	m := c.m
+	shape := m.tasks.shape(rec)
+	keys := m.keysOf(rec)
+	if rec.state != Pending || rec.owner != lane || shape.queue != queue.number {
+		return false
+	}
+
+	classNode := m.tree.at(class)
+	inClass := classNode.index == shape.kind &&
+		classNode.priority == shape.priority &&
+		classNode.risk == m.tasks.riskOf(rec)
+	if !inClass {
+		return false
+	}
+
+	fairKey := m.fairKeys.get(m.tree.at(share).key)
+	if fairKey.at != (queueKey{queue.number, keys.fairKey}) {
+		return false
+	}
+
+	laneNode := m.tree.at(lane)
+	singleton := m.singletons.of(laneNode)
+	singletonKey := ""
+	if singleton != nil {
+		singletonKey = singleton.at.key
+	}
+	if singletonKey != keys.singleton || laneNode.key != singleton.laneKey(rec) {
+		return false
+	}
+
+	stage := m.stages.all[classNode.key]
+	return stage.key.requirement == keys.requirement && stage.key.begun == isBegun(rec.order)
 }
 
 // fairKeys checks the counts of the fair keys.
 func (c *checker) fairKeys() {
 	m := c.m
-	pending := map[queueKey]int64{}
-	running := map[queueKey]int64{}
-	c.each(func(_ slot, r *record) {
-		key := queueKey{m.tasks.shape(r).queue, m.keysOf(r).fairKey}
-		switch {
-		case r.state == Pending:
-			pending[key]++
-		case r.state == Running && key.key != "":
-			running[key]++
-		}
-	})
-	active := map[uint32]int64{}
+	pending, running := c.countByFairKey()
+	activeByQueue := map[uint32]int64{} // keys with pending tasks
 	known := 0
-	for t := range m.fairKeys.each {
+	for key := range m.fairKeys.each {
 		known++
-		part := "fair key " + t.at.key + " of queue " + m.queues[t.at.queue].name
-		c.expect(part, 0, "the number of pending tasks", int64(t.pending), pending[t.at])
-		c.expect(part, 0, "the number of running tasks", int64(t.running), running[t.at])
-		if t.pending > 0 {
-			active[t.at.queue]++
+		if key.pending > 0 {
+			activeByQueue[key.at.queue]++
 		}
-		if m.fairKeys.byKey[t.at] != t.number || m.fairKeys.byStored[t.stored] != t.number {
-			c.report(part, 0, "it isn't found by its key")
-		}
-		if t.pending == 0 && (t.turn != 0 || t.used != 0) {
-			c.report(part, 0, "it has a turn but no pending tasks")
-		}
-		delete(pending, t.at)
-		delete(running, t.at)
+		c.fairKey(key, pending[key.at], running[key.at])
+
+		// This leaves the keys that have tasks but no record.
+		delete(pending, key.at)
+		delete(running, key.at)
 	}
 	c.expect("fair keys", 0, "the number of keys", int64(len(m.fairKeys.byKey)), int64(known))
-	c.expect("fair keys", 0, "the number of keys with tasks that aren't known", 0, int64(len(pending)+len(running)))
+	c.expect("fair keys", 0, "the number of keys with tasks that aren't known",
+		0, int64(len(pending)+len(running)))
+
 	listed := 0
-	for q := range m.allQueues() {
-		c.expect("queue "+q.name, 0, "the number of fair keys with pending tasks", int64(q.activeKeys), active[q.number])
-		for t := range m.fairKeys.of(q) {
+	for queue := range m.allQueues() {
+		c.expect("queue "+queue.name, 0, "the number of fair keys with pending tasks",
+			int64(queue.activeKeys), activeByQueue[queue.number])
+		for key := range m.fairKeys.of(queue) {
 			listed++
-			c.expect("fair key "+t.at.key, 0, "its queue", int64(t.at.queue), int64(q.number))
+			c.expect("fair key "+key.at.key, 0, "its queue", int64(key.at.queue), int64(queue.number))
 		}
 	}
 	c.expect("fair keys", 0, "the number of keys that their queues know", int64(listed), int64(known))
+
 	c.standings()
-	checkHashes(c, "fair keys", &c.m.fairKeys.hashes, c.m.fairKeys.each)
+	checkHashes(c, "fair keys", &m.fairKeys.hashes, m.fairKeys.each)
+}
+
+// countByFairKey recounts the tasks of each fair key. Like fairKey.running, it omits the running
+// tasks that have no key.
+func (c *checker) countByFairKey() (pending, running map[queueKey]int64) {
+	pending = map[queueKey]int64{}
+	running = map[queueKey]int64{}
+	c.each(func(_ slot, rec *record) {
+		key := queueKey{c.m.tasks.shape(rec).queue, c.m.keysOf(rec).fairKey}
+		switch {
+		case rec.state == Pending:
+			pending[key]++
+		case rec.state == Running && key.key != "":
+			running[key]++
+		}
+	})
+	return pending, running
+}
+
+// fairKey checks one fair key against the recounted numbers of its tasks.
+func (c *checker) fairKey(key *fairKey, pending, running int64) {
+	table := &c.m.fairKeys
+	part := "fair key " + key.at.key + " of queue " + c.m.queues[key.at.queue].name
+	c.expect(part, 0, "the number of pending tasks", int64(key.pending), pending)
+	c.expect(part, 0, "the number of running tasks", int64(key.running), running)
+
+	if table.byKey[key.at] != key.number || table.byStored[key.stored] != key.number {
+		c.report(part, 0, "it isn't found by its key")
+	}
+	if key.pending == 0 && (key.turn != 0 || key.used != 0) {
+		c.report(part, 0, "it has a turn but no pending tasks")
+	}
+}
+
+// singletonRecount has the fields of singleton, recomputed from the tasks for each key.
+type singletonRecount struct {
+	running map[queueKey]int64
+	holder  map[queueKey]ID
+	ordered map[queueKey]int64
+	next    map[queueKey]int64
 }
 
 // singletons checks each singleton key's running count and, for ordered keys, which task is next.
 func (c *checker) singletons() {
 	m := c.m
-	running := map[queueKey]int64{}
-	ordered := map[queueKey]int64{}
-	next := map[queueKey]int64{}
-	holders := map[queueKey]ID{}
-	c.each(func(_ slot, r *record) {
-		key := queueKey{m.tasks.shape(r).queue, m.keysOf(r).singleton}
-		switch {
-		case key.key == "":
-			return
-		case r.state == Running:
-			running[key]++
+	counted := c.countSingletons()
+	for number := range m.singletons.top() {
+		singleton := m.singletons.get(uint32(number))
+		if singleton == nil {
+			continue
 		}
-		if r.flags&flagHoldsSingleton != 0 {
-			if r.flags&flagOrdered == 0 || r.state == DeadLetter || holders[key] != 0 {
-				c.report("singleton keys", r.id, "it wrongly holds key %q of queue %s", key.key, m.queueOf(r).name)
+		key := singleton.at
+		part := "singleton key " + key.key + " of queue " + m.queues[key.queue].name
+		c.expect(part, 0, "the number of running tasks",
+			int64(singleton.running), counted.running[key])
+		c.expect(part, 0, "the number of pending tasks that keep the order",
+			int64(singleton.ordered), counted.ordered[key])
+
+		wrongNext := singleton.ordered > 0 && singleton.next != counted.next[key]
+		if singleton.holder != counted.holder[key] || wrongNext {
+			c.report(part, singleton.holder, "it is another task's turn")
+		}
+		if m.singletons.byKey[key] != singleton.number {
+			c.report(part, 0, "it isn't found by its key")
+		}
+
+		// This leaves the keys that are in use but have no record.
+		delete(counted.running, key)
+		delete(counted.holder, key)
+	}
+
+	c.expect("singleton keys", 0, "the number of keys with running tasks that aren't known",
+		0, int64(len(counted.running)+len(counted.holder)))
+}
+
+// countSingletons recounts the singleton keys, and reports the tasks that must not hold theirs.
+func (c *checker) countSingletons() singletonRecount {
+	m := c.m
+	counted := singletonRecount{
+		running: map[queueKey]int64{},
+		holder:  map[queueKey]ID{},
+		ordered: map[queueKey]int64{},
+		next:    map[queueKey]int64{},
+	}
+	c.each(func(_ slot, rec *record) {
+		key := queueKey{m.tasks.shape(rec).queue, m.keysOf(rec).singleton}
+		if key.key == "" {
+			return
+		}
+		if rec.state == Running {
+			counted.running[key]++
+		}
+
+		isOrdered := rec.flags&flagOrdered != 0
+		switch {
+		case rec.flags&flagHoldsSingleton != 0:
+			if !isOrdered || rec.state == DeadLetter || counted.holder[key] != 0 {
+				c.report("singleton keys", rec.id, "it wrongly holds key %q of queue %s",
+					key.key, m.queueOf(rec).name)
 			}
-			holders[key] = r.id
-		} else if r.state == Pending {
-			ordered[key] += int64(b2i(r.flags&flagOrdered != 0))
-			if first, seen := next[key]; !seen || readyOrder(r.order) < first {
-				next[key] = readyOrder(r.order)
+			counted.holder[key] = rec.id
+		case rec.state == Pending:
+			counted.ordered[key] += int64(b2i(isOrdered))
+			order := readyOrder(rec.order)
+			if lowest, seen := counted.next[key]; !seen || order < lowest {
+				counted.next[key] = order
 			}
 		}
 	})
-	for i := range m.singletons.top() {
-		g := m.singletons.get(uint32(i))
-		if g == nil {
-			continue
-		}
-		part := "singleton key " + g.at.key + " of queue " + m.queues[g.at.queue].name
-		c.expect(part, 0, "the number of running tasks", int64(g.running), running[g.at])
-		c.expect(part, 0, "the number of pending tasks that keep the order", int64(g.ordered), ordered[g.at])
-		if g.holder != holders[g.at] || (g.ordered > 0 && g.next != next[g.at]) {
-			c.report(part, g.holder, "it is another task's turn")
-		}
-		if m.singletons.byKey[g.at] != g.number {
-			c.report(part, 0, "it isn't found by its key")
-		}
-		delete(running, g.at)
-		delete(holders, g.at)
-	}
-	c.expect("singleton keys", 0, "the number of keys with running tasks that aren't known", 0, int64(len(running)+len(holders)))
+	return counted
 }

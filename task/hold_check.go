@@ -2,76 +2,131 @@ package task
 
 import "maps"
 
+// This file has the checks (check.go) of holds, which keep some of a queue's tasks from being
+// leased (hold.go). It also checks the memory of controls: the holds, key limits and breakers that a
+// queue is charged for (control.go).
+
+// controlRecount has the recounted totals of the controls of all queues.
+type controlRecount struct {
+	holds          int
+	endingHolds    int // holds that have an end time
+	controlledKeys int // fair keys that are held or have their own limits
+	bytes          int
+}
+
 // holds checks the marks that holds leave in the ready tree, and the counts of held tasks and of
 // controls.
 func (c *checker) holds() {
 	m := c.m
 	heldTasks := map[*queue]int64{}
-	withKey := map[*queue]int64{}
-	c.each(func(_ slot, r *record) {
-		_, held := m.HoldOn(r.id)
-		heldTasks[m.queueOf(r)] += int64(b2i(held && r.state == Pending))
-		withKey[m.queueOf(r)] += int64(b2i(r.state == Running && m.keysOf(r).fairKey != ""))
+	runningWithKey := map[*queue]int64{}
+	c.each(func(_ slot, rec *record) {
+		queue := m.queueOf(rec)
+		if _, held := m.HoldOn(rec.id); held && rec.state == Pending {
+			heldTasks[queue]++
+		}
+		if rec.state == Running && m.keysOf(rec).fairKey != "" {
+			runningWithKey[queue]++
+		}
 	})
-	var holds, ending, bytes, controlled int
-	for q := range m.allQueues() {
-		part := "queue " + q.name
-		size := q.breakers.bytes
-		kinds := 0
-		for h := range q.holds.from(HoldTarget{}) {
-			holds++
-			ending += b2i(h.Until != 0)
-			size += h.footprint()
-			kinds += b2i(h.Target.Scope == HoldKind)
-			if m.holds.byStored[h.stored] != h || (h.place != 0) != (h.Until != 0) {
-				c.report(part, 0, "the hold on %q is not indexed correctly", h.Target.Name)
-			}
+
+	var total controlRecount
+	for queue := range m.allQueues() {
+		heldKinds, holdBytes := c.holdsOf(queue, &total)
+		limitBytes := c.controlledKeysOf(queue, &total)
+		for _, class := range queue.classes {
+			c.heldClass(queue, class)
 		}
-		for t := range m.fairKeys.of(q) {
-			controlled += b2i(t.held || t.own != nil)
-			size += b2i(t.own != nil) * limitedKeyFootprint(t.at.key)
-			if t.held != (q.holds.get(HoldTarget{HoldKey, t.at.key}) != nil) || (t.own != nil) != (q.limitedKeys.get(t.at.key) == t) {
-				c.report(part, 0, "fair key %q has a wrong mark for its hold or limits", t.at.key)
-			}
-		}
-		for _, class := range q.classes {
-			c.heldClass(q, class)
-		}
-		bytes += size
-		c.expect(part, 0, "the number of held tasks", int64(q.heldCount()), heldTasks[q])
-		c.expect(part, 0, "the number of held kinds", int64(q.heldKinds), int64(kinds))
-		c.expect(part, 0, "the number of running tasks with a fair key", int64(q.runningWithKey), withKey[q])
-		c.expect(part, 0, "the memory of holds and key limits", int64(q.controlBytes), int64(size))
+		bytes := queue.breakers.bytes + holdBytes + limitBytes
+		total.bytes += bytes
+
+		part := "queue " + queue.name
+		c.expect(part, 0, "the number of held tasks", int64(queue.heldCount()), heldTasks[queue])
+		c.expect(part, 0, "the number of held kinds", int64(queue.heldKinds), int64(heldKinds))
+		c.expect(part, 0, "the number of running tasks with a fair key",
+			int64(queue.runningWithKey), runningWithKey[queue])
+		c.expect(part, 0, "the memory of holds and key limits",
+			int64(queue.controlBytes), int64(bytes))
 	}
+
 	checkHashes(c, "holds", &m.holds.hashes, maps.Values(m.holds.byStored))
-	c.expect("holds", 0, "the number of holds", int64(len(m.holds.byStored)), int64(holds))
-	c.expect("holds", 0, "the number of holds that end", int64(len(m.holds.ending)), int64(ending))
-	c.expect("holds", 0, "the number of fair keys with controls", int64(m.fairKeys.controlled), int64(controlled))
-	c.expect("holds", 0, "the memory of holds and key limits", int64(m.controlBytes), int64(bytes))
+	c.expect("holds", 0, "the number of holds", int64(len(m.holds.byStored)), int64(total.holds))
+	c.expect("holds", 0, "the number of holds that end",
+		int64(len(m.holds.ending)), int64(total.endingHolds))
+	c.expect("holds", 0, "the number of fair keys with controls",
+		int64(m.fairKeys.controlled), int64(total.controlledKeys))
+	c.expect("holds", 0, "the memory of holds and key limits",
+		int64(m.controlBytes), int64(total.bytes))
+}
+
+// holdsOf checks the holds of a queue and counts them in total. It returns the number of held kinds
+// and the memory of the holds.
+func (c *checker) holdsOf(queue *queue, total *controlRecount) (heldKinds, bytes int) {
+	for hold := range queue.holds.from(HoldTarget{}) {
+		hasEnd := hold.Until != 0
+		total.holds++
+		total.endingHolds += b2i(hasEnd)
+		heldKinds += b2i(hold.Target.Scope == HoldKind)
+		bytes += hold.footprint()
+
+		inHeap := hold.place != 0
+		if c.m.holds.byStored[hold.stored] != hold || inHeap != hasEnd {
+			c.report("queue "+queue.name, 0, "the hold on %q is not indexed correctly",
+				hold.Target.Name)
+		}
+	}
+	return heldKinds, bytes
+}
+
+// controlledKeysOf checks the marks of a queue's fair keys, and counts those with controls in total.
+// It returns the memory of the keys' own limits.
+func (c *checker) controlledKeysOf(queue *queue, total *controlRecount) (bytes int) {
+	for key := range c.m.fairKeys.of(queue) {
+		name := key.at.key
+		hasLimits := key.own != nil
+		total.controlledKeys += b2i(key.held || hasLimits)
+		if hasLimits {
+			bytes += limitedKeyFootprint(name)
+		}
+
+		hasHold := queue.holds.get(HoldTarget{HoldKey, name}) != nil
+		listedAsLimited := queue.limitedKeys.get(name) == key
+		if key.held != hasHold || hasLimits != listedAsLimited {
+			c.report("queue "+queue.name, 0,
+				"fair key %q has a wrong mark for its hold or limits", name)
+		}
+	}
+	return bytes
 }
 
 // heldClass checks the mark of a class, and the numbers of tasks that it and its shares keep.
-func (c *checker) heldClass(q *queue, class uint32) {
-	t := &c.m.tree
-	n := t.at(class)
+func (c *checker) heldClass(queue *queue, class uint32) {
+	tree := &c.m.tree
+	classNode := tree.at(class)
+	if classNode.children == nil {
+		return // reported by lanes
+	}
+	if classNode.held != queue.isKindHeld(c.m, classNode.index) {
+		c.report("lanes", 0, "a class of queue %s has a wrong held flag", queue.name)
+	}
+
 	unheld := int64(0)
-	if n.children == nil { // reported by lanes
-		return
-	}
-	if n.held != q.isKindHeld(c.m, n.index) {
-		c.report("lanes", 0, "a class of queue %s has a wrong held flag", q.name)
-	}
-	for _, share := range t.children(class) {
-		s := t.at(share)
+	for _, share := range tree.children(class) {
+		shareNode := tree.at(share)
+		key := c.fairKeyOfShare(shareNode)
+		if shareNode.children == nil || key == nil {
+			continue // reported by lanes
+		}
+
 		tasks := int64(0)
-		if s.children == nil || int(s.key) >= c.m.fairKeys.top() || c.m.fairKeys.get(s.key) == nil {
-			continue
+		for _, lane := range tree.children(share) {
+			tasks += int64(tree.at(lane).count)
 		}
-		for _, lane := range t.children(share) {
-			tasks += int64(t.at(lane).count)
+		c.expect("lanes", 0, "the number of tasks of a share", int64(shareNode.children.tasks), tasks)
+		if !key.held {
+			unheld += tasks
 		}
-		c.expect("lanes", 0, "the number of tasks of a share", int64(s.children.tasks), tasks)
-		unheld += tasks * int64(b2i(!c.m.fairKeys.get(s.key).held))
 	}
-	c.expect("lanes", 0, "the number of tasks of a class whose keys are not held", int64(n.children.tasks), unheld)
+	c.expect("lanes", 0, "the number of tasks of a class whose keys are not held",
+		int64(classNode.children.tasks), unheld)
 }
