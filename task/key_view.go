@@ -7,17 +7,31 @@ import (
 	"strings"
 )
 
+// This file has the read API for holds (hold.go), which keep tasks from being leased, and for fair
+// keys, which group the tasks of a queue, for example by customer. The results are copies.
+
 // HoldOn returns the hold that covers a pending, scheduled or blocked task. If several do, it
 // returns the one that ends last.
 func (m *Machine) HoldOn(id ID) (last ActiveHold, held bool) {
-	s := m.index.get(id)
-	if s == 0 || !waits(m.tasks.at(s).state) {
-		return last, false
+	slot := m.index.get(id)
+	if slot == 0 || !waits(m.tasks.at(slot).state) {
+		return ActiveHold{}, false
 	}
-	r := m.tasks.at(s)
-	for _, target := range [...]HoldTarget{{HoldKey, m.keysOf(r).fairKey}, {HoldKind, m.kindOf(r)}, {Scope: HoldQueue}} {
-		if h := m.queueOf(r).holds.get(target); h != nil && (!held || h.end() > last.end()) {
-			last = h.ActiveHold
+
+	rec := m.tasks.at(slot)
+	queue := m.queueOf(rec)
+	targets := [...]HoldTarget{
+		{Scope: HoldKey, Name: m.keysOf(rec).fairKey},
+		{Scope: HoldKind, Name: m.kindOf(rec)},
+		{Scope: HoldQueue},
+	}
+	for _, target := range targets {
+		hold := queue.holds.get(target)
+		if hold == nil {
+			continue
+		}
+		if !held || hold.end() > last.end() {
+			last = hold.ActiveHold
 			held = true
 		}
 	}
@@ -26,24 +40,30 @@ func (m *Machine) HoldOn(id ID) (last ActiveHold, held bool) {
 
 // HoldOf returns the hold on a target.
 func (m *Machine) HoldOf(queue string, target HoldTarget) (ActiveHold, bool) {
-	if q := m.queueNames[queue]; q != nil {
-		if h := q.holds.get(target); h != nil {
-			return h.ActiveHold, true
-		}
+	q := m.queueNames[queue]
+	if q == nil {
+		return ActiveHold{}, false
 	}
-	return ActiveHold{}, false
+	hold := q.holds.get(target)
+	if hold == nil {
+		return ActiveHold{}, false
+	}
+	return hold.ActiveHold, true
 }
 
 // QueueHolds returns the hold on a whole queue, and then those on its kinds by name.
 func (m *Machine) QueueHolds(queue string) (list []ActiveHold) {
-	if h, ok := m.HoldOf(queue, HoldTarget{Scope: HoldQueue}); ok {
-		list = append(list, h)
+	q := m.queueNames[queue]
+	if q == nil {
+		return nil
 	}
-	if q := m.queueNames[queue]; q != nil {
-		for h := range q.holds.from(HoldTarget{Scope: HoldKind}) {
-			if h.Target.Scope == HoldKind {
-				list = append(list, h.ActiveHold)
-			}
+
+	if hold := q.holds.get(HoldTarget{Scope: HoldQueue}); hold != nil {
+		list = append(list, hold.ActiveHold)
+	}
+	for hold := range q.holds.from(HoldTarget{Scope: HoldKind}) {
+		if hold.Target.Scope == HoldKind {
+			list = append(list, hold.ActiveHold)
 		}
 	}
 	return list
@@ -74,49 +94,56 @@ func (m *Machine) FairKey(queue, key string) FairKey {
 	return FairKey{Key: key}
 }
 
-func (m *Machine) keyView(q *queue, key string) FairKey {
-	t := m.fairKeys.get(m.fairKeys.byKey[queueKey{q.number, key}])
-	v := FairKey{Key: key, Limits: t.ownLimits()}
-	if t != nil {
-		v.Pending = uint64(t.pending)
-		v.Running = uint64(t.running)
+// keyView copies the counts and controls of a fair key, which need not have a record.
+func (m *Machine) keyView(queue *queue, name string) FairKey {
+	number := m.fairKeys.byKey[queueKey{queue.number, name}]
+	key := m.fairKeys.get(number)
+	view := FairKey{Key: name, Limits: key.ownLimits()}
+	if key != nil {
+		view.Pending = uint64(key.pending)
+		view.Running = uint64(key.running)
 	}
-	if key == "" {
-		v.Running = q.runningWithoutKey()
+	if name == "" { // fairKey.running is not maintained for the empty key
+		view.Running = queue.runningWithoutKey()
 	}
-	if h := q.holds.get(HoldTarget{HoldKey, key}); h != nil {
-		v.Hold = new(h.ActiveHold)
+
+	if hold := queue.holds.get(HoldTarget{HoldKey, name}); hold != nil {
+		view.Hold = new(hold.ActiveHold)
 	}
-	if breaker := q.openBreaker(BreakerKey, key); breaker != nil {
-		v.Breaker = new(breaker.view(q))
+	if breaker := queue.openBreaker(BreakerKey, name); breaker != nil {
+		view.Breaker = new(breaker.view(queue))
 	}
-	return v
+	return view
 }
 
 func (q *queue) runningWithoutKey() uint64 { return q.live[Running] - uint64(q.runningWithKey) }
 
 // HeldKeys returns up to limit held keys of a queue by name, starting at from.
 func (m *Machine) HeldKeys(queue, from string, limit int) (list []FairKey) {
-	if q := m.queueNames[queue]; q != nil {
-		for h := range q.holds.from(HoldTarget{HoldKey, from}) {
-			if h.Target.Scope != HoldKey || len(list) >= limit {
-				break
-			}
-			list = append(list, m.keyView(q, h.Target.Name))
+	q := m.queueNames[queue]
+	if q == nil {
+		return nil
+	}
+	for hold := range q.holds.from(HoldTarget{HoldKey, from}) {
+		if hold.Target.Scope != HoldKey || len(list) >= limit {
+			break
 		}
+		list = append(list, m.keyView(q, hold.Target.Name))
 	}
 	return list
 }
 
 // LimitedKeys is like HeldKeys for the keys that have their own limits.
 func (m *Machine) LimitedKeys(queue, from string, limit int) (list []FairKey) {
-	if q := m.queueNames[queue]; q != nil {
-		for t := range q.limitedKeys.from(from) {
-			if len(list) >= limit {
-				break
-			}
-			list = append(list, m.keyView(q, t.at.key))
+	q := m.queueNames[queue]
+	if q == nil {
+		return nil
+	}
+	for key := range q.limitedKeys.from(from) {
+		if len(list) >= limit {
+			break
 		}
+		list = append(list, m.keyView(q, key.at.key))
 	}
 	return list
 }
@@ -128,40 +155,52 @@ const maxKeysSeen = 16_384
 // of pending tasks and then by name. If from is not nil, the list starts at its position.
 // approximate reports that some keys were skipped, none of which has twice as many pending tasks as
 // the last one in the list.
-func (m *Machine) BusiestKeys(queue string, from *FairKey, limit int) (list []FairKey, approximate bool) {
+func (m *Machine) BusiestKeys(
+	queue string, from *FairKey, limit int,
+) (list []FairKey, approximate bool) {
 	q := m.queueNames[queue]
 	if q == nil {
 		return nil, false
 	}
-	start := &fairKey{pending: math.MaxUint32}
+	start := &fairKey{pending: math.MaxUint32} // sorts before every key
 	if from != nil {
 		start.pending = uint32(min(from.Pending, math.MaxUint32))
 		start.at.key = from.Key
 	}
+
+	// The queue lists its keys by size class, a power of two of pending tasks. A class is unsorted,
+	// so all its keys are candidates, but smaller classes are needed only until there are enough.
 	var found []*fairKey
 	for size := start.size(); size >= 0 && len(found) < limit; size-- {
-		n := q.keysBySize[size]
-		for left := maxKeysSeen; n != 0 && left > 0; left-- {
-			t := m.fairKeys.get(n)
-			n = t.next
-			if t.isListed(q) && busierFirst(t, start) >= 0 {
-				found = append(found, t)
+		next := q.keysBySize[size]
+		for seen := 0; next != 0 && seen < maxKeysSeen; seen++ {
+			key := m.fairKeys.get(next)
+			next = key.next
+			if key.isListed(q) && busierFirst(key, start) >= 0 {
+				found = append(found, key)
 			}
 		}
-		approximate = approximate || n != 0
+		approximate = approximate || next != 0
 	}
+
 	slices.SortFunc(found, busierFirst)
-	for _, t := range found[:min(len(found), max(limit, 0))] {
-		list = append(list, m.keyView(q, t.at.key))
+	count := min(len(found), max(limit, 0))
+	for _, key := range found[:count] {
+		list = append(list, m.keyView(q, key.at.key))
 	}
 	return list, approximate
 }
 
-func (t *fairKey) isListed(q *queue) bool {
-	hasTasks := t.pending > 0 || t.running > 0 || (t.at.key == "" && q.runningWithoutKey() > 0)
-	return hasTasks || t.held || t.own != nil || q.openBreaker(BreakerKey, t.at.key) != nil
+// isListed reports whether the key has tasks, a hold, its own limits or an open breaker.
+func (t *fairKey) isListed(queue *queue) bool {
+	running := t.running > 0 || (t.at.key == "" && queue.runningWithoutKey() > 0)
+	if t.pending > 0 || running {
+		return true
+	}
+	return t.held || t.own != nil || queue.openBreaker(BreakerKey, t.at.key) != nil
 }
 
+// busierFirst orders keys by descending number of pending tasks, and then by name.
 func busierFirst(a, b *fairKey) int {
 	if a.pending != b.pending {
 		return cmp.Compare(b.pending, a.pending)

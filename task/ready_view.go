@@ -1,5 +1,13 @@
 package task
 
+// This file has the read API of the ready tree (ready_tree.go), which groups a queue's pending tasks
+// into classes by kind and priority, shares by fair key and lanes by singleton key. It answers three
+// questions, without changing the tree:
+//
+//   - Position: how many tasks will be leased before this one?
+//   - Hold: what keeps this task from being leased?
+//   - Demand: how many tasks of this queue could start, given enough workers?
+
 // Place is the position of a pending task in its queue.
 type Place struct {
 	// Ahead is the number of pending tasks with the same fair key that will be leased first,
@@ -13,88 +21,123 @@ type Place struct {
 
 // Position returns the place of a pending task, or false if the task is not pending.
 func (m *Machine) Position(id ID, bound int) (Place, bool) {
-	s := m.index.get(id)
-	if s == 0 || m.tasks.at(s).state != Pending {
+	slot := m.index.get(id)
+	if slot == 0 || m.tasks.at(slot).state != Pending {
 		return Place{}, false
 	}
-	r := m.tasks.at(s)
-	q := m.queueOf(r)
-	p := Place{Keys: q.activeKeys}
-	t := m.fairKeys.get(m.tree.at(m.tree.at(r.owner).parent).key)
-	age := m.agesInKey(q, t)
-	for _, share := range t.shares {
+	rec := m.tasks.at(slot)
+	queue := m.queueOf(rec)
+	key := m.fairKeyOfPending(rec)
+	ageOf := m.agesInKey(queue, key)
+
+	place := Place{Keys: queue.activeKeys}
+	for _, share := range key.shares {
 		m.tree.each(share, func(lane uint32) bool {
-			p.Ahead += m.aheadInLane(q, lane, r, age, bound-p.Ahead)
-			return p.Ahead < bound
+			place.Ahead += m.aheadInLane(queue, lane, rec, ageOf, bound-place.Ahead)
+			return place.Ahead < bound
 		})
 	}
-	return p, true
+	return place, true
+}
+
+// fairKeyOfPending returns the fair key of a pending task.
+func (m *Machine) fairKeyOfPending(rec *record) *fairKey {
+	lane := m.tree.at(rec.owner)
+	share := m.tree.at(lane.parent)
+	return m.fairKeys.get(share.key)
 }
 
 // agesInKey returns a function that gives the age with which a task of a fair key competes with
-// other priorities. As in bestLane, a begun task is at least as old as the tasks that it has
-// overtaken.
-func (m *Machine) agesInKey(q *queue, t *fairKey) func(*record) Duration {
-	var overtaken [priorities]Duration
-	for _, share := range t.shares {
-		if n := m.tree.at(share); len(n.children.heap) > 0 && !isBegun(n.order) {
-			p := m.tree.at(n.parent).priority
-			overtaken[p] = max(overtaken[p], m.ageOfFirst(q, share))
+// other priorities. As in bestLane, a begun task (begun_first.go) is at least as old as the tasks
+// that it has overtaken.
+func (m *Machine) agesInKey(queue *queue, key *fairKey) func(*record) Duration {
+	var overtaken [priorities]Duration // by priority, the highest age of a first task not begun
+	for _, share := range key.shares {
+		node := m.tree.at(share)
+		if len(node.children.heap) == 0 || isBegun(node.order) {
+			continue
 		}
+		priority := m.tree.at(node.parent).priority
+		overtaken[priority] = max(overtaken[priority], m.ageOfFirst(queue, share))
 	}
-	return func(r *record) Duration {
-		if isBegun(r.order) {
-			return max(m.age(q, r), overtaken[m.tasks.shape(r).priority])
+
+	return func(rec *record) Duration {
+		age := m.age(queue, rec)
+		if isBegun(rec.order) {
+			return max(age, overtaken[m.tasks.shape(rec).priority])
 		}
-		return m.age(q, r)
+		return age
 	}
 }
 
-// aheadInLane counts the tasks of a lane that will be leased before r, up to bound.
-func (m *Machine) aheadInLane(q *queue, lane uint32, r *record, age func(*record) Duration, bound int) (n int) {
-	priority := m.tasks.shape(r).priority
-	first := m.tasks.shape(m.tasks.at(m.tree.at(lane).head)).priority
-	if q.settings.PriorityAging == 0 && first != priority {
-		if first < priority {
+// aheadInLane counts the tasks of a lane that will be leased before rec, up to bound.
+func (m *Machine) aheadInLane(
+	queue *queue, lane uint32, rec *record, ageOf func(*record) Duration, bound int,
+) (ahead int) {
+	node := m.tree.at(lane)
+	priority := m.tasks.shape(rec).priority
+	lanePriority := m.tasks.shape(m.tasks.at(node.head)).priority
+
+	// Without aging, another priority is either all ahead or all behind.
+	if queue.settings.PriorityAging == 0 && lanePriority != priority {
+		if lanePriority < priority {
 			return 0
 		}
-		return min(int(m.tree.at(lane).count), bound)
+		return min(int(node.count), bound)
 	}
-	for s := m.tree.at(lane).head; s != 0 && n < bound; n++ {
-		o := m.tasks.at(s)
-		if p := m.tasks.shape(o).priority; p == priority {
-			if leaseOrder(o.order) >= leaseOrder(r.order) {
-				return n
-			}
-		} else if age(o) < age(r) || (age(o) == age(r) && p < priority) {
-			return n
+
+	for slot := node.head; slot != 0 && ahead < bound; ahead++ {
+		other := m.tasks.at(slot)
+		if !m.isLeasedBefore(other, rec, ageOf) {
+			break
 		}
-		s = o.next
+		slot = other.next
 	}
-	return n
+	return ahead
+}
+
+// isLeasedBefore reports whether task a precedes task b of the same fair key. Tasks of one priority
+// are compared by their order. Others are compared by age, and the higher priority wins a tie.
+func (m *Machine) isLeasedBefore(a, b *record, ageOf func(*record) Duration) bool {
+	priorityA := m.tasks.shape(a).priority
+	priorityB := m.tasks.shape(b).priority
+	if priorityA == priorityB {
+		return leaseOrder(a.order) < leaseOrder(b.order)
+	}
+
+	ageA := ageOf(a)
+	ageB := ageOf(b)
+	if ageA != ageB {
+		return ageA > ageB
+	}
+	return priorityA > priorityB
 }
 
 // Hold lists the conditions that prevent a pending task from being leased, other than an ActiveHold
 // or an OpenBreaker.
 type Hold struct {
 	Suspended bool // the cluster is suspended
-	Paused    bool
+	Paused    bool // the queue is paused
+
 	// Running is the number of running tasks in the queue if that has reached MaxRunning, and
 	// otherwise 0.
 	Running uint64
 	// RateUntil is when the queue's rate allows the next start, or 0 if it does now.
 	RateUntil Time
+
 	// KeyRunning and KeyRateUntil are Running and RateUntil for the task's fair key.
 	KeyRunning   uint32
 	KeyRateUntil Time
 	// KeyLimits are the limits that apply to the task's fair key: its own, or else the queue's.
 	// They are set if one is reached.
 	KeyLimits KeyLimits
+
 	// Singleton is the task that holds the singleton key, or 0. The holder is running, or is an
 	// ordered task between attempts.
 	Singleton ID
 	// Earlier is a pending task that must run first because the singleton key is ordered, or 0.
 	Earlier ID
+
 	// ReservedFor is the worker for which the sticky key reserves the task until ReservedUntil.
 	ReservedFor   string
 	ReservedUntil Time
@@ -103,62 +146,73 @@ type Hold struct {
 // Hold returns the conditions that hold back a pending task. It returns the zero value for any
 // other task.
 func (m *Machine) Hold(id ID) (h Hold) {
-	s := m.index.get(id)
-	if s == 0 || m.tasks.at(s).state != Pending {
-		return h
+	slot := m.index.get(id)
+	if slot == 0 || m.tasks.at(slot).state != Pending {
+		return Hold{}
 	}
-	r := m.tasks.at(s)
-	q := m.queueOf(r)
+	rec := m.tasks.at(slot)
+	queue := m.queueOf(rec)
 	h.Suspended = m.isClusterSuspended()
-	h.Paused = q.mode == QueuePaused
-	if limit := uint64(q.settings.MaxRunning); limit > 0 && q.live[Running] >= limit {
-		h.Running = q.live[Running]
+	h.Paused = queue.mode == QueuePaused
+
+	if limit := uint64(queue.settings.MaxRunning); limit > 0 && queue.live[Running] >= limit {
+		h.Running = queue.live[Running]
 	}
-	if !q.limit.allows(q.settings.Rate, m.now) {
-		h.RateUntil = q.limit.opensAt(q.settings.Rate)
+	if !queue.limit.allows(queue.settings.Rate, m.now) {
+		h.RateUntil = queue.limit.opensAt(queue.settings.Rate)
 	}
-	lane := m.tree.at(r.owner)
-	t := m.fairKeys.get(m.tree.at(lane.parent).key)
-	if t.closed {
-		h.KeyLimits = KeyLimits{t.maxRunning(q), t.rate(q)}
+
+	key := m.fairKeyOfPending(rec)
+	if key.closed {
+		h.KeyLimits = KeyLimits{MaxRunning: key.maxRunning(queue), Rate: key.rate(queue)}
 	}
-	if limit := h.KeyLimits.MaxRunning; limit > 0 && t.running >= limit {
-		h.KeyRunning = t.running
+	if limit := h.KeyLimits.MaxRunning; limit > 0 && key.running >= limit {
+		h.KeyRunning = key.running
 	}
-	if !t.limit.allows(h.KeyLimits.Rate, m.now) {
-		h.KeyRateUntil = t.limit.opensAt(h.KeyLimits.Rate)
+	if !key.limit.allows(h.KeyLimits.Rate, m.now) {
+		h.KeyRateUntil = key.limit.opensAt(h.KeyLimits.Rate)
 	}
-	if g := m.singletons.of(lane); g != nil && g.holder != r.id {
-		switch {
-		case g.holder != 0:
-			h.Singleton = g.holder
-		case g.running > 0:
-			h.Singleton = m.singletonHolder(g)
-		case g.ordered > 0 && readyOrder(r.order) != g.next:
-			h.Earlier = m.firstOf(g)
-		}
-	}
-	if s, ok := m.sessions.get(m.reservedFor(r)); ok {
-		h.ReservedFor = s.worker
-		h.ReservedUntil = m.tasks.extra(r).at
+
+	h.Singleton, h.Earlier = m.singletonObstacle(rec)
+	if session, ok := m.sessions.get(m.reservedFor(rec)); ok {
+		h.ReservedFor = session.worker
+		h.ReservedUntil = m.tasks.extra(rec).at
 	}
 	return h
 }
 
+// singletonObstacle returns the task that a pending task waits for because of its singleton key:
+// the holder of the key, or else an earlier task that must run first. Both are 0 if there is none.
+func (m *Machine) singletonObstacle(rec *record) (holder, earlier ID) {
+	key := m.singletons.of(m.tree.at(rec.owner))
+	switch {
+	case key == nil || key.holder == rec.id:
+		return 0, 0
+	case key.holder != 0:
+		return key.holder, 0
+	case key.running > 0:
+		return m.singletonHolder(key), 0
+	case key.ordered > 0 && readyOrder(rec.order) != key.next:
+		return 0, m.firstOf(key)
+	}
+	return 0, 0
+}
+
 // firstOf returns the pending task of an ordered singleton key that runs next.
-func (m *Machine) firstOf(g *singleton) ID {
-	for _, l := range g.lanes {
-		if r := m.tasks.at(m.tree.at(l).head); readyOrder(r.order) == g.next {
-			return r.id
+func (m *Machine) firstOf(key *singleton) ID {
+	for _, lane := range key.lanes {
+		head := m.tasks.at(m.tree.at(lane).head)
+		if readyOrder(head.order) == key.next {
+			return head.id
 		}
 	}
 	return 0
 }
 
 // singletonHolder searches the running tasks of a singleton key's queue for the one with that key.
-func (m *Machine) singletonHolder(g *singleton) ID {
-	for _, slot := range m.queues[g.at.queue].running {
-		if rec := m.tasks.at(slot); m.keysOf(rec).singleton == g.at.key {
+func (m *Machine) singletonHolder(key *singleton) ID {
+	for _, slot := range m.queues[key.at.queue].running {
+		if rec := m.tasks.at(slot); m.keysOf(rec).singleton == key.at.key {
 			return rec.id
 		}
 	}
@@ -178,18 +232,19 @@ type Demand struct {
 func (m *Machine) Demand(queue string, labels []Label, pool string) (d Demand) {
 	q, ok := m.queueNames[queue]
 	if !ok {
-		return d
+		return Demand{}
 	}
-	d.Running = q.live[Running]
+	running := q.live[Running]
 	if q.mode == QueuePaused || m.isClusterSuspended() {
-		return d
+		return Demand{Running: running}
 	}
-	d.Runnable = m.runnable(q, labels, pool)
+
+	runnable := m.runnable(q, labels, pool)
 	if limit := uint64(q.settings.MaxRunning); limit > 0 {
-		d.Runnable = min(d.Runnable, limit-min(limit, d.Running))
+		free := limit - min(limit, running)
+		runnable = min(runnable, free)
 	}
-	d.Runnable = q.settings.Rate.capPerSecond(d.Runnable)
-	return d
+	return Demand{Running: running, Runnable: q.settings.Rate.capPerSecond(runnable)}
 }
 
 // capPerSecond caps n at the number of tasks that the rate allows per second, but at least 1. It
@@ -198,75 +253,99 @@ func (r Rate) capPerSecond(n uint64) uint64 {
 	if r.IsZero() {
 		return n
 	}
-	return min(n, uint64(max(1, second/r.interval())))
+	perSecond := max(1, second/r.interval())
+	return min(n, uint64(perSecond))
 }
 
 // runnable counts the pending tasks that holds, keys and labels allow to start. It examines at most
 // maxLanesSeen lanes.
-func (m *Machine) runnable(q *queue, labels []Label, pool string) (n uint64) {
-	singletons := map[*singleton]bool{}
-	perKey := map[uint32]uint64{} // by fair key number
-	suits := func(class *node) bool { return matchesLabels(labels, pool, m.stages.all[class.key].require) }
-	n = m.probedKinds(q, suits)
-	unprobed := func(class *node) bool { return suits(class) && !q.isProbed(m, class) }
-	m.eachUnheldLane(q, unprobed, func(l *node) {
-		switch key, g := m.tree.at(l.parent).key, m.singletons.of(l); {
-		case l.place == 0:
-		case g == nil:
-			perKey[key] += uint64(l.count)
-		case !singletons[g]: // only one task per key can start
-			singletons[g] = true
-			perKey[key]++
+func (m *Machine) runnable(queue *queue, labels []Label, pool string) (total uint64) {
+	suits := func(class *node) bool {
+		return matchesLabels(labels, pool, m.stages.all[class.key].require)
+	}
+
+	// A kind with an open breaker counts as one task, so its lanes are not examined.
+	total = m.probedKinds(queue, suits)
+	unprobed := func(class *node) bool { return suits(class) && !queue.isProbed(m, class) }
+
+	byFairKey := map[uint32]uint64{} // by number
+	seen := map[*singleton]bool{}
+	m.eachUnheldLane(queue, unprobed, func(lane *node) {
+		if lane.place == 0 { // not open
+			return
+		}
+		number := m.tree.at(lane.parent).key
+		switch singleton := m.singletons.of(lane); {
+		case singleton == nil:
+			byFairKey[number] += uint64(lane.count)
+		case !seen[singleton]: // only one task per singleton key can start
+			seen[singleton] = true
+			byFairKey[number]++
 		}
 	})
-	for key, count := range perKey {
-		if t := m.fairKeys.get(key); key != q.emptyKey { // limits by key do not apply to tasks without one
-			if limit := uint64(t.maxRunning(q)); limit > 0 {
-				count = min(count, limit-min(limit, uint64(t.running)))
-			}
-			count = t.rate(q).capPerSecond(count)
-			if q.openBreaker(BreakerKey, t.at.key) != nil {
-				count = min(count, 1)
-			}
+
+	for number, tasks := range byFairKey {
+		if number != queue.emptyKey { // limits by key do not apply to tasks without one
+			tasks = m.fairKeys.get(number).capRunnable(queue, tasks)
 		}
-		n += count
+		total += tasks
 	}
-	return n
+	return total
+}
+
+// capRunnable returns how many of the given number of tasks the key's limits and breaker allow to
+// start.
+func (t *fairKey) capRunnable(queue *queue, tasks uint64) uint64 {
+	if limit := uint64(t.maxRunning(queue)); limit > 0 {
+		free := limit - min(limit, uint64(t.running))
+		tasks = min(tasks, free)
+	}
+	tasks = t.rate(queue).capPerSecond(tasks)
+	if queue.openBreaker(BreakerKey, t.at.key) != nil {
+		tasks = min(tasks, 1)
+	}
+	return tasks
 }
 
 // eachUnheldLane calls fn for up to maxLanesSeen lanes that no hold covers, in the classes that
 // suits accepts. It visits the open shares first, so that many held keys cannot hide the others.
-func (m *Machine) eachUnheldLane(q *queue, suits func(class *node) bool, fn func(lane *node)) {
-	left := maxLanesSeen * b2i(!q.held)
-	visit := func(lane uint32) bool {
+func (m *Machine) eachUnheldLane(queue *queue, suits func(class *node) bool, fn func(lane *node)) {
+	if queue.held {
+		return
+	}
+	budget := maxLanesSeen
+	visitLane := func(lane uint32) bool {
 		fn(m.tree.at(lane))
-		left--
-		return left > 0
+		budget--
+		return budget > 0
 	}
-	visitClosed := func(share uint32) bool {
-		switch s := m.tree.at(share); {
-		case s.place != 0:
-		case m.fairKeys.get(s.key).held:
-			left--
-		default:
-			m.tree.each(share, visit)
-		}
-		return left > 0
-	}
-	var partly []uint32 // classes with tasks that are neither eligible nor held
-	for _, i := range q.classes {
-		class := m.tree.at(i)
-		if left == 0 || class.held || !suits(class) {
+
+	var withClosed []uint32 // classes with tasks that are neither eligible nor held
+	for _, number := range queue.classes {
+		class := m.tree.at(number)
+		if budget == 0 || class.held || !suits(class) {
 			continue
 		}
-		for k := 0; k < len(class.children.heap) && left > 0; k++ {
-			m.tree.each(class.children.heap[k], visit)
+		openShares := class.children.heap
+		for i := 0; i < len(openShares) && budget > 0; i++ {
+			m.tree.each(openShares[i], visitLane)
 		}
 		if class.count < class.children.tasks {
-			partly = append(partly, i)
+			withClosed = append(withClosed, number)
 		}
 	}
-	for k := 0; k < len(partly) && left > 0; k++ {
-		m.tree.each(partly[k], visitClosed)
+
+	visitClosedShare := func(number uint32) bool {
+		switch share := m.tree.at(number); {
+		case share.place != 0: // open, and therefore visited above
+		case m.fairKeys.get(share.key).held:
+			budget--
+		default:
+			m.tree.each(number, visitLane)
+		}
+		return budget > 0
+	}
+	for i := 0; i < len(withClosed) && budget > 0; i++ {
+		m.tree.each(withClosed[i], visitClosedShare)
 	}
 }

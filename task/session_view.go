@@ -5,6 +5,10 @@ import (
 	"slices"
 )
 
+// A session is a worker's registration with the cluster: it says which tasks the worker runs, and
+// holds the worker's leases (session.go). This file has the read API of sessions. Its first half
+// copies sessions and their leases, and its second half finds out whether a session has work.
+
 // Session is a copy of a worker session.
 type Session struct {
 	ID       uint64
@@ -14,6 +18,7 @@ type Session struct {
 	Kinds    []string
 	Labels   []Label
 	OpenedAt Time
+
 	// SilentSince is when the worker became silent according to the log, or 0 if no silence is
 	// recorded.
 	SilentSince Time
@@ -27,7 +32,9 @@ type Session struct {
 
 // Serves reports whether the session serves a queue, by its name or by a pattern.
 func (s *Session) Serves(queue string) bool {
-	return slices.ContainsFunc(s.Queues, func(q QueueWeight) bool { return MatchQueue(q.Queue, queue) })
+	return slices.ContainsFunc(s.Queues, func(served QueueWeight) bool {
+		return MatchQueue(served.Queue, queue)
+	})
 }
 
 // LeaseRef identifies a lease.
@@ -50,11 +57,11 @@ func LeaseDigest(token uint64) uint64 {
 
 // Session returns an open worker session.
 func (m *Machine) Session(id uint64) (Session, bool) {
-	s, ok := m.sessions.get(id)
+	session, ok := m.sessions.get(id)
 	if !ok {
 		return Session{}, false
 	}
-	view := s.view(nil)
+	view := session.view(nil /* buffer */)
 	view.Kinds = slices.Clone(view.Kinds)
 	view.Labels = slices.Clone(view.Labels)
 	return view, true
@@ -91,12 +98,12 @@ func (s *session) view(buffer []QueueWeight) Session {
 
 // Sessions returns copies of the open worker sessions by ID.
 func (m *Machine) Sessions() []Session {
-	var out []Session
+	var sessions []Session
 	for _, id := range m.sessions.ids() {
-		s, _ := m.Session(id)
-		out = append(out, s)
+		session, _ := m.Session(id)
+		sessions = append(sessions, session)
 	}
-	return out
+	return sessions
 }
 
 // EachSession yields the open worker sessions in no particular order, without copying them. Each
@@ -105,11 +112,11 @@ func (m *Machine) Sessions() []Session {
 func (m *Machine) EachSession() iter.Seq[*Session] {
 	return func(yield func(*Session) bool) {
 		var view Session
-		for _, s := range m.sessions.all {
-			if s == nil {
+		for _, session := range m.sessions.all {
+			if session == nil {
 				continue
 			}
-			view = s.view(view.Queues[:0])
+			view = session.view(view.Queues[:0])
 			if !yield(&view) {
 				return
 			}
@@ -119,30 +126,33 @@ func (m *Machine) EachSession() iter.Seq[*Session] {
 
 // SessionDrains reports whether a session is draining.
 func (m *Machine) SessionDrains(id uint64) bool {
-	s, ok := m.sessions.get(id)
-	return ok && s.draining
+	session, ok := m.sessions.get(id)
+	return ok && session.draining
 }
 
 // SessionLeases returns a session's leases, by ascending token.
 func (m *Machine) SessionLeases(id uint64) []LeaseRef {
-	s, ok := m.sessions.get(id)
+	session, ok := m.sessions.get(id)
 	if !ok {
 		return nil
 	}
-	out := make([]LeaseRef, 0, s.running)
-	for i := s.head; i != 0; i = m.tasks.at(i).next {
-		out = append(out, LeaseRef{ID: m.tasks.at(i).id, Token: m.tasks.extra(m.tasks.at(i)).token})
+
+	leases := make([]LeaseRef, 0, session.running)
+	for slot := session.head; slot != 0; {
+		rec := m.tasks.at(slot)
+		leases = append(leases, LeaseRef{ID: rec.id, Token: m.tasks.extra(rec).token})
+		slot = rec.next
 	}
-	return out
+	return leases
 }
 
 // SessionHeld returns the number and digest of a session's leases.
 func (m *Machine) SessionHeld(id uint64) (n int, digest uint64, ok bool) {
-	s, ok := m.sessions.get(id)
+	session, ok := m.sessions.get(id)
 	if !ok {
 		return 0, 0, false
 	}
-	return int(s.running), s.digest, true
+	return int(session.running), session.digest, true
 }
 
 // enoughPending is the count at which PendingFor stops examining the queues of a pattern.
@@ -163,27 +173,38 @@ func (m *Machine) PendingFor(session uint64) uint64 {
 // session. If not, PendingFor is 0 for every session with the same queues, kinds, pool and labels.
 // The result is true for an unknown session, which says nothing about others.
 func (m *Machine) Suits(session uint64) bool {
-	s, ok := m.sessions.get(session)
+	worker, ok := m.sessions.get(session)
 	if !ok {
 		return true
 	}
 
-	suitsStage := func(stage *stage) bool {
-		if !s.satisfies(stage.require) {
-			return false
-		}
-		for risk := range riskCount {
-			if stage.nonEmpty[risk] != 0 && m.countReady(s, stage, risk) > 0 {
-				return true
-			}
-		}
+	suitsStage := func(stage *stage) bool { return m.hasReadyTaskFor(worker, stage) }
+	return m.anyServedQueue(worker, func(queue *queue) bool {
+		return queue.freeSlots() > 0 && slices.ContainsFunc(queue.stages, suitsStage)
+	})
+}
+
+// hasReadyTaskFor reports whether a stage has a task that may start, and whose kind and required
+// labels suit a session.
+func (m *Machine) hasReadyTaskFor(session *session, stage *stage) bool {
+	if !session.satisfies(stage.require) {
 		return false
 	}
+	for risk := range riskCount {
+		if stage.nonEmpty[risk] != 0 && m.countReady(session, stage, risk) > 0 {
+			return true
+		}
+	}
+	return false
+}
 
+// anyServedQueue reports whether matches accepts one of the queues that a session serves. Of the
+// queues of a pattern, it tries only those with pending tasks.
+func (m *Machine) anyServedQueue(session *session, matches func(*queue) bool) bool {
 	found := false
-	for i := 0; i < len(s.queues) && !found; i++ {
-		m.eachPending(s, i, func(q *queue) bool {
-			found = found || (q.freeSlots() > 0 && slices.ContainsFunc(q.stages, suitsStage))
+	for i := 0; i < len(session.queues) && !found; i++ {
+		m.eachPending(session, i, func(queue *queue) bool {
+			found = found || matches(queue)
 			return !found
 		})
 	}
@@ -193,21 +214,19 @@ func (m *Machine) Suits(session uint64) bool {
 // HasBacklog reports whether any pending task suits a session, including tasks that a limit or
 // pause holds back.
 func (m *Machine) HasBacklog(session uint64) bool {
-	s, ok := m.sessions.get(session)
+	worker, ok := m.sessions.get(session)
 	if !ok {
 		return false
 	}
-	found := false
-	for i := range s.queues {
-		m.eachPending(s, i, func(q *queue) bool {
-			found = found || slices.ContainsFunc(q.classes, func(class uint32) bool {
-				c := m.tree.at(class)
-				return s.takes(*m.kinds.at(c.index)) && m.mayTake(s, m.stages.all[c.key])
-			})
-			return !found
-		})
+
+	suitsClass := func(number uint32) bool {
+		class := m.tree.at(number)
+		kind := *m.kinds.at(class.index)
+		return worker.takes(kind) && m.mayTake(worker, m.stages.all[class.key])
 	}
-	return found
+	return m.anyServedQueue(worker, func(queue *queue) bool {
+		return slices.ContainsFunc(queue.classes, suitsClass)
+	})
 }
 
 // maxUnblockedScan limits how many tasks HasUnblocked examines. Beyond it, the result is true until
@@ -217,29 +236,40 @@ const maxUnblockedScan = 10_000
 // HasUnblocked reports whether a task that suits the session is blocked on a parent that has
 // already ended. The next Tick resolves that dependency, which may make the task pending.
 func (m *Machine) HasUnblocked(session uint64) bool {
-	s, ok := m.sessions.get(session)
+	worker, ok := m.sessions.get(session)
 	if !ok {
 		return false
 	}
-	looks := 0
-	for _, c := range m.cascades {
-		f := m.blockedOn[c.parent]
-		if f == nil {
+
+	examined := 0
+	for _, cascade := range m.cascades { // one for each ended parent with children to notify
+		blocked := m.blockedOn[cascade.parent]
+		if blocked == nil {
 			continue
 		}
-		for _, id := range f.children {
-			looks++
-			if looks > maxUnblockedScan {
+		for _, child := range blocked.children {
+			examined++
+			if examined > maxUnblockedScan || m.isWaitingChildFor(worker, child, cascade.parent) {
 				return true
-			}
-			if i := m.index.get(id); i != 0 {
-				if r := m.tasks.at(i); m.waitsFor(r, c.parent) && s.entry(m.queueOf(r)) >= 0 && s.takes(m.kindOf(r)) {
-					return true
-				}
 			}
 		}
 	}
 	return false
+}
+
+// isWaitingChildFor reports whether child still waits for parent, and has a queue and a kind that
+// the session serves.
+func (m *Machine) isWaitingChildFor(session *session, child, parent ID) bool {
+	slot := m.index.get(child)
+	if slot == 0 {
+		return false
+	}
+	rec := m.tasks.at(slot)
+	if !m.waitsFor(rec, parent) {
+		return false
+	}
+	servesQueue := session.entry(m.queueOf(rec)) >= 0
+	return servesQueue && session.takes(m.kindOf(rec))
 }
 
 // SessionAssigned reports whether id has already been assigned or skipped, so that no future
