@@ -1,34 +1,53 @@
 package task
 
-// This file is frozen. It applies rewinds below LevelJumps as 0.4.0 did, for old logs and mixed
+// A rewind corrects the stored times after the state time was set back (time_rewind.go). Below
+// LevelJumps, the state does not always record whether a deadline is an absolute time, which must
+// stay, or was computed from the wrong time, which must move. This file infers that from how round
+// the values are. The current rules are in time_rewind_task.go.
+//
+// These rules are frozen. They apply rewinds below LevelJumps as 0.4.0 did, for old logs and mixed
 // clusters.
 
 // moveDeadlinesLevel6 moves the deadlines of a task that were computed from the wrong time.
-func (s shift) moveDeadlinesLevel6(r *record, x *extra, j journal) {
-	for _, e := range j.all() {
-		switch {
-		case e.state() != EntryPending || e.deadline() == 0 || e.mark() == markAbsolute:
-		case e.kind() == EntryChild:
-			e.setImportDeadline(s.deadline(e.deadline()))
-		case e.started() > s.to && roundness(e.deadline()) <= roundness(e.deadline()-e.started()): // otherwise it is an absolute time
-			e.setRef(uint64(s.deadline(e.deadline())))
-		}
+func (s shift) moveDeadlinesLevel6(rec *record, extra *extra, journal journal) {
+	for _, entry := range journal.all() {
+		s.moveEntryDeadlineLevel6(entry)
 	}
-	expiryMoves := r.enqueued > s.to
+
+	expiryMoves := rec.enqueued > s.to
 	switch {
-	case x.reason.Suspended():
-		_, x.at = j.waitsFor()
-	case r.state == Running, r.state == Pending: // a timeout or a reservation
-		x.at = s.deadline(x.at)
-	case r.state == DeadLetter, x.at == 0:
-	case s.movesRunTime(r, x):
-		x.at = s.deadline(x.at)
+	case extra.reason.Suspended():
+		_, extra.at = journal.waitsFor()
+	case rec.state == Running, rec.state == Pending: // a timeout or a reservation
+		extra.at = s.deadline(extra.at)
+	case rec.state == DeadLetter, extra.at == 0: // it has no run time
+	case s.movesRunTime(rec, extra):
+		extra.at = s.deadline(extra.at)
 		expiryMoves = true
-	case x.at > r.enqueued: // the time to live counts from the run time
+	case extra.at > rec.enqueued: // the time to live counts from the run time
 		expiryMoves = false
 	}
 	if expiryMoves {
-		x.expires = s.deadline(x.expires)
+		extra.expires = s.deadline(extra.expires)
+	}
+}
+
+// moveEntryDeadlineLevel6 moves the deadline of a pending journal entry, unless it is or appears to
+// be an absolute time.
+func (s shift) moveEntryDeadlineLevel6(entry entry) {
+	if entry.state() != EntryPending || entry.deadline() == 0 || entry.mark() == markAbsolute {
+		return
+	}
+	deadline := entry.deadline()
+	if entry.kind() == EntryChild {
+		entry.setImportDeadline(s.deadline(deadline))
+		return
+	}
+
+	duration := deadline - entry.started()
+	looksAbsolute := roundness(deadline) > roundness(duration)
+	if entry.started() > s.to && !looksAbsolute {
+		entry.setRef(uint64(s.deadline(deadline)))
 	}
 }
 
@@ -37,15 +56,18 @@ func (s shift) moveDeadlinesLevel6(r *record, x *extra, j journal) {
 // Without a recorded basis, it relies on precision. The state time has microseconds, and people and
 // programs mostly choose round values. A delay therefore gives a round distance from the enqueue,
 // and an absolute time is round itself.
-func (s shift) movesRunTime(r *record, x *extra) bool {
+func (s shift) movesRunTime(rec *record, extra *extra) bool {
+	enqueuedAhead := rec.enqueued > s.to
 	switch {
-	case x.basis != basisNone:
-		return x.basis == basisLater || (x.basis == basisEnqueue && r.enqueued > s.to)
-	case x.token != 0: // a backoff or snooze, unless the task was rescheduled
-		return x.at%second != 0 || x.started%second == 0
+	case extra.basis != basisNone:
+		return extra.basis == basisLater || (extra.basis == basisEnqueue && enqueuedAhead)
+	case extra.token != 0: // a backoff or snooze, unless the task was rescheduled
+		return extra.at%second != 0 || extra.started%second == 0
 	}
-	return r.enqueued > s.to && x.at > r.enqueued && roundness(x.at-r.enqueued) > roundness(x.at)
+
+	looksLikeDelay := roundness(extra.at-rec.enqueued) > roundness(extra.at)
+	return enqueuedAhead && extra.at > rec.enqueued && looksLikeDelay
 }
 
 // roundness is 2 for whole seconds, 1 for whole milliseconds and otherwise 0.
-func roundness(t Duration) int { return b2i(t%second == 0) + b2i(t%1000 == 0) }
+func roundness(t Duration) int { return b2i(t%second == 0) + b2i(t%millisecond == 0) }

@@ -5,6 +5,14 @@ import (
 	"slices"
 )
 
+// A rewind corrects the stored times after the state time was set back (time_rewind.go). This file
+// corrects the schedules. A tick is one occurrence of a schedule, and its nominal time is the time
+// for which it is planned, without jitter.
+//
+// While the state time was ahead, a schedule may have handled ticks whose nominal times are still in
+// the future. They must not run again when those times come, so the rewind records them in
+// schedule.earlyTicks. It finds them in the ledger, the schedule's history of recent ticks.
+
 // tickRange is a closed range of nominal times.
 type tickRange struct{ first, last Time }
 
@@ -14,8 +22,11 @@ type tickRanges []tickRange
 // maxTickRanges limits the ranges of a schedule. Beyond it, the last ones are merged.
 const maxTickRanges = 16
 
+// has reports whether one of the ranges includes a nominal time.
 func (e tickRanges) has(nominal Time) bool {
-	return slices.ContainsFunc(e, func(r tickRange) bool { return r.first <= nominal && nominal <= r.last })
+	return slices.ContainsFunc(e, func(r tickRange) bool {
+		return r.first <= nominal && nominal <= r.last
+	})
 }
 
 func (e tickRanges) append(b []byte) []byte {
@@ -27,6 +38,7 @@ func (e tickRanges) append(b []byte) []byte {
 	return b
 }
 
+// read decodes the output of append. The list is optional at the end of a record.
 func (e *tickRanges) read(r *reader) {
 	if len(r.b) == 0 {
 		return
@@ -42,82 +54,115 @@ func (e *tickRanges) read(r *reader) {
 	}
 }
 
-// rewindSchedules corrects schedules in the order of their names, as far as ticks covers them. The
-// cursor is their number.
+// rewindSchedules corrects schedules in the order of their names, as far as ticks covers them, and
+// reports whether it has corrected the last one. The cursor is the number of corrected schedules.
 func (m *Machine) rewindSchedules(ticks []FirstTick) bool {
-	w := &m.timeRewind
-	all := m.schedules.sorted
-	done := keyNumber(w.cursor)
-	for _, t := range ticks {
-		if done >= uint64(len(all)) || all[done].name != t.Schedule || !isNominalTime(t.Next) || m.budget <= 0 {
+	schedules := m.schedules.sorted
+	total := uint64(len(schedules))
+	done := keyNumber(m.timeRewind.cursor)
+	for _, tick := range ticks {
+		if done >= total || m.budget <= 0 {
 			break
 		}
-		m.rewindSchedule(all[done], t)
+		if tick.Schedule != schedules[done].name || !isNominalTime(tick.Next) {
+			break
+		}
+		m.rewindSchedule(schedules[done], tick)
 		done++
 	}
-	w.cursor = numberKey(done)
-	return done >= uint64(len(all))
+
+	m.timeRewind.cursor = numberKey(done)
+	return done >= total
 }
 
-func (m *Machine) rewindSchedule(s *schedule, t FirstTick) {
-	w := &m.timeRewind
-	m.budget -= 1 + len(s.ledger.blocks) + s.size()/rewindBytes
-	m.noteEarlyTicks(s)
-	pausedAhead := slices.ContainsFunc(s.pauseGaps, func(r tickRange) bool { return max(r.first, r.last) > w.to })
+// rewindSchedule corrects one schedule, given its first tick after the rewind's target.
+func (m *Machine) rewindSchedule(schedule *schedule, tick FirstTick) {
+	rewind := &m.timeRewind
+	m.budget -= 1 + len(schedule.ledger.blocks) + schedule.size()/rewindBytes
+	m.noteEarlyTicks(schedule)
+
+	// A next tick that is already due stays, unless a pause reached beyond the target.
+	pausedAhead := slices.ContainsFunc(schedule.pauseGaps, func(gap tickRange) bool {
+		return max(gap.first, gap.last) > rewind.to
+	})
 	if pausedAhead {
-		s.pauseGaps = nil
+		schedule.pauseGaps = nil
 	}
-	if !s.paused && s.progress.ended == NotEnded && (s.next == 0 || s.next > w.to || pausedAhead) {
-		m.schedules.setNextTick(s, t.Next, t.Due)
+	active := !schedule.paused && schedule.progress.ended == NotEnded
+	nextIsDue := schedule.next != 0 && schedule.next <= rewind.to
+	if active && (!nextIsDue || pausedAhead) {
+		m.schedules.setNextTick(schedule, tick.Next, tick.Due)
 	}
-	s.queued.due = w.past(s.queued.due)
-	s.notes.rewind(w)
-	w.events(&s.runs.lastSuccess.Created, &s.runs.lastSuccess.Ended)
-	for i := range s.runs.ended {
-		w.events(&s.runs.ended[i].Created, &s.runs.ended[i].Ended)
+
+	schedule.queued.due = rewind.past(schedule.queued.due)
+	schedule.notes.rewind(rewind)
+	runs := &schedule.runs
+	rewind.events(&runs.lastSuccess.Created, &runs.lastSuccess.Ended)
+	for i := range runs.ended {
+		rewind.events(&runs.ended[i].Created, &runs.ended[i].Ended)
 	}
-	m.touchSchedule(s)
-	if s.updated > w.to {
-		w.events(&s.created, &s.updated)
-		m.touchDefinition(s)
+	m.touchSchedule(schedule)
+
+	if schedule.updated > rewind.to {
+		rewind.events(&schedule.created, &schedule.updated)
+		m.touchDefinition(schedule)
 	}
 }
 
 // noteEarlyTicks adds the ticks after the rewind's target that the ledger shows as handled. Missed
 // ticks did not run, and separate the ranges. If the ledger no longer reaches back to the jump, the
 // first range starts at timeRewind.wrongSince.
-func (m *Machine) noteEarlyTicks(s *schedule) {
-	w := &m.timeRewind
-	early := slices.DeleteFunc(s.earlyTicks, func(r tickRange) bool { return r.last <= w.to })
-	open := false
-	trimmed := len(s.ledger.blocks) > 0 && s.ledger.blocks[0].first > 1
-	for i := range s.ledger.blocks {
-		entries, err := s.ledger.blocks[i].entries()
+func (m *Machine) noteEarlyTicks(schedule *schedule) {
+	rewind := &m.timeRewind
+	blocks := schedule.ledger.blocks
+	early := slices.DeleteFunc(schedule.earlyTicks, func(r tickRange) bool {
+		return r.last <= rewind.to
+	})
+
+	inRange := false                                   // the previous tick is in the last range
+	afterGap := len(blocks) > 0 && blocks[0].first > 1 // the preceding entries have been dropped
+	for i := range blocks {
+		entries, err := blocks[i].entries()
 		if err != nil {
 			panic("task: a ledger in memory doesn't decode")
 		}
-		for _, e := range entries {
-			switch last := len(early) - 1; {
-			case e.Origin != FromTick:
+		for _, entry := range entries {
+			if entry.Origin != FromTick {
 				continue
-			case e.Outcome == TickMissed || e.Nominal <= w.to:
-				open = false
-			case open && e.Nominal >= early[last].first:
-				early[last].last = max(early[last].last, e.Nominal)
-			case trimmed:
-				early = append(early, tickRange{min(e.Nominal, max(w.wrongSince-w.wrongSince%second, s.created)), e.Nominal})
-				open = true
-			default:
-				early = append(early, tickRange{e.Nominal, e.Nominal})
-				open = true
 			}
-			trimmed = false
+			nominal := entry.Nominal
+			switch last := len(early) - 1; {
+			case entry.Outcome == TickMissed || nominal <= rewind.to:
+				inRange = false
+			case inRange && nominal >= early[last].first:
+				early[last].last = max(early[last].last, nominal)
+			case afterGap:
+				wrongSecond := rewind.wrongSince - rewind.wrongSince%second
+				start := max(wrongSecond, schedule.created)
+				early = append(early, tickRange{first: min(nominal, start), last: nominal})
+				inRange = true
+			default:
+				early = append(early, tickRange{first: nominal, last: nominal})
+				inRange = true
+			}
+			afterGap = false
 		}
 	}
-	slices.SortFunc(early, func(a, b tickRange) int { return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.last, b.last)) })
-	for early = slices.Compact(early); len(early) > maxTickRanges; early = early[:len(early)-1] {
-		n := len(early)
-		early[n-2].last = max(early[n-2].last, early[n-1].last)
+	schedule.earlyTicks = early.normalize()
+}
+
+// normalize sorts the ranges in place, removes duplicates, and merges the last ones until at most
+// maxTickRanges remain.
+func (e tickRanges) normalize() tickRanges {
+	slices.SortFunc(e, func(a, b tickRange) int {
+		return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.last, b.last))
+	})
+	e = slices.Compact(e)
+
+	for len(e) > maxTickRanges {
+		end := len(e) - 1
+		e[end-1].last = max(e[end-1].last, e[end].last)
+		e = e[:end]
 	}
-	s.earlyTicks = early
+	return e
 }
