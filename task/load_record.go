@@ -6,16 +6,23 @@ import (
 	"slices"
 )
 
-// This file loads the kinds of record that have no loader beside their encoding; see recordKind.load.
+// A Loader rebuilds a machine from the records of a state file. For each record, it calls the load
+// function in the row of the record's kind in recordKinds. This file has those functions for the
+// kinds that have none beside their encoding. Each decodes one record, and rebuilds what is derived
+// from it and not stored, such as its index entries and alarms.
+//
+// If Loader.repair is set, the state file is damaged, and some records may be missing (repair.go).
 
-// storedID returns the number in the key of a record that is not keyed.
+// storedID returns the number in the key of a record that is identified by a number, such as an ID.
 func storedID(key []byte) uint64 { return binary.BigEndian.Uint64(key) }
 
+// counters loads the meta record, which has the feature level and the counters.
 func (l *Loader) counters(_, value []byte) error {
 	l.hasMeta = true
 	return l.m.readMeta(value)
 }
 
+// queue loads a queue. A deleted queue has a record too, so the numbers must be consecutive.
 func (l *Loader) queue(number uint64, value []byte) error {
 	m := l.m
 	if l.repair != nil && number > 0 {
@@ -24,11 +31,12 @@ func (l *Loader) queue(number uint64, value []byte) error {
 	if number != uint64(len(m.queues)) {
 		return errCorrupt
 	}
-	q, err := readQueue(uint32(number), value)
+	queue, err := readQueue(uint32(number), value)
 	if err != nil {
 		return err
 	}
-	if q.name == "" { // a deleted queue
+
+	if queue.name == "" { // a deleted queue
 		if !bytes.Equal(value, m.tombstone.append(nil)) {
 			return errCorrupt
 		}
@@ -36,75 +44,94 @@ func (l *Loader) queue(number uint64, value []byte) error {
 		m.setTombstone(uint32(number))
 		return nil
 	}
-	m.addQueue(q)
-	m.countSettings(q, +1)
-	if len(q.history.blocks) > 0 {
-		m.armRetention(q)
+
+	m.addQueue(queue)
+	m.countSettings(queue, +1)
+	if len(queue.history.blocks) > 0 {
+		m.armRetention(queue)
 	}
 	return nil
 }
 
+// session loads a worker's session.
 func (l *Loader) session(key, value []byte) error {
 	m := l.m
-	s, err := readSession(storedID(key), value)
-	if err == nil {
-		s.outcomes.Since = m.now
-		m.patterns.acquire(s, m.queues)
-		m.sessions.add(s)
+	session, err := readSession(storedID(key), value)
+	if err != nil {
+		return err
 	}
-	return err
+
+	session.outcomes.Since = m.now // its counts of outcomes are not stored, and start again
+	m.patterns.acquire(session, m.queues)
+	m.sessions.add(session)
+	return nil
 }
 
+// producer loads a producer, a client whose retried requests are recognized by sequence number.
 func (l *Loader) producer(key, value []byte) error {
 	m := l.m
 	id := storedID(key)
-	p, err := readProducer(id, value)
-	if err == nil {
-		m.producers[id] = p
-		m.producersByUse.put(&p.eviction, id, p.lastUsed, p.size())
-		m.producerOwners.put(p)
-		m.alarms.push(alarm{at: after(p.lastUsed, ProducerTTL), kind: alarmProducer, id: id})
+	producer, err := readProducer(id, value)
+	if err != nil {
+		return err
 	}
-	return err
+
+	m.producers[id] = producer
+	m.producersByUse.put(&producer.eviction, id, producer.lastUsed, producer.size())
+	m.producerOwners.put(producer)
+	m.alarms.push(alarm{at: after(producer.lastUsed, ProducerTTL), kind: alarmProducer, id: id})
+	return nil
 }
 
+// request loads the response that is recorded for a request ID. Its key is a sequence number, and
+// the numbers must be consecutive.
 func (l *Loader) request(key, value []byte) error {
 	requests := &l.m.requests
-	e, err := readRequest(value)
+	entry, err := readRequest(value)
 	if err != nil || storedID(key) != requests.firstUnsaved {
 		return errCorrupt
 	}
-	requests.add(e)
+
+	requests.add(entry)
 	requests.firstUnsaved++
 	return nil
 }
 
-func (l *Loader) window(key, value []byte) error {
+// window loads the window of a unique key, during which the key stays taken even without its task.
+func (l *Loader) window(storedKey, value []byte) error {
 	m := l.m
-	e, queue, err := readUnique(value)
-	if err != nil || len(key) != len(uniqueKey{}) {
+	entry, queue, err := readUnique(value)
+	if err != nil || len(storedKey) != len(uniqueKey{}) {
 		return errCorrupt
 	}
-	m.unique[uniqueKey(key)] = e
+
+	key := uniqueKey(storedKey)
+	m.unique[key] = entry
 	if queue != "" {
-		m.meterWindow(uniqueKey(key), queue)
+		m.meterWindow(key, queue)
 	}
-	m.alarms.push(alarm{at: e.until, kind: alarmUnique, key: uniqueKey(key)})
+	m.alarms.push(alarm{at: entry.until, kind: alarmUnique, key: key})
 	return nil
 }
 
+// ledger loads a block of a schedule's ledger, which says what became of its recent ticks.
 func (l *Loader) ledger(key, value []byte) error {
+	// A repair deletes all blocks of a ledger that is incomplete, so it needs their keys.
 	if l.repair != nil && len(key) == len(uniqueKey{}) {
-		id := ID(binary.BigEndian.Uint64(key))
-		l.repair.ledgers[id] = append(l.repair.ledgers[id], slices.Clone(key))
+		schedule := ID(binary.BigEndian.Uint64(key))
+		l.repair.ledgers[schedule] = append(l.repair.ledgers[schedule], slices.Clone(key))
 	}
 	return l.m.loadLedger(key, value)
 }
 
+// parent loads the outcome of an ended task that live tasks depend on.
 func (l *Loader) parent(key, value []byte) error {
-	err := l.m.readParent(ID(storedID(key)), value)
-	if err == nil && l.repair == nil {
+	id := ID(storedID(key))
+	if err := l.m.readParent(id, value); err != nil {
+		return err
+	}
+	if l.repair == nil {
 		l.m.evictResult(key)
 	}
-	return err
+	return nil
 }

@@ -230,6 +230,7 @@ func (s *QueueSettings) isUnset() bool {
 	return bytes.Equal(s.append(own[:0]), none.append(unset[:0]))
 }
 
+// read decodes the output of append.
 func (s *QueueSettings) read(r *reader) {
 	s.MaxAttempts = r.uint16()
 	s.MaxWorkerDeaths = r.byte()
@@ -391,6 +392,7 @@ func (s *QueueSettings) readTag(tag byte, r *reader) {
 	}
 }
 
+// append encodes a rate, which reader.rate decodes.
 func (r Rate) append(b []byte) []byte {
 	b = appendUint(b, uint64(r.Tasks))
 	b = appendInt(b, r.Per)

@@ -6,6 +6,14 @@ import (
 	"slices"
 )
 
+// A repair makes a damaged state file usable again, when some of its records are lost or invalid. It
+// runs as part of loading, in four steps:
+//
+//  1. While the records are read, invalid ones are dropped, and lost queues get placeholders.
+//  2. repairLinks fixes the loaded records that refer to lost ones.
+//  3. repair.finish marks what was changed for saving, and fixes the journals and fair keys.
+//  4. Repaired returns notes for the operator, and the checkpoint that writes the changes.
+
 // repair collects the changes of a repairing Loader. Instead of refusing a damaged state, such a
 // loader drops invalid records and fixes the references to them. These changes do not come from the
 // log, so a repaired member must not share a cluster with other members.
@@ -26,6 +34,7 @@ func NewRepairer(supported uint32) *Loader {
 	return l
 }
 
+// note describes a change for the operator.
 func (d *repair) note(format string, args ...any) {
 	d.notes = append(d.notes, fmt.Sprintf(format, args...))
 }
@@ -33,29 +42,37 @@ func (d *repair) note(format string, args ...any) {
 // Repaired returns descriptions of the repairs and the checkpoint that writes them, which may have
 // no changes. Call it after Machine.
 func (l *Loader) Repaired() (notes []string, cp *Checkpoint) {
+	const tasksPerCapture = 1 << 20
 	m := l.m
-	d := l.repair
 	m.Freeze()
-	for !m.Capture(1 << 20) {
+	for done := false; !done; {
+		done = m.Capture(tasksPerCapture)
 	}
 	cp = m.Frozen()
-	for _, r := range d.dropped {
-		if !slices.ContainsFunc(cp.Records, func(o Record) bool { return o.Kind == r.Kind && string(o.Key) == string(r.Key) }) {
-			cp.Records = append(cp.Records, r)
+
+	// A dropped record is deleted, unless the checkpoint already has a change for its key.
+	for _, dropped := range l.repair.dropped {
+		sameKey := func(other Record) bool {
+			return other.Kind == dropped.Kind && string(other.Key) == string(dropped.Key)
+		}
+		if !slices.ContainsFunc(cp.Records, sameKey) {
+			cp.Records = append(cp.Records, dropped)
 		}
 	}
 	slices.SortFunc(cp.Records, compareRecords)
-	for _, id := range d.lost {
+
+	for _, id := range l.repair.lost {
 		cp.Tasks = append(cp.Tasks, TaskChange{ID: id})
 	}
 	slices.SortFunc(cp.Tasks, func(a, b TaskChange) int { return int(a.ID) - int(b.ID) })
-	m.Committed(0)
-	return d.notes, cp
+
+	m.Committed(0 /* payloadBudget */)
+	return l.repair.notes, cp
 }
 
 // drop marks an invalid record for deletion.
-func (d *repair) drop(k Kind, key []byte, err error) {
-	d.dropped = append(d.dropped, Record{Kind: k, Key: slices.Clone(key)})
+func (d *repair) drop(kind Kind, key []byte, err error) {
+	d.dropped = append(d.dropped, Record{Kind: kind, Key: slices.Clone(key)})
 	d.note("dropped: %v", err)
 }
 
@@ -68,35 +85,42 @@ func (l *Loader) queuesUpTo(number uint64) {
 		for m.queueNames[name] != nil {
 			name += "-"
 		}
-		q, _ := m.queueFor(name)
-		l.repair.note("queue number %d is lost with its name and settings: its tasks are in %s", q.number, q.name)
+		queue, _ := m.queueFor(name)
+		l.repair.note("queue number %d is lost with its name and settings: its tasks are in %s",
+			queue.number, queue.name)
 	}
 }
 
 // repairTask fixes a task whose queue or session is lost, and reports whether its record changed.
-func (l *Loader) repairTask(id ID, t *storedTask) (changed bool) {
+func (l *Loader) repairTask(id ID, stored *storedTask) (changed bool) {
 	m := l.m
-	if uint64(t.queue) >= uint64(len(m.queues)) && int(t.queue)-len(m.queues) < maxQueues-len(m.queueNames) {
-		l.queuesUpTo(uint64(t.queue))
+	queueLost := uint64(stored.queue) >= uint64(len(m.queues))
+	placeholdersFit := int(stored.queue)-len(m.queues) < maxQueues-len(m.queueNames)
+	if queueLost && placeholdersFit {
+		l.queuesUpTo(uint64(stored.queue))
 	}
-	if t.origin != "" && m.queueNames[t.origin] == nil {
-		_, _ = m.queueFor(t.origin)
+	if stored.origin != "" && m.queueNames[stored.origin] == nil {
+		_, _ = m.queueFor(stored.origin)
 	}
-	if _, open := m.sessions.byID[t.session]; t.state == Running && !open {
-		l.repair.note("task %v ran under a lost session: it is pending", id)
-		t.state = Pending
-		t.session = 0
-		t.at = 0
-		t.order = m.front
-		m.front--
-		changed = true
+
+	if _, open := m.sessions.byID[stored.session]; open || stored.state != Running {
+		return false
 	}
-	return changed
+
+	// The task loses its lease, and goes to the front of its queue.
+	l.repair.note("task %v ran under a lost session: it is pending", id)
+	stored.state = Pending
+	stored.session = 0
+	stored.at = 0
+	stored.order = m.front
+	m.front--
+	return true
 }
 
 // repairLinks fixes the inconsistencies between the loaded records.
 func (l *Loader) repairLinks() {
 	l.repairParents()
+	l.repairBlockedTasks()
 	l.repairWorkflows()
 	l.repairBatches()
 	l.repairKeys()
@@ -105,137 +129,174 @@ func (l *Loader) repairLinks() {
 }
 
 // markChanged marks a record for rewriting.
-func (d *repair) markChanged(k Kind, id uint64) {
-	d.records = append(d.records, Record{Kind: k, Key: binary.BigEndian.AppendUint64(nil, id)})
+func (d *repair) markChanged(kind Kind, id uint64) {
+	key := binary.BigEndian.AppendUint64(nil, id)
+	d.records = append(d.records, Record{Kind: kind, Key: key})
 }
 
+// repairParents restores the rule that a task with dependents is either live or has a stored
+// outcome, and that no other task has one.
 func (l *Loader) repairParents() {
 	m := l.m
 	for _, id := range sortedKeys(m.parents.byID) {
-		p := m.parents.byID[id]
+		parent := m.parents.byID[id]
 		live := m.index.get(id) != 0
 		switch {
-		case p.children == 0:
-			m.parents.sum -= p.hash
+		case parent.children == 0:
+			m.parents.sum -= parent.hash
 			delete(m.parents.byID, id)
 			l.repair.note("dropped the stored outcome of task %v, which has no dependents", id)
-		case live && p.ended:
-			m.parents.sum -= p.hash
-			p.ended = false
-			p.hash = 0
+		case live && parent.ended:
+			m.parents.sum -= parent.hash
+			parent.ended = false
+			parent.hash = 0
 			l.repair.note("task %v is live: dropped its stored outcome", id)
-		case !live && !p.ended:
-			m.keepOutcome(id, None, "", nil)
+		case !live && !parent.ended:
+			m.keepOutcome(id, None, "" /* name */, nil /* result */)
 			l.repair.note("task %v is lost: its dependents treat it as deleted", id)
 		default:
 			continue
 		}
 		l.repair.markChanged(KindParent, uint64(id))
 	}
-	m.index.after(0, func(s slot) bool {
-		r := m.tasks.at(s)
-		if r.state != Blocked {
+}
+
+// repairBlockedTasks adds a cascade for each ended parent that a blocked task would otherwise wait
+// for forever. The cascade notifies the parent's children that it did not complete.
+func (l *Loader) repairBlockedTasks() {
+	m := l.m
+	m.index.after(0, func(slot slot) bool {
+		rec := m.tasks.at(slot)
+		if rec.state != Blocked {
 			return true
 		}
-		for _, p := range m.coldOf(r).waits {
-			if at := m.index.get(p); (at == 0 || m.tasks.at(at).state == DeadLetter) && !m.cascadePending(p, r) {
-				m.cascades = append(m.cascades, cascade{p, false, m.nextID})
+		for _, parent := range m.coldOf(rec).waits {
+			if m.missedParentEnd(parent, rec) {
+				m.cascades = append(m.cascades, cascade{parent: parent, ok: false, below: m.nextID})
 			}
 		}
 		return true
 	})
 }
 
+// repairWorkflows counts the lost tasks of each workflow as deleted, which may end the workflow.
 func (l *Loader) repairWorkflows() {
 	m := l.m
 	for _, id := range sortedKeys(m.workflows.byID) {
-		w := m.workflows.byID[id]
-		c := w.counts.withLive(w.loaded)
-		if c == w.counts {
+		workflow := m.workflows.byID[id]
+		counts := workflow.counts.withLive(workflow.loaded)
+		if counts == workflow.counts {
 			continue
 		}
 		l.repair.note("workflow %v has lost tasks, which count as deleted", id)
-		c.Deleted = 0
-		c.Deleted = uint64(w.members) - min(uint64(w.members), c.Total())
-		w.counts = c
-		if c.live() == 0 && w.ended == 0 {
-			w.ended = m.now
-			m.armWorkflow(w)
+
+		// The deleted tasks are the members that no other count includes.
+		members := uint64(workflow.members)
+		counts.Deleted = 0
+		counts.Deleted = members - min(members, counts.Total())
+		workflow.counts = counts
+
+		if counts.live() == 0 && workflow.ended == 0 {
+			workflow.ended = m.now
+			m.armWorkflow(workflow)
 		}
-		m.workflows.hashes.changed(w)
+		m.workflows.hashes.changed(workflow)
 		l.repair.markChanged(KindWorkflow, uint64(id))
 	}
 }
 
+// repairBatches counts the lost tasks of each batch as deleted, which may end the batch.
 func (l *Loader) repairBatches() {
 	m := l.m
 	counted := m.countBatches()
 	for _, id := range sortedKeys(m.batches.byID) {
-		b := m.batches.byID[id]
-		c := b.counts.withLive(counted[id])
-		if c == b.counts {
+		batch := m.batches.byID[id]
+		counts := batch.counts.withLive(counted[id])
+		if counts == batch.counts {
 			continue
 		}
 		l.repair.note("batch %v has lost tasks, which count as deleted", id)
-		if was, is := b.counts.Total(), c.Total(); was > is {
-			c.Deleted += was - is
+
+		storedTotal := batch.counts.Total()
+		if total := counts.Total(); total < storedTotal {
+			counts.Deleted += storedTotal - total
 		}
-		b.counts = c
-		m.updateBatchEnd(b)
-		m.armBatchIdle(b)
-		m.batches.hashes.changed(b)
+		batch.counts = counts
+
+		m.updateBatchEnd(batch)
+		m.armBatchIdle(batch)
+		m.batches.hashes.changed(batch)
 		l.repair.markChanged(KindBatch, uint64(id))
 	}
 }
 
+// repairKeys frees the unique keys that have neither a window nor a task that holds them.
 func (l *Loader) repairKeys() {
 	m := l.m
-	for key, e := range m.unique {
-		if e.until == 0 && !m.hasKey(e.holder, key) {
+	for key, entry := range m.unique {
+		if entry.until == 0 && !m.hasKey(entry.holder, key) {
 			m.dropKey(key)
-			l.repair.dropped = append(l.repair.dropped, Record{Kind: KindUnique, Key: slices.Clone(key[:])})
+			record := Record{Kind: KindUnique, Key: slices.Clone(key[:])}
+			l.repair.dropped = append(l.repair.dropped, record)
 		}
 	}
 }
 
+// repairSchedules removes the lost runs from each schedule, and repairs its ledger.
 func (l *Loader) repairSchedules() {
 	m := l.m
 	for _, name := range sortedKeys(m.schedules.byName) {
-		s := m.schedules.byName[name]
-		had := len(s.live)
-		s.live = slices.DeleteFunc(s.live, func(id ID) bool { return !m.isRun(id) })
-		end := s.ledger.next
-		if n := len(s.ledger.blocks); n > 0 {
-			end = s.ledger.blocks[n-1].first + uint64(s.ledger.blocks[n-1].count)
-		}
-		if s.ledger.next == 0 || end != s.ledger.next {
-			l.repair.note("schedule %s has lost a part of its records: its history is dropped", name)
-			s.ledger.next = max(s.ledger.next, end, 1)
-			s.ledger.blocks = nil
-			had = -1
-			for _, key := range l.repair.ledgers[s.id] {
-				l.repair.dropped = append(l.repair.dropped, Record{Kind: KindScheduleLedger, Key: key})
-			}
-		}
-		if len(s.live) != had {
-			m.schedules.hashes.changed(s)
-			l.repair.markChanged(KindScheduleState, uint64(s.id))
+		schedule := m.schedules.byName[name]
+		runsBefore := len(schedule.live)
+		schedule.live = slices.DeleteFunc(schedule.live, func(id ID) bool { return !m.isRun(id) })
+		ledgerDropped := l.repairLedger(schedule)
+
+		if ledgerDropped || len(schedule.live) != runsBefore {
+			m.schedules.hashes.changed(schedule)
+			l.repair.markChanged(KindScheduleState, uint64(schedule.id))
 		}
 	}
 }
 
+// repairLedger drops a schedule's ledger, the history of its ticks, if the blocks do not end where
+// the schedule's record says. It reports whether it did.
+func (l *Loader) repairLedger(schedule *schedule) (dropped bool) {
+	ledger := &schedule.ledger
+	end := ledger.next
+	if len(ledger.blocks) > 0 {
+		last := &ledger.blocks[len(ledger.blocks)-1]
+		end = last.first + uint64(last.count)
+	}
+	if ledger.next != 0 && end == ledger.next { // sequences start at 1
+		return false
+	}
+
+	l.repair.note("schedule %s has lost a part of its records: its history is dropped", schedule.name)
+	ledger.next = max(ledger.next, end, 1)
+	ledger.blocks = nil
+	for _, key := range l.repair.ledgers[schedule.id] {
+		l.repair.dropped = append(l.repair.dropped, Record{Kind: KindScheduleLedger, Key: key})
+	}
+	return true
+}
+
+// repairQueues drops the purges of queues that do not exist, and recreates lost dead letter queues.
 func (l *Loader) repairQueues() {
 	m := l.m
-	m.purges = slices.DeleteFunc(m.purges, func(n uint32) bool { return n == 0 || int(n) >= len(m.queues) })
-	for q := range m.allQueues() {
-		if dead := q.settings.DeadLetterQueue; dead != "" && m.queueNames[dead] == nil {
-			_, _ = m.queueFor(dead)
-			l.repair.note("queue %s, the dead letter queue of %s, was lost and has been recreated", dead, q.name)
+	m.purges = slices.DeleteFunc(m.purges, func(number uint32) bool {
+		return number == 0 || int(number) >= len(m.queues)
+	})
+
+	for queue := range m.allQueues() {
+		if target := queue.settings.DeadLetterQueue; target != "" && m.queueNames[target] == nil {
+			_, _ = m.queueFor(target)
+			l.repair.note("queue %s, the dead letter queue of %s, was lost and has been recreated",
+				target, queue.name)
 		}
 	}
-	for q := range m.allQueues() {
-		if q.dirty { // recreated by the repair
-			l.repair.markChanged(KindQueue, uint64(q.number))
+	for queue := range m.allQueues() {
+		if queue.dirty { // recreated by the repair
+			l.repair.markChanged(KindQueue, uint64(queue.number))
 		}
 	}
 }
@@ -243,37 +304,49 @@ func (l *Loader) repairQueues() {
 // finish marks the repaired records as changed, and fixes the journals and fair keys that refer to
 // lost tasks. It runs after the loader has cleared the marks left by loading.
 func (d *repair) finish(m *Machine) {
-	for _, r := range d.records {
-		m.dirty.markID(r.Kind, binary.BigEndian.Uint64(r.Key))
+	for _, record := range d.records {
+		m.dirty.markID(record.Kind, binary.BigEndian.Uint64(record.Key))
 	}
-	for _, s := range d.tasks {
-		m.touch(s, m.tasks.at(s))
+	for _, slot := range d.tasks {
+		m.touch(slot, m.tasks.at(slot))
 	}
-	for t := range m.fairKeys.each { // a key's record or its tasks may be lost
-		m.updateStanding(m.queues[t.at.queue], t)
-		m.dropFairKeyIfUnused(t)
+	for key := range m.fairKeys.each { // a key's record or its tasks may be lost
+		m.updateStanding(m.queues[key.at.queue], key)
+		m.dropFairKeyIfUnused(key)
 	}
+
 	for _, lost := range d.stopped {
 		m.stopForLostStep(lost)
 	}
-	m.index.after(0, func(s slot) bool {
-		if r := m.tasks.at(s); m.isSuspended(r) {
-			before := m.journalOf(r).get(journalRemaining)
-			m.failLostChildren(s, r)
-			if m.journalOf(r).get(journalRemaining) != before {
-				d.note("task %v has lost children, which count as failed", r.id)
-				m.resumeIfReady(s, r)
-			}
-		}
+	m.index.after(0, func(slot slot) bool {
+		d.repairSuspension(m, slot)
 		return true
 	})
 	m.endAnnouncements()
-	for t := range m.fairKeys.each {
-		if t.pending == 0 && (t.turn != 0 || t.used != 0) { // the fair key's tasks are lost
-			t.turn = 0
-			t.used = 0
-			m.touchFairKey(t)
-			m.dropFairKeyIfUnused(t)
+
+	// A fair key whose pending tasks are lost must not keep its turn.
+	for key := range m.fairKeys.each {
+		hasTurn := key.turn != 0 || key.used != 0
+		if key.pending == 0 && hasTurn {
+			key.turn = 0
+			key.used = 0
+			m.touchFairKey(key)
+			m.dropFairKeyIfUnused(key)
 		}
+	}
+}
+
+// repairSuspension fails the lost children of a suspended task, and resumes the task if it waits for
+// nothing else.
+func (d *repair) repairSuspension(m *Machine, slot slot) {
+	rec := m.tasks.at(slot)
+	if !m.isSuspended(rec) {
+		return
+	}
+	remaining := m.journalOf(rec).get(journalRemaining)
+	m.failLostChildren(slot, rec)
+	if m.journalOf(rec).get(journalRemaining) != remaining {
+		d.note("task %v has lost children, which count as failed", rec.id)
+		m.resumeIfReady(slot, rec)
 	}
 }

@@ -122,7 +122,7 @@ func (m *Machine) PrepareRestore(params Restoration) error {
 	m.suspend(m.now, params.Why)
 	m.markRestore()
 
-	// The machine is not part of a cluster yet, so nobody acts on the effects.
+	// The machine is not part of a cluster yet, so its effects are discarded.
 	m.endAnnouncements()
 	m.effects = Effects{}
 	return nil
@@ -204,10 +204,11 @@ func IsKept(kind Kind, key []byte) bool {
 // Installs reports whether a log entry contains an InstallImage.
 func Installs(entry []byte) bool {
 	_, commands, err := readEntry(entry, nil)
-	return err == nil && slices.ContainsFunc(commands, func(cmd Command) bool {
+	isInstall := func(cmd Command) bool {
 		_, ok := Inner(cmd).(*InstallImage)
 		return ok
-	})
+	}
+	return err == nil && slices.ContainsFunc(commands, isInstall)
 }
 
 // Tags of the meta record's optional fields, which are omitted when zero. They are part of the
@@ -439,6 +440,7 @@ func (a *Adoption) append(b []byte) []byte {
 	return append(b, a.Hash[:]...)
 }
 
+// read decodes the output of append, which must be the last field of its input.
 func (a *Adoption) read(r *reader) {
 	if len(r.b) == 0 {
 		return
@@ -472,6 +474,7 @@ func (m *Machine) Suspended() (Suspension, bool) { return m.suspension, m.isClus
 
 func (m *Machine) isClusterSuspended() bool { return m.suspension.Since != 0 }
 
+// suspend begins a suspension. It keeps a truncated copy of why.
 func (m *Machine) suspend(since Time, why string) {
 	m.suspension = Suspension{
 		Since: max(since, 1), // 0 would mean that the cluster is not suspended
