@@ -6,7 +6,9 @@ import (
 	"slices"
 )
 
-// alarm is a deadline other than a live task's timer.
+// alarm is a deadline other than a live task's timer, such as the time at which a finished workflow
+// is removed. The machine keeps all alarms in one heap, and a Tick command handles those that are
+// due. Alarms are not stored: loading a record sets its alarms again.
 //
 // Alarms are lazy: an alarm may fire before the record's current deadline, in which case the alarm
 // is set again. Members can therefore have different alarms, for example after a restart. To keep
@@ -19,6 +21,7 @@ type alarm struct {
 	key  uniqueKey
 }
 
+// alarmKind says which record an alarm's id or key identifies, and what is due.
 type alarmKind uint8
 
 const (
@@ -30,12 +33,17 @@ const (
 	alarmBatch                      // id is a finished batch that may be due for removal
 	alarmBatchIdle                  // id is an open batch that may have been idle for too long
 	alarmCallback                   // id is a batch with a callback to retry
-	alarmCancel                     // id is a task whose graceful cancellation may have reached its deadline
+	alarmCancel                     // id is a task whose graceful cancellation may be due
 )
 
 // before orders alarms by time, and breaks ties in the same way on every member.
 func (a *alarm) before(b *alarm) bool {
-	return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.kind, b.kind), cmp.Compare(a.id, b.id), bytes.Compare(a.key[:], b.key[:])) < 0
+	return cmp.Or(
+		cmp.Compare(a.at, b.at),
+		cmp.Compare(a.kind, b.kind),
+		cmp.Compare(a.id, b.id),
+		bytes.Compare(a.key[:], b.key[:]),
+	) < 0
 }
 
 // alarms is a heap with the earliest alarm first.
@@ -52,30 +60,35 @@ func (m *Machine) firedEarly(at, deadline Time) bool {
 // counts against the budget, not one that is obsolete or set again. Retention alarms never count.
 func (m *Machine) stepAlarms() {
 	for m.budget > 0 && len(m.alarms) > 0 && m.alarms[0].at <= m.now {
-		v := m.alarms.pop()
-		ended := false
-		switch v.kind {
-		case alarmProducer:
-			ended = m.producerAlarm(v.id, v.at)
-		case alarmUnique:
-			ended = m.windowEnded(v.key, v.at)
-		case alarmWorkflow:
-			ended = m.workflowAlarm(ID(v.id))
-		case alarmRetention:
-			m.handleRetentionAlarm(m.queues[v.id], v.at)
-		case alarmOperation:
-			ended = m.expireOperation(ID(v.id))
-		case alarmBatch:
-			ended = m.batchAlarm(ID(v.id), v.at)
-		case alarmBatchIdle:
-			ended = m.batchIdleAlarm(ID(v.id), v.at)
-		case alarmCallback:
-			ended = m.callbackAlarm(ID(v.id), v.at)
-		case alarmCancel:
-			ended = m.handleCancelAlarm(ID(v.id), v.at)
-		}
-		m.budget -= b2i(ended)
+		due := m.alarms.pop()
+		counts := m.fireAlarm(due)
+		m.budget -= b2i(counts)
 	}
+}
+
+// fireAlarm handles an alarm that is due, and reports whether it counts against the budget.
+func (m *Machine) fireAlarm(due alarm) (counts bool) {
+	switch due.kind {
+	case alarmProducer:
+		return m.producerAlarm(due.id, due.at)
+	case alarmUnique:
+		return m.windowEnded(due.key, due.at)
+	case alarmRetention:
+		m.handleRetentionAlarm(m.queues[due.id], due.at)
+	case alarmOperation:
+		return m.expireOperation(ID(due.id))
+	case alarmWorkflow:
+		return m.workflowAlarm(ID(due.id))
+	case alarmBatch:
+		return m.batchAlarm(ID(due.id), due.at)
+	case alarmBatchIdle:
+		return m.batchIdleAlarm(ID(due.id), due.at)
+	case alarmCallback:
+		return m.callbackAlarm(ID(due.id), due.at)
+	case alarmCancel:
+		return m.handleCancelAlarm(ID(due.id), due.at)
+	}
+	return false
 }
 
 // minPrunedAlarms is the number of alarms below which pruning isn't worthwhile.
@@ -87,9 +100,11 @@ const minPrunedAlarms = 64
 func (m *Machine) pruneAlarms() {
 	m.alarmsKept = min(m.alarmsKept, len(m.alarms))
 	before := len(m.alarms)
-	if before < m.alarmsKept+m.alarmsKept/2+minPrunedAlarms {
+	threshold := m.alarmsKept + m.alarmsKept/2 + minPrunedAlarms
+	if before < threshold {
 		return
 	}
+
 	m.alarms = slices.DeleteFunc(m.alarms, m.isObsolete)
 	if len(m.alarms) < before {
 		m.alarms.rebuild()
@@ -97,6 +112,8 @@ func (m *Machine) pruneAlarms() {
 	m.alarmsKept = len(m.alarms)
 }
 
+// isObsolete reports whether an alarm can no longer have an effect, because its record is gone or,
+// for retention, because another alarm has replaced it.
 func (m *Machine) isObsolete(a alarm) bool {
 	switch a.kind {
 	case alarmProducer:

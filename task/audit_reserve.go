@@ -24,7 +24,8 @@ const (
 	// sealShare is the fraction of the log that is freed for each seal, which spreads the cost of a
 	// seal over many records.
 	sealShare = 64
-	sealBytes = 512 // exceeds the size of a seal
+	// sealBytes is the room that is freed for a seal itself, and exceeds its size.
+	sealBytes = 512
 	// sealDelay is how long expired records stay in the reserve, so that their expiry adds at most
 	// one seal a day.
 	sealDelay = 24 * 3600 * second
@@ -49,8 +50,11 @@ func (r *AuditRecord) Seal() (s AuditSeal, ok bool) {
 		return s, false
 	}
 	var digest []byte
-	_, err := fmt.Sscanf(r.Target, sealFormat, &s.Count, &s.Before, &digest)
-	return s, err == nil && copy(s.Digest[:], digest) == len(digest)
+	if _, err := fmt.Sscanf(r.Target, sealFormat, &s.Count, &s.Before, &digest); err != nil {
+		return s, false
+	}
+	copied := copy(s.Digest[:], digest)
+	return s, copied == len(digest)
 }
 
 // keptEntry is a record in the reserve.
@@ -58,7 +62,7 @@ type keptEntry struct {
 	auditEntry
 	sequence uint64
 	hash     [sha256.Size]byte
-	unsaved  bool
+	unsaved  bool // no checkpoint has it as a record of the reserve yet
 }
 
 // cost returns a record's size, or the size that corresponds to one record of the count limit if
@@ -76,58 +80,97 @@ func (m *Machine) expireAudit() {
 }
 
 // trimAudit enforces the age limit of the audit log, and the given limits on its count and size.
-func (m *Machine) trimAudit(count, bytes int) {
-	a := &m.audit
-	first := a.firstSequence
-	full := m.dropAudits(count, bytes)
-	if len(a.kept) == 0 || (a.firstSequence == first && a.keptUntil() > m.now) {
+func (m *Machine) trimAudit(maxCount, maxBytes int) {
+	log := &m.audit
+	firstBefore := log.firstSequence
+	wasFull := m.dropAudits(maxCount, maxBytes)
+	if len(log.kept) == 0 {
 		return
 	}
-	if full {
-		m.dropAudits(count-count/sealShare-1, bytes-bytes/sealShare-sealBytes)
+
+	// The newest seal stays valid while the chain has the same first record, and the reserve does
+	// not have to be trimmed for age.
+	if log.firstSequence == firstBefore && log.keptUntil() > m.now {
+		return
+	}
+
+	if wasFull { // make room for the seal, and for the records until the next one
+		m.dropAudits(maxCount-maxCount/sealShare-1, maxBytes-maxBytes/sealShare-sealBytes)
 	}
 	m.trimReserve()
+	m.sealReserve()
+}
+
+// sealReserve appends a seal that describes the current reserve to the chain.
+func (m *Machine) sealReserve() {
+	log := &m.audit
 	digest := sha256.New()
-	for i := range a.kept {
-		digest.Write(a.kept[i].hash[:])
+	for i := range log.kept {
+		digest.Write(log.kept[i].hash[:])
 	}
-	target := fmt.Sprintf(sealFormat, len(a.kept), a.firstSequence, digest.Sum(nil))
+
 	m.appendAudit(AuditRecord{
-		Sequence: a.nextSequence(), Position: EndOf(m.events.index), Time: m.now,
-		AuditNote: AuditNote{Who: "cluster", Action: sealAction, Target: target, Outcome: "done"},
+		Sequence: log.nextSequence(),
+		Position: EndOf(m.events.index),
+		Time:     m.now,
+		AuditNote: AuditNote{
+			Who:     "cluster",
+			Action:  sealAction,
+			Target:  fmt.Sprintf(sealFormat, len(log.kept), log.firstSequence, digest.Sum(nil)),
+			Outcome: "done",
+		},
 	})
 }
 
 // dropAudits removes the oldest records from the chain while they have expired or it exceeds a
-// limit, and reports whether it did exceed one.
-func (m *Machine) dropAudits(count, bytes int) (full bool) {
-	a := &m.audit
-	for len(a.entries) > 1 {
-		e := a.entries[0]
-		expired := after(e.at, auditRetention) <= m.now
-		if !expired && len(a.entries) <= count && a.bytes <= bytes {
+// limit, and reports whether it did exceed one. The newest record stays, to continue the chain.
+func (m *Machine) dropAudits(maxCount, maxBytes int) (wasFull bool) {
+	log := &m.audit
+	for len(log.entries) > 1 {
+		oldest := log.entries[0]
+		expired := after(oldest.at, auditRetention) <= m.now
+		withinLimits := len(log.entries) <= maxCount && log.bytes <= maxBytes
+		if !expired && withinLimits {
 			break
 		}
-		full = full || !expired
-		if !expired && !e.isSeal && m.level >= levelTeams && 2*a.costByTeam[e.team] <= a.totalCost {
-			kept := e
-			kept.value = append(slices.Clip(e.value), keptMark)
-			a.keep(kept, a.firstSequence, true)
+		wasFull = wasFull || !expired
+
+		switch {
+		case !expired && m.belongsInReserve(&oldest):
+			kept := oldest
+			kept.value = append(slices.Clip(oldest.value), keptMark)
+			log.keep(kept, log.firstSequence, true /* unsaved */)
 			m.dirty.bytes += len(kept.value)
-		} else if a.firstSequence < a.savedBelow {
-			a.deleted = append(a.deleted, a.firstSequence)
+		case log.firstSequence < log.savedBelow:
+			log.deleted = append(log.deleted, log.firstSequence)
 		}
-		a.updateTotals(&e, -1)
-		a.entries[0] = auditEntry{}
-		a.entries = a.entries[1:]
-		a.firstSequence++
+
+		log.updateTotals(&oldest, -1)
+		log.entries[0] = auditEntry{}
+		log.entries = log.entries[1:]
+		log.firstSequence++
 	}
-	return full
+	return wasFull
 }
 
-func (a *audit) keep(e auditEntry, sequence uint64, unsaved bool) {
-	a.kept = append(a.kept, keptEntry{e, sequence, sha256.Sum256(e.value[:e.hashedLen]), unsaved})
-	a.scopeHashSum += e.scopeHash
+// belongsInReserve reports whether a record that leaves the chain before it expires is kept: it is
+// not a seal, and its team has at most half of the log.
+func (m *Machine) belongsInReserve(entry *auditEntry) bool {
+	if entry.isSeal || m.level < levelTeams {
+		return false
+	}
+	return 2*m.audit.costByTeam[entry.team] <= m.audit.totalCost
+}
+
+// keep adds a record to the end of the reserve.
+func (a *audit) keep(entry auditEntry, sequence uint64, unsaved bool) {
+	a.kept = append(a.kept, keptEntry{
+		auditEntry: entry,
+		sequence:   sequence,
+		hash:       sha256.Sum256(entry.value[:entry.hashedLen]),
+		unsaved:    unsaved,
+	})
+	a.scopeHashSum += entry.scopeHash
 }
 
 // keptUntil returns when the reserve must next be trimmed for age. It must not be empty.
@@ -136,55 +179,80 @@ func (a *audit) keptUntil() Time { return after(a.kept[0].at, auditRetention+sea
 // trimReserve drops the expired records of the reserve, and then the oldest ones of the largest
 // holders until it is within its limits.
 func (m *Machine) trimReserve() {
-	a := &m.audit
-	type holder struct {
-		cost    int
-		entries []*keptEntry
-	}
-	var holders []*holder
-	byTeam := map[Team]*holder{}
-	count := 0
-	bytes := 0
-	drop := func(e *keptEntry) {
-		a.deleted = append(a.deleted, e.sequence)
-		a.scopeHashSum -= e.scopeHash
-		e.value = nil
-	}
-	for i := range a.kept {
-		e := &a.kept[i]
-		if after(e.at, auditRetention) <= m.now {
-			drop(e)
+	log := &m.audit
+	var count, bytes int
+	for i := range log.kept {
+		entry := &log.kept[i]
+		if after(entry.at, auditRetention) <= m.now {
+			log.discardKept(entry)
 			continue
 		}
-		h := byTeam[e.team]
-		if h == nil {
-			h = &holder{}
-			byTeam[e.team] = h
-			holders = append(holders, h)
-		}
-		h.cost += e.cost()
-		h.entries = append(h.entries, e)
 		count++
-		bytes += len(e.value)
+		bytes += len(entry.value)
 	}
+
+	holders := log.reserveHolders()
+	byCost := func(a, b *reserveHolder) int { return cmp.Compare(a.cost, b.cost) }
 	for count > Reserve(m.bounds.audits) || bytes > Reserve(m.bounds.auditBytes) {
-		h := slices.MaxFunc(holders, func(x, y *holder) int { return cmp.Compare(x.cost, y.cost) })
-		e := h.entries[0]
-		h.cost -= e.cost()
-		h.entries = h.entries[1:]
+		largest := slices.MaxFunc(holders, byCost)
+		oldest := largest.entries[0]
+		largest.cost -= oldest.cost()
+		largest.entries = largest.entries[1:]
 		count--
-		bytes -= len(e.value)
-		drop(e)
+		bytes -= len(oldest.value)
+		log.discardKept(oldest)
 	}
-	a.kept = slices.DeleteFunc(a.kept, func(e keptEntry) bool { return e.value == nil })
+
+	log.kept = slices.DeleteFunc(log.kept, keptEntry.isDiscarded)
 }
+
+// reserveHolder is one team's part of the reserve.
+type reserveHolder struct {
+	cost    int
+	entries []*keptEntry // oldest first
+}
+
+// reserveHolders groups the records of the reserve that are not discarded by team. The teams are in
+// the order of their oldest records, so every member breaks a tie between them in the same way.
+func (a *audit) reserveHolders() (holders []*reserveHolder) {
+	byTeam := map[Team]*reserveHolder{}
+	for i := range a.kept {
+		entry := &a.kept[i]
+		if entry.isDiscarded() {
+			continue
+		}
+		holder := byTeam[entry.team]
+		if holder == nil {
+			holder = &reserveHolder{}
+			byTeam[entry.team] = holder
+			holders = append(holders, holder)
+		}
+		holder.cost += entry.cost()
+		holder.entries = append(holder.entries, entry)
+	}
+	return holders
+}
+
+// discardKept deletes a record of the reserve. It stays in a.kept without its value until
+// trimReserve ends, so that the pointers to other records remain valid.
+func (a *audit) discardKept(entry *keptEntry) {
+	a.deleted = append(a.deleted, entry.sequence)
+	a.scopeHashSum -= entry.scopeHash
+	entry.value = nil
+}
+
+func (e keptEntry) isDiscarded() bool { return e.value == nil }
 
 // KeptAudit returns up to limit records of the reserve with sequences greater than after, oldest
 // first. They are older than the records that Audit returns.
 func (m *Machine) KeptAudit(after uint64, limit int) []AuditRecord {
 	from, found := m.audit.findKept(after)
-	rest := m.audit.kept[from+b2i(found):]
-	return readKept(rest[:min(max(limit, 0), len(rest))])
+	if found {
+		from++
+	}
+	rest := m.audit.kept[from:]
+	count := min(max(limit, 0), len(rest))
+	return readKept(rest[:count])
 }
 
 // KeptAuditBefore is like AuditBefore for the records of the reserve.
@@ -193,37 +261,45 @@ func (m *Machine) KeptAuditBefore(before uint64, limit int) []AuditRecord {
 	if before != 0 {
 		to, _ = m.audit.findKept(before)
 	}
-	found := readKept(m.audit.kept[to-min(max(limit, 0), to) : to])
-	slices.Reverse(found)
-	return found
+	count := min(max(limit, 0), to)
+	records := readKept(m.audit.kept[to-count : to])
+	slices.Reverse(records)
+	return records
 }
 
+// findKept returns the index of the reserve's first record with at least the given sequence, and
+// whether that record has exactly this sequence.
 func (a *audit) findKept(sequence uint64) (int, bool) {
-	return slices.BinarySearchFunc(a.kept, sequence, func(e keptEntry, s uint64) int { return cmp.Compare(e.sequence, s) })
+	return slices.BinarySearchFunc(a.kept, sequence, func(entry keptEntry, sequence uint64) int {
+		return cmp.Compare(entry.sequence, sequence)
+	})
 }
 
-func readKept(entries []keptEntry) (found []AuditRecord) {
+// readKept decodes records of the reserve.
+func readKept(entries []keptEntry) (records []AuditRecord) {
 	for i := range entries {
-		r, before, err := readAudit(entries[i].value)
+		record, previousHash, err := readAudit(entries[i].value)
 		if err != nil {
 			panic("task: an audit record in memory doesn't decode")
 		}
-		r.Hash = entries[i].hash
-		r.PreviousHash = before
-		found = append(found, r)
+		record.Hash = entries[i].hash
+		record.PreviousHash = previousHash
+		records = append(records, record)
 	}
-	return found
+	return records
 }
 
 // appendKept appends the records of the reserve. Unless all is set, it appends only the unsaved
 // records, and marks them as saved.
 func (a *audit) appendKept(out []Record, all bool) []Record {
 	for i := range a.kept {
-		if e := &a.kept[i]; all || e.unsaved {
-			out = append(out, Record{Kind: KindAudit, Key: auditKey(e.sequence), Value: e.value})
-			if !all {
-				e.unsaved = false
-			}
+		entry := &a.kept[i]
+		if !all && !entry.unsaved {
+			continue
+		}
+		out = append(out, Record{Kind: KindAudit, Key: auditKey(entry.sequence), Value: entry.value})
+		if !all {
+			entry.unsaved = false
 		}
 	}
 	return out

@@ -1,5 +1,16 @@
 package task
 
+// Some records in memory only describe past work: finished workflows and batches, and the producers
+// and request IDs by which the cluster recognizes a retried request. They expire with time, but
+// eviction can drop the oldest ones earlier:
+//
+//   - evictExcess keeps the finished workflows and batches within fixed limits.
+//   - The command EvictFinished evicts all four kinds when a member is short of memory.
+//
+// Eviction changes the replicated state, so it depends on estimated sizes that are the same on every
+// member. This file also has Usage, which reports how close the cluster is to each of its limits.
+
+// Limits of eviction.
 const (
 	// MaxFinished is the number of finished workflows that are kept, and likewise of finished
 	// batches.
@@ -23,7 +34,9 @@ const (
 	requestBaseSize  = 120
 )
 
-func (p *producer) size() int { return producerBaseSize + len(p.responses)*responseBaseSize + p.bytes }
+func (p *producer) size() int {
+	return producerBaseSize + len(p.responses)*responseBaseSize + p.bytes
+}
 
 func (e *requestEntry) size() int { return requestBaseSize + len(e.id) + len(e.items) }
 
@@ -35,11 +48,16 @@ type evictable struct {
 	place int // position in the heap, from 1; 0 if the record is not queued
 }
 
+// byAge orders records oldest first, and breaks ties by ID.
 type byAge struct{}
 
 func (byAge) less(a, b *evictable) bool {
-	return a.since < b.since || (a.since == b.since && a.id < b.id)
+	if a.since != b.since {
+		return a.since < b.since
+	}
+	return a.id < b.id
 }
+
 func (byAge) setPosition(e *evictable, place int) { e.place = place }
 
 // evictionQueue orders the records of one kind that may be evicted, oldest first.
@@ -48,30 +66,32 @@ func (byAge) setPosition(e *evictable, place int) { e.place = place }
 // as the others.
 type evictionQueue struct {
 	heap  indexed[*evictable, byAge]
-	bytes int
+	bytes int // the sum of the records' sizes
 }
 
 // put adds a record or updates its entry.
-func (q *evictionQueue) put(e *evictable, id uint64, since Time, size int) {
-	q.bytes += size - e.size
-	e.id = id
-	e.since = since
-	e.size = size
-	if e.place == 0 {
-		q.heap.add(byAge{}, e)
+func (q *evictionQueue) put(entry *evictable, id uint64, since Time, size int) {
+	q.bytes += size - entry.size
+	entry.id = id
+	entry.since = since
+	entry.size = size
+
+	if entry.place == 0 {
+		q.heap.add(byAge{}, entry)
 	} else {
-		q.heap.fix(byAge{}, e.place-1)
+		q.heap.fix(byAge{}, entry.place-1)
 	}
 }
 
-func (q *evictionQueue) remove(e *evictable) {
-	if e.place == 0 {
+// remove removes a record's entry, if it is queued.
+func (q *evictionQueue) remove(entry *evictable) {
+	if entry.place == 0 {
 		return
 	}
-	q.heap.remove(byAge{}, e.place-1)
+	q.heap.remove(byAge{}, entry.place-1)
 	clear(q.heap[len(q.heap) : len(q.heap)+1]) // the unused slot must not keep a record alive
-	q.bytes -= e.size
-	e.size = 0
+	q.bytes -= entry.size
+	entry.size = 0
 }
 
 // oldest returns the entry that is evicted next, or the zero value if the queue is empty.
@@ -82,8 +102,9 @@ func (q *evictionQueue) oldest() evictable {
 	return *q.heap[0]
 }
 
-func (q *evictionQueue) exceeds(b *bounds) bool {
-	return len(q.heap) > b.finished || q.bytes > b.finishedBytes
+// exceeds reports whether the records exceed a limit on finished workflows or batches.
+func (q *evictionQueue) exceeds(limits *bounds) bool {
+	return len(q.heap) > limits.finished || q.bytes > limits.finishedBytes
 }
 
 // evictExcess enforces the limits on finished workflows and batches. It runs between commands, when
@@ -102,10 +123,19 @@ func (m *Machine) evictExcess() {
 }
 
 func (m *Machine) evictWorkflow() {
-	m.dropWorkflow(m.workflows.byID[ID(m.workflows.finished.oldest().id)])
+	id := ID(m.workflows.finished.oldest().id)
+	m.dropWorkflow(m.workflows.byID[id])
 }
-func (m *Machine) evictBatch()    { m.dropBatch(m.batches.byID[ID(m.batches.finished.oldest().id)]) }
-func (m *Machine) evictProducer() { m.dropProducer(m.producers[m.producersByUse.oldest().id]) }
+
+func (m *Machine) evictBatch() {
+	id := ID(m.batches.finished.oldest().id)
+	m.dropBatch(m.batches.byID[id])
+}
+
+func (m *Machine) evictProducer() {
+	id := m.producersByUse.oldest().id
+	m.dropProducer(m.producers[id])
+}
 
 func (m *Machine) evictRequest() {
 	m.requests.evictedUntil = m.requests.entries.at(0).at
@@ -160,18 +190,22 @@ func (m *Machine) CanEvict(c *EvictFinished, now Time) bool {
 // nextEviction returns the function that evicts the next record, or nil if there is none. The least
 // valuable kinds come first.
 func (m *Machine) nextEviction(c *EvictFinished, now Time) func(*Machine) {
-	keepBytes := c.KeepBytes
-	requestBytes := uint64(m.requests.bytes)
+	if m.level < LevelEviction {
+		return nil
+	}
+	tooLarge := func(bytes int) bool { return uint64(bytes) > c.KeepBytes }
+	oldEnough := func(lastUsed Time) bool { return after(lastUsed, minRetryWindow) <= now }
+
 	switch {
-	case m.level < LevelEviction:
-	case uint64(m.workflows.finished.bytes) > keepBytes:
+	case tooLarge(m.workflows.finished.bytes):
 		return (*Machine).evictWorkflow
-	case uint64(m.batches.finished.bytes) > keepBytes:
+	case tooLarge(m.batches.finished.bytes):
 		return (*Machine).evictBatch
-	case uint64(m.producersByUse.bytes) > keepBytes && after(m.producersByUse.oldest().since, minRetryWindow) <= now:
+	case tooLarge(m.producersByUse.bytes) && oldEnough(m.producersByUse.oldest().since):
 		return (*Machine).evictProducer
-	case requestBytes > keepBytes && after(m.requests.entries.at(0).at, minRetryWindow) <= now,
-		c.MaxRequestBytes != 0 && requestBytes > c.MaxRequestBytes:
+	case tooLarge(m.requests.bytes) && oldEnough(m.requests.entries.at(0).at):
+		return (*Machine).evictRequest
+	case c.MaxRequestBytes != 0 && uint64(m.requests.bytes) > c.MaxRequestBytes:
 		return (*Machine).evictRequest
 	}
 	return nil
@@ -204,6 +238,7 @@ func (m *Machine) Usage() []Usage {
 	evicts := func(name string, used, limit int, oldest Time) Usage {
 		return Usage{Name: name, Used: uint64(used), Max: uint64(limit), Evicts: true, Oldest: oldest}
 	}
+
 	var oldestRequest, oldestAudit Time
 	if m.requests.entries.len() > 0 {
 		oldestRequest = m.requests.entries.at(0).at
@@ -211,6 +246,7 @@ func (m *Machine) Usage() []Usage {
 	if len(m.audit.entries) > 0 {
 		oldestAudit = m.audit.entries[0].at
 	}
+
 	all := []Usage{
 		refuses("queues", len(m.queueNames), m.bounds.queues),
 		refuses("queues_created", len(m.queues)-1, maxQueueNumbers),
@@ -230,12 +266,15 @@ func (m *Machine) Usage() []Usage {
 			refuses("batches", len(m.batches.byID), maxBatches),
 			refuses("callback_bytes", m.batches.bytes, maxCallbackBytes))
 	}
+
 	workflows := &m.workflows.finished
 	batches := &m.batches.finished
+	oldestWorkflow := workflows.oldest().since
+	oldestBatch := batches.oldest().since
 	return append(all,
 		evicts("producers", len(m.producers), m.bounds.producers, m.producersByUse.oldest().since),
-		evicts("finished_workflows", len(workflows.heap), m.bounds.finished, workflows.oldest().since),
-		evicts("finished_workflow_bytes", workflows.bytes, m.bounds.finishedBytes, workflows.oldest().since),
-		evicts("finished_batches", len(batches.heap), m.bounds.finished, batches.oldest().since),
-		evicts("finished_batch_bytes", batches.bytes, m.bounds.finishedBytes, batches.oldest().since))
+		evicts("finished_workflows", len(workflows.heap), m.bounds.finished, oldestWorkflow),
+		evicts("finished_workflow_bytes", workflows.bytes, m.bounds.finishedBytes, oldestWorkflow),
+		evicts("finished_batches", len(batches.heap), m.bounds.finished, oldestBatch),
+		evicts("finished_batch_bytes", batches.bytes, m.bounds.finishedBytes, oldestBatch))
 }

@@ -6,9 +6,21 @@ import (
 	"strings"
 )
 
+// A quota (quota.go) limits what the queues that match a pattern may use together. The meter keeps
+// the memory and payload bytes in each quota's use up to date, in these terms:
+//
+//   - An account has the use of one queue name, and passes each change on to the quotas that cover
+//     that name.
+//   - A charge is what one task adds to an account. The meter remembers it by slot, so that it can
+//     subtract the same amount after the task has changed or is gone.
+//   - An item is a record that can involve several queues, such as a session or a workflow.
+//   - A window is the time for which a unique key stays taken, even after its task has finished.
+//
+// While an entry is applied, noteTask and noteItem collect the records that change. When the entry
+// ends, settleMeter measures them again and books the differences.
+
 // meter attributes memory and payloads to queues, and through them to quotas. Like the Footprint,
-// its figures never affect the result of Apply. It notes which records an entry changes, and
-// measures them again when the entry ends.
+// its figures never affect the result of Apply.
 //
 // Invariant: between entries, the metered part of a quota's use is the sum of its accounts and of
 // the items that name one of its accounts.
@@ -17,15 +29,16 @@ type meter struct {
 	wanted meterMode // takes effect when the entry ends
 
 	accounts []*account // by number; index 0 is unused
-	free     []uint32
+	free     []uint32   // numbers of released accounts, for reuse
 	byName   map[string]uint32
 
-	charges []*[chargePage]charge // by slot
-	pages   int
-	shapes  map[sharedShape]int // number of tasks
+	charges []*[chargePage]charge // by slot, in pages that are allocated on first use
+	pages   int                   // the number of allocated pages
+	shapes  map[sharedShape]int   // the number of tasks that have each
 	items   map[itemKey]*item
 	windows map[uniqueKey]uint32 // accounts of unique keys that have a window
 
+	// The records that the current entry has changed. They may be listed more than once.
 	changedTasks []slot
 	changedItems []itemKey
 }
@@ -47,16 +60,17 @@ type account struct {
 	quotas   []*Quota
 	use      QuotaUse // of its tasks and unique windows
 	journals uint64   // bytes of the journals of its tasks, without dead letters
-	refs     int
+	refs     int      // the charges, items and windows that refer to it
 }
 
 // charge is what a task adds to an account. The zero value stands for a task that is not metered.
 type charge struct {
 	sharedShape
 	memory, payload uint32
-	journal         uint32 // or deadCharge; may also have outsideCharge
+	journal         uint32 // the bytes of its journal, with the flags below in the top bits
 }
 
+// Flags in charge.journal.
 const (
 	// deadCharge marks the charge of a dead letter, whose journal is not counted separately.
 	deadCharge = 1 << 31
@@ -68,6 +82,7 @@ const (
 // sharedShape is the memory that an account's tasks of one shape share.
 type sharedShape struct{ account, shape, shapeBytes uint32 }
 
+// use returns what a charge adds to a quota's use, without the memory of its shape.
 func (c charge) use() QuotaUse {
 	use := QuotaUse{MemoryBytes: uint64(c.memory), PayloadBytes: uint64(c.payload)}
 	if c.journal&deadCharge != 0 {
@@ -82,11 +97,14 @@ func (c charge) use() QuotaUse {
 }
 
 const (
-	chargePage      = 1024
+	// chargePage is the number of charges in one page of meter.charges.
+	chargePage = 1024
+	// chargeFootprint is the size of a charge in bytes.
 	chargeFootprint = 24
 	// meteredFootprint is the memory of one entry in the meter's maps.
 	meteredFootprint = 48
-	windowBytes      = uniqueFootprint + alarmFootprint + meteredFootprint
+	// windowBytes covers a window's key, its alarm and its entry in meter.windows.
+	windowBytes = uniqueFootprint + alarmFootprint + meteredFootprint
 )
 
 // windowUse is the memory of a unique window.
@@ -107,14 +125,19 @@ type item struct {
 
 func newMeter() meter {
 	return meter{
-		accounts: make([]*account, 1), byName: map[string]uint32{},
-		shapes: map[sharedShape]int{}, items: map[itemKey]*item{}, windows: map[uniqueKey]uint32{},
+		accounts: make([]*account, 1),
+		byName:   map[string]uint32{},
+		shapes:   map[sharedShape]int{},
+		items:    map[itemKey]*item{},
+		windows:  map[uniqueKey]uint32{},
 	}
 }
 
 // footprint estimates the meter's own memory.
 func (t *meter) footprint() int {
-	return t.pages*chargePage*chargeFootprint + (len(t.shapes)+len(t.windows)+2*len(t.items))*meteredFootprint
+	charges := t.pages * chargePage
+	mapEntries := len(t.shapes) + len(t.windows) + 2*len(t.items)
+	return charges*chargeFootprint + mapEntries*meteredFootprint
 }
 
 // Metered reports whether a quota may refuse work.
@@ -128,26 +151,36 @@ func (m *Machine) resetMeter() {
 	for key := range old.windows {
 		m.meterWindow(key, old.queueOfWindow(key))
 	}
-	for q := range m.allQueues() {
-		m.meter.noteSettings(q)
+	for queue := range m.allQueues() {
+		m.meter.noteSettings(queue)
 	}
 }
 
-func (t *meter) noteSettings(q *queue) {
-	if q.settings.MaxBytes != 0 {
+// noteSettings notes a queue whose settings have changed. MaxBytes turns on the metering of journals.
+func (t *meter) noteSettings(queue *queue) {
+	if queue.settings.MaxBytes != 0 {
 		t.wanted = max(t.wanted, meterJournals)
 	}
-	t.noteItem(KindQueue, uint64(q.number))
+	t.noteItem(KindQueue, uint64(queue.number))
 }
 
-func (t *meter) noteTask(s slot) {
-	if n := len(t.changedTasks); t.mode != meterOff && (n == 0 || t.changedTasks[n-1] != s) {
-		t.changedTasks = append(t.changedTasks, s)
+// noteTask notes that the task in a slot must be measured again when the entry ends.
+func (t *meter) noteTask(slot slot) {
+	if t.mode == meterOff {
+		return
+	}
+	if last := len(t.changedTasks) - 1; last < 0 || t.changedTasks[last] != slot {
+		t.changedTasks = append(t.changedTasks, slot)
 	}
 }
 
+// noteItem is like noteTask for an item.
 func (t *meter) noteItem(kind Kind, id uint64) {
-	if n, key := len(t.changedItems), (itemKey{kind, id}); t.mode == meterAll && (n == 0 || t.changedItems[n-1] != key) {
+	if t.mode != meterAll {
+		return
+	}
+	key := itemKey{kind, id}
+	if last := len(t.changedItems) - 1; last < 0 || t.changedItems[last] != key {
 		t.changedItems = append(t.changedItems, key)
 	}
 }
@@ -155,31 +188,36 @@ func (t *meter) noteItem(kind Kind, id uint64) {
 // settleMeter measures the records that have changed, or all records if the meter has to cover more
 // than before.
 func (m *Machine) settleMeter() {
-	t := &m.meter
-	if t.wanted > t.mode && m.level >= LevelQuotas {
-		t.mode = t.wanted
+	meter := &m.meter
+	if meter.wanted > meter.mode && m.level >= LevelQuotas {
+		meter.mode = meter.wanted
 		m.meterEverything()
 	}
-	for _, s := range t.changedTasks {
-		m.meterTask(s)
+
+	for _, slot := range meter.changedTasks {
+		m.meterTask(slot)
 	}
-	for _, key := range t.changedItems {
+	for _, key := range meter.changedItems {
 		m.meterItem(key)
 	}
-	t.changedTasks = t.changedTasks[:0]
-	t.changedItems = t.changedItems[:0]
+	meter.changedTasks = meter.changedTasks[:0]
+	meter.changedItems = meter.changedItems[:0]
 }
 
+// meterEverything measures all records that the current mode covers.
 func (m *Machine) meterEverything() {
-	m.index.after(0, func(s slot) bool {
-		m.meterTask(s)
-		if r := m.tasks.at(s); r.flags&flagHoldsUnique != 0 && m.meter.mode == meterAll {
-			q := m.queueOf(r)
-			m.meterWindow(makeUniqueKey(q.number, m.coldOf(r).uniqueKey), q.name)
+	forQuotas := m.meter.mode == meterAll
+	m.index.after(0, func(slot slot) bool {
+		m.meterTask(slot)
+		if rec := m.tasks.at(slot); forQuotas && rec.flags&flagHoldsUnique != 0 {
+			queue := m.queueOf(rec)
+			key := makeUniqueKey(queue.number, m.coldOf(rec).uniqueKey)
+			m.meterWindow(key, queue.name)
 		}
 		return true
 	})
-	if m.meter.mode == meterAll {
+
+	if forQuotas {
 		for key := range m.meteredItems() {
 			m.meterItem(key)
 		}
@@ -188,57 +226,68 @@ func (m *Machine) meterEverything() {
 
 // acquireAccount returns the number of a name's account, and adds a reference to it.
 func (m *Machine) acquireAccount(name string) uint32 {
-	t := &m.meter
-	n := t.byName[name]
-	if n == 0 {
-		if last := len(t.free) - 1; last >= 0 {
-			n = t.free[last]
-			t.free = t.free[:last]
-		} else {
-			n = uint32(len(t.accounts))
-			t.accounts = append(t.accounts, nil)
-		}
-		t.accounts[n] = &account{name: strings.Clone(name), quotas: m.quotasOf(name)}
-		t.byName[t.accounts[n].name] = n
+	meter := &m.meter
+	number := meter.byName[name]
+	if number == 0 {
+		number = meter.newAccountNumber()
+		opened := &account{name: strings.Clone(name), quotas: m.quotasOf(name)}
+		meter.accounts[number] = opened
+		meter.byName[opened.name] = number
 	}
-	t.accounts[n].refs++
-	return n
+	meter.accounts[number].refs++
+	return number
 }
 
-func (t *meter) releaseAccount(n uint32) {
-	a := t.accounts[n]
-	a.refs--
-	if a.refs == 0 {
-		delete(t.byName, a.name)
-		t.accounts[n] = nil
-		t.free = append(t.free, n)
+// newAccountNumber returns an unused index of t.accounts.
+func (t *meter) newAccountNumber() uint32 {
+	if last := len(t.free) - 1; last >= 0 {
+		number := t.free[last]
+		t.free = t.free[:last]
+		return number
+	}
+	t.accounts = append(t.accounts, nil)
+	return uint32(len(t.accounts) - 1)
+}
+
+// releaseAccount removes a reference to an account, and drops the account with the last one.
+func (t *meter) releaseAccount(number uint32) {
+	account := t.accounts[number]
+	account.refs--
+	if account.refs == 0 {
+		delete(t.byName, account.name)
+		t.accounts[number] = nil
+		t.free = append(t.free, number)
 	}
 }
 
+// add adds use, which may be negated, to the account and its quotas.
 func (a *account) add(use QuotaUse) {
 	a.use.Add(use)
 	addUse(a.quotas, use)
 }
 
+// addQuota attaches a new quota to the accounts that it covers, and adds what is already metered to
+// its use.
 func (t *meter) addQuota(quota *Quota) {
 	t.wanted = meterAll
-	for _, a := range t.accounts {
-		if a != nil && MatchQueue(quota.Pattern, a.name) {
-			a.quotas = withQuota(a.quotas, quota)
-			quota.Use.Add(a.use)
+	for _, account := range t.accounts {
+		if account != nil && MatchQueue(quota.Pattern, account.name) {
+			account.quotas = withQuota(account.quotas, quota)
+			quota.Use.Add(account.use)
 		}
 	}
-	for _, it := range t.items {
-		if slices.Contains(t.quotasOfItem(it), quota) {
-			quota.Use.Add(it.use)
+	for _, item := range t.items {
+		if slices.Contains(t.quotasOfItem(item), quota) {
+			quota.Use.Add(item.use)
 		}
 	}
 }
 
+// removeQuota detaches a quota from all accounts.
 func (t *meter) removeQuota(quota *Quota) {
-	for _, a := range t.accounts {
-		if a != nil {
-			a.quotas = withoutQuota(a.quotas, quota)
+	for _, account := range t.accounts {
+		if account != nil {
+			account.quotas = withoutQuota(account.quotas, quota)
 		}
 	}
 }
@@ -246,53 +295,67 @@ func (t *meter) removeQuota(quota *Quota) {
 // measureTask returns the queue to which a task is charged, and its charge without the account. A
 // dead letter is charged to the queue in which it died, so that a shared dead letter queue is no
 // way around a quota.
-func (m *Machine) measureTask(r *record) (queue string, c charge) {
-	queue = m.queueOf(r).name
-	memory := taskFootprint + chargeFootprint
-	c.shape = r.shape
-	c.shapeBytes = shapeBytes
-	c.payload = r.payloadLen
-	if r.state == DeadLetter {
-		c.journal = deadCharge
+func (m *Machine) measureTask(rec *record) (queue string, measured charge) {
+	queue = m.queueOf(rec).name
+	measured = charge{
+		sharedShape: sharedShape{shape: rec.shape, shapeBytes: shapeBytes},
+		memory:      taskFootprint + chargeFootprint,
+		payload:     rec.payloadLen,
 	}
-	c.memory = uint32(memory)
-	if r.cold == 0 {
-		return queue, c
+	if rec.state == DeadLetter {
+		measured.journal = deadCharge
 	}
-	memory += m.arena.size(r.cold) + b2i(r.flags&flagHoldsUnique != 0)*uniqueFootprint + b2i(r.flags&flagParents != 0)*parentFootprint
-	if m.tasks.shape(r).keys != 0 {
-		keys := m.keysOf(r)
-		c.shapeBytes += uint32(keys.footprint() + laneFootprint + b2i(len(keys.require) > 0)*stageFootprint)
+	if rec.cold == 0 { // everything below requires cold fields
+		return queue, measured
 	}
-	if r.flags&flagJournal != 0 {
-		usage := m.journalOf(r).usage()
-		c.payload += uint32(usage.valueBytes)
-		if countsForQuota(r.state) {
-			c.journal = uint32(usage.bytes + usage.valueBytes)
+
+	measured.memory += uint32(m.arena.size(rec.cold))
+	if rec.flags&flagHoldsUnique != 0 {
+		measured.memory += uniqueFootprint
+	}
+	if rec.flags&flagParents != 0 {
+		measured.memory += parentFootprint
+	}
+
+	if m.tasks.shape(rec).keys != 0 {
+		keys := m.keysOf(rec)
+		measured.shapeBytes += uint32(keys.footprint() + laneFootprint)
+		if len(keys.require) > 0 {
+			measured.shapeBytes += stageFootprint
 		}
 	}
-	if r.state == DeadLetter {
-		queue = first(m.coldOf(r).origin, queue)
+
+	if rec.flags&flagJournal != 0 {
+		usage := m.journalOf(rec).usage()
+		measured.payload += uint32(usage.valueBytes)
+		if countsForQuota(rec.state) {
+			measured.journal = uint32(usage.bytes + usage.valueBytes)
+		}
 	}
-	if m.isOutside(r) {
-		c.journal |= outsideCharge
+
+	if rec.state == DeadLetter {
+		queue = first(m.coldOf(rec).origin, queue)
 	}
-	c.memory = uint32(memory)
-	return queue, c
+	if m.isOutside(rec) {
+		measured.journal |= outsideCharge
+	}
+	return queue, measured
 }
 
 // shapeBytes is the memory of a shape without dispatch keys, assuming that it has a kind of its own.
 const shapeBytes = shapeFootprint + kindFootprint + cohortFootprint + meteredFootprint
 
-func (t *meter) chargeOf(s slot) charge {
-	if page := int(s / chargePage); page < len(t.charges) && t.charges[page] != nil {
-		return t.charges[page][s%chargePage]
+// chargeOf returns the charge that is booked for a slot, or the zero value.
+func (t *meter) chargeOf(slot slot) charge {
+	page := int(slot / chargePage)
+	if page >= len(t.charges) || t.charges[page] == nil {
+		return charge{}
 	}
-	return charge{}
+	return t.charges[page][slot%chargePage]
 }
 
-func (t *meter) setCharge(s slot, c charge) {
-	page := int(s / chargePage)
+func (t *meter) setCharge(slot slot, booked charge) {
+	page := int(slot / chargePage)
 	for page >= len(t.charges) {
 		t.charges = append(t.charges, nil)
 	}
@@ -300,75 +363,89 @@ func (t *meter) setCharge(s slot, c charge) {
 		t.charges[page] = new([chargePage]charge)
 		t.pages++
 	}
-	t.charges[page][s%chargePage] = c
+	t.charges[page][slot%chargePage] = booked
 }
 
 // meterTask replaces the charge of a slot with that of the task that is in it now, if any.
-func (m *Machine) meterTask(s slot) {
-	t := &m.meter
-	r := m.tasks.at(s)
-	was := t.chargeOf(s)
-	now := charge{}
-	if (t.mode == meterAll || r.flags&flagJournal != 0) && m.index.get(r.id) == s {
+func (m *Machine) meterTask(slot slot) {
+	meter := &m.meter
+	rec := m.tasks.at(slot)
+	previous := meter.chargeOf(slot)
+
+	var current charge
+	covered := meter.mode == meterAll || rec.flags&flagJournal != 0
+	if covered && m.index.get(rec.id) == slot { // a free slot is not in the index
 		var queue string
-		queue, now = m.measureTask(r)
-		now.account = m.acquireAccount(queue)
+		queue, current = m.measureTask(rec)
+		current.account = m.acquireAccount(queue)
 	}
-	if now != was {
-		t.book(now, +1)
-		t.book(was, -1)
-		t.setCharge(s, now)
+
+	if current != previous {
+		meter.book(current, +1)
+		meter.book(previous, -1)
+		meter.setCharge(slot, current)
 	}
-	if was.account != 0 {
-		t.releaseAccount(was.account)
+	if previous.account != 0 {
+		meter.releaseAccount(previous.account)
 	}
 }
 
 // book adds (sign +1) or subtracts (sign -1) a charge.
-func (t *meter) book(c charge, sign int) {
-	if c.account == 0 {
+func (t *meter) book(charge charge, sign int) {
+	if charge.account == 0 {
 		return
 	}
-	a := t.accounts[c.account]
-	use := c.use()
-	tasks := t.shapes[c.sharedShape]
-	if tasks == 0 || tasks+sign == 0 {
-		use.MemoryBytes += uint64(c.shapeBytes)
+
+	// The memory of a shape is added with its first task, and subtracted with its last.
+	use := charge.use()
+	tasksBefore := t.shapes[charge.sharedShape]
+	tasksAfter := tasksBefore + sign
+	if tasksBefore == 0 || tasksAfter == 0 {
+		use.MemoryBytes += uint64(charge.shapeBytes)
 	}
-	if tasks+sign == 0 {
-		delete(t.shapes, c.sharedShape)
+	if tasksAfter == 0 {
+		delete(t.shapes, charge.sharedShape)
 	} else {
-		t.shapes[c.sharedShape] = tasks + sign
+		t.shapes[charge.sharedShape] = tasksAfter
 	}
+
 	if sign < 0 {
 		use = use.Negated()
 	}
-	a.add(use)
-	a.journals += uint64(sign * int(c.journal&^(deadCharge|outsideCharge)))
+	account := t.accounts[charge.account]
+	account.add(use)
+	journalBytes := int(charge.journal &^ (deadCharge | outsideCharge))
+	account.journals += uint64(sign * journalBytes)
 }
 
 // meterWindow charges a unique key to a queue if the key has a window, which can outlive its task.
 func (m *Machine) meterWindow(key uniqueKey, queue string) {
-	if t := &m.meter; t.windows[key] == 0 && m.unique[key].until != 0 {
-		t.windows[key] = m.acquireAccount(queue)
-		t.accounts[t.windows[key]].add(windowUse)
+	meter := &m.meter
+	alreadyCharged := meter.windows[key] != 0
+	if alreadyCharged || m.unique[key].until == 0 {
+		return
 	}
+	number := m.acquireAccount(queue)
+	meter.windows[key] = number
+	meter.accounts[number].add(windowUse)
 }
 
-// dropKey removes the entry of a unique key.
+// dropKey removes the entry of a unique key, and the charge for its window.
 func (m *Machine) dropKey(key uniqueKey) {
 	delete(m.unique, key)
-	if t := &m.meter; t.windows[key] != 0 {
-		t.accounts[t.windows[key]].add(windowUse.Negated())
-		t.releaseAccount(t.windows[key])
-		delete(t.windows, key)
+
+	meter := &m.meter
+	if number := meter.windows[key]; number != 0 {
+		meter.accounts[number].add(windowUse.Negated())
+		meter.releaseAccount(number)
+		delete(meter.windows, key)
 	}
 }
 
 // queueOfWindow returns the queue to which a unique key is charged, or "".
 func (t *meter) queueOfWindow(key uniqueKey) string {
-	if n := t.windows[key]; n != 0 {
-		return t.accounts[n].name
+	if number := t.windows[key]; number != 0 {
+		return t.accounts[number].name
 	}
 	return ""
 }
@@ -376,8 +453,8 @@ func (t *meter) queueOfWindow(key uniqueKey) string {
 // meteredItems yields all records that can be items, in no particular order.
 func (m *Machine) meteredItems() iter.Seq[itemKey] {
 	var keys []itemKey
-	for q := range m.allQueues() {
-		keys = append(keys, itemKey{KindQueue, uint64(q.number)})
+	for queue := range m.allQueues() {
+		keys = append(keys, itemKey{KindQueue, uint64(queue.number)})
 	}
 	for id := range m.sessions.byID {
 		keys = append(keys, itemKey{KindSession, id})
@@ -400,31 +477,34 @@ func (m *Machine) measureItem(key itemKey) (use QuotaUse, live bool) {
 	part := partGroups
 	switch id := ID(key.id); key.kind {
 	case KindQueue:
-		if q := m.queues[id]; q != m.tombstone {
+		if queue := m.queues[id]; queue != m.tombstone {
 			part = partQueues
-			size = queueFootprint + weightsFootprint(q.settings.FairWeights) + q.controlBytes
+			size = queueFootprint + weightsFootprint(queue.settings.FairWeights) + queue.controlBytes
 		}
 	case KindSession:
-		if s, ok := m.sessions.get(key.id); ok {
+		if session, ok := m.sessions.get(key.id); ok {
 			part = partSessions
-			size = s.footprint()
+			size = session.footprint()
 			use.SessionBytes = uint64(size)
 		}
 	case KindSchedule:
-		if s := m.schedules.byID[id]; s != nil {
+		if schedule := m.schedules.byID[id]; schedule != nil {
 			part = partSchedules
-			size = scheduleFootprint + s.size() + len(s.ledger.blocks)*ledgerFootprint + len(s.runs.ended)*runFootprint
+			size = scheduleFootprint + schedule.size()
+			size += len(schedule.ledger.blocks) * ledgerFootprint
+			size += len(schedule.runs.ended) * runFootprint
 			use.Schedules = 1
 		}
 	case KindWorkflow:
-		if w := m.workflows.byID[id]; w != nil && w.ended == 0 {
-			size = w.size()
+		if workflow := m.workflows.byID[id]; workflow != nil && workflow.ended == 0 {
+			size = workflow.size()
 		}
 	case KindBatch:
-		if b := m.batches.byID[id]; b != nil && !b.isFinished() {
-			size = b.size()
+		if batch := m.batches.byID[id]; batch != nil && !batch.isFinished() {
+			size = batch.size()
 		}
 	}
+
 	use.MemoryBytes = uint64(size)
 	use.parts[part] = uint64(size)
 	return use, size != 0
@@ -436,70 +516,78 @@ func (m *Machine) itemQueues(key itemKey) (names []string) {
 	case KindQueue:
 		return []string{m.queues[id].name}
 	case KindSession:
-		s, _ := m.sessions.get(key.id)
-		for i := range s.queues {
-			names = append(names, s.queues[i].name)
+		session, _ := m.sessions.get(key.id)
+		for i := range session.queues {
+			names = append(names, session.queues[i].name)
 		}
 	case KindSchedule:
-		if s := m.schedules.byID[id]; s.groupSize > 0 {
-			return (&Schedule{Group: s.group()}).Queues()
+		schedule := m.schedules.byID[id]
+		if schedule.groupSize > 0 {
+			view := Schedule{Group: schedule.group()}
+			return view.Queues()
 		}
-		return []string{m.schedules.byID[id].task(occurrence{}).Queue}
+		return []string{schedule.task(occurrence{}).Queue}
 	case KindWorkflow:
 		return m.workflows.byID[id].queues
 	case KindBatch:
-		b := m.batches.byID[id]
-		if b.owner != nil {
-			names = slices.Clone(b.owner.Queues)
+		batch := m.batches.byID[id]
+		if batch.owner != nil {
+			names = slices.Clone(batch.owner.Queues)
 		}
-		for i := range b.callbacks {
-			if c := &b.callbacks[i]; len(c.template) > 0 {
-				names = append(names, c.newTask().Queue)
+		for i := range batch.callbacks {
+			if callback := &batch.callbacks[i]; len(callback.template) > 0 {
+				names = append(names, callback.newTask().Queue)
 			}
 		}
 	}
 	return names
 }
 
+// meterItem measures a record again, and adds the difference to its quotas. The record's queues are
+// determined only when its item is created.
 func (m *Machine) meterItem(key itemKey) {
-	t := &m.meter
+	meter := &m.meter
 	use, live := m.measureItem(key)
 	if !live {
-		t.dropItem(key)
+		meter.dropItem(key)
 		return
 	}
-	it := t.items[key]
-	if it == nil {
-		it = &item{}
+
+	metered := meter.items[key]
+	if metered == nil {
+		metered = &item{}
 		for _, name := range m.itemQueues(key) {
-			it.accounts = append(it.accounts, m.acquireAccount(name))
+			number := m.acquireAccount(name)
+			metered.accounts = append(metered.accounts, number)
 		}
-		t.items[key] = it
+		meter.items[key] = metered
 	}
-	if use != it.use {
-		change := it.use.Negated()
+
+	if use != metered.use {
+		change := metered.use.Negated()
 		change.Add(use)
-		addUse(t.quotasOfItem(it), change)
-		it.use = use
+		addUse(meter.quotasOfItem(metered), change)
+		metered.use = use
 	}
 }
 
 // dropItem removes an item. If its record still exists, it must be noted again.
 func (t *meter) dropItem(key itemKey) {
-	it := t.items[key]
-	if it == nil {
+	item := t.items[key]
+	if item == nil {
 		return
 	}
-	addUse(t.quotasOfItem(it), it.use.Negated())
-	for _, n := range it.accounts {
-		t.releaseAccount(n)
+	addUse(t.quotasOfItem(item), item.use.Negated())
+	for _, number := range item.accounts {
+		t.releaseAccount(number)
 	}
 	delete(t.items, key)
 }
 
-func (t *meter) quotasOfItem(it *item) (all []*Quota) {
-	for _, n := range it.accounts {
-		all = unionOfQuotas(all, t.accounts[n].quotas)
+// quotasOfItem returns the quotas that cover at least one of an item's accounts.
+func (t *meter) quotasOfItem(item *item) (all []*Quota) {
+	for _, number := range item.accounts {
+		all = unionOfQuotas(all, t.accounts[number].quotas)
 	}
 	return all
 }
@@ -512,6 +600,7 @@ func (m *Machine) quotasOfAll(names []string) (all []*Quota) {
 	return all
 }
 
+// unionOfQuotas returns the quotas that are in a or b. The result may be one of the arguments.
 func unionOfQuotas(a, b []*Quota) []*Quota {
 	if len(a) == 0 {
 		return b
