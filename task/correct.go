@@ -14,10 +14,13 @@ type Correct struct {
 	Payload    []byte
 	SetTimeout bool
 	Timeout    Duration // 0 means the queue's default
+
 	// Retry also retries a scheduled task or a dead letter. Without it, the task keeps its state
 	// and its run time.
 	Retry bool
-	// KeepDependencies refuses a task that has Machine.FailedParents, with the code DependencyFailed.
+
+	// KeepDependencies refuses a task that has Machine.FailedParents, with the code
+	// DependencyFailed.
 	KeepDependencies bool
 }
 
@@ -47,106 +50,140 @@ func (c *Correct) decode(r *reader) {
 }
 
 func (*Correct) opcode() opcode      { return opCorrect }
-func (c *Correct) level() uint32     { return max(LevelCorrectInPlace, keepLevel(c.KeepDependencies)) }
 func (*Correct) creates() creation   { return creation{} }
 func (c *Correct) needs(w *needWalk) { w.yieldChange(c) }
 
+func (c *Correct) level() uint32 {
+	return max(LevelCorrectInPlace, keepLevel(c.KeepDependencies))
+}
+
 func (c *Correct) apply(m *Machine) Result {
-	return m.applyToTasks([]ID{c.ID}, None, func(s slot, r *record) Code {
-		switch {
-		case r.state == Running:
-			return WrongState
-		case len(c.Payload) > maxPayload:
-			return Invalid
-		case m.sweep(s, r):
-			return NotLive
-		case c.KeepDependencies && m.hasFailedParent(r.id):
-			return DependencyFailed
-		}
-		q, code := m.admitCorrection(r, c)
-		if code == OK && c.Queue != "" && q != m.queueOf(r) {
-			code = m.moveTo(s, r, q)
-		}
-		if code != OK {
+	return m.applyToTasks([]ID{c.ID}, None, func(slot slot, rec *record) Code {
+		return m.correctLiveTask(slot, rec, c)
+	})
+}
+
+// correctLiveTask checks a correction, and then moves, changes and retries the task as it requests.
+func (m *Machine) correctLiveTask(slot slot, rec *record, c *Correct) Code {
+	if rec.state == Running {
+		return WrongState
+	}
+	if len(c.Payload) > maxPayload {
+		return Invalid
+	}
+	if removed := m.sweep(slot, rec); removed { // by an unfinished purge or cancellation
+		return NotLive
+	}
+	if c.KeepDependencies && m.hasFailedParent(rec.id) {
+		return DependencyFailed
+	}
+	queue, code := m.admitCorrection(rec, c)
+	if code != OK {
+		return code
+	}
+
+	// The move can still be refused, so it precedes the other changes.
+	if c.Queue != "" && queue != m.queueOf(rec) {
+		if code := m.moveTo(slot, rec, queue); code != OK {
 			return code
 		}
-		m.applyCorrection(s, r, q, c)
-		if suspended := m.isSuspended(r); c.Retry && ((r.state != Blocked && !suspended) || (suspended && m.hasStepToRetry(r))) {
-			return m.retryNow(s, r)
-		}
-		return OK
-	})
+	}
+	m.applyCorrection(slot, rec, queue, c)
+
+	if c.Retry && m.retriesAfterCorrection(rec) {
+		return m.retryNow(slot, rec)
+	}
+	return OK
+}
+
+// retriesAfterCorrection reports whether Correct.Retry applies to a task. A blocked task keeps
+// waiting, and so does a suspended task unless it has a step to retry.
+func (m *Machine) retriesAfterCorrection(rec *record) bool {
+	if m.isSuspended(rec) {
+		return m.hasStepToRetry(rec)
+	}
+	return rec.state != Blocked
 }
 
 // admitCorrection returns the queue in which the corrected task will run, or the reason why that
 // queue refuses it.
-func (m *Machine) admitCorrection(r *record, c *Correct) (*queue, Code) {
-	cold := m.coldOf(r)
-	home := first(cold.origin, m.queueOf(r).name)
-	q, code := m.queueFor(first(c.Queue, home))
+func (m *Machine) admitCorrection(rec *record, c *Correct) (*queue, Code) {
+	// A task in a dead letter queue runs in the queue that it came from, unless c names another.
+	cold := m.coldOf(rec)
+	home := first(cold.origin, m.queueOf(rec).name)
+	queue, code := m.queueFor(first(c.Queue, home))
 	if code != OK {
 		return nil, code
 	}
-	size := int(r.payloadLen)
+
+	payloadSize := int(rec.payloadLen)
 	if c.SetPayload {
-		size = len(c.Payload)
+		payloadSize = len(c.Payload)
 	}
-	moves := q.name != home
-	dead := r.state == DeadLetter
+	moves := queue.name != home
+	dead := rec.state == DeadLetter
+
 	switch {
-	case moves && q.mode == QueueDraining:
+	case moves && queue.mode == QueueDraining:
 		return nil, Draining
 	case dead && !c.Retry: // a dead letter uses no quota and holds no key
-		return q, OK
-	case moves && !q.admits(size, nil), !moves && !q.admitsPayloadChange(r, size):
+		return queue, OK
+	case moves && !queue.admits(payloadSize, nil /* replaced */):
 		return nil, QueueFull
-	case dead && cold.uniqueKey != "":
-		if holder, _, free := m.claim(makeUniqueKey(q.number, cold.uniqueKey), UniqueReject); !free && holder.ID != r.id {
+	case !moves && !queue.admitsPayloadChange(rec, payloadSize):
+		return nil, QueueFull
+	}
+
+	if dead && cold.uniqueKey != "" {
+		key := makeUniqueKey(queue.number, cold.uniqueKey)
+		holder, _, free := m.claim(key, UniqueReject)
+		if !free && holder.ID != rec.id {
 			return nil, UniqueTaken
 		}
 	}
-	return q, OK
+	return queue, OK
 }
 
-// applyCorrection sets the corrected fields of a task that will run in q.
-func (m *Machine) applyCorrection(s slot, r *record, q *queue, c *Correct) {
-	m.touch(s, r)
+// applyCorrection sets the corrected fields of a task that will run in queue.
+func (m *Machine) applyCorrection(slot slot, rec *record, queue *queue, c *Correct) {
+	m.touch(slot, rec)
 	if c.Queue != "" {
-		m.clearOrigin(r)
+		m.clearOrigin(rec)
 	}
 	if c.SetPayload {
-		m.replacePayload(m.queueOf(r), r, c.Payload)
+		m.replacePayload(m.queueOf(rec), rec, c.Payload)
 	}
+
 	if c.SetTimeout {
-		m.tasks.reshape(r, func(s *shape) {
-			s.timeout = 0
-			if timeout := first(c.Timeout, q.settings.Timeout); timeout > 0 {
-				s.timeout = uint64(max(timeout/1000, 1))
-			}
-		})
+		milliseconds := uint64(0) // unlimited
+		if timeout := first(c.Timeout, queue.settings.Timeout); timeout > 0 {
+			milliseconds = uint64(max(timeout/millisecond, 1))
+		}
+		m.tasks.reshape(rec, func(s *shape) { s.timeout = milliseconds })
 	}
-	if c.Priority != KeepPriority && c.Priority != m.tasks.shape(r).priority {
-		m.setPriority(s, r, c.Priority)
+	if c.Priority != KeepPriority && c.Priority != m.tasks.shape(rec).priority {
+		m.setPriority(slot, rec, c.Priority)
 	}
 }
 
 // setPriority changes the priority of a task that is not running. A pending task goes to the back
 // of its new priority, unless it has a singleton key. Such a task keeps its order, which decides
 // its turn among the ordered tasks of that key.
-func (m *Machine) setPriority(s slot, r *record, priority uint8) {
-	if r.state == Pending {
-		m.unlink(r)
+func (m *Machine) setPriority(slot slot, rec *record, priority uint8) {
+	if rec.state == Pending {
+		m.unlink(rec)
 	}
-	m.tasks.reshape(r, func(s *shape) { s.priority = priority })
-	if r.state != Pending {
-		m.updateSummary(s, r, r.state)
+	m.tasks.reshape(rec, func(s *shape) { s.priority = priority })
+	if rec.state != Pending {
+		m.updateSummary(slot, rec, rec.state)
 		return
 	}
-	if m.keysOf(r).singleton == "" {
-		m.placeLast(r)
+
+	if m.keysOf(rec).singleton == "" {
+		m.placeLast(rec)
 	}
-	m.tasks.setAt(r, 0) // a sticky reservation starts again
-	m.transit(s, r, Pending)
+	m.tasks.setAt(rec, 0) // a sticky reservation starts again
+	m.transit(slot, rec, Pending)
 }
 
 // HasDependants reports whether a live task depends on the task id.

@@ -5,6 +5,10 @@ import (
 	"fmt"
 )
 
+// The feature level (level.go) says which features every member of a cluster supports. It rises
+// through the log, with the command RaiseFeatureLevel, so all members change their rules at the same
+// entry. This file applies that command, and refuses a level that this version does not support.
+
 // ErrNewerLevel refuses a state or entry that requires a feature level that this version does not
 // support.
 var ErrNewerLevel = errors.New("written by a newer version")
@@ -17,32 +21,36 @@ func (*RaiseFeatureLevel) level() uint32     { return BaseLevel }
 func (*RaiseFeatureLevel) creates() creation { return creation{} }
 func (*RaiseFeatureLevel) needs(*needWalk)   {}
 
+// apply raises the level, and adapts the existing state to each level that it reaches. One command
+// can pass several levels.
 func (c *RaiseFeatureLevel) apply(m *Machine) Result {
 	if c.Level < m.level {
 		return Result{Code: Invalid}
 	}
-	was := m.level
+	previous := m.level
 	m.level = c.Level
-	if was < LevelFeatures && m.level >= LevelFeatures {
+	reaches := func(level uint32) bool { return previous < level && level <= m.level }
+
+	if reaches(LevelFeatures) {
 		m.enableFairKeys()
 	}
-	if was < LevelCorrected && m.level >= LevelCorrected {
+	if reaches(LevelCorrected) {
 		m.wakeStartable()
 		m.protectUniqueWindows()
 	}
-	if (was < LevelScheduleHealth && m.level >= LevelScheduleHealth) || (was < levelGrownRuns && m.level >= levelGrownRuns) {
+	if reaches(LevelScheduleHealth) || reaches(levelGrownRuns) {
 		m.endStaleRuns()
 	}
-	if was < LevelQuotas && m.level >= LevelQuotas {
+	if reaches(LevelQuotas) {
 		m.resumeQuotas()
 	}
-	if was < levelMarks {
+	if previous < levelMarks {
 		m.markNextEvent()
 	}
-	if was < levelIsolation && m.level >= levelIsolation {
+	if reaches(levelIsolation) {
 		m.announceUnisolated()
 	}
-	if was < levelCutErrors && m.level >= levelCutErrors {
+	if reaches(levelCutErrors) {
 		m.cutsAfter = m.now
 	}
 	return Result{}
@@ -50,21 +58,25 @@ func (c *RaiseFeatureLevel) apply(m *Machine) Result {
 
 // admitLevels refuses an entry that raises the feature level above the supported level, before any
 // of its commands is applied.
-func (m *Machine) admitLevels(cs []Command) error {
-	for _, c := range cs {
-		if c, ok := Inner(c).(*RaiseFeatureLevel); ok {
-			if err := m.admitLevel(c.Level); err != nil {
-				return err
-			}
+func (m *Machine) admitLevels(commands []Command) error {
+	for _, cmd := range commands {
+		raise, ok := Inner(cmd).(*RaiseFeatureLevel)
+		if !ok {
+			continue
+		}
+		if err := m.admitLevel(raise.Level); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
+// admitLevel returns ErrNewerLevel if this version does not support a level.
 func (m *Machine) admitLevel(level uint32) error {
 	if level <= m.supported {
 		return nil
 	}
-	return fmt.Errorf("%w: the cluster is at feature level %d, and this version supports up to %d: run a version that supports it",
+	return fmt.Errorf(
+		"%w: the cluster is at feature level %d, and this version supports up to %d: run a version that supports it",
 		ErrNewerLevel, level, m.supported)
 }
