@@ -15,7 +15,9 @@ import (
 
 // Renaming describes a change of cluster ID.
 type Renaming struct {
-	NodeID, OldClusterID, ClusterID string
+	NodeID       string
+	OldClusterID string
+	ClusterID    string // the new ID
 }
 
 // clusterIDForm matches the cluster IDs that are also valid in archive names.
@@ -29,36 +31,63 @@ var clusterIDForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]*$`)
 //
 // The change is one atomic rename, so an interrupted call can be repeated. Nothing changes if the
 // directory already has the ID.
-func ChangeClusterID(dataDir, id string, logger *slog.Logger, confirm func(Renaming) error) (r Renaming, err error) {
-	if id != "" && (len(id) > stream.MaxClusterID || !clusterIDForm.MatchString(id)) {
-		return r, fmt.Errorf("%w: cluster ID %q: want up to %d letters, digits, - and _", ErrRefused, id, stream.MaxClusterID)
+func ChangeClusterID(
+	dataDir, id string, logger *slog.Logger, confirm func(Renaming) error,
+) (_ Renaming, err error) {
+	if id != "" && !validClusterID(id) {
+		return Renaming{}, fmt.Errorf("%w: cluster ID %q: want up to %d letters, digits, - and _",
+			ErrRefused, id, stream.MaxClusterID)
 	}
-	s, err := store.Open(store.Options{Dir: dataDir, Logger: logger, Now: time.Now})
+
+	// The store is opened for its lock, which keeps the member from starting during the change.
+	locked, err := store.Open(store.Options{Dir: dataDir, Logger: logger, Now: time.Now})
 	if err != nil {
-		return r, err
+		return Renaming{}, err
 	}
-	defer func() { err = errors.Join(err, s.Close()) }()
-	if err := Finished(dataDir); err != nil {
-		return r, err
-	}
-	own, ok, err := store.LoadIdentity(dataDir)
+	defer func() { err = errors.Join(err, locked.Close()) }()
+
+	member, err := loadClusterMember(dataDir)
 	if err != nil {
-		return r, err
-	}
-	if !ok || own.ClusterID == "" {
-		return r, fmt.Errorf("%w: the data directory does not belong to a cluster yet", ErrRefused)
+		return Renaming{}, err
 	}
 	generated, err := identity.NewClusterID()
 	if err != nil {
-		return r, err
+		return Renaming{}, err
 	}
-	r = Renaming{NodeID: own.NodeID, OldClusterID: own.ClusterID, ClusterID: cmp.Or(id, generated)}
-	if r.ClusterID == r.OldClusterID {
-		return r, nil
+	renaming := Renaming{
+		NodeID:       member.NodeID,
+		OldClusterID: member.ClusterID,
+		ClusterID:    cmp.Or(id, generated),
 	}
-	if err := confirm(r); err != nil {
-		return r, err
+	if renaming.ClusterID == renaming.OldClusterID {
+		return renaming, nil
 	}
-	own.ClusterID = r.ClusterID
-	return r, store.SaveIdentity(dataDir, own)
+
+	if err := confirm(renaming); err != nil {
+		return renaming, err
+	}
+	member.ClusterID = renaming.ClusterID
+	return renaming, store.SaveIdentity(dataDir, member)
+}
+
+// validClusterID reports whether id can be sent to other members and used in archive names.
+func validClusterID(id string) bool {
+	return len(id) <= stream.MaxClusterID && clusterIDForm.MatchString(id)
+}
+
+// loadClusterMember returns the identity in a data directory. It fails if a restore into the
+// directory is unfinished, or if the member has no cluster.
+func loadClusterMember(dataDir string) (store.Identity, error) {
+	if err := Finished(dataDir); err != nil {
+		return store.Identity{}, err
+	}
+	member, found, err := store.LoadIdentity(dataDir)
+	if err != nil {
+		return store.Identity{}, err
+	}
+	if !found || member.ClusterID == "" {
+		return store.Identity{}, fmt.Errorf(
+			"%w: the data directory does not belong to a cluster yet", ErrRefused)
+	}
+	return member, nil
 }

@@ -11,9 +11,10 @@ import (
 
 // Rebuilding describes the member that Rebuild resets.
 type Rebuilding struct {
-	NodeID, ClusterID string
-	OldServerID       string // empty if the identity file is missing or corrupt
-	Aside             string // directory that holds the old files
+	NodeID      string
+	ClusterID   string
+	OldServerID string // empty if the identity file is missing or corrupt
+	Aside       string // directory that holds the old files
 }
 
 // Rebuild resets the damaged data directory of a stopped member, so that the server rejoins its
@@ -27,35 +28,49 @@ type Rebuilding struct {
 //
 // nodeID is used if the directory's identity cannot be read. clusterID must match the directory's
 // cluster ID, if it has one.
-func Rebuild(dataDir, nodeID, clusterID string, leave func(Rebuilding) error) (_ Rebuilding, err error) {
+func Rebuild(
+	dataDir, nodeID, clusterID string, leave func(Rebuilding) error,
+) (_ Rebuilding, err error) {
 	release, err := store.Hold(dataDir)
 	if err != nil {
 		return Rebuilding{}, err
 	}
 	defer func() { err = errors.Join(err, release()) }()
-	id, known, err := store.LoadIdentity(dataDir)
+
+	// The damage may include the identity file, so a corrupt one is treated as missing.
+	old, known, err := store.LoadIdentity(dataDir)
 	if err != nil && !errors.Is(err, store.ErrCorrupt) {
 		return Rebuilding{}, err
 	}
-	r := Rebuilding{NodeID: nodeID, ClusterID: clusterID}
+	member := Rebuilding{NodeID: nodeID, ClusterID: clusterID}
 	if known {
-		r.NodeID = id.NodeID
-		r.OldServerID = string(identity.ServerID(id))
-		if id.ClusterID != "" && id.ClusterID != clusterID {
-			return r, fmt.Errorf("%w: the directory belongs to cluster %q, but the reachable members belong to %q",
-				identity.ErrOtherNode, id.ClusterID, clusterID)
+		member.NodeID = old.NodeID
+		member.OldServerID = string(identity.ServerID(old))
+		if old.ClusterID != "" && old.ClusterID != clusterID {
+			return member, fmt.Errorf(
+				"%w: the directory belongs to cluster %q, but the reachable members belong to %q",
+				identity.ErrOtherNode, old.ClusterID, clusterID)
 		}
 	}
-	if !identity.ValidNodeID(r.NodeID) {
-		return r, fmt.Errorf("%w: the directory has no member identity: specify the node ID", ErrRefused)
+	if !identity.ValidNodeID(member.NodeID) {
+		return member, fmt.Errorf(
+			"%w: the directory has no member identity: specify the node ID", ErrRefused)
 	}
-	if err := leave(r); err != nil {
-		return r, err
+
+	if err := leave(member); err != nil {
+		return member, err
 	}
-	fresh := store.Identity{NodeID: r.NodeID, ClusterID: clusterID, Standby: id.Standby}
-	if fresh.Incarnation, err = identity.NewIncarnation(); err != nil {
-		return r, err
+
+	incarnation, err := identity.NewIncarnation()
+	if err != nil {
+		return member, err
 	}
-	r.Aside, err = store.SetAside(dataDir, fresh, time.Now())
-	return r, err
+	fresh := store.Identity{
+		NodeID:      member.NodeID,
+		Incarnation: incarnation,
+		ClusterID:   clusterID,
+		Standby:     old.Standby,
+	}
+	member.Aside, err = store.SetAside(dataDir, fresh, time.Now())
+	return member, err
 }

@@ -15,6 +15,17 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// An offline restore turns a backup into the data directories of a new cluster, which has a new
+// cluster ID. Every directory gets the same state file, called the image until it is installed, and
+// the same Raft configuration. The steps are:
+//
+//  1. Claim all directories, which locks them.
+//  2. Fetch the image into the first directory, verify it, and convert it (prepare).
+//  3. Ask the caller to confirm.
+//  4. Install the image and an identity in each directory (fill).
+//
+// Package raftfsm restores a backup into a cluster that is running.
+
 // Member is a voter of the cluster that an offline restore creates.
 type Member struct {
 	NodeID string
@@ -52,129 +63,163 @@ type Summary struct {
 // It returns store.ErrNotEmpty or store.ErrLocked if a directory cannot be used, store.ErrCorrupt
 // or store.ErrHash if the backup is damaged, and task.ErrNewerLevel if the backup requires a newer
 // version.
-func (r *Restore) Run() (done Summary, err error) {
+func (r *Restore) Run() (summary Summary, err error) {
 	if len(r.Members) == 0 {
-		return done, fmt.Errorf("%w: specify at least one member", ErrRefused)
+		return summary, fmt.Errorf("%w: specify at least one member", ErrRefused)
 	}
+
 	var dirs []string
-	for _, m := range r.Members {
-		dirs = append(dirs, m.Dir)
+	for _, member := range r.Members {
+		dirs = append(dirs, member.Dir)
 	}
 	claims, err := store.ClaimForRestore(dirs)
 	if err != nil {
-		return done, err
+		return summary, err
 	}
 	defer func() {
-		for _, c := range claims {
-			err = errors.Join(err, c.Close())
+		for _, claim := range claims {
+			err = errors.Join(err, claim.Close())
 		}
 	}()
-	if done.ClusterID, err = identity.NewClusterID(); err != nil {
-		return done, err
-	}
-	identities, configuration, err := r.voters(done.ClusterID)
+
+	summary.ClusterID, err = identity.NewClusterID()
 	if err != nil {
-		return done, err
+		return summary, err
 	}
-	image, err := r.prepare(claims[0], configuration, &done)
+	identities, configuration, err := r.voters(summary.ClusterID)
 	if err != nil {
-		return done, err
+		return summary, err
 	}
-	if err := r.Confirm(done); err != nil {
-		return done, err
+	image, err := r.prepare(claims[0], configuration, &summary)
+	if err != nil {
+		return summary, err
 	}
-	return done, r.fill(claims, identities, image, done.ClusterID)
+
+	if err := r.Confirm(summary); err != nil {
+		return summary, err
+	}
+	return summary, r.fill(claims, identities, image, summary.ClusterID)
 }
 
 // voters generates the members' identities and the encoded Raft configuration.
 func (r *Restore) voters(clusterID string) ([]store.Identity, []byte, error) {
 	var ids []store.Identity
-	var c raft.Configuration
-	for _, m := range r.Members {
+	var configuration raft.Configuration
+	for _, member := range r.Members {
 		incarnation, err := identity.NewIncarnation()
 		if err != nil {
 			return nil, nil, err
 		}
-		id := store.Identity{NodeID: m.NodeID, Incarnation: incarnation, ClusterID: clusterID}
+		id := store.Identity{NodeID: member.NodeID, Incarnation: incarnation, ClusterID: clusterID}
 		ids = append(ids, id)
-		c.Servers = append(c.Servers, raft.Server{Suffrage: raft.Voter, ID: identity.ServerID(id), Address: raft.ServerAddress(m.Address)})
+		configuration.Servers = append(configuration.Servers, raft.Server{
+			Suffrage: raft.Voter,
+			ID:       identity.ServerID(id),
+			Address:  raft.ServerAddress(member.Address),
+		})
 	}
-	return ids, raft.EncodeConfiguration(c), nil
+	return ids, raft.EncodeConfiguration(configuration), nil
 }
 
 // prepare fetches the backup into the first directory and converts it to the new cluster's state.
-func (r *Restore) prepare(first *store.Claim, configuration []byte, done *Summary) (string, error) {
-	f, err := first.CreateImage()
+// It sets summary.Restored, and returns the path of the image.
+func (r *Restore) prepare(
+	first *store.Claim, configuration []byte, summary *Summary,
+) (string, error) {
+	image, err := first.CreateImage()
 	if err != nil {
 		return "", err
 	}
-	if err := errors.Join(r.Fetch(f), f.Close()); err != nil {
+	err = r.Fetch(image)
+	if err := errors.Join(err, image.Close()); err != nil {
 		return "", err
 	}
-	done.Restored, err = store.PrepareRestore(f.Name(), store.RestoreOptions{
-		Logger: r.Logger, Now: r.Now, Hash: r.Hash,
-		Restoration: func(m *task.Machine, p store.Position) (task.Restoration, error) {
-			now := r.Now().UnixMicro()
-			return task.Restoration{
-				Now: now, Index: p.Index, Timeline: m.Timeline().ID + 1, Why: r.Why,
-				Counters: m.Counters().Ahead().After(m.Now(), now), // Ahead, in case the local clock is behind
-			}, nil
+
+	summary.Restored, err = store.PrepareRestore(image.Name(), store.RestoreOptions{
+		Logger:      r.Logger,
+		Now:         r.Now,
+		Hash:        r.Hash,
+		Restoration: r.restoration,
+		Place: func(backup store.Position) store.Position {
+			return foundingPosition(backup.Index, configuration)
 		},
-		Place: func(p store.Position) store.Position { return foundingPosition(p.Index, configuration) },
 	})
-	return f.Name(), err
+	return image.Name(), err
+}
+
+// restoration describes how the backup's state, m, continues on the next timeline.
+func (r *Restore) restoration(m *task.Machine, backup store.Position) (task.Restoration, error) {
+	now := r.Now().UnixMicro()
+	counters := m.Counters().Ahead() // in case the local clock is behind
+	return task.Restoration{
+		Now:      now,
+		Index:    backup.Index,
+		Timeline: m.Timeline().ID + 1,
+		Why:      r.Why,
+		Counters: counters.After(m.Now(), now),
+	}, nil
 }
 
 // foundingPosition returns the position at which all members of a restored cluster start, as if the
 // entries up to index had been written in term 1.
 func foundingPosition(index uint64, configuration []byte) store.Position {
 	index = max(index, 1)
-	return store.Position{Index: index, Term: 1, Configuration: configuration, ConfigurationIndex: index}
+	return store.Position{
+		Index:              index,
+		Term:               1,
+		Configuration:      configuration,
+		ConfigurationIndex: index,
+	}
 }
 
 // fill installs the state in all directories. It marks them as unfinished first, so that no member
 // starts from a partial restore after a crash.
 func (r *Restore) fill(claims []*store.Claim, ids []store.Identity, image, clusterID string) error {
-	for _, c := range claims {
-		if err := c.Begin(clusterID); err != nil {
+	for _, claim := range claims {
+		if err := claim.Begin(clusterID); err != nil {
 			return err
 		}
 	}
-	for i := len(claims) - 1; i >= 0; i-- { // fill the first directory last, because the others copy its image
-		path := image
-		if i > 0 {
-			var err error
-			if path, err = copyImage(claims[i], image); err != nil {
-				return err
-			}
+
+	// The first directory is filled last, because the others copy its image.
+	for i := len(claims) - 1; i > 0; i-- {
+		copied, err := copyImage(claims[i], image)
+		if err != nil {
+			return err
 		}
-		if err := claims[i].Fill(path, ids[i]); err != nil {
+		if err := claims[i].Fill(copied, ids[i]); err != nil {
 			return err
 		}
 	}
-	for _, c := range claims {
-		if err := c.Finish(); err != nil {
+	if err := claims[0].Fill(image, ids[0]); err != nil {
+		return err
+	}
+
+	for _, claim := range claims {
+		if err := claim.Finish(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// copyImage copies the image into another claimed directory, and returns the path of the copy.
 func copyImage(to *store.Claim, image string) (string, error) {
 	from, err := os.Open(image)
 	if err != nil {
 		return "", fmt.Errorf("copy the state: %w", err)
 	}
 	defer from.Close()
-	f, err := to.CreateImage()
+
+	copied, err := to.CreateImage()
 	if err != nil {
 		return "", err
 	}
-	_, err = io.Copy(f, from)
-	if err = errors.Join(err, f.Close()); err != nil {
+	_, err = io.Copy(copied, from)
+	if err := errors.Join(err, copied.Close()); err != nil {
 		return "", fmt.Errorf("copy the state to %s: %w", to.Dir, err)
 	}
-	return f.Name(), nil
+	return copied.Name(), nil
 }
 
 // Finished returns ErrUnfinished if a restore into dir was interrupted.
@@ -182,5 +227,7 @@ func Finished(dir string) error {
 	if _, marked, err := store.Unfinished(dir); err != nil || !marked {
 		return err
 	}
-	return fmt.Errorf("%w: a restore into data directory %s was interrupted: run 'rowlock backup restore' again", ErrUnfinished, dir)
+	return fmt.Errorf(
+		"%w: a restore into data directory %s was interrupted: run 'rowlock backup restore' again",
+		ErrUnfinished, dir)
 }

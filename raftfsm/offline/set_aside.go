@@ -18,6 +18,19 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A command that makes the state machine panic stops a member at every start, because the member
+// applies its log again. To set the command aside is to save it in a file, for the operator, and to
+// continue without it.
+//
+// The job first replays the log in memory to find such commands (plan), and asks for confirmation.
+// It then takes one of two sequences of durable steps:
+//
+//   - If no leader has applied the command, nothing depends on it. The job rewrites the log without
+//     it, and the member stays in its cluster.
+//   - With NewCluster, the job saves the replayed state, deletes the log and forms a new cluster.
+//     The directory is marked as diverged meanwhile, so that the member cannot start and bring that
+//     state into its old cluster.
+
 // unfinishedSetAside is the divergence mark of a data directory during a set-aside with NewCluster,
 // when its state may already differ from that of its cluster.
 const unfinishedSetAside = "setting commands aside was interrupted: repeat 'rowlock cluster set-aside --new-cluster'"
@@ -55,15 +68,15 @@ type SetAsideReport struct {
 // It returns ErrRefused if a leader has applied the entry that panics and NewCluster is not set, or
 // if omitting commands does not avoid the panic.
 func (o SetAside) Run(ctx context.Context) (SetAsideReport, error) {
-	j := &setAsideJob{SetAside: o, replay: setaside.Replay{Applied: o.NewCluster}}
-	changed, err := j.changeFiles(ctx)
+	job := &setAsideJob{SetAside: o, replay: setaside.Replay{Applied: o.NewCluster}}
+	changed, err := job.changeFiles(ctx)
 	if errors.Is(err, setaside.ErrCannotSetAside) {
 		err = fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if err == nil && changed && o.NewCluster {
-		err = j.steps(j.formCluster, func() error { return store.ClearDiverged(o.DataDir) })
+		err = job.steps(job.formCluster, job.clearDiverged)
 	}
-	return j.report, err
+	return job.report, err
 }
 
 // setAsideJob is one run of SetAside.
@@ -78,7 +91,7 @@ type setAsideJob struct {
 	// The results of the latest pass over the log.
 	machine  *task.Machine
 	position store.Position
-	file     bytes.Buffer
+	file     bytes.Buffer // the content of report.File
 }
 
 // changeFiles does the part of the job that requires the data directory's lock.
@@ -88,6 +101,7 @@ func (j *setAsideJob) changeFiles(ctx context.Context) (changed bool, err error)
 		return false, err
 	}
 	defer func() { err = errors.Join(err, j.store.Close()) }()
+
 	mark, _, err := store.Divergence(j.DataDir)
 	if err := errors.Join(err, Finished(j.DataDir)); err != nil {
 		return false, err
@@ -96,22 +110,29 @@ func (j *setAsideJob) changeFiles(ctx context.Context) (changed bool, err error)
 	if resuming && !j.NewCluster {
 		return false, fmt.Errorf("%w: %s", ErrRefused, mark)
 	}
+
 	if j.log, err = store.OpenLog(options); err != nil {
 		return false, err
 	}
 	defer func() { err = errors.Join(err, j.log.Close()) }()
-	if err := j.plan(ctx); err != nil || (!j.replay.Changed() && !resuming) {
+
+	if err := j.plan(ctx); err != nil {
 		return false, err
 	}
+	if !j.replay.Changed() && !resuming {
+		return false, nil // no command panics
+	}
+
 	if err := j.Confirm(j.report); err != nil {
 		return false, err
 	}
-	if !j.NewCluster {
-		return true, j.steps(j.writeFile, j.rewriteLog)
+	if j.NewCluster {
+		return true, j.steps(j.writeFile, j.markDiverged, j.checkpoint, j.dropLog)
 	}
-	return true, j.steps(j.writeFile, func() error { return store.MarkDiverged(j.DataDir, unfinishedSetAside) }, j.checkpoint, j.dropLog)
+	return true, j.steps(j.writeFile, j.rewriteLog)
 }
 
+// steps runs durable steps in order, and stops at the first error.
 func (j *setAsideJob) steps(steps ...func() error) error {
 	for _, step := range steps {
 		err := step()
@@ -130,18 +151,25 @@ func (j *setAsideJob) plan(ctx context.Context) error {
 	if _, err := j.log.Reconcile(j.store.Position()); err != nil {
 		return err
 	}
-	var first *setaside.PanicError
+
+	var firstPanic *setaside.PanicError
 	err := j.replay.Run(func() error {
 		err := j.pass(ctx)
-		if first == nil {
-			errors.As(err, &first)
+		if firstPanic == nil {
+			errors.As(err, &firstPanic)
 		}
 		return err
 	})
-	j.report = SetAsideReport{Summary: j.replay.Summary(), LastIndex: j.position.Index, LastTerm: j.position.Term}
-	if first != nil {
+
+	j.report = SetAsideReport{
+		Summary:   j.replay.Summary(),
+		LastIndex: j.position.Index,
+		LastTerm:  j.position.Term,
+	}
+	if firstPanic != nil {
 		digest := sha256.Sum256(j.file.Bytes())
-		j.report.File = filepath.Join(store.Dir(j.DataDir).SetAsideCommands(), fmt.Sprintf("entry-%d-%x.jsonl", first.Index, digest[:4]))
+		name := fmt.Sprintf("entry-%d-%x.jsonl", firstPanic.Index, digest[:4])
+		j.report.File = filepath.Join(store.Dir(j.DataDir).SetAsideCommands(), name)
 	}
 	return err
 }
@@ -157,43 +185,77 @@ func (j *setAsideJob) pass(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	var evidence *setaside.Evidence
-	restored := false // set after a restore entry, because later entries apply to the restored state
-	for p := &j.position; p.Index < last; {
-		var l raft.Log
-		if err := errors.Join(ctx.Err(), j.log.GetLog(p.Index+1, &l)); err != nil {
+
+	var evidence *setaside.Evidence // nil until a command has been set aside
+	restored := false
+	for j.position.Index < last {
+		var entry raft.Log
+		if err := errors.Join(ctx.Err(), j.log.GetLog(j.position.Index+1, &entry)); err != nil {
 			return err
 		}
-		if evidence != nil && !j.NewCluster && evidence.Applied(&l) {
-			return fmt.Errorf("%w: %s: entry %d shows that a leader continued past it. If the other members are serving, run 'rowlock cluster rebuild' on this one. Otherwise start the version that applied the entry, or pass --new-cluster on one member",
-				ErrRefused, j.replay.Summary().Panics[0], l.Index)
+		if err := j.checkNotApplied(evidence, &entry); err != nil {
+			return err
 		}
-		p.Index = l.Index
-		p.Term = l.Term
-		if l.Type == raft.LogConfiguration {
-			p.Configuration = l.Data
-			p.ConfigurationIndex = l.Index
-		}
-		if l.Type != raft.LogCommand || restored {
+		j.advance(&entry)
+
+		// The commands after a restore entry apply to the restored state, not to this machine.
+		if entry.Type != raft.LogCommand || restored {
 			continue
 		}
 		before := j.machine.Counters()
-		effects, err := j.replay.Apply(j.machine, &l, &j.file)
-		if err != nil && !errors.Is(err, task.ErrRestored) {
-			return fmt.Errorf("apply entry %d: %w", l.Index, err)
+		if restored, err = j.apply(&entry); err != nil {
+			return err
 		}
-		p.Epochs = p.Epochs.Pass(l.Index, l.Term, l.Data)
 		if evidence == nil && j.replay.Changed() {
-			evidence = &setaside.Evidence{Index: l.Index, Term: l.Term, Before: before}
-		}
-		restored = effects.Image.Timeline != 0
-		if restored && j.NewCluster {
-			return fmt.Errorf("%w: entry %d restores a backup: restore that backup into new data directories instead", ErrRefused, l.Index)
+			evidence = &setaside.Evidence{Index: entry.Index, Term: entry.Term, Before: before}
 		}
 	}
 	return nil
 }
 
+// checkNotApplied returns ErrRefused if entry shows that a leader applied the first command that
+// was set aside. Later commands may depend on that command, so only a new cluster may omit it.
+func (j *setAsideJob) checkNotApplied(evidence *setaside.Evidence, entry *raft.Log) error {
+	if evidence == nil || j.NewCluster {
+		return nil
+	}
+	if applied := evidence.Applied(entry); !applied {
+		return nil
+	}
+	return fmt.Errorf(
+		"%w: %s: entry %d shows that a leader continued past it. If the other members are serving, run 'rowlock cluster rebuild' on this one. Otherwise start the version that applied the entry, or pass --new-cluster on one member",
+		ErrRefused, j.replay.Summary().Panics[0], entry.Index)
+}
+
+// advance moves the position to an entry of any type.
+func (j *setAsideJob) advance(entry *raft.Log) {
+	j.position.Index = entry.Index
+	j.position.Term = entry.Term
+	if entry.Type == raft.LogConfiguration {
+		j.position.Configuration = entry.Data
+		j.position.ConfigurationIndex = entry.Index
+	}
+}
+
+// apply applies a command entry without the commands that panic, and reports whether the entry
+// restores a backup.
+func (j *setAsideJob) apply(entry *raft.Log) (restores bool, err error) {
+	effects, err := j.replay.Apply(j.machine, entry, &j.file)
+	if err != nil && !errors.Is(err, task.ErrRestored) {
+		return false, fmt.Errorf("apply entry %d: %w", entry.Index, err)
+	}
+	j.position.Epochs = j.position.Epochs.Pass(entry.Index, entry.Term, entry.Data)
+
+	restores = effects.Image.Timeline != 0
+	if restores && j.NewCluster {
+		return false, fmt.Errorf(
+			"%w: entry %d restores a backup: restore that backup into new data directories instead",
+			ErrRefused, entry.Index)
+	}
+	return restores, nil
+}
+
+// writeFile saves the commands that were set aside. It precedes the steps that remove them.
 func (j *setAsideJob) writeFile() error {
 	if j.report.File == "" { // an earlier, interrupted run has already written the file
 		return nil
@@ -216,22 +278,32 @@ func (j *setAsideJob) rewriteLog() error {
 			return err
 		}
 	}
-	for _, l := range changed {
-		entries[l.Index-first] = l
+
+	for _, entry := range changed {
+		entries[entry.Index-first] = entry
 	}
 	return j.log.StoreLogs(entries)
 }
 
+func (j *setAsideJob) markDiverged() error {
+	return store.MarkDiverged(j.DataDir, unfinishedSetAside)
+}
+
+func (j *setAsideJob) clearDiverged() error { return store.ClearDiverged(j.DataDir) }
+
+// checkpoint writes the replayed state to the state file.
 func (j *setAsideJob) checkpoint() error { return checkpoint(j.store, j.machine, j.position) }
 
 // dropLog deletes the log, whose entries no longer lead to the state. Members that join then
 // receive a snapshot instead of those entries.
 func (j *setAsideJob) dropLog() error { return j.log.DeleteRange(0, j.position.Index) }
 
+// formCluster makes the member the only member of a new cluster. Recover takes the directory's
+// lock, so changeFiles must have returned.
 func (j *setAsideJob) formCluster() error {
 	j.machine = nil // release the memory, because Recover loads its own copy of the state
-	return Recover(j.DataDir, "", j.Logger, func(r Recovery) error {
-		j.report.NewClusterID = r.NewClusterID
+	return Recover(j.DataDir, "" /* address */, j.Logger, func(recovery Recovery) error {
+		j.report.NewClusterID = recovery.NewClusterID
 		return nil
 	})
 }
