@@ -10,6 +10,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// raft replicates to a follower in one of two modes: one request at a time (transport.go), or
+// through a pipeline, which sends requests without waiting for earlier responses. This file wraps
+// the pipeline of raft's NetworkTransport:
+//
+//	requests:   raft -> AppendEntries -> send -> inner pipeline -> follower
+//	responses:  raft <- Consumer <- relay <- inner pipeline <- follower
+//
+// The wrapper limits the number and size of the unacknowledged requests, and drops commit index
+// updates (requests without entries) that the follower does not need. It passes each request and
+// response through the same checks as the other mode: transport.outgoing and transport.incoming.
+
 const (
 	// maxAppendEntries is the most entries that raft puts in one request.
 	maxAppendEntries = 64
@@ -18,8 +29,10 @@ const (
 	maxRequestBytes = 4 << 20
 	// maxPipelined and maxPipelinedBytes bound the unacknowledged requests to one follower. The one
 	// request beyond maxInFlight is for a commit index update.
-	maxPipelined, maxPipelinedBytes = maxInFlight + 1, 2 * maxRequestBytes
-	// repeatInterval is how often an idle leader repeats a request that tells a follower nothing new.
+	maxPipelined      = maxInFlight + 1
+	maxPipelinedBytes = 2 * maxRequestBytes
+	// repeatInterval is how often an idle leader repeats a request that tells a follower nothing
+	// new.
 	repeatInterval = time.Second
 	// drainTimeout is how long a closing pipeline waits for outstanding responses.
 	drainTimeout = 250 * time.Millisecond
@@ -35,18 +48,19 @@ var errLagging = errors.New("the follower is too far behind for pipelining")
 // after which raft falls back to one request at a time.
 type pipeline struct {
 	transport *transport
-	id        raft.ServerID
+	id        raft.ServerID // the follower
 	inner     raft.AppendPipeline
-	responses chan raft.AppendFuture
+	responses chan raft.AppendFuture // from relay to raft
 
-	requests, bytes atomic.Int64  // number and size of the unacknowledged requests
-	freed           chan struct{} // signaled when a request is acknowledged
+	requests atomic.Int64  // number of unacknowledged requests
+	bytes    atomic.Int64  // size of their entries
+	freed    chan struct{} // signaled when a request is acknowledged
 
-	last    raft.AppendFuture // future of the last request that was sent
-	skipped bool              // whether skip dropped raft's most recent request
-
-	update    commitUpdate // the last request without entries that was sent
-	updatedAt time.Time
+	// These fields are used only by the goroutine that calls AppendEntries.
+	last      raft.AppendFuture // future of the last request that was sent
+	skipped   bool              // whether skip dropped raft's most recent request
+	update    commitUpdate      // the last request without entries that was sent
+	updatedAt time.Time         // when it was sent
 
 	closing   chan struct{} // closed when raft reads no more responses
 	aborted   chan struct{} // closed when outstanding responses are no longer awaited
@@ -54,15 +68,23 @@ type pipeline struct {
 	closeOnce sync.Once
 }
 
-// commitUpdate is the content of a request without entries, and the value of transport.failures.
-// After a failure, a follower may have restarted and lost its commit index.
-type commitUpdate struct{ previous, commit, failures uint64 }
+// commitUpdate describes a request without entries. If two are equal, the second tells the follower
+// nothing new.
+type commitUpdate struct {
+	previous uint64 // the request's PrevLogEntry
+	commit   uint64 // the commit index that it carries
+	// failures is the value of transport.failures. After a failure, a follower may have restarted
+	// and lost its commit index.
+	failures uint64
+}
 
 // AppendEntriesPipeline implements raft.Transport. It refuses a pipeline to a follower that lags.
 //
 // A pipeline sends one request per new entry or commit timeout, so such a follower catches up
 // faster without a pipeline. raft asks for a pipeline again after every successful request.
-func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+func (t *transport) AppendEntriesPipeline(
+	id raft.ServerID, target raft.ServerAddress,
+) (raft.AppendPipeline, error) {
 	if t.lags(id) {
 		return nil, raft.ErrPipelineReplicationNotSupported
 	}
@@ -70,11 +92,18 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
+
 	p := &pipeline{
-		transport: t, id: id, inner: inner, responses: make(chan raft.AppendFuture), freed: make(chan struct{}, 1),
-		closing: make(chan struct{}), aborted: make(chan struct{}), ended: make(chan struct{}),
+		transport: t,
+		id:        id,
+		inner:     inner,
+		responses: make(chan raft.AppendFuture),
+		freed:     make(chan struct{}, 1),
+		closing:   make(chan struct{}),
+		aborted:   make(chan struct{}),
+		ended:     make(chan struct{}),
 	}
-	if !t.spawn(p.relay) {
+	if started := t.spawn(p.relay); !started {
 		return nil, errors.Join(raft.ErrTransportShutdown, inner.Close())
 	}
 	return p, nil
@@ -92,15 +121,19 @@ func (t *transport) lags(id raft.ServerID) bool {
 
 // AppendEntries implements raft.AppendPipeline. It blocks while the pipeline is full. A split
 // request yields a future per part.
-func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (_ raft.AppendFuture, err error) {
+func (p *pipeline) AppendEntries(
+	args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse,
+) (_ raft.AppendFuture, err error) {
 	if len(args.Entries) >= maxAppendEntries {
-		return nil, errLagging
+		return nil, errLagging // raft has filled the request, so more entries may be waiting
 	}
-	if p.skip(args) || p.redundant(args) {
+	if dropped := p.skip(args) || p.redundant(args); dropped {
 		return p.last, nil
 	}
+
 	for part := range split(args) {
-		if p.last, err = p.send(part); err != nil {
+		p.last, err = p.send(part)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -113,7 +146,9 @@ func (p *pipeline) skip(args *raft.AppendEntriesRequest) bool {
 	repeated := p.skipped
 	p.skipped = len(args.Entries) == 0 && p.requests.Load() > 0
 	if p.skipped && repeated {
-		time.Sleep(time.Millisecond) // during a leadership transfer, raft sends such updates in a loop until the follower has caught up
+		// During a leadership transfer, raft sends such updates in a loop until the follower has
+		// caught up.
+		time.Sleep(time.Millisecond)
 	}
 	return p.skipped
 }
@@ -125,16 +160,24 @@ func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
 	if len(args.Entries) > 0 {
 		return false
 	}
+
 	now := time.Now()
-	update := commitUpdate{previous: args.PrevLogEntry, commit: p.transport.commitIndex(args), failures: p.transport.failures.Load()}
-	if update == p.update && now.Sub(p.updatedAt) < repeatInterval && p.transport.awaitingAcks.Load() == 0 {
+	update := commitUpdate{
+		previous: args.PrevLogEntry,
+		commit:   p.transport.commitIndex(args),
+		failures: p.transport.failures.Load(),
+	}
+	sentRecently := update == p.update && now.Sub(p.updatedAt) < repeatInterval
+	if sentRecently && p.transport.awaitingAcks.Load() == 0 {
 		return true
 	}
+
 	p.update = update
 	p.updatedAt = now
 	return false
 }
 
+// send waits until the pipeline has room for a request, and sends it.
 func (p *pipeline) send(args *raft.AppendEntriesRequest) (raft.AppendFuture, error) {
 	size := int64(sizeOf(args.Entries))
 	for p.full(size) {
@@ -144,6 +187,7 @@ func (p *pipeline) send(args *raft.AppendEntriesRequest) (raft.AppendFuture, err
 			return nil, raft.ErrPipelineShutdown
 		}
 	}
+
 	request, err := p.transport.outgoing(p.id, args)
 	if err != nil {
 		return nil, err
@@ -160,10 +204,15 @@ func (p *pipeline) send(args *raft.AppendEntriesRequest) (raft.AppendFuture, err
 // full reports whether a request of this size must wait. A follower syncs each request separately,
 // so a pipeline that is deeper than necessary only keeps raft from batching.
 func (p *pipeline) full(size int64) bool {
-	n := p.requests.Load()
-	return n > p.transport.inFlight.Load() || (n > 0 && p.bytes.Load()+size > maxPipelinedBytes)
+	requests := p.requests.Load()
+	if requests > p.transport.inFlight.Load() {
+		return true
+	}
+	// An empty pipeline accepts a request of any size.
+	return requests > 0 && p.bytes.Load()+size > maxPipelinedBytes
 }
 
+// release frees the room that a request took, and wakes the goroutine that waits for it.
 func (p *pipeline) release(request *raft.AppendEntriesRequest) {
 	p.bytes.Add(-int64(sizeOf(request.Entries)))
 	p.requests.Add(-1)
@@ -178,29 +227,44 @@ func (p *pipeline) release(request *raft.AppendEntriesRequest) {
 func (p *pipeline) relay() {
 	defer close(p.ended)
 	defer func() { _ = p.inner.Close() }() // fails a send that is in progress
+
 	for {
-		var f raft.AppendFuture
+		var future raft.AppendFuture
 		select {
-		case f = <-p.inner.Consumer():
+		case future = <-p.inner.Consumer():
 		case <-p.aborted:
 			return
 		case <-p.transport.closed:
 			return
 		}
-		if f.Error() != nil || p.transport.incoming(p.id, f.Request(), f.Response(), f.Start()) != nil {
-			*f.Response() = raft.AppendEntriesResponse{} // raft ignores a future's error, but treats an empty response as a rejection
-		}
-		accepted := f.Response().Success && f.Response().Term == f.Request().Term
+
+		accepted := p.checkResponse(future)
 		select {
-		case p.responses <- f:
+		case p.responses <- future:
 		case <-p.closing:
 		case <-p.transport.closed:
 		}
 		if !accepted {
 			return
 		}
-		p.release(f.Request())
+		p.release(future.Request())
 	}
+}
+
+// checkResponse waits for the response to a request, records it, and reports whether the follower
+// accepted the request.
+func (p *pipeline) checkResponse(future raft.AppendFuture) (accepted bool) {
+	err := future.Error()
+	request := future.Request()
+	response := future.Response()
+	if err == nil {
+		err = p.transport.incoming(p.id, request, response, future.Start())
+	}
+	if err != nil {
+		// raft ignores a future's error, but treats an empty response as a rejection.
+		*response = raft.AppendEntriesResponse{}
+	}
+	return response.Success && response.Term == request.Term
 }
 
 // Consumer implements raft.AppendPipeline.
@@ -219,6 +283,7 @@ func (p *pipeline) Close() error {
 	return nil
 }
 
+// drain waits until all requests are acknowledged, for at most drainTimeout.
 func (p *pipeline) drain() {
 	timeout := time.After(drainTimeout)
 	for p.requests.Load() > 0 {
@@ -232,34 +297,42 @@ func (p *pipeline) drain() {
 	}
 }
 
-// split yields consecutive requests of at most maxRequestBytes that together equal q. raft limits
-// requests only by their number of entries.
-func split(q *raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesRequest] {
+// split yields consecutive requests of at most maxRequestBytes that together equal request. raft
+// limits requests only by their number of entries.
+func split(request *raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesRequest] {
 	return func(yield func(*raft.AppendEntriesRequest) bool) {
-		rest := *q
+		rest := *request
 		for {
-			n := 0
-			size := 0
-			for ; n < len(rest.Entries); n++ {
-				size += len(rest.Entries[n].Data)
-				if size > maxRequestBytes && n > 0 {
-					break
-				}
-			}
-			if n == len(rest.Entries) {
+			count := entriesInRequest(rest.Entries)
+			if count == len(rest.Entries) {
 				yield(&rest)
 				return
 			}
+
+			last := rest.Entries[count-1]
 			part := rest
-			last := rest.Entries[n-1]
-			part.Entries = rest.Entries[:n]
+			part.Entries = rest.Entries[:count]
 			part.LeaderCommitIndex = min(rest.LeaderCommitIndex, last.Index)
 			if !yield(&part) {
 				return
 			}
-			rest.Entries = rest.Entries[n:]
+
+			rest.Entries = rest.Entries[count:]
 			rest.PrevLogEntry = last.Index
 			rest.PrevLogTerm = last.Term
 		}
 	}
+}
+
+// entriesInRequest returns how many of the leading entries fit in maxRequestBytes. The first entry
+// always counts, whatever its size.
+func entriesInRequest(entries []*raft.Log) int {
+	size := 0
+	for i, entry := range entries {
+		size += len(entry.Data)
+		if size > maxRequestBytes && i > 0 {
+			return i
+		}
+	}
+	return len(entries)
 }

@@ -18,6 +18,11 @@ import (
 	"github.com/rowlock/rowlock/store"
 )
 
+// This file has the sending side of the Raft protocol. It wraps raft's NetworkTransport, which runs
+// over the connections of package stream. It also records how far each follower has acknowledged
+// the log, and when (peer). Pipelined replication is in pipeline.go, and the handling of incoming
+// requests in receiver.go.
+
 const (
 	// raftTimeout is how long a request from another server may wait for raft to accept it.
 	raftTimeout = 10 * time.Second
@@ -44,23 +49,28 @@ const (
 // name the sender, so the second rule covers them. See receiver for how their requests are handled.
 type transport struct {
 	*raft.NetworkTransport
-	bulk          *raft.NetworkTransport // sends snapshots, and large requests outside pipelines
-	layer         *stream.Layer
-	receiver      *receiver
+	bulk     *raft.NetworkTransport // sends snapshots, and large requests outside pipelines
+	layer    *stream.Layer
+	receiver *receiver
+
 	appendSeconds prometheus.Observer // seconds until a follower acknowledges entries
 	inFlight      atomic.Int64        // number of entries that the proposer replicates at a time
 	awaitingAcks  atomic.Int32        // number of callers that wait for lastAccepted to advance
-	failures      atomic.Uint64       // number of failed heartbeats and other requests outside pipelines
+	failures      atomic.Uint64       // failed heartbeats and other requests outside pipelines
 
-	snapshotDamaged func() // called if a snapshot that this member sends may be damaged; may be nil
+	// snapshotDamaged is called if a snapshot that this member sends may be damaged. It may be nil.
+	snapshotDamaged func()
 
 	requests chan raft.RPC // incoming requests for raft
 	closed   chan struct{}
 	closing  sync.Once
 	wg       sync.WaitGroup
 
-	heartbeats longlock.Mutex // read-locked while raft handles a heartbeat
-	installing longlock.Mutex // held while a received snapshot is installed, because snapshots holds only one
+	// heartbeats is read-locked while raft handles a heartbeat.
+	heartbeats longlock.Mutex
+	// installing is held while a received snapshot is installed, because the snapshot store holds
+	// only one.
+	installing longlock.Mutex
 
 	mu    sync.Mutex // guards peers
 	peers map[raft.ServerID]*peer
@@ -80,8 +90,10 @@ type peer struct {
 	term        uint64    // latest term in which the peer accepted this server as leader
 	ackedSentAt time.Time // send time of the latest request that the peer accepted in that term
 
-	responded time.Time // when the peer last responded to AppendEntries, in any term
-	reached   time.Time // send time of the latest AppendEntries request that the peer responded to, in any term
+	// These two times count every response to AppendEntries, in any term.
+	responded time.Time // when the peer last responded
+	reached   time.Time // send time of the latest request that it responded to
+
 	advanced  time.Time // when index last rose
 	restoring bool      // the peer has installed a snapshot, and has not caught up with the log since
 
@@ -91,27 +103,38 @@ type peer struct {
 
 var (
 	errOtherServer = errors.New("a different server responds at its address")
-	errDiskStalled = errors.New("the leader's disk is stalled; withholding heartbeats to trigger an election")
+	errDiskStalled = errors.New(
+		"the leader's disk is stalled; withholding heartbeats to trigger an election")
 )
 
-// newTransport returns a transport that runs the Raft protocol over the stream layer s.
-func newTransport(s *stream.Layer, r *receiver, appended prometheus.Observer, logger *slog.Logger) *transport {
+// newTransport returns a transport that runs the Raft protocol over the connections of layer.
+func newTransport(
+	layer *stream.Layer, receiver *receiver, appended prometheus.Observer, logger *slog.Logger,
+) *transport {
+	// Requests have no timeout, because the stream layer limits the time without progress instead.
+	const noTimeout = 0
+
+	ordinary := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  layer,
+		MaxPool: pooledConns,
+		// raft's queues hold two requests fewer than this value, and must never fill; see pipeline.
+		MaxRPCsInFlight: maxPipelined + 2,
+		Timeout:         noTimeout,
+		Logger:          newRaftLogger(logger),
+	})
+	bulk := raft.NewNetworkTransportWithLogger(
+		layer.Bulk(), 1 /* maxPool */, noTimeout, newRaftLogger(logger))
+
 	t := &transport{
-		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream:          s,
-			MaxPool:         pooledConns,
-			MaxRPCsInFlight: maxPipelined + 2, // raft's queues hold two requests fewer than this value, and must never fill; see pipeline
-			Timeout:         0,                // the stream layer limits the time without progress instead
-			Logger:          newRaftLogger(logger),
-		}),
-		bulk:          raft.NewNetworkTransportWithLogger(s.Bulk(), 1, 0, newRaftLogger(logger)),
-		layer:         s,
-		receiver:      r,
-		appendSeconds: appended,
-		requests:      make(chan raft.RPC),
-		closed:        make(chan struct{}),
-		peers:         map[raft.ServerID]*peer{},
-		acks:          make(chan struct{}, 1),
+		NetworkTransport: ordinary,
+		bulk:             bulk,
+		layer:            layer,
+		receiver:         receiver,
+		appendSeconds:    appended,
+		requests:         make(chan raft.RPC),
+		closed:           make(chan struct{}),
+		peers:            map[raft.ServerID]*peer{},
+		acks:             make(chan struct{}, 1),
 	}
 	t.wg.Go(t.receive)
 	return t
@@ -151,24 +174,32 @@ func checkResponder(id raft.ServerID, h raft.RPCHeader) error {
 	return nil
 }
 
-// AppendEntries implements raft.Transport.
-func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+// AppendEntries implements raft.Transport. It sends a large request in parts, and stops at the
+// first part that the follower rejects. resp receives the last response.
+func (t *transport) AppendEntries(
+	id raft.ServerID,
+	target raft.ServerAddress,
+	args *raft.AppendEntriesRequest,
+	resp *raft.AppendEntriesResponse,
+) error {
 	for part := range split(args) {
 		request, err := t.outgoing(id, part)
 		if err != nil {
 			return err
 		}
-		var response raft.AppendEntriesResponse
-		sent := time.Now()
 		via := t.NetworkTransport
 		if sizeOf(request.Entries) > stream.MinBulk {
 			via = t.bulk
 		}
+
+		var response raft.AppendEntriesResponse
+		sent := time.Now()
 		if err := via.AppendEntries(id, target, request, &response); err != nil {
 			t.failures.Add(1)
 			t.awaitFollower(raft.Server{ID: id, Address: target}, request)
 			return err
 		}
+
 		if err := t.incoming(id, request, &response, sent); err != nil {
 			return err
 		}
@@ -186,13 +217,18 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 //
 // It fails while a write to the leader's log is stalled. raft would continue to send heartbeats
 // (raft#503), so the followers would never elect a leader that can make progress.
-func (t *transport) outgoing(id raft.ServerID, args *raft.AppendEntriesRequest) (*raft.AppendEntriesRequest, error) {
-	if l := t.receiver.log; l != nil && l.speed.hangs() {
+func (t *transport) outgoing(
+	id raft.ServerID, args *raft.AppendEntriesRequest,
+) (*raft.AppendEntriesRequest, error) {
+	if log := t.receiver.log; log != nil && log.speed.hangs() {
 		return nil, errDiskStalled
 	}
-	if err := t.receiver.checkOwnAddress(); err != nil { // a copy of the only voter needs no votes to lead
+	// The same check in RequestPreVote keeps a copy of a member from being elected, but a copy of
+	// the only voter needs no votes to lead.
+	if err := t.receiver.checkOwnAddress(); err != nil {
 		return nil, err
 	}
+
 	request := *args
 	*targetField(&request) = encodeTarget(id)
 	request.LeaderCommitIndex = t.commitIndex(args)
@@ -201,32 +237,41 @@ func (t *transport) outgoing(id raft.ServerID, args *raft.AppendEntriesRequest) 
 
 // commitIndex returns the commit index that may be sent with a request.
 func (t *transport) commitIndex(args *raft.AppendEntriesRequest) uint64 {
-	if l := t.receiver.log; l != nil {
-		return l.tail.clampToWritten(args.LeaderCommitIndex)
+	if log := t.receiver.log; log != nil {
+		return log.tail.clampToWritten(args.LeaderCommitIndex)
 	}
 	return args.LeaderCommitIndex
 }
 
 // incoming checks and records the response to an AppendEntries request, pipelined or not.
-func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, sent time.Time) error {
+func (t *transport) incoming(
+	id raft.ServerID,
+	args *raft.AppendEntriesRequest,
+	resp *raft.AppendEntriesResponse,
+	sent time.Time,
+) error {
 	if err := checkResponder(id, resp.RPCHeader); err != nil {
 		return err
 	}
 	now := time.Now()
 	accepted := resp.Success && resp.Term == args.Term
+
 	t.mu.Lock()
-	p := t.peer(id)
-	p.responded = now
-	if sent.After(p.reached) { // Record rejections too, because raft learns of a follower's later term only from a replication request.
-		p.reached = sent
+	follower := t.peer(id)
+	// Record rejections too, because raft learns of a follower's later term only from a replication
+	// request.
+	follower.responded = now
+	if sent.After(follower.reached) {
+		follower.reached = sent
 	}
 	if accepted {
-		p.acknowledge(args, sent, now)
+		follower.acknowledge(args, sent, now)
 	}
 	t.mu.Unlock()
 	if !accepted {
 		return nil
 	}
+
 	if len(args.Entries) > 0 {
 		t.appendSeconds.Observe(now.Sub(sent).Seconds())
 	}
@@ -238,23 +283,29 @@ func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, 
 }
 
 // RequestVote implements raft.Transport.
-func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (t *transport) RequestVote(
+	id raft.ServerID,
+	target raft.ServerAddress,
+	args *raft.RequestVoteRequest,
+	resp *raft.RequestVoteResponse,
+) error {
 	if err := t.storeTerm(args.Term); err != nil {
 		return err
 	}
 	request := *args
-	sent := time.Now()
 	*targetField(&request) = encodeTarget(id)
+
 	var response raft.RequestVoteResponse
-	err := t.NetworkTransport.RequestVote(id, target, &request, &response)
-	if err == nil {
-		err = checkResponder(id, response.RPCHeader)
-	}
-	if err != nil {
+	sent := time.Now()
+	if err := t.NetworkTransport.RequestVote(id, target, &request, &response); err != nil {
 		return err
 	}
-	if v := t.receiver.votes; v != nil && response.Granted {
-		v.fitTimeout(time.Since(sent))
+	if err := checkResponder(id, response.RPCHeader); err != nil {
+		return err
+	}
+
+	if votes := t.receiver.votes; votes != nil && response.Granted {
+		votes.fitTimeout(time.Since(sent))
 	}
 	*resp = response
 	return nil
@@ -262,16 +313,22 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 
 // RequestPreVote implements raft.WithPreVote. The request has no field for its target. That is safe
 // because a pre-vote changes no state on the server that receives it.
-func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *transport) RequestPreVote(
+	id raft.ServerID,
+	target raft.ServerAddress,
+	args *raft.RequestPreVoteRequest,
+	resp *raft.RequestPreVoteResponse,
+) error {
 	if err := t.receiver.checkOwnAddress(); err != nil {
 		return err
 	}
+	request := t.receiver.withProcessID(args)
+
 	var response raft.RequestPreVoteResponse
-	err := t.NetworkTransport.RequestPreVote(id, target, t.receiver.withProcessID(args), &response)
-	if err == nil {
-		err = checkResponder(id, response.RPCHeader)
+	if err := t.NetworkTransport.RequestPreVote(id, target, request, &response); err != nil {
+		return err
 	}
-	if err != nil {
+	if err := checkResponder(id, response.RPCHeader); err != nil {
 		return err
 	}
 	*resp = response
@@ -279,14 +336,23 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 }
 
 // InstallSnapshot implements raft.Transport.
-func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *transport) InstallSnapshot(
+	id raft.ServerID,
+	target raft.ServerAddress,
+	args *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
 	if err := t.verifyIdentity(id, target, args.RPCHeader); err != nil {
 		return err
 	}
 	request := *args
 	*targetField(&request) = encodeTarget(id)
-	if t.replicatesTo(id, args.Term) {
-		data = guardedReader{data, func() bool { return t.replicatesTo(id, args.Term) }}
+
+	// End the transfer early if the leader changes or the follower is removed.
+	needed := func() bool { return t.replicatesTo(id, args.Term) }
+	if needed() {
+		data = guardedReader{from: data, needed: needed}
 	}
 	err := t.bulk.InstallSnapshot(id, target, &request, resp, data)
 	if err == nil && resp.Success {
@@ -295,14 +361,20 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 
 	// raft's transport carries only the text of the follower's error.
 	rejected := err != nil && strings.HasPrefix(err.Error(), rejectedSnapshot)
-	if (rejected || store.IsDamage(err)) && t.snapshotDamaged != nil {
+	mayBeDamaged := rejected || store.IsDamage(err)
+	if mayBeDamaged && t.snapshotDamaged != nil {
 		t.snapshotDamaged()
 	}
 	return err
 }
 
 // TimeoutNow implements raft.Transport.
-func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t *transport) TimeoutNow(
+	id raft.ServerID,
+	target raft.ServerAddress,
+	args *raft.TimeoutNowRequest,
+	resp *raft.TimeoutNowResponse,
+) error {
 	if err := t.verifyIdentity(id, target, args.RPCHeader); err != nil {
 		return err
 	}
@@ -312,24 +384,31 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 // verifyIdentity checks that the server at target has the given ID. It precedes InstallSnapshot and
 // TimeoutNow, whose responses cannot be relied on to name their sender. It sends an AppendEntries
 // request of term 0, which every server rejects as stale without changing its state.
-func (t *transport) verifyIdentity(id raft.ServerID, target raft.ServerAddress, self raft.RPCHeader) error {
-	return t.AppendEntries(id, target, &raft.AppendEntriesRequest{RPCHeader: self}, &raft.AppendEntriesResponse{})
+func (t *transport) verifyIdentity(
+	id raft.ServerID, target raft.ServerAddress, self raft.RPCHeader,
+) error {
+	stale := &raft.AppendEntriesRequest{RPCHeader: self}
+	return t.AppendEntries(id, target, stale, &raft.AppendEntriesResponse{})
 }
 
-// acknowledge records that the peer has accepted request q, and so accepts this server as the
+// acknowledge records that the peer has accepted a request, and so accepts this server as the
 // leader of the request's term.
-func (p *peer) acknowledge(q *raft.AppendEntriesRequest, sent, now time.Time) {
-	if q.Term > p.term || (q.Term == p.term && sent.After(p.ackedSentAt)) {
-		p.term = q.Term
+func (p *peer) acknowledge(request *raft.AppendEntriesRequest, sent, now time.Time) {
+	laterInTerm := request.Term == p.term && sent.After(p.ackedSentAt)
+	if request.Term > p.term || laterInTerm {
+		p.term = request.Term
 		p.ackedSentAt = sent
 	}
-	if last := q.PrevLogEntry + uint64(len(q.Entries)); last > 0 {
-		if last > p.index {
-			p.advanced = now
-		}
-		p.accepted = now
-		p.index = last
+
+	last := request.PrevLogEntry + uint64(len(request.Entries))
+	if last == 0 {
+		return // a heartbeat says nothing about the peer's log
 	}
+	if last > p.index {
+		p.advanced = now
+	}
+	p.accepted = now
+	p.index = last
 }
 
 // recordSnapshot records that a server has installed this member's snapshot at index.
@@ -391,9 +470,17 @@ func (t *transport) restoringFrom(goal uint64, since time.Time) (lowest uint64, 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.peers {
-		advances := p.advanced.After(since) || (p.responded.After(since) && t.layer.SentAfter(since))
-		p.restoring = p.restoring && p.index < goal
-		if p.restoring && advances && (!ok || p.index < lowest) {
+		if p.index >= goal {
+			p.restoring = false
+		}
+
+		// The index does not rise while a large request is on its way.
+		receiving := p.responded.After(since) && t.layer.SentAfter(since)
+		advances := p.advanced.After(since) || receiving
+		if !p.restoring || !advances {
+			continue
+		}
+		if !ok || p.index < lowest {
 			lowest = p.index
 			ok = true
 		}
@@ -403,7 +490,11 @@ func (t *transport) restoringFrom(goal uint64, since time.Time) (lowest uint64, 
 
 // header returns the header of a request that this member sends in place of raft.
 func (t *transport) header() raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.receiver.self), Addr: []byte(t.LocalAddr())}
+	return raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax,
+		ID:              []byte(t.receiver.self),
+		Addr:            []byte(t.LocalAddr()),
+	}
 }
 
 // Close implements raft.WithClose.
@@ -413,6 +504,7 @@ func (t *transport) Close() error {
 		t.mu.Lock() // spawn and probe start goroutines under mu, so none starts after this
 		close(t.closed)
 		t.mu.Unlock()
+
 		err = errors.Join(t.bulk.Close(), t.NetworkTransport.Close())
 		t.wg.Wait()
 	})

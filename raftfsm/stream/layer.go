@@ -19,8 +19,22 @@ import (
 	"github.com/rowlock/rowlock/internal/base/network"
 )
 
+// A member has one port for the other members, and the Layer owns it. An incoming connection takes
+// this path:
+//
+//	listen -> TLS handshake, if any -> preface -> Accept (Raft) or the peer listener (gRPC)
+//
+// The preface (preface.go) names the dialer's cluster and the protocol that follows. Dial takes the
+// same steps from the other side. The layer tracks every connection, so that Close ends them all.
+// It also closes Raft connections that stall (progress.go), and connections whose certificate is no
+// longer trusted (trust.go).
+
 // maxPrefaces limits the number of accepted connections that have not completed their preface.
 const maxPrefaces = 64
+
+// acceptRetryPause is the wait after a failure to accept a connection. The process may be out of
+// file descriptors, in which case an immediate retry would fail too.
+const acceptRetryPause = 50 * time.Millisecond
 
 // Misconfigured members dial many times a second. After the first rejectionWarnings, the layer
 // warns once per rejectionWarningInterval, and logs the other rejections at debug level.
@@ -35,11 +49,13 @@ type Layer struct {
 	network   network.Network
 	listener  net.Listener
 	advertise memberAddr
-	clusterID atomic.Pointer[string] // empty until this member has a cluster; all connections are rejected until then
 	logger    *slog.Logger
 	security  *cert.Security // nil if TLS is disabled
 	onForeign func(clusterID string, from net.Addr)
-	warnings  *rate.Limiter // about rejected connections
+	warnings  *rate.Limiter // limits the warnings about rejected connections
+
+	// clusterID is empty until this member has a cluster. All connections are rejected until then.
+	clusterID atomic.Pointer[string]
 
 	accepted chan *memberConn // for raft
 	peers    chan *memberConn // for the members' gRPC
@@ -55,7 +71,7 @@ type Layer struct {
 	sent         atomic.Pointer[time.Time] // see SentAfter
 
 	mu    sync.Mutex             // guards conns
-	conns map[net.Conn]*tls.Conn // open connections; the value is nil without TLS
+	conns map[net.Conn]*tls.Conn // open connections, with their TLS layer if any; nil after Close
 }
 
 var _ raft.StreamLayer = (*Layer)(nil)
@@ -85,35 +101,36 @@ type Config struct {
 	OnForeign func(clusterID string, from net.Addr)
 }
 
-// Listen returns a Layer that listens on c.Addr.
-func Listen(c Config) (*Layer, error) {
-	c.Network = network.Or(c.Network, defaultNetwork())
-	l, err := c.Network.Listen(c.Addr)
+// Listen returns a Layer that listens on config.Addr.
+func Listen(config Config) (*Layer, error) {
+	config.Network = network.Or(config.Network, defaultNetwork())
+	listener, err := config.Network.Listen(config.Addr)
 	if err != nil {
-		return nil, fmt.Errorf("listen for members on %s: %w", c.Addr, err)
+		return nil, fmt.Errorf("listen for members on %s: %w", config.Addr, err)
 	}
-	host, port, _ := net.SplitHostPort(l.Addr().String()) // a listener's address is valid
-	if c.AdvertiseHost == "" && net.ParseIP(host).IsUnspecified() {
-		return nil, errors.Join(fmt.Errorf("other members cannot reach %s: set the host to advertise", l.Addr()), l.Close())
+	advertise, err := advertisedAddr(listener.Addr(), config.AdvertiseHost)
+	if err != nil {
+		return nil, errors.Join(err, listener.Close())
 	}
-	s := &Layer{
-		network:   c.Network,
-		listener:  l,
-		advertise: memberAddr(net.JoinHostPort(cmp.Or(c.AdvertiseHost, host), port)),
-		logger:    c.Logger,
-		security:  c.Security,
-		onForeign: c.OnForeign,
-		warnings:  rate.NewLimiter(rate.Every(rejectionWarningInterval), rejectionWarnings),
-		accepted:  make(chan *memberConn),
-		peers:     make(chan *memberConn),
-		prefaces:  make(chan struct{}, maxPrefaces),
-		closed:    make(chan struct{}),
-		conns:     map[net.Conn]*tls.Conn{},
 
+	s := &Layer{
+		network:      config.Network,
+		listener:     listener,
+		advertise:    advertise,
+		logger:       config.Logger,
+		security:     config.Security,
+		onForeign:    config.OnForeign,
+		warnings:     rate.NewLimiter(rate.Every(rejectionWarningInterval), rejectionWarnings),
+		accepted:     make(chan *memberConn),
+		peers:        make(chan *memberConn),
+		prefaces:     make(chan struct{}, maxPrefaces),
+		closed:       make(chan struct{}),
 		disconnects:  make(chan struct{}, 1),
-		stallTimeout: cmp.Or(c.StallTimeout, DefaultStallTimeout),
+		stallTimeout: cmp.Or(config.StallTimeout, DefaultStallTimeout),
+		conns:        map[net.Conn]*tls.Conn{},
 	}
-	s.Enter(c.ClusterID)
+	s.Enter(config.ClusterID)
+
 	s.wg.Add(2)
 	go s.listen()
 	go s.watchProgress()
@@ -124,13 +141,32 @@ func Listen(c Config) (*Layer, error) {
 	return s, nil
 }
 
+// advertisedAddr returns the address that other members dial: the listening address, with its host
+// replaced by advertiseHost if that is set.
+func advertisedAddr(listening net.Addr, advertiseHost string) (memberAddr, error) {
+	host, port, _ := net.SplitHostPort(listening.String()) // a listener's address is valid
+	if advertiseHost != "" {
+		host = advertiseHost
+	} else if net.ParseIP(host).IsUnspecified() {
+		return "", fmt.Errorf("other members cannot reach %s: set the host to advertise", listening)
+	}
+	return memberAddr(net.JoinHostPort(host, port)), nil
+}
+
 // Enter sets the cluster ID. From then on, the layer connects only to members of that cluster.
 func (s *Layer) Enter(clusterID string) { s.clusterID.Store(&clusterID) }
 
-func defaultNetwork() network.TCP { return network.TCP{Control: controlSocket, KeepAlive: keepAlive()} }
+func defaultNetwork() network.TCP {
+	return network.TCP{Control: controlSocket, KeepAlive: keepAlive()}
+}
 
 func keepAlive() net.KeepAliveConfig {
-	return net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}
+	return net.KeepAliveConfig{
+		Enable:   true,
+		Idle:     5 * time.Second,
+		Interval: 2 * time.Second,
+		Count:    3,
+	}
 }
 
 // listen accepts connections. It handles each preface on its own goroutine, so that a slow client
@@ -143,55 +179,71 @@ func (s *Layer) listen() {
 		case <-s.closed:
 			return
 		}
-		c, err := s.listener.Accept()
+
+		raw, err := s.listener.Accept()
 		if err != nil {
 			<-s.prefaces
 			select {
 			case <-s.closed:
 				return
-			case <-time.After(50 * time.Millisecond): // the process may be out of file descriptors
+			case <-time.After(acceptRetryPause):
 				s.logger.Error("cannot accept a member connection", "error", err)
 			}
 			continue
 		}
-		if !s.track(c) {
-			_ = c.Close()
+
+		if open := s.track(raw); !open {
+			_ = raw.Close()
 			<-s.prefaces
 			return
 		}
 		s.wg.Add(1)
-		go s.handlePreface(c)
+		go s.handlePreface(raw)
 	}
 }
 
-func (s *Layer) handlePreface(c net.Conn) {
+// handlePreface completes the handshake and the preface of an accepted connection, and passes it to
+// Raft or to gRPC. It releases the slot in s.prefaces that listen took.
+func (s *Layer) handlePreface(raw net.Conn) {
 	defer s.wg.Done()
+
 	magic := ""
-	next, err := s.acceptTLS(c)
+	conn, err := s.acceptTLS(raw)
 	if err == nil {
-		magic, err = receivePreface(next, *s.clusterID.Load(), prefaceTimeout)
+		magic, err = receivePreface(conn, *s.clusterID.Load(), prefaceTimeout)
 	}
 	<-s.prefaces
 	if err != nil {
-		level := slog.LevelDebug
-		if (errors.Is(err, ErrForeignCluster) || errors.Is(err, cert.ErrPlaintext)) && s.warnings.Allow() {
-			level = slog.LevelWarn
-		}
-		s.logger.Log(context.Background(), level, "rejected a member connection", "from", c.RemoteAddr(), "error", err)
-		if theirs, _ := errors.AsType[foreignError](err); theirs != "" && s.onForeign != nil {
-			s.onForeign(string(theirs), c.RemoteAddr())
-		}
-		s.drop(c)
+		s.reportRejection(raw.RemoteAddr(), err)
+		s.drop(raw)
 		return
 	}
-	out := s.accepted
+
+	consumer := s.accepted
 	if magic == prefacePeers {
-		out = s.peers
+		consumer = s.peers
 	}
 	select {
-	case out <- &memberConn{Conn: next, raw: c, layer: s}:
+	case consumer <- &memberConn{Conn: conn, raw: raw, layer: s}:
 	case <-s.closed:
-		s.drop(c)
+		s.drop(raw)
+	}
+}
+
+// reportRejection logs why a connection was rejected, and calls Config.OnForeign if it came from a
+// member of another cluster.
+func (s *Layer) reportRejection(from net.Addr, err error) {
+	level := slog.LevelDebug
+	misconfigured := errors.Is(err, ErrForeignCluster) || errors.Is(err, cert.ErrPlaintext)
+	if misconfigured && s.warnings.Allow() {
+		level = slog.LevelWarn
+	}
+	s.logger.Log(context.Background(), level, "rejected a member connection",
+		"from", from, "error", err)
+
+	theirCluster, _ := errors.AsType[foreignError](err)
+	if theirCluster != "" && s.onForeign != nil {
+		s.onForeign(string(theirCluster), from)
 	}
 }
 
@@ -206,6 +258,7 @@ func (s *Layer) track(c net.Conn) bool {
 	return true
 }
 
+// drop unregisters a connection and closes it.
 func (s *Layer) drop(c net.Conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
@@ -228,8 +281,9 @@ func (c *memberConn) Close() error {
 // Accept returns the next connection from another member.
 func (s *Layer) Accept() (net.Conn, error) {
 	select {
-	case c := <-s.accepted:
-		return inboundConn{s.watch(c, ""), s.disconnects}, nil
+	case conn := <-s.accepted:
+		watched := s.watch(conn, "" /* address */)
+		return inboundConn{watched, s.disconnects}, nil
 	case <-s.closed:
 		return nil, net.ErrClosed
 	}
@@ -240,49 +294,61 @@ func (s *Layer) Accept() (net.Conn, error) {
 func (s *Layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(timeout, DefaultStallTimeout))
 	defer cancel()
-	go func() { // cancel the dial on Close, so that shutdown does not wait for an unresponsive address
+
+	// Cancel the dial on Close, so that shutdown does not wait for an unresponsive address.
+	go func() {
 		select {
 		case <-s.closed:
 			cancel()
 		case <-ctx.Done():
 		}
 	}()
-	c, err := s.dial(ctx, string(address), prefaceRaft)
+
+	conn, err := s.dial(ctx, string(address), prefaceRaft)
 	if err != nil {
 		return nil, err
 	}
-	return s.watch(c, string(address)), nil
+	return s.watch(conn, string(address)), nil
 }
 
+// dial opens a connection for the protocol that magic selects. If the member at address does not
+// use TLS, and this one allows plaintext, it dials again without TLS.
 func (s *Layer) dial(ctx context.Context, address, magic string) (*memberConn, error) {
-	c, err := s.connect(ctx, address, magic, s.security != nil)
-	if err != nil && s.security != nil && s.security.Plaintext && cert.SpeaksPlain(err) {
-		return s.connect(ctx, address, magic, false)
+	encrypted := s.security != nil
+	conn, err := s.connect(ctx, address, magic, encrypted)
+	allowsPlaintext := encrypted && s.security.Plaintext
+	if err != nil && allowsPlaintext && cert.SpeaksPlain(err) {
+		return s.connect(ctx, address, magic, false /* encrypted */)
 	}
-	return c, err
+	return conn, err
 }
 
-func (s *Layer) connect(ctx context.Context, address, magic string, encrypted bool) (*memberConn, error) {
-	c, err := s.network.Dial(ctx, address)
+// connect makes one attempt to open a connection, up to the end of its preface.
+func (s *Layer) connect(
+	ctx context.Context, address, magic string, encrypted bool,
+) (*memberConn, error) {
+	raw, err := s.network.Dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	if !s.track(c) {
-		return nil, errors.Join(net.ErrClosed, c.Close())
+	if open := s.track(raw); !open {
+		return nil, errors.Join(net.ErrClosed, raw.Close())
 	}
-	next := c
+
+	conn := raw
 	if encrypted {
-		if next, err = s.handshake(ctx, c, tls.Client(c, s.security.Files.Peer())); err != nil {
-			s.drop(c)
-			return nil, fmt.Errorf("dial %s: %w", address, err)
-		}
+		client := tls.Client(raw, s.security.Files.Peer())
+		conn, err = s.handshake(ctx, raw, client)
 	}
-	deadline, _ := ctx.Deadline()
-	if err := sendPreface(next, magic, *s.clusterID.Load(), deadline); err != nil {
-		s.drop(c)
+	if err == nil {
+		deadline, _ := ctx.Deadline()
+		err = sendPreface(conn, magic, *s.clusterID.Load(), deadline)
+	}
+	if err != nil {
+		s.drop(raw)
 		return nil, fmt.Errorf("dial %s: %w", address, err)
 	}
-	return &memberConn{Conn: next, raw: c, layer: s}, nil
+	return &memberConn{Conn: conn, raw: raw, layer: s}, nil
 }
 
 // Addr returns the address that other members dial.
@@ -294,10 +360,12 @@ func (s *Layer) Close() error {
 	s.closing.Do(func() {
 		close(s.closed)
 		err = s.listener.Close()
+
 		s.mu.Lock()
 		conns := s.conns
 		s.conns = nil
 		s.mu.Unlock()
+
 		for c := range conns {
 			_ = c.Close()
 		}

@@ -22,6 +22,7 @@ const (
 	prefacePeers = "ROWLOCKP"
 )
 
+// The acceptor's responses.
 const (
 	prefaceOK      = 'y'
 	prefaceForeign = 'n'
@@ -47,69 +48,106 @@ type foreignError string
 func (e foreignError) Error() string {
 	return fmt.Sprintf("%v: received %q", ErrForeignCluster, string(e))
 }
+
 func (foreignError) Unwrap() error { return ErrForeignCluster }
 
 // sendPreface performs the dialer's side of the preface. It returns ErrForeignCluster if the
 // acceptor rejects the cluster ID.
-func sendPreface(c net.Conn, magic, clusterID string, deadline time.Time) error {
-	if err := c.SetDeadline(deadline); err != nil {
+func sendPreface(conn net.Conn, magic, clusterID string, deadline time.Time) error {
+	if err := conn.SetDeadline(deadline); err != nil {
 		return err
 	}
-	b := append([]byte(magic), byte(len(clusterID)))
-	if _, err := c.Write(append(b, clusterID...)); err != nil {
+
+	b := []byte(magic)
+	b = append(b, byte(len(clusterID)))
+	b = append(b, clusterID...)
+	if _, err := conn.Write(b); err != nil {
 		return fmt.Errorf("send preface: %w", err)
 	}
+
 	var response [1]byte
-	if _, err := io.ReadFull(c, response[:]); err != nil {
+	if _, err := io.ReadFull(conn, response[:]); err != nil {
 		return fmt.Errorf("send preface: %w", err)
 	}
 	switch response[0] {
 	case prefaceOK:
-		return c.SetDeadline(time.Time{})
+		return conn.SetDeadline(time.Time{})
 	case prefaceForeign:
 		return ErrForeignCluster
 	}
 	return fmt.Errorf("send preface: %w", errNotMember)
 }
 
-// redirect tells an HTTP or gRPC client that it has connected to the wrong port. It then reads the
-// request for a moment, because closing a connection with unread data can discard the response.
-func redirect(c net.Conn, head string) {
-	if !strings.HasPrefix(head, "GET ") && !strings.HasPrefix(head, "PRI ") {
-		return
-	}
-	const text = "this is the Raft port of a Rowlock member, for the other members: the API is at port 7300 and HTTP at 7302 by default\n"
-	_, err := fmt.Fprintf(c, "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s", len(text), text)
-	if half, ok := c.(interface{ CloseWrite() error }); ok && err == nil && half.CloseWrite() == nil && c.SetDeadline(time.Now().Add(time.Second)) == nil {
-		_, _ = io.Copy(io.Discard, io.LimitReader(c, 64<<10)) // discard the request
-	}
-}
-
 // receivePreface performs the acceptor's side of the preface, and returns the magic string that
 // selects the protocol.
-func receivePreface(c net.Conn, clusterID string, timeout time.Duration) (magic string, err error) {
-	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
+func receivePreface(
+	conn net.Conn, clusterID string, timeout time.Duration,
+) (magic string, err error) {
+	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return "", err
 	}
+
 	head := make([]byte, len(prefaceRaft)+1)
-	if _, err := io.ReadFull(c, head); err != nil {
+	if _, err := io.ReadFull(conn, head); err != nil {
 		return "", fmt.Errorf("read preface: %w", err)
 	}
 	magic = string(head[:len(prefaceRaft)])
-	if (magic != prefaceRaft && magic != prefacePeers) || int(head[len(head)-1]) > MaxClusterID {
-		redirect(c, magic)
+	idLength := int(head[len(prefaceRaft)])
+	knownMagic := magic == prefaceRaft || magic == prefacePeers
+	if !knownMagic || idLength > MaxClusterID {
+		redirect(conn, magic)
 		return "", errNotMember
 	}
-	theirs := make([]byte, head[len(head)-1])
-	if _, err := io.ReadFull(c, theirs); err != nil {
+
+	theirCluster := make([]byte, idLength)
+	if _, err := io.ReadFull(conn, theirCluster); err != nil {
 		return "", fmt.Errorf("read preface: %w", err)
 	}
-	if string(theirs) != clusterID || clusterID == "" {
-		_, _ = c.Write([]byte{prefaceForeign}) // the connection is rejected even if this write fails
-		return "", foreignError(theirs)
+	if string(theirCluster) != clusterID || clusterID == "" {
+		// The connection is rejected even if this write fails.
+		_, _ = conn.Write([]byte{prefaceForeign})
+		return "", foreignError(theirCluster)
 	}
-	if _, err := c.Write([]byte{prefaceOK}); err != nil {
+
+	if _, err := conn.Write([]byte{prefaceOK}); err != nil {
 		return "", fmt.Errorf("reply to preface: %w", err)
 	}
-	return magic, c.SetDeadline(time.Time{})
+	return magic, conn.SetDeadline(time.Time{})
+}
+
+// redirect tells an HTTP or gRPC client that it has connected to the wrong port. head is the start
+// of what the client sent. gRPC uses HTTP/2, whose connections begin with "PRI".
+func redirect(conn net.Conn, head string) {
+	if !strings.HasPrefix(head, "GET ") && !strings.HasPrefix(head, "PRI ") {
+		return
+	}
+
+	const text = "this is the Raft port of a Rowlock member, for the other members: the API is at port 7300 and HTTP at 7302 by default\n"
+	_, err := fmt.Fprintf(conn,
+		"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s",
+		len(text), text)
+	if err == nil {
+		discardRequest(conn)
+	}
+}
+
+// discardRequest ends the response and then reads the request for a moment, because closing a
+// connection with unread data can discard the response.
+func discardRequest(conn net.Conn) {
+	const (
+		maxWait  = time.Second
+		maxBytes = 64 << 10
+	)
+
+	halfCloser, ok := conn.(interface{ CloseWrite() error })
+	if !ok {
+		return
+	}
+	if err := halfCloser.CloseWrite(); err != nil {
+		return
+	}
+	if err := conn.SetDeadline(time.Now().Add(maxWait)); err != nil {
+		return
+	}
+	_, _ = io.Copy(io.Discard, io.LimitReader(conn, maxBytes))
 }

@@ -44,23 +44,25 @@ type raftConn struct {
 	socket  net.Conn // underlying TCP connection
 	address string   // the dialed address; empty if the connection was accepted
 
-	reading, writing atomic.Bool
-	read, written    atomic.Int64 // total bytes
-	unanswered       atomic.Int64 // bytes of the requests that may still await a response
-	answered         atomic.Bool  // the dialer has read since it last wrote
-	stalled          atomic.Bool
+	reading    atomic.Bool  // a Read is in progress
+	writing    atomic.Bool  // a Write is in progress
+	read       atomic.Int64 // total bytes
+	written    atomic.Int64 // total bytes
+	unanswered atomic.Int64 // bytes of the requests that may still await a response
+	answered   atomic.Bool  // the dialer has read since it last wrote
+	stalled    atomic.Bool  // the layer has closed the connection for lack of progress
 
 	bulk *allowance // nil unless Layer.Bulk dialed the connection; used only by Write
 
 	// The fields below are used only by Layer.checkProgress.
-	last  progress
+	last  progress      // as of the previous check
 	quiet time.Duration // how long the connection has been waited on without progress
 }
 
 // progress changes whenever a connection moves data.
 type progress struct {
 	read, written int64
-	queued        int // see link
+	queued        int // bytes in the socket's send queue; see link
 }
 
 // watch returns a connection that the layer closes if it stalls. address is empty for an accepted
@@ -76,6 +78,7 @@ func (c *raftConn) dialed() bool { return c.address != "" }
 func (c *raftConn) Read(b []byte) (int, error) {
 	c.reading.Store(true)
 	defer c.reading.Store(false)
+
 	n, err := c.Conn.Read(b)
 	c.read.Add(int64(n))
 	if c.dialed() {
@@ -87,21 +90,36 @@ func (c *raftConn) Read(b []byte) (int, error) {
 }
 
 func (c *raftConn) Write(b []byte) (n int, err error) {
-	if !c.dialed() || (c.answered.Swap(false) && !c.reading.Load()) { // a pipeline keeps reading until all requests are answered
-		c.unanswered.Store(0)
-	}
-	if c.dialed() {
-		c.unanswered.Add(int64(len(b)))
-	}
+	c.countUnanswered(len(b))
 	c.writing.Store(true)
 	defer c.writing.Store(false)
+
 	for n < len(b) && err == nil {
-		var part int
-		part, err = c.Conn.Write(b[n:min(n+c.awaitRoom(), len(b))])
-		c.written.Add(int64(part))
-		n += part
+		room := c.awaitRoom()
+		end := min(n+room, len(b))
+
+		var written int
+		written, err = c.Conn.Write(b[n:end])
+		c.written.Add(int64(written))
+		n += written
 	}
 	return n, c.explain(err)
+}
+
+// countUnanswered updates c.unanswered for a write of size bytes.
+func (c *raftConn) countUnanswered(size int) {
+	if !c.dialed() {
+		c.unanswered.Store(0) // the acceptor is writing the response
+		return
+	}
+
+	// A pipeline keeps reading until all requests are answered. If the dialer has read a response
+	// and is not reading any more, no earlier request is left.
+	answered := c.answered.Swap(false)
+	if answered && !c.reading.Load() {
+		c.unanswered.Store(0)
+	}
+	c.unanswered.Add(int64(size))
 }
 
 func (c *raftConn) Close() error {
@@ -109,6 +127,7 @@ func (c *raftConn) Close() error {
 	return c.Conn.Close()
 }
 
+// explain replaces an I/O error with ErrStalled if the layer caused it by closing the connection.
 func (c *raftConn) explain(err error) error {
 	if err != nil && c.stalled.Load() {
 		return ErrStalled
@@ -119,7 +138,13 @@ func (c *raftConn) explain(err error) error {
 // waits reports whether this side is waiting for the peer. An acceptor that reads between two
 // requests is idle.
 func (c *raftConn) waits() bool {
-	return c.writing.Load() || (c.reading.Load() && (c.dialed() || c.unanswered.Load() > 0))
+	switch {
+	case c.writing.Load():
+		return true
+	case c.reading.Load():
+		return c.dialed() || c.unanswered.Load() > 0
+	}
+	return false
 }
 
 // extension returns how long the connection may be quiet beyond the stall timeout. responds reports
@@ -128,7 +153,8 @@ func (c *raftConn) extension(responds bool) time.Duration {
 	unanswered := c.unanswered.Load()
 	switch {
 	case c.dialed() && responds:
-		return time.Duration(min(unanswered/slowestRate, int64(longestWait/time.Second))) * time.Second
+		seconds := min(unanswered/slowestRate, int64(longestWait/time.Second))
+		return time.Duration(seconds) * time.Second
 	case !c.dialed() && c.reading.Load() && unanswered < progressUnit:
 		// A leader copies its state file between the header of a snapshot and the contents. Waiting
 		// for so little data holds no resources.
@@ -142,6 +168,7 @@ func (s *Layer) watchProgress() {
 	defer s.wg.Done()
 	tick := aligned.NewTicker(s.stallTimeout / stallChecks)
 	defer tick.Stop()
+
 	silences := map[string]time.Duration{}
 	for {
 		select {
@@ -163,25 +190,41 @@ func (s *Layer) checkProgress(silences map[string]time.Duration) {
 			delete(silences, address)
 		}
 	}
+
 	for key := range s.watched.Range {
-		c, _ := key.(*raftConn)
-		before := c.last
-		now := progress{read: c.read.Load(), written: c.written.Load(), queued: measure(c.socket).queued}
-		c.last = now
+		conn, _ := key.(*raftConn)
+		s.checkConn(conn, step, silences)
+	}
+}
+
+// checkConn records the progress that a connection has made since the previous check, which was
+// step ago, and closes it if it has stalled.
+func (s *Layer) checkConn(c *raftConn, step time.Duration, silences map[string]time.Duration) {
+	before := c.last
+	c.last = progress{
+		read:    c.read.Load(),
+		written: c.written.Load(),
+		queued:  measure(c.socket).queued,
+	}
+	moved := c.last != before
+
+	if c.dialed() {
 		switch {
-		case c.dialed() && now.read != before.read:
+		case c.last.read != before.read: // the peer has responded
 			silences[c.address] = 0
-		case c.dialed() && now != before && c.unanswered.Load() > progressUnit:
+		case moved && c.unanswered.Load() > progressUnit: // a large request is being sent
 			s.sent.Store(new(time.Now()))
 		}
-		c.quiet += step
-		if now != before || !c.waits() {
-			c.quiet = 0
-		}
-		if _, responds := silences[c.address]; c.quiet >= s.stallTimeout+c.extension(responds) {
-			c.stalled.Store(true)
-			_ = c.Close()
-		}
+	}
+
+	c.quiet += step
+	if moved || !c.waits() {
+		c.quiet = 0
+	}
+	_, responds := silences[c.address]
+	if c.quiet >= s.stallTimeout+c.extension(responds) {
+		c.stalled.Store(true)
+		_ = c.Close()
 	}
 }
 
