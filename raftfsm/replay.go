@@ -22,6 +22,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A replay reconstructs the cluster's state at a point in time, outside Raft. It unpacks a full
+// backup into a directory, and applies the archived log entries that follow the backup to a state
+// machine of its own. Package logarchive selects the archives (Plan) and reads them (Chain).
+//
+// The result is compared with every state hash that is known:
+//
+//   - the hash in the manifest of the full backup (replayer.load)
+//   - the hashes of later full backups (replayer.checkBackupHash)
+//   - the hashes on which a majority of the members agreed, which are in the log
+//     (replayer.checkAgreedHashes)
+
+// defaultReplayBytes is the default of ReplayConfig.Bytes.
+const defaultReplayBytes = 8 << 20
+
 // ReplayConfig configures Replay. Fields with a zero value take their documented defaults.
 type ReplayConfig struct {
 	// Plan selects the archives to replay, and Bucket holds them.
@@ -75,8 +89,10 @@ type Replayed struct {
 var (
 	// ErrReplay means that replaying the archives does not reproduce the cluster's state.
 	ErrReplay = errors.New("the replayed state differs from the cluster's")
-	// ErrTimelineEnds means that a restore ended the timeline before the target. It wraps ErrReplay.
-	ErrTimelineEnds = fmt.Errorf("%w: a restore ends the timeline at this point: choose an earlier target", ErrReplay)
+	// ErrTimelineEnds means that a restore ended the timeline before the target. It wraps
+	// ErrReplay.
+	ErrTimelineEnds = fmt.Errorf(
+		"%w: a restore ends the timeline at this point: choose an earlier target", ErrReplay)
 )
 
 // FullBackupError means that a replay could not load its full backup, and so applied no entry.
@@ -99,47 +115,72 @@ func (e *FullBackupError) Unwrap() error { return e.Err }
 // Errors include archive errors such as archive.ErrDamaged, logarchive.ErrGap,
 // logarchive.ErrDiverged, ErrReplay, store.ErrNotEmpty, task.ErrNewerLevel and write errors. After
 // an error, the contents of the directory are unusable.
-func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
-	setDefault(&c.SupportedLevel, task.SupportedLevel)
-	setDefault(&c.Bytes, 8<<20)
-	if err := emptyDir(c.Dir); err != nil {
-		return r, err
+func Replay(ctx context.Context, config ReplayConfig) (Replayed, error) {
+	setDefault(&config.SupportedLevel, task.SupportedLevel)
+	setDefault(&config.Bytes, defaultReplayBytes)
+	if err := emptyDir(config.Dir); err != nil {
+		return Replayed{}, err
 	}
-	if err := store.MarkOwned(c.Dir); err != nil {
-		return r, err
+	if err := store.MarkOwned(config.Dir); err != nil {
+		return Replayed{}, err
 	}
-	if c.SetAside == nil {
-		return replayOnce(ctx, c, nil, nil)
+
+	if config.SetAside != nil {
+		return replaySettingAside(ctx, config)
 	}
+	return replayOnce(ctx, config, nil /* aside */, nil /* file */)
+}
+
+// replaySettingAside replays the archives without the commands that panic. Each panic starts
+// another pass, which first discards the files of the previous one.
+func replaySettingAside(ctx context.Context, config ReplayConfig) (result Replayed, err error) {
 	aside := &setaside.Replay{Applied: true}
-	err = aside.Run(func() error {
-		if err := errors.Join(os.RemoveAll(store.Dir(c.Dir).State()), c.SetAside.Truncate(0)); err != nil {
+	err = aside.Run(func() (err error) {
+		err = os.RemoveAll(store.Dir(config.Dir).State())
+		if err := errors.Join(err, config.SetAside.Truncate(0)); err != nil {
 			return err
 		}
-		file := bufio.NewWriter(io.NewOffsetWriter(c.SetAside, 0))
-		if r, err = replayOnce(ctx, c, aside, file); err != nil {
+
+		file := bufio.NewWriter(io.NewOffsetWriter(config.SetAside, 0))
+		result, err = replayOnce(ctx, config, aside, file)
+		if err != nil {
 			return err
 		}
-		return errors.Join(file.Flush(), c.SetAside.Sync())
+		return errors.Join(file.Flush(), config.SetAside.Sync())
 	})
-	r.SetAside = aside.Summary()
-	return r, err
+	result.SetAside = aside.Summary()
+	return result, err
 }
 
 // replayOnce makes one pass over the archives. If aside is not nil, the entries are applied through
 // aside, which writes the commands that it sets aside to file.
-func replayOnce(ctx context.Context, c ReplayConfig, aside *setaside.Replay, file io.Writer) (r Replayed, err error) {
-	if err := unpackFull(ctx, c); err != nil {
-		return r, &FullBackupError{Name: c.Plan.Full.Name, Err: err}
+func replayOnce(
+	ctx context.Context, config ReplayConfig, aside *setaside.Replay, file io.Writer,
+) (_ Replayed, err error) {
+	if err := unpackFull(ctx, config); err != nil {
+		return Replayed{}, &FullBackupError{Name: config.Plan.Full.Name, Err: err}
 	}
-	s, err := store.Open(store.Options{Dir: c.Dir, Logger: c.Logger, Now: time.Now, SupportedLevel: c.SupportedLevel})
+	state, err := store.Open(store.Options{
+		Dir:            config.Dir,
+		Logger:         config.Logger,
+		Now:            time.Now,
+		SupportedLevel: config.SupportedLevel,
+	})
 	if err != nil {
-		return r, err
+		return Replayed{}, err
 	}
-	defer func() { err = errors.Join(err, s.Close()) }()
-	p := &replayer{config: c, store: s, target: c.Plan.Target, hashes: checksums{}, aside: aside, file: file}
+	defer func() { err = errors.Join(err, state.Close()) }()
+
+	p := &replayer{
+		config: config,
+		store:  state,
+		target: config.Plan.Target,
+		hashes: checksums{},
+		aside:  aside,
+		file:   file,
+	}
 	if err := p.load(); err != nil {
-		return r, &FullBackupError{Name: c.Plan.Full.Name, Err: err}
+		return Replayed{}, &FullBackupError{Name: config.Plan.Full.Name, Err: err}
 	}
 	if err := p.run(ctx); err != nil {
 		return p.reachedState(), err
@@ -160,43 +201,52 @@ func emptyDir(dir string) error {
 }
 
 // unpackFull extracts the state file from the full backup and verifies it.
-func unpackFull(ctx context.Context, c ReplayConfig) (err error) {
-	o, err := c.Bucket.Open(ctx, c.Plan.Full.Name)
+func unpackFull(ctx context.Context, config ReplayConfig) (err error) {
+	object, err := config.Bucket.Open(ctx, config.Plan.Full.Name)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, o.Close()) }()
-	a, err := archive.Open(o, o.Size(), c.Keys)
+	defer func() { err = errors.Join(err, object.Close()) }()
+	backup, err := archive.Open(object, object.Size(), config.Keys)
 	if err != nil {
 		return err
 	}
-	path := store.Dir(c.Dir).State()
-	paced := func(body io.Reader) io.Reader { return disk.Paced(ctx, body, c.Pace) }
-	if err := a.UnpackThrough(ctx, path, c.Unpacking, paced); err != nil {
+
+	path := store.Dir(config.Dir).State()
+	paced := func(body io.Reader) io.Reader { return disk.Paced(ctx, body, config.Pace) }
+	if err := backup.UnpackThrough(ctx, path, config.Unpacking, paced); err != nil {
 		return err
 	}
-	p, err := store.PrepareImage(path)
-	if m := a.Manifest(); err == nil && (p.Index != m.Index || p.Term != m.Term) {
-		err = fmt.Errorf("%w: the state file is at entry %d of term %d, but its manifest says %d of term %d",
-			ErrReplay, p.Index, p.Term, m.Index, m.Term)
+
+	position, err := store.PrepareImage(path)
+	if err != nil {
+		return err
 	}
-	return err
+	manifest := backup.Manifest()
+	if position.Index != manifest.Index || position.Term != manifest.Term {
+		return fmt.Errorf(
+			"%w: the state file is at entry %d of term %d, but its manifest says %d of term %d",
+			ErrReplay, position.Index, position.Term, manifest.Index, manifest.Term)
+	}
+	return nil
 }
 
 // replayer applies archived entries to a state machine.
 type replayer struct {
-	config   ReplayConfig
-	store    *store.Store
-	target   logarchive.Target
+	config ReplayConfig
+	store  *store.Store
+	target logarchive.Target
+	aside  *setaside.Replay // nil unless commands may be set aside
+	file   io.Writer        // receives the commands that are set aside
+
 	machine  *task.Machine
-	position store.Position
-	hashes   checksums
-	aside    *setaside.Replay // nil unless commands may be set aside
-	file     io.Writer        // receives the commands that are set aside
-	result   Replayed
-	now      task.Time // state time at position
-	reached  bool      // whether the target has been reached
-	failed   bool      // an entry failed, so machine no longer corresponds to position
+	position store.Position // of the last entry that was applied successfully
+	now      task.Time      // state time at position
+	hashes   checksums      // the machine's hashes at recent consistency checks
+
+	result  Replayed // its Entries and Verified; reachedState adds the rest
+	reached bool     // whether the target has been reached
+	failed  bool     // an entry failed, so machine no longer corresponds to position
 }
 
 // load loads the full backup's state and verifies its hash.
@@ -205,9 +255,14 @@ func (p *replayer) load() (err error) {
 		return err
 	}
 	p.machine.KeepEvents(0, p.position.Index)
-	if want, own := p.config.Plan.Manifest.Hash, archive.HashText(p.machine.Hash()); want != "" && want != own {
-		return fmt.Errorf("%w: the full backup's state has the hash %s, but its manifest says %s", ErrReplay, own, want)
+
+	want := p.config.Plan.Manifest.Hash
+	own := archive.HashText(p.machine.Hash())
+	if want != "" && want != own {
+		return fmt.Errorf("%w: the full backup's state has the hash %s, but its manifest says %s",
+			ErrReplay, own, want)
 	}
+
 	p.now = p.machine.Now()
 	p.reached = p.target.Index != 0 && p.position.Index >= p.target.Index
 	return nil
@@ -215,7 +270,8 @@ func (p *replayer) load() (err error) {
 
 // run applies the log up to the target.
 func (p *replayer) run(ctx context.Context) error {
-	chain := logarchive.NewChain(p.config.Bucket, p.config.Plan.Segments, logarchive.LinkOf(p.config.Plan.Manifest), p.config.Keys)
+	start := logarchive.LinkOf(p.config.Plan.Manifest)
+	chain := logarchive.NewChain(p.config.Bucket, p.config.Plan.Segments, start, p.config.Keys)
 	pace := replayPace{pacer: p.config.Pace, start: time.Now(), from: p.now}
 	for !p.reached {
 		entries, _, err := chain.Next(ctx)
@@ -225,105 +281,128 @@ func (p *replayer) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, e := range entries {
-			if p.pastTarget(e) {
-				p.reached = true
-				p.warnOfJump(e)
-				break
-			}
-			if err := p.step(e); err != nil {
-				return fmt.Errorf("apply entry %d: %w", e.Index, err)
-			}
-			if err := pace.wait(ctx, len(e.Data), p.now); err != nil {
-				return err
-			}
-			p.reached = e.Index == p.target.Index
-			if p.reached {
-				break
-			}
+
+		if err := p.applyArchive(ctx, entries, &pace); err != nil {
+			return err
 		}
-		if ctx.Err() != nil {
-			return ctx.Err()
+		if err := ctx.Err(); err != nil {
+			return err
 		}
 		if p.config.Progress != nil {
 			p.config.Progress(p.position.Index)
 		}
 	}
+
 	if p.target.Index > p.position.Index {
-		return fmt.Errorf("%w: the archives end at index %d", logarchive.ErrNotCovered, p.position.Index)
+		return fmt.Errorf("%w: the archives end at index %d",
+			logarchive.ErrNotCovered, p.position.Index)
+	}
+	return nil
+}
+
+// applyArchive applies the entries of one archive. At the target, it stops and sets p.reached.
+func (p *replayer) applyArchive(
+	ctx context.Context, entries []logarchive.Entry, pace *replayPace,
+) error {
+	for _, entry := range entries {
+		if p.pastTarget(entry) {
+			p.reached = true
+			p.warnOfJump(entry)
+			return nil
+		}
+
+		if err := p.step(entry); err != nil {
+			return fmt.Errorf("apply entry %d: %w", entry.Index, err)
+		}
+		if err := pace.wait(ctx, len(entry.Data), p.now); err != nil {
+			return err
+		}
+		if entry.Index == p.target.Index {
+			p.reached = true
+			return nil
+		}
 	}
 	return nil
 }
 
 // pastTarget reports whether an entry's timestamp is later than the target time.
-func (p *replayer) pastTarget(e logarchive.Entry) bool {
-	if p.target.Time.IsZero() || e.Type != raft.LogCommand {
+func (p *replayer) pastTarget(entry logarchive.Entry) bool {
+	if p.target.Time.IsZero() || entry.Type != raft.LogCommand {
 		return false
 	}
-	h, err := task.ReadHeader(e.Data)
-	return err == nil && h.Time > p.target.Time.UnixMicro()
+	header, err := task.ReadHeader(entry.Data)
+	return err == nil && header.Time > p.target.Time.UnixMicro()
 }
 
 // warnOfJump warns if the first entry past the target time was written by a clock that was ahead.
 // Later entries may then precede the target in real time.
-func (p *replayer) warnOfJump(e logarchive.Entry) {
-	h, err := task.ReadHeader(e.Data)
-	if at := time.UnixMicro(h.Time); (err == nil && at.Sub(p.config.Plan.Covers.To.Time) > ClockAlarm) || time.Until(at) > ClockAlarm {
-		p.config.Logger.Warn("the cluster's clock jumped ahead before the target time, so later changes are missing: use --to-index to get them",
-			"state_time", time.UnixMicro(p.now).UTC(), "next_index", e.Index, "next_time", at.UTC())
+func (p *replayer) warnOfJump(entry logarchive.Entry) {
+	header, err := task.ReadHeader(entry.Data)
+	at := time.UnixMicro(header.Time)
+	afterArchives := err == nil && at.Sub(p.config.Plan.Covers.To.Time) > ClockAlarm
+	inFuture := time.Until(at) > ClockAlarm
+	if !afterArchives && !inFuture {
+		return
 	}
+	p.config.Logger.Warn(
+		"the cluster's clock jumped ahead before the target time, so later changes are missing: use --to-index to get them",
+		"state_time", time.UnixMicro(p.now).UTC(),
+		"next_index", entry.Index,
+		"next_time", at.UTC())
 }
 
 // step applies an entry, and verifies the resulting state if its hash is known. After an error, the
 // position is unchanged but the machine is unusable.
-func (p *replayer) step(e logarchive.Entry) error {
+func (p *replayer) step(entry logarchive.Entry) error {
 	before := p.position
-	p.position.Index = e.Index
-	p.position.Term = e.Term
-	err := p.applyEntry(e)
-	if want, known := p.config.Hashes[e.Index]; err == nil && known {
-		if own := archive.HashText(p.machine.Hash()); own != want {
-			err = fmt.Errorf("%w: its hash is %s, but the full backup at that index has %s", ErrReplay, own, want)
-		}
+	p.position.Index = entry.Index
+	p.position.Term = entry.Term
+
+	err := p.applyEntry(entry)
+	if err == nil {
+		err = p.checkBackupHash(entry.Index)
 	}
 	if err != nil {
 		p.position = before
 		p.failed = true
 		return err
 	}
+
 	p.result.Entries++
 	p.now = p.machine.Now()
 	return nil
 }
 
+// checkBackupHash compares the state with the full backup that was taken at index, if there is one.
+func (p *replayer) checkBackupHash(index uint64) error {
+	want, known := p.config.Hashes[index]
+	if !known {
+		return nil
+	}
+	if own := archive.HashText(p.machine.Hash()); own != want {
+		return fmt.Errorf("%w: its hash is %s, but the full backup at that index has %s",
+			ErrReplay, own, want)
+	}
+	return nil
+}
+
 // applyEntry applies an entry of any type, as a member would.
-func (p *replayer) applyEntry(e logarchive.Entry) error {
-	switch e.Type {
+func (p *replayer) applyEntry(entry logarchive.Entry) error {
+	switch entry.Type {
 	case raft.LogConfiguration:
-		p.position.Configuration = e.Data
-		p.position.ConfigurationIndex = e.Index
+		p.position.Configuration = entry.Data
+		p.position.ConfigurationIndex = entry.Index
 	case raft.LogCommand:
-		return p.apply(e)
+		return p.apply(entry)
 	default: // raft's internal entries do not change the state
 	}
 	return nil
 }
 
-// applyCommands applies a command entry to the machine.
-func (p *replayer) applyCommands(l *raft.Log) (effects task.Effects, err error) {
-	if p.aside == nil {
-		_, effects, err = setaside.Apply(p.machine, l, false)
-		return effects, err
-	}
-	if effects, err = p.aside.Apply(p.machine, l, p.file); p.aside.Changed() {
-		effects.Checksums = nil
-		p.config.Hashes = nil // these hashes describe a state that includes the omitted command
-	}
-	return effects, err
-}
-
-func (p *replayer) apply(e logarchive.Entry) error {
-	effects, err := p.applyCommands(&raft.Log{Index: e.Index, Term: e.Term, Data: e.Data})
+// apply applies a command entry and acts on its effects. It writes a checkpoint once enough changes
+// have accumulated.
+func (p *replayer) apply(entry logarchive.Entry) error {
+	effects, err := p.applyCommands(&raft.Log{Index: entry.Index, Term: entry.Term, Data: entry.Data})
 	switch {
 	case errors.Is(err, task.ErrNewerLevel):
 		return err
@@ -334,18 +413,9 @@ func (p *replayer) apply(e logarchive.Entry) error {
 	case effects.Image.Timeline != 0:
 		return ErrTimelineEnds
 	}
-	if len(effects.Checksums) > 0 {
-		p.hashes.add(Checksum{Index: e.Index, Hash: p.machine.Hash()})
-	}
-	for _, verdict := range effects.Checksums {
-		own, known := hashAt(p.hashes.list(), verdict.Agreed)
-		if !known {
-			continue
-		}
-		if own != verdict.Hash {
-			return fmt.Errorf("%w: after entry %d its hash is %016x, the majority's was %016x", ErrReplay, verdict.Agreed, own, verdict.Hash)
-		}
-		p.result.Verified = verdict.Agreed
+
+	if err := p.checkAgreedHashes(entry.Index, &effects); err != nil {
+		return err
 	}
 	if p.machine.DirtyBytes() < p.config.Bytes {
 		return nil
@@ -353,10 +423,50 @@ func (p *replayer) apply(e logarchive.Entry) error {
 	return p.checkpoint()
 }
 
+// applyCommands passes the commands of an entry to the machine, through p.aside if it is set.
+func (p *replayer) applyCommands(entry *raft.Log) (effects task.Effects, err error) {
+	if p.aside == nil {
+		_, effects, err = setaside.Apply(p.machine, entry, false /* want results */)
+		return effects, err
+	}
+
+	effects, err = p.aside.Apply(p.machine, entry, p.file)
+	if p.aside.Changed() {
+		// The known hashes describe a state that includes the omitted command.
+		effects.Checksums = nil
+		p.config.Hashes = nil
+	}
+	return effects, err
+}
+
+// checkAgreedHashes handles the consistency checks in the entry at index. A check makes every
+// member record its hash, and also carries the majority's hash at an earlier check. The replay does
+// the same as a member: it records its own hash, and compares its earlier one.
+func (p *replayer) checkAgreedHashes(index uint64, effects *task.Effects) error {
+	if len(effects.Checksums) == 0 {
+		return nil
+	}
+	p.hashes.add(Checksum{Index: index, Hash: p.machine.Hash()})
+
+	for _, verdict := range effects.Checksums {
+		own, known := hashAt(p.hashes.list(), verdict.Agreed)
+		if !known {
+			continue
+		}
+		if own != verdict.Hash {
+			return fmt.Errorf("%w: after entry %d its hash is %016x, the majority's was %016x",
+				ErrReplay, verdict.Agreed, own, verdict.Hash)
+		}
+		p.result.Verified = verdict.Agreed
+	}
+	return nil
+}
+
 // checkpoint writes the changes to the state file and releases their memory.
 func (p *replayer) checkpoint() error {
 	p.machine.Freeze()
-	for !p.machine.Capture(captureStep) {
+	for captured := false; !captured; {
+		captured = p.machine.Capture(captureStep)
 	}
 	if err := p.store.Commit(p.machine.Frozen(), p.position); err != nil {
 		return err
@@ -368,28 +478,30 @@ func (p *replayer) checkpoint() error {
 // finish makes the state durable and describes it.
 func (p *replayer) finish() (Replayed, error) {
 	if p.config.Check {
-		if broken := p.machine.Check(1); len(broken) > 0 {
-			return p.reachedState(), fmt.Errorf("%w: an invariant is violated after entry %d: %s", ErrReplay, p.position.Index, broken[0])
+		if broken := p.machine.Check(1 /* limit */); len(broken) > 0 {
+			return p.reachedState(), fmt.Errorf("%w: an invariant is violated after entry %d: %s",
+				ErrReplay, p.position.Index, broken[0])
 		}
 	}
 	if err := p.checkpoint(); err != nil {
 		return Replayed{}, err
 	}
-	r := p.reachedState()
-	r.Path = store.Dir(p.config.Dir).State()
-	r.Level = p.machine.FeatureLevel()
-	r.Audit = p.machine.AuditBefore(0, math.MaxInt32)
-	return r, nil
+
+	result := p.reachedState()
+	result.Path = store.Dir(p.config.Dir).State()
+	result.Level = p.machine.FeatureLevel()
+	result.Audit = p.machine.AuditBefore(0, math.MaxInt32) // all records
+	return result, nil
 }
 
 // reachedState describes the state after the last entry that was applied successfully.
 func (p *replayer) reachedState() Replayed {
-	r := p.result
-	r.Position = p.position
-	r.StateTime = time.UnixMicro(p.now).UTC()
+	result := p.result
+	result.Position = p.position
+	result.StateTime = time.UnixMicro(p.now).UTC()
 	if !p.failed {
-		r.Hash = p.machine.Hash()
-		r.LiveTasks = p.machine.LiveTasks()
+		result.Hash = p.machine.Hash()
+		result.LiveTasks = p.machine.LiveTasks()
 	}
-	return r
+	return result
 }

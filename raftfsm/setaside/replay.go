@@ -13,17 +13,30 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A Replay finds the commands that panic by trial. It applies the log until a command panics, notes
+// the location of that command, and starts another pass that omits it. The pass that reaches the
+// end of the log produces the result. What happens to the other commands depends on Replay.Applied:
+//
+//   - If no cluster has applied the log, they run unchanged. Each entry that lost a command is
+//     rewritten, for the member to store in its log.
+//   - If a cluster has applied it, later commands may name task IDs and lease tokens that the
+//     replay assigns differently. applyDependent corrects or withholds them. An ID is called
+//     uncertain if it may identify a different task than it did originally.
+//
+// Every command that is omitted or affected is written to a file (record.go).
+
 // maxPanics limits the commands that a Replay omits because they panic, and so the number of its
 // passes.
 const maxPanics = 1000
 
 // ErrCannotSetAside means that omitting commands does not avoid a panic.
-var ErrCannotSetAside = errors.New("setting commands aside does not avoid the panic: use a fixed version, or restore to an earlier entry")
+var ErrCannotSetAside = errors.New(
+	"setting commands aside does not avoid the panic: use a fixed version, or restore to an earlier entry")
 
 // location identifies a command in the log.
 type location struct {
-	index    uint64
-	position int
+	index    uint64 // of the entry
+	position int    // within the entry, from 1
 }
 
 // Replay applies a log without the commands that panic. A panic leaves the machine unusable, so
@@ -33,7 +46,7 @@ type Replay struct {
 	// omitted ones.
 	Applied bool
 
-	panics map[location]*PanicError
+	panics map[location]*PanicError // the commands to omit, found in earlier passes
 	pass
 }
 
@@ -51,15 +64,19 @@ func (r *Replay) Run(replay func() error) error {
 	r.panics = map[location]*PanicError{}
 	for {
 		r.pass = pass{summary: Summary{Panics: []string{}}}
-		var p *PanicError
-		if err := replay(); !errors.As(err, &p) {
+		err := replay()
+		panicked, ok := errors.AsType[*PanicError](err)
+		if !ok {
 			return err
 		}
-		at := location{p.Index, p.Position}
-		if p.Position == 0 || r.panics[at] != nil || len(r.panics) == maxPanics {
-			return fmt.Errorf("%w: %w", p, ErrCannotSetAside)
+
+		at := location{index: panicked.Index, position: panicked.Position}
+		outsideCommands := panicked.Position == 0
+		alreadyOmitted := r.panics[at] != nil
+		if outsideCommands || alreadyOmitted || len(r.panics) == maxPanics {
+			return fmt.Errorf("%w: %w", panicked, ErrCannotSetAside)
 		}
-		r.panics[at] = p
+		r.panics[at] = panicked
 	}
 }
 
@@ -76,41 +93,80 @@ func (r *Replay) Rewritten() []*raft.Log { return r.rewritten }
 
 // Apply applies a command entry, and writes a Record to file for each command that it sets aside.
 func (r *Replay) Apply(m *task.Machine, l *raft.Log, file io.Writer) (task.Effects, error) {
-	h, err := task.ReadHeader(l.Data)
+	header, err := task.ReadHeader(l.Data)
 	if err != nil {
 		return task.Effects{}, err
 	}
-	data := task.AppendHeader(nil, h)
-	before := len(r.summary.Panics)
-	_, effects, err := apply(m, l, false, func(position int, c task.Command, execute func(task.Command) task.Result) task.Result {
-		record := func(c task.Command, reason Reason, text string) {
-			r.write(file, Record{
-				Index: l.Index, Term: l.Term, Position: position, Time: time.UnixMicro(h.Time).UTC(), Reason: reason, Error: text,
-				Summary: describe(c), Command: task.Inner(c), Encoded: task.AppendCommand(nil, c),
-			})
-		}
-		if p := r.panics[location{l.Index, position}]; p != nil {
-			record(c, Panicked, p.Value)
-			c = r.omit(m, c, p)
-		}
-		switch {
-		case c == nil:
-			return task.Result{}
-		case !r.Applied:
-			data = task.AppendCommand(data, c)
-		case r.Changed():
-			return r.applyDependent(m, c, execute, record)
-		}
-		return execute(c)
-	})
-	if !r.Applied && len(r.summary.Panics) > before {
-		entry := *l
-		entry.Data = data
-		r.rewritten = append(r.rewritten, &entry)
+
+	entry := entryReplay{
+		replay:  r,
+		machine: m,
+		log:     l,
+		time:    header.Time,
+		file:    file,
+		data:    task.AppendHeader(nil, header),
+	}
+	omittedBefore := len(r.summary.Panics)
+	_, effects, err := apply(m, l, false /* want results */, entry.applyCommand)
+
+	if !r.Applied && len(r.summary.Panics) > omittedBefore {
+		rewritten := *l
+		rewritten.Data = entry.data
+		r.rewritten = append(r.rewritten, &rewritten)
 	}
 	return effects, errors.Join(err, r.err)
 }
 
+// entryReplay is the state of one call of Replay.Apply.
+type entryReplay struct {
+	replay  *Replay
+	machine *task.Machine
+	log     *raft.Log
+	time    task.Time // from the entry's header
+	file    io.Writer
+	data    []byte // the entry without the omitted commands; incomplete if Replay.Applied is set
+}
+
+// applyCommand decides what becomes of the command at a position of the entry. execute applies a
+// command to the machine.
+func (e *entryReplay) applyCommand(
+	position int, c task.Command, execute func(task.Command) task.Result,
+) task.Result {
+	r := e.replay
+	record := func(c task.Command, reason Reason, text string) {
+		r.write(e.file, e.newRecord(position, c, reason, text))
+	}
+	if panicked := r.panics[location{index: e.log.Index, position: position}]; panicked != nil {
+		record(c, Panicked, panicked.Value)
+		c = r.omit(e.machine, c, panicked)
+	}
+
+	switch {
+	case c == nil: // omitted without a replacement
+		return task.Result{}
+	case !r.Applied:
+		e.data = task.AppendCommand(e.data, c)
+	case r.Changed():
+		return r.applyDependent(e.machine, c, execute, record)
+	}
+	return execute(c)
+}
+
+func (e *entryReplay) newRecord(position int, c task.Command, reason Reason, text string) Record {
+	return Record{
+		Index:    e.log.Index,
+		Term:     e.log.Term,
+		Position: position,
+		Time:     time.UnixMicro(e.time).UTC(),
+		Reason:   reason,
+		Error:    text,
+		Summary:  describe(c),
+		Command:  task.Inner(c),
+		Encoded:  task.AppendCommand(nil, c),
+	}
+}
+
+// write counts a record and appends it to the file. Apply returns the first error.
 func (r *Replay) write(file io.Writer, record Record) {
 	if record.Reason != Panicked {
 		r.summary.Affected++
@@ -122,20 +178,24 @@ func (r *Replay) write(file io.Writer, record Record) {
 
 // omit keeps later tasks from taking the IDs of a command that panicked. It returns the command's
 // replacement, or nil.
-func (r *Replay) omit(m *task.Machine, c task.Command, p *PanicError) task.Command {
+func (r *Replay) omit(m *task.Machine, c task.Command, panicked *PanicError) task.Command {
 	before := m.Counters()
 	if !r.Changed() {
 		r.lastToken = before.LastToken
 	}
-	r.summary.Panics = append(r.summary.Panics, p.Error())
+	r.summary.Panics = append(r.summary.Panics, panicked.Error())
+
 	if r.Applied {
-		if !m.Skip(c) {
+		if exact := m.Skip(c); !exact {
 			r.distrust(before.NextID)
 		}
 		return nil
 	}
+
+	// The members apply the rewritten entry, so the IDs must be reserved by a command in it.
 	ids, _ := m.Footprint(c)
-	if reserve := (&task.AdvanceCounters{Spare: ids}); ids > 0 && m.FeatureLevel() >= task.LevelOf(reserve) {
+	reserve := &task.AdvanceCounters{Spare: ids}
+	if ids > 0 && m.FeatureLevel() >= task.LevelOf(reserve) {
 		return reserve
 	}
 	return nil
@@ -148,6 +208,7 @@ func (r *Replay) distrust(from task.ID) {
 	}
 }
 
+// uncertain reports whether id may identify a different task than it did originally.
 func (r *Replay) uncertain(id task.ID) bool {
 	return r.summary.UncertainFrom != 0 && id >= r.summary.UncertainFrom
 }
@@ -157,23 +218,29 @@ type recorder func(c task.Command, reason Reason, text string)
 
 // applyDependent applies a command that was proposed in a state that included an omitted command.
 // When in doubt, it lets a task run again rather than complete, cancel or delete the wrong one.
-func (r *Replay) applyDependent(m *task.Machine, c task.Command, execute func(task.Command) task.Result, record recorder) task.Result {
+func (r *Replay) applyDependent(
+	m *task.Machine, c task.Command, execute func(task.Command) task.Result, record recorder,
+) task.Result {
 	if finish, ok := task.Inner(c).(*task.Finish); ok {
 		if withheld := r.matchLeases(m, finish); len(withheld) > 0 {
 			record(&task.Finish{Outcomes: withheld}, Withheld, "")
 		}
 	}
+
 	ambiguous := r.uncertain(highestID(c))
 	if ambiguous && !onlyCreates(c) {
 		record(c, Withheld, "")
 		return task.Result{}
 	}
+
 	next := m.Counters().NextID
 	result := execute(c)
 	switch code := rejection(result); {
 	case code != task.OK:
 		record(c, Rejected, code.Error())
-		if code != task.NotLive { // the log does not say whether the command was also rejected originally
+		if code != task.NotLive {
+			// The log does not say whether the command was also rejected originally. If it was
+			// not, it may have assigned IDs that later tasks now get.
 			r.distrust(next)
 		}
 	case ambiguous:
@@ -196,16 +263,22 @@ func onlyCreates(c task.Command) bool {
 // matchLeases gives each outcome the token that its task has in this replay, because one missing
 // task shifts the tokens of all later leases. It removes and returns the outcomes of tasks whose
 // identity is uncertain.
-func (r *Replay) matchLeases(m *task.Machine, c *task.Finish) (withheld []task.Outcome) {
-	for i, o := range c.Outcomes {
-		if r.uncertain(o.ID) {
-			withheld = append(withheld, o)
-		} else if session, token, ok := m.LeaseOf(o.ID); ok && o.Token > r.lastToken {
-			c.Outcomes[i].Session = session
-			c.Outcomes[i].Token = token
+func (r *Replay) matchLeases(m *task.Machine, finish *task.Finish) (withheld []task.Outcome) {
+	for i, outcome := range finish.Outcomes {
+		if r.uncertain(outcome.ID) {
+			withheld = append(withheld, outcome)
+			continue
+		}
+		session, token, running := m.LeaseOf(outcome.ID)
+		if running && outcome.Token > r.lastToken {
+			finish.Outcomes[i].Session = session
+			finish.Outcomes[i].Token = token
 		}
 	}
-	c.Outcomes = slices.DeleteFunc(c.Outcomes, func(o task.Outcome) bool { return r.uncertain(o.ID) })
+
+	finish.Outcomes = slices.DeleteFunc(finish.Outcomes, func(outcome task.Outcome) bool {
+		return r.uncertain(outcome.ID)
+	})
 	return withheld
 }
 
@@ -213,7 +286,8 @@ func (r *Replay) matchLeases(m *task.Machine, c *task.Finish) (withheld []task.O
 func rejection(result task.Result) task.Code {
 	code := result.Code
 	for _, item := range result.Items {
-		if item.Code != task.OK && (code == task.OK || code == task.NotLive) {
+		replaceable := code == task.OK || code == task.NotLive
+		if replaceable && item.Code != task.OK {
 			code = item.Code
 		}
 	}
