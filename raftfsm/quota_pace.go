@@ -8,10 +8,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Steps, children and follow-ups cannot wait for room in a quota, because the tasks that wait hold
-// that room. From pacedPercent of a limit on memory or payloads, they are paced instead: the use
-// may grow by the limit per hour, and what is freed can be used again at once.
+// A running task adds to the use of its quota when it records a durable step, spawns a child, or
+// enqueues a follow-up task from its handler. These cannot wait for room in a full quota
+// (quota_guard.go), because the tasks that would wait hold that room. They are paced instead:
+//
+//   - The pace: the use may grow by the limit per hour, and what is freed can be reused at once.
+//   - The burst: the use may run a few minutes ahead of the pace (quotaPace.allows).
+//   - The turns: beyond the burst, one parent and one child at a time may continue (quotaTurn), so
+//     that tasks still finish and free their room.
+//
+// Only the leader keeps this state, under quotaGuard.mu. step_turns.go has similar turns for the
+// memory of the whole cluster.
+
 const (
+	// pacedPercent is the use of a limit on memory or payloads at which pacing starts.
 	pacedPercent = 125
 	// minHourlyGrowth is the pace of small quotas, in bytes.
 	minHourlyGrowth = 4 << 20
@@ -32,7 +42,9 @@ type growthMark struct {
 // ahead reports whether the growth from the mark to bytes exceeds what the pace of a limit allows
 // until a time.
 func (k growthMark) ahead(bytes, limit uint64, until time.Time) bool {
-	return float64(bytes)-float64(k.bytes) > until.Sub(k.at).Hours()*float64(max(limit, minHourlyGrowth))
+	grown := float64(bytes) - float64(k.bytes)
+	hourlyGrowth := float64(max(limit, minHourlyGrowth))
+	return grown > until.Sub(k.at).Hours()*hourlyGrowth
 }
 
 // quotaPace is the state of one limit of a quota.
@@ -46,19 +58,23 @@ type quotaPace struct {
 	parents, children quotaTurn
 }
 
-// quotaTurn lets one task go on regardless of the pace.
+// quotaTurn lets one task continue regardless of the pace.
 type quotaTurn struct {
 	holder  task.ID
 	start   growthMark // of the holder's own use
 	spawned uint64     // bytes of the children that the holder has spawned
 }
 
+// paceOf returns the pace of a full limit. A limit that has changed gets a new pace, which starts
+// at the current use.
 func (g *quotaGuard) paceOf(full *task.QuotaError) *quotaPace {
-	key := limitKey{full.Pattern, full.Limit}
-	if p := g.paces[key]; p == nil || p.limit != full.Max {
-		g.paces[key] = &quotaPace{limit: full.Max, mark: growthMark{full.Used, g.now()}}
+	key := limitKey{pattern: full.Pattern, limit: full.Limit}
+	pace := g.paces[key]
+	if pace == nil || pace.limit != full.Max {
+		pace = &quotaPace{limit: full.Max, mark: growthMark{bytes: full.Used, at: g.now()}}
+		g.paces[key] = pace
 	}
-	return g.paces[key]
+	return pace
 }
 
 // allows reports whether the pace lets a task add to the use. A task that has begun to do so gets a
@@ -66,8 +82,9 @@ func (g *quotaGuard) paceOf(full *task.QuotaError) *quotaPace {
 // closest to freeing it.
 func (p *quotaPace) allows(used uint64, begun, child bool, now time.Time) bool {
 	if !p.mark.ahead(used, p.limit, now) {
-		p.mark = growthMark{used, now}
+		p.mark = growthMark{bytes: used, at: now} // unused growth is not saved for later
 	}
+
 	burst := paceBurst
 	if begun {
 		burst += paceBurst
@@ -78,29 +95,44 @@ func (p *quotaPace) allows(used uint64, begun, child bool, now time.Time) bool {
 	return !p.mark.ahead(used, p.limit, now.Add(burst))
 }
 
-// take reports whether a task has or gets the turn. The turn passes on when its holder has
-// finished, or is not running and the pace has caught up with what it has added.
+// take reports whether a task has or gets the turn.
 func (t *quotaTurn) take(m *task.Machine, id task.ID, full *task.QuotaError, now time.Time) bool {
 	if id == t.holder {
 		return true
 	}
-	held, _ := m.QuotaCharge(t.holder)
-	state := m.LiveState(t.holder)
-	if state == task.Running || (state != task.None && t.start.ahead(held.Of(full.Limit)+t.spawned, full.Max, now)) {
+	if !t.vacant(m, full, now) {
 		return false
 	}
 	use, _ := m.QuotaCharge(id)
-	*t = quotaTurn{holder: id, start: growthMark{use.Of(full.Limit), now}}
+	*t = quotaTurn{holder: id, start: growthMark{bytes: use.Of(full.Limit), at: now}}
 	return true
 }
 
-// admitsTask reports whether a task with durable steps may go on, and returns the turn that it
+// vacant reports whether the turn can pass to another task. It can if its holder has finished, or
+// is not running and the pace has caught up with what it has added.
+func (t *quotaTurn) vacant(m *task.Machine, full *task.QuotaError, now time.Time) bool {
+	switch m.LiveState(t.holder) {
+	case task.None:
+		return true
+	case task.Running:
+		return false
+	default:
+		held, _ := m.QuotaCharge(t.holder)
+		return !t.start.ahead(held.Of(full.Limit)+t.spawned, full.Max, now)
+	}
+}
+
+// admitsTask reports whether a task with durable steps may continue, and returns the turn that it
 // needs for that, if any.
-func (p *quotaPace) admitsTask(m *task.Machine, id task.ID, full *task.QuotaError, now time.Time) (bool, *quotaTurn) {
+func (p *quotaPace) admitsTask(
+	m *task.Machine, id task.ID, full *task.QuotaError, now time.Time,
+) (bool, *quotaTurn) {
 	_, child := m.QuotaCharge(id)
-	if p.allows(full.Used, m.JournalFootprint(id) > 0, child, now) {
+	begun := m.JournalFootprint(id) > 0
+	if p.allows(full.Used, begun, child, now) {
 		return true, nil
 	}
+
 	turn := &p.parents
 	if child {
 		turn = &p.children
@@ -108,32 +140,43 @@ func (p *quotaPace) admitsTask(m *task.Machine, id task.ID, full *task.QuotaErro
 	return turn.take(m, id, full, now), turn
 }
 
-// admitStep reports whether a task may start further steps. It returns an error if the task ignores
-// that far beyond the limit.
+// admitStep reports whether a task may start further steps. It returns an error if the task was
+// already told to pause, and the use has reached stepRefusalPercent of the limit.
 func (g *quotaGuard) admitStep(id task.ID) (ok bool, err error) {
 	if !g.replica.metered.Load() {
 		return true, nil
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.replica.read(func(m *task.Machine) { ok, err = g.paceStep(m, id) })
+	return ok, err
+}
+
+// paceStep checks a task against each paced limit of its queue, and notes whether it must pause.
+// Its results are those of admitStep. The caller holds g.mu.
+func (g *quotaGuard) paceStep(m *task.Machine, id task.ID) (ok bool, err error) {
+	lease := leaseOf(m, id)
+	running := lease.ID != 0
+	note := g.notes[lease]
+
 	ok = true
-	g.replica.read(func(m *task.Machine) {
-		lease := leaseOf(m, id)
-		note := g.notes[lease]
-		for full := range m.ByteLimits(m.LiveQueue(id)) {
-			if lease.ID == 0 || !StepsTakeTurnsIn(&full) {
-				continue
-			}
-			ok, _ = g.paceOf(&full).admitsTask(m, id, &full, g.now())
-			if !ok {
-				if note.paused && full.Percent() >= stepRefusalPercent {
-					err = new(full)
-				}
-				break
-			}
+	for full := range m.ByteLimits(m.LiveQueue(id)) {
+		if !running || !StepsTakeTurnsIn(&full) {
+			continue
 		}
-		g.setNote(m, lease, leaseNote{paused: !ok, added: note.added})
-	})
+		ok, _ = g.paceOf(&full).admitsTask(m, id, &full, g.now())
+		if ok {
+			continue
+		}
+		if note.paused && full.Percent() >= stepRefusalPercent {
+			err = new(full)
+		}
+		break
+	}
+
+	note.paused = !ok
+	g.setNote(m, lease, note)
 	return ok, err
 }
 
@@ -142,27 +185,33 @@ func (g *quotaGuard) admitStep(id task.ID) (ok bool, err error) {
 func (n *Node) StepTurnHolders(full *task.QuotaError) []task.ID {
 	n.quotas.mu.Lock()
 	defer n.quotas.mu.Unlock()
-	if p := n.quotas.paces[limitKey{full.Pattern, full.Limit}]; p != nil {
-		return slices.DeleteFunc([]task.ID{p.parents.holder, p.children.holder}, func(id task.ID) bool { return id == 0 })
+
+	pace := n.quotas.paces[limitKey{pattern: full.Pattern, limit: full.Limit}]
+	if pace == nil {
+		return nil
 	}
-	return nil
+	holders := []task.ID{pace.parents.holder, pace.children.holder}
+	return slices.DeleteFunc(holders, func(id task.ID) bool { return id == 0 })
 }
 
 // keepsPace reports whether a child or follow-up may be added to a paced limit.
-func (r *quotaRequest) keepsPace(d *task.QuotaNeed, full *task.QuotaError) bool {
-	p := r.guard.paceOf(full)
-	if d.Kind == task.NeedFollowUp {
-		return p.allows(full.Used, r.hasAdded(d), false, r.now)
+func (r *quotaRequest) keepsPace(need *task.QuotaNeed, full *task.QuotaError) bool {
+	pace := r.guard.paceOf(full)
+	if need.Kind == task.NeedFollowUp {
+		return pace.allows(full.Used, r.hasAdded(need), false /* child */, r.now)
 	}
-	ok, turn := p.admitsTask(r.machine, d.Parent, full, r.now)
+
+	ok, turn := pace.admitsTask(r.machine, need.Parent, full, r.now)
 	if !ok || turn == nil {
 		return ok
 	}
-	// One child at a time is enough for the holder to finish.
-	if _, second := r.parents[d.Parent]; second || r.machine.AwaitsChild(d.Parent) {
+
+	// The parent holds the turn. One child at a time is enough for it to finish.
+	_, hasChildInRequest := r.parents[need.Parent]
+	if hasChildInRequest || r.machine.AwaitsChild(need.Parent) {
 		return false
 	}
-	turn.spawned += d.Adds.Of(full.Limit)
+	turn.spawned += need.Adds.Of(full.Limit)
 	return true
 }
 
@@ -172,17 +221,21 @@ type leaseNote struct {
 	added  bool // it has added a follow-up
 }
 
+// setNote stores the note of an attempt. The notes of attempts that have ended are removed whenever
+// the map has doubled, which spreads the cost of the scan over the notes that were added.
 func (g *quotaGuard) setNote(m *task.Machine, lease task.LeaseRef, note leaseNote) {
 	if note == g.notes[lease] {
 		return
 	}
 	if len(g.notes) >= g.maxNotes {
-		maps.DeleteFunc(g.notes, func(l task.LeaseRef, _ leaseNote) bool { return l != leaseOf(m, l.ID) })
+		ended := func(noted task.LeaseRef, _ leaseNote) bool { return noted != leaseOf(m, noted.ID) }
+		maps.DeleteFunc(g.notes, ended)
 		g.maxNotes = 2*len(g.notes) + 1
 	}
 	g.notes[lease] = note
 }
 
+// leaseOf returns a task's current lease, or the zero value if the task is not running.
 func leaseOf(m *task.Machine, id task.ID) task.LeaseRef {
 	if _, token, running := m.LeaseOf(id); running {
 		return task.LeaseRef{ID: id, Token: token}

@@ -9,6 +9,17 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A task records the result of each durable step in its journal, which stays in memory until the
+// task finishes. If all tasks ran steps while memory is nearly full, their journals would grow
+// together and none would finish. The leader therefore gives a few tasks at a time a turn. They
+// finish, which frees memory for the others. A task without a turn is told to pause.
+//
+// The rules tighten as the state grows beyond the memory budget (memory_guard.go):
+//
+//	journalPercent      maxTurns turns for tasks with a journal, and as many for tasks without one
+//	singleTurnPercent   memory is scarce: one turn for each of the two groups
+//	stepRefusalPercent  the steps of a task that had no turn are refused
+
 const (
 	// maxTurns is how many tasks may run steps at once when the backlog reaches journalPercent of
 	// the budget. It applies separately to tasks with and without a journal.
@@ -20,25 +31,24 @@ const (
 	stepPause = time.Second
 )
 
-// stepTurns decides which tasks may start steps while memory is nearly full. If all tasks ran,
-// their journals would grow together and none would finish. A few at a time finish, which frees
-// memory for the others. The turns are the leader's own state, and are not replicated.
+// stepTurns decides which tasks may start steps while memory is nearly full. The turns are the
+// leader's own state, and are not replicated.
 //
-// A task competes for these turns only if its quotas let it run steps, so no two tasks wait for
-// each other's turns.
+// A task competes for these turns only if its quotas let it run steps (quota_pace.go), so no two
+// tasks wait for each other's turns.
 type stepTurns struct {
 	guard *memoryGuard
 	now   func() time.Time
 
-	mu    sync.Mutex
+	mu    sync.Mutex // guards turns; taken before the replica's lock
 	turns []stepTurn
 }
 
 // stepTurn is a task's permission to start steps.
 type stepTurn struct {
 	id      task.ID
-	resumed bool // it had a journal when it got the turn; such tasks have their own turns
-	usedAt  time.Time
+	resumed bool      // it had a journal when it got the turn; such tasks have their own turns
+	usedAt  time.Time // when the turn was assigned or last renewed
 }
 
 // AdmitStep is called before a running task adds to its journal. If pause is not 0, the worker must
@@ -49,23 +59,28 @@ func (n *Node) AdmitStep(id task.ID) (pause time.Duration, err error) {
 }
 
 func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
-	if ok, err := s.guard.quotas.admitStep(id); err != nil {
+	withinQuotas, err := s.guard.quotas.admitStep(id)
+	if err != nil {
 		return 0, err
-	} else if !ok {
+	}
+	if !withinQuotas {
 		return jitteredPause(), nil
 	}
-	c := s.guard.cluster.Load()
+
+	cluster := s.guard.cluster.Load()
 	used := s.guard.replica.footprint.Load()
-	if c.budget == 0 || used < c.percent(journalPercent) {
+	if cluster.budget == 0 || used < cluster.percent(journalPercent) {
 		return 0, nil
 	}
-	had, has := s.take(used >= c.percent(singleTurnPercent), id, true)
+
+	scarce := used >= cluster.percent(singleTurnPercent)
+	hadTurn, hasTurn := s.take(scarce, id, true /* resumed */)
 	switch {
-	case has:
+	case hasTurn:
 		return 0, nil
-	case !had && used >= c.percent(stepRefusalPercent):
+	case !hadTurn && used >= cluster.percent(stepRefusalPercent):
 		s.guard.refusals.Add(1)
-		return 0, s.guard.refusalAt(c, used)
+		return 0, s.guard.refusalAt(cluster, used)
 	}
 	return jitteredPause(), nil
 }
@@ -73,21 +88,26 @@ func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
 // pauseLeases sets StepPause in the lease of each task that gets no turn, so that its worker starts
 // no steps. Tasks that use no steps are not affected.
 func (s *stepTurns) pauseLeases(results []task.Result) {
-	c := s.guard.cluster.Load()
+	cluster := s.guard.cluster.Load()
 	used := s.guard.replica.footprint.Load()
-	clusterFull := c.budget != 0 && used >= c.percent(journalPercent)
+	clusterFull := cluster.budget != 0 && used >= cluster.percent(journalPercent)
 	if !clusterFull && !s.guard.replica.metered.Load() {
 		return
 	}
+
+	scarce := used >= cluster.percent(singleTurnPercent)
 	for i := range results {
 		for k := range results[i].Leased {
-			l := &results[i].Leased[k]
-			has, _ := s.guard.quotas.admitStep(l.ID) // the error is for tasks that ignore a pause, which a new lease has not done
-			if has && clusterFull {
-				_, has = s.take(used >= c.percent(singleTurnPercent), l.ID, l.Journal != nil)
+			lease := &results[i].Leased[k]
+
+			// The error is for tasks that ignore a pause, which a new lease has not done.
+			admitted, _ := s.guard.quotas.admitStep(lease.ID)
+			if admitted && clusterFull {
+				resumed := lease.Journal != nil
+				_, admitted = s.take(scarce, lease.ID, resumed)
 			}
-			if !has {
-				l.StepPause = jitteredPause().Microseconds()
+			if !admitted {
+				lease.StepPause = jitteredPause().Microseconds()
 			}
 		}
 	}
@@ -105,41 +125,52 @@ func (s *stepTurns) take(scarce bool, id task.ID, resumed bool) (had, has bool) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
+
+	// A task that has a turn gives it up and competes again, in the same group as before.
+	if i := slices.IndexFunc(s.turns, func(t stepTurn) bool { return t.id == id }); i >= 0 {
+		had = true
+		resumed = s.turns[i].resumed
+		s.turns = slices.Delete(s.turns, i, i+1)
+	}
+
+	running := false
 	s.guard.replica.read(func(m *task.Machine) {
-		has = m.LiveState(id) == task.Running
-		s.turns = slices.DeleteFunc(s.turns, func(t stepTurn) bool {
-			if t.id == id {
-				had = true
-				resumed = t.resumed
-			}
-			return t.id == id || t.ended(m, now, scarce)
-		})
+		running = m.LiveState(id) == task.Running
+		s.turns = slices.DeleteFunc(s.turns, func(t stepTurn) bool { return t.ended(m, now, scarce) })
 	})
+	if !running || s.freeTurns(scarce, resumed) <= 0 {
+		return had, false
+	}
+
+	s.turns = append(s.turns, stepTurn{id: id, resumed: resumed, usedAt: now})
+	return had, true
+}
+
+// freeTurns returns how many turns are left in one of the two groups. The result is negative if
+// more turns were assigned before memory became scarce. The caller holds s.mu.
+func (s *stepTurns) freeTurns(scarce, resumed bool) int {
 	free := maxTurns
 	if scarce {
 		free = 1
 	}
-	for _, t := range s.turns {
-		if t.resumed == resumed {
+	for _, turn := range s.turns {
+		if turn.resumed == resumed {
 			free--
 		}
 	}
-	has = has && free > 0
-	if has {
-		s.turns = append(s.turns, stepTurn{id, resumed, now})
-	}
-	return had, has
+	return free
 }
 
+// ended reports whether the task has lost its turn.
 func (t stepTurn) ended(m *task.Machine, now time.Time, scarce bool) bool {
 	idle := now.Sub(t.usedAt) >= turnIdleTime
 	switch m.LiveState(t.id) {
-	case task.None:
+	case task.None: // it has finished
 		return true
 	case task.Running: // without a journal, it may be a long task that has no steps
 		journal, _ := m.Journal(t.id, 0, 0)
 		return idle && journal.Total == 0
-	default:
+	default: // it is waiting to run again; see take
 		return idle || !scarce
 	}
 }
