@@ -8,6 +8,10 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
+// The leader polls the other members (peer_monitor.go), and logs their outages. In an outage, a
+// member is either silent, which means that its polls fail, or it responds but lags behind the log.
+// A change from one kind to the other is logged as a new outage.
+
 // peerOutages holds the members that the leader has reported as unavailable, so that the start and
 // the end of each outage are logged once.
 type peerOutages map[raft.ServerID]outage
@@ -21,29 +25,46 @@ type outage struct {
 // update checks all members, logs the changes and returns the current outages. Only the leader may
 // call it.
 func (r peerOutages) update(n *Node, now time.Time) peerOutages {
+	logger := n.config.Logger
+	self := identity.ServerID(n.identity)
 	next := peerOutages{}
-	for _, s := range n.servers() {
-		status := n.peerMonitor.status(s.ID)
-		if s.ID == identity.ServerID(n.identity) || (status.at.IsZero() && status.since.IsZero()) { // this member, or not polled yet
+	for _, server := range n.servers() {
+		status := n.peerMonitor.status(server.ID)
+		silent := !status.since.IsZero()
+		polled := silent || !status.at.IsZero()
+		if server.ID == self || !polled {
 			continue
 		}
-		before, wasDown := r[s.ID]
-		isDown, why := status.unavailable()
+
+		before, wasDown := r[server.ID]
+		isDown, pollErr := status.unavailable()
 		switch {
-		case wasDown && ((isDown && status.since.IsZero() == !before.silent) || (!isDown && !status.since.IsZero())):
-			next[s.ID] = before
-		case isDown && !status.since.IsZero():
-			next[s.ID] = outage{since: now, silent: true}
-			n.config.Logger.Warn("a member is not responding", "server", s.ID, "address", s.Address, "error", why)
+		case wasDown && before.continues(isDown, silent):
+			next[server.ID] = before
+		case isDown && silent:
+			next[server.ID] = outage{since: now, silent: true}
+			logger.Warn("a member is not responding",
+				"server", server.ID, "address", server.Address, "error", pollErr)
 		case isDown:
-			next[s.ID] = outage{since: now}
-			n.config.Logger.Warn("a member responds but is not replicating",
-				"server", s.ID, "address", s.Address, "last_index", status.LastIndex)
+			next[server.ID] = outage{since: now}
+			logger.Warn("a member responds but is not replicating",
+				"server", server.ID, "address", server.Address, "last_index", status.LastIndex)
 		case wasDown:
-			n.config.Logger.Info("a member has recovered", "server", s.ID, "address", s.Address, "after", now.Sub(before.since).Round(time.Millisecond))
+			lasted := now.Sub(before.since).Round(time.Millisecond)
+			logger.Info("a member has recovered",
+				"server", server.ID, "address", server.Address, "after", lasted)
 		}
 	}
 	return next
+}
+
+// continues reports whether the same outage lasts, given whether the member is now unavailable
+// and whether its last poll failed.
+func (o outage) continues(unavailable, silent bool) bool {
+	if unavailable {
+		return silent == o.silent
+	}
+	return silent // its polls have only just begun to fail, which is not a recovery
 }
 
 // unavailable reports whether the member has been unresponsive or lagging for too long. It also
@@ -52,5 +73,7 @@ func (s *peerStatus) unavailable() (bool, error) {
 	if !s.since.IsZero() {
 		return s.silent() > freshFor, s.err
 	}
-	return s.log.behind(s.LastIndex, time.Now()) > followTimeout || (s.Condition != nil && s.Condition.Behind > followTimeout), nil
+	seenLagging := s.log.behind(s.LastIndex, time.Now()) > followTimeout
+	reportsLagging := s.Condition != nil && s.Condition.Behind > followTimeout
+	return seenLagging || reportsLagging, nil
 }

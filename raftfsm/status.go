@@ -11,30 +11,40 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A member describes itself in two parts. Status has its identity and its position in Raft.
+// Condition, which Status includes, has its health. The other members receive the Condition when
+// they poll this member (peer_monitor.go).
+
 // Status is a member's view of itself and its cluster.
 type Status struct {
-	NodeID        string
-	ServerID      string // node ID and incarnation
-	ClusterID     string
-	Address       string // Raft address, as other members dial it
+	NodeID    string
+	ServerID  string // node ID and incarnation
+	ClusterID string
+	Address   string // Raft address, as other members dial it
+
 	State         string // follower, candidate, leader or shutdown
 	Serving       bool   // whether this member is the leader and ready to serve
 	LeaderID      string // leader's server ID, or empty if no leader is known
 	LeaderAddress string // leader's Raft address
-	Term          uint64
-	LastIndex     uint64 // last entry in the log
-	CommitIndex   uint64
-	AppliedIndex  uint64
-	DurableIndex  uint64 // last entry in the state file
-	LogBytes      uint64
-	StateBytes    uint64 // size of the state file, including free pages
-	Members       []Member
-	StateTime     task.Time
-	// FeatureLevel is the cluster's feature level as known to this member. SupportedLevel is the
-	// highest level that this member supports.
-	FeatureLevel, SupportedLevel uint32
+
+	Term         uint64
+	LastIndex    uint64 // last entry in the log
+	CommitIndex  uint64
+	AppliedIndex uint64
+	DurableIndex uint64 // last entry in the state file
+	LogBytes     uint64
+	StateBytes   uint64 // size of the state file, including free pages
+
+	Members   []Member
+	StateTime task.Time
+
+	// FeatureLevel is the cluster's feature level as known to this member.
+	FeatureLevel uint32
+	// SupportedLevel is the highest level that this member supports.
+	SupportedLevel uint32
 	// MaxFeatureLevel is Config.MaxFeatureLevel.
 	MaxFeatureLevel uint32
+
 	// LastContact is when this member last heard from the leader. It is zero on the leader.
 	LastContact time.Time
 	// Removed reports that this member was removed from the cluster, and has not rejoined it.
@@ -53,30 +63,47 @@ type Member struct {
 
 // Status returns this member's current status. It does not wait for Raft or for other members.
 func (n *Node) Status() Status {
-	address, leader := n.raft.LeaderWithID()
-	s := Status{
-		NodeID: n.identity.NodeID, ServerID: string(identity.ServerID(n.identity)), ClusterID: n.identity.ClusterID,
-		Address: n.network.Addr().String(), State: strings.ToLower(n.raft.State().String()), Serving: n.leadership.serving(),
-		LeaderID: string(leader), LeaderAddress: string(address),
-		Term: n.raft.CurrentTerm(), LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(),
-		AppliedIndex: n.replica.applied.index.Load(), DurableIndex: n.store.Position().Index, LogBytes: n.log.Bytes(),
-		StateBytes:     n.store.Bytes(),
-		SupportedLevel: n.config.SupportedLevel, MaxFeatureLevel: n.config.MaxFeatureLevel,
-		Condition: n.condition(), Removed: n.removed.Load(),
+	leaderAddress, leaderID := n.raft.LeaderWithID()
+	status := Status{
+		NodeID:          n.identity.NodeID,
+		ServerID:        string(identity.ServerID(n.identity)),
+		ClusterID:       n.identity.ClusterID,
+		Address:         n.network.Addr().String(),
+		State:           strings.ToLower(n.raft.State().String()),
+		Serving:         n.leadership.serving(),
+		LeaderID:        string(leaderID),
+		LeaderAddress:   string(leaderAddress),
+		Term:            n.raft.CurrentTerm(),
+		LastIndex:       n.raft.LastIndex(),
+		CommitIndex:     n.raft.CommitIndex(),
+		AppliedIndex:    n.replica.applied.index.Load(),
+		DurableIndex:    n.store.Position().Index,
+		LogBytes:        n.log.Bytes(),
+		StateBytes:      n.store.Bytes(),
+		SupportedLevel:  n.config.SupportedLevel,
+		MaxFeatureLevel: n.config.MaxFeatureLevel,
+		Condition:       n.condition(),
+		Removed:         n.removed.Load(),
 	}
 	if n.raft.State() != raft.Leader {
-		s.LastContact = n.raft.LastContact()
+		status.LastContact = n.raft.LastContact()
 	}
-	for _, m := range n.servers() {
-		s.Members = append(s.Members, Member{
-			NodeID: identity.NodeOf(m.ID), ServerID: string(m.ID), Address: string(m.Address), Voter: m.Suffrage == raft.Voter, Leader: m.ID == leader,
+
+	for _, server := range n.servers() {
+		status.Members = append(status.Members, Member{
+			NodeID:   identity.NodeOf(server.ID),
+			ServerID: string(server.ID),
+			Address:  string(server.Address),
+			Voter:    server.Suffrage == raft.Voter,
+			Leader:   server.ID == leaderID,
 		})
 	}
+
 	n.replica.read(func(m *task.Machine) {
-		s.StateTime = m.Now()
-		s.FeatureLevel = m.FeatureLevel()
+		status.StateTime = m.Now()
+		status.FeatureLevel = m.FeatureLevel()
 	})
-	return s
+	return status
 }
 
 // servers returns the members in the latest Raft configuration.
@@ -109,8 +136,9 @@ func (n *Node) degraded(behind time.Duration, clock *ClockStatus, damage *Damage
 	if n.MayBeSecondCluster() {
 		problems = append(problems, secondClusterProblem)
 	}
-	if p := n.checkpoints.degraded(); p != "" {
-		problems = append(problems, p)
+
+	if problem := n.checkpoints.degraded(); problem != "" {
+		problems = append(problems, problem)
 	}
 	if err := n.space.Short(); err != nil {
 		problems = append(problems, err.Error())
@@ -118,13 +146,18 @@ func (n *Node) degraded(behind time.Duration, clock *ClockStatus, damage *Damage
 	if n.memory.refusal() != nil {
 		problems = append(problems, ErrNoMemory.Error())
 	}
-	if leader, _ := n.raft.LeaderWithID(); behind > followTimeout && leader != "" { // without a leader, no member can catch up
-		problems = append(problems, fmt.Sprintf("it has been missing log entries for %.0f s", behind.Seconds()))
+
+	// Without a leader, no member can catch up, so a lag is not a problem of this one.
+	if leader, _ := n.raft.LeaderWithID(); behind > followTimeout && leader != "" {
+		problem := fmt.Sprintf("it has been missing log entries for %.0f s", behind.Seconds())
+		problems = append(problems, problem)
 	}
 	if n.log.full.Load() {
 		problems = append(problems, "cannot write the raft log: the disk is full")
 	}
-	return strings.Join(append(problems, clock.problems()...), "; ")
+
+	problems = append(problems, clock.problems()...)
+	return strings.Join(problems, "; ")
 }
 
 // Condition is a member's report of its own health.
@@ -138,9 +171,9 @@ type Condition struct {
 	Full bool
 	// Follows reports that the member is up to date (see lagTracker.keepsUp) or, on the leader,
 	// that its entries are committed and applied promptly.
-	// Behind is how long the member has been missing an entry.
 	Follows bool
-	Behind  time.Duration
+	// Behind is how long the member has been missing an entry.
+	Behind time.Duration
 	// DiskFree, DiskSize and DiskReserve describe the data directory's file system, in bytes. New
 	// tasks are refused while less than the reserve is free.
 	DiskFree, DiskSize, DiskReserve uint64
@@ -169,12 +202,15 @@ func (n *Node) condition() Condition {
 	c.ScrubbedAt = *n.scrubber.last.Load()
 	c.Restarting = n.restarting.Load()
 	c.Degraded = n.degraded(c.Behind, c.Clock, c.Damage)
+
 	if why := n.leaderHealth.unfit.Load(); why != nil {
 		c.Unfit = *why
 	}
 	if n.raft.State() == raft.Leader && n.leadership.serving() {
 		c.Follows = c.Behind <= followTimeout
 	}
-	c.Follows = c.Follows && n.fatal.get() == nil // a member that has failed responds for a few more seconds
+	if n.fatal.get() != nil {
+		c.Follows = false // a member that has failed responds for a few more seconds
+	}
 	return c
 }

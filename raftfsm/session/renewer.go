@@ -35,25 +35,40 @@ func (s *Keeper) SetCredentials(c Credentials) {
 // the session.
 func (s *Keeper) SetRenewer(ctx context.Context, id uint64) error {
 	s.mu.Lock()
-	x := s.sessions[id]
+	tracked := s.sessions[id]
 	credentials := s.credentials
-	needed := x != nil && credentials != nil && (x.fullTTL > s.member.TTL || x.renewer != "")
+	needed := tracked != nil && credentials != nil && tracked.needsRenewer(s.member.TTL)
 	s.mu.Unlock()
 	if !needed {
 		return nil
 	}
+
 	renewer := credentials.Credential(ctx)
 	s.mu.Lock()
-	if x.renewer != renewer && !x.expiring {
-		x.renewer = renewer
-		x.ttl = x.fullTTL
-		x.renew(time.Now())
+	if tracked.renewer != renewer && !tracked.expiring {
+		tracked.renewer = renewer
+		tracked.ttl = tracked.fullTTL // in case the previous renewer was revoked
+		tracked.renew(time.Now())
 	}
 	s.mu.Unlock()
+
+	return s.replicateRenewer(ctx, id, renewer)
+}
+
+// needsRenewer reports whether the session's renewer must be kept up to date. The caller must hold
+// Keeper.mu.
+func (x *session) needsRenewer(defaultTTL time.Duration) bool {
+	return x.fullTTL > defaultTTL || x.renewer != ""
+}
+
+// replicateRenewer records a session's renewer in the replicated state, if it has changed and the
+// feature level allows that.
+func (s *Keeper) replicateRenewer(ctx context.Context, id uint64, renewer string) error {
 	outdated := false
 	s.member.Read(func(m *task.Machine) {
 		stored, open := m.Session(id)
-		outdated = open && stored.Renewer != renewer && m.FeatureLevel() >= task.LevelSessionRenewers
+		changed := open && stored.Renewer != renewer
+		outdated = changed && m.FeatureLevel() >= task.LevelSessionRenewers
 	})
 	if !outdated {
 		return nil
@@ -67,13 +82,17 @@ func (s *Keeper) revokedRenewers() map[uint64]string {
 	renewers := map[uint64]string{}
 	s.mu.Lock()
 	credentials := s.credentials
-	for id, x := range s.sessions {
-		if x.renewer != "" && x.ttl > s.member.TTL {
-			renewers[id] = x.renewer
+	for id, tracked := range s.sessions {
+		if tracked.renewer != "" && tracked.ttl > s.member.TTL {
+			renewers[id] = tracked.renewer
 		}
 	}
 	s.mu.Unlock()
-	maps.DeleteFunc(renewers, func(_ uint64, renewer string) bool { return credentials == nil || !credentials.Revoked(renewer) })
+
+	stillValid := func(_ uint64, renewer string) bool {
+		return credentials == nil || !credentials.Revoked(renewer)
+	}
+	maps.DeleteFunc(renewers, stillValid)
 	return renewers
 }
 
@@ -81,13 +100,13 @@ func (s *Keeper) revokedRenewers() map[uint64]string {
 // caller must hold s.mu.
 func (s *Keeper) shorten(revoked map[uint64]string, since time.Time) {
 	for id, renewer := range revoked {
-		x := s.sessions[id]
-		if x == nil || x.renewer != renewer {
+		tracked := s.sessions[id]
+		if tracked == nil || tracked.renewer != renewer {
 			continue
 		}
-		x.ttl = s.member.TTL
-		if end := since.Add(x.ttl); end.Before(x.deadline) {
-			x.deadline = end
+		tracked.ttl = s.member.TTL
+		if end := since.Add(tracked.ttl); end.Before(tracked.deadline) {
+			tracked.deadline = end
 		}
 	}
 }
