@@ -2,12 +2,20 @@ package archive
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"regexp"
 	"time"
 )
+
+// The manifest is the JSON part of an archive (doc.go has the layout). It says which cluster and
+// which part of its history the archive holds, and how the body is stored. A reader can therefore
+// select and chain archives without reading or decrypting their bodies.
+//
+// A cluster's history is divided into timelines: each restore starts a new one. The state time is
+// the time of the replicated state, which the entries of the log carry.
 
 // Format is the version of the container and of the manifest.
 const Format = 1
@@ -30,6 +38,9 @@ const (
 // maxManifest is the size limit of a manifest in bytes.
 const maxManifest = 1 << 20
 
+// stateHashSize is the size of a state hash in bytes.
+const stateHashSize = 8
+
 // Manifest describes the contents of an archive. Times are in RFC 3339 format, and digests and
 // hashes are lowercase hex.
 type Manifest struct {
@@ -39,7 +50,8 @@ type Manifest struct {
 	NodeID    string    `json:"node_id,omitempty"` // the member that the data came from
 	Version   string    `json:"version,omitempty"` // version of the program that wrote the archive
 	Created   time.Time `json:"created"`
-	Timeline  string    `json:"timeline"` // 16 hex digits; starts at Timeline0 and increases with each restore
+	// Timeline is 16 hex digits. It starts at Timeline0 and increases with each restore.
+	Timeline string `json:"timeline"`
 
 	Index        uint64    `json:"index"` // index of the last log entry that the archive covers
 	Term         uint64    `json:"term"`  // term of that entry
@@ -124,7 +136,8 @@ var (
 func (m Manifest) validate() error {
 	switch {
 	case m.Format != Format:
-		return fmt.Errorf("%w: its manifest has format %d, but this version supports %d", ErrFormat, m.Format, Format)
+		return fmt.Errorf("%w: its manifest has format %d, but this version supports %d",
+			ErrFormat, m.Format, Format)
 	case m.Kind != Full && m.Kind != Log:
 		return damaged("manifest: kind %q is neither %q nor %q", m.Kind, Full, Log)
 	case !clusterForm.MatchString(m.ClusterID):
@@ -133,29 +146,40 @@ func (m Manifest) validate() error {
 		return damaged("manifest: timeline %q isn't 16 hex digits", m.Timeline)
 	case m.Kind == Log && (m.FirstIndex == 0 || m.FirstIndex > m.Index):
 		return damaged("manifest: entries %d to %d", m.FirstIndex, m.Index)
-	case m.Kind == Full && !isHex(m.Hash, 8):
+	case m.Kind == Full && !isHex(m.Hash, stateHashSize):
 		return damaged("manifest: state hash %q isn't 16 hex digits", m.Hash)
-	case m.Body.Size < 0 || m.Body.PlainSize < 0:
+	}
+	return m.Body.validate()
+}
+
+// validate rejects a description that is malformed, or that names an unsupported algorithm.
+func (b Body) validate() error {
+	switch {
+	case b.Size < 0 || b.PlainSize < 0:
 		return damaged("manifest: negative size of the body")
-	case !isHex(m.Body.SHA256, 32) || !isHex(m.Body.PlainSHA256, 32):
+	case !isHex(b.SHA256, sha256.Size) || !isHex(b.PlainSHA256, sha256.Size):
 		return damaged("manifest: a digest of the body isn't 64 hex digits")
-	case m.Body.Compression != CompressionZstd:
-		return fmt.Errorf("%w: compression %q, but this version supports %q", ErrFormat, m.Body.Compression, CompressionZstd)
-	case m.Body.Encryption != "" && m.Body.Encryption != EncryptionAge:
-		return fmt.Errorf("%w: encryption %q, but this version supports %q", ErrFormat, m.Body.Encryption, EncryptionAge)
+	case b.Compression != CompressionZstd:
+		return fmt.Errorf("%w: compression %q, but this version supports %q",
+			ErrFormat, b.Compression, CompressionZstd)
+	case b.Encrypted() && b.Encryption != EncryptionAge:
+		return fmt.Errorf("%w: encryption %q, but this version supports %q",
+			ErrFormat, b.Encryption, EncryptionAge)
 	}
 	return nil
 }
 
-func isHex(s string, bytes int) bool {
+// isHex reports whether s is the hex encoding of exactly size bytes.
+func isHex(s string, size int) bool {
 	b, err := hex.DecodeString(s)
-	return err == nil && len(b) == bytes
+	return err == nil && len(b) == size
 }
 
 func encodeManifest(m Manifest) ([]byte, error) {
 	if err := m.validate(); err != nil {
 		return nil, err
 	}
+
 	b, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return nil, fmt.Errorf("encode manifest: %w", err)
@@ -166,10 +190,11 @@ func encodeManifest(m Manifest) ([]byte, error) {
 	return append(b, '\n'), nil
 }
 
+// decodeManifest decodes and validates a manifest. It ignores fields that it does not know.
 func decodeManifest(b []byte) (Manifest, error) {
 	var m Manifest
-	d := json.NewDecoder(bytes.NewReader(b))
-	if err := d.Decode(&m); err != nil {
+	decoder := json.NewDecoder(bytes.NewReader(b))
+	if err := decoder.Decode(&m); err != nil {
 		return Manifest{}, damaged("manifest: %v", err)
 	}
 	return m, m.validate()

@@ -14,6 +14,14 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
+// An archive (doc.go has the layout) is read in two stages. Open works from the end: the trailer
+// locates and authenticates the manifest, and the manifest has the size and digests of the body.
+// Reader.Body then streams the body, and hashes it both as it is stored and after decoding:
+//
+//	stored bytes -> body.raw -> age, if encrypted -> zstd -> body.plain -> caller
+//
+// Errors distinguish a damaged archive from a wrong key and from a failure to read the object.
+
 // Keys holds the keys for reading an archive. The manifest must be signed by Verify or by one of
 // Trusted. If there is no such key, any signer or none is accepted.
 type Keys struct {
@@ -22,7 +30,8 @@ type Keys struct {
 	Trusted    []ed25519.PublicKey
 }
 
-// checkSigner returns ErrSignature unless k accepts the signer, which is nil for an unsigned archive.
+// checkSigner returns ErrSignature unless k accepts the signer, which is nil for an unsigned
+// archive.
 func (k Keys) checkSigner(signer ed25519.PublicKey) error {
 	matches := func(key ed25519.PublicKey) bool { return key.Equal(signer) }
 	switch {
@@ -48,43 +57,57 @@ type Reader struct {
 //
 // It returns ErrFormat, ErrTruncated, ErrDamaged or ErrSignature if the archive is rejected. Any
 // other error is a read error.
-func Open(r io.ReaderAt, size int64, k Keys) (*Reader, error) {
+func Open(r io.ReaderAt, size int64, keys Keys) (*Reader, error) {
+	const bodyStart = int64(len(magicLine))
 	if err := checkMagic(r, size); err != nil {
 		return nil, err
 	}
-	end := size - int64(trailerSize)
-	if end < int64(len(magicLine)) {
+
+	trailerStart := size - int64(trailerSize)
+	if trailerStart < bodyStart {
 		return nil, fmt.Errorf("%w: %d bytes", ErrTruncated, size)
 	}
-	b := make([]byte, trailerSize)
-	if err := readAt(r, b, end); err != nil {
+	trailerBytes := make([]byte, trailerSize)
+	if err := readAt(r, trailerBytes, trailerStart); err != nil {
 		return nil, err
 	}
-	t, err := decodeTrailer(b)
+	trailer, err := decodeTrailer(trailerBytes)
 	if err != nil {
 		return nil, err
 	}
-	start := end - t.length
-	if start < int64(len(magicLine)) {
-		return nil, fmt.Errorf("%w: a manifest of %d bytes exceeds the file size", ErrTruncated, t.length)
+
+	manifestStart := trailerStart - trailer.length
+	if manifestStart < bodyStart {
+		return nil, fmt.Errorf("%w: a manifest of %d bytes exceeds the file size",
+			ErrTruncated, trailer.length)
 	}
-	b = make([]byte, t.length)
-	if err := readAt(r, b, start); err != nil {
+	manifestBytes := make([]byte, trailer.length)
+	if err := readAt(r, manifestBytes, manifestStart); err != nil {
 		return nil, err
 	}
-	if err := t.verify(b, k); err != nil {
+	if err := trailer.verify(manifestBytes, keys); err != nil {
 		return nil, err
 	}
-	m, err := decodeManifest(b)
+	manifest, err := decodeManifest(manifestBytes)
 	if err != nil {
 		return nil, err
 	}
-	if body := start - int64(len(magicLine)); body < m.Body.Size {
-		return nil, fmt.Errorf("%w: it holds %d bytes of a body of %d", ErrTruncated, body, m.Body.Size)
-	} else if body > m.Body.Size {
-		return nil, damaged("the body has %d bytes, want %d", body, m.Body.Size)
+
+	if err := checkBodySize(manifestStart-bodyStart, manifest.Body.Size); err != nil {
+		return nil, err
 	}
-	return &Reader{from: r, manifest: m, signer: t.key, identities: k.Identities}, nil
+	return &Reader{from: r, manifest: manifest, signer: trailer.key, identities: keys.Identities}, nil
+}
+
+// checkBodySize compares the space that the body takes in the object with the size in the manifest.
+func checkBodySize(actual, want int64) error {
+	switch {
+	case actual < want:
+		return fmt.Errorf("%w: it holds %d bytes of a body of %d", ErrTruncated, actual, want)
+	case actual > want:
+		return damaged("the body has %d bytes, want %d", actual, want)
+	}
+	return nil
 }
 
 // checkMagic checks that the object starts with the magic line.
@@ -93,18 +116,21 @@ func checkMagic(r io.ReaderAt, size int64) error {
 	if err := readAt(r, b, 0); err != nil {
 		return err
 	}
+
 	switch text := string(b); {
 	case text == magicLine:
 		return nil
 	case strings.HasPrefix(magicLine, text):
 		return fmt.Errorf("%w: %d bytes", ErrTruncated, size)
 	case strings.HasPrefix(text, magicPrefix):
-		return fmt.Errorf("%w: it begins with %q, but this version supports %q", ErrFormat, text, magicLine)
+		return fmt.Errorf("%w: it begins with %q, but this version supports %q",
+			ErrFormat, text, magicLine)
 	default:
 		return fmt.Errorf("%w: it doesn't begin with %q", ErrFormat, strings.TrimSpace(magicLine))
 	}
 }
 
+// readAt fills b from the offset off. It returns ErrTruncated if the object ends first.
 func readAt(r io.ReaderAt, b []byte, off int64) error {
 	n, err := r.ReadAt(b, off)
 	if n == len(b) {
@@ -129,37 +155,50 @@ func (r *Reader) Signer() ed25519.PublicKey { return r.signer }
 // Body returns ErrKey if no identity decrypts the body. Body and Read return ErrDamaged if the body
 // is damaged.
 func (r *Reader) Body() (io.ReadCloser, error) {
-	m := r.manifest.Body
-	b := &body{manifest: m, plain: newDigester(io.Discard), raw: newDigester(io.Discard)}
-	b.object = io.TeeReader(&errorRecorder{from: io.NewSectionReader(r.from, int64(len(magicLine)), m.Size), err: &b.readErr}, b.raw)
-	source := b.object
-	if m.Encrypted() {
+	b := &body{
+		manifest: r.manifest.Body,
+		raw:      newDigester(io.Discard),
+		plain:    newDigester(io.Discard),
+	}
+	stored := &errorRecorder{from: r.storedBody(), err: &b.readErr}
+	b.object = io.TeeReader(stored, b.raw)
+
+	compressed := b.object
+	if b.manifest.Encrypted() {
 		if len(r.identities) == 0 {
 			return nil, fmt.Errorf("%w: it is encrypted, and no identity was given", ErrKey)
 		}
-		var err error
-		if source, err = age.Decrypt(b.object, r.identities...); err != nil {
+		decrypted, err := age.Decrypt(b.object, r.identities...)
+		if err != nil {
 			return nil, b.classify(err)
 		}
+		compressed = decrypted
 	}
-	d, err := newDecoder(source)
+
+	decoder, err := newDecoder(compressed)
 	if err != nil {
 		return nil, fmt.Errorf("read archive: %w", err)
 	}
-	b.zstd = d
+	b.zstd = decoder
 	return b, nil
+}
+
+// storedBody returns a reader of the body as it is stored, without any checks.
+func (r *Reader) storedBody() io.Reader {
+	return io.NewSectionReader(r.from, int64(len(magicLine)), r.manifest.Body.Size)
 }
 
 // CheckKey returns ErrKey if the body is encrypted and no identity decrypts its header. It does not
 // read the rest, so it cannot tell a damaged header from a wrong key. Any other error is a read
 // error.
 func (r *Reader) CheckKey() error {
-	m := r.manifest.Body
-	if !m.Encrypted() {
+	if !r.manifest.Body.Encrypted() {
 		return nil
 	}
+
 	var readErr error
-	_, err := age.Decrypt(&errorRecorder{from: io.NewSectionReader(r.from, int64(len(magicLine)), m.Size), err: &readErr}, r.identities...)
+	stored := &errorRecorder{from: r.storedBody(), err: &readErr}
+	_, err := age.Decrypt(stored, r.identities...)
 	switch {
 	case readErr != nil:
 		return fmt.Errorf("read archive: %w", readErr)
@@ -178,9 +217,9 @@ type body struct {
 	object   io.Reader // the stored bytes
 	zstd     *zstd.Decoder
 	raw      *digester // digest of the bytes read from object
-	plain    *digester
-	readErr  error // I/O error from reading the object
-	end      error // error that all further reads return
+	plain    *digester // digest of the decoded bytes
+	readErr  error     // I/O error from reading the object
+	end      error     // error that all further reads return
 }
 
 func (b *body) Read(p []byte) (int, error) {
@@ -190,6 +229,7 @@ func (b *body) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
+
 	n, err := b.zstd.Read(p)
 	_, _ = b.plain.Write(p[:n])
 	switch {
@@ -216,7 +256,8 @@ func (b *body) finish() error {
 	case b.raw.n != b.manifest.Size || b.raw.hex() != b.manifest.SHA256:
 		return damaged("the body's digest doesn't match")
 	case b.plain.n != b.manifest.PlainSize:
-		return damaged("the body has %d bytes, but its manifest says %d", b.plain.n, b.manifest.PlainSize)
+		return damaged("the body has %d bytes, but its manifest says %d",
+			b.plain.n, b.manifest.PlainSize)
 	case b.plain.hex() != b.manifest.PlainSHA256:
 		return damaged("the digest of the body's content doesn't match")
 	}
@@ -228,16 +269,18 @@ func (b *body) classify(err error) error {
 	if b.readErr != nil {
 		return fmt.Errorf("read archive: %w", b.readErr)
 	}
-	var none *age.NoIdentityMatchError
-	if errors.As(err, &none) {
-		// A damaged age header looks like a wrong key. The digest of the whole body distinguishes
-		// the two.
-		if _, err := io.Copy(io.Discard, b.object); err == nil && b.raw.hex() != b.manifest.SHA256 {
-			return damaged("the body's digest doesn't match")
-		}
-		return fmt.Errorf("%w: none of the given identities is one of its recipients", ErrKey)
+	var noMatch *age.NoIdentityMatchError
+	if !errors.As(err, &noMatch) {
+		return damaged("the body: %v", err)
 	}
-	return damaged("the body: %v", err)
+
+	// A damaged age header looks like a wrong key. The digest of the whole body distinguishes the
+	// two.
+	_, err = io.Copy(io.Discard, b.object)
+	if err == nil && b.raw.hex() != b.manifest.SHA256 {
+		return damaged("the body's digest doesn't match")
+	}
+	return fmt.Errorf("%w: none of the given identities is one of its recipients", ErrKey)
 }
 
 func (b *body) Close() error {
@@ -268,18 +311,21 @@ func (f *errorRecorder) Read(p []byte) (int, error) {
 // that through returns, so the caller can throttle it. It returns ErrDamaged if the digest does not
 // match, and may also return a read error or the context's error.
 func (r *Reader) CheckBody(ctx context.Context, through func(io.Reader) io.Reader) error {
-	m := r.manifest.Body
-	sum := newDigester(io.Discard)
-	from := through(io.NewSectionReader(r.from, int64(len(magicLine)), m.Size))
-	for block := int64(1 << 20); sum.n < m.Size; {
+	const block = 1 << 20 // bytes between two checks of ctx
+
+	want := r.manifest.Body
+	digest := newDigester(io.Discard)
+	from := through(r.storedBody())
+	for digest.n < want.Size {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if _, err := io.CopyN(sum, from, min(block, m.Size-sum.n)); err != nil {
+		if _, err := io.CopyN(digest, from, min(block, want.Size-digest.n)); err != nil {
 			return fmt.Errorf("read archive: %w", err)
 		}
 	}
-	if sum.hex() != m.SHA256 {
+
+	if digest.hex() != want.SHA256 {
 		return damaged("the body's digest doesn't match")
 	}
 	return nil

@@ -15,6 +15,14 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
+// An archive (doc.go has the layout) is written in one pass. Create writes the magic line, and
+// Write sends the body through this chain:
+//
+//	caller -> Writer.plain -> zstd -> age, if there are recipients -> Writer.body -> destination
+//
+// The two ends count and hash what passes through them. Close puts those sizes and digests into the
+// manifest, and appends it with the trailer.
+
 // Options configures a Writer.
 type Options struct {
 	Recipients []age.Recipient    // who can decrypt the body; if empty, it is not encrypted
@@ -28,12 +36,12 @@ type Options struct {
 
 // Keys returns Keys that require the signature of o.Signer or of one of o.Trusted, if there is a
 // Signer. They contain no identities.
-func (o Options) Keys() (k Keys) {
-	if o.Signer != nil {
-		k.Verify, _ = o.Signer.Public().(ed25519.PublicKey)
-		k.Trusted = o.Trusted
+func (o Options) Keys() Keys {
+	if o.Signer == nil {
+		return Keys{}
 	}
-	return k
+	public, _ := o.Signer.Public().(ed25519.PublicKey)
+	return Keys{Verify: public, Trusted: o.Trusted}
 }
 
 // PublicKeys returns the recipients as text. A recipient without a public key, such as a
@@ -52,7 +60,8 @@ func (o Options) PublicKeys() (keys []string) {
 // SameRecipients reports whether b is known to be encrypted to exactly o's recipients, in any
 // order, or whether neither has any.
 func (o Options) SameRecipients(b Body) bool {
-	return b.Encrypted() == (len(o.Recipients) > 0) && b.RecipientsSHA256 == o.recipientsDigest()
+	encrypts := len(o.Recipients) > 0
+	return b.Encrypted() == encrypts && b.RecipientsSHA256 == o.recipientsDigest()
 }
 
 // recipientsDigest returns the value of Body.RecipientsSHA256.
@@ -62,20 +71,23 @@ func (o Options) recipientsDigest() string {
 	}
 	keys := o.PublicKeys()
 	slices.Sort(keys)
-	sum := sha256.Sum256([]byte(strings.Join(slices.Compact(keys), "\n")))
+	keys = slices.Compact(keys)
+	sum := sha256.Sum256([]byte(strings.Join(keys, "\n")))
 	return hex.EncodeToString(sum[:])
 }
 
 // Writer writes one archive. It starts no goroutines, so it can be abandoned without Close. Open
 // rejects the incomplete output.
 type Writer struct {
-	out        io.Writer // the destination
+	// The chain that the body passes through, in order.
+	plain *digester
+	zstd  encoder
+	age   io.WriteCloser // nil if the body is not encrypted
+	body  *digester
+	out   io.Writer // the destination
+
 	signer     ed25519.PrivateKey
-	age        io.WriteCloser // nil if the body is not encrypted
-	zstd       encoder
-	body       *digester // digest of the stored body
-	plain      *digester
-	recipients string // their digest
+	recipients string // the value of Body.RecipientsSHA256
 	err        error  // first error, returned by all later writes
 }
 
@@ -98,34 +110,45 @@ func (d *digester) Write(b []byte) (int, error) {
 func (d *digester) hex() string { return hex.EncodeToString(d.sum.Sum(nil)) }
 
 // Create returns a Writer that writes an archive to w.
-func Create(w io.Writer, o Options) (*Writer, error) {
-	if o.Level == 0 {
-		o.Level = int(zstd.SpeedFastest)
+func Create(w io.Writer, options Options) (*Writer, error) {
+	level := zstd.EncoderLevel(options.Level)
+	if level == 0 {
+		level = zstd.SpeedFastest
 	}
-	if o.Level < int(zstd.SpeedFastest) || o.Level > int(zstd.SpeedBestCompression) {
-		return nil, fmt.Errorf("create archive: compression level %d isn't between 1 and 4", o.Level)
+	if level < zstd.SpeedFastest || level > zstd.SpeedBestCompression {
+		return nil, fmt.Errorf("create archive: compression level %d isn't between 1 and 4",
+			options.Level)
 	}
-	if o.Signer != nil && len(o.Signer) != ed25519.PrivateKeySize {
+	if options.Signer != nil && len(options.Signer) != ed25519.PrivateKeySize {
 		return nil, errors.New("create archive: the signing key isn't an Ed25519 private key")
 	}
+
 	if _, err := io.WriteString(w, magicLine); err != nil {
 		return nil, fmt.Errorf("create archive: %w", err)
 	}
-	a := &Writer{out: w, signer: o.Signer, body: newDigester(w), recipients: o.recipientsDigest()}
-	var to io.Writer = a.body
-	if len(o.Recipients) > 0 {
-		var err error
-		if a.age, err = age.Encrypt(a.body, o.Recipients...); err != nil {
+
+	// Build the chain from the destination backward.
+	writer := &Writer{
+		body:       newDigester(w),
+		out:        w,
+		signer:     options.Signer,
+		recipients: options.recipientsDigest(),
+	}
+	var compressed io.Writer = writer.body
+	var err error
+	if len(options.Recipients) > 0 {
+		writer.age, err = age.Encrypt(writer.body, options.Recipients...)
+		if err != nil {
 			return nil, fmt.Errorf("create archive: encrypt: %w", err)
 		}
-		to = a.age
+		compressed = writer.age
 	}
-	var err error
-	if a.zstd, err = newEncoder(to, zstd.EncoderLevel(o.Level)); err != nil {
+	writer.zstd, err = newEncoder(compressed, level)
+	if err != nil {
 		return nil, fmt.Errorf("create archive: %w", err)
 	}
-	a.plain = newDigester(a.zstd)
-	return a, nil
+	writer.plain = newDigester(writer.zstd)
+	return writer, nil
 }
 
 // Write appends to the body.
@@ -151,31 +174,48 @@ func (a *Writer) Close(m Manifest) (Manifest, error) {
 	return m, nil
 }
 
-func (a *Writer) finish(m Manifest) (Manifest, error) {
+// finish ends the body, and writes the manifest and the trailer.
+func (a *Writer) finish(m Manifest) (_ Manifest, err error) {
 	if a.err != nil {
-		return m, a.err
-	}
-	if err := a.zstd.finish(); err != nil {
-		return m, err
+		return Manifest{}, a.err
 	}
 	m.Format = Format
-	m.Body = Body{PlainSize: a.plain.n, PlainSHA256: a.plain.hex(), Compression: CompressionZstd}
-	if a.age != nil {
-		m.Body.Encryption = EncryptionAge
-		m.Body.RecipientsSHA256 = a.recipients
-		if err := a.age.Close(); err != nil {
-			return m, err
-		}
-	}
-	m.Body.Size = a.body.n
-	m.Body.SHA256 = a.body.hex()
-	b, err := encodeManifest(m)
+	m.Body, err = a.finishBody()
 	if err != nil {
-		return m, err
+		return Manifest{}, err
 	}
-	if m, err = decodeManifest(b); err != nil { // return the manifest as a reader will see it
-		return m, err
+
+	encoded, err := encodeManifest(m)
+	if err != nil {
+		return Manifest{}, err
 	}
-	_, err = a.out.Write(append(b, encodeTrailer(b, a.signer)...))
-	return m, err
+	asRead, err := decodeManifest(encoded) // the caller gets the manifest as a reader will see it
+	if err != nil {
+		return Manifest{}, err
+	}
+
+	trailer := encodeTrailer(encoded, a.signer)
+	_, err = a.out.Write(append(encoded, trailer...))
+	return asRead, err
+}
+
+// finishBody flushes the chain, and describes the body that was written.
+func (a *Writer) finishBody() (Body, error) {
+	if err := a.zstd.finish(); err != nil {
+		return Body{}, err
+	}
+	written := Body{PlainSize: a.plain.n, PlainSHA256: a.plain.hex(), Compression: CompressionZstd}
+
+	if a.age != nil {
+		if err := a.age.Close(); err != nil {
+			return Body{}, err
+		}
+		written.Encryption = EncryptionAge
+		written.RecipientsSHA256 = a.recipients
+	}
+
+	// The stored body is complete only now that both encoders have flushed.
+	written.Size = a.body.n
+	written.SHA256 = a.body.hex()
+	return written, nil
 }

@@ -43,38 +43,51 @@ var (
 // and the proxy variables apply.
 func Open(ctx context.Context, address string) (Bucket, error) {
 	if !strings.Contains(address, "://") {
-		if address == "" {
-			return nil, fmt.Errorf("%w: it is empty: specify a directory or s3://bucket/prefix", ErrAddress)
-		}
-		if scheme, _, ok := strings.Cut(address, ":"); ok && (scheme == "s3" || scheme == "file") {
-			return nil, fmt.Errorf("%w: a URL starts with %s://, and a directory of this name with ./", ErrAddress, scheme)
-		}
-		return bucket.OpenDir(address)
+		return openPath(address)
 	}
-	u, err := url.Parse(address)
+
+	parsed, err := url.Parse(address)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrAddress, err)
 	}
-	switch u.Scheme {
+	switch parsed.Scheme {
 	case "file":
-		if u.Host != "" || u.Path == "" || u.RawQuery != "" {
+		if parsed.Host != "" || parsed.Path == "" || parsed.RawQuery != "" {
 			return nil, fmt.Errorf("%w %s: use file:///dir", ErrAddress, address)
 		}
-		return bucket.OpenDir(u.Path)
+		return bucket.OpenDir(parsed.Path)
 	case "s3":
-		return newS3(ctx, u)
+		return newS3(ctx, parsed)
 	default:
-		return nil, fmt.Errorf("%w %s: %q is neither file nor s3", ErrAddress, address, u.Scheme)
+		return nil, fmt.Errorf("%w %s: %q is neither file nor s3", ErrAddress, address, parsed.Scheme)
 	}
+}
+
+// openPath opens the directory at an address that is not a URL. It rejects what looks like a
+// mistyped URL, such as s3:/bucket, which would otherwise put the archives in a local directory.
+func openPath(path string) (Bucket, error) {
+	if path == "" {
+		return nil, fmt.Errorf("%w: it is empty: specify a directory or s3://bucket/prefix", ErrAddress)
+	}
+	scheme, _, hasColon := strings.Cut(path, ":")
+	if hasColon && (scheme == "s3" || scheme == "file") {
+		return nil, fmt.Errorf("%w: a URL starts with %s://, and a directory of this name with ./",
+			ErrAddress, scheme)
+	}
+	return bucket.OpenDir(path)
 }
 
 // Same reports whether a and b are the same destination.
 func Same(a, b Bucket) bool { return bucket.Same(a, b) }
 
 // Discard removes an object and, if possible, frees its space in a versioned bucket.
-func Discard(ctx context.Context, b Bucket, name string) error { return bucket.Discard(ctx, b, name) }
+func Discard(ctx context.Context, b Bucket, name string) error {
+	return bucket.Discard(ctx, b, name)
+}
 
 // Stream stores what write writes as an object, and returns its size in bytes.
-func Stream(ctx context.Context, to Bucket, name string, write func(ctx context.Context, w io.Writer) error) (size int64, err error) {
+func Stream(
+	ctx context.Context, to Bucket, name string, write func(ctx context.Context, w io.Writer) error,
+) (size int64, err error) {
 	return bucket.Stream(ctx, to, name, write)
 }

@@ -3,6 +3,7 @@ package bucket
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -21,6 +22,10 @@ import (
 	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
+// This file turns an s3:// address into a client, and has the simple operations: Open, List, Remove
+// and Discard. Uploads are in s3put.go and downloads in s3object.go. The search for credentials is
+// in s3credentials.go, and that for the bucket's region in s3region.go.
+
 const (
 	awsEndpoint = "s3.amazonaws.com"
 	// maxRetries limits the S3 library's attempts per request. It pauses for up to a second between
@@ -34,99 +39,169 @@ const (
 
 // s3 is a Bucket that stores objects under a prefix in an S3 bucket.
 type s3 struct {
-	endpoint      string
+	endpoint      string // host, with an optional port
 	options       minio.Options
 	credentials   *credentialChain
-	current       atomic.Pointer[minio.Client]
-	regionAssumed atomic.Bool // see confirmRegion
-	versioned     atomic.Bool // the last upload created a version
+	current       atomic.Pointer[minio.Client] // replaced if the region turns out to be wrong
+	regionAssumed atomic.Bool                  // see confirmRegion
+	versioned     atomic.Bool                  // the last upload created a version
 
 	bucket  string
 	prefix  string // empty, or ends in a slash
-	text    string
-	part    int64 // size in bytes of each part of an upload
+	text    string // the address without its parameters, for messages
+	part    int64  // size in bytes of each part of an upload
 	retrier outageRetrier
 }
 
-// newS3 returns the S3 bucket at u. It logs outages to the logger of ctx.
-func newS3(ctx context.Context, u *url.URL) (*s3, error) {
-	return newS3Over(u, outbound.NewTransport(outbound.Config{
-		StallTimeout: stallTimeout, KeepAlive: true, CA: os.Getenv("AWS_CA_BUNDLE"), SystemCAs: true,
-		Outage: &outbound.Outage{Logger: outbound.Logger(ctx), Service: "s3://" + u.Host, Grace: outageGrace},
-	}))
+// newS3 returns the S3 bucket at address. It logs outages to the logger of ctx.
+func newS3(ctx context.Context, address *url.URL) (*s3, error) {
+	transport := outbound.NewTransport(outbound.Config{
+		StallTimeout: stallTimeout,
+		KeepAlive:    true,
+		CA:           os.Getenv("AWS_CA_BUNDLE"),
+		SystemCAs:    true,
+		Outage: &outbound.Outage{
+			Logger:  outbound.Logger(ctx),
+			Service: "s3://" + address.Host,
+			Grace:   outageGrace,
+		},
+	})
+	return newS3Over(address, transport)
 }
 
 // newS3Over is like newS3, but sends all requests through transport.
-func newS3Over(u *url.URL, transport http.RoundTripper) (*s3, error) {
-	bad := func(format string, args ...any) error {
-		return fmt.Errorf("%w %s: %s", ErrAddress, u.Redacted(), fmt.Sprintf(format, args...))
+func newS3Over(address *url.URL, transport http.RoundTripper) (*s3, error) {
+	invalid := func(why error) error {
+		return fmt.Errorf("%w %s: %s", ErrAddress, address.Redacted(), why.Error())
 	}
-	q, err := url.ParseQuery(u.RawQuery)
+	parsed, err := parseS3Address(address)
 	if err != nil {
-		return nil, bad("%v", err)
+		return nil, invalid(err)
 	}
-	for key := range q {
-		if !slices.Contains([]string{"endpoint", "region", "insecure"}, key) {
-			return nil, bad("unknown parameter %q: want endpoint, region or insecure", key)
-		}
-	}
-	if u.User != nil {
-		return nil, bad("credentials are not allowed in the URL: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
-	}
-	insecure := q.Get("insecure")
-	if !slices.Contains([]string{"", "true", "false"}, insecure) {
-		return nil, bad("insecure=%s is neither true nor false", insecure)
-	}
-	prefix := strings.Trim(u.Path, "/")
-	if prefix != "" {
-		if err := bucket.CheckName(prefix); err != nil {
-			return nil, bad("%q is not a valid prefix", prefix)
-		}
-		prefix += "/"
-	}
-	endpoint, secure, err := chooseEndpoint(q)
-	if err != nil {
-		return nil, bad("%v", err)
-	}
-	if u.Host == "" {
-		return nil, bad("the bucket is missing: s3://bucket/prefix")
-	}
+
+	chain := newCredentialChain()
 	s := &s3{
-		endpoint: endpoint, credentials: newCredentialChain(),
-		bucket: u.Host, prefix: prefix, text: "s3://" + path.Join(u.Host, prefix), part: partSize,
-		retrier: outageRetrier{minWait: time.Minute, maxWait: 15 * time.Minute, pause: time.Second},
+		endpoint: parsed.endpoint,
+		options: minio.Options{
+			Creds:      credentials.New(chain),
+			Secure:     parsed.secure,
+			MaxRetries: maxRetries,
+			Transport:  transport,
+		},
+		credentials: chain,
+		bucket:      parsed.bucket,
+		prefix:      parsed.prefix,
+		text:        "s3://" + path.Join(parsed.bucket, parsed.prefix),
+		part:        partSize,
+		retrier: outageRetrier{
+			minWait: time.Minute,
+			maxWait: 15 * time.Minute,
+			pause:   time.Second,
+		},
 	}
-	s.options = minio.Options{Creds: credentials.New(s.credentials), Secure: secure, MaxRetries: maxRetries, Transport: transport}
-	region := cmp.Or(q.Get("region"), s3utils.GetRegionFromURL(url.URL{Host: endpoint}))
-	s.regionAssumed.Store(region == "" && environmentRegion() != "")
-	if err := s.connect(cmp.Or(region, environmentRegion())); err != nil {
-		return nil, bad("%v", err)
+
+	// The environment's region need not be that of the bucket, so it is only an assumption.
+	region := parsed.region
+	if region == "" {
+		region = environmentRegion()
+		s.regionAssumed.Store(region != "")
+	}
+	if err := s.connect(region); err != nil {
+		return nil, invalid(err)
 	}
 	return s, nil
 }
 
+// s3Address is the meaning of an s3:// URL.
+type s3Address struct {
+	bucket   string
+	prefix   string // empty, or ends in a slash
+	endpoint string
+	secure   bool   // whether the endpoint uses TLS
+	region   string // empty if neither the URL nor the endpoint's name has one
+}
+
+// parseS3Address validates an s3:// URL, and chooses its endpoint.
+func parseS3Address(address *url.URL) (s3Address, error) {
+	query, err := url.ParseQuery(address.RawQuery)
+	if err != nil {
+		return s3Address{}, err
+	}
+	for key := range query {
+		if !slices.Contains([]string{"endpoint", "region", "insecure"}, key) {
+			return s3Address{}, fmt.Errorf(
+				"unknown parameter %q: want endpoint, region or insecure", key)
+		}
+	}
+	if address.User != nil {
+		return s3Address{}, errors.New(
+			"credentials are not allowed in the URL: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	}
+	insecure := query.Get("insecure")
+	if !slices.Contains([]string{"", "true", "false"}, insecure) {
+		return s3Address{}, fmt.Errorf("insecure=%s is neither true nor false", insecure)
+	}
+
+	prefix := strings.Trim(address.Path, "/")
+	if prefix != "" {
+		if err := bucket.CheckName(prefix); err != nil {
+			return s3Address{}, fmt.Errorf("%q is not a valid prefix", prefix)
+		}
+		prefix += "/"
+	}
+
+	endpoint, secure, err := chooseEndpoint(query)
+	if err != nil {
+		return s3Address{}, err
+	}
+	if address.Host == "" {
+		return s3Address{}, errors.New("the bucket is missing: s3://bucket/prefix")
+	}
+	return s3Address{
+		bucket:   address.Host,
+		prefix:   prefix,
+		endpoint: endpoint,
+		secure:   secure,
+		region:   cmp.Or(query.Get("region"), s3utils.GetRegionFromURL(url.URL{Host: endpoint})),
+	}, nil
+}
+
 // chooseEndpoint returns the host of the URL's parameters, of the environment or of AWS, in that
 // order, and whether it uses TLS.
-func chooseEndpoint(q url.Values) (host string, secure bool, err error) {
-	secure = q.Get("insecure") != "true"
-	if host := q.Get("endpoint"); host != "" || strings.EqualFold(os.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true") {
-		return cmp.Or(host, awsEndpoint), secure, nil
+func chooseEndpoint(query url.Values) (host string, secure bool, err error) {
+	secure = query.Get("insecure") != "true"
+	if host := query.Get("endpoint"); host != "" {
+		return host, secure, nil
 	}
-	for _, name := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
-		value := strings.TrimSpace(os.Getenv(name))
+	if strings.EqualFold(os.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true") {
+		return awsEndpoint, secure, nil
+	}
+
+	for _, variable := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
+		value := strings.TrimSpace(os.Getenv(variable))
 		if value == "" {
 			continue
 		}
-		u, err := url.Parse(value)
-		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
-			return "", false, fmt.Errorf("%s: want a URL without a path or credentials, such as https://minio.example.com:9000", name)
+		endpoint, err := url.Parse(value)
+		if err != nil || !isEndpointURL(endpoint) {
+			return "", false, fmt.Errorf(
+				"%s: want a URL without a path or credentials, such as https://minio.example.com:9000",
+				variable)
 		}
-		if u.Scheme == "http" && q.Get("insecure") == "false" {
-			return "", false, fmt.Errorf("insecure=false, but %s is a plain HTTP URL", name)
+		if endpoint.Scheme == "http" && query.Get("insecure") == "false" {
+			return "", false, fmt.Errorf("insecure=false, but %s is a plain HTTP URL", variable)
 		}
-		return u.Host, u.Scheme == "https", nil
+		return endpoint.Host, endpoint.Scheme == "https", nil
 	}
 	return awsEndpoint, secure, nil
+}
+
+// isEndpointURL reports whether u is an HTTP or HTTPS URL with a host, and without a path or
+// credentials.
+func isEndpointURL(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	hasPath := strings.Trim(u.Path, "/") != ""
+	return isHTTP && u.Host != "" && u.User == nil && !hasPath
 }
 
 func (s *s3) String() string { return s.text }
@@ -139,36 +214,51 @@ func (s *s3) Open(ctx context.Context, name string) (Object, error) {
 	if err := s.confirmRegion(ctx); err != nil {
 		return nil, err
 	}
+
 	info, err := s.client().StatObject(ctx, s.bucket, s.prefix+name, minio.StatObjectOptions{})
 	if err != nil {
 		return nil, s.translateReadError(ctx, "open", name, err)
 	}
-	return &s3Object{ctx: ctx, bucket: s, name: name, size: info.Size, etag: info.ETag, since: time.Now()}, nil
+	return &s3Object{
+		ctx:    ctx,
+		bucket: s,
+		name:   name,
+		size:   info.Size,
+		etag:   info.ETag,
+		since:  time.Now(),
+	}, nil
 }
 
-// List lists all objects under the prefix.
+// List lists all objects under the prefix, sorted by name.
 func (s *s3) List(ctx context.Context, prefix string) ([]Info, error) {
 	if err := s.confirmRegion(ctx); err != nil {
 		return nil, err
 	}
-	var out []Info
-	for o := range s.client().ListObjects(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}) {
-		if o.Err != nil {
-			return nil, s.translateError("list", prefix, o.Err)
+
+	var objects []Info
+	options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}
+	for object := range s.client().ListObjects(ctx, s.bucket, options) {
+		if object.Err != nil {
+			return nil, s.translateError("list", prefix, object.Err)
 		}
-		if strings.HasSuffix(o.Key, "/") { // some stores list folders as objects
+		if strings.HasSuffix(object.Key, "/") { // some stores list folders as objects
 			continue
 		}
-		out = append(out, Info{Name: strings.TrimPrefix(o.Key, s.prefix), Size: o.Size, Modified: o.LastModified})
+		objects = append(objects, Info{
+			Name:     strings.TrimPrefix(object.Key, s.prefix),
+			Size:     object.Size,
+			Modified: object.LastModified,
+		})
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, err
+		return nil, err // the listing may be incomplete
 	}
-	slices.SortFunc(out, func(a, b Info) int { return strings.Compare(a.Name, b.Name) })
-	return out, nil
+
+	slices.SortFunc(objects, func(a, b Info) int { return strings.Compare(a.Name, b.Name) })
+	return objects, nil
 }
 
-// Remove removes the object.
+// Remove removes the object. An object that does not exist is not an error.
 func (s *s3) Remove(ctx context.Context, name string) error {
 	if err := bucket.CheckName(name); err != nil {
 		return err
@@ -176,6 +266,7 @@ func (s *s3) Remove(ctx context.Context, name string) error {
 	if err := s.confirmRegion(ctx); err != nil {
 		return err
 	}
+
 	err := s.client().RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
 	if err == nil || minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 		return nil
@@ -186,13 +277,25 @@ func (s *s3) Remove(ctx context.Context, name string) error {
 // Discard permanently removes the object's current version. If the bucket has no versions, or
 // protects them, it is the same as Remove.
 func (s *s3) Discard(ctx context.Context, name string) error {
-	if s.versioned.Load() && bucket.CheckName(name) == nil {
-		info, err := s.client().StatObject(ctx, s.bucket, s.prefix+name, minio.StatObjectOptions{})
-		if err == nil && s.client().RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{VersionID: info.VersionID}) == nil {
+	if s.versioned.Load() {
+		if err := s.removeCurrentVersion(ctx, name); err == nil {
 			return nil
 		}
 	}
 	return s.Remove(ctx, name)
+}
+
+func (s *s3) removeCurrentVersion(ctx context.Context, name string) error {
+	if err := bucket.CheckName(name); err != nil {
+		return err
+	}
+	key := s.prefix + name
+	info, err := s.client().StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
+	if err != nil {
+		return err
+	}
+	options := minio.RemoveObjectOptions{VersionID: info.VersionID}
+	return s.client().RemoveObject(ctx, s.bucket, key, options)
 }
 
 // Store identifies the object store. All of AWS counts as one, because its bucket names are global.
@@ -200,5 +303,7 @@ func (s *s3) Store() string {
 	if s3utils.IsAmazonEndpoint(url.URL{Host: s.endpoint}) {
 		return awsEndpoint
 	}
-	return strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(s.endpoint), ":443"), ":80")
+	host := strings.ToLower(s.endpoint)
+	host = strings.TrimSuffix(host, ":443")
+	return strings.TrimSuffix(host, ":80")
 }

@@ -3,7 +3,7 @@ package bucket
 import (
 	"bytes"
 	"context"
-	"crypto/md5" // S3 wants it to see damage on the way
+	"crypto/md5" // S3 uses MD5 to detect corruption in transit
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
@@ -42,11 +42,19 @@ func (s *s3) Put(ctx context.Context, name string, r io.Reader) (int64, error) {
 	if err := s.confirmRegion(ctx); err != nil {
 		return 0, err
 	}
-	u := upload{s3: s, core: minio.Core{Client: s.client()}, key: s.prefix + name, since: time.Now(), from: bucket.ContextReader(ctx, r)}
+
+	u := upload{
+		s3:    s,
+		core:  minio.Core{Client: s.client()},
+		key:   s.prefix + name,
+		from:  bucket.ContextReader(ctx, r),
+		since: time.Now(),
+	}
 	if err := u.send(ctx); err != nil {
 		err = s.translateError("write", name, err)
 		if u.leftover != nil {
-			err = fmt.Errorf("%w; its uploaded parts remain, because AbortMultipartUpload failed: %s", err, u.leftover.Error())
+			err = fmt.Errorf("%w; its uploaded parts remain, because AbortMultipartUpload failed: %s",
+				err, u.leftover.Error())
 		}
 		return 0, err
 	}
@@ -56,18 +64,20 @@ func (s *s3) Put(ctx context.Context, name string, r io.Reader) (int64, error) {
 // upload holds the state of one Put.
 type upload struct {
 	*s3
-	core  minio.Core
+	core  minio.Core // the library's low-level API, which has a method for each request
 	key   string
 	from  io.Reader
-	since time.Time
-	body  bytes.Buffer // the part that is being sent
-	parts []minio.CompletePart
-	size  int64
+	since time.Time // when the upload began
+
+	body  bytes.Buffer         // the part that is being sent, kept for retries
+	parts []minio.CompletePart // the parts that the store has accepted
+	size  int64                // bytes read so far
 
 	leftover error // why the parts of a failed upload could not be removed
 }
 
-// next reads the next part into u.body. It reports whether the part is short, and therefore the last.
+// next reads the next part into u.body. It reports whether the part is short, and therefore the
+// last.
 func (u *upload) next() (last bool, err error) {
 	u.body.Reset()
 	n, err := io.Copy(&u.body, io.LimitReader(u.from, u.part))
@@ -75,95 +85,122 @@ func (u *upload) next() (last bool, err error) {
 	return n < u.part, err
 }
 
+// send uploads the object. The first part decides how, because the size is not known in advance.
 func (u *upload) send(ctx context.Context) error {
 	last, err := u.next()
 	if err != nil {
 		return err
 	}
 	if last {
-		return u.retry(ctx, func() error {
-			info, err := u.core.PutObject(ctx, u.bucket, u.key, bytes.NewReader(u.body.Bytes()), u.size, u.digest(), "", putOptions())
-			u.versioned.Store(info.VersionID != "")
-			return err
-		})
+		return u.sendWhole(ctx)
 	}
+	return u.sendMultipart(ctx)
+}
+
+// sendWhole sends u.body as the whole object.
+func (u *upload) sendWhole(ctx context.Context) error {
+	return u.retry(ctx, func() error {
+		body := bytes.NewReader(u.body.Bytes())
+		info, err := u.core.PutObject(
+			ctx, u.bucket, u.key, body, u.size, u.digest(), "" /* sha256Hex */, putOptions())
+		u.versioned.Store(info.VersionID != "")
+		return err
+	})
+}
+
+// sendMultipart sends the object in parts, of which u.body holds the first.
+func (u *upload) sendMultipart(ctx context.Context) error {
 	// Tag the object, so that complete can tell whether the upload succeeded if a response is lost.
-	own := rand.Text()
+	tag := rand.Text()
 	options := putOptions()
-	options.UserMetadata = map[string]string{uploadKey: own}
-	var id string
-	if err := u.retry(ctx, func() (err error) {
-		id, err = u.core.NewMultipartUpload(ctx, u.bucket, u.key, options)
+	options.UserMetadata = map[string]string{uploadKey: tag}
+
+	var uploadID string
+	err := u.retry(ctx, func() (err error) {
+		uploadID, err = u.core.NewMultipartUpload(ctx, u.bucket, u.key, options)
 		return err
-	}); err != nil {
-		return err
-	}
-	if err := u.sendParts(ctx, id); err != nil {
-		u.abort(ctx, id)
+	})
+	if err != nil {
 		return err
 	}
-	if err := u.complete(ctx, id, own); err != nil {
-		u.abort(ctx, id)
-		return err
+
+	err = u.sendParts(ctx, uploadID)
+	if err == nil {
+		err = u.complete(ctx, uploadID, tag)
+	}
+	if err != nil {
+		u.abort(ctx, uploadID)
+	}
+	return err
+}
+
+// sendParts sends the part in u.body and all following parts.
+func (u *upload) sendParts(ctx context.Context, uploadID string) (err error) {
+	last := false
+	for u.body.Len() > 0 { // it ends up empty if the size is a multiple of the part size
+		if err := u.sendPart(ctx, uploadID); err != nil {
+			return err
+		}
+		if last {
+			break
+		}
+		last, err = u.next()
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// sendParts sends the part in u.body and all following parts.
-func (u *upload) sendParts(ctx context.Context, id string) error {
-	for last := false; ; {
-		number := len(u.parts) + 1
-		if number > maxParts {
-			return fmt.Errorf("an object has at most %d parts of %d MiB", maxParts, u.part>>20)
-		}
-		if err := u.retry(ctx, func() error {
-			p, err := u.core.PutObjectPart(ctx, u.bucket, u.key, id, number, bytes.NewReader(u.body.Bytes()), int64(u.body.Len()),
-				minio.PutObjectPartOptions{Md5Base64: u.digest()})
-			if err == nil {
-				u.parts = append(u.parts, minio.CompletePart{PartNumber: number, ETag: p.ETag})
-			}
-			return err
-		}); err != nil {
-			return err
-		}
-		if last {
-			return nil
-		}
-		var err error
-		if last, err = u.next(); err != nil {
-			return err
-		}
-		if u.body.Len() == 0 {
-			return nil
-		}
+// sendPart sends u.body as the next part.
+func (u *upload) sendPart(ctx context.Context, uploadID string) error {
+	number := len(u.parts) + 1
+	if number > maxParts {
+		return fmt.Errorf("an object has at most %d parts of %d MiB", maxParts, u.part>>20)
 	}
+
+	return u.retry(ctx, func() error {
+		body := bytes.NewReader(u.body.Bytes())
+		options := minio.PutObjectPartOptions{Md5Base64: u.digest()}
+		part, err := u.core.PutObjectPart(
+			ctx, u.bucket, u.key, uploadID, number, body, body.Size(), options)
+		if err != nil {
+			return err
+		}
+		u.parts = append(u.parts, minio.CompletePart{PartNumber: number, ETag: part.ETag})
+		return nil
+	})
 }
 
 // complete assembles the parts into the object. If the store no longer knows the upload, an earlier
 // request may have completed it without the response arriving. The upload succeeded if the object
-// has the tag own.
-func (u *upload) complete(ctx context.Context, id, own string) error {
+// has its tag.
+func (u *upload) complete(ctx context.Context, uploadID, tag string) error {
 	return u.retry(ctx, func() error {
-		_, err := u.core.CompleteMultipartUpload(ctx, u.bucket, u.key, id, u.parts, minio.PutObjectOptions{})
+		_, err := u.core.CompleteMultipartUpload(
+			ctx, u.bucket, u.key, uploadID, u.parts, minio.PutObjectOptions{})
 		if minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
 			return err
 		}
-		there, statErr := u.client().StatObject(ctx, u.bucket, u.key, minio.StatObjectOptions{})
+
+		object, statErr := u.client().StatObject(ctx, u.bucket, u.key, minio.StatObjectOptions{})
 		switch {
-		case statErr == nil && there.UserMetadata[uploadKey] == own:
+		case statErr == nil && object.UserMetadata[uploadKey] == tag:
 			return nil
 		case statErr != nil && isTransient(statErr):
-			return statErr
+			return statErr // the outcome is still unknown, so retry
 		}
 		return err
 	})
 }
 
 // abort removes the uploaded parts, even if ctx is done.
-func (u *upload) abort(ctx context.Context, id string) {
+func (u *upload) abort(ctx context.Context, uploadID string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	if err := u.core.AbortMultipartUpload(ctx, u.bucket, u.key, id); minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
+
+	err := u.core.AbortMultipartUpload(ctx, u.bucket, u.key, uploadID)
+	if minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
 		u.leftover = err
 	}
 }
@@ -172,6 +209,7 @@ func (u *upload) retry(ctx context.Context, request func() error) error {
 	return u.retrier.retry(ctx, u.since, request)
 }
 
+// digest returns the value of the Content-MD5 header for u.body.
 func (u *upload) digest() string {
 	sum := md5.Sum(u.body.Bytes())
 	return base64.StdEncoding.EncodeToString(sum[:])

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/rowlock/rowlock/store"
@@ -14,6 +15,10 @@ import (
 	"github.com/rowlock/rowlock/store/scratch"
 	"github.com/rowlock/rowlock/task"
 )
+
+// A full backup contains a state file. A Source puts that file into a temporary data directory, and
+// opens it with package store as a member would. Source.Tasks then reads the tasks from the file
+// one at a time, without building the state machine in memory.
 
 // ErrKind means that the archive is a log archive, which contains no state.
 var ErrKind = errors.New("it is a log archive: tasks can only be extracted from a full backup")
@@ -29,9 +34,11 @@ type Options struct {
 
 // Source is a temporary copy of the state in a backup.
 type Source struct {
-	at      time.Time
-	dir     string
-	remove  func() error // removes dir
+	stateTime time.Time
+	dir       string       // the temporary data directory
+	remove    func() error // removes dir
+
+	// These fields are nil until open has set them.
 	store   *store.Store
 	view    *store.View
 	catalog *store.Catalog
@@ -39,16 +46,18 @@ type Source struct {
 
 // Open unpacks the state from an archive, and verifies the manifest's digests and every checksum of
 // the state file. The caller must close the Source to remove the copy.
-func Open(ctx context.Context, r *archive.Reader, o Options) (_ *Source, err error) {
-	if r.Manifest().Kind != archive.Full {
+func Open(ctx context.Context, backup *archive.Reader, options Options) (*Source, error) {
+	manifest := backup.Manifest()
+	if manifest.Kind != archive.Full {
 		return nil, ErrKind
 	}
-	temp, err := scratch.New(o.Dir, "extract")
+	temp, err := scratch.New(options.Dir, "extract")
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{dir: temp.Path(), remove: temp.Remove, at: r.Manifest().StateTime}
-	if err := r.Unpack(ctx, store.Dir(s.dir).State(), o.Progress); err != nil {
+
+	s := &Source{stateTime: manifest.StateTime, dir: temp.Path(), remove: temp.Remove}
+	if err := backup.Unpack(ctx, store.Dir(s.dir).State(), options.Progress); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s.open()
@@ -58,31 +67,39 @@ func Open(ctx context.Context, r *archive.Reader, o Options) (_ *Source, err err
 // caller still owns the file and is responsible for removing it, but must not use it until the
 // Source is closed.
 func OpenState(path string, at time.Time) (*Source, error) {
+	// The directory is next to the file, because a hard link cannot cross file systems.
 	dir, err := os.MkdirTemp(filepath.Dir(path), "extract-*")
 	if err != nil {
 		return nil, fmt.Errorf("create a temporary directory: %w", err)
 	}
-	s := &Source{dir: dir, remove: func() error { return os.RemoveAll(dir) }, at: at}
+
+	s := &Source{stateTime: at, dir: dir, remove: func() error { return os.RemoveAll(dir) }}
 	if err := os.Link(path, store.Dir(dir).State()); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s.open()
 }
 
-// open verifies the file and opens it.
+// open verifies the state file in s.dir and opens it. After an error, s is closed.
 func (s *Source) open() (_ *Source, err error) {
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.Close())
 		}
 	}()
+
 	if _, err := store.PrepareImage(store.Dir(s.dir).State()); err != nil {
 		return nil, fmt.Errorf("the state in the backup: %w", err)
 	}
 	if err := store.MarkOwned(s.dir); err != nil {
 		return nil, err
 	}
-	s.store, err = store.Open(store.Options{Dir: s.dir, Logger: slog.New(slog.DiscardHandler), Now: time.Now})
+
+	s.store, err = store.Open(store.Options{
+		Dir:    s.dir,
+		Logger: slog.New(slog.DiscardHandler),
+		Now:    time.Now,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +123,7 @@ func (s *Source) Close() error {
 }
 
 // StateTime returns the time of the state.
-func (s *Source) StateTime() time.Time { return s.at }
+func (s *Source) StateTime() time.Time { return s.stateTime }
 
 // Index returns the index of the last log entry that the state includes.
 func (s *Source) Index() uint64 { return s.view.Position().Index }
@@ -130,13 +147,15 @@ type Selection struct {
 // Tasks calls fn for each selected task, including its payload, and stops at the first error. It
 // visits live tasks by ID, and then each queue's finished tasks in the order in which they
 // finished. If sel.IDs is set, it uses that order instead, and returns the IDs that were not found.
-func (s *Source) Tasks(ctx context.Context, sel Selection, fn func(t *task.Task) error) (missing []task.ID, err error) {
-	take := func(t *task.Task) error {
+func (s *Source) Tasks(
+	ctx context.Context, sel Selection, fn func(t *task.Task) error,
+) (missing []task.ID, err error) {
+	visit := func(t *task.Task) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		yes, err := s.selects(&sel, t)
-		if !yes || err != nil {
+		selected, err := s.selects(&sel, t)
+		if err != nil || !selected {
 			return err
 		}
 		if err := s.catalog.Hydrate(t); err != nil {
@@ -144,55 +163,61 @@ func (s *Source) Tasks(ctx context.Context, sel Selection, fn func(t *task.Task)
 		}
 		return fn(t)
 	}
+
 	if sel.IDs != nil {
-		for _, id := range sel.IDs {
-			t, ok, err := s.catalog.Task(id)
-			if err != nil {
-				return missing, err
-			}
-			if !ok {
-				missing = append(missing, id)
-			} else if err := take(&t); err != nil {
-				return missing, err
-			}
-		}
-		return missing, nil
+		return s.lookUp(sel.IDs, visit)
 	}
-	if len(sel.States) == 0 {
-		return nil, s.catalog.Live(take)
-	}
-	if sel.wants(func(st task.State) bool { return !st.Finished() }) {
-		if err := s.catalog.Live(take); err != nil {
-			return nil, err
-		}
-	}
-	if sel.wants(task.State.Finished) {
-		return nil, s.catalog.Finished(take)
-	}
-	return nil, nil
+	return nil, s.scan(sel.States, visit)
 }
 
-// wants reports whether sort is true for any of the selected states.
-func (sel *Selection) wants(sort func(task.State) bool) bool {
-	for _, st := range sel.States {
-		if sort(st) {
-			return true
+// lookUp visits the tasks with the given IDs, and returns the IDs that were not found.
+func (s *Source) lookUp(
+	ids []task.ID, visit func(*task.Task) error,
+) (missing []task.ID, err error) {
+	for _, id := range ids {
+		t, found, err := s.catalog.Task(id)
+		if err != nil {
+			return missing, err
+		}
+		if !found {
+			missing = append(missing, id)
+			continue
+		}
+		if err := visit(&t); err != nil {
+			return missing, err
 		}
 	}
-	return false
+	return missing, nil
 }
 
+// scan visits all live tasks, all finished tasks, or both, depending on where tasks in the given
+// states can be. Without states, it visits the live tasks.
+func (s *Source) scan(states []task.State, visit func(*task.Task) error) error {
+	live := func(state task.State) bool { return !state.Finished() }
+	if len(states) == 0 || slices.ContainsFunc(states, live) {
+		if err := s.catalog.Live(visit); err != nil {
+			return err
+		}
+	}
+	if slices.ContainsFunc(states, task.State.Finished) {
+		return s.catalog.Finished(visit)
+	}
+	return nil
+}
+
+// selects reports whether sel selects a task. It reads the payload only if sel.Match needs it.
 func (s *Source) selects(sel *Selection, t *task.Task) (bool, error) {
-	state := len(sel.States) == 0
-	for _, st := range sel.States {
-		state = state || st == t.State
-	}
-	if !state || (sel.Queue != "" && sel.Queue != t.Queue) || (sel.Kind != "" && sel.Kind != t.Kind) {
+	switch {
+	case len(sel.States) > 0 && !slices.Contains(sel.States, t.State):
 		return false, nil
-	}
-	if sel.Match == nil {
+	case sel.Queue != "" && sel.Queue != t.Queue:
+		return false, nil
+	case sel.Kind != "" && sel.Kind != t.Kind:
+		return false, nil
+	case sel.Match == nil:
 		return true, nil
 	}
+
 	if sel.NeedsPayload {
 		if err := s.catalog.Hydrate(t); err != nil {
 			return false, err
