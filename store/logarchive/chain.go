@@ -12,6 +12,14 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
+// A Chain reads log archives one after another, as a replay needs them. The archives may overlap,
+// and the archiver may merge and remove them meanwhile (doc.go), so the chain chooses each archive
+// only when it needs it:
+//
+//  1. candidates lists the archives that contain the next entry.
+//  2. next reads and verifies the one that extends furthest, or another if that fails.
+//  3. join checks that it continues the entries read so far, and drops those that overlap.
+
 var (
 	// ErrGap means that entries are missing between two archives.
 	ErrGap = errors.New("entries of the log are missing")
@@ -28,8 +36,8 @@ var (
 type Chain struct {
 	bucket   bucket.Bucket
 	keys     archive.Keys
-	segments []Segment
-	at       Link
+	segments []Segment         // the timeline's log archives, as last listed
+	at       Link              // the end of the entries read so far
 	sums     map[uint64]uint64 // entry checksums of the last archive read, by index
 }
 
@@ -50,8 +58,11 @@ func (c *Chain) End() Link { return c.at }
 func (c *Chain) Next(ctx context.Context) (entries []Entry, m archive.Manifest, err error) {
 	err = retryIfMissing(func() error {
 		entries, m, err = c.next(ctx)
-		if errors.Is(err, ErrGap) && c.refresh(ctx) == nil { // a listing during a merge can miss both the old archives and the new one
-			entries, m, err = c.next(ctx)
+		if errors.Is(err, ErrGap) {
+			// A listing during a merge can miss both the old archives and the new one.
+			if listErr := c.refresh(ctx); listErr == nil {
+				entries, m, err = c.next(ctx)
+			}
 		}
 		if errors.Is(err, bucket.ErrNotFound) {
 			err = errors.Join(err, c.refresh(ctx))
@@ -64,38 +75,41 @@ func (c *Chain) Next(ctx context.Context) (entries []Entry, m archive.Manifest, 
 // refresh lists the archives again, because one may have been merged into a larger archive and
 // removed.
 func (c *Chain) refresh(ctx context.Context) error {
-	n := c.segments[0].archive
-	lines, err := List(ctx, c.bucket, n.ClusterID)
+	name := c.segments[0].archive // all segments have the same cluster and timeline
+	lines, err := List(ctx, c.bucket, name.ClusterID)
 	for i := range lines {
-		if lines[i].Timeline == n.Timeline {
+		if lines[i].Timeline == name.Timeline {
 			c.segments = lines[i].Segments
 		}
 	}
 	return err
 }
 
+// next is one attempt of Next, with the current listing.
 func (c *Chain) next(ctx context.Context) ([]Entry, archive.Manifest, error) {
 	candidates := c.candidates()
 	if len(candidates) == 0 {
 		return nil, archive.Manifest{}, c.end()
 	}
-	var damaged error
-	for _, s := range candidates {
-		m, entries, err := readSegment(ctx, c.bucket, s, c.keys)
+
+	var failures error
+	for _, segment := range candidates {
+		manifest, entries, err := readSegment(ctx, c.bucket, segment, c.keys)
 		if ctx.Err() != nil {
-			return nil, m, ctx.Err()
+			return nil, manifest, ctx.Err()
 		}
 		if err != nil { // another archive may have the same entries
-			damaged = errors.Join(damaged, err)
+			failures = errors.Join(failures, err)
 			continue
 		}
-		fresh, err := c.join(ctx, m, entries)
+
+		fresh, err := c.join(ctx, manifest, entries)
 		if err != nil {
-			return nil, m, fmt.Errorf("%s: %w", s.Name, err)
+			return nil, manifest, fmt.Errorf("%s: %w", segment.Name, err)
 		}
-		return fresh, m, nil
+		return fresh, manifest, nil
 	}
-	return nil, archive.Manifest{}, damaged
+	return nil, archive.Manifest{}, failures
 }
 
 // candidates returns the archives that contain the next entry, starting with the one that extends
@@ -106,16 +120,21 @@ func (c *Chain) candidates() (list []Segment) {
 			list = append(list, s)
 		}
 	}
-	slices.SortFunc(list, func(a, b Segment) int { return cmp.Or(cmp.Compare(b.Last, a.Last), cmp.Compare(b.First, a.First)) })
+	slices.SortFunc(list, func(a, b Segment) int {
+		return cmp.Or(cmp.Compare(b.Last, a.Last), cmp.Compare(b.First, a.First))
+	})
 	return list
 }
 
 // end returns the error for a chain that no archive continues: ErrGap if there are later archives,
 // and otherwise io.EOF.
 func (c *Chain) end() error {
-	var next uint64
+	var next uint64 // the first archived index after the chain, or 0
 	for _, s := range c.segments {
-		if s.First > c.at.Index && (next == 0 || s.First < next) {
+		if s.First <= c.at.Index {
+			continue
+		}
+		if next == 0 || s.First < next {
 			next = s.First
 		}
 	}
@@ -133,17 +152,16 @@ func (c *Chain) join(ctx context.Context, m archive.Manifest, entries []Entry) (
 			return nil, err
 		}
 	}
+
 	fresh := entries
-	for _, e := range entries {
-		if e.Index > c.at.Index {
-			break
+	for len(fresh) > 0 && fresh[0].Index <= c.at.Index {
+		if c.contradicts(fresh[0]) {
+			return nil, fmt.Errorf("%w: entry %d differs from the previous archive",
+				ErrDiverged, fresh[0].Index)
 		}
 		fresh = fresh[1:]
-		known, ok := c.sums[e.Index]
-		if (ok && known != sum(e)) || (e.Index == c.at.Index && c.at.Term != 0 && e.Term != c.at.Term) {
-			return nil, fmt.Errorf("%w: entry %d differs from the previous archive", ErrDiverged, e.Index)
-		}
 	}
+
 	c.sums = make(map[uint64]uint64, len(entries))
 	for _, e := range entries {
 		c.sums[e.Index] = sum(e)
@@ -155,21 +173,39 @@ func (c *Chain) join(ctx context.Context, m archive.Manifest, entries []Entry) (
 	return fresh, nil
 }
 
+// contradicts reports whether an entry that the chain has already passed differs from what the
+// chain knows: the entries of the previous archive, and the term at its end.
+func (c *Chain) contradicts(e Entry) bool {
+	if known, ok := c.sums[e.Index]; ok && known != sum(e) {
+		return true
+	}
+	return e.Index == c.at.Index && c.at.Term != 0 && e.Term != c.at.Term
+}
+
 // checkPredecessor checks that the predecessor named in m matches the end of the chain.
 func (c *Chain) checkPredecessor(ctx context.Context, m archive.Manifest) error {
-	if c.at.Term != 0 && m.PrevTerm != 0 && m.PrevTerm != c.at.Term {
-		return fmt.Errorf("%w: it follows an entry %d of term %d, not of term %d", ErrDiverged, m.PrevIndex, m.PrevTerm, c.at.Term)
+	termsKnown := c.at.Term != 0 && m.PrevTerm != 0
+	if termsKnown && m.PrevTerm != c.at.Term {
+		return fmt.Errorf("%w: it follows an entry %d of term %d, not of term %d",
+			ErrDiverged, m.PrevIndex, m.PrevTerm, c.at.Term)
 	}
-	if m.PrevSHA256 == "" || c.at.SHA256 == "" || m.PrevSHA256 == c.at.SHA256 {
+
+	digestsKnown := m.PrevSHA256 != "" && c.at.SHA256 != "" // empty after a full backup
+	if !digestsKnown || m.PrevSHA256 == c.at.SHA256 {
 		return nil
 	}
-	for _, s := range c.segments { // another archive may end with the same entry
-		if s.Last != m.PrevIndex {
+
+	// The predecessor may be another archive that ends with the same entry.
+	for _, segment := range c.segments {
+		if segment.Last != m.PrevIndex {
 			continue
 		}
-		if before, err := ReadManifest(ctx, c.bucket, s.Name, c.keys); err == nil && before.Body.PlainSHA256 == m.PrevSHA256 {
+		other, err := ReadManifest(ctx, c.bucket, segment.Name, c.keys)
+		if err == nil && other.Body.PlainSHA256 == m.PrevSHA256 {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: it follows an archive with the digest %.12s…, which is not the previous archive", ErrDiverged, m.PrevSHA256)
+	return fmt.Errorf(
+		"%w: it follows an archive with the digest %.12s…, which is not the previous archive",
+		ErrDiverged, m.PrevSHA256)
 }

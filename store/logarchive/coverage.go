@@ -9,6 +9,16 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
+// This file works out which points in a cluster's history can be restored from a destination. A
+// restore needs a full backup and every log entry from there to the point, so the archives of a
+// timeline (list.go) fall into spans:
+//
+//	full backups   F       F              F
+//	log archives    [---][---][--]         [---][--]
+//	spans          |-------------| missing|--------|
+//
+// The indexes come from the object names, and the times from the manifests.
+
 // Point is a point in the state's history.
 type Point struct {
 	Index uint64    `json:"index"`
@@ -52,7 +62,9 @@ type Span struct {
 // reads only the manifests at both ends of each span, so only a replay can show that every archive
 // is intact. It returns archive.ErrSignature if a timeline ends with a log archive that lacks the
 // required signature.
-func Spans(ctx context.Context, b bucket.Bucket, cluster string, keys archive.Keys) (spans []Span, err error) {
+func Spans(
+	ctx context.Context, b bucket.Bucket, cluster string, keys archive.Keys,
+) (spans []Span, err error) {
 	err = retryIfMissing(func() error {
 		spans, err = spansOf(ctx, b, cluster, keys)
 		return err
@@ -60,11 +72,15 @@ func Spans(ctx context.Context, b bucket.Bucket, cluster string, keys archive.Ke
 	return spans, err
 }
 
-func spansOf(ctx context.Context, b bucket.Bucket, cluster string, keys archive.Keys) ([]Span, error) {
+// spansOf is one attempt of Spans.
+func spansOf(
+	ctx context.Context, b bucket.Bucket, cluster string, keys archive.Keys,
+) ([]Span, error) {
 	lines, err := List(ctx, b, cluster)
 	if err != nil {
 		return nil, err
 	}
+
 	var spans []Span
 	for i := range lines {
 		more, err := lines[i].spans(ctx, b, keys)
@@ -76,86 +92,119 @@ func spansOf(ctx context.Context, b bucket.Bucket, cluster string, keys archive.
 	return spans, nil
 }
 
-func (l *Line) spans(ctx context.Context, b bucket.Bucket, keys archive.Keys) (spans []Span, err error) {
+// spans returns the spans of one timeline, sorted by index.
+func (l *Line) spans(ctx context.Context, b bucket.Bucket, keys archive.Keys) ([]Span, error) {
 	sound, spoilt, err := l.Sound(ctx, b, keys)
 	if err != nil {
 		return nil, err
 	}
-	l = &sound
-	for i := 0; i < len(l.Fulls); {
-		first := l.Fulls[i]
-		s := Span{ClusterID: l.ClusterID, Timeline: l.Timeline, From: Point{Index: first.Index}}
-		if n := len(spans); n > 0 {
-			s.Missing = s.From.Index - spans[n-1].To.Index
-		}
-		if _, err := ReadManifest(ctx, b, first.Name, keys); Unusable(err) { // the span starts at the next full backup instead
-			s.To = s.From
-			s.Fulls = 1
-			s.Bytes = first.Size
-			s.Problem = err.Error()
-			spans = append(spans, s)
-			i++
-			continue
-		}
-		reach, end := l.Reach(first.Index)
-		last := first.Name
-		if end != nil {
-			last = end.Name
-		}
-		for ; i < len(l.Fulls) && l.Fulls[i].Index <= reach; i++ {
-			s.Fulls++
-			s.Bytes += l.Fulls[i].Size
-		}
-		for _, g := range l.Segments {
-			if g.Last > first.Index && g.Last <= reach {
-				s.Logs++
-				s.Bytes += g.Size
-			}
-		}
-		s.To.Index = reach
-		for _, lost := range spoilt {
-			if lost.First <= reach+1 && lost.Last > reach {
-				s.Problem = "nothing after it: " + lost.Err.Error()
-			}
-		}
-		if err := s.readTimes(ctx, b, first.Name, last, keys); err != nil {
+
+	var spans []Span
+	for fulls := sound.Fulls; len(fulls) > 0; {
+		span, err := sound.firstSpan(ctx, b, fulls, spoilt, keys)
+		if err != nil {
 			return nil, err
 		}
-		spans = append(spans, s)
-	}
-	for _, lost := range spoilt {
-		if last := &spans[len(spans)-1]; errors.Is(lost.Err, archive.ErrSignature) {
-			if lost.Last > last.To.Index || last.To.Time.IsZero() {
-				return nil, lost.Err
-			}
-			last.Foreign = lost.Err
+		if len(spans) > 0 {
+			span.Missing = span.From.Index - spans[len(spans)-1].To.Index
 		}
+		spans = append(spans, span)
+		fulls = fulls[span.Fulls:]
+	}
+
+	// A log archive with the wrong signature is tolerated only if the last span ends after it.
+	for _, skipped := range spoilt {
+		if !errors.Is(skipped.Err, archive.ErrSignature) {
+			continue
+		}
+		last := &spans[len(spans)-1]
+		if skipped.Last > last.To.Index || last.To.Time.IsZero() {
+			return nil, skipped.Err
+		}
+		last.Foreign = skipped.Err
 	}
 	return spans, nil
 }
 
+// firstSpan returns the span that starts at fulls[0]. It includes the first Span.Fulls of those
+// backups, and at least one. spoilt lists the log archives that Sound has removed from l.
+func (l *Line) firstSpan(
+	ctx context.Context, b bucket.Bucket, fulls []Full, spoilt []Spoilt, keys archive.Keys,
+) (Span, error) {
+	first := fulls[0]
+	span := Span{ClusterID: l.ClusterID, Timeline: l.Timeline, From: Point{Index: first.Index}}
+	if _, err := ReadManifest(ctx, b, first.Name, keys); Unusable(err) {
+		// Report the backup on its own. The next span starts at the next full backup.
+		span.To = span.From
+		span.Fulls = 1
+		span.Bytes = first.Size
+		span.Problem = err.Error()
+		return span, nil
+	}
+
+	reach, end := l.Reach(first.Index)
+	span.To.Index = reach
+	span.countArchives(fulls, l.Segments)
+	for _, skipped := range spoilt {
+		if hasNextEntry := skipped.First <= reach+1 && skipped.Last > reach; hasNextEntry {
+			span.Problem = "nothing after it: " + skipped.Err.Error()
+		}
+	}
+
+	lastName := first.Name
+	if end != nil {
+		lastName = end.Name
+	}
+	err := span.readTimes(ctx, b, first.Name, lastName, keys)
+	return span, err
+}
+
+// countArchives adds up the archives within the span. fulls is sorted, and starts with the span's
+// first backup.
+func (s *Span) countArchives(fulls []Full, segments []Segment) {
+	for _, full := range fulls {
+		if full.Index > s.To.Index {
+			break
+		}
+		s.Fulls++
+		s.Bytes += full.Size
+	}
+	for _, segment := range segments {
+		if segment.Last > s.From.Index && segment.Last <= s.To.Index {
+			s.Logs++
+			s.Bytes += segment.Size
+		}
+	}
+}
+
 // readTimes sets the times of both ends of s from the manifests of the archives first and last.
-func (s *Span) readTimes(ctx context.Context, b bucket.Bucket, first, last string, keys archive.Keys) error {
-	from, err1 := ReadManifest(ctx, b, first, keys)
-	to, err2 := ReadManifest(ctx, b, last, keys)
+func (s *Span) readTimes(
+	ctx context.Context, b bucket.Bucket, first, last string, keys archive.Keys,
+) error {
+	from, fromErr := ReadManifest(ctx, b, first, keys)
+	to, toErr := ReadManifest(ctx, b, last, keys)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if err := errors.Join(err1, err2); errors.Is(err, bucket.ErrNotFound) {
-		return err
-	} else if err != nil {
+	err := errors.Join(fromErr, toErr)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return err // the listing is out of date; see retryIfMissing
+	}
+
+	if fromErr == nil {
+		s.From.Time = from.Moment()
+	}
+	if err != nil {
 		s.Problem = err.Error()
-		if err1 == nil {
-			s.From.Time = from.Moment()
-		}
 		return nil
 	}
-	s.From.Time = from.Moment()
 	s.To.Time = to.Moment()
 	if to.Rewound > s.From.Index {
 		s.Rewound = to.Rewound
 	}
-	if !s.To.Time.IsZero() && s.To.Time.Before(s.From.Time) { // the clocks of the cluster and of the first backup's creator can differ
+
+	// The clocks of the cluster and of the first backup's creator can differ.
+	if !s.To.Time.IsZero() && s.To.Time.Before(s.From.Time) {
 		s.From.Time = s.To.Time
 	}
 	return nil

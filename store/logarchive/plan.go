@@ -12,6 +12,13 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
+// A restore to a point in time needs a full backup and the log archives from there to that point,
+// the target. MakePlan searches the timelines (list.go) from the newest to the oldest, and the full
+// backups of each in the same order. It takes the first backup that can be read and is not after
+// the target. The plan fails if the span of that backup (coverage.go) ends before the target.
+//
+// Planning reads only names and manifests. A Chain (chain.go) reads the archives of a plan.
+
 // Target is the point to restore. The zero value means the latest point that the archives cover.
 type Target struct {
 	// Index selects the state directly after this log entry.
@@ -60,14 +67,17 @@ var ErrNotCovered = errors.New("not covered")
 //
 // It returns ErrNotCovered if the target is before the first full backup, after the last log
 // archive, or in a gap. The message lists the ranges that are covered.
-func MakePlan(ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys) (p Plan, err error) {
+func MakePlan(
+	ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys,
+) (plan Plan, err error) {
 	err = retryIfMissing(func() error {
-		p, err = makePlan(ctx, b, r, keys)
+		plan, err = makePlan(ctx, b, r, keys)
 		return err
 	})
-	return p, err
+	return plan, err
 }
 
+// makePlan is one attempt of MakePlan.
 func makePlan(ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys) (Plan, error) {
 	if r.Target.Index != 0 && !r.Target.Time.IsZero() {
 		return Plan{}, errors.New("a target has an index or a time, not both")
@@ -76,47 +86,64 @@ func makePlan(ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys
 	if err != nil {
 		return Plan{}, err
 	}
-	var unread error
-	for i := len(lines) - 1; i >= 0; i-- {
-		p, ok, err := lines[i].plan(ctx, b, r.Target, keys)
-		if ok {
-			p.Skipped = errors.Join(unread, p.Skipped)
-			return p, err
+
+	var unread error // why full backups of later timelines could not be read
+	for _, line := range slices.Backward(lines) {
+		plan, decided, err := line.plan(ctx, b, r.Target, keys)
+		if decided {
+			plan.Skipped = errors.Join(unread, plan.Skipped)
+			return plan, err
 		}
 		unread = errors.Join(unread, err)
 	}
+
+	// No backup is early enough. Say what can be restored instead.
 	spans, err := Spans(ctx, b, lines[0].ClusterID, keys)
 	if err != nil {
 		return Plan{}, err
 	}
 	if unread != nil {
-		return Plan{}, fmt.Errorf("%w: no usable full backup precedes %s: %w; %s covers %s", ErrNotCovered, r.Target, unread, b, describe(spans))
+		return Plan{}, fmt.Errorf("%w: no usable full backup precedes %s: %w; %s covers %s",
+			ErrNotCovered, r.Target, unread, b, describe(spans))
 	}
-	return Plan{}, fmt.Errorf("%w: %s is before the first full backup at %s, which covers %s", ErrNotCovered, r.Target, b, describe(spans))
+	return Plan{}, fmt.Errorf("%w: %s is before the first full backup at %s, which covers %s",
+		ErrNotCovered, r.Target, b, describe(spans))
 }
 
 // Earlier returns a plan that reaches the same state from an earlier full backup, for use if p's
 // backup turns out to be damaged. It returns ErrNotCovered if there is no such backup, or if the
 // log after it has a gap.
-func (p *Plan) Earlier(ctx context.Context, b bucket.Bucket, keys archive.Keys) (earlier Plan, err error) {
+func (p *Plan) Earlier(
+	ctx context.Context, b bucket.Bucket, keys archive.Keys,
+) (earlier Plan, err error) {
+	sameTimeline := Request{ClusterID: p.Full.ClusterID, Timeline: p.Full.Timeline}
 	err = retryIfMissing(func() error {
-		lines, err := Request{ClusterID: p.Full.ClusterID, Timeline: p.Full.Timeline}.Lines(ctx, b)
+		lines, err := sameTimeline.Lines(ctx, b)
 		if err != nil {
 			return err
 		}
-		var found bool
-		l := &lines[0]
-		l.Fulls = slices.DeleteFunc(l.Fulls, func(f Full) bool { return f.Index >= p.Full.Index })
-		if earlier, found, err = l.plan(ctx, b, p.Target, keys); found && err != nil {
-			return err
-		}
-		if !found || earlier.Covers.To.Index < p.Full.Index {
-			return errors.Join(fmt.Errorf("%w: no earlier backup and its log lead to the same state", ErrNotCovered), err)
-		}
-		earlier.Skipped = errors.Join(p.Skipped, earlier.Skipped)
-		return nil
+		earlier, err = p.earlierIn(ctx, b, lines[0], keys)
+		return err
 	})
 	return earlier, err
+}
+
+// earlierIn is one attempt of Earlier, with a listing of p's timeline, which it modifies.
+func (p *Plan) earlierIn(
+	ctx context.Context, b bucket.Bucket, line Line, keys archive.Keys,
+) (Plan, error) {
+	line.Fulls = slices.DeleteFunc(line.Fulls, func(f Full) bool { return f.Index >= p.Full.Index })
+	earlier, decided, err := line.plan(ctx, b, p.Target, keys)
+	if decided && err != nil {
+		return earlier, err
+	}
+	if !decided || earlier.Covers.To.Index < p.Full.Index {
+		none := fmt.Errorf("%w: no earlier backup and its log lead to the same state", ErrNotCovered)
+		return earlier, errors.Join(none, err)
+	}
+
+	earlier.Skipped = errors.Join(p.Skipped, earlier.Skipped)
+	return earlier, nil
 }
 
 // Lines returns the timelines that match r and have a full backup, oldest first. It returns
@@ -126,36 +153,43 @@ func (r Request) Lines(ctx context.Context, b bucket.Bucket) ([]Line, error) {
 	if err != nil {
 		return nil, err
 	}
-	lines = slices.DeleteFunc(lines, func(l Line) bool {
-		return len(l.Fulls) == 0 || (r.Timeline != "" && l.Timeline != r.Timeline)
+	lines = slices.DeleteFunc(lines, func(line Line) bool {
+		otherTimeline := r.Timeline != "" && line.Timeline != r.Timeline
+		return otherTimeline || len(line.Fulls) == 0
 	})
+
 	var clusters []string
-	for _, l := range lines {
-		if !slices.Contains(clusters, l.ClusterID) {
-			clusters = append(clusters, l.ClusterID)
+	for _, line := range lines {
+		if !slices.Contains(clusters, line.ClusterID) {
+			clusters = append(clusters, line.ClusterID)
 		}
 	}
 	switch {
 	case len(clusters) == 0 && r.Timeline != "":
-		return nil, fmt.Errorf("%w: there is no full backup of timeline %s at %s", ErrNotCovered, r.Timeline, b)
+		return nil, fmt.Errorf("%w: there is no full backup of timeline %s at %s",
+			ErrNotCovered, r.Timeline, b)
 	case len(clusters) == 0:
 		return nil, fmt.Errorf("%w: there is no full backup at %s", ErrNotCovered, b)
 	case len(clusters) > 1:
-		return nil, fmt.Errorf("%s has backups of %d clusters (%s): select one with --cluster-id; 'rowlock backup coverage' shows the period that each covers", b, len(clusters), strings.Join(clusters, ", "))
+		return nil, fmt.Errorf(
+			"%s has backups of %d clusters (%s): select one with --cluster-id; 'rowlock backup coverage' shows the period that each covers",
+			b, len(clusters), strings.Join(clusters, ", "))
 	}
 	return lines, nil
 }
 
-// plan makes a plan within one timeline. It reports false if no usable full backup is early enough,
-// and then err describes any backups that could not be read.
-func (l *Line) plan(ctx context.Context, b bucket.Bucket, t Target, keys archive.Keys) (p Plan, ok bool, err error) {
+// plan makes a plan within one timeline. If decided is true, the search is over, and its result is
+// the plan or err. Otherwise no usable full backup is early enough, and err describes any backups
+// that could not be read.
+func (l *Line) plan(
+	ctx context.Context, b bucket.Bucket, target Target, keys archive.Keys,
+) (_ Plan, decided bool, err error) {
 	var unread error
-	for i := len(l.Fulls) - 1; i >= 0; i-- {
-		f := l.Fulls[i]
-		if t.Index != 0 && f.Index > t.Index {
+	for _, full := range slices.Backward(l.Fulls) {
+		if target.Index != 0 && full.Index > target.Index {
 			continue
 		}
-		m, err := ReadManifest(ctx, b, f.Name, keys)
+		manifest, err := ReadManifest(ctx, b, full.Name, keys)
 		if ctx.Err() != nil {
 			return Plan{}, true, ctx.Err()
 		}
@@ -163,20 +197,30 @@ func (l *Line) plan(ctx context.Context, b bucket.Bucket, t Target, keys archive
 			unread = errors.Join(unread, err)
 			continue
 		}
-		if !t.Time.IsZero() && m.Moment().After(t.Time) {
-			if begin, err := l.begin(ctx, b, f, m, keys); err != nil {
+
+		if !target.Time.IsZero() && manifest.Moment().After(target.Time) {
+			begin, err := l.begin(ctx, b, full, manifest, keys)
+			if err != nil {
 				return Plan{}, true, err
-			} else if begin.IsZero() || begin.After(t.Time) {
+			}
+			if begin.IsZero() || begin.After(target.Time) {
 				continue
 			}
 		}
+
 		sound, _, err := l.Sound(ctx, b, keys)
 		if err != nil {
 			return Plan{}, true, err
 		}
-		p := Plan{Full: f, Manifest: m, Segments: sound.Behind(f.Index), Target: t, Skipped: unread}
-		err = p.check(ctx, b, l, keys)
-		return p, true, err
+		plan := Plan{
+			Full:     full,
+			Manifest: manifest,
+			Segments: sound.Behind(full.Index),
+			Target:   target,
+			Skipped:  unread,
+		}
+		err = plan.check(ctx, b, l, keys)
+		return plan, true, err
 	}
 	return Plan{}, false, unread
 }
@@ -184,42 +228,57 @@ func (l *Line) plan(ctx context.Context, b bucket.Bucket, t Target, keys archive
 // begin returns the first time that a full backup without a state time covers, consistently with
 // Spans. Such a backup has only its creator's clock, which may be later than the times of the
 // entries after it. begin returns the zero time if the backup has a state time.
-func (l *Line) begin(ctx context.Context, b bucket.Bucket, f Full, m archive.Manifest, keys archive.Keys) (time.Time, error) {
-	if m.StateTime.UnixMicro() > 0 {
+func (l *Line) begin(
+	ctx context.Context, b bucket.Bucket, full Full, manifest archive.Manifest, keys archive.Keys,
+) (time.Time, error) {
+	if manifest.StateTime.UnixMicro() > 0 {
 		return time.Time{}, nil
 	}
+
 	spans, err := l.spans(ctx, b, keys)
-	for _, s := range spans {
-		if s.From.Index == f.Index {
-			return s.From.Time, err
+	if err != nil {
+		return time.Time{}, err
+	}
+	for _, span := range spans {
+		if span.From.Index == full.Index {
+			return span.From.Time, nil
 		}
 	}
-	return time.Time{}, err
+	return time.Time{}, nil
 }
 
 // check sets p.Covers, and returns an error unless the log archives reach the target.
-func (p *Plan) check(ctx context.Context, b bucket.Bucket, l *Line, keys archive.Keys) error {
-	spans, err := l.spans(ctx, b, keys)
+func (p *Plan) check(ctx context.Context, b bucket.Bucket, line *Line, keys archive.Keys) error {
+	spans, err := line.spans(ctx, b, keys)
 	if err != nil {
 		return err
 	}
-	for _, s := range spans {
-		if s.From.Index <= p.Full.Index && p.Full.Index <= s.To.Index {
-			p.Covers = s
+	for _, span := range spans {
+		if span.From.Index <= p.Full.Index && p.Full.Index <= span.To.Index {
+			p.Covers = span
 		}
 	}
-	t := p.Target
-	switch {
-	case t.Index > p.Covers.To.Index:
-	case !t.Time.IsZero() && p.Covers.To.Time.IsZero():
-		return errors.New(p.Covers.Problem)
-	case t == (Target{}) && p.Covers.Problem != "":
-		return fmt.Errorf("%w: the latest changes at %s cannot be restored, %s: --to-index %d is the last restorable point", ErrNotCovered, b, p.Covers.Problem, p.Covers.To.Index)
-	case !t.Time.IsZero() && t.Time.After(p.Covers.To.Time):
-	default:
-		return nil
+
+	target := p.Target
+	end := p.Covers.To
+	byTime := !target.Time.IsZero()
+	notReached := func() error {
+		return fmt.Errorf("%w: the archives at %s don't reach %s: they cover %s",
+			ErrNotCovered, b, target, describe(spans))
 	}
-	return fmt.Errorf("%w: the archives at %s don't reach %s: they cover %s", ErrNotCovered, b, t, describe(spans))
+	switch {
+	case target.Index > end.Index:
+		return notReached()
+	case byTime && end.Time.IsZero(): // the problem says why the time is unknown
+		return errors.New(p.Covers.Problem)
+	case byTime && target.Time.After(end.Time):
+		return notReached()
+	case target == (Target{}) && p.Covers.Problem != "":
+		return fmt.Errorf(
+			"%w: the latest changes at %s cannot be restored, %s: --to-index %d is the last restorable point",
+			ErrNotCovered, b, p.Covers.Problem, end.Index)
+	}
+	return nil
 }
 
 // describe formats spans for an error message.

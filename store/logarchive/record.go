@@ -14,16 +14,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// The body of a log archive is a sequence of records, one for each entry:
+//
+//	index (8) | term (8) | type (1) | size of the data (4) | data | CRC-32C of all of that (4)
+//
+// The numbers in parentheses are sizes in bytes, and integers are big-endian. The fields before the
+// data are the record's head.
+
 // Entry is an entry of the Raft log.
 type Entry struct {
-	Index, Term uint64
-	Type        raft.LogType
-	Data        []byte
+	Index uint64
+	Term  uint64
+	Type  raft.LogType
+	Data  []byte
 }
 
 const (
+	// The sizes in bytes of a record's head and checksum.
 	recordHead = 8 + 8 + 1 + 4
 	recordCRC  = 4
+
 	// maxData is the size limit of an entry's data in bytes. Real entries are much smaller.
 	maxData = 16 << 20
 )
@@ -60,21 +70,30 @@ func (r *recordReader) next() (Entry, error) {
 	if err != nil {
 		return Entry{}, readError("a record header", err)
 	}
-	e := Entry{Index: binary.BigEndian.Uint64(head[:]), Term: binary.BigEndian.Uint64(head[8:]), Type: raft.LogType(head[16])}
-	size := binary.BigEndian.Uint32(head[17:])
-	if size > maxData {
-		return Entry{}, fmt.Errorf("%w: entry %d claims %d bytes", ErrCorrupt, e.Index, size)
+
+	entry := Entry{
+		Index: binary.BigEndian.Uint64(head[0:8]),
+		Term:  binary.BigEndian.Uint64(head[8:16]),
+		Type:  raft.LogType(head[16]),
 	}
+	size := binary.BigEndian.Uint32(head[17:21])
+	if size > maxData { // the size is not verified yet, so it must not cause a huge allocation
+		return Entry{}, fmt.Errorf("%w: entry %d claims %d bytes", ErrCorrupt, entry.Index, size)
+	}
+
 	rest := make([]byte, size+recordCRC)
 	if _, err := io.ReadFull(r.r, rest); err != nil {
-		return Entry{}, readError(fmt.Sprintf("entry %d", e.Index), err)
+		return Entry{}, readError(fmt.Sprintf("entry %d", entry.Index), err)
 	}
-	e.Data = rest[:size:size]
-	sum := crc32.Update(crc32.Checksum(head[:], castagnoli), castagnoli, e.Data)
-	if sum != binary.BigEndian.Uint32(rest[size:]) {
-		return Entry{}, fmt.Errorf("%w: the checksum of entry %d doesn't match", ErrCorrupt, e.Index)
+	entry.Data = rest[:size:size]
+
+	checksum := crc32.Checksum(head[:], castagnoli)
+	checksum = crc32.Update(checksum, castagnoli, entry.Data)
+	if checksum != binary.BigEndian.Uint32(rest[size:]) {
+		return Entry{}, fmt.Errorf("%w: the checksum of entry %d doesn't match",
+			ErrCorrupt, entry.Index)
 	}
-	return e, nil
+	return entry, nil
 }
 
 // readError returns ErrCorrupt if err means that the body ended early, and a read error otherwise.
@@ -87,8 +106,8 @@ func readError(what string, err error) error {
 
 // digest computes the Body.PlainSHA256 that an archive of exactly the added entries would have.
 type digest struct {
-	hash    hash.Hash
-	scratch []byte
+	hash    hash.Hash // nil until the first entry is added
+	scratch []byte    // reused for each record
 }
 
 // add adds the next entry.

@@ -26,70 +26,106 @@ type Verified struct {
 //
 // ErrCorrupt, ErrDiverged and the errors of package archive mean that the archive cannot be
 // trusted. Other errors are read errors.
-func Verify(ctx context.Context, b bucket.Bucket, name string, keys archive.Keys) (v Verified, err error) {
-	m, err := ReadManifest(ctx, b, name, keys)
+func Verify(
+	ctx context.Context, b bucket.Bucket, name string, keys archive.Keys,
+) (Verified, error) {
+	manifest, err := ReadManifest(ctx, b, name, keys)
 	if err != nil {
-		return v, err
+		return Verified{}, err
 	}
-	n, ok := archive.ParseName(name)
+	parsedName, ok := archive.ParseName(name)
 	if !ok { // a renamed copy
-		n = m.Name()
+		parsedName = manifest.Name()
 	}
-	m, entries, err := readSegment(ctx, b, Segment{Name: name, archive: n}, keys)
+
+	manifest, entries, err := readSegment(ctx, b, Segment{Name: name, archive: parsedName}, keys)
 	if err != nil {
-		return v, err
+		return Verified{}, err
 	}
-	for _, e := range entries {
-		if e.Type != raft.LogCommand {
+	if err := checkDecodable(name, entries); err != nil {
+		return Verified{}, err
+	}
+
+	verified := Verified{Manifest: manifest}
+	verified.Before, err = findPredecessor(ctx, b, manifest, keys)
+	if err != nil {
+		return verified, fmt.Errorf("%s: %w", name, err)
+	}
+	return verified, nil
+}
+
+// checkDecodable returns ErrCorrupt if a command entry of the named archive cannot be decoded.
+func checkDecodable(name string, entries []Entry) error {
+	for _, entry := range entries {
+		if entry.Type != raft.LogCommand {
 			continue
 		}
-		if _, _, err := task.ReadEntry(e.Data); err != nil {
-			return v, fmt.Errorf("%s: %w: entry %d can't be decoded: %w", name, ErrCorrupt, e.Index, err)
+		if _, _, err := task.ReadEntry(entry.Data); err != nil {
+			return fmt.Errorf("%s: %w: entry %d can't be decoded: %w",
+				name, ErrCorrupt, entry.Index, err)
 		}
 	}
-	v.Manifest = m
-	if v.Before, err = findPredecessor(ctx, b, m, keys); err != nil {
-		return v, fmt.Errorf("%s: %w", name, err)
-	}
-	return v, nil
+	return nil
 }
 
 // findPredecessor returns the name of the archive that m follows, or "" if the destination does not
-// have it.
-func findPredecessor(ctx context.Context, b bucket.Bucket, m archive.Manifest, keys archive.Keys) (string, error) {
+// have it. Several archives can end at the same index, and one match is enough. If none matches,
+// the error describes those that are damaged or differ.
+func findPredecessor(
+	ctx context.Context, b bucket.Bucket, m archive.Manifest, keys archive.Keys,
+) (string, error) {
 	lines, err := List(ctx, b, m.ClusterID)
 	if err != nil {
 		return "", err
 	}
-	var names []string
-	for _, l := range lines {
-		if l.Timeline != m.Timeline {
+
+	var problems error
+	for _, name := range possiblePredecessors(lines, m) {
+		candidate, err := ReadManifest(ctx, b, name, keys)
+		switch {
+		case errors.Is(err, bucket.ErrNotFound):
+			// It has been merged into a larger archive since the listing.
+		case errors.Is(err, bucket.ErrUnreadable):
+			// This says nothing about the archive that follows it.
+		case err != nil:
+			problems = errors.Join(problems, err)
+		case isPredecessor(candidate, m):
+			return name, nil
+		default:
+			problems = errors.Join(problems, fmt.Errorf(
+				"%w: %s ends where it begins, but is not the archive that it was written after",
+				ErrDiverged, name))
+		}
+	}
+	return "", problems
+}
+
+// possiblePredecessors returns the names of the archives that end where m begins, and are of the
+// kind that m follows.
+func possiblePredecessors(lines []Line, m archive.Manifest) (names []string) {
+	followsFull := m.PrevSHA256 == ""
+	for _, line := range lines {
+		if line.Timeline != m.Timeline {
 			continue
 		}
-		for _, s := range l.Segments {
-			if m.PrevSHA256 != "" && s.Last == m.PrevIndex {
-				names = append(names, s.Name)
+		for _, segment := range line.Segments {
+			if !followsFull && segment.Last == m.PrevIndex {
+				names = append(names, segment.Name)
 			}
 		}
-		for _, f := range l.Fulls {
-			if m.PrevSHA256 == "" && f.Index == m.PrevIndex {
-				names = append(names, f.Name)
+		for _, full := range line.Fulls {
+			if followsFull && full.Index == m.PrevIndex {
+				names = append(names, full.Name)
 			}
 		}
 	}
-	var other error
-	for _, name := range names {
-		p, err := ReadManifest(ctx, b, name, keys)
-		switch {
-		case errors.Is(err, bucket.ErrNotFound): // merged into a larger archive since the listing
-		case errors.Is(err, bucket.ErrUnreadable): // this says nothing about the archive that follows it
-		case err != nil:
-			other = errors.Join(other, err)
-		case (m.PrevTerm != 0 && p.Term != m.PrevTerm) || (m.PrevSHA256 != "" && p.Body.PlainSHA256 != m.PrevSHA256):
-			other = errors.Join(other, fmt.Errorf("%w: %s ends where it begins, but is not the archive that it was written after", ErrDiverged, name))
-		default:
-			return name, nil
-		}
-	}
-	return "", other
+	return names
+}
+
+// isPredecessor reports whether candidate has the term and the digest that m records for its
+// predecessor, as far as m records them.
+func isPredecessor(candidate, m archive.Manifest) bool {
+	termMatches := m.PrevTerm == 0 || candidate.Term == m.PrevTerm
+	digestMatches := m.PrevSHA256 == "" || candidate.Body.PlainSHA256 == m.PrevSHA256
+	return termMatches && digestMatches
 }
