@@ -7,30 +7,41 @@ import (
 	"slices"
 )
 
+// The output of a deleted task normally stays on disk until its segment is removed. Sweep erases it
+// sooner. It overwrites each record in place with a record of zeros of the same size, so that no
+// other record moves, and sets the size in its index entry to 0 (segment.go has the layout).
+//
+// Sweep does not hold the store's lock while it asks which tasks are gone. A segment can be removed
+// meanwhile, so each step first checks that the store still has it.
+
 // sweepPart is the number of tasks that Sweep checks at a time.
 const sweepPart = 256
 
 // Sweep overwrites the output of tasks that no longer exist. gone returns the subset of the given
 // tasks that no longer exist.
-func (s *Store) Sweep(ctx context.Context, gone func(ctx context.Context, tasks []uint64) ([]uint64, error)) error {
+func (s *Store) Sweep(
+	ctx context.Context, gone func(ctx context.Context, tasks []uint64) ([]uint64, error),
+) error {
 	s.mu.RLock()
 	all := slices.Clone(s.segments)
 	s.mu.RUnlock()
+
 	for _, segment := range all {
 		tasks, err := s.tasks(segment)
 		if err != nil {
 			return err
 		}
 		for part := range slices.Chunk(tasks, sweepPart) {
-			erased, err := gone(ctx, part)
+			deleted, err := gone(ctx, part)
 			if err != nil {
 				return err
 			}
-			if len(erased) == 0 {
+			if len(deleted) == 0 {
 				continue
 			}
-			slices.Sort(erased)
-			if err := s.erase(segment, erased); err != nil {
+
+			slices.Sort(deleted)
+			if err := s.erase(segment, deleted); err != nil {
 				return err
 			}
 		}
@@ -39,47 +50,61 @@ func (s *Store) Sweep(ctx context.Context, gone func(ctx context.Context, tasks 
 }
 
 // tasks returns the sorted IDs of the tasks that have records in a segment.
-func (s *Store) tasks(in *segment) (tasks []uint64, err error) {
+func (s *Store) tasks(segment *segment) (tasks []uint64, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if !slices.Contains(s.segments, in) { // the segment has been removed
+	if !slices.Contains(s.segments, segment) {
 		return nil, nil
 	}
-	err = in.each(func(_ int, e entry) error {
-		if in.holds(e) && (len(tasks) == 0 || tasks[len(tasks)-1] != e.task) {
+
+	err = segment.each(func(_ int, e entry) error {
+		repeated := len(tasks) > 0 && tasks[len(tasks)-1] == e.task
+		if segment.holds(e) && !repeated {
 			tasks = append(tasks, e.task)
 		}
 		return nil
 	})
+
+	// The index of an unsealed segment is in file order.
 	slices.Sort(tasks)
 	return slices.Compact(tasks), err
 }
 
-// erase overwrites the records of tasks, which must be sorted, and marks them as erased in the index.
-func (s *Store) erase(in *segment, tasks []uint64) error {
+// erase overwrites the records of tasks, which must be sorted, and marks them as erased in the
+// index.
+func (s *Store) erase(segment *segment, tasks []uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !slices.Contains(s.segments, in) {
+	if !slices.Contains(s.segments, segment) {
 		return nil
 	}
-	return in.each(func(i int, e entry) error {
-		if _, of := slices.BinarySearch(tasks, e.task); !of || !in.holds(e) {
+
+	return segment.each(func(position int, e entry) error {
+		_, deleted := slices.BinarySearch(tasks, e.task)
+		if !deleted || !segment.holds(e) {
 			return nil
 		}
-		if err := in.erase(e); err != nil {
+		if err := segment.erase(e); err != nil {
 			return err
 		}
-		if !in.sealed {
-			in.entries[i].size = 0
-			return nil
-		}
-		_, err := in.file.WriteAt(binary.BigEndian.AppendUint32(nil, 0), in.end+int64(i)*entrySize+entrySize-4)
-		return err
+		return segment.markErased(position)
 	})
 }
 
-// each calls fn for all entries of the index.
-func (s *segment) each(fn func(i int, e entry) error) error {
+// markErased sets the size in an index entry to 0.
+func (s *segment) markErased(position int) error {
+	if !s.sealed {
+		s.entries[position].size = 0
+		return nil
+	}
+	zero := binary.BigEndian.AppendUint32(nil, 0)
+	_, err := s.file.WriteAt(zero, s.entryOffset(position)+entryDataSizeAt)
+	return err
+}
+
+// each calls fn for the entries of the index, with their positions. After an error it stops, in a
+// sealed segment at the end of the part of the index that it has read.
+func (s *segment) each(fn func(position int, e entry) error) error {
 	if !s.sealed {
 		for i, e := range s.entries {
 			if err := fn(i, e); err != nil {
@@ -88,6 +113,7 @@ func (s *segment) each(fn func(i int, e entry) error) error {
 		}
 		return nil
 	}
+
 	for from := 0; from < s.count; from += indexPart {
 		part, err := s.index(from, indexPart)
 		if err != nil {

@@ -7,6 +7,12 @@ import (
 	"time"
 )
 
+// A task's records can be in any segment. Read first collects their index entries from all segments
+// (find), then sorts them and selects a page, and only then reads the data of that page.
+//
+// The index of a sealed segment is sorted by key, so find searches it by bisection. That index has
+// no checksum, so if its entries turn out to be out of order, find reads all of it instead.
+
 // Query selects records of a task.
 type Query struct {
 	Task    uint64
@@ -33,23 +39,29 @@ type match struct {
 func (s *Store) Read(q Query) (records []Record, more bool, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	var all []match
 	for _, segment := range s.segments {
 		if segment.until.Before(q.Since) {
 			continue
 		}
-		if all, err = segment.find(all, &q); err != nil {
+		all, err = segment.find(all, &q)
+		if err != nil {
 			return nil, false, err
 		}
 	}
+
 	// Records can be duplicated, because a worker resends them if it gets no response. They can
 	// also be out of order, because a worker with an earlier lease may still be writing.
 	slices.SortStableFunc(all, func(a, b match) int { return a.compare(b.key) })
-	distinct := slices.CompactFunc(slices.Clone(all), func(a, b match) bool { return a.compare(b.key) == 0 })
-	distinct, more = page(distinct, q.Bytes, q.Last)
-	for _, f := range distinct {
-		if r, ok := readAny(all, f.key); ok {
-			records = append(records, r)
+	sameKey := func(a, b match) bool { return a.compare(b.key) == 0 }
+	distinct := slices.CompactFunc(slices.Clone(all), sameKey)
+	selected, more := page(distinct, q.Bytes, q.Last)
+
+	// The duplicates are still in all, where they can replace a damaged record.
+	for _, m := range selected {
+		if record, ok := readAny(all, m.key); ok {
+			records = append(records, record)
 		}
 	}
 	return records, more, nil
@@ -57,12 +69,22 @@ func (s *Store) Read(q Query) (records []Record, more bool, err error) {
 
 // readAny returns the first intact record with the key k among the sorted matches.
 func readAny(all []match, k key) (Record, bool) {
-	i, _ := slices.BinarySearchFunc(all, k, match.compare)
-	for ; i < len(all) && all[i].compare(k) == 0; i++ {
-		f := all[i]
-		if data, err := f.in.read(f.entry); err == nil {
-			return Record{Task: f.task, Token: f.token, Attempt: f.attempt, Sequence: f.sequence, Data: data}, true
+	first, _ := slices.BinarySearchFunc(all, k, match.compare)
+	for _, m := range all[first:] {
+		if m.compare(k) != 0 {
+			break
 		}
+		data, err := m.in.read(m.entry)
+		if err != nil {
+			continue
+		}
+		return Record{
+			Task:     m.task,
+			Token:    m.token,
+			Attempt:  m.attempt,
+			Sequence: m.sequence,
+			Data:     data,
+		}, true
 	}
 	return Record{}, false
 }
@@ -70,77 +92,102 @@ func readAny(all []match, k key) (Record, bool) {
 // page returns the first or last records whose data fits in bytes, but at least one, and reports
 // whether any were left out.
 func page(all []match, bytes int, last bool) ([]match, bool) {
-	for n := range all {
-		at := n
+	for taken := range all {
+		next := taken
 		if last {
-			at = len(all) - 1 - n
+			next = len(all) - 1 - taken
 		}
-		bytes -= int(all[at].size)
-		if bytes >= 0 || n == 0 {
+		bytes -= int(all[next].size)
+		if fits := bytes >= 0; fits || taken == 0 {
 			continue
 		}
+
 		if last {
-			return all[at+1:], true
+			return all[next+1:], true
 		}
-		return all[:at], true
+		return all[:next], true
 	}
 	return all, false
 }
 
 // find appends the segment's records that q selects to all.
 func (s *segment) find(all []match, q *Query) ([]match, error) {
-	behind := key{task: q.Task, token: q.Token, sequence: q.Sequence}
-	add := func(_ int, e entry) error {
-		if e.task == q.Task && e.compare(behind) > 0 && s.holds(e) && (q.Attempt == 0 || e.attempt == q.Attempt) {
-			all = append(all, match{e, s})
+	after := key{task: q.Task, token: q.Token, sequence: q.Sequence}
+	collect := func(e entry) {
+		inRange := e.task == q.Task && e.compare(after) > 0
+		ofAttempt := q.Attempt == 0 || e.attempt == q.Attempt
+		if inRange && ofAttempt && s.holds(e) {
+			all = append(all, match{entry: e, in: s})
 		}
-		return nil
 	}
+
 	if s.sealed {
-		entries, sorted, err := s.around(behind)
+		entries, sorted, err := s.around(after)
 		if err != nil {
 			return nil, err
 		}
 		if sorted {
-			for i, e := range entries {
-				_ = add(i, e)
+			for _, e := range entries {
+				collect(e)
 			}
 			return all, nil
 		}
 	}
-	err := s.each(add)
+
+	// The index is in file order, or it is damaged.
+	err := s.each(func(_ int, e entry) error {
+		collect(e)
+		return nil
+	})
 	return all, err
 }
 
-// margin is the number of entries on either side of a task's that around returns.
+// margin is the number of additional index entries that around reads on either side.
 const margin = 2
 
-// around returns the index entries of a task that follow behind, with a margin of other entries. It
-// reports false if they are out of order. A damaged key misleads the search to its own position, so
-// the entries that were asked for may then be elsewhere.
-func (s *segment) around(behind key) (entries []entry, sorted bool, err error) {
-	from := sort.Search(s.count, func(i int) bool {
-		e, failed := s.index(i, 1)
-		err = cmp.Or(err, failed)
-		return failed != nil || e[0].compare(behind) > 0
-	})
+// around returns the index entries of a task that follow the key after, with a margin of other
+// entries. It reports false if they are out of order. A damaged key misleads the search to its own
+// position, so the entries that were asked for may then be elsewhere.
+func (s *segment) around(after key) (entries []entry, sorted bool, err error) {
+	start, err := s.searchIndex(after)
+	if err != nil {
+		return nil, false, err
+	}
 
-	later := 0
-	for from = max(from-margin, 0); err == nil && from < s.count; from += indexPart {
-		var part []entry
-		part, err = s.index(from, indexPart)
+	ofLaterTasks := 0
+	for from := max(start-margin, 0); from < s.count; from += indexPart {
+		part, err := s.index(from, indexPart)
+		if err != nil {
+			return nil, false, err
+		}
 		for _, e := range part {
-			if n := len(entries); e.task == 0 || (n > 0 && entries[n-1].compare(e.key) > 0) {
+			outOfOrder := len(entries) > 0 && entries[len(entries)-1].compare(e.key) > 0
+			if outOfOrder || e.task == 0 { // no task has the ID 0
 				return nil, false, nil
 			}
+
 			entries = append(entries, e)
-			if e.task > behind.task {
-				later++
+			if e.task > after.task {
+				ofLaterTasks++
 			}
-			if later == margin {
+			if ofLaterTasks == margin {
 				return entries, true, nil
 			}
 		}
 	}
-	return entries, true, err
+	return entries, true, nil
+}
+
+// searchIndex returns the position of the first index entry of a sealed segment whose key is
+// greater than after.
+func (s *segment) searchIndex(after key) (position int, err error) {
+	position = sort.Search(s.count, func(i int) bool {
+		probed, readErr := s.index(i, 1 /* most */)
+		if readErr != nil {
+			err = cmp.Or(err, readErr)
+			return true
+		}
+		return probed[0].compare(after) > 0
+	})
+	return position, err
 }

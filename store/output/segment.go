@@ -1,7 +1,6 @@
 package output
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -14,20 +13,32 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// A segment file consists of magic and the records, followed by an index and a trailer once it is
-// sealed. Integers are big-endian.
+// A segment is a file of records, each with a piece of a task's output. While records are appended,
+// the segment's index is in memory. A full segment is sealed: the index is sorted by key and
+// written to the file, followed by a trailer that locates it.
 //
-//	record:  checksum of the rest (4) | data size (4) | key (24) | data
-//	index:   for each record, sorted by key: key (24) | offset (4) | data size (4), which is 0 if the record was erased
-//	trailer: checksum of the rest (4) | record count (4) | offset of the index (8) | time of the last record (8) | sealMagic (8)
+//	file         magic | record ... | index entry ... | trailer
+//	record       checksum (4) | data size (4) | key (24) | data
+//	index entry  key (24) | offset of the record (4) | data size (4)
+//	trailer      checksum (4) | record count (4) | offset of the index (8) |
+//	             time of the last record (8) | sealMagic (8)
+//	key          task (8) | token (8) | attempt (4) | sequence (4)
 //
-// The key is task (8), token (8), attempt (4) and sequence (4). Task 0 marks an erased record.
+// Sizes are in bytes, and integers are big-endian. A checksum covers the rest of its record or
+// trailer. An erased record has the task 0, and its index entry has the data size 0.
+
 const (
-	magic       = "RLOUTP1\n"
-	sealMagic   = "RLINDX1\n"
-	headerSize  = 32
-	entrySize   = 32
-	trailerSize = 32
+	magic     = "RLOUTP1\n"
+	sealMagic = "RLINDX1\n"
+
+	checksumSize = 4
+	headerSize   = 32 // the part of a record before its data
+	entrySize    = 32
+	trailerSize  = 32
+
+	// entryDataSizeAt is the offset of the data size within an index entry.
+	entryDataSizeAt = 28
+
 	// indexPart is the number of index entries that are read at a time.
 	indexPart = 512
 )
@@ -39,12 +50,18 @@ var errDamaged = errors.New("output: a record is damaged")
 
 // key identifies a record. Keys are ordered by task, lease token and sequence number.
 type key struct {
-	task, token       uint64
-	attempt, sequence uint32
+	task     uint64
+	token    uint64
+	attempt  uint32
+	sequence uint32
 }
 
-func (k key) compare(o key) int {
-	return cmp.Or(cmp.Compare(k.task, o.task), cmp.Compare(k.token, o.token), cmp.Compare(k.sequence, o.sequence))
+func (k key) compare(other key) int {
+	return cmp.Or(
+		cmp.Compare(k.task, other.task),
+		cmp.Compare(k.token, other.token),
+		cmp.Compare(k.sequence, other.sequence),
+	)
 }
 
 func (k key) append(b []byte) []byte {
@@ -56,8 +73,10 @@ func (k key) append(b []byte) []byte {
 
 func readKey(b []byte) key {
 	return key{
-		task: binary.BigEndian.Uint64(b), token: binary.BigEndian.Uint64(b[8:]),
-		attempt: binary.BigEndian.Uint32(b[16:]), sequence: binary.BigEndian.Uint32(b[20:]),
+		task:     binary.BigEndian.Uint64(b),
+		token:    binary.BigEndian.Uint64(b[8:]),
+		attempt:  binary.BigEndian.Uint32(b[16:]),
+		sequence: binary.BigEndian.Uint32(b[20:]),
 	}
 }
 
@@ -68,20 +87,35 @@ type entry struct {
 	size   uint32 // size of the data, or 0 if the record was erased
 }
 
-// segment is an open segment file.
+// appendEntry encodes an index entry.
+func appendEntry(b []byte, e entry) []byte {
+	b = e.key.append(b)
+	b = binary.BigEndian.AppendUint32(b, e.offset)
+	return binary.BigEndian.AppendUint32(b, e.size)
+}
+
+func readEntry(b []byte) entry {
+	return entry{
+		key:    readKey(b),
+		offset: binary.BigEndian.Uint32(b[24:]),
+		size:   binary.BigEndian.Uint32(b[entryDataSizeAt:]),
+	}
+}
+
+// segment is an open segment file. It is guarded by Store.mu.
 type segment struct {
 	file  *os.File
 	team  uint32    // see teamNumber
 	end   int64     // offset after the last record
 	size  int64     // file size
 	until time.Time // when the last record was written
-	// entries is the index of an unsealed segment, in file order. count is the number of index
-	// entries of a sealed segment.
-	entries []entry
-	count   int
+
 	sealed  bool
+	entries []entry // the index of an unsealed segment, in file order
+	count   int     // the number of index entries of a sealed segment
 }
 
+// createSegment creates a segment without records. The file must not exist.
 func createSegment(path string) (*segment, error) {
 	file, err := disk.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -90,7 +124,8 @@ func createSegment(path string) (*segment, error) {
 	if _, err := file.WriteAt([]byte(magic), 0); err != nil {
 		return nil, errors.Join(err, file.Close(), os.Remove(path))
 	}
-	return &segment{file: file, end: int64(len(magic)), size: int64(len(magic)), until: time.Now()}, nil
+	size := int64(len(magic))
+	return &segment{file: file, end: size, size: size, until: time.Now()}, nil
 }
 
 // openSegment opens a segment file. A file that is not a segment is treated as an empty one, and is
@@ -104,8 +139,9 @@ func openSegment(path string) (*segment, error) {
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
+
 	s := &segment{file: file, size: info.Size(), until: info.ModTime()}
-	if s.readTrailer() {
+	if sealed := s.readTrailer(); sealed {
 		return s, nil
 	}
 	if err := s.scan(); err != nil {
@@ -114,40 +150,71 @@ func openSegment(path string) (*segment, error) {
 	return s, nil
 }
 
-// readTrailer reports whether the segment is sealed.
+// readTrailer loads the trailer, if the file has an intact one, and reports whether the segment is
+// sealed.
 func (s *segment) readTrailer() bool {
-	b := make([]byte, trailerSize)
 	if s.size < int64(len(magic))+trailerSize {
 		return false
 	}
-	if _, err := s.file.ReadAt(b, s.size-trailerSize); err != nil || string(b[24:]) != sealMagic || binary.BigEndian.Uint32(b) != crc32.Checksum(b[4:], castagnoli) {
+	b := make([]byte, trailerSize)
+	if _, err := s.file.ReadAt(b, s.size-trailerSize); err != nil {
 		return false
 	}
+	if string(b[24:]) != sealMagic || !checksumMatches(b) {
+		return false
+	}
+
 	s.count = int(binary.BigEndian.Uint32(b[4:]))
 	s.end = int64(binary.BigEndian.Uint64(b[8:]))
 	s.until = time.Unix(0, int64(binary.BigEndian.Uint64(b[16:])))
-	s.sealed = s.end+int64(s.count)*entrySize+trailerSize == s.size
+	s.sealed = s.entryOffset(s.count)+trailerSize == s.size
 	return s.sealed
 }
 
-// parse decodes and verifies the record at the start of b.
+// appendTrailer encodes the trailer that follows an index of count entries.
+func (s *segment) appendTrailer(b []byte, count int) []byte {
+	start := len(b)
+	b = binary.BigEndian.AppendUint32(b, 0) // the checksum, set below
+	b = binary.BigEndian.AppendUint32(b, uint32(count))
+	b = binary.BigEndian.AppendUint64(b, uint64(s.end))
+	b = binary.BigEndian.AppendUint64(b, uint64(s.until.UnixNano()))
+	b = append(b, sealMagic...)
+	setChecksum(b[start:])
+	return b
+}
+
+// setChecksum sets the checksum at the start of b, which is a whole record or trailer.
+func setChecksum(b []byte) {
+	binary.BigEndian.PutUint32(b, crc32.Checksum(b[checksumSize:], castagnoli))
+}
+
+// checksumMatches reports whether b, which is a whole record or trailer, is intact.
+func checksumMatches(b []byte) bool {
+	return binary.BigEndian.Uint32(b) == crc32.Checksum(b[checksumSize:], castagnoli)
+}
+
+// parse decodes and verifies the record at the start of b. size is that of its data.
 func parse(b []byte) (k key, size int, ok bool) {
 	if len(b) < headerSize {
-		return k, 0, false
+		return key{}, 0, false
 	}
 	size = int(binary.BigEndian.Uint32(b[4:]))
-	if size < 0 || size > len(b)-headerSize || binary.BigEndian.Uint32(b) != crc32.Checksum(b[4:headerSize+size], castagnoli) {
-		return k, 0, false
+	if size < 0 || size > len(b)-headerSize { // it can be negative if int has 32 bits
+		return key{}, 0, false
+	}
+	if !checksumMatches(b[:headerSize+size]) {
+		return key{}, 0, false
 	}
 	return readKey(b[8:]), size, true
 }
 
 // record returns the encoding of a record.
 func record(k key, data []byte) []byte {
-	b := make([]byte, 4, headerSize+len(data))
+	b := make([]byte, checksumSize, headerSize+len(data))
 	b = binary.BigEndian.AppendUint32(b, uint32(len(data)))
-	b = append(k.append(b), data...)
-	binary.BigEndian.PutUint32(b, crc32.Checksum(b[4:], castagnoli))
+	b = k.append(b)
+	b = append(b, data...)
+	setChecksum(b)
 	return b
 }
 
@@ -157,7 +224,8 @@ func (s *segment) append(k key, data []byte, now time.Time) error {
 	if _, err := s.file.WriteAt(b, s.end); err != nil {
 		return errors.Join(err, s.file.Truncate(s.end))
 	}
-	s.entries = append(s.entries, entry{k, uint32(s.end), uint32(len(data))})
+
+	s.entries = append(s.entries, entry{key: k, offset: uint32(s.end), size: uint32(len(data))})
 	s.end += int64(len(b))
 	s.size = max(s.size, s.end)
 	s.until = now
@@ -171,17 +239,10 @@ func (s *segment) seal() error {
 	slices.SortStableFunc(sorted, func(a, b entry) int { return a.compare(b.key) })
 	b := make([]byte, 0, len(sorted)*entrySize+trailerSize)
 	for _, e := range sorted {
-		b = e.key.append(b)
-		b = binary.BigEndian.AppendUint32(b, e.offset)
-		b = binary.BigEndian.AppendUint32(b, e.size)
+		b = appendEntry(b, e)
 	}
-	trailer := len(b)
-	b = append(b, 0, 0, 0, 0)
-	b = binary.BigEndian.AppendUint32(b, uint32(len(sorted)))
-	b = binary.BigEndian.AppendUint64(b, uint64(s.end))
-	b = binary.BigEndian.AppendUint64(b, uint64(s.until.UnixNano()))
-	b = append(b, sealMagic...)
-	binary.BigEndian.PutUint32(b[trailer:], crc32.Checksum(b[trailer+4:], castagnoli))
+	b = s.appendTrailer(b, len(sorted))
+
 	if _, err := s.file.WriteAt(b, s.end); err != nil {
 		return errors.Join(err, s.file.Truncate(s.end))
 	}
@@ -189,6 +250,7 @@ func (s *segment) seal() error {
 	if err := s.file.Truncate(s.size); err != nil { // remove any remains of a failed append
 		return err
 	}
+
 	s.count = len(sorted)
 	s.sealed = true
 	s.entries = nil
@@ -197,16 +259,21 @@ func (s *segment) seal() error {
 
 // index reads up to most index entries of a sealed segment, starting at position from.
 func (s *segment) index(from, most int) ([]entry, error) {
-	b := make([]byte, min(most, s.count-from)*entrySize)
-	if _, err := s.file.ReadAt(b, s.end+int64(from)*entrySize); err != nil {
+	count := min(most, s.count-from)
+	b := make([]byte, count*entrySize)
+	if _, err := s.file.ReadAt(b, s.entryOffset(from)); err != nil {
 		return nil, fmt.Errorf("read the index of output: %w", err)
 	}
-	entries := make([]entry, 0, len(b)/entrySize)
-	for ; len(b) > 0; b = b[entrySize:] {
-		entries = append(entries, entry{readKey(b), binary.BigEndian.Uint32(b[24:]), binary.BigEndian.Uint32(b[28:])})
+
+	entries := make([]entry, count)
+	for i := range entries {
+		entries[i] = readEntry(b[i*entrySize:])
 	}
 	return entries, nil
 }
+
+// entryOffset returns the file offset of the index entry at a position of a sealed segment.
+func (s *segment) entryOffset(position int) int64 { return s.end + int64(position)*entrySize }
 
 // holds reports whether e locates a record that has not been erased. The index has no checksum, so
 // a damaged entry can point outside the records.
@@ -220,14 +287,18 @@ func (s *segment) read(e entry) ([]byte, error) {
 	if _, err := s.file.ReadAt(b, int64(e.offset)); err != nil {
 		return nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
-	if k, size, ok := parse(b); !ok || k != e.key || size != int(e.size) {
+
+	k, size, intact := parse(b)
+	if !intact || k != e.key || size != int(e.size) {
 		return nil, errDamaged
 	}
 	return b[headerSize:], nil
 }
 
-// erase overwrites a record.
+// erase overwrites a record with one of the same size that has only zeros as its key and data. That
+// is a valid record, so a scan continues past it.
 func (s *segment) erase(e entry) error {
-	_, err := s.file.WriteAt(record(key{}, bytes.Repeat([]byte{0}, int(e.size))), int64(e.offset))
+	blank := record(key{}, make([]byte, e.size))
+	_, err := s.file.WriteAt(blank, int64(e.offset))
 	return err
 }

@@ -13,14 +13,22 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
+// A Store is a directory of segment files (segment.go). Append adds each record to the active
+// segment of its team (share.go). Output is removed one whole segment at a time, for one of three
+// reasons:
+//
+//   - The segments together would exceed Config.Bytes (Append).
+//   - A segment's last record is older than Config.Age (Tend).
+//   - The disk is low on space (freeSpace).
+
 // Config configures a Store.
 type Config struct {
 	// Dir is a directory that contains only the segments. It is created if necessary.
 	Dir string
-	// Bytes limits the total size of the segments. Age is how long a segment is kept after its last
-	// record.
+	// Bytes limits the total size of the segments.
 	Bytes int64
-	Age   time.Duration
+	// Age is how long a segment is kept after its last record.
+	Age time.Duration
 	// Space returns the disk's free and total bytes, and the reserve for the log and the state; see
 	// disk.Room. It returns zeros if they are unknown.
 	Space  func() (free, total, reserve uint64)
@@ -31,11 +39,16 @@ type Config struct {
 const (
 	// segments is the number of segments into which Config.Bytes is divided. Output is removed one
 	// segment at a time.
-	segments                 = 16
-	minSegment, largeSegment = 64 << 10, 16 << 20
+	segments = 16
+	// minSegment and largeSegment bound the size in bytes that results for a segment.
+	minSegment   = 64 << 10
+	largeSegment = 16 << 20
+
 	// spaceAge is how long a measurement of the free space is cached.
 	spaceAge = time.Second
-	suffix   = ".output"
+
+	// suffix ends the file name of a segment.
+	suffix = ".output"
 )
 
 // Store holds the task output of one member.
@@ -49,22 +62,23 @@ type Store struct {
 	full      bool         // whether the disk was too full at checkedAt
 }
 
-// Open opens the segments in c.Dir.
-func Open(c Config) (*Store, error) {
-	if err := disk.MkdirAll(c.Dir); err != nil {
+// Open opens the segments in config.Dir.
+func Open(config Config) (*Store, error) {
+	if err := disk.MkdirAll(config.Dir); err != nil {
 		return nil, fmt.Errorf("create the output directory: %w", err)
 	}
-	files, err := os.ReadDir(c.Dir) // sorted by name
+	files, err := os.ReadDir(config.Dir) // sorted by name, and so oldest first
 	if err != nil {
 		return nil, fmt.Errorf("list output: %w", err)
 	}
-	s := &Store{config: c}
-	for _, f := range files {
-		number, team, ok := parseSegmentName(f.Name())
+
+	s := &Store{config: config}
+	for _, file := range files {
+		number, team, ok := parseSegmentName(file.Name())
 		if !ok {
 			continue
 		}
-		segment, err := openSegment(filepath.Join(c.Dir, f.Name()))
+		segment, err := openSegment(filepath.Join(config.Dir, file.Name()))
 		if err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
@@ -72,20 +86,27 @@ func Open(c Config) (*Store, error) {
 		s.segments = append(s.segments, segment)
 		s.next = number + 1
 	}
-	newer := map[uint32]bool{}
+	s.sealOlderSegments()
+	return s, nil
+}
+
+// sealOlderSegments seals every segment except the newest of each team, which is the only one that
+// the team appends to.
+func (s *Store) sealOlderSegments() {
+	hasNewer := map[uint32]bool{} // by team
 	for _, segment := range slices.Backward(s.segments) {
-		if newer[segment.team] && !segment.sealed {
+		if hasNewer[segment.team] && !segment.sealed {
 			s.seal(segment)
 		}
-		newer[segment.team] = true
+		hasNewer[segment.team] = true
 	}
-	return s, nil
 }
 
 // Close closes the files.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var errs []error
 	for _, segment := range s.segments {
 		errs = append(errs, segment.file.Close())
@@ -96,34 +117,42 @@ func (s *Store) Close() error {
 
 // Record is a piece of an attempt's output.
 type Record struct {
-	// Task and Token identify the lease. Attempt is the attempt number, and Sequence numbers the
-	// records of the lease.
-	Task, Token       uint64
-	Attempt, Sequence uint32
-	Data              []byte
+	// Task and Token identify the lease.
+	Task  uint64
+	Token uint64
+	// Attempt is the attempt number.
+	Attempt uint32
+	// Sequence numbers the records of the lease.
+	Sequence uint32
+	Data     []byte
 	// Team is charged for the record. Read does not return it.
 	Team string
 }
 
-func (r *Record) key() key { return key{r.Task, r.Token, r.Attempt, r.Sequence} }
+func (r *Record) key() key {
+	return key{task: r.Task, token: r.Token, attempt: r.Attempt, sequence: r.Sequence}
+}
 
 // Append stores a record. It returns disk.ErrNoSpace if the disk is too full for any output.
 func (s *Store) Append(r *Record) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := s.config.Now()
 	s.freeSpace(now)
 	if s.full {
 		return disk.ErrNoSpace
 	}
-	for s.size()+headerSize+int64(len(r.Data)) > s.config.Bytes && len(s.segments) > 1 {
+	recordSize := headerSize + int64(len(r.Data))
+	for s.size()+recordSize > s.config.Bytes && len(s.segments) > 1 {
 		s.drop(s.victim())
 	}
-	last, err := s.last(teamNumber(r.Team))
+
+	segment, err := s.last(teamNumber(r.Team))
 	if err != nil {
 		return disk.NoSpace(err)
 	}
-	if err := last.append(r.key(), r.Data, now); err != nil {
+	if err := segment.append(r.key(), r.Data, now); err != nil {
 		return disk.NoSpace(err)
 	}
 	s.sealIfFull()
@@ -137,7 +166,9 @@ func (s *Store) last(team uint32) (*segment, error) {
 	if segment != nil {
 		return segment, nil
 	}
-	segment, err := createSegment(filepath.Join(s.config.Dir, segmentName(s.next, team)))
+
+	path := filepath.Join(s.config.Dir, segmentName(s.next, team))
+	segment, err := createSegment(path)
 	if err != nil {
 		return nil, err
 	}
@@ -147,6 +178,7 @@ func (s *Store) last(team uint32) (*segment, error) {
 	return segment, nil
 }
 
+// seal seals a segment. A failure is only logged, because the segment remains readable.
 func (s *Store) seal(segment *segment) {
 	if err := segment.seal(); err != nil {
 		s.config.Logger.Debug("cannot write the output index; keeping it in memory", "error", err)
@@ -168,11 +200,11 @@ func (s *Store) Bytes() int64 {
 	return s.size()
 }
 
-// drop removes a segment. The caller holds mu.
+// drop removes the segment at index i, and deletes its file. The caller must hold s.mu.
 func (s *Store) drop(i int) {
-	oldest := s.segments[i]
+	file := s.segments[i].file
 	s.segments = slices.Delete(s.segments, i, i+1)
-	if err := errors.Join(os.Remove(oldest.file.Name()), oldest.file.Close()); err != nil {
+	if err := errors.Join(os.Remove(file.Name()), file.Close()); err != nil {
 		s.config.Logger.Warn("cannot remove old output", "error", err)
 	}
 }
@@ -182,8 +214,9 @@ func (s *Store) drop(i int) {
 func (s *Store) Tend() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := s.config.Now()
-	for i := len(s.segments) - 1; i >= 0; i-- {
+	for i := len(s.segments) - 1; i >= 0; i-- { // backward, because drop moves the later segments
 		if now.Sub(s.segments[i].until) > s.config.Age {
 			s.drop(i)
 		}
@@ -202,12 +235,14 @@ func (s *Store) freeSpace(now time.Time) {
 	s.checkedAt = now
 	free, total, reserve := s.config.Space()
 	if total == 0 {
-		return
+		return // the free space is unknown
 	}
-	for free < 2*reserve && len(s.segments) > 0 {
+
+	wantFree := 2 * reserve
+	for free < wantFree && len(s.segments) > 0 {
 		i := s.victim()
 		free += uint64(s.segments[i].size)
 		s.drop(i)
 	}
-	s.full = free < 2*reserve
+	s.full = free < wantFree
 }
