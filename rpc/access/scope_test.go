@@ -62,6 +62,22 @@ func TestListsOmitForeignItems(t *testing.T) {
 	})
 }
 
+func TestWorkersByLabelStayWithinTheCallersQueues(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		for _, queue := range []string{"billing.in", "mail.out"} {
+			c.do(c.root, "OpenSession", `{"worker":{"worker_id":%q, "queues":[{"queue":%[1]q}], "labels":{"zone":"eu"}}}`, queue)
+		}
+		billing := c.grant("billing", "viewer:billing.*")
+		for prefix, want := range map[string]int{"eu": 1, "us": 0} {
+			list := string(c.do(billing, "ListWorkers", `{"label_value_prefix":%q}`, prefix))
+			if strings.Count(list, "session_id") != want || strings.Contains(list, "mail.out") {
+				t.Errorf("prefix %q: got %s, want %d sessions of billing.in", prefix, list, want)
+			}
+		}
+	})
+}
+
 // TestListWithManyKinds covers the search path that is used beyond 10,000 combinations of queue and kind.
 func TestListWithManyKinds(t *testing.T) {
 	simulate(t, func(t *testing.T) {

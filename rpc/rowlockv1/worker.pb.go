@@ -2942,9 +2942,11 @@ func (*ReleaseResponse) Descriptor() ([]byte, []int) {
 }
 
 type ListWorkersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If it is not empty, list only the sessions that have a label whose value starts with it. Servers before 0.11.0 ignore this field.
+	LabelValuePrefix string `protobuf:"bytes,1,opt,name=label_value_prefix,json=labelValuePrefix,proto3" json:"label_value_prefix,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListWorkersRequest) Reset() {
@@ -2975,6 +2977,13 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
 	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ListWorkersRequest) GetLabelValuePrefix() string {
+	if x != nil {
+		return x.LabelValuePrefix
+	}
+	return ""
 }
 
 type ListWorkersResponse struct {
@@ -3689,8 +3698,9 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x1c\n" +
 	"\tunstarted\x18\x03 \x01(\bR\tunstarted\"\x11\n" +
-	"\x0fReleaseResponse\"\x14\n" +
-	"\x12ListWorkersRequest\"C\n" +
+	"\x0fReleaseResponse\"B\n" +
+	"\x12ListWorkersRequest\x12,\n" +
+	"\x12label_value_prefix\x18\x01 \x01(\tR\x10labelValuePrefix\"C\n" +
 	"\x13ListWorkersResponse\x12,\n" +
 	"\aworkers\x18\x01 \x03(\v2\x12.rowlock.v1.WorkerR\aworkers\"\xdc\x03\n" +
 	"\x06Worker\x12\x1d\n" +

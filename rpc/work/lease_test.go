@@ -3,6 +3,7 @@ package work_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -208,6 +209,36 @@ func TestListWorkers(t *testing.T) {
 		w := out.GetWorkers()[0]
 		if !proto.Equal(w.GetInfo(), info) || w.GetHeartbeatAt() == nil || w.GetOpenedAt() == nil {
 			t.Errorf("got %v", w)
+		}
+	})
+}
+
+func TestListWorkersByLabelValuePrefix(t *testing.T) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
+		for _, info := range []*pb.WorkerInfo{
+			{WorkerId: "plain"},
+			{WorkerId: "east", Labels: map[string]string{"tier": "web", "zone": "eu-east"}},
+			{WorkerId: "named", Labels: map[string]string{"eu": "not-eu"}},
+			{WorkerId: "west", Labels: map[string]string{"backup": "eu-north", "zone": "eu-west"}},
+		} {
+			info.Queues = []*pb.QueueWeight{{Queue: "a"}}
+			m.Must(m.Workers.OpenSession(m.Ctx(), &pb.OpenSessionRequest{Worker: info}))
+		}
+
+		for prefix, want := range map[string][]string{
+			"":        {"plain", "east", "named", "west"},
+			"eu":      {"east", "west"},
+			"eu-west": {"west"},
+			"EU":      nil,
+		} {
+			out, err := m.Workers.ListWorkers(m.Ctx(), &pb.ListWorkersRequest{LabelValuePrefix: prefix})
+			var got []string
+			for _, w := range out.GetWorkers() {
+				got = append(got, w.GetInfo().GetWorkerId())
+			}
+			if err != nil || !slices.Equal(got, want) {
+				t.Errorf("prefix %q: got %v, %v, want %v", prefix, got, err, want)
+			}
 		}
 	})
 }

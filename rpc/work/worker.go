@@ -30,13 +30,13 @@ var errDrained = fault.New(codes.FailedPrecondition, "session_draining",
 
 // ListWorkers returns the open sessions that the caller may see.
 func (s *Service) ListWorkers(
-	ctx context.Context, _ *pb.ListWorkersRequest,
+	ctx context.Context, req *pb.ListWorkersRequest,
 ) (*pb.ListWorkersResponse, error) {
 	granted := permit.From(ctx)
 	var sessions []task.Session
 	var outcomes []*pb.WorkerOutcomes
 	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
-		sessions = granted.Sessions(v)
+		sessions = granted.LabeledSessions(v, req.GetLabelValuePrefix())
 		for i := range sessions {
 			outcomes = append(outcomes, viewOutcomes(granted, v, sessions[i].ID))
 		}

@@ -78,22 +78,21 @@ func (rt *route) setParameter(m protoreflect.Message, text string) error {
 }
 
 // readForm reads the query of a GET route, and a form in the body, which has the size limit of a
-// query. They are ignored if the method has no fields outside the path, and the path takes
-// precedence.
+// query. The path takes precedence over both.
 func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.Message, log *ignoredLog) error {
 	r = r.WithContext(r.Context()) // a handler must not modify its request
 	r.Body = http.MaxBytesReader(w, r.Body, MaxHeader)
 	defer io.Copy(io.Discard, r.Body) //nolint:errcheck // net/http notices a disconnect only after the body has been read
-	if !rt.declaresQuery() {
-		for key := range r.URL.Query() {
-			log.add(rt, key)
-		}
-		return nil
-	}
+
 	var inPath [][]string
 	if rt.parameter != nil {
 		inPath = [][]string{{string(rt.parameter.Name())}}
 	}
+	if !rt.refusesUnknownQuery() {
+		_, err := parseQuery(request, rt.declaredIn(r.URL.Query(), log), inPath)
+		return err
+	}
+
 	if err := r.ParseForm(); errors.As(err, new(*http.MaxBytesError)) {
 		return errFormTooLarge
 	} else if err != nil {
@@ -101,6 +100,17 @@ func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.
 	}
 	_, err := parseQuery(request, r.Form, inPath)
 	return err
+}
+
+// declaredIn returns the parameters of a query that the route declares, and logs the others.
+func (rt *route) declaredIn(query url.Values, log *ignoredLog) url.Values {
+	for key := range query {
+		if !rt.declaresQuery() || queryPath(rt.request.Descriptor(), key) == nil {
+			log.add(rt, key)
+			delete(query, key)
+		}
+	}
+	return query
 }
 
 // listSubscript matches the ends of states[] and states[0], which Ruby and PHP write for the

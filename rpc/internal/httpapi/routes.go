@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/rowlock/rowlock/rpc/internal/routetable"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // A route maps an HTTP method and a path to a unary gRPC method.
@@ -23,6 +24,13 @@ type route struct {
 	body              bool                         // whether the description puts the other fields in the body instead of the query
 	writes            bool                         // whether the HTTP method is not GET
 	destructive       bool                         // whether it refuses every unknown name that has a value
+}
+
+// refusesUnknownQuery reports whether a GET route refuses the names in its query that it does not
+// know. A route that was released without query fields ignores them, and must keep doing so after
+// it gains a field.
+func (rt *route) refusesUnknownQuery() bool {
+	return rt.declaresQuery() && rt.method != pb.WorkerService_ListWorkers_FullMethodName
 }
 
 // declaresQuery reports whether the description puts any field in the query.

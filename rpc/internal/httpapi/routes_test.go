@@ -186,3 +186,28 @@ func TestRefusedRoutesSayWhatIsWrong(t *testing.T) {
 		}
 	}
 }
+
+// Version 0.10.0 ignored the query of these routes, so programs may send names such as a cache buster.
+func TestReadsThatIgnoredTheirQueryStillIgnoreUnknownNames(t *testing.T) {
+	for _, path := range strings.Fields(`
+		/v1/tasks/7:explain /v1/whoami /v1/workers /v1/workers/7 /v1/status /v1/members /v1/backup-health
+		/v1/operations/7
+	`) {
+		for _, query := range []string{"_=1", "queue=a", "a=%zz;b"} {
+			w, r := httptest.NewRecorder(), httptest.NewRequest("GET", path+"?"+query, nil)
+			found, parameter := findRoute(w, r)
+			if _, err := found.decode(w, r, newMemory(), parameter, silent()); err != nil {
+				t.Errorf("GET %s?%s: got %v, want no error", path, query, err)
+			}
+		}
+	}
+}
+
+func TestListWorkersReadsItsFieldBesideUnknownNames(t *testing.T) {
+	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/v1/workers?_=1&label_value_prefix=%5B%22a", nil)
+	found, parameter := findRoute(w, r)
+	got, err := found.decode(w, r, newMemory(), parameter, silent())
+	if want := (&pb.ListWorkersRequest{LabelValuePrefix: `["a`}); err != nil || !proto.Equal(got, want) {
+		t.Errorf("got %v, %v, want %v", got, err, want)
+	}
+}

@@ -1,6 +1,7 @@
 package permit
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -134,6 +135,27 @@ func (p *Permit) Sessions(v *raftfsm.View) []task.Session {
 		return v.Sessions()
 	}
 	return slices.DeleteFunc(v.Sessions(), func(s task.Session) bool { return !p.CoversSession(&s) })
+}
+
+// LabeledSessions returns those of Sessions that have a label whose value starts with prefix, or
+// all of them if it is empty. Every worker of a fleet may ask for a few sessions, so the others are
+// not copied.
+func (p *Permit) LabeledSessions(v *raftfsm.View, prefix string) []task.Session {
+	if prefix == "" {
+		return p.Sessions(v)
+	}
+
+	coversAll := p.Scope() == nil
+	hasPrefix := func(label task.Label) bool { return strings.HasPrefix(label.Value, prefix) }
+	var found []task.Session
+	for borrowed := range v.EachSession() {
+		if slices.ContainsFunc(borrowed.Labels, hasPrefix) && (coversAll || p.CoversSession(borrowed)) {
+			session, _ := v.Session(borrowed.ID)
+			found = append(found, session)
+		}
+	}
+	slices.SortFunc(found, func(a, b task.Session) int { return cmp.Compare(a.ID, b.ID) })
+	return found
 }
 
 // CoversSession reports whether the method is allowed on every queue that a session serves.
