@@ -112,6 +112,22 @@ def _is_excepted(endpoint: Endpoint, pattern: str) -> bool:
 
 
 @dataclass(frozen=True)
+class Advice:
+    """How errors tell the user to correct the settings. A library that has settings of its own replaces these texts."""
+
+    set_address: str = "set ROWLOCK_ADDR (ROWLOCK_URL overrides it)"
+    set_port: str = "Set the HTTP port, 7302 by default, in ROWLOCK_URL"
+    check_address: str = "Check the path prefix and the HTTP port, 7302 by default"
+    authority_settings: str = "tls_ca or ROWLOCK_TLS_CA"
+    certificate_settings: str = "tls_cert and tls_key"
+    turn_on_tls: str = "name its authority in tls_ca or ROWLOCK_TLS_CA"
+    turn_off_tls: str = "write http://"
+
+
+SDK_ADVICE = Advice()
+
+
+@dataclass(frozen=True)
 class Config:
     """How to reach the servers."""
 
@@ -121,6 +137,7 @@ class Config:
     tls_key: str = ""
     token: str = field(default="", repr=False)
     token_file: str = ""
+    advice: Advice = SDK_ADVICE
 
     def read_token(self) -> str:
         """Return the token, or an empty string. The file is read each time, so that a rotated token takes effect at once."""
@@ -156,6 +173,7 @@ def resolve(
     tls_ca: str | None = None,
     tls_cert: str | None = None,
     tls_key: str | None = None,
+    advice: Advice = SDK_ADVICE,
     getenv: Callable[[str, str], str] = os.environ.get,
 ) -> Config:
     """Fill in missing arguments from ROWLOCK_ADDR and the other variables."""
@@ -180,7 +198,7 @@ def resolve(
         if not token and not token_file:
             token_file = found("token")
     if bool(tls_cert) != bool(tls_key):
-        raise InvalidError("tls_cert and tls_key must be set together")
+        raise InvalidError(f"{advice.certificate_settings} must be set together")
 
     if addrs is None:
         addrs = getenv("ROWLOCK_URL", "") or getenv("ROWLOCK_ADDR", "") or "127.0.0.1"
@@ -190,11 +208,9 @@ def resolve(
         raise InvalidError("no address given: expected some or all members, such as ['n1.example.com', 'n2.example.com']")
     scheme = "https" if tls_ca or tls_cert else "http"
     endpoints = tuple(dict.fromkeys(parse_address(a, scheme) for a in addrs))
-    config = Config(endpoints, tls_ca, tls_cert or "", tls_key or "", (token or "").strip(), token_file or "")
+    config = Config(endpoints, tls_ca, tls_cert or "", tls_key or "", (token or "").strip(), token_file or "", advice)
     if config.token or config.token_file:
         for e in endpoints:
             if e.scheme == "http" and not e.local:
-                raise InvalidError(
-                    f"a token may not travel unencrypted to {e}: name the servers' authority with tls_ca or ROWLOCK_TLS_CA"
-                )
+                raise InvalidError(f"a token may not travel unencrypted to {e}: {advice.turn_on_tls}")
     return config

@@ -76,7 +76,7 @@ def of_proxy(member: Member, status: int, body: bytes = b"", retry_after: float 
     if status == 503 and excerpt == "this server waits for its cluster":  # a member answers in plain text until it has an API
         text = f"the server at {member} is starting, and waits for its cluster"
     if status == 400 and re.search("to an HTTPS server|sent to HTTPS port", excerpt):
-        text = f"the server at {member} requires TLS: name its authority in tls_ca or ROWLOCK_TLS_CA"
+        text = f"the server at {member} requires TLS: {member.advice.turn_on_tls}"
         return Failure(errors.DeniedError(text), setup=True)
     if status == 413:
         return Failure(errors.InvalidError(f"the request is too large for the proxy: {text}", reason="too_large"))
@@ -87,23 +87,24 @@ def of_proxy(member: Member, status: int, body: bytes = b"", retry_after: float 
     if status < 300 or status >= 499:
         return Failure(errors.UnavailableError(text, retry_after=retry_after), uncertain=True)
     if status < 400 or status in (404, 405, 421):
-        return Failure(errors.InvalidError(f"{text}. Check the path prefix and the HTTP port, 7302 by default"), setup=True)
+        return Failure(errors.InvalidError(f"{text}. {member.advice.check_address}"), setup=True)
     return Failure(errors.InvalidError(text))
 
 
 def of_network(member: Member, e: BaseException, *, connected: bool, sent: bool = False) -> Failure:
     """Classify an attempt that got no complete response."""
+    advice = member.advice
     if isinstance(e, NotHTTPError):
-        text = f"{member} does not speak HTTP: is that the gRPC port? Set the HTTP port, 7302 by default, in ROWLOCK_URL"
+        text = f"{member} does not speak HTTP: is that the gRPC port? {advice.set_port}"
         return Failure(errors.InvalidError(text), setup=True)
     if isinstance(e, ssl.SSLCertVerificationError):
-        text = f"the certificate of {member} isn't trusted ({e.verify_message}): name its authority in tls_ca or ROWLOCK_TLS_CA"
+        text = f"the certificate of {member} isn't trusted ({e.verify_message}): name its authority in {advice.authority_settings}"
         return Failure(errors.DeniedError(text), setup=True)
     if re.search("CERTIFICATE_REQUIRED|BAD_CERTIFICATE|UNKNOWN_CA|CERTIFICATE_EXPIRED", str(e)):
-        text = f"the server at {member} requires a valid client certificate: pass tls_cert and tls_key"
+        text = f"the server at {member} requires a valid client certificate: pass {advice.certificate_settings}"
         return Failure(errors.DeniedError(text), setup=True)
     if re.search("WRONG_VERSION_NUMBER|RECORD_LAYER_FAILURE", str(e)) and not connected:
-        return Failure(errors.DeniedError(f"the server at {member} does not use TLS: write http://"), setup=True)
+        return Failure(errors.DeniedError(f"the server at {member} does not use TLS: {advice.turn_off_tls}"), setup=True)
     if tunnel := re.match(r"Tunnel connection failed: (\d+)", str(e)):
         return of_tunnel(member, int(tunnel[1]))
     cause = "timed out" if isinstance(e, TimeoutError) else (getattr(e, "strerror", None) or str(e) or type(e).__name__).lower()

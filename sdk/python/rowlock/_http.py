@@ -110,7 +110,7 @@ class Transport:
         self.attempt_timeout = attempt_timeout
         self.closed = False
         tls = config.tls() if any(e.scheme == "https" for e in config.endpoints) else None
-        self.route = Route([Member(e, tls) for e in config.endpoints])
+        self.route = Route([Member(e, tls, config.advice) for e in config.endpoints])
 
     def close(self) -> None:
         """Close the connections."""

@@ -10,7 +10,7 @@ import threading
 import time
 
 from rowlock import _fork
-from rowlock._config import Endpoint, proxy_for
+from rowlock._config import SDK_ADVICE, Advice, Endpoint, proxy_for
 from rowlock._wire import Connection, NotHTTPError
 
 IDLE = 60.0  # servers close idle connections after two minutes
@@ -25,8 +25,9 @@ FROZEN_AFTER = 3.0  # a server whose response took longer was frozen instead of 
 class Member:
     """Safe for use by many threads."""
 
-    def __init__(self, endpoint: Endpoint, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, endpoint: Endpoint, tls: ssl.SSLContext | None, advice: Advice = SDK_ADVICE) -> None:
         self.endpoint = endpoint
+        self.advice = advice
         self.proxy = proxy_for(endpoint)
         self.tls = tls
         self.heard_at = -math.inf

@@ -174,6 +174,6 @@ class Call:
             return last
         text = str(last)
         if last.reason == "unreachable":
-            text += ": start a server with 'rowlock dev', or set ROWLOCK_ADDR (ROWLOCK_URL overrides it)"
+            text += f": start a server with 'rowlock dev', or {self.member.advice.set_address}"
         kind = errors.UnknownOutcomeError if self._uncertain else type(last)
         return kind(text, status=last.status, reason=last.reason, retry_after=last.retry_after)
