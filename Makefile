@@ -351,7 +351,7 @@ peers: build
 	cd bench/peers && go build -o ../../bin/peers/ . github.com/nats-io/nats-server/v2
 
 .PHONY: sdk-test python typescript
-sdk-test: python typescript celery-test celery-slow-test transport-test hosts-test ## Run all checks of the Python and TypeScript SDKs
+sdk-test: python typescript celery-test celery-slow-test celery-versions-test transport-test hosts-test ## Run all checks of the Python and TypeScript SDKs
 python: sdk-lint python-test python-newest-test python-package-test ## Lint, type-check, test and package the Python SDK
 typescript: sdk-lint typescript-test typescript-package-test ## Lint, type-check, test and package the TypeScript SDK
 
@@ -365,11 +365,13 @@ python-test: build ## Test the Python SDK on the oldest Python, and on the newes
 python-newest-test: build ## Test the Python SDK on the newest Python
 	@.ci/sdk-python $(TOOLS) --newest $(FILES)
 
-.PHONY: celery-test celery-slow-test
+.PHONY: celery-test celery-slow-test celery-versions-test
 celery-test: build ## Test the Celery transport with real workers (FILES=tests/test_revocation.py)
 	@.ci/sdk-celery $(TOOLS) $(FILES)
 celery-slow-test: build ## Test it through killed workers and leaders, with every pool, and as an installed package
 	@.ci/sdk-celery $(TOOLS) --slow
+celery-versions-test: build ## Run the tests of both targets with the older versions of Celery
+	@for version in 5.4 5.5; do .ci/sdk-celery $(TOOLS) --version $$version $$(cd sdk/celery && echo tests/{test,slow}_*.py); done
 
 .PHONY: typescript-test
 typescript-test: build ## Type-check and test the TypeScript SDK

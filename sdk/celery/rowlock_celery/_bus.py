@@ -30,7 +30,6 @@ class Listener(NamedTuple):
     """A binding of a temporary queue that has a consumer."""
 
     address: str
-    exchange: str
     routing_key: str
 
 
@@ -69,14 +68,17 @@ def labels(queue: str, bindings: Iterable[tuple[str, str]]) -> dict[str, str]:
     return {_ADDRESS: address(queue)} | {f"{_BINDING}{i}": json.dumps(binding) for i, binding in enumerate(bindings)}
 
 
-def listeners(cluster: Cluster) -> list[Listener]:
-    """Return the bindings of all temporary queues that have a consumer."""
+def listeners(cluster: Cluster, exchange: str) -> list[Listener]:
+    """Return the bindings to an exchange of the temporary queues that have a consumer."""
+    prefix = f"[{json.dumps(exchange)},"  # how `labels` starts such a binding
     found = []
-    for worker in cluster.get("/v1/workers")["workers"]:
+    # Servers before 0.11.0 ignore the prefix, and return all sessions.
+    for worker in cluster.get("/v1/workers", query={"label_value_prefix": prefix})["workers"]:
         info = worker["info"]
         if _ADDRESS not in info["labels"] or info["queues"][0]["queue"] != cluster.bus:
             continue
         for name, value in info["labels"].items():
-            if name.startswith(_BINDING):
-                found.append(Listener(info["labels"][_ADDRESS], *json.loads(value)))
+            if name.startswith(_BINDING) and value.startswith(prefix):
+                _, routing_key = json.loads(value)
+                found.append(Listener(info["labels"][_ADDRESS], routing_key))
     return found

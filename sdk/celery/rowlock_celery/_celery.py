@@ -1,6 +1,6 @@
 """Everything that depends on Celery's private names, or overrides the methods of its requests.
 
-Review this module before adding a version to `_startup.SUPPORTED`.
+Review this module before changing `_startup.OLDEST` or `_startup.NEWEST_TESTED`.
 """
 
 from __future__ import annotations
@@ -15,8 +15,10 @@ from celery import current_app, signals
 from celery._state import _get_active_apps
 from celery.exceptions import Ignore, Reject, Retry, TaskRevokedError
 from celery.utils.saferepr import saferepr
+from celery.utils.serialization import get_pickled_exception
 from celery.worker import state
 from celery.worker.request import Request
+from rowlock.outcome import describe
 
 from rowlock_celery._lease import Lease
 from rowlock_celery._payload import HiddenRepr
@@ -83,11 +85,18 @@ def _is_stopping() -> bool:
     return any(flag is not None and flag is not False for flag in (state.should_stop, state.should_terminate))
 
 
+def _exception_of(exc_info: Any) -> Any:
+    """Return the exception in an `ExceptionInfo`, which a pool with children wraps."""
+    error = exc_info.exception
+    return error.exc if isinstance(error, ExceptionWithTraceback) else error
+
+
 class Worker(Protocol):
     """What a request needs of its worker; see `_worker.Worker`."""
 
     pool: Any
     has_children: bool
+    prefetches: bool
 
     def post(self, call: Callable[[], object]) -> None: ...
 
@@ -194,11 +203,12 @@ class LeasedRequest(Request):
     # Acknowledging
 
     def acknowledge(self) -> None:
-        """Make room for another prefetched task."""
+        """Make room for another prefetched task. In a worker that does not prefetch, only the end of the lease does."""
         if self.acknowledged:
             return
         self.acknowledged: bool = True
-        self._lease.session.acknowledge(self._lease)
+        if self._worker.prefetches:
+            self._lease.session.acknowledge(self._lease)
         if not self._has_asked and self.id not in state.revoked:  # a strategy of the application runs the task itself
             self._lease.complete()
 
@@ -224,9 +234,9 @@ class LeasedRequest(Request):
             super().on_success(result, **options)
         finally:
             if not isinstance(result, tuple):  # the task raised a BaseException in this process
-                self._lease.fail(result.traceback)
+                self._fail(result)
             elif result[0]:
-                self._lease.fail(result[1].traceback)
+                self._fail(result[1])
             elif result[2] is None and self._worker.pool.is_green:
                 self._lease.interrupt("its greenlet was killed")
             else:
@@ -235,9 +245,7 @@ class LeasedRequest(Request):
 
     def on_failure(self, exc_info: Any, *args: Any, **options: Any) -> None:
         """Handle an exception of the task or the pool."""
-        error = exc_info.exception
-        if isinstance(error, ExceptionWithTraceback):
-            error = error.exc
+        error = _exception_of(exc_info)
         try:
             super().on_failure(exc_info, *args, **options)
         finally:
@@ -247,7 +255,11 @@ class LeasedRequest(Request):
             elif isinstance(error, Reject) and self._is_requeued:
                 self._lease.release()
             else:
-                self._lease.fail(exc_info.traceback or repr(error), permanent=not self._is_requeued)
+                self._fail(exc_info, permanent=not self._is_requeued)
+
+    def _fail(self, exc_info: Any, *, permanent: bool = True) -> None:
+        error = get_pickled_exception(_exception_of(exc_info))
+        self._lease.fail(describe(error), exc_info.traceback or "", permanent=permanent)
 
     def on_timeout(self, soft: bool, timeout: float) -> None:
         """Handle a time limit."""
@@ -271,8 +283,16 @@ class LeasedRequest(Request):
             self._lease.cancel()
 
     def _announce_cancelled(self, *args: Any, **options: Any) -> None:
-        self._lease.interrupt("the worker shut down")
-        super()._announce_cancelled(*args, **options)
+        if not self._lease.lost_reason:
+            self._lease.interrupt("the worker shut down")
+            super()._announce_cancelled(*args, **options)
+            return
+
+        # Celery would also store the state RETRY, but another worker may own the result by now. Only Celery 5.6 and later have
+        # an option for that, so the other steps of its method are repeated here.
+        state.task_ready(self)
+        self.send_event("task-cancelled")
+        self._already_cancelled = True
 
     def _revoke_next_link(self) -> None:
         if state.revoked and self._context.chain:
@@ -290,4 +310,4 @@ class LeasedRequest(Request):
         elif lease.lost_reason == "cancelled":
             self.terminate(self._worker.pool)
         elif lease.lost_reason != "expired" or not lease.runs_once:  # otherwise, no other worker runs it, so it may finish
-            self.cancel(self._worker.pool, emit_retry=False)
+            self.cancel(self._worker.pool)

@@ -13,7 +13,7 @@ from kombu.transport import virtual
 from rowlock import errors
 from rowlock._http import Message
 
-from rowlock_celery import _bus, _celery, _events, _revocation, _routing
+from rowlock_celery import _bus, _celery, _events, _purge, _revocation, _routing
 from rowlock_celery._cluster import Cluster
 from rowlock_celery._consumer import Consumer, Handler
 
@@ -62,10 +62,7 @@ class Channel(virtual.Channel):
         return 0
 
     def _purge(self, queue: str) -> int:
-        if queue not in _temporary:
-            with suppress(errors.NotFoundError):
-                return int(self._cluster.post_once(f"/v1/queues/{self._cluster.queue(queue)}:purge", {})["tasks"])
-        return 0
+        return 0 if queue in _temporary else _purge.purge(self._cluster, self._cluster.queue(queue))
 
     def queue_delete(self, queue: str, *args: Any, **options: Any) -> None:
         """Purge a durable queue, or stop listening to a temporary one."""

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import functools
 import hashlib
+import os
 import re
 import uuid
 from typing import Any
 
-from rowlock import _api, _fork, _plan, errors
+from rowlock import _config, _fork, _plan, errors
 from rowlock._http import Message, Transport
 from rowlock._producer import Producer
 from rowlock.client import RETRY_FOR, Client
@@ -16,6 +17,7 @@ from rowlock.client import RETRY_FOR, Client
 from rowlock_celery import _url
 
 _QUEUE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
+_NO_TOKEN = "this cluster requires a token: write rowlock://:TOKEN@HOST in broker_url, or set ROWLOCK_TOKEN_FILE"
 
 
 class Cluster:
@@ -26,12 +28,14 @@ class Cluster:
         self.settings = _url.parse(url)
         scheme = "https://" if self.settings.tls else ""  # without one, ROWLOCK_TLS_CA decides
         addresses = [scheme + host for host in self.settings.hosts]
-        self.client = Client(addresses or None, token=self.settings.token or None, retry_for=self.settings.timeout, eager=False)
-        transport = _api.transport_of(self.client)
-        assert transport is not None
-        self._transport: Transport = transport
-        if self.settings.tls and any(endpoint.scheme != "https" for endpoint in transport.config.endpoints):
-            raise errors.InvalidError("the broker URL requires TLS, but the addresses in the environment do not use it")
+        config = _config.resolve(addresses or None, token=self.settings.token or None, advice=_url.ADVICE)
+        if self.settings.tls and any(endpoint.scheme != "https" for endpoint in config.endpoints):
+            raise errors.InvalidError("broker_url requires TLS, but the addresses in the environment do not use it")
+
+        self._transport = Transport(config, retry_for=self.settings.timeout)
+        self.client = Client(caller=self._transport, retry_for=self.settings.timeout)
+        self._is_patient = False
+        self._probing_process: int | None = None  # a patient process whose next connection probes the servers nevertheless
         self._producers = _fork.PerProcess(functools.partial(Producer, numbered=True))
         self.bus = self.queue("celery-bus")
         """The Rowlock queue that holds the messages of all temporary queues; see `_bus`."""
@@ -41,8 +45,28 @@ class Cluster:
         return _valid_queue_name(self.settings.prefix + name)
 
     def be_patient(self) -> None:
-        """Retry for at least as long as the SDK does, because a worker that cannot send a retry or a link loses it."""
+        """Outlast a restart of the servers, because a worker that cannot send a retry or a link loses it.
+
+        From now on, this process and its children retry for at least as long as the SDK does, and connect without a probe.
+        """
         self._transport.retry_for = max(self.settings.timeout, RETRY_FOR)
+        self._is_patient = True
+
+    def probe_until_connected(self) -> None:
+        """Probe for the first connection of this process, so that Celery's settings for retries at start-up apply."""
+        self._probing_process = os.getpid()
+
+    def connect(self) -> None:
+        """Check that a server responds and accepts the token, unless this process is patient."""
+        if self._is_patient and self._probing_process != os.getpid():
+            return
+        try:
+            self.identity()
+        except errors.DeniedError as e:
+            if e.reason == "unauthenticated" and not self._transport.token():  # the servers' text names a flag of the CLI
+                raise errors.DeniedError(_NO_TOKEN, status=e.status, reason=e.reason) from None
+            raise
+        self._probing_process = None
 
     def identity(self) -> Message:
         """Return the token's name and grants. Each address is tried once, because kombu retries connections itself."""

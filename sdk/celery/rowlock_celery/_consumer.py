@@ -183,7 +183,7 @@ class Consumer:
         info["worker_id"] = f"{name}-{role}" if role else name
         info["queues"] = [{"queue": queue} for queue in names]
 
-        on_leases = partial(self._inbox.add, self._deliver, is_temporary)
+        on_leases = partial(self._inbox.add, partial(self._deliver, names), is_temporary)
         session = Session(self._cluster, info, on_leases, self._on_drain, helper)
         session.open()
         self._queues = {other: served for other, served in self._queues.items() if not other.is_closed}
@@ -214,8 +214,8 @@ class Consumer:
 
     # Messages
 
-    def _deliver(self, lease: Lease) -> None:
-        queue = self._queues[lease.session][lease.task["queue"]]
+    def _deliver(self, names: dict[str, str], lease: Lease) -> None:
+        queue = names[lease.task["queue"]]
         handler = self._handlers.get(queue)
         if handler is None:
             lease.release()

@@ -24,7 +24,8 @@ class EventSender:
     """Sends events in batches, and drops those that it cannot send. Nothing is written while no monitor listens."""
 
     def __init__(self) -> None:
-        self._listeners: dict[Cluster, tuple[float, list[_bus.Listener]]] = {}  # with the time of the request
+        # By cluster and exchange, with the time of the request.
+        self._listeners: dict[tuple[Cluster, str], tuple[float, list[_bus.Listener]]] = {}
         self._changed = threading.Condition()  # guards the fields below
         self._waiting: list[_routing.Publication] = []
         self._waiting_bytes = 0
@@ -73,11 +74,11 @@ class EventSender:
         if tasks:
             cluster.enqueue(tasks)
 
-    def _recent_listeners(self, cluster: Cluster) -> list[_bus.Listener]:
-        read_at, listeners = self._listeners.get(cluster, (-math.inf, []))
+    def _recent_listeners(self, cluster: Cluster, exchange: str) -> list[_bus.Listener]:
+        read_at, listeners = self._listeners.get((cluster, exchange), (-math.inf, []))
         if time.monotonic() - read_at > LISTENERS_MAX_AGE:
-            listeners = _bus.listeners(cluster)
-            self._listeners[cluster] = (time.monotonic(), listeners)
+            listeners = _bus.listeners(cluster, exchange)
+            self._listeners[cluster, exchange] = (time.monotonic(), listeners)
         return listeners
 
 

@@ -4,24 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
+from rowlock import _text
 from rowlock._http import Message
 
-if TYPE_CHECKING:
-    from rowlock_celery._session import Session
-
 MAX_ERROR_BYTES = 4000  # the servers would cut the end of a longer traceback, which names the exception
+MAX_SUMMARY_BYTES = 200
 
 INTERRUPTED = "The task was interrupted, and is not repeated. It may have finished."
 """How an error starts if Celery has not recorded the failure."""
+
+
+class Holder(Protocol):
+    """What a lease and its request need of their session; see `_session.Session`."""
+
+    def request_start(self, lease: Lease, then: Callable[[], None]) -> bool: ...
+
+    def begin(self, lease: Lease) -> bool: ...
+
+    def acknowledge(self, lease: Lease) -> None: ...
+
+    def end(self, lease: Lease, outcome: Message) -> None: ...
 
 
 @dataclass(eq=False)
 class Lease:
     """Its session's lock guards the fields that change."""
 
-    session: Session
+    session: Holder
     task: Message
     token: str
     is_verified: bool
@@ -49,10 +60,9 @@ class Lease:
         """Complete the task with a result in base64. Only the first outcome of a lease counts."""
         self.session.end(self, {"completed": result})
 
-    def fail(self, error: str, *, permanent: bool = True) -> None:
+    def fail(self, error: str, traceback: str = "", *, permanent: bool = True) -> None:
         """Make the task a dead letter. If `permanent` is false, use up one of its attempts instead."""
-        tail = error.encode(errors="replace")[-MAX_ERROR_BYTES:].decode(errors="ignore")
-        self.session.end(self, {"failed": {"message": tail, "permanent": permanent}})
+        self.session.end(self, {"failed": {"message": _error_message(error, traceback), "permanent": permanent}})
 
     def cancel(self) -> None:
         """Cancel the task."""
@@ -74,3 +84,12 @@ class Lease:
             self.fail(f"{INTERRUPTED} Cause: {cause}.")
         else:
             self.release()
+
+
+def _error_message(error: str, traceback: str) -> str:
+    """Return the first line of an error and the end of its traceback. When memory is short, the servers keep only the start."""
+    if not traceback:
+        return _text.truncate(error, MAX_ERROR_BYTES)
+    summary = _text.truncate(error.partition("\n")[0], MAX_SUMMARY_BYTES) + "\n"
+    room = MAX_ERROR_BYTES - len(summary.encode())
+    return summary + traceback.encode(errors="replace")[-room:].decode(errors="ignore")

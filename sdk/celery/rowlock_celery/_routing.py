@@ -15,7 +15,7 @@ from rowlock._http import Message
 from rowlock_celery import _bus, _tasks
 from rowlock_celery._cluster import Cluster
 
-Listeners = Callable[[Cluster], list[_bus.Listener]]
+Listeners = Callable[[Cluster, str], list[_bus.Listener]]
 
 
 @dataclass(slots=True)
@@ -61,9 +61,8 @@ def _addresses(publication: Publication, listeners: Listeners) -> set[str]:
         return {_bus.address(queue) for queue in publication.temporary_queues}
 
     table = []
-    for listener in listeners(publication.cluster):
-        if listener.exchange == exchange:
-            table.append(exchange_type.prepare_bind(listener.address, exchange, listener.routing_key, None))
+    for listener in listeners(publication.cluster, exchange):
+        table.append(exchange_type.prepare_bind(listener.address, exchange, listener.routing_key, None))
     return set(exchange_type.lookup(table, exchange, publication.routing_key, None))
 
 

@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 import celery
+from celery.concurrency import get_implementation
 from rowlock import errors
 from rowlock._http import Message
 
@@ -16,7 +17,9 @@ from rowlock_celery._cluster import Cluster
 
 log = logging.getLogger("rowlock.celery")
 
-SUPPORTED = ((5, 6),)  # the versions of Celery whose private names `_celery` is tested with
+# The versions of Celery whose private names `_celery` is tested with.
+OLDEST = (5, 4)
+NEWEST_TESTED = (5, 6)
 
 # The roles that a worker needs, each with the roles that include it. It enqueues retries, links and replies.
 _ROLES = {"worker": ("worker", "admin"), "producer": ("producer", "operator", "admin")}
@@ -32,15 +35,35 @@ _GENERIC_OPTIONS = {
     "max_retries",
 }
 
+# The arguments for RabbitMQ that a kombu queue has as attributes.
+_QUEUE_ATTRIBUTES = ("expires", "max_length", "max_length_bytes", "max_priority", "message_ttl")
+_AMQP_ADVICE = "to run 9 first, as RabbitMQ does, add priority=amqp to the broker_url of every producer and worker"
+
 # In seconds. Nobody reads old messages on the bus.
 _BUS_SETTINGS = {"retention_seconds": 60, "dead_letter_retention_seconds": 1}
 
 
 def check_version() -> None:
-    """Raise an error if this version of Celery is not supported."""
-    if tuple(celery.VERSION[:2]) not in SUPPORTED:
-        supported = " or ".join(f"{major}.{minor}" for major, minor in SUPPORTED)
-        raise errors.InvalidError(f"rowlock-celery requires Celery {supported}, but {celery.__version__} is installed")
+    """Raise an error if this version of Celery is too old."""
+    if tuple(celery.VERSION[:2]) < OLDEST:
+        raise errors.InvalidError(f"this package requires Celery {_dotted(OLDEST)} or later, but {celery.__version__} is installed")
+
+
+def warn_of_untested_version() -> None:
+    """Warn if this version of Celery is newer than those that are tested."""
+    if tuple(celery.VERSION[:2]) > NEWEST_TESTED:
+        tested = f"{_dotted(OLDEST)} to {_dotted(NEWEST_TESTED)}"
+        _warn_once(f"rowlock-celery is untested with Celery {celery.__version__}: it is tested with {tested}")
+
+
+def _dotted(version: tuple[int, int]) -> str:
+    return f"{version[0]}.{version[1]}"
+
+
+def check_pool(pool: object) -> None:
+    """Raise an error if a pool, given by its name or its class, is not supported."""
+    if any(base.__module__ == "celery.concurrency.eventlet" for base in get_implementation(pool).__mro__):
+        raise errors.InvalidError("the eventlet pool is not supported: use --pool gevent")
 
 
 def check_roles(identity: Message, queues: Iterable[str]) -> None:
@@ -93,18 +116,21 @@ def warn_of_ignored_options(connection: Any) -> None:
     for name in connection.transport_options.keys() - _GENERIC_OPTIONS:
         _warn_once(f"Rowlock ignores {name} in broker_transport_options")
     if connection.ssl:
-        _warn_once("Rowlock ignores broker_use_ssl: add tls=true to the broker URL, or set ROWLOCK_TLS_CA")
+        _warn_once("Rowlock ignores broker_use_ssl: add tls=true to broker_url, or set ROWLOCK_TLS_CA")
     if connection.userid or connection.password:
-        _warn_once("Rowlock ignores broker_user and broker_password: put a token in the broker URL, or set ROWLOCK_TOKEN_FILE")
+        _warn_once("Rowlock ignores broker_user and broker_password: put a token in broker_url, or set ROWLOCK_TOKEN_FILE")
 
 
-def warn_of_ignored_arguments(queues: Iterable[Any]) -> None:
+def warn_of_ignored_arguments(cluster: Cluster, queues: Iterable[Any]) -> None:
     """Warn of the arguments of kombu queues, which are meant for RabbitMQ."""
     for queue in queues:
         names = list(queue.queue_arguments or ())
-        names += [name for name in ("expires", "max_length", "max_length_bytes", "message_ttl") if getattr(queue, name)]
+        names += [name for name in _QUEUE_ATTRIBUTES if getattr(queue, name)]
         for name in names:
-            _warn_once(f"Rowlock ignores {name} of queue {queue.name}: see 'rowlock queue set --help'")
+            if name not in ("max_priority", "x-max-priority"):
+                _warn_once(f"Rowlock ignores {name} of queue {queue.name}: see 'rowlock queue set --help'")
+            elif not cluster.settings.highest_priority_first:
+                _warn_once(f"queue {queue.name} has {name}, but priority 0 runs first: {_AMQP_ADVICE}")
 
 
 @functools.cache

@@ -9,8 +9,9 @@ Only the worker knows whether a task has `acks_late`, so one set of options serv
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import datetime, timezone
 
+from celery.utils.time import maybe_iso8601
 from rowlock._http import Message
 
 from rowlock_celery import _payload
@@ -27,6 +28,7 @@ KIND_LABEL = "celery_kind"  # of a REVOKED task: the kind for which its payload 
 MAX_RUNS = 3  # of a task that Celery requeues because it crashed its process or exceeded its time limit
 MAX_PRIORITY = 9
 MAX_KIND_BYTES = 128
+EARLIEST_TIME = datetime(1970, 1, 1, tzinfo=timezone.utc)  # that the servers accept
 
 
 def new_task(cluster: Cluster, message: Message) -> Message:
@@ -43,7 +45,7 @@ def new_task(cluster: Cluster, message: Message) -> Message:
     if "task" in headers:
         task["labels"] = {ID_LABEL: id_label(headers.get("id"))}
         due_at = run_at(headers)
-        if due_at is not None:
+        if due_at is not None and due_at >= EARLIEST_TIME:
             task["run_at"] = due_at.isoformat()
     elif message["properties"].get("expiration"):  # a worker expires a Celery task itself, in order to set its result
         task["ttl_seconds"] = max(int(message["properties"]["expiration"]), 1) / 1000
@@ -56,11 +58,22 @@ def id_label(celery_id: object) -> str:
 
 
 def run_at(headers: Message) -> datetime | None:
-    """Return the ETA of a task, or its expiry if that is earlier. A time without a zone is left to the worker."""
-    eta = _aware_time(headers.get("eta"))
+    """Return the ETA of a task, or its expiry if that is earlier. A time without a zone is in UTC, as in Celery."""
+    eta = _parse_time(headers.get("eta"))
     if eta is None:
         return None
-    return min(eta, _aware_time(headers.get("expires")) or eta)
+    return min(eta, _parse_time(headers.get("expires")) or eta)
+
+
+def always_waits_for_eta(headers: Message) -> bool:
+    """Report whether every version of the producer makes this task wait on the servers.
+
+    Version 0.10.0 does so only if Python can read the ETA and finds a zone in it.
+    """
+    try:
+        return datetime.fromisoformat(headers["eta"]).tzinfo is not None
+    except (KeyError, TypeError, ValueError):
+        return False
 
 
 def payload_kind(task: Message) -> str:
@@ -73,14 +86,16 @@ def payload_kind(task: Message) -> str:
     return kind
 
 
-def _aware_time(text: object) -> datetime | None:
+def _parse_time(text: object) -> datetime | None:
     if not isinstance(text, str):
         return None
     try:
-        time = datetime.fromisoformat(text)
+        time: datetime | None = maybe_iso8601(text)
     except ValueError:
         return None
-    return time if time.tzinfo else None
+    if time is None or time.tzinfo is not None:
+        return time
+    return time.replace(tzinfo=timezone.utc)
 
 
 def _priority(message: Message, highest_first: bool) -> int:

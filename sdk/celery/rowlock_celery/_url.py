@@ -10,12 +10,22 @@ import re
 from dataclasses import dataclass, field, replace
 from urllib.parse import parse_qsl, unquote
 
-from rowlock._config import DEFAULT_PORT
+from rowlock._config import DEFAULT_PORT, Advice
 from rowlock.errors import InvalidError
 
 SCHEME = "rowlock://"
 OPTIONS = ("dead_letter_days", "priority", "timeout", "tls", "ttl")
 DAY = 86400
+
+ADVICE = Advice(
+    set_address="correct the hosts in broker_url",
+    set_port="Set the HTTP port, 7302 by default, in broker_url",
+    check_address="Check the host and the HTTP port in broker_url, 7302 by default",
+    authority_settings="ROWLOCK_TLS_CA",
+    certificate_settings="ROWLOCK_TLS_CERT and ROWLOCK_TLS_KEY",
+    turn_on_tls="add tls=true to broker_url, and set ROWLOCK_TLS_CA if the servers have their own authority",
+    turn_off_tls="remove tls=true from broker_url, and unset ROWLOCK_TLS_CA and ROWLOCK_TLS_CERT",
+)
 
 _HOST = re.compile(r"(?P<name>[\w.-]+|\[[0-9A-Fa-f:.]+\])(:(?P<port>[0-9]{1,5}))?")
 _PREFIX = re.compile(r"([A-Za-z0-9][A-Za-z0-9._-]{0,63})?")

@@ -35,15 +35,25 @@ def watch_workers() -> None:
 
 
 def _on_worker_init(sender: Any, **_: Any) -> None:
-    transport = sender.app.connection_for_read().transport
-    if transport.driver_type != "rowlock":
-        return
     try:
-        _startup.check_version()
-        transport.cluster.be_patient()  # before the pool forks
+        _attach(sender)
     except errors.RowlockError as e:
         raise SystemExit(f"rowlock-celery: {e}") from None  # Celery would only log any other exception
-    sender.app.steps["consumer"].add(Step)
+
+
+def _attach(controller: Any) -> None:
+    """Prepare a worker before its pool forks. With `broker_write_url`, it sends to another broker than it reads from."""
+    reader = controller.app.connection_for_read().transport
+    if reader.driver_type == "rowlock":
+        _startup.check_version()
+        _startup.check_pool(controller.pool_cls)
+        reader.cluster.be_patient()
+        reader.cluster.probe_until_connected()
+        controller.app.steps["consumer"].add(Step)
+
+    writer = controller.app.connection_for_write().transport
+    if writer.driver_type == "rowlock":
+        writer.cluster.be_patient()
 
 
 def _on_task_received(request: Any, **_: Any) -> None:
@@ -58,15 +68,17 @@ class Step(bootsteps.StartStopStep):
     requires = ("celery.worker.consumer.connection:Connection",)
     _worker: Worker | None = None
 
+    def __init__(self, consumer: Any, **options: Any) -> None:
+        super().__init__(consumer, **options)
+        self._prefetches = not consumer.app.conf.get("worker_disable_prefetch")
+        if not self._prefetches:
+            _prefetch_one_task_per_slot(consumer)
+
     def start(self, consumer: Any) -> None:
-        """Check the token, and take over the channel of the tasks."""
-        cluster: Cluster = consumer.connection.transport.cluster
-        queues = consumer.app.amqp.queues.consume_from.values()
-        names = [cluster.queue(queue.name) for queue in queues if not (queue.auto_delete and queue.exchange.type == "fanout")]
-        _startup.warn_of_ignored_arguments(queues)
-        _startup.check_roles(cluster.identity(), [*names, cluster.bus])
-        _startup.set_retention(cluster, names)
-        self._worker = Worker(consumer)
+        """Take over the channel of the tasks. Celery calls this again after it has reconnected."""
+        if self._worker is None:
+            _prepare_queues(consumer)
+        self._worker = Worker(consumer, prefetches=self._prefetches)
 
     def stop(self, consumer: Any) -> None:
         """Prepare for the stop of the pool."""
@@ -78,11 +90,30 @@ class Step(bootsteps.StartStopStep):
         return {"broker": {"transport": "rowlock", "hostname": _url.masked(consumer.conninfo.hostname)}}
 
 
+def _prefetch_one_task_per_slot(consumer: Any) -> None:
+    """Implement `worker_disable_prefetch`, together with `LeasedRequest.acknowledge`. Celery does so only for Redis."""
+    consumer.app.conf.worker_disable_prefetch = False  # Celery would warn that it ignores the setting
+    consumer.prefetch_multiplier = 1
+    consumer.initial_prefetch_count = consumer.controller.max_concurrency or consumer.pool.limit  # the first with --autoscale
+
+
+def _prepare_queues(consumer: Any) -> None:
+    """Check the settings and the token, and set the retention of the worker's queues."""
+    cluster: Cluster = consumer.connection.transport.cluster
+    queues = consumer.app.amqp.queues.consume_from.values()
+    names = [cluster.queue(queue.name) for queue in queues if not (queue.auto_delete and queue.exchange.type == "fanout")]
+    _startup.warn_of_untested_version()
+    _startup.warn_of_ignored_arguments(cluster, queues)
+    _startup.check_roles(cluster.identity(), [*names, cluster.bus])
+    _startup.set_retention(cluster, names)
+
+
 class Worker:
     """Implements `_consumer.Worker` and `_celery.Worker`."""
 
-    def __init__(self, consumer: Any) -> None:
+    def __init__(self, consumer: Any, *, prefetches: bool) -> None:
         self.name: str = consumer.hostname
+        self.prefetches = prefetches
         self.pool = consumer.pool
         self.has_children: bool = consumer.pool.uses_semaphore
         self._consumer = consumer
@@ -198,7 +229,7 @@ class Worker:
 
 def _was_brought_forward(request: Any) -> bool:
     """Report whether the servers have delivered a task before its ETA, as they do for 'rowlock task retry'."""
-    if request.eta is None:
+    if request.eta is None or not _tasks.always_waits_for_eta(request.message.headers):
         return False
     due_at = _tasks.run_at(request.message.headers)
     return due_at is not None and due_at - datetime.now(timezone.utc) > CLOCK_DIFFERENCE

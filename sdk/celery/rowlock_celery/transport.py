@@ -63,9 +63,9 @@ class Transport(virtual.Transport):
         return uri if include_password else _url.masked(uri, mask)
 
     def establish_connection(self) -> Any:
-        """Check that a server responds and accepts the token."""
+        """Connect; see `Cluster.connect`."""
         _startup.warn_of_ignored_options(self.client)
-        self.cluster.identity()
+        self.cluster.connect()
         self.inbox = Inbox()
         return super().establish_connection()
 

@@ -17,6 +17,7 @@ from pathlib import Path
 import rowlock
 
 from tests import PACKAGE, shop
+from tests.proxy import Proxy
 
 # The SDK's tests are also a package named "tests".
 _spec = importlib.util.spec_from_file_location("sdk_server", PACKAGE.parent / "python/tests/server.py")
@@ -173,6 +174,13 @@ class Site:
 
         return until(find, f"the state {state}")
 
+    def wait_for_leases(self, count):
+        """Wait until a number of tasks are leased, and check that the workers then ask for no more."""
+        until(lambda: int(self.queue_info()["running"]) >= count, f"{count} leases")
+        time.sleep(0.5)  # fixed wait: a worker that has room asks within milliseconds
+        running = int(self.queue_info()["running"])
+        assert running == count, f"got {running} leases, want {count}"
+
     def wait_until_idle(self):
         def is_idle():
             counts = self.queue_info()  # one request, because a task can change its state between two
@@ -198,6 +206,12 @@ class Case(unittest.TestCase):
     def new_site(self, hosts=None, **options):
         self.site = Site(self.addCleanup, hosts or self.server.address, **options)
         return self.site
+
+    def site_behind_proxy(self, **options):
+        """Return a site whose Celery processes reach the server through `self.proxy`."""
+        self.proxy = Proxy(self.server.address)
+        self.addCleanup(self.proxy.close)
+        return self.new_site(self.proxy.address, client=rowlock.Client(self.server.address), **options)
 
     def _callTestMethod(self, method):  # noqa: N802 (unittest calls it before the cleanups, which delete the logs)
         try:

@@ -13,8 +13,10 @@ class Proxy(ThreadingHTTPServer):
         self.target = target
         self.address = f"127.0.0.1:{self.server_port}"
         self.requests = []
+        self.responses = []
         self.loses_request = lambda path, body: False
         self.loses_response = lambda path, body: False
+        self.rewrite = lambda path: path
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def close(self):
@@ -38,13 +40,14 @@ class Handler(BaseHTTPRequestHandler):
             return
         connection = http.client.HTTPConnection(proxy.target)
         try:
-            connection.request(self.command, self.path, body, {"Content-Type": "application/json"})
+            connection.request(self.command, proxy.rewrite(self.path), body, {"Content-Type": "application/json"})
             response = connection.getresponse()
             data = response.read()
         finally:
             connection.close()
         if proxy.loses_response(self.path, body):
             return
+        proxy.responses.append((self.path, data))
         self.close_connection = False
         self.send_response_only(response.status)
         self.send_header("Content-Length", str(len(data)))

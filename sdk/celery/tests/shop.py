@@ -16,6 +16,13 @@ from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
 
+class DeclinedError(Exception):
+    """Like many exceptions of libraries, it cannot be unpickled."""
+
+    def __init__(self, code, advice):
+        super().__init__(f"card declined with {code}\n{advice}")
+
+
 def create(url, directory, settings):
     directory = Path(directory)
     app = Celery("shop", broker=url, set_as_current=False)
@@ -59,6 +66,10 @@ def create(url, directory, settings):
     @task()
     def divide(a, b):
         return a / b
+
+    @task()
+    def decline(advice):
+        raise DeclinedError(51, advice)
 
     @task()
     def total(numbers):
@@ -115,6 +126,11 @@ def create(url, directory, settings):
     @signals.task_revoked.connect(weak=False)
     def on_revoked(request, **_):
         record(f"revoked {request.id}")
+
+    @signals.task_retry.connect(weak=False)
+    def on_retry(request, **_):
+        if request.task == "shop.wait_late":
+            record(f"retry {request.id}")
 
     return app
 

@@ -12,7 +12,6 @@ from celery.exceptions import QueueNotFound, WorkerLostError
 from kombu import Exchange
 
 from tests.harness import PATIENCE, Case, sdk_server, until
-from tests.proxy import Proxy
 
 
 class ThreeMembers(Case):
@@ -107,6 +106,26 @@ class OneServer(Case):
         self.assertEqual(site.ledger(), ["running", "prefetched"])
         self.assertNotIn("Connection to broker lost", worker.log)
 
+    def test_first_link_and_retry_outlast_a_restart_in_every_pool(self):
+        site = self.new_site(options="timeout=5")
+        results = {}
+        for pool in ("prefork", "threads", "gevent", "solo"):
+            link, retry = f"{pool}-link", f"{pool}-retry"
+            results[link] = (site.task("wait").s(link).set(queue=link) | site.task("note").si("end").set(queue=link)).delay()
+            results[retry] = site.send("retry_once", retry, queue=retry)
+            site.start_worker(pool=pool, queues=link)
+            site.start_worker(pool=pool, queues=retry)
+        for name in results:
+            site.wait_for_run(name)
+
+        self.server.kill()
+        for name in results:
+            site.open_gate(name)
+        time.sleep(8)  # fixed wait: the outage outlasts the URL's timeout and Celery's own retries
+        self.server.start()
+        for name, result in results.items():
+            self.assertEqual(site.result(result), "end" if name.endswith("link") else 1, name)
+
     def test_worker_starts_before_the_server(self):
         site = self.new_site()
         self.server.kill()
@@ -135,10 +154,8 @@ class OneServer(Case):
         self.assertEqual(site.stored(running)[0]["state"], "dead_letter")
 
     def test_result_stays_if_only_the_outcome_is_lost(self):
-        proxy = Proxy(self.server.address)
-        self.addCleanup(proxy.close)
-        proxy.loses_request = lambda path, body: b"ZeroDivisionError" in body
-        site = self.new_site(proxy.address, client=rowlock.Client(self.server.address), options="ttl=5&timeout=60")
+        site = self.site_behind_proxy(options="ttl=5&timeout=60")
+        self.proxy.loses_request = lambda path, body: b"ZeroDivisionError" in body
         result = site.send("divide", 1, 0, link_error=site.task("on_error").s())
         worker = site.worker(pool="solo")
         site.wait_for_run(f"error {result.id}")

@@ -66,6 +66,31 @@ class Pool:
         site.wait_for_state(later, "completed")
         self.assertEqual(site.runs("later"), 1)
 
+    def test_disabled_prefetch_leases_one_task_per_slot(self):
+        site = self.new_site(worker_disable_prefetch=True)
+        for i in range(self.slots + 3):
+            site.send("wait", str(i))
+        worker = site.worker(pool=self.pool, concurrency=2)  # the solo pool has one slot nevertheless
+        site.wait_for_leases(self.slots)
+        site.open_gate("0")
+        site.wait_for_run(str(self.slots))
+        site.wait_for_leases(self.slots)
+        self.assertEqual(worker.log.count("] received"), self.slots + 1)
+
+    def test_lost_session(self):
+        site = self.new_site()
+        result = site.send("wait_late", "lost")
+        worker = self.worker()
+        site.wait_for_run("lost")
+        self.rowlock("workers", "evict", worker.name, "--yes")
+        worker.wait_for_log("has ended on the servers")
+        if self.pool in ("prefork", "gevent"):  # the others cannot stop a task
+            site.wait_for_run("lost", 2)
+        site.open_gate("lost")
+        site.wait_for_state(result, "completed")
+        self.assertEqual(site.ledger(), ["lost", "lost"])
+        self.assertEqual(worker.stop(), 0)
+
     def test_drain(self):
         site = self.new_site()
         running = [site.send("wait", f"running{i}") for i in range(self.slots)]

@@ -1,5 +1,7 @@
 """The URL, the payload and the names, without a server."""
 
+import ast
+import graphlib
 import json
 import random
 import subprocess
@@ -14,6 +16,7 @@ from rowlock.keyring import Keyring
 
 from rowlock_celery import _payload, _url
 from rowlock_celery._cluster import Cluster
+from tests import PACKAGE
 
 SECRET = "s3cret"
 
@@ -109,3 +112,15 @@ class EntryPoint(unittest.TestCase):
     def test_programs_with_other_brokers_import_nothing_else(self):
         program = "import sys, kombu.serialization; print([name for name in sys.modules if name.startswith('rowlock')])"
         self.assertEqual(subprocess.check_output([sys.executable, "-c", program], text=True), "['rowlock_celery']\n")
+
+
+class Layout(unittest.TestCase):
+    def test_imports_run_one_way(self):
+        imports = {}
+        for path in (PACKAGE / "rowlock_celery").glob("*.py"):
+            imports[path.stem] = set()
+            for node in ast.walk(ast.parse(path.read_text())):
+                if isinstance(node, ast.ImportFrom) and node.module.startswith("rowlock_celery"):
+                    imports[path.stem].update(node.module.split(".")[1:] or [name.name for name in node.names])
+        self.assertIn("_lease", imports["_session"])
+        graphlib.TopologicalSorter(imports).prepare()  # raises CycleError

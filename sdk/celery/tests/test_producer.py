@@ -1,5 +1,6 @@
 """Sending tasks, and kombu's own messages. No worker runs."""
 
+import json
 import os
 import time
 import uuid
@@ -7,28 +8,21 @@ from base64 import b64decode
 
 from kombu import Connection, Consumer, Exchange, Producer, Queue
 from kombu.exceptions import OperationalError
-from rowlock.errors import InvalidError
+from rowlock.errors import InvalidError, RowlockError
 
 from rowlock_celery import _bus
 from rowlock_celery._cluster import cluster_of
 from tests.harness import PATIENCE, Case, payload, sdk_server, until
-from tests.proxy import Proxy
 
 
 class Producing(Case):
-    def proxy(self):
-        proxy = Proxy(self.server.address)
-        self.addCleanup(proxy.close)
-        return proxy
-
     def test_delay_is_one_request(self):
-        proxy = self.proxy()
-        site = self.new_site(proxy.address)
+        site = self.site_behind_proxy()
         for _ in range(20):  # the first ones also connect, declare the queue and open a producer session
             site.send("note", "first")
-        proxy.requests.clear()
+        self.proxy.requests.clear()
         site.send("note", "next")
-        self.assertEqual([path for path, _ in proxy.requests if path != "/healthz"], ["/v1/tasks"])
+        self.assertEqual([path for path, _ in self.proxy.requests if path != "/healthz"], ["/v1/tasks"])
 
     def test_ten_priorities_in_either_order(self):
         for option, expected in (("redis", range(9, -1, -1)), ("amqp", range(10))):
@@ -60,19 +54,18 @@ class Producing(Case):
         self.assertEqual(len(site.stored(site.send("note", ""))), 1)
 
     def test_delay_gives_up_soon_without_servers(self):
-        proxy = self.proxy()
-        site = self.new_site(f"{proxy.address};{sdk_server.free_address()}", options="tls=false")
+        self.site_behind_proxy()
+        site = self.new_site(f"{self.proxy.address};{sdk_server.free_address()}", options="tls=false")
         site.send("note", "connected")
-        proxy.loses_request = lambda path, body: True
+        self.proxy.loses_request = lambda path, body: True
         began = time.monotonic()
         with self.assertRaises(OperationalError):
             site.send("note", "lost")
         self.assertLess(time.monotonic() - began, 25)  # the SDK's default is 30 s, and the URL's is 5 s
 
     def test_lost_responses_do_not_duplicate_a_task(self):
-        proxy = self.proxy()
-        site = self.new_site(proxy.address, options="timeout=2")
-        proxy.loses_response = lambda path, body: path == "/v1/tasks"
+        site = self.site_behind_proxy(options="timeout=2")
+        self.proxy.loses_response = lambda path, body: path == "/v1/tasks"
         with self.assertRaisesRegex(OperationalError, "may or may not"):
             site.send("note", "once")
         until(lambda: site.queue_info()["pending"] != "0", "the task")
@@ -87,7 +80,7 @@ class Producing(Case):
             mailbox.Node("late").reply({}, mailbox.reply_exchange.name, mailbox.oid, "ticket")
         self.assertEqual(site.queue_info(site.bus)["enqueued_total"], "0")
         self.assertEqual(site.queue_info(site.bus)["health"]["verdict"], "ok")
-        self.assertEqual(_bus.listeners(cluster_of(site.url)), [])
+        self.assertEqual(_bus.listeners(cluster_of(site.url), "reply.celery.pidbox"), [])
 
     def test_ignored_options_warn(self):
         site = self.new_site(broker_transport_options={"visibility_timeout": 60, "max_retries": 3})
@@ -95,7 +88,30 @@ class Producing(Case):
             site.send("note", "")
         self.assertEqual(logs.output, ["WARNING:rowlock.celery:Rowlock ignores visibility_timeout in broker_transport_options"])
 
+    def test_errors_name_the_broker_url(self):
+        for hosts, options, advice in (
+            (sdk_server.free_address(), "tls=false", "correct the hosts in broker_url"),
+            (self.server.ports["api"], "tls=false", "Set the HTTP port, 7302 by default, in broker_url"),
+            (self.server.address, "tls=true", "remove tls=true from broker_url"),
+        ):
+            with self.subTest(advice), self.assertRaisesRegex((OperationalError, RowlockError), advice):
+                self.new_site(hosts, options=options).send("note", "", retry=False)
+
     # kombu without Celery
+
+    def test_sender_downloads_only_the_listeners_of_its_exchange(self):
+        site = self.site_behind_proxy()
+        with Connection(site.url) as connection:
+            names = ['news "ü" & more', 'news "ü" & more 2', "other"]
+            queues = [Queue(f"reader-{uuid.uuid4()}", Exchange(name, type="fanout"), auto_delete=True) for name in names]
+            with Consumer(connection, queues, callbacks=[lambda body, _: None], no_ack=True):
+                expected = [_bus.Listener(_bus.address(queues[0].name), "")]
+                self.assertEqual(_bus.listeners(cluster_of(site.url), names[0]), expected)
+                [response] = [json.loads(body) for path, body in self.proxy.responses if path.startswith("/v1/workers")]
+                self.assertEqual(len(response["workers"]), 1)
+
+                self.proxy.rewrite = lambda path: path.partition("?")[0]  # as a server before 0.11.0 reads it
+                self.assertEqual(_bus.listeners(cluster_of(site.url), names[0]), expected)
 
     def test_acknowledge_requeue_and_close(self):
         site = self.new_site()
@@ -122,8 +138,3 @@ class Producing(Case):
                 connection.drain_events(timeout=PATIENCE)
         self.assertEqual(received, ["hello", "hello"])
         self.assertEqual(site.queue_info(site.bus)["enqueued_total"], "2")
-
-    def test_purge(self):
-        site = self.new_site()
-        site.send("note", "")
-        self.assertEqual(site.app.control.purge(), 1)

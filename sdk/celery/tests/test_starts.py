@@ -2,11 +2,9 @@
 
 import json
 
-import rowlock
 from celery.exceptions import WorkerLostError
 
 from tests.harness import Case, until
-from tests.proxy import Proxy
 
 
 def reports_start(path, body):
@@ -17,11 +15,6 @@ def reports_start(path, body):
 
 
 class Starts(Case):
-    def site_behind_proxy(self):
-        self.proxy = Proxy(self.server.address)
-        self.addCleanup(self.proxy.close)
-        return self.new_site(self.proxy.address, client=rowlock.Client(self.server.address))
-
     def test_task_waits_while_the_report_of_its_start_fails(self):
         for pool in ("prefork", "threads"):
             with self.subTest(pool):

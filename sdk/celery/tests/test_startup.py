@@ -8,13 +8,21 @@ from pathlib import Path
 from unittest import mock
 
 import rowlock
+from rowlock.errors import DeniedError
 
 from tests.harness import PATIENCE, Case, Site, sdk_server
 
 
+def pretend_version(site, version):
+    """Return the environment in which Celery reports a version."""
+    numbers = tuple(map(int, version.split(".")))
+    (site.dir / "sitecustomize.py").write_text(f"import celery; celery.VERSION = {numbers}; celery.__version__ = {version!r}")
+    return {"PYTHONPATH": f"{site.dir}{os.pathsep}{os.environ['PYTHONPATH']}"}
+
+
 class Refusals(Case):
-    def refusal(self, **variables):
-        worker = self.site.start_worker(pool="solo", **variables)
+    def refusal(self, pool="solo", **variables):
+        worker = self.site.start_worker(pool=pool, **variables)
         self.assertEqual(worker.wait(), 1)
         return worker.log
 
@@ -24,11 +32,29 @@ class Refusals(Case):
         self.assertTrue(log.endswith("rowlock-celery: invalid broker URL: priority must be redis or amqp\n"), log)
         self.assertNotIn("s3cret", log)
 
-    def test_unsupported_version(self):
+    def test_old_version(self):
+        log = self.refusal(**pretend_version(self.new_site(), "5.3.6"))
+        self.assertIn("requires Celery 5.4 or later, but 5.3.6 is installed", log)
+
+    def test_eventlet(self):
+        self.new_site()
+        log = self.refusal(pool="eventlet")
+        self.assertTrue(log.endswith("rowlock-celery: the eventlet pool is not supported: use --pool gevent\n"), log)
+
+
+class Warnings(Case):
+    def test_newer_version_runs(self):
         site = self.new_site()
-        (site.dir / "sitecustomize.py").write_text("import celery; celery.VERSION = (6, 0, 0); celery.__version__ = '6.0.0'")
-        log = self.refusal(PYTHONPATH=f"{site.dir}{os.pathsep}{os.environ['PYTHONPATH']}")
-        self.assertRegex(log, "requires Celery .*, but 6.0.0 is installed")
+        worker = site.worker(pool="solo", **pretend_version(site, "5.10.0"))
+        self.assertIn("rowlock-celery is untested with Celery 5.10.0: it is tested with 5.4 to 5.6", worker.log)
+        self.assertEqual(site.result(site.send("note", "newer")), "newer")
+
+    def test_max_priority_names_the_option_unless_it_is_set(self):
+        for order, warnings in (("redis", 1), ("amqp", 0)):
+            site = self.new_site(options=f"priority={order}&timeout=60", task_queue_max_priority=10)
+            log = site.worker(pool="solo").log
+            self.assertEqual((log.count("x-max-priority"), log.count("add priority=amqp")), (warnings, warnings), log)
+            self.assertNotIn("untested", log)
 
 
 class Secured(Case):
@@ -67,6 +93,18 @@ class Secured(Case):
         self.assertEqual(worker.wait(), 1)
         self.assertIn(f"needs the producer role on queue {site.queue}, which token narrow lacks", worker.log)
         self.assertNotIn(self.token, worker.log)
+
+    def test_missing_token(self):
+        site = self.new_site(options="tls=true", client=self.admin)
+        with self.assertRaisesRegex(DeniedError, "requires a token: write rowlock://:TOKEN@HOST in broker_url"):
+            site.send("note", "")
+
+    def test_operator_can_purge_a_queue_with_workers(self):
+        site = self.site_with_roles("operator", "operator")
+        site.post("/v1/sessions", worker={"worker_id": "idle", "queues": [{"queue": site.queue}]})
+        site.send("note", "flood")
+        site.send("note", "reminder", countdown=3600)
+        self.assertEqual(site.app.control.purge(), 1)
 
     def test_enqueuer_can_send(self):
         site = self.site_with_roles("web", "enqueuer")

@@ -129,6 +129,11 @@ class SharedWorker(Case):
         self.site.wait_for_state(result, "completed")
         self.assertEqual(self.site.app.AsyncResult(result.id).result, 0.25)
 
+    def test_error_starts_with_the_type_and_the_message(self):
+        self.assertRegex(self.error(self.site.send("divide", 1, 0)), r"^ZeroDivisionError: division by zero\nTraceback")
+        error = self.error(self.site.send("decline", "ü" * 5000 + " call the bank"))
+        self.assertRegex(error, r"^DeclinedError: card declined with 51\nü+ call the bank")
+
     def test_time_limit(self):
         result = self.site.send("wait", "limit", time_limit=0.5)
         self.assertIsInstance(self.site.result(result), TimeLimitExceeded)
@@ -137,7 +142,7 @@ class SharedWorker(Case):
     def test_crash_without_acks_late_runs_once(self):
         result = self.site.send("crash", "crash")
         self.assertIsInstance(self.site.result(result), WorkerLostError)
-        self.assertIn("WorkerLostError", self.error(result))
+        self.assertRegex(self.error(result), "^WorkerLostError: ")
         self.assertEqual(self.site.runs("crash"), 1)
 
     def test_crash_loop_ends_after_three_runs(self):
