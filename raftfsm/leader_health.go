@@ -418,8 +418,8 @@ func (h *leaderHealth) admissionError(ownErr error) error {
 		}
 		return ownErr
 	}
-	if h.quorumFull.Load() != nil {
-		return fmt.Errorf("%w: %s", ErrNoSpace, *h.quorumFull.Load())
+	if why := h.quorumFull.Load(); why != nil {
+		return fmt.Errorf("%w: %s", ErrNoSpace, *why)
 	}
 	return nil
 }
