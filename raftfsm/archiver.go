@@ -239,7 +239,7 @@ func (a *archiver) findEndAtShutdown(
 		return nil, chain.gap
 	}
 
-	// The leader may have archived entries that this member has not applied. They are no evidence
+	// The leader may have archived entries that this member has not applied. They are not evidence
 	// of another history.
 	if chain.end.Index > a.log.applied() {
 		return chain.end, nil

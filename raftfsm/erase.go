@@ -86,7 +86,7 @@ func (n *Node) eraseLog(ctx context.Context) error {
 		return err
 	}
 
-	// Start a new segment, so that the files with the existing entries can be removed.
+	// Separate the existing entries from later ones, so that the vacuum leaves none of their bytes.
 	if err := n.log.write(fullTimeout, n.log.Seal); err != nil {
 		return err
 	}

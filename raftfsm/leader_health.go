@@ -18,7 +18,7 @@ import (
 )
 
 // Raft replaces a leader only if its heartbeats stop. A leader can keep sending heartbeats and
-// still be unable to serve well. This file makes such a leader give way.
+// still be unable to serve well. This file makes such a leader give up leadership.
 //
 // Every member diagnoses itself, and reports the result to the others (Condition.Unfit). The leader
 // also acts on what it finds, in this order:
@@ -62,12 +62,12 @@ type leaderHealth struct {
 	handovers *prometheus.CounterVec
 
 	// Inputs from other goroutines.
-	sending atomic.Int32  // number of members that receive a snapshot, and so accept no entries
+	sending atomic.Int32  // number of snapshots being sent; their recipients accept no entries
 	wake    chan struct{} // requests a check now, after a task was rejected for lack of space
 
 	// Results for other goroutines.
 	unfit        atomic.Pointer[string] // why another member should lead, or nil
-	quorumFull   atomic.Pointer[string] // the result of checkQuorumSpace, or nil if it is empty
+	quorumFull   atomic.Pointer[string] // why too few voters have space for new tasks, or nil
 	transferring atomic.Bool            // leadership is being transferred to a member with space
 
 	// All fields below are used only by run.

@@ -128,17 +128,17 @@ func (l *leaderLease) takeNextRound() *round {
 // to raft's heartbeats while they arrive in time. A busy one runs its own rounds, because they also
 // measure the round trip. lastIndex returns the end of the log.
 func (l *leaderLease) keep(ctx context.Context, lastIndex func() uint64) {
-	var renewedAt uint64 // the end of the log at the last renewal
+	var renewedIndex uint64 // the end of the log at the last renewal
 	var pause time.Duration
 	for sleep(ctx, pause) {
 		last := lastIndex()
-		idle := last == renewedAt
+		idle := last == renewedIndex
 		if l.alone() || (idle && l.ackedWithin(l.length/2)) {
 			pause = aligned.Next(l.length / 2)
 			continue
 		}
 
-		renewedAt = last
+		renewedIndex = last
 		start := time.Now()
 		_ = l.confirm(ctx) // the lease expires if renewals keep failing
 		pause = l.length/4 - time.Since(start)

@@ -18,7 +18,7 @@ import (
 
 // A member is a voter, or a standby that replicates the log without voting. This file has the
 // requests that change the members: Join adds a standby, Promote and Demote change a member's role,
-// and Remove takes a member out. The automatic changes are in autopilot.go.
+// and Remove removes a member. The automatic changes are in autopilot.go.
 //
 // The leader makes membership changes one at a time. It refuses a change in advance if fewer than a
 // majority of the remaining voters would be reachable and up to date.
@@ -213,10 +213,10 @@ func (n *Node) Demote(ctx context.Context, id string) error {
 }
 
 // shrink makes a change that removes or demotes a member, after checking that a quorum remains.
-// start begins the change, and what names it in the log. If the member is the leader, shrink
-// transfers leadership instead.
+// start begins the change, and action names it in the log message. If the member is the leader,
+// shrink transfers leadership instead.
 func (n *Node) shrink(
-	ctx context.Context, id, what string, start func(raft.Server) raft.IndexFuture,
+	ctx context.Context, id, action string, start func(raft.Server) raft.IndexFuture,
 ) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
@@ -242,7 +242,7 @@ func (n *Node) shrink(
 	if err := n.awaitChange(change); err != nil {
 		return err
 	}
-	n.config.Logger.Info("membership changed", "change", what, "server", server.ID)
+	n.config.Logger.Info("membership changed", "change", action, "server", server.ID)
 	return nil
 }
 

@@ -24,7 +24,7 @@ func (n *Node) CheckQuorumWithoutSelf(ctx context.Context) error {
 	}
 	quorum := len(voters)/2 + 1
 	if len(others) < quorum {
-		return nil // the others are no quorum even if they are all healthy
+		return nil // the others are not a quorum even if they are all healthy
 	}
 
 	unhealthy := n.pollUnhealthy(ctx, others)

@@ -12,8 +12,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Every member holds the whole state in memory, and has a budget for its size. The state must fit
-// on all of them, so the cluster's budget is the smallest budget of any member.
+// Every member keeps the state machine in memory, with all live tasks, and has a budget for its
+// size. It must fit on every member, so the cluster's budget is the smallest budget of any member.
 //
 // This file has the background work for that limit: it finds the cluster's budget, and frees memory
 // as the state approaches it. memory_guard.go refuses proposals that would exceed the budget, and

@@ -9,8 +9,8 @@ import (
 )
 
 // A queue's history is its finished tasks, each with a sequence number that gives their order. It
-// has two parts. The recent tasks finished since the last checkpoint, and are in memory. The older
-// ones are stored in the state file (view.go describes how a task moves from one to the other).
+// has two parts. Recent tasks, which finished since the last checkpoint, are in memory. Stored
+// tasks are older, and are in the state file. view.go describes how a task moves between the parts.
 //
 // This file reads pages of a history across both parts. The state file can still have tasks that
 // the machine has removed, so every read skips two kinds:

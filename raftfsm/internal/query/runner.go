@@ -21,7 +21,7 @@ import (
 // finds the tasks, and proposes them in steps. Each step is a StepOperation command that names some
 // tasks and advances the operation's cursor.
 //
-// An operation can have a rate limit, and a canary: a first few tasks whose results it awaits
+// An operation can have a rate limit, and a canary: the first few tasks, whose results it awaits
 // before it continues. While it waits, the leader proposes steps without tasks, which make the
 // state machine check the canary.
 
