@@ -184,7 +184,7 @@ func (g *Guard) callerAddress(ctx context.Context, port Port) string {
 		}
 	}
 
-	// This is the connection of the HTTP gateway, which ends the header with its client's address.
+	// The HTTP gateway connects in memory, and the last address in this header is its client's.
 	if sender.Addr.Network() == "bufconn" {
 		if header := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); len(header) > 0 {
 			addresses := header[0]

@@ -41,7 +41,7 @@ func (g *Guard) auditQueues(
 }
 
 // resourceQueues returns the queues of the resources, and whether those of every resource are
-// known. If the read fails, it returns no queues.
+// known. If the read fails, it returns no queues, and known is meaningless.
 func (g *Guard) resourceQueues(
 	ctx context.Context, resources []resource,
 ) (queues []string, known bool) {

@@ -138,7 +138,7 @@ var errKeysChanged = fault.Unavailable("resolve_again",
 
 // stillGrants reports whether a revocable caller has the rights with which it was authenticated.
 func (d *directory) stillGrants(caller *Principal, now time.Time) bool {
-	// The caller is either a principal of the directory, or was combined from several of them.
+	// The caller is either a principal of the directory, or was built from holders by combine.
 	if len(caller.holders) == 0 && !d.hasValid(caller, now) {
 		return false
 	}

@@ -122,7 +122,7 @@ func (r *Record) sessions() []Secret {
 	return slices.DeleteFunc(slices.Clone(r.Tokens), func(s Secret) bool { return !s.Session })
 }
 
-// addSession adds a session, and evicts the oldest one of the same user if it has maxSessions.
+// addSession adds a session. If its user already has maxSessions, their oldest one is evicted.
 func (r *Record) addSession(next Secret) {
 	own := r.sessions()
 	if r.Group != "" { // the record is shared by the users in the group

@@ -8,9 +8,9 @@ import (
 // A deal decides how many of a queue's pending tasks each waiting worker will request. The state
 // machine still selects the tasks.
 //
-// Workers take turns (wait_list.go). Turns alone would ignore how busy each worker is, so the next
-// worker in line relieves the one whose turn it is, and takes that task, if it holds fewer leases
-// (session_load.go).
+// Workers take turns (wait_list.go), but turns alone would ignore how busy each worker is. If the
+// next worker in line holds fewer leases (session_load.go) than the one whose turn it is, it
+// therefore takes the task instead. This is called relieving that worker.
 
 // usualCandidates is the number of candidates that a deal can have without allocating.
 const usualCandidates = 8

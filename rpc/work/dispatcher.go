@@ -120,32 +120,32 @@ func (d *dispatcher) signal() {
 	}
 }
 
-// push adds t to dirty if it has free capacity. The caller must hold mu.
-func (d *dispatcher) push(t *leaseRequester) {
-	if !t.queued && t.available() > 0 {
-		t.queued = true
-		d.dirty = append(d.dirty, t)
+// push adds a requester to dirty if it has free capacity. The caller must hold mu.
+func (d *dispatcher) push(requester *leaseRequester) {
+	if !requester.queued && requester.available() > 0 {
+		requester.queued = true
+		d.dirty = append(d.dirty, requester)
 	}
 }
 
-// add starts serving t. It returns errNotLeading if this member is not the leader.
-func (d *dispatcher) add(t *leaseRequester) error {
+// add starts serving a requester. It returns errNotLeading if this member is not the leader.
+func (d *dispatcher) add(requester *leaseRequester) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.leader {
 		return errNotLeading
 	}
 
-	d.requesters[t] = struct{}{}
-	t.load = d.loads.touch(t.session)
-	t.load.requested += t.requested
-	for _, queue := range t.queues {
+	d.requesters[requester] = struct{}{}
+	requester.load = d.loads.touch(requester.session)
+	requester.load.requested += requester.requested
+	for _, queue := range requester.queues {
 		list := d.waitListFor(queue)
-		list.add(t)
-		t.waitLists = append(t.waitLists, list)
+		list.add(requester)
+		requester.waitLists = append(requester.waitLists, list)
 	}
 
-	d.push(t)
+	d.push(requester)
 	d.signal()
 	return nil
 }
@@ -177,30 +177,30 @@ func (d *dispatcher) eachWaitList(queue string, fn func(l *waitList)) {
 	}
 }
 
-// remove stops serving t. Leases that can no longer be delivered to it are released.
-func (d *dispatcher) remove(t *leaseRequester) {
+// remove stops serving a requester. Leases that can no longer be delivered to it are released.
+func (d *dispatcher) remove(requester *leaseRequester) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.drop(t)
+	d.drop(requester)
 }
 
 // drop is remove for a caller that holds mu. It also deletes the wait lists that become empty.
-func (d *dispatcher) drop(t *leaseRequester) {
-	t.retired = true
-	if _, ok := d.requesters[t]; !ok {
+func (d *dispatcher) drop(requester *leaseRequester) {
+	requester.retired = true
+	if _, ok := d.requesters[requester]; !ok {
 		return
 	}
-	delete(d.requesters, t)
-	if t.inFlight > 0 {
-		d.leaving[t] = struct{}{}
+	delete(d.requesters, requester)
+	if requester.inFlight > 0 {
+		d.leaving[requester] = struct{}{}
 	}
 
-	for _, queue := range t.queues {
+	for _, queue := range requester.queues {
 		list := d.waitLists[queue]
 		if list == nil {
 			continue
 		}
-		list.remove(t)
+		list.remove(requester)
 		if len(list.requesters) == 0 {
 			delete(d.waitLists, queue)
 			d.patterns = slices.DeleteFunc(d.patterns, func(l *waitList) bool { return l == list })
@@ -210,23 +210,23 @@ func (d *dispatcher) drop(t *leaseRequester) {
 
 // leaseOnce proposes one Lease command for a requester that has not been added yet. It does so if
 // tasks are pending for it, or if it has a request ID, for which a result may already be recorded.
-func (d *dispatcher) leaseOnce(t *leaseRequester) {
+func (d *dispatcher) leaseOnce(requester *leaseRequester) {
 	var asks []leaseProposal
 	d.inspect(func(m *task.Machine) {
-		mayBeRecorded := t.requestID != "" || t.replaying
-		pending := t.look(m, mayBeRecorded)
-		asks = t.ask(asks, pending, nil /* source */)
+		mayBeRecorded := requester.requestID != "" || requester.replaying
+		pending := requester.look(m, mayBeRecorded)
+		asks = requester.ask(asks, pending, nil /* source */)
 	})
 	d.propose(asks)
 }
 
-// retire stops t from requesting more leases, and reports whether a result is in flight or being
-// delivered.
-func (d *dispatcher) retire(t *leaseRequester) bool {
+// retire stops a requester from requesting more leases, and reports whether a result is in
+// flight or being delivered.
+func (d *dispatcher) retire(requester *leaseRequester) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	t.retired = true
-	return t.inFlight > 0 || t.concluded
+	requester.retired = true
+	return requester.inFlight > 0 || requester.concluded
 }
 
 // stats counts the requesters, and those among them whose outboxes are full.
@@ -234,8 +234,8 @@ func (d *dispatcher) stats() Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	stats := Stats{Leads: d.leader, Takers: len(d.requesters)}
-	for t := range d.requesters {
-		if t.full != nil && t.full.Load() {
+	for requester := range d.requesters {
+		if requester.full != nil && requester.full.Load() {
 			stats.Full++
 		}
 	}
@@ -249,62 +249,62 @@ func (d *dispatcher) isLeader() bool {
 	return d.leader
 }
 
-// setCapacity sets the number of leases that t wants to hold.
-func (d *dispatcher) setCapacity(t *leaseRequester, n int) {
+// setCapacity sets the number of leases that a requester wants to hold.
+func (d *dispatcher) setCapacity(requester *leaseRequester, n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	t.capacity = n
-	d.push(t)
+	requester.capacity = n
+	d.push(requester)
 	d.signal()
 }
 
-// setHeld sets the number of leases that t holds. The next recount overwrites it.
-func (d *dispatcher) setHeld(t *leaseRequester, n int) {
+// setHeld sets the number of leases that a requester holds. The next recount overwrites it.
+func (d *dispatcher) setHeld(requester *leaseRequester, n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	t.held = n
+	requester.held = n
 }
 
 // unblock resumes leasing for a requester whose outbox is no longer full.
-func (d *dispatcher) unblock(t *leaseRequester) {
+func (d *dispatcher) unblock(requester *leaseRequester) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.push(t)
+	d.push(requester)
 	d.signal()
 }
 
-// finish proposes a worker's outcomes. Unless t is starved, the same entry has a Lease command for
-// the capacity that they free. It requests no more than that, so that the remaining capacity is
-// available to the companions of later entries.
+// finish proposes a worker's outcomes. Unless the requester is starved, the same entry has a Lease
+// command for the capacity that they free. It requests no more than that, so that the remaining
+// capacity is available to the companions of later entries.
 func (d *dispatcher) finish(
-	t *leaseRequester, outcomes []task.Outcome, done func(task.Result, error),
+	requester *leaseRequester, outcomes []task.Outcome, done func(task.Result, error),
 ) {
 	commands := make([]task.Command, 1, 2)
 	commands[0] = &task.Finish{Outcomes: outcomes}
 
 	d.mu.Lock()
-	t.freeing += len(outcomes)
-	d.loads.report(t.session, outcomes[len(outcomes)-1].Kind)
+	requester.freeing += len(outcomes)
+	d.loads.report(requester.session, outcomes[len(outcomes)-1].Kind)
 	requested := 0
-	if !t.starved() {
-		room := max(t.available(), 0)
+	if !requester.starved() {
+		room := max(requester.available(), 0)
 		requested = min(room, len(outcomes))
 	}
 	if requested > 0 {
-		commands = append(commands, t.requestLeases(requested))
+		commands = append(commands, requester.requestLeases(requested))
 	}
 	d.mu.Unlock()
 
 	d.node.Submit(commands, true /* urgent */, func(results []task.Result, err error) {
 		if err != nil {
-			d.finished(t, len(outcomes), 0 /* ended */)
+			d.finished(requester, len(outcomes), 0 /* ended */)
 			done(task.Result{}, err)
 		} else {
-			d.finished(t, len(outcomes), countAccepted(&results[0]))
+			d.finished(requester, len(outcomes), countAccepted(&results[0]))
 			done(results[0], nil)
 		}
 		if requested > 0 {
-			d.granted(t, requested, resultAt(results, 1), err)
+			d.granted(requester, requested, resultAt(results, 1), err)
 		}
 	})
 }
@@ -327,74 +327,76 @@ func resultAt(results []task.Result, i int) task.Result {
 	return task.Result{}
 }
 
-// finished updates t's counters after a Finish command has been applied or has failed. Of the sent
-// outcomes, ended is the number known to have ended a lease.
-func (d *dispatcher) finished(t *leaseRequester, sent, ended int) {
+// finished updates a requester's counters after a Finish command has been applied or has failed. Of
+// the sent outcomes, ended is the number known to have ended a lease.
+func (d *dispatcher) finished(requester *leaseRequester, sent, ended int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	t.freeing -= sent
-	t.held -= ended
-	d.loads.touch(t.session).held -= ended
-	d.touch(t)
-	d.push(t)
+	requester.freeing -= sent
+	requester.held -= ended
+	d.loads.touch(requester.session).held -= ended
+	d.touch(requester)
+	d.push(requester)
 	d.signal()
 }
 
 // granted handles the result of a Lease command. It runs on the apply goroutine.
-func (d *dispatcher) granted(t *leaseRequester, requested int, result task.Result, err error) {
+func (d *dispatcher) granted(
+	requester *leaseRequester, requested int, result task.Result, err error,
+) {
 	if err == nil {
 		err = result.Code.Err()
 	}
 	d.metrics.observeLease(requested, len(result.Items), err)
 
 	d.mu.Lock()
-	d.countGrant(t, requested, &result)
+	d.countGrant(requester, requested, &result)
 
 	// A unary request returns with its first tasks, or with an error.
-	unary := !t.counted
+	unary := !requester.counted
 	switch {
 	case unary && len(result.Leased) > 0:
-		t.concluded = true
-		t.retired = true
-		t.replayed.Store(result.Replayed)
+		requester.concluded = true
+		requester.retired = true
+		requester.replayed.Store(result.Replayed)
 	case unary && err != nil:
-		t.concluded = true
+		requester.concluded = true
 	}
 
 	noTaskLeft := len(result.Items) < requested && !result.Replayed && !result.Partial
 	switch {
 	case err != nil: // the sweep retries, if the requester is still served
 	case noTaskLeft:
-		t.starve()
+		requester.starve()
 	default:
-		d.push(t)
+		d.push(requester)
 	}
-	d.touch(t)
+	d.touch(requester)
 	d.mu.Unlock()
 	d.signal()
 
-	delivered := t.deliver(result.Leased, err)
+	delivered := requester.deliver(result.Leased, err)
 	if !delivered {
-		d.releaseUndelivered(t.session, result.Leased, task.NotRevoked)
+		d.releaseUndelivered(requester.session, result.Leased, task.NotRevoked)
 	}
 }
 
-// countGrant updates t's counters with the result of a Lease command that is no longer in flight.
-// The caller must hold mu.
-func (d *dispatcher) countGrant(t *leaseRequester, requested int, result *task.Result) {
-	t.addRequested(-requested)
-	t.inFlight--
-	if t.inFlight == 0 {
-		delete(d.leaving, t)
+// countGrant updates a requester's counters with the result of a Lease command that is no longer in
+// flight. The caller must hold mu.
+func (d *dispatcher) countGrant(requester *leaseRequester, requested int, result *task.Result) {
+	requester.addRequested(-requested)
+	requester.inFlight--
+	if requester.inFlight == 0 {
+		delete(d.leaving, requester)
 	}
 
-	t.replaying = result.Replayed
-	if !t.replaying { // a replayed result also lists leases that have ended
-		t.held += len(result.Items)
-		d.loads.touch(t.session).held += len(result.Items)
-		d.losses.granted(result.Items, t.heard.Load())
+	requester.replaying = result.Replayed
+	if !requester.replaying { // a replayed result also lists leases that have ended
+		requester.held += len(result.Items)
+		d.loads.touch(requester.session).held += len(result.Items)
+		d.losses.granted(result.Items, requester.heard.Load())
 	}
-	t.updatePayloadSize(result.Leased)
+	requester.updatePayloadSize(result.Leased)
 }
 
 // releaseUndelivered releases leases that did not reach their worker. This does not count as an
@@ -447,19 +449,19 @@ func (d *dispatcher) endLeases(
 	})
 }
 
-// touch records that t's lease count has changed. The caller must hold mu.
-func (d *dispatcher) touch(t *leaseRequester) {
-	if t.counted && !t.touched {
-		t.touched = true
-		d.touched = append(d.touched, t)
+// touch records that a requester's lease count has changed. The caller must hold mu.
+func (d *dispatcher) touch(requester *leaseRequester) {
+	if requester.counted && !requester.touched {
+		requester.touched = true
+		d.touched = append(d.touched, requester)
 	}
 }
 
-// recount makes the next applied entry copy t's lease count from the state machine.
-func (d *dispatcher) recount(t *leaseRequester) {
+// recount makes the next applied entry copy a requester's lease count from the state machine.
+func (d *dispatcher) recount(requester *leaseRequester) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.touch(t)
+	d.touch(requester)
 }
 
 // Leadership starts or stops dispatching when this member gains or loses leadership. Losing it ends
@@ -495,10 +497,10 @@ func (d *dispatcher) endAll(cause error) {
 	for _, stream := range d.streams {
 		stream.end(cause)
 	}
-	for t := range d.requesters {
-		if !t.counted { // a unary request
-			t.deliver(nil, cause)
+	for requester := range d.requesters {
+		if !requester.counted { // a unary request
+			requester.deliver(nil, cause)
 		}
-		d.drop(t)
+		d.drop(requester)
 	}
 }

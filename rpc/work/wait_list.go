@@ -43,21 +43,21 @@ func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leasePropos
 	candidates := make([]candidate, 0, usualCandidates)
 	turns := 1 // how many candidates use up their turn; see advancePast
 	var idle idleReplicas
-	for place, t := range l.inTurn {
-		room := t.available()
-		if room <= 0 || t.starved() || isSurplus(t, candidates) {
+	for place, requester := range l.inTurn {
+		room := requester.available()
+		if room <= 0 || requester.starved() || isSurplus(requester, candidates) {
 			continue
 		}
-		if idle.includes(t, m) {
-			t.starve()
+		if idle.includes(requester, m) {
+			requester.starve()
 			continue
 		}
 
-		pending := t.look(m, false /* mayBeRecorded */)
+		pending := requester.look(m, false /* mayBeRecorded */)
 		if pending > 0 {
 			unrequested := pending - l.requested
 			candidates = append(candidates, candidate{
-				requester: t,
+				requester: requester,
 				place:     place,
 				tasks:     unrequested,
 				room:      room,
@@ -67,7 +67,7 @@ func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leasePropos
 				break
 			}
 		} else {
-			idle.add(t)
+			idle.add(requester)
 		}
 
 		examined++
@@ -92,17 +92,17 @@ func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leasePropos
 // for the result.
 func (l *waitList) offer(candidates []candidate, a *arrival, limit int) []candidate {
 	turns := 1 // how many candidates use up their turn; see advancePast
-	for place, t := range l.inTurn {
-		room := t.available()
-		if room <= 0 || !t.accepts(a) || isSurplus(t, candidates) {
+	for place, requester := range l.inTurn {
+		room := requester.available()
+		if room <= 0 || !requester.accepts(a) || isSurplus(requester, candidates) {
 			continue
 		}
 		candidates = append(candidates, candidate{
-			requester: t,
+			requester: requester,
 			place:     place,
 			tasks:     a.count,
 			room:      room,
-			turnOnly:  t.emptyCompanion.Load(),
+			turnOnly:  requester.emptyCompanion.Load(),
 		})
 		if a.count < len(candidates) { // no task is left for this candidate's own turn
 			turns = a.count
@@ -113,8 +113,8 @@ func (l *waitList) offer(candidates []candidate, a *arrival, limit int) []candid
 		return nil
 	}
 
-	// If more than limit candidates would get tasks, the first of them are dealt only their
-	// proportional part. share serves the others later.
+	// If more than limit candidates would get tasks, only the first limit are kept, and they are
+	// dealt their proportion of the tasks. share serves the others later.
 	if sharing := min(len(candidates), a.count); sharing > limit {
 		turns = limit
 		candidates = candidates[:limit]
@@ -127,14 +127,14 @@ func (l *waitList) offer(candidates []candidate, a *arrival, limit int) []candid
 	return deal(candidates)
 }
 
-// isSurplus reports whether every task has a candidate and t belongs to the same worker as the
-// last, which it therefore cannot relieve.
-func isSurplus(t *leaseRequester, candidates []candidate) bool {
+// isSurplus reports whether every task has a candidate and the requester belongs to the same worker
+// as the last, which it therefore cannot relieve.
+func isSurplus(requester *leaseRequester, candidates []candidate) bool {
 	if len(candidates) == 0 {
 		return false
 	}
 	last := &candidates[len(candidates)-1]
-	return last.tasks == len(candidates) && last.requester.session == t.session
+	return last.tasks == len(candidates) && last.requester.session == requester.session
 }
 
 // inTurn iterates over the requesters and their indexes, starting with the one whose turn is next.
@@ -159,20 +159,20 @@ func (l *waitList) advancePast(place int) {
 }
 
 // add inserts a requester in the order of sessions.
-func (l *waitList) add(t *leaseRequester) {
+func (l *waitList) add(requester *leaseRequester) {
 	place := sort.Search(len(l.requesters), func(i int) bool {
-		return l.requesters[i].session > t.session
+		return l.requesters[i].session > requester.session
 	})
-	if t.session <= l.served { // it waits for the next round
+	if requester.session <= l.served { // it waits for the next round
 		place = min(place, l.next)
 		l.next++
 	}
-	l.requesters = slices.Insert(l.requesters, place, t)
+	l.requesters = slices.Insert(l.requesters, place, requester)
 }
 
 // remove deletes a requester without changing the order of the others' turns.
-func (l *waitList) remove(t *leaseRequester) {
-	place := slices.Index(l.requesters, t)
+func (l *waitList) remove(requester *leaseRequester) {
+	place := slices.Index(l.requesters, requester)
 	if place < 0 {
 		return
 	}

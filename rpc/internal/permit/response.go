@@ -39,7 +39,8 @@ func (p *Permit) Release(response any) error {
 		return ErrUnchecked
 	}
 
-	// There is nothing to redact if the caller can view no task, or can read all that it can view.
+	// Only the tasks that a caller may view but not read are redacted. A caller that may view none,
+	// such as a worker, gets its responses unchanged.
 	if len(p.View.Patterns) == 0 || p.Read.coversAll(p.View.Patterns) {
 		return nil
 	}
