@@ -10,6 +10,10 @@ import (
 	netcron "github.com/netresearch/go-cron"
 )
 
+// This file describes a schedule in English. For example, "30 9 * * mon-fri" becomes "At 09:30 on
+// Monday to Friday (UTC)". Each kind of rule (rule.go) describes itself in lower case, and Describe
+// adds what all lines of the expression share: the excluded dates and the time zone.
+
 // Describe returns an English description of the schedule. It is derived from the parsed rule, so
 // it is also correct for older dialects.
 func (s *Schedule) Describe() string {
@@ -17,15 +21,22 @@ func (s *Schedule) Describe() string {
 	if !ok {
 		rules = ruleUnion{s.rule}
 	}
+
 	text := rules.describe()
-	local := slices.ContainsFunc(rules, func(r rule) bool { _, elapsed := r.(every); return !elapsed })
 	if e, ok := rules[0].(*except); ok { // all lines share the dates
 		text += ", except on " + e.dates.describe()
 	}
-	if local {
+	if slices.ContainsFunc(rules, dependsOnZone) {
 		text += " (" + s.zone.String() + ")"
 	}
 	return strings.ToUpper(text[:1]) + text[1:]
+}
+
+// dependsOnZone reports whether the time zone affects a rule. Only an interval of elapsed time is
+// the same in every zone.
+func dependsOnZone(r rule) bool {
+	_, elapsed := r.(every)
+	return !elapsed
 }
 
 func (s ruleUnion) describe() string {
@@ -54,6 +65,7 @@ func (x *exclusions) describe() string {
 		}
 		items = append(items, item)
 	}
+
 	if more := len(x.ranges) - len(items); more > 0 {
 		items = append(items, fmt.Sprintf("%d more", more))
 	}
@@ -65,17 +77,24 @@ func (y *inYears) describe() string {
 }
 
 func (e every) describe() string {
-	var parts []string
-	rest := time.Duration(e.period) * time.Second
-	for _, unit := range []struct {
+	units := []struct {
 		name   string
 		length time.Duration
-	}{{"hour", time.Hour}, {"minute", time.Minute}, {"second", time.Second}} {
+	}{
+		{"hour", time.Hour},
+		{"minute", time.Minute},
+		{"second", time.Second},
+	}
+
+	var parts []string
+	rest := time.Duration(e.period) * time.Second
+	for _, unit := range units {
 		if n := int(rest / unit.length); n > 0 {
 			parts = append(parts, counted(n, unit.name))
-			rest = rest % unit.length
+			rest %= unit.length
 		}
 	}
+
 	if len(parts) == 1 {
 		return "every " + strings.TrimPrefix(parts[0], "1 ")
 	}
@@ -84,22 +103,27 @@ func (e every) describe() string {
 
 func (e *everyDays) describe() string {
 	at := " at " + clock(e.anchor.Clock())
-	if e.days%7 != 0 {
-		return "every " + strings.TrimPrefix(counted(e.days, "day"), "1 ") + at
+	if e.days%weekdayCount != 0 {
+		return interval(e.days, "day") + at
 	}
-	return "every " + strings.TrimPrefix(counted(e.days/7, "week"), "1 ") + " on " + e.anchor.Weekday().String() + at
+	weeks := e.days / weekdayCount
+	return interval(weeks, "week") + " on " + e.anchor.Weekday().String() + at
 }
 
 func (c *calendar) describe() string {
-	times, fixed := describeTimes(members(c.fields.Second), members(c.fields.Minute), members(c.fields.Hour))
-	days := describeDays(c.fields)
+	seconds := members(c.fields.Second)
+	minutes := members(c.fields.Minute)
+	hours := members(c.fields.Hour)
+	times, fixed := describeTimes(seconds, minutes, hours)
+
 	months := members(c.fields.Month)
 	allMonths := len(months) == monthField.cycle()
+	days := describeDays(c.fields)
 	if days == "" && (fixed || !allMonths) {
 		days = "every day"
 	}
 	if !allMonths {
-		days += " in " + listed(months, func(m int) string { return time.Month(m).String() })
+		days += " in " + listed(months, monthName)
 	}
 	return strings.TrimSpace(times + " " + days)
 }
@@ -111,82 +135,91 @@ const namedTimes = 8
 // individually.
 func describeTimes(seconds, minutes, hours []int) (text string, fixed bool) {
 	if len(seconds)*len(minutes)*len(hours) <= namedTimes {
-		var times []string
-		for _, h := range hours {
-			for _, m := range minutes {
-				for _, s := range seconds {
-					times = append(times, clock(h, m, s))
-				}
-			}
-		}
+		times := timesOfDay(seconds, minutes, hours)
 		return "at " + enumerate(times, "and"), true
 	}
-	text, repeats := describeUnit(minutes, minuteField)
-	if !slices.Equal(seconds, []int{0}) {
-		within, often := describeUnit(seconds, secondField)
-		if often && len(minutes) == minuteField.cycle() {
-			text = within
-		} else {
-			text = within + " of " + strings.TrimPrefix(text, "at ")
-		}
-	}
+
+	text = describeWithinHour(seconds, minutes)
 	first := hours[0]
 	last := hours[len(hours)-1]
-	if !repeats {
-		text += " of every hour"
-	}
+	consecutive := last-first+1 == len(hours)
 	switch {
 	case len(hours) == hourField.cycle():
 		return text, false
-	case last-first+1 == len(hours):
+	case consecutive:
 		from := clock(first, minutes[0], seconds[0])
 		to := clock(last, slices.Max(minutes), slices.Max(seconds))
 		return text + " from " + from + " to " + to, false
 	}
-	return strings.TrimSuffix(text, " of every hour") + " in hours " + listed(hours, strconv.Itoa), false
+	text = strings.TrimSuffix(text, " of every hour")
+	return text + " in hours " + listed(hours, strconv.Itoa), false
 }
 
-// describeUnit describes seconds or minutes, and reports whether they repeat at even intervals from 0.
+// timesOfDay formats every combination of the values, in ascending order.
+func timesOfDay(seconds, minutes, hours []int) (times []string) {
+	for _, hour := range hours {
+		for _, minute := range minutes {
+			for _, second := range seconds {
+				times = append(times, clock(hour, minute, second))
+			}
+		}
+	}
+	return times
+}
+
+// describeWithinHour describes the times within an hour, as in "every 15 minutes" or "at minute 5
+// of every hour".
+func describeWithinHour(seconds, minutes []int) string {
+	text, minutesRepeat := describeUnit(minutes, minuteField)
+
+	if !slices.Equal(seconds, []int{0}) {
+		withinMinute, secondsRepeat := describeUnit(seconds, secondField)
+		if secondsRepeat && len(minutes) == minuteField.cycle() {
+			text = withinMinute
+		} else {
+			text = withinMinute + " of " + strings.TrimPrefix(text, "at ")
+		}
+	}
+
+	if !minutesRepeat {
+		text += " of every hour"
+	}
+	return text
+}
+
+// describeUnit describes seconds or minutes, and reports whether they repeat at even intervals
+// from 0.
 func describeUnit(values []int, f field) (text string, repeats bool) {
 	step := f.cycle() / len(values)
 	repeats = len(values) > 1 && step*len(values) == f.cycle()
 	for i, v := range values {
 		repeats = repeats && v == i*step
 	}
+
 	if repeats {
-		return "every " + strings.TrimPrefix(counted(step, f.name), "1 "), true
+		return interval(step, f.name), true
 	}
 	return "at " + plural(len(values), f.name) + " " + listed(values, strconv.Itoa), false
 }
 
 // describeDays describes the two day fields. It is empty if they match every day.
-func describeDays(s *netcron.SpecSchedule) string {
-	monthDays := members(s.Dom)
-	weekdays := members(s.Dow)
+func describeDays(fields *netcron.SpecSchedule) string {
+	monthDays := members(fields.Dom)
+	weekdays := members(fields.Dow)
 	anyMonthDay := len(monthDays) == dayField.cycle()
 	anyWeekday := len(weekdays) == weekdayField.cycle()
-	both := (s.Dom|s.Dow)&star != 0
-	if (anyMonthDay && anyWeekday) || (!both && (anyMonthDay || anyWeekday)) {
+
+	bothMustMatch := requiresBothDays(fields)
+	everyDay := anyMonthDay || anyWeekday
+	if bothMustMatch {
+		everyDay = anyMonthDay && anyWeekday
+	}
+	if everyDay {
 		return ""
 	}
-	ofMonth := runs(monthDays, " to ", ordinal)
-	if len(ofMonth) > 0 {
-		ofMonth[0] = "the " + ofMonth[0]
-	}
-	for _, c := range s.DomConstraints {
-		ofMonth = append(ofMonth, describeMonthDay(c))
-	}
-	if len(weekdays) > 0 && weekdays[0] == 0 && !slices.Contains(weekdays, 1) { // Sunday reads better last
-		weekdays = append(weekdays[1:], 7)
-	}
-	ofWeek := runs(weekdays, " to ", func(d int) string { return time.Weekday(d % 7).String() })
-	for _, c := range s.DowConstraints {
-		nth := "last"
-		if c.N > 0 {
-			nth = ordinal(c.N)
-		}
-		ofWeek = append(ofWeek, "the "+nth+" "+time.Weekday(c.Weekday).String()+" of the month")
-	}
+
+	ofMonth := monthDayPhrases(monthDays, fields.DomConstraints)
+	ofWeek := weekdayPhrases(weekdays, fields.DowConstraints)
 	if anyMonthDay {
 		return "on " + enumerate(ofWeek, "and")
 	}
@@ -194,12 +227,46 @@ func describeDays(s *netcron.SpecSchedule) string {
 	switch {
 	case anyWeekday:
 		return text
-	case both:
+	case bothMustMatch:
 		return text + " if it is " + enumerate(ofWeek, "or")
 	}
 	return text + " and also on " + enumerate(ofWeek, "and")
 }
 
+// monthDayPhrases lists days of the month, as in "the 1st to 5th", "15th" and "the last day".
+func monthDayPhrases(monthDays []int, special []netcron.DomConstraint) []string {
+	phrases := runs(monthDays, " to ", ordinal)
+	if len(phrases) > 0 {
+		phrases[0] = "the " + phrases[0]
+	}
+
+	for _, c := range special {
+		phrases = append(phrases, describeMonthDay(c))
+	}
+	return phrases
+}
+
+// weekdayPhrases lists days of the week, as in "Monday to Friday" and "the last Sunday of the
+// month".
+func weekdayPhrases(weekdays []int, special []netcron.DowConstraint) []string {
+	// Sunday reads better last, unless Monday follows it.
+	const sunday, monday = 0, 1
+	if slices.Contains(weekdays, sunday) && !slices.Contains(weekdays, monday) {
+		weekdays = append(weekdays[1:], sunday+weekdayCount)
+	}
+	phrases := runs(weekdays, " to ", weekdayName)
+
+	for _, c := range special {
+		nth := "last"
+		if c.N > 0 {
+			nth = ordinal(c.N)
+		}
+		phrases = append(phrases, "the "+nth+" "+time.Weekday(c.Weekday).String()+" of the month")
+	}
+	return phrases
+}
+
+// describeMonthDay describes a day that depends on the month, such as L or 15W.
 func describeMonthDay(c netcron.DomConstraint) string {
 	switch c.Type {
 	case netcron.DomLastOffset:
@@ -212,6 +279,12 @@ func describeMonthDay(c netcron.DomConstraint) string {
 	return "the last day"
 }
 
+func monthName(month int) string { return time.Month(month).String() }
+
+// weekdayName returns the name of a day of the week. Both 0 and 7 are Sunday.
+func weekdayName(weekday int) string { return time.Weekday(weekday % weekdayCount).String() }
+
+// clock formats a time of day, as in "09:30" or "09:30:15".
 func clock(hour, minute, second int) string {
 	if second == 0 {
 		return fmt.Sprintf("%02d:%02d", hour, minute)
@@ -219,10 +292,13 @@ func clock(hour, minute, second int) string {
 	return fmt.Sprintf("%02d:%02d:%02d", hour, minute, second)
 }
 
+// ordinal formats a number below 100, as in "1st", "11th" or "22nd".
 func ordinal(n int) string {
 	suffix := "th"
-	if last := n % 10; last >= 1 && last <= 3 && n/10 != 1 {
-		suffix = [...]string{"st", "nd", "rd"}[last-1]
+	lastDigit := n % 10
+	teen := n/10 == 1
+	if lastDigit >= 1 && lastDigit <= 3 && !teen {
+		suffix = [...]string{"st", "nd", "rd"}[lastDigit-1]
 	}
 	return strconv.Itoa(n) + suffix
 }
@@ -234,10 +310,18 @@ func plural(n int, noun string) string {
 	return noun + "s"
 }
 
+// counted formats a quantity, as in "1 day" or "3 days".
 func counted(n int, noun string) string { return strconv.Itoa(n) + " " + plural(n, noun) }
 
+// interval formats a period, as in "every day" or "every 3 days".
+func interval(n int, unit string) string {
+	return "every " + strings.TrimPrefix(counted(n, unit), "1 ")
+}
+
+// listed formats ascending values, as in "1 to 5, 8 and 12".
 func listed(values []int, name func(int) string) string {
-	return enumerate(runs(values, " to ", name), "and")
+	items := runs(values, " to ", name)
+	return enumerate(items, "and")
 }
 
 // enumerate joins items as in "a, b and c".
@@ -245,5 +329,6 @@ func enumerate(items []string, conjunction string) string {
 	if len(items) < 2 {
 		return strings.Join(items, "")
 	}
-	return strings.Join(items[:len(items)-1], ", ") + " " + conjunction + " " + items[len(items)-1]
+	last := len(items) - 1
+	return strings.Join(items[:last], ", ") + " " + conjunction + " " + items[last]
 }

@@ -9,6 +9,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// An expression can exclude dates, such as holidays, on lines that start with "except":
+//
+//	0 9 * * mon-fri
+//	except *-12-25, 2030-08-01..2030-08-14
+//
+// A date with * as its year is yearly: it is excluded every year. The dates are local to the
+// schedule's time zone, and apply to all other lines. parseRule (rule.go) removes them from the
+// expression with cutExclusions, and wraps the rule of each remaining line in an except.
+
 const (
 	// exceptWord starts a line of excluded dates.
 	exceptWord = "except"
@@ -16,6 +25,8 @@ const (
 	anyYear = "*-"
 	// leapYear represents "every year" in yearly ranges, because it contains every possible date.
 	leapYear = 2000
+	// leapYearDays is the number of days in leapYear.
+	leapYearDays = 366
 )
 
 // dateRange is a range of local dates, including both ends. Dates are midnights in UTC.
@@ -27,82 +38,117 @@ type dateRange struct {
 // exclusions are the local dates on which a schedule does not fire.
 type exclusions struct {
 	ranges []dateRange
-	yearly [367]bool // indexed by day of the year in leapYear
+	yearly [leapYearDays + 1]bool // indexed by day of the year in leapYear, from 1
 }
 
 // IsExclusion reports whether a line of an expression lists excluded dates.
 func IsExclusion(line string) bool {
 	words := strings.Fields(line)
-	return len(words) > 0 && strings.EqualFold(strings.TrimSuffix(words[0], ":"), exceptWord)
+	if len(words) == 0 {
+		return false
+	}
+	keyword := strings.TrimSuffix(words[0], ":")
+	return strings.EqualFold(keyword, exceptWord)
 }
 
-// cutExclusions separates an expression's excluded dates from its other lines. x is nil if no dates
-// are excluded.
-func cutExclusions(expression string) (rest string, x *exclusions, err error) {
+// cutExclusions separates an expression's excluded dates from its other lines. dates is nil if no
+// dates are excluded.
+func cutExclusions(expression string) (rest string, dates *exclusions, err error) {
 	if len(expression) > task.MaxCalendarText {
-		return "", nil, fieldErrorf("expression", "has %d bytes, but may have at most %d in all its lines, or %d with excluded dates",
+		return "", nil, fieldErrorf("expression",
+			"has %d bytes, but may have at most %d in all its lines, or %d with excluded dates",
 			len(expression), maxExpressions, task.MaxCalendarText)
 	}
+
 	var lines []string
 	for line := range strings.Lines(expression) {
 		if !IsExclusion(line) {
 			lines = append(lines, line)
 			continue
 		}
-		if x == nil {
-			x = &exclusions{}
+		if dates == nil {
+			dates = &exclusions{}
 		}
-		items := strings.FieldsFunc(dashes.Replace(line), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })[1:]
-		if len(items) == 0 {
-			return "", nil, fieldErrorf("expression", "has no dates after %q", exceptWord)
-		}
-		for _, item := range items {
-			r, err := parseDateRange(item)
-			if err != nil {
-				return "", nil, fieldErrorf("expression", "excludes %.40q: %v", item, err)
-			}
-			x.add(r)
+		if err := dates.addLine(line); err != nil {
+			return "", nil, err
 		}
 	}
+
 	rest = strings.TrimSpace(strings.Join(lines, ""))
 	if rest == "" {
 		return "", nil, fieldErrorf("expression", "has only excluded dates: add a line with the times")
 	}
-	return rest, x, nil
+	return rest, dates, nil
 }
 
-func parseDateRange(item string) (r dateRange, err error) {
+// addLine adds the dates of a line for which IsExclusion is true.
+func (x *exclusions) addLine(line string) error {
+	isSeparator := func(r rune) bool { return r == ',' || unicode.IsSpace(r) }
+	words := strings.FieldsFunc(dashes.Replace(line), isSeparator)
+	items := words[1:] // without exceptWord
+	if len(items) == 0 {
+		return fieldErrorf("expression", "has no dates after %q", exceptWord)
+	}
+
+	for _, item := range items {
+		dates, err := parseDateRange(item)
+		if err != nil {
+			return fieldErrorf("expression", "excludes %.40q: %v", item, err)
+		}
+		x.add(dates)
+	}
+	return nil
+}
+
+// parseDateRange parses a date, or two dates that are joined by "..". Either both or neither must
+// be yearly.
+func parseDateRange(item string) (dateRange, error) {
 	from, to, isRange := strings.Cut(item, "..")
 	if !isRange {
 		to = from
 	}
-	r.yearly = strings.HasPrefix(from, anyYear)
-	parse := func(text string) (time.Time, error) {
-		if rest, ok := strings.CutPrefix(text, anyYear); ok {
-			text = "2000-" + rest // 2000 is the constant leapYear
-		}
-		return time.Parse("2006-1-2", text)
+
+	first, firstErr := parseDate(from)
+	last, lastErr := parseDate(to)
+	yearly := strings.HasPrefix(from, anyYear)
+	mixed := yearly != strings.HasPrefix(to, anyYear)
+	if firstErr != nil || lastErr != nil || mixed {
+		return dateRange{}, errors.New(
+			"want a date such as 2030-12-25, *-12-25 for every year, or a range such as 2030-12-24..2031-01-02")
 	}
-	var firstErr, lastErr error
-	r.first, firstErr = parse(from)
-	r.last, lastErr = parse(to)
-	switch {
-	case firstErr != nil || lastErr != nil || r.yearly != strings.HasPrefix(to, anyYear):
-		return r, errors.New("want a date such as 2030-12-25, *-12-25 for every year, or a range such as 2030-12-24..2031-01-02")
-	case !r.yearly && r.last.Before(r.first):
-		return r, errors.New("the range ends before it starts")
+	if !yearly && last.Before(first) {
+		return dateRange{}, errors.New("the range ends before it starts")
 	}
-	return r, nil
+	return dateRange{first: first, last: last, yearly: yearly}, nil
+}
+
+// parseDate parses a date. It places a yearly date in leapYear.
+func parseDate(text string) (time.Time, error) {
+	if monthAndDay, ok := strings.CutPrefix(text, anyYear); ok {
+		text = "2000-" + monthAndDay // 2000 is the constant leapYear
+	}
+	return time.Parse("2006-1-2", text)
 }
 
 func (x *exclusions) add(r dateRange) {
 	x.ranges = append(x.ranges, r)
-	for d := r.first.YearDay(); r.yearly; d = d%366 + 1 {
-		x.yearly[d] = true
-		if d == r.last.YearDay() {
-			break
-		}
+	if !r.yearly {
+		return
 	}
+
+	// A yearly range can continue past the end of the year, as in *-12-24..*-01-02.
+	yearDay := r.first.YearDay()
+	x.yearly[yearDay] = true
+	for yearDay != r.last.YearDay() {
+		yearDay = yearDay%leapYearDays + 1
+		x.yearly[yearDay] = true
+	}
+}
+
+// excludesYearly reports whether a yearly range contains date.
+func (x *exclusions) excludesYearly(date time.Time) bool {
+	inLeapYear := time.Date(leapYear, date.Month(), date.Day(), 0, 0, 0, 0, time.UTC)
+	return x.yearly[inLeapYear.YearDay()]
 }
 
 // dated returns the last day of a non-yearly range that contains date.
@@ -126,21 +172,26 @@ type except struct {
 // repeat within this many years.
 const exceptYears = 40
 
+// next returns the rule's first tick on a date that is not excluded. After an excluded tick, it
+// continues on the next day, or after the non-yearly range that contains the tick.
 func (e *except) next(after time.Time) time.Time {
+	// Yearly ranges can cover every tick, so the search ends after exceptYears in which only they
+	// have excluded ticks. limit is that end, or zero if the count has not started.
 	var limit time.Time
 	for {
 		at := e.rule.next(after)
 		if at.IsZero() {
 			return at
 		}
+
 		year, month, monthDay := at.In(e.zone).Date()
 		date := time.Date(year, month, monthDay, 0, 0, 0, 0, time.UTC)
-		last, dated := e.dates.dated(date)
+		endOfRange, inRange := e.dates.dated(date)
 		switch {
-		case dated:
-			date = last
+		case inRange:
+			date = endOfRange
 			limit = time.Time{}
-		case !e.dates.yearly[time.Date(leapYear, month, monthDay, 0, 0, 0, 0, time.UTC).YearDay()]:
+		case !e.dates.excludesYearly(date):
 			return at
 		case limit.IsZero():
 			limit = date.AddDate(exceptYears, 0, 0)

@@ -10,6 +10,21 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A rule computes the times of a schedule (schedule.go). parseRule turns each line of an expression
+// into one:
+//
+//	calendar   the local times that match cron fields, as in "30 9 * * mon-fri"
+//	every      an interval of elapsed time, as in "@every 90s"
+//	everyDays  an interval of calendar days, as in "@every 3d" (days.go)
+//
+// inYears (year.go) and except (except.go) restrict another rule, and a ruleUnion combines the
+// rules of several lines.
+//
+// A wall time, or reading, is what a clock in the schedule's time zone shows. It is represented as
+// a time.Time in UTC with the same date and time of day, so that arithmetic on it is not affected
+// by daylight saving time. The functions at the end of this file convert between wall times and
+// instants.
+
 const (
 	// maxExpression is the maximum length of one line of an expression, in bytes.
 	maxExpression = 256
@@ -23,13 +38,16 @@ const (
 	// maxSegments limits the number of changes of a zone's UTC offset that one search examines.
 	maxSegments = 64
 
-	day       = 24 * time.Hour
+	day = 24 * time.Hour
+	// everyHour is the bit set of an hour field that matches all 24 hours.
 	everyHour = 1<<24 - 1
 )
 
 // grammar summarizes the valid expressions for error messages.
 const grammar = `want 5 or 6 fields such as "30 9 * * mon-fri", or @hourly, @daily, @weekly, @monthly, @yearly or "@every 90s"`
 
+// parseRule parses the expression of a spec. An expression in task.DialectFirst has only one line,
+// and only task.DialectCalendar has excluded dates.
 func parseRule(spec Spec, zone *time.Location) (rule, error) {
 	text := strings.TrimSpace(spec.Expression)
 	switch {
@@ -38,78 +56,100 @@ func parseRule(spec Spec, zone *time.Location) (rule, error) {
 	case spec.Dialect == task.DialectFirst:
 		return parseLine(text, spec, zone)
 	}
+
 	var excluded *exclusions
 	if spec.Dialect == task.DialectCalendar {
 		var err error
-		if text, excluded, err = cutExclusions(spec.Expression); err != nil {
+		text, excluded, err = cutExclusions(spec.Expression)
+		if err != nil {
 			return nil, err
 		}
 	}
 	if len(text) > maxExpressions {
-		return nil, fieldErrorf("expression", "has %d bytes, but may have at most %d in all its lines", len(text), maxExpressions)
+		return nil, fieldErrorf("expression", "has %d bytes, but may have at most %d in all its lines",
+			len(text), maxExpressions)
 	}
-	var all ruleUnion
+
+	var rules ruleUnion
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if line == "" {
 			continue
 		}
-		r, err := parseLine(line, spec, zone)
+		parsed, err := parseLine(line, spec, zone)
 		if err != nil {
 			return nil, err
 		}
 		if excluded != nil {
-			r = &except{rule: r, zone: zone, dates: excluded}
+			parsed = &except{rule: parsed, zone: zone, dates: excluded}
 		}
-		all = append(all, r)
+		rules = append(rules, parsed)
 	}
-	if len(all) == 1 {
-		return all[0], nil
+
+	if len(rules) == 1 {
+		return rules[0], nil
 	}
-	return all, nil
+	return rules, nil
 }
 
 // parseLine parses one line of an expression.
 func parseLine(text string, spec Spec, zone *time.Location) (rule, error) {
 	switch {
 	case len(text) > maxExpression:
-		return nil, fieldErrorf("expression", "has %d bytes, but may have at most %d", len(text), maxExpression)
+		return nil, fieldErrorf("expression", "has %d bytes, but may have at most %d",
+			len(text), maxExpression)
 	case strings.Contains(text, "TZ="):
 		return nil, fieldErrorf("expression", "%q names a time zone: set time_zone instead", text)
 	}
-	if d, ok := strings.CutPrefix(text, "@every"); ok {
-		if days, ok := cutDays(d); ok && spec.Dialect == task.DialectCalendar {
+
+	calendarDialect := spec.Dialect == task.DialectCalendar
+	if period, ok := strings.CutPrefix(text, "@every"); ok {
+		if days, ok := cutDays(period); ok && calendarDialect {
 			return newEveryDays(days, spec.Start, zone)
 		}
-		return parseEvery(strings.TrimSpace(d), spec.Start)
+		return parseEvery(strings.TrimSpace(period), spec.Start)
 	}
-	if list := strings.Fields(text); len(list) == fieldsWithYear && spec.Dialect == task.DialectCalendar {
+	if list := strings.Fields(text); len(list) == fieldsWithYear && calendarDialect {
 		return parseWithYear(list, spec, zone)
 	}
-	parse := func(text string) (*netcron.SpecSchedule, error) { return parseFields(text, spec.Dialect) }
-	if spec.Dialect == task.DialectFirst {
-		parse = parseFirstDialect
+	return parseCalendar(text, spec.Dialect, zone)
+}
+
+// parseCalendar parses a line of five or six fields, or a shorthand such as @daily.
+func parseCalendar(text string, dialect task.ScheduleDialect, zone *time.Location) (rule, error) {
+	var fields *netcron.SpecSchedule
+	var err error
+	if dialect == task.DialectFirst {
+		fields, err = parseFirstDialect(text)
+	} else {
+		fields, err = parseFields(text, dialect)
 	}
-	fields, err := parse(text)
 	if err != nil {
 		return nil, fieldErrorf("expression", "%q can't be read: %v", text, err)
 	}
-	c := &calendar{fields: fields, zone: zone, elapsed: fields.Hour&everyHour == everyHour}
-	if c.fields.Next(time.Unix(0, 0).UTC()).IsZero() {
-		return nil, fieldErrorf("expression", "%q never fires: no matching day occurs within %d years", text, searchYears)
+
+	epoch := time.Unix(0, 0).UTC()
+	if fields.Next(epoch).IsZero() {
+		return nil, fieldErrorf("expression", "%q never fires: no matching day occurs within %d years",
+			text, searchYears)
 	}
-	return c, nil
+
+	allHours := fields.Hour&everyHour == everyHour
+	return &calendar{fields: fields, zone: zone, elapsed: allHours}, nil
 }
 
 // parseFirstDialect parses an expression in task.DialectFirst, exactly as the versions that stored
 // that dialect did.
 func parseFirstDialect(text string) (*netcron.SpecSchedule, error) {
-	parser := netcron.MustNewParser(netcron.SecondOptional | netcron.Minute | netcron.Hour | netcron.Dom | netcron.Month |
-		netcron.Dow | netcron.Descriptor | netcron.DowOrDom).WithMaxSearchYears(searchYears)
+	const options = netcron.SecondOptional | netcron.Minute | netcron.Hour |
+		netcron.Dom | netcron.Month | netcron.Dow |
+		netcron.Descriptor | netcron.DowOrDom
+	parser := netcron.MustNewParser(options).WithMaxSearchYears(searchYears)
 	parsed, err := parser.Parse(text)
 	if err != nil {
 		return nil, err
 	}
+
 	fields, ok := parsed.(*netcron.SpecSchedule)
 	if !ok {
 		return nil, errors.New(grammar)
@@ -119,19 +159,24 @@ func parseFirstDialect(text string) (*netcron.SpecSchedule, error) {
 	return fields, nil
 }
 
+// parseEvery parses the duration of an @every line. The intervals are counted from start, rounded
+// up to a second, or from the Unix epoch if start is zero.
 func parseEvery(text string, start time.Time) (rule, error) {
-	d, err := time.ParseDuration(text)
+	period, err := time.ParseDuration(text)
 	if err != nil {
-		return nil, fieldErrorf("expression", "@every needs a duration such as 30s, 15m or 1h30m, not %q", text)
+		return nil, fieldErrorf("expression",
+			"@every needs a duration such as 30s, 15m or 1h30m, not %q", text)
 	}
-	if d < time.Second || d > maxEvery || d%time.Second != 0 {
-		return nil, fieldErrorf("expression", "@every %s must be whole seconds, from 1s to %s", text, maxEvery)
+	if period < time.Second || period > maxEvery || period%time.Second != 0 {
+		return nil, fieldErrorf("expression",
+			"@every %s must be whole seconds, from 1s to %s", text, maxEvery)
 	}
+
 	anchor := time.Unix(0, 0)
 	if !start.IsZero() {
 		anchor = start.Add(time.Second - 1).Truncate(time.Second)
 	}
-	return every{anchor: anchor.Unix(), period: int64(d / time.Second)}, nil
+	return every{anchor: anchor.Unix(), period: int64(period / time.Second)}, nil
 }
 
 // ruleUnion fires whenever one of its rules does.
@@ -139,7 +184,11 @@ type ruleUnion []rule
 
 func (s ruleUnion) next(after time.Time) (first time.Time) {
 	for _, r := range s {
-		if at := r.next(after); !at.IsZero() && (first.IsZero() || at.Before(first)) {
+		at := r.next(after)
+		if at.IsZero() {
+			continue
+		}
+		if first.IsZero() || at.Before(first) {
 			first = at
 		}
 	}
@@ -150,19 +199,21 @@ func (s ruleUnion) next(after time.Time) (first time.Time) {
 type every struct{ anchor, period int64 }
 
 func (e every) next(after time.Time) time.Time {
-	passed := after.Unix() - e.anchor // rounded down to a second; n+1 below is therefore strictly later than after
-	n := passed / e.period
+	// Both the seconds and the periods are rounded down, so the end of the next period is strictly
+	// later than after.
+	passed := after.Unix() - e.anchor
+	periods := passed / e.period
 	if passed < 0 && passed%e.period != 0 {
-		n--
+		periods-- // the division has rounded toward zero
 	}
-	return time.Unix(e.anchor+(n+1)*e.period, 0)
+	return time.Unix(e.anchor+(periods+1)*e.period, 0)
 }
 
 // calendar fires at the wall clock times that match fields.
 //
-// The fields are matched against the wall clock time represented as UTC, one period of constant UTC
-// offset at a time. go-cron therefore never sees a change of offset, and next alone determines the
-// behavior at daylight saving transitions.
+// The fields are matched against wall times, one segment at a time. A segment is a period in which
+// the zone's UTC offset is constant. go-cron therefore never sees a change of offset, and next
+// alone determines the behavior at daylight saving transitions.
 type calendar struct {
 	fields  *netcron.SpecSchedule
 	zone    *time.Location
@@ -170,13 +221,16 @@ type calendar struct {
 }
 
 func (c *calendar) next(after time.Time) time.Time {
-	at := after.In(c.zone)
-	reading := wall(at) // a match must be later than this wall time
+	at := after.In(c.zone) // an instant in the segment that is searched
+	reading := wall(at)    // a match must be later than this wall time
 	for range maxSegments {
+		// If the clock was set back at the start of the segment, its first wall times have already
+		// had their chance to fire.
 		start, end := zoneBounds(at)
 		if seen := repeatedUntil(start); !c.elapsed && reading.Before(seen) {
 			reading = seen.Add(-time.Nanosecond)
 		}
+
 		match := c.fields.Next(reading)
 		if match.IsZero() {
 			return match
@@ -185,12 +239,14 @@ func (c *calendar) next(after time.Time) time.Time {
 		if end.IsZero() || found.Before(end) {
 			return found
 		}
+
+		// The match is beyond the segment, where its offset is not valid. Continue in the next one.
 		at = end.In(c.zone)
 		reading = wall(at)
 		if !c.elapsed && match.Before(reading) { // the transition skips the matching time
 			return at
 		}
-		reading = reading.Add(-time.Nanosecond)
+		reading = reading.Add(-time.Nanosecond) // so that the segment's first wall time can match
 	}
 	return time.Time{}
 }
@@ -226,7 +282,9 @@ func firstInstantAt(reading time.Time, zone *time.Location) time.Time {
 
 // wall returns the wall clock time of t, represented as UTC.
 func wall(t time.Time) time.Time {
-	return time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), time.UTC)
+	year, month, monthDay := t.Date()
+	hour, minute, second := t.Clock()
+	return time.Date(year, month, monthDay, hour, minute, second, t.Nanosecond(), time.UTC)
 }
 
 // wallCorrection returns the duration to add to wall(t) to obtain t. It is the negated UTC offset.

@@ -7,14 +7,26 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file connects the package to the replicated state, which stores a schedule's times as a
+// task.ScheduleSpec and counts time in microseconds.
+//
+// The syntax of expressions has changed between versions, so a stored spec names the version in
+// which it must be read, its task.ScheduleDialect. Read chooses the dialect of a new spec, Stored
+// parses a spec in its dialect, and Shown converts it back into what a user would write today.
+
 // Stored parses a spec from the replicated state, in the dialect with which it was stored.
-func Stored(s *task.ScheduleSpec) (*Schedule, error) {
-	spec := Spec{Expression: s.Expression, Dialect: s.Dialect, TimeZone: s.TimeZone, Jitter: time.Duration(s.Jitter) * time.Microsecond}
-	if s.Start != 0 {
-		spec.Start = time.UnixMicro(s.Start)
+func Stored(stored *task.ScheduleSpec) (*Schedule, error) {
+	spec := Spec{
+		Expression: stored.Expression,
+		Dialect:    stored.Dialect,
+		TimeZone:   stored.TimeZone,
+		Jitter:     time.Duration(stored.Jitter) * time.Microsecond,
 	}
-	if s.End != 0 {
-		spec.End = time.UnixMicro(s.End)
+	if stored.Start != 0 {
+		spec.Start = time.UnixMicro(stored.Start)
+	}
+	if stored.End != 0 {
+		spec.End = time.UnixMicro(stored.End)
 	}
 	return Parse(spec)
 }
@@ -31,8 +43,8 @@ func (s *Schedule) Tick(name string, after task.Time) (nominal, due task.Time) {
 
 // Offset returns the UTC offset of the schedule's time zone at the given time. It returns 0 if the
 // zone is unknown, or if commands cannot carry an offset at the feature level.
-func Offset(s *task.ScheduleSpec, at task.Time, level uint32) task.ZoneOffset {
-	zone, err := location(s.TimeZone)
+func Offset(spec *task.ScheduleSpec, at task.Time, level uint32) task.ZoneOffset {
+	zone, err := location(spec.TimeZone)
 	if err != nil || level < task.LevelScheduleCalendar {
 		return 0
 	}
@@ -40,26 +52,32 @@ func Offset(s *task.ScheduleSpec, at task.Time, level uint32) task.ZoneOffset {
 	return task.ZoneOffset(seconds)
 }
 
-// Read parses a spec that a user wrote and sets s.Dialect to the oldest suitable dialect. It
+// Read parses a spec that a user wrote and sets its Dialect to the oldest suitable dialect. It
 // chooses task.DialectFirst, which members of every version understand, if the expression has the
 // same meaning in it or if the feature level allows no other dialect. It chooses
 // task.DialectCalendar only if the expression requires it.
-func Read(s *task.ScheduleSpec, level uint32) (*Schedule, error) {
-	s.Dialect = task.DialectCrond
-	parsed, err := Stored(s)
+func Read(spec *task.ScheduleSpec, level uint32) (*Schedule, error) {
+	spec.Dialect = task.DialectCrond
+	parsed, err := Stored(spec)
 	if err != nil {
-		s.Dialect = task.DialectCalendar
-		return Stored(s)
+		spec.Dialect = task.DialectCalendar
+		return Stored(spec)
 	}
-	first := *s
-	first.Dialect = task.DialectFirst
-	if old, err := Stored(&first); err == nil && (level < task.LevelScheduleTerms || sameRule(parsed.rule, old.rule)) {
-		*s = first
-		return old, nil
+
+	firstSpec := *spec
+	firstSpec.Dialect = task.DialectFirst
+	if first, err := Stored(&firstSpec); err == nil {
+		onlyFirstAllowed := level < task.LevelScheduleTerms
+		if onlyFirstAllowed || sameRule(parsed.rule, first.rule) {
+			*spec = firstSpec
+			return first, nil
+		}
 	}
 	return parsed, nil
 }
 
+// sameRule reports whether two rules fire at the same times. It compares only the kinds of rule
+// that task.DialectFirst has, and returns false for the others.
 func sameRule(a, b rule) bool {
 	switch a := a.(type) {
 	case every:
@@ -74,29 +92,48 @@ func sameRule(a, b rule) bool {
 // Shown returns a stored schedule's expression in the current dialect, so that putting the result
 // does not change the schedule.
 func Shown(stored *task.ScheduleSpec) string {
-	s := new(*stored)
-	s.Expression = withoutStrayCommas(s.Expression)
-	if s.Dialect != task.DialectFirst || (!strings.Contains(s.Expression, "*/") && !strings.Contains(s.Expression, "?")) {
-		return s.Expression
+	expression := withoutStrayCommas(stored.Expression)
+	if stored.Dialect != task.DialectFirst {
+		return expression
 	}
-	today := *s
-	if _, err := Read(&today, task.LevelScheduleTerms); err == nil && today.Dialect == s.Dialect {
-		return s.Expression
+	mayDiffer := strings.Contains(expression, "*/") || strings.Contains(expression, "?")
+	if !mayDiffer {
+		return expression
 	}
-	fields := strings.Fields(s.Expression)
-	if len(fields) < 5 {
-		return s.Expression
+
+	// At this level, Read chooses the first dialect only if the meaning is the same in both.
+	today := *stored
+	today.Expression = expression
+	_, err := Read(&today, task.LevelScheduleTerms)
+	if err == nil && today.Dialect == task.DialectFirst {
+		return expression
 	}
-	days := len(fields) - 3
-	weekdays := len(fields) - 1
-	for i, f := range fields {
+	return fromFirstDialect(expression)
+}
+
+// fromFirstDialect rewrites the syntax that task.DialectFirst reads differently from later
+// dialects:
+//
+//   - A day field that starts with */ does not require both day fields to match. The * becomes the
+//     field's full range.
+//   - A ? is valid outside the day fields. It becomes *.
+func fromFirstDialect(expression string) string {
+	fields := strings.Fields(expression)
+	if len(fields) < fieldsFromMinute {
+		return expression
+	}
+
+	// Count from the end, because the second is optional.
+	monthDay := len(fields) - (fieldsFromSecond - atDay)
+	weekday := len(fields) - 1
+	for i, text := range fields {
 		switch {
-		case i == days && strings.HasPrefix(f, "*/"):
-			fields[i] = "1-31" + f[1:]
-		case i == weekdays && strings.HasPrefix(f, "*/"):
-			fields[i] = "0-7" + f[1:]
-		case i != days && i != weekdays:
-			fields[i] = strings.ReplaceAll(f, "?", "*")
+		case i == monthDay && strings.HasPrefix(text, "*/"):
+			fields[i] = "1-31" + text[1:]
+		case i == weekday && strings.HasPrefix(text, "*/"):
+			fields[i] = "0-7" + text[1:]
+		case i != monthDay && i != weekday:
+			fields[i] = strings.ReplaceAll(text, "?", "*")
 		}
 	}
 	return strings.Join(fields, " ")
@@ -108,12 +145,18 @@ func withoutStrayCommas(expression string) string {
 	if !strings.Contains(expression, ",") {
 		return expression
 	}
+
 	lines := strings.Split(expression, "\n")
 	for i, line := range lines {
-		fields := strings.Fields(line)
-		if IsExclusion(line) || len(joinLists(fields)) == len(fields) {
+		if IsExclusion(line) {
 			continue
 		}
+		fields := strings.Fields(line)
+		wouldJoin := len(joinLists(fields)) != len(fields)
+		if !wouldJoin {
+			continue
+		}
+
 		for j := range fields {
 			fields[j] = strings.Trim(fields[j], ",")
 		}
