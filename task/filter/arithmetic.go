@@ -19,21 +19,26 @@ import (
 // changes the result of an expression that standard CEL can evaluate.
 
 // arithmetic maps CEL's arithmetic operators to their standard implementations.
-var arithmetic = map[string]func(a, b ref.Val) ref.Val{
-	operators.Add:      func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Adder.Add) },
-	operators.Subtract: func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Subtractor.Subtract) },
-	operators.Multiply: func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Multiplier.Multiply) },
-	operators.Divide:   func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Divider.Divide) },
-	operators.Modulo:   func(a, b ref.Val) ref.Val { return applyOperator(a, b, traits.Modder.Modulo) },
+var arithmetic = map[string]binaryOperator{
+	operators.Add:      standardOperator(traits.Adder.Add),
+	operators.Subtract: standardOperator(traits.Subtractor.Subtract),
+	operators.Multiply: standardOperator(traits.Multiplier.Multiply),
+	operators.Divide:   standardOperator(traits.Divider.Divide),
+	operators.Modulo:   standardOperator(traits.Modder.Modulo),
 }
 
-// applyOperator calls calculate if a implements the operator's trait T, and otherwise returns an
-// error value.
-func applyOperator[T any](a, b ref.Val, calculate func(T, ref.Val) ref.Val) ref.Val {
-	if a, ok := a.(T); ok {
-		return calculate(a, b)
+// binaryOperator calculates with two CEL values. As in CEL, an error is returned as a value.
+type binaryOperator func(a, b ref.Val) ref.Val
+
+// standardOperator returns the operator that calls calculate, a method of the trait T, on its left
+// operand. The result is an error if that operand does not implement T.
+func standardOperator[T any](calculate func(T, ref.Val) ref.Val) binaryOperator {
+	return func(a, b ref.Val) ref.Val {
+		if left, ok := a.(T); ok {
+			return calculate(left, b)
+		}
+		return types.NoSuchOverloadErr()
 	}
-	return types.NoSuchOverloadErr()
 }
 
 // compileMixed compiles an expression that CEL rejects only because it mixes integers and doubles,
@@ -41,33 +46,59 @@ func applyOperator[T any](a, b ref.Val, calculate func(T, ref.Val) ref.Val) ref.
 // evaluation. It returns nil if the expression has other errors.
 func compileMixed(env *cel.Env, text string, issues *cel.Issues) *cel.Ast {
 	for _, issue := range issues.Errors() {
-		if !strings.Contains(issue.Message, "'(int, double)'") && !strings.Contains(issue.Message, "'(double, int)'") {
+		if !isAboutMixedNumbers(issue) {
 			return nil
 		}
 	}
+
 	parsed, failed := env.Parse(text)
 	if failed.Err() != nil {
 		return nil
 	}
-	tree := parsed.NativeRep()
-	exprs := ast.NewExprFactory()
-	id := ast.MaxID(tree)
-	ast.PostOrderVisit(tree.Expr(), ast.NewExprVisitor(func(e ast.Expr) {
-		if e.Kind() != ast.CallKind || (arithmetic[e.AsCall().FunctionName()] == nil && !isEquality(e.AsCall().FunctionName())) {
-			return
-		}
-		for _, arg := range e.AsCall().Args() {
-			if arg.Kind() == ast.LiteralKind && isNumber(arg.AsLiteral()) {
-				id++
-				arg.SetKindCase(exprs.NewCall(arg.ID(), overloads.TypeConvertDyn, exprs.NewLiteral(id, arg.AsLiteral())))
-			}
-		}
-	}))
+	wrapNumbers(parsed.NativeRep())
 	checked, failed := env.Check(parsed)
 	if failed.Err() != nil {
 		return nil
 	}
 	return checked
+}
+
+// isAboutMixedNumbers reports whether CEL has rejected a call for having an integer and a double as
+// its operands.
+func isAboutMixedNumbers(issue *cel.Error) bool {
+	return strings.Contains(issue.Message, "'(int, double)'") ||
+		strings.Contains(issue.Message, "'(double, int)'")
+}
+
+// wrapNumbers wraps dyn() around each numeric literal that is an operand of arithmetic, == or !=.
+func wrapNumbers(tree *ast.AST) {
+	factory := ast.NewExprFactory()
+	lastID := ast.MaxID(tree) // every node needs an ID of its own
+
+	ast.PostOrderVisit(tree.Expr(), ast.NewExprVisitor(func(e ast.Expr) {
+		if !isArithmetic(e) && !isEqualityTest(e) {
+			return
+		}
+		for _, arg := range e.AsCall().Args() {
+			if arg.Kind() != ast.LiteralKind || !isNumber(arg.AsLiteral()) {
+				continue
+			}
+			lastID++
+			literal := factory.NewLiteral(lastID, arg.AsLiteral())
+			wrapped := factory.NewCall(arg.ID(), overloads.TypeConvertDyn, literal)
+			arg.SetKindCase(wrapped)
+		}
+	}))
+}
+
+// isArithmetic reports whether e applies an arithmetic operator.
+func isArithmetic(e ast.Expr) bool {
+	return e.Kind() == ast.CallKind && arithmetic[e.AsCall().FunctionName()] != nil
+}
+
+// isEqualityTest reports whether e applies == or !=.
+func isEqualityTest(e ast.Expr) bool {
+	return e.Kind() == ast.CallKind && isEquality(e.AsCall().FunctionName())
 }
 
 func isEquality(operator string) bool {
@@ -79,35 +110,40 @@ func isNumber(v ref.Val) bool { return v.Type() == types.IntType || v.Type() == 
 // hasArithmetic reports whether an expression contains an arithmetic operator.
 func hasArithmetic(e ast.Expr) (found bool) {
 	ast.PreOrderVisit(e, ast.NewExprVisitor(func(e ast.Expr) {
-		found = found || (e.Kind() == ast.CallKind && arithmetic[e.AsCall().FunctionName()] != nil)
+		found = found || isArithmetic(e)
 	}))
 	return found
 }
 
 // mixedArithmetic is a decorator that replaces CEL's arithmetic operators with versions that accept
 // an integer and a double together.
-func mixedArithmetic(i interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
-	call, ok := i.(interpreter.InterpretableCall)
+func mixedArithmetic(step interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
+	call, ok := step.(interpreter.InterpretableCall)
 	if !ok || arithmetic[call.Function()] == nil || len(call.Args()) != 2 {
-		return i, nil
+		return step, nil
 	}
-	name := call.Function()
-	return interpreter.NewCall(call.ID(), name, call.OverloadID(), call.Args(), func(args ...ref.Val) ref.Val {
-		a := args[0]
-		b := args[1]
-		switch {
-		case name == operators.Modulo: // defined only for integers
-			a = toInt(a)
-			b = toInt(b)
-		case isDouble(a) != isDouble(b):
-			a = toDouble(a)
-			b = toDouble(b)
-			if name == operators.Divide && b.Equal(types.Double(0)) == types.True { // an error, as in integer division
-				return types.NewErr("division by zero")
-			}
+
+	operator := call.Function()
+	calculate := func(args ...ref.Val) ref.Val { return calculateMixed(operator, args[0], args[1]) }
+	return interpreter.NewCall(call.ID(), operator, call.OverloadID(), call.Args(), calculate), nil
+}
+
+// calculateMixed converts two operands to the same type, and applies the standard operator.
+func calculateMixed(operator string, a, b ref.Val) ref.Val {
+	switch {
+	case operator == operators.Modulo: // defined only for integers
+		a = toInt(a)
+		b = toInt(b)
+
+	case isDouble(a) != isDouble(b):
+		a = toDouble(a)
+		b = toDouble(b)
+		// Division by zero remains an error, as it is for integers.
+		if operator == operators.Divide && b.Equal(types.Double(0)) == types.True {
+			return types.NewErr("division by zero")
 		}
-		return arithmetic[name](a, b)
-	}), nil
+	}
+	return arithmetic[operator](a, b)
 }
 
 func isDouble(v ref.Val) bool { return v.Type() == types.DoubleType }

@@ -15,6 +15,18 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file compiles the simple parts of a filter into conditions, which are Go functions that give
+// the same result as CEL in a fraction of the time. judge.go runs them.
+//
+// conditionsOf splits an expression into its terms, the operands of its top-level && operators, and
+// compiles each on its own. The compiler knows boolean operators, comparisons, has(), in, search()
+// and the string tests such as startsWith. Its methods return nil for anything else, and the term
+// is then left to CEL. value.go compiles numbers and times, and payload_value.go the references to
+// the payload.
+//
+// The whole expression is also compiled a second time, for a task.Sort: a group of tasks with the
+// same queue, kind, state and priority. In that version, a test of any other field is undecided.
+
 // verdict is the result of evaluating a condition for a task. The functions "decidedBy" and "not"
 // depend on the order of the constants.
 type verdict uint8
@@ -45,57 +57,86 @@ type conditions struct {
 	quick [Payload + 1][]condition
 	// slow holds the conditions without a time bound. If one is undecided, CEL evaluates the
 	// expression.
-	slow     []condition
-	complete bool         // the conditions cover the whole expression
+	slow []condition
+	// complete is set if the conditions cover the whole expression.
+	complete bool
+
+	// search is the text of the search among the quick conditions, or "". It needs the whole task.
+	search string
+	sieve  sieve // the prefilter for that search
+
+	// These let a scan reject a task before it is decoded.
 	label    task.Label   // a label that every matching task has; its key is empty if none is known
-	search   string       // the text of the search among the quick conditions, or ""; it needs the whole task
-	sieve    sieve        // the prefilter for that search
 	inRecord [][]byte     // byte strings that the record of every matching finished task contains
 	quoted   []quotedText // strings that the payload of every matching task contains
-	bySort   condition    // the whole expression, for tasks of which only the task.Sort is known
+
+	// bySort is the whole expression, for tasks of which only the task.Sort is known.
+	bySort condition
 }
 
-// maxWork limits the total number of strings that the quick conditions scan. The longest, an error
-// message, has 4 KiB.
-const maxWork = 16
+// The work of a condition is the number of strings that it scans.
+const (
+	// maxWork limits the total work of the quick conditions. The longest string, an error message,
+	// has 4 KiB.
+	maxWork = 16
+	// fingerprintWork is charged for a fingerprint, because computing it normalizes the message.
+	fingerprintWork = maxWork / 2
+	// patternWork exceeds maxWork, so that a regular expression is never a quick condition.
+	patternWork = 2 * maxWork
+)
 
-func conditionsOf(e ast.Expr, long bool, constant patterns) (c conditions) {
-	full := compiler{long: long, patterns: constant}
-	work := 0
-	c.complete = true
+// conditionsOf compiles the terms of an expression, and sorts them into quick and slow conditions.
+// long means that the expression exceeds maxShortLength.
+func conditionsOf(e ast.Expr, long bool, constants patterns) conditions {
+	c := conditions{complete: true}
+	quickWork := 0
 	for _, term := range terms(e) {
-		full.part = Outline
-		full.work = 0
-		one, ok := full.condition(term)
-		if stored := storedForm(term); stored != nil {
-			c.inRecord = append(c.inRecord, stored)
-		}
-		if text := quotedForm(term); text != nil {
-			c.quoted = append(c.quoted, text)
-			c.quick[Payload] = append(c.quick[Payload], text.condition)
-		}
-		if text, is := searchText(term); is && ok && c.search == "" { // it rejects most tasks before they are copied
-			search, _ := parseSearch(text) // ok implies that it is valid
-			c.quick[Payload] = append(c.quick[Payload], one)
-			c.search = text
-			c.sieve = newSieve(search)
-			continue
-		}
+		p := compiler{long: long, patterns: constants, part: Outline}
+		compiled, ok := p.condition(term)
+		c.addRequiredBytes(term)
 		if !ok {
 			c.complete = false
 			continue
 		}
-		c.label = cmp.Or(c.label, labelOf(term))
-		if full.part == Payload || work+full.work > maxWork {
-			c.slow = append(c.slow, one)
+
+		if text, isSearch := searchText(term); isSearch && c.search == "" {
+			c.addQuickSearch(text, compiled)
 			continue
 		}
-		work += full.work
-		c.quick[full.part] = append(c.quick[full.part], one)
+
+		c.label = cmp.Or(c.label, labelOf(term))
+		if p.part == Payload || quickWork+p.work > maxWork {
+			c.slow = append(c.slow, compiled)
+			continue
+		}
+		quickWork += p.work
+		c.quick[p.part] = append(c.quick[p.part], compiled)
 	}
-	sort := compiler{long: long, patterns: constant, sort: true}
-	c.bySort, _ = sort.condition(e)
+
+	sortCompiler := compiler{long: long, patterns: constants, sort: true}
+	c.bySort, _ = sortCompiler.condition(e) // it always succeeds for a task.Sort
 	return c
+}
+
+// addRequiredBytes records the bytes that a task's record or payload must contain for a term to
+// hold, if the term is an equality that determines them (equality.go).
+func (c *conditions) addRequiredBytes(term ast.Expr) {
+	if stored := storedForm(term); stored != nil {
+		c.inRecord = append(c.inRecord, stored)
+	}
+	if text := quotedForm(term); text != nil {
+		c.quoted = append(c.quoted, text)
+		c.quick[Payload] = append(c.quick[Payload], text.condition)
+	}
+}
+
+// addQuickSearch adds the first search among the terms. It is a quick condition although it reads
+// the payload, because it rejects most tasks before they are copied.
+func (c *conditions) addQuickSearch(text string, compiled condition) {
+	search, _ := parseSearch(text) // it is valid, because it has been compiled
+	c.quick[Payload] = append(c.quick[Payload], compiled)
+	c.search = text
+	c.sieve = newSieve(search)
 }
 
 // terms returns the operands of an expression's top-level && operators.
@@ -112,29 +153,35 @@ func terms(e ast.Expr) []ast.Expr {
 
 // compiler turns expressions into conditions.
 type compiler struct {
-	patterns patterns
+	patterns patterns // the regular expressions that are constants
 
-	long bool // the expression exceeds maxShortLength, so CEL must track the cost of its regular expressions
-	sort bool // only a task.Sort is known; conditions on other fields are undecided
-	part Part // the part of a task that the last compiled condition needs
-	work int  // the number of strings that the last compiled condition scans
+	// long is set if the expression exceeds maxShortLength, so that CEL must track the cost of its
+	// regular expressions.
+	long bool
+	// sort is set if only a task.Sort is known. Conditions on other fields are then undecided.
+	sort bool
 
-	unfailed bool // the last compiled condition is valid only for tasks that have not failed
+	// Compiling an expression updates these fields.
+	part     Part // the part of a task that the conditions so far need
+	work     int  // the work of the conditions so far; see maxWork
+	unfailed bool // the condition being compiled is valid only for tasks that have not failed
 }
 
+// unknown stands for a condition that a task.Sort cannot decide.
 func unknown(*subject) verdict { return undecided }
 
 // condition compiles e. It returns false if only CEL can evaluate e.
 func (p *compiler) condition(e ast.Expr) (condition, bool) {
-	c := p.try(e)
+	compiled := p.try(e)
 	if p.unfailed {
 		p.unfailed = false
-		c = ifUnfailed(c)
+		compiled = ifUnfailed(compiled)
 	}
-	if c == nil && p.sort {
+
+	if compiled == nil && p.sort {
 		return unknown, true
 	}
-	return c, c != nil
+	return compiled, compiled != nil
 }
 
 // ifUnfailed makes c undecided for tasks that have failed, because a task.Sort does not include
@@ -151,89 +198,107 @@ func ifUnfailed(c condition) condition {
 	}
 }
 
+// try compiles a boolean expression. It returns nil if the expression is not supported.
 func (p *compiler) try(e ast.Expr) condition {
 	switch e.Kind() {
 	case ast.LiteralKind:
 		if b, ok := e.AsLiteral().Value().(bool); ok {
 			return func(*subject) verdict { return verdictOf(b) }
 		}
-	case ast.SelectKind: // has(labels.key)
-		s := e.AsSelect()
-		if !s.IsTestOnly() {
-			return nil
-		}
-		if isField(s.Operand(), labelsField) && p.useField(labelsField) {
-			return hasKey(s.FieldName())
-		}
-		return p.payloadHas(s)
+	case ast.SelectKind:
+		return p.has(e.AsSelect())
 	case ast.CallKind:
 		if text, ok := searchText(e); ok {
-			search, err := parseSearch(text)
-			if p.sort || err != nil {
-				return nil
-			}
-			p.part = Payload
-			return search.matches
+			return p.searchMacro(text)
 		}
 		return p.call(e.AsCall())
 	}
 	return nil
 }
 
-func (p *compiler) call(c ast.CallExpr) condition {
-	args := c.Args()
-	switch name := c.FunctionName(); name {
-	case operators.LogicalAnd, operators.LogicalOr:
-		all := make([]condition, len(args))
-		for i, arg := range args {
-			var ok bool
-			if all[i], ok = p.condition(arg); !ok {
-				return nil
-			}
-		}
-		if name == operators.LogicalAnd {
-			return decidedBy(no, all)
-		}
-		return decidedBy(yes, all)
+// has compiles has(labels.key) or has(payload.key), which CEL represents as a selection that only
+// tests for the key.
+func (p *compiler) has(selection ast.SelectExpr) condition {
+	if !selection.IsTestOnly() {
+		return nil
+	}
+	if isField(selection.Operand(), labelsField) && p.useField(labelsField) {
+		return hasKey(selection.FieldName())
+	}
+	return p.payloadHas(selection)
+}
+
+// searchMacro compiles search(text); see search.go.
+func (p *compiler) searchMacro(text string) condition {
+	search, err := parseSearch(text)
+	if p.sort || err != nil {
+		return nil
+	}
+	p.part = Payload
+	return search.matches
+}
+
+// call compiles a call of a function or operator whose result is a boolean.
+func (p *compiler) call(call ast.CallExpr) condition {
+	args := call.Args()
+	switch name := call.FunctionName(); name {
+	case operators.LogicalAnd:
+		return p.logical(no, args)
+	case operators.LogicalOr:
+		return p.logical(yes, args)
 	case operators.LogicalNot:
-		if of, ok := p.condition(args[0]); ok {
-			return not(of)
+		if operand, ok := p.condition(args[0]); ok {
+			return not(operand)
 		}
 	case operators.In:
 		return p.in(args[0], args[1])
 	case overloads.Contains, overloads.StartsWith, overloads.EndsWith, overloads.Matches:
-		if c.IsMemberFunction() && len(args) == 1 {
-			return p.search(name, c.Target(), args[0])
+		if call.IsMemberFunction() && len(args) == 1 {
+			return p.stringTest(name, call.Target(), args[0])
 		}
 	default:
-		if compare := comparisons[name]; compare != nil && len(args) == 2 {
-			return p.comparison(args[0], args[1], compare)
+		if holds := comparisons[name]; holds != nil && len(args) == 2 {
+			return p.comparison(args[0], args[1], holds)
 		}
 	}
 	return nil
+}
+
+// logical compiles && or ||, which decides identifies as for decidedBy.
+func (p *compiler) logical(decides verdict, args []ast.Expr) condition {
+	operands := make([]condition, len(args))
+	for i, arg := range args {
+		operand, ok := p.condition(arg)
+		if !ok {
+			return nil
+		}
+		operands[i] = operand
+	}
+	return decidedBy(decides, operands)
 }
 
 // decidedBy combines conditions with && or ||. The first argument is the verdict that
 // short-circuits the operator: no for &&, and yes for ||. If any operand has that verdict, it is
 // the result, even if other operands are invalid or undecided. Otherwise the result is the least
 // certain verdict among the operands.
-func decidedBy(decides verdict, all []condition) condition {
+func decidedBy(decides verdict, operands []condition) condition {
 	return func(s *subject) verdict {
-		most := yes - decides
-		for _, one := range all {
-			v := one(s)
+		result := yes - decides // the opposite of decides
+		for _, operand := range operands {
+			v := operand(s)
 			if v == decides {
 				return v
 			}
-			most = max(most, v)
+			result = max(result, v)
 		}
-		return most
+		return result
 	}
 }
 
-func not(of condition) condition {
+// not exchanges yes and no. An invalid or undecided operand keeps its verdict.
+func not(operand condition) condition {
 	return func(s *subject) verdict {
-		v := of(s)
+		v := operand(s)
 		if v <= yes {
 			return yes - v
 		}
@@ -254,11 +319,14 @@ var comparisons = map[string]func(order int) bool{
 // comparison compiles a comparison of two values of the same type. It returns nil if only CEL can
 // evaluate it.
 func (p *compiler) comparison(a, b ast.Expr, holds func(order int) bool) condition {
+	// Move a constant to the right, where fingerprint and payloadComparison expect it.
 	if constant(a) != nil {
 		a, b = b, a
-		turned := holds
-		holds = func(o int) bool { return turned(-o) }
+		original := holds
+		holds = func(order int) bool { return original(-order) }
 	}
+
+	// Try each type in turn. An attempt returns nil unless both operands have its type.
 	if c := p.fingerprint(a, b, holds); c != nil {
 		return c
 	}
@@ -281,17 +349,19 @@ func (p *compiler) comparison(a, b ast.Expr, holds func(order int) bool) conditi
 // calculation fails, as in a division by zero.
 type value[T any] func(s *subject) (T, bool)
 
+// compare returns the condition that holds is true for the order of a and b. It returns nil if
+// either is nil.
 func compare[T any](a, b value[T], order func(a, b T) int, holds func(order int) bool) condition {
 	if a == nil || b == nil {
 		return nil
 	}
 	return func(s *subject) verdict {
-		x, there := a(s)
-		y, too := b(s)
-		if !there || !too {
+		left, hasLeft := a(s)
+		right, hasRight := b(s)
+		if !hasLeft || !hasRight {
 			return invalid
 		}
-		return verdictOf(holds(order(x, y)))
+		return verdictOf(holds(order(left, right)))
 	}
 }
 
@@ -299,16 +369,30 @@ func compare[T any](a, b value[T], order func(a, b T) int, holds func(order int)
 // because formatting each fingerprint as a string is slower.
 func (p *compiler) fingerprint(a, b ast.Expr, holds func(order int) bool) condition {
 	text, ok := constant(b).(types.String)
-	print, err := ParsePrint(string(text))
-	if !ok || err != nil || print.String() != string(text) || !isField(a, fingerprintField) || !p.useField(fingerprintField) {
+	if !ok || !isField(a, fingerprintField) {
 		return nil
 	}
-	return func(s *subject) verdict { return verdictOf(holds(cmp.Compare(Fingerprint(s.task), print))) }
+
+	// The numbers compare like the strings only if the constant is written as Print.String does.
+	wanted, err := ParsePrint(string(text))
+	if err != nil || wanted.String() != string(text) {
+		return nil
+	}
+	if !p.useField(fingerprintField) {
+		return nil
+	}
+	return func(s *subject) verdict {
+		order := cmp.Compare(Fingerprint(s.task), wanted)
+		return verdictOf(holds(order))
+	}
 }
 
 // literalConversions lists the conversion functions that are used to write constants, with their
 // result types.
-var literalConversions = map[string]*types.Type{overloads.TypeConvertDuration: types.DurationType, overloads.TypeConvertTimestamp: types.TimestampType}
+var literalConversions = map[string]*types.Type{
+	overloads.TypeConvertDuration:  types.DurationType,
+	overloads.TypeConvertTimestamp: types.TimestampType,
+}
 
 // constant returns the value of a literal, or of duration() or timestamp() applied to a literal. It
 // returns nil for other expressions.
@@ -317,13 +401,14 @@ func constant(e ast.Expr) ref.Val {
 	case ast.LiteralKind:
 		return e.AsLiteral()
 	case ast.CallKind:
-		c := e.AsCall()
-		to := literalConversions[c.FunctionName()]
-		if to == nil || len(c.Args()) != 1 || c.Args()[0].Kind() != ast.LiteralKind {
+		resultType := literalConversions[e.AsCall().FunctionName()]
+		args := e.AsCall().Args()
+		if resultType == nil || len(args) != 1 || args[0].Kind() != ast.LiteralKind {
 			return nil
 		}
-		if v := c.Args()[0].AsLiteral().ConvertToType(to); !types.IsError(v) {
-			return v
+		converted := args[0].AsLiteral().ConvertToType(resultType)
+		if !types.IsError(converted) {
+			return converted
 		}
 	}
 	return nil
@@ -333,14 +418,18 @@ func constant(e ast.Expr) ref.Val {
 // that the field needs.
 func (p *compiler) useField(name string) bool {
 	if p.sort {
-		if name == errorField || name == retriesField || name == failingStepField {
+		switch name {
+		case queueField, kindField, stateField, priorityField:
+			return true
+		case errorField, retriesField, failingStepField: // empty for a task that has not failed
 			p.unfailed = true
 			return true
 		}
-		return name == queueField || name == kindField || name == stateField || name == priorityField
+		return false
 	}
-	if name == fingerprintField { // computing it normalizes the error message
-		p.work += maxWork / 2
+
+	if name == fingerprintField {
+		p.work += fingerprintWork
 	}
 	p.part = max(p.part, fields[name].part)
 	return true
@@ -351,18 +440,22 @@ func (p *compiler) text(e ast.Expr) value[string] {
 	if text, ok := constant(e).(types.String); ok {
 		return func(*subject) (string, bool) { return string(text), true }
 	}
+
 	if e.Kind() == ast.IdentKind {
-		if get := fields[e.AsIdent()].text; get != nil && p.useField(e.AsIdent()) {
-			p.work++
-			return func(s *subject) (string, bool) { return get(s), true }
+		get := fields[e.AsIdent()].text
+		if get == nil || !p.useField(e.AsIdent()) {
+			return nil
 		}
+		p.work++
+		return func(s *subject) (string, bool) { return get(s), true }
+	}
+
+	key, isLabel := labelKey(e)
+	if !isLabel || !p.useField(labelsField) {
 		return nil
 	}
-	if key, ok := labelKey(e); ok && p.useField(labelsField) {
-		p.work++
-		return func(s *subject) (string, bool) { return s.label(key) }
-	}
-	return nil
+	p.work++
+	return func(s *subject) (string, bool) { return s.label(key) }
 }
 
 // in compiles the in operator for a list of string constants or for the keys of the labels.
@@ -373,78 +466,101 @@ func (p *compiler) in(e, list ast.Expr) condition {
 		}
 		return nil
 	}
-	if list.Kind() != ast.ListKind {
+
+	texts, ok := constantStrings(list)
+	if !ok {
 		return nil
-	}
-	var texts []string
-	for _, element := range list.AsList().Elements() {
-		text, ok := constant(element).(types.String)
-		if !ok {
-			return nil
-		}
-		texts = append(texts, string(text))
 	}
 	get := p.text(e)
 	if get == nil {
 		return p.payloadIn(e, texts)
 	}
 	return func(s *subject) verdict {
-		text, there := get(s)
-		if !there {
+		text, present := get(s)
+		if !present {
 			return invalid
 		}
 		return verdictOf(slices.Contains(texts, text))
 	}
 }
 
-// search compiles a call of contains, startsWith, endsWith or matches with a constant argument.
-func (p *compiler) search(function string, in, what ast.Expr) condition {
-	part, ok := constant(what).(types.String)
-	get := p.text(in)
+// constantStrings returns the elements of a list of string constants. It returns false for other
+// expressions.
+func constantStrings(list ast.Expr) (texts []string, ok bool) {
+	if list.Kind() != ast.ListKind {
+		return nil, false
+	}
+	for _, element := range list.AsList().Elements() {
+		text, ok := constant(element).(types.String)
+		if !ok {
+			return nil, false
+		}
+		texts = append(texts, string(text))
+	}
+	return texts, true
+}
+
+// stringTest compiles a call of contains, startsWith, endsWith or matches with a constant argument.
+func (p *compiler) stringTest(function string, target, argument ast.Expr) condition {
+	get := p.text(target)
+	part, ok := constant(argument).(types.String)
 	if !ok {
 		return nil
 	}
-	var found func(text, part string) bool
+
+	var test func(text, part string) bool
 	switch function {
 	case overloads.Contains:
-		found = strings.Contains
+		test = strings.Contains
 	case overloads.StartsWith:
-		found = strings.HasPrefix
+		test = strings.HasPrefix
 	case overloads.EndsWith:
-		found = strings.HasSuffix
+		test = strings.HasSuffix
 	case overloads.Matches:
-		if p.long || get == nil {
-			return nil
-		}
-		pattern, err := p.patterns.get(string(part))
-		if err != nil || (p.sort && pattern.steps > maxSortSteps) {
-			return nil
-		}
-		p.work = 2 * maxWork
-		return func(s *subject) verdict {
-			text, there := get(s)
-			if !there {
-				return invalid
-			}
-			return verdictOf(pattern.in(text, s))
-		}
+		return p.patternTest(get, string(part))
 	}
+
 	if get == nil {
-		return p.payloadSearch(in, func(text string) bool { return found(text, string(part)) })
+		return p.payloadSearch(target, func(text string) bool { return test(text, string(part)) })
 	}
 	return func(s *subject) verdict {
-		text, there := get(s)
-		if !there {
+		text, present := get(s)
+		if !present {
 			return invalid
 		}
-		return verdictOf(found(text, string(part)))
+		return verdictOf(test(text, string(part)))
 	}
 }
 
+// patternTest compiles the match of a string against a regular expression. It returns nil if get
+// is nil.
+func (p *compiler) patternTest(get value[string], expression string) condition {
+	if p.long || get == nil {
+		return nil
+	}
+	pattern, err := p.patterns.get(expression)
+	if err != nil {
+		return nil
+	}
+	if p.sort && pattern.steps > maxSortSteps {
+		return nil
+	}
+
+	p.work = patternWork
+	return func(s *subject) verdict {
+		text, present := get(s)
+		if !present {
+			return invalid
+		}
+		return verdictOf(pattern.in(text, s))
+	}
+}
+
+// hasKey returns the condition that a task has a label with the given key.
 func hasKey(key string) condition {
 	return func(s *subject) verdict {
-		_, there := s.label(key)
-		return verdictOf(there)
+		_, present := s.label(key)
+		return verdictOf(present)
 	}
 }
 
@@ -465,16 +581,22 @@ func labelOf(e ast.Expr) task.Label {
 func labelKey(e ast.Expr) (key string, ok bool) {
 	switch e.Kind() {
 	case ast.SelectKind:
-		if s := e.AsSelect(); !s.IsTestOnly() && isField(s.Operand(), labelsField) {
-			return s.FieldName(), true
+		selection := e.AsSelect()
+		if !selection.IsTestOnly() && isField(selection.Operand(), labelsField) {
+			return selection.FieldName(), true
 		}
 	case ast.CallKind:
-		if c := e.AsCall(); c.FunctionName() == operators.Index && len(c.Args()) == 2 && isField(c.Args()[0], labelsField) {
-			text, ok := constant(c.Args()[1]).(types.String)
+		args := e.AsCall().Args()
+		isIndex := e.AsCall().FunctionName() == operators.Index && len(args) == 2
+		if isIndex && isField(args[0], labelsField) {
+			text, ok := constant(args[1]).(types.String)
 			return string(text), ok
 		}
 	}
 	return "", false
 }
 
-func isField(e ast.Expr, name string) bool { return e.Kind() == ast.IdentKind && e.AsIdent() == name }
+// isField reports whether e is the variable with the given name.
+func isField(e ast.Expr, name string) bool {
+	return e.Kind() == ast.IdentKind && e.AsIdent() == name
+}

@@ -2,6 +2,16 @@ package filter
 
 import "strings"
 
+// This file normalizes an error message for its fingerprint (fingerprint.go). It masks the details
+// that vary between failures with the same cause, which means that it replaces them with
+// placeholders:
+//
+//	before  open /tmp/a.csv: user "bob" timed out after 30s
+//	after   open <path>: user <text> timed out after <n>
+//
+// Normalize lists the rules. A word is a run of letters, digits and underscores, and every byte
+// outside ASCII counts as a letter.
+
 const (
 	// maxQuoted is the maximum length of quoted text that is masked. If the closing quote is
 	// further away, the opening one is probably an apostrophe.
@@ -24,64 +34,109 @@ func normalize(b []byte, text string) []byte {
 			i++
 			continue
 		}
-		from := i
-		n := 0
-		mask := ""
+
+		var found masking
 		switch {
 		case c&digit != 0:
-			from = wordStart(text, kept, i)
-			length, has := word(text[from:])
-			n = uuid(text[from:], length)
-			if n > 0 {
-				mask = idMask
-			} else {
-				mask, n = number(text[from:], length, has)
-			}
-			if mask == "" {
-				b = appendMaskedDigits(append(b, text[kept:from]...), text[from:from+length])
-				i = from + length
-				kept = i
-				continue
-			}
+			found = maskAtDigit(text, kept, i)
 		case c&space != 0:
-			n = spaces(text[i:])
-			if n > 1 || text[i] != ' ' {
-				mask = " "
-			}
+			found = maskAtSpace(text, i)
 		case c&quote != 0:
-			n = quoted(text, i)
-			if n > 0 {
-				mask = textMask
-			}
+			found = maskAtQuote(text, i)
 		case c&pathStart != 0:
-			if isPath(text, i) {
-				mask = pathMask
-				n = pathLength(text[i:])
-			}
+			found = maskAtPathStart(text, i)
 		case text[i] == ':':
-			from = scheme(text, kept, i)
-			if from < i {
-				mask = pathMask
-				n = pathLength(text[from:])
-			}
-		default: // a hyphen, possibly in a UUID that begins with eight letters
-			from = wordStart(text, kept, i)
-			if from < i {
-				n = uuid(text[from:], i-from)
-				if n > 0 {
-					mask = idMask
-				}
-			}
+			found = maskAtColon(text, kept, i)
+		default:
+			found = maskAtHyphen(text, kept, i)
 		}
-		if mask == "" {
+		if found.mask == "" {
 			i++
 			continue
 		}
-		b = append(append(b, text[kept:from]...), mask...)
-		i = from + n
+
+		b = append(b, text[kept:found.from]...)
+		if found.mask == digitsMask {
+			b = appendMaskedDigits(b, text[found.from:found.to])
+		} else {
+			b = append(b, found.mask...)
+		}
+		i = found.to
 		kept = i
 	}
 	return append(b, text[kept:]...)
+}
+
+// masking replaces text[from:to] with mask. The zero value replaces nothing.
+//
+// The maskAt functions return the masking for the character at position i. It can start before i,
+// but not before kept, because the text up to there has already been appended.
+type masking struct {
+	from, to int
+	mask     string
+}
+
+// maskAtDigit masks the word that contains a digit: as an ID, as a number, or only its digits.
+func maskAtDigit(text string, kept, i int) masking {
+	from := wordStart(text, kept, i)
+	rest := text[from:]
+	length, has := word(rest)
+	switch {
+	case startsWithUUID(rest, length):
+		return masking{from, from + uuidLength, idMask}
+	case isID(rest[:length], has):
+		return masking{from, from + length, idMask}
+	case isDigit(rest[0]):
+		return masking{from, from + numberLength(rest, length), nMask}
+	}
+	return masking{from, from + length, digitsMask}
+}
+
+// maskAtSpace replaces a run of white space with one space, unless it already is one.
+func maskAtSpace(text string, i int) masking {
+	end := i + 1
+	for end < len(text) && isSpace(text[end]) {
+		end++
+	}
+	if end == i+1 && text[i] == ' ' {
+		return masking{}
+	}
+	return masking{i, end, " "}
+}
+
+// maskAtQuote masks quoted text, including the quotes.
+func maskAtQuote(text string, i int) masking {
+	length := quoted(text, i)
+	if length == 0 {
+		return masking{}
+	}
+	return masking{i, i + length, textMask}
+}
+
+// maskAtPathStart masks a path without a scheme or drive letter.
+func maskAtPathStart(text string, i int) masking {
+	if !isPath(text, i) {
+		return masking{}
+	}
+	return masking{i, i + pathLength(text[i:]), pathMask}
+}
+
+// maskAtColon masks a URL, or a path with a drive letter.
+func maskAtColon(text string, kept, i int) masking {
+	from := scheme(text, kept, i)
+	if from == i {
+		return masking{}
+	}
+	return masking{from, from + pathLength(text[from:]), pathMask}
+}
+
+// maskAtHyphen masks a UUID that begins with eight letters, where no digit has found it earlier.
+func maskAtHyphen(text string, kept, i int) masking {
+	from := wordStart(text, kept, i)
+	if !startsWithUUID(text[from:], i-from) {
+		return masking{}
+	}
+	return masking{from, from + uuidLength, idMask}
 }
 
 // wordStart returns the start of the word that contains or ends at position i. The result is not
@@ -99,6 +154,9 @@ const (
 	pathMask = "<path>"
 	idMask   = "<id>"
 	nMask    = "<n>"
+
+	// digitsMask replaces only the runs of digits in a word, and not the whole word.
+	digitsMask = "#"
 )
 
 // class is a bit set of character classes.
@@ -117,20 +175,23 @@ const (
 	wordChar = digit | hexLetter | letter | underscore
 )
 
+// classes has the class of each byte, or 0 if it has none.
 var classes = func() (of [256]class) {
 	set := func(c class, from, to byte) {
 		for i := int(from); i <= int(to); i++ {
 			of[i] = c
 		}
 	}
+
 	set(letter, 'a', 'z')
 	set(letter, 'A', 'Z')
-	set(letter, 0x80, 0xff)
+	set(letter, 0x80, 0xff) // the bytes of all characters outside ASCII
 	set(hexLetter, 'a', 'f')
 	set(hexLetter, 'A', 'F')
 	set(digit, '0', '9')
-	set(space, '\t', '\r')
 	of['_'] = underscore
+
+	set(space, '\t', '\r')
 	of[' '] = space
 	for _, c := range []byte("\"'`") {
 		of[c] = quote
@@ -160,38 +221,40 @@ func word(s string) (n int, has class) {
 	return n, has
 }
 
-func spaces(s string) (n int) {
-	for n < len(s) && isSpace(s[n]) {
-		n++
-	}
-	return n
-}
-
 // quoted returns the length of the quoted text that begins at i, including the quotes. It returns 0
 // if there is none, as for an apostrophe.
 func quoted(text string, i int) int {
 	if i > 0 && isWord(text[i-1]) {
 		return 0
 	}
+
 	end := min(len(text), i+maxQuoted)
 	for k := i + 1; k < end && text[k] != '\n'; k++ {
 		switch {
 		case text[k] == '\\':
-			k++
-		case text[k] == text[i] && (k+1 == len(text) || !isWord(text[k+1])):
+			k++ // skip the escaped character
+		case text[k] == text[i] && !isWordAt(text, k+1):
 			return k + 1 - i
 		}
 	}
 	return 0
 }
 
+// isWordAt reports whether a word character is at position i, which may be the end of the text.
+func isWordAt(text string, i int) bool { return i < len(text) && isWord(text[i]) }
+
 // isPath reports whether a path begins at i, as in /a, ./a, ../a, ~/a or \\a.
 func isPath(text string, i int) bool {
 	if i > 0 && !canPrecedePath(text[i-1]) {
 		return false
 	}
-	for _, start := range pathPrefixes {
-		if rest, ok := strings.CutPrefix(text[i:], start); ok && rest != "" && (isWord(rest[0]) || rest[0] == '.') {
+
+	for _, prefix := range pathPrefixes {
+		rest, ok := strings.CutPrefix(text[i:], prefix)
+		if !ok || rest == "" {
+			continue
+		}
+		if isWord(rest[0]) || rest[0] == '.' {
 			return true
 		}
 	}
@@ -204,15 +267,19 @@ func canPrecedePath(c byte) bool { return !isWord(c) && c != '/' && c != '>' }
 // scheme returns the start of the URL scheme or drive letter that ends with the colon at i, as in
 // scheme://a or C:\a. It returns i if there is none.
 func scheme(text string, kept, i int) int {
-	drive := strings.HasPrefix(text[i:], `:\`) && i+2 < len(text)
-	if !drive && !strings.HasPrefix(text[i:], "://") {
+	isDrive := strings.HasPrefix(text[i:], `:\`) && i+len(`:\`) < len(text)
+	if !isDrive && !strings.HasPrefix(text[i:], "://") {
 		return i
 	}
+
 	from := i
 	for from > kept && classes[text[from-1]]&(letter|hexLetter) != 0 {
 		from--
 	}
-	if (from > 0 && !canPrecedePath(text[from-1])) || (drive && from != i-1) {
+	if from > 0 && !canPrecedePath(text[from-1]) {
+		return i
+	}
+	if isDrive && from != i-1 { // a drive has exactly one letter
 		return i
 	}
 	return from
@@ -229,8 +296,7 @@ var endsPath = func() (ends [256]bool) {
 	return ends
 }()
 
-// pathLength returns the length of the path at the start of s, excluding a trailing colon, comma or
-// dot.
+// pathLength returns the length of the path at the start of s, excluding trailing colons and dots.
 func pathLength(s string) int {
 	n := 0
 	for n < len(s) && !endsPath[s[n]] {
@@ -242,52 +308,73 @@ func pathLength(s string) int {
 	return n
 }
 
-// uuid returns the length of the UUID at the start of s, or 0 if there is none. first is the length
-// of the first word of s.
-func uuid(s string, first int) int {
-	const length = 36
-	if first != 8 || len(s) < length || s[first] != '-' || (len(s) > length && isWord(s[length])) {
-		return 0
+// The lengths of a UUID, such as 123e4567-e89b-12d3-a456-426614174000, and of its first group.
+const (
+	uuidLength     = 36
+	uuidFirstGroup = 8
+)
+
+// startsWithUUID reports whether s starts with a UUID that no word character follows. firstWord is
+// the length of the first word of s.
+func startsWithUUID(s string, firstWord int) bool {
+	if firstWord != uuidFirstGroup || len(s) < uuidLength || s[firstWord] != '-' {
+		return false
 	}
-	for i := range length {
-		if dash := i == 8 || i == 13 || i == 18 || i == 23; dash != (s[i] == '-') || (!dash && !isHex(s[i])) {
-			return 0
+	if isWordAt(s, uuidLength) {
+		return false
+	}
+
+	for i := range uuidLength {
+		switch i {
+		case 8, 13, 18, 23: // between the groups
+			if s[i] != '-' {
+				return false
+			}
+		default:
+			if !isHex(s[i]) {
+				return false
+			}
 		}
 	}
-	return length
+	return true
 }
 
-// number returns the mask for the word at the start of s, which has length n and contains digits,
-// and the number of bytes that the mask replaces. An empty mask means that only the word's digits
-// are masked.
-func number(s string, n int, has class) (mask string, covers int) {
-	letters := has&^digit != 0
+// isID reports whether a word that contains a digit is masked as an ID. has is the classes of its
+// characters.
+func isID(s string, has class) bool {
+	hasLetters := has&(hexLetter|letter) != 0
 	switch {
-	case n > 2 && s[0] == '0' && s[1]|0x20 == 'x', letters && has&(letter|underscore) == 0 && n >= minHex, n >= minID && (letters || s[0] == '0') && has&underscore == 0:
-		return idMask, n
-	case has&underscore != 0 && endsWithID(s[:n]):
-		return idMask, n
-	case isDigit(s[0]):
-		return nMask, numberLength(s, n)
+	case len(s) > len("0x") && s[0] == '0' && s[1]|lowerCaseBit == 'x':
+		return true
+	case has&underscore != 0:
+		return endsWithID(s)
+	case has == digit|hexLetter:
+		return len(s) >= minHex
 	}
-	return "", 0
+	return len(s) >= minID && (hasLetters || s[0] == '0')
 }
 
-// endsWithID reports whether the part of a word after its last underscore is long, and mixes letters
-// and digits, as in cus_NffrFeUfNV2Hib. A name such as s3_access_denied is not an ID.
+// lowerCaseBit is the bit in which an ASCII letter in lower case differs from its upper case.
+const lowerCaseBit = 0x20
+
+// endsWithID reports whether the part of a word after its last underscore is long, and mixes
+// letters and digits, as in cus_NffrFeUfNV2Hib. A name such as s3_access_denied is not an ID.
 func endsWithID(s string) bool {
-	n, has := word(s[strings.LastIndexByte(s, '_')+1:])
-	return n >= minID && has&digit != 0 && has&^digit != 0
+	lastPart := s[strings.LastIndexByte(s, '_')+1:]
+	length, has := word(lastPart)
+	hasDigits := has&digit != 0
+	hasLetters := has&^digit != 0
+	return length >= minID && hasDigits && hasLetters
 }
 
-// appendMaskedDigits appends s with each run of digits replaced by #.
+// appendMaskedDigits appends s with each run of digits replaced by digitsMask.
 func appendMaskedDigits(b []byte, s string) []byte {
 	for i := range len(s) {
 		switch {
 		case !isDigit(s[i]):
 			b = append(b, s[i])
 		case i == 0 || !isDigit(s[i-1]):
-			b = append(b, '#')
+			b = append(b, digitsMask...)
 		}
 	}
 	return b
@@ -296,12 +383,26 @@ func appendMaskedDigits(b []byte, s string) []byte {
 // numberLength extends the word s[:n], which begins with a digit, across the punctuation within
 // dates, times, addresses, decimals and durations. It returns the new length.
 func numberLength(s string, n int) int {
-	for n+1 < len(s) && strings.IndexByte(".:,-+", s[n]) >= 0 && isWord(s[n+1]) && (isDigit(s[n+1]) || s[n] == '.') {
-		for n++; n < len(s) && isWord(s[n]); n++ {
+	for n+1 < len(s) && continuesNumber(s[n], s[n+1]) {
+		n++ // the punctuation
+		for isWordAt(s, n) {
+			n++
 		}
 	}
+
 	if n < len(s) && s[n] == '%' {
 		n++
 	}
 	return n
+}
+
+// continuesNumber reports whether the two characters after a number belong to it.
+func continuesNumber(punctuation, next byte) bool {
+	switch punctuation {
+	case '.':
+		return isWord(next)
+	case ':', ',', '-', '+':
+		return isDigit(next)
+	}
+	return false
 }

@@ -14,8 +14,16 @@ import (
 	"cel.dev/cel-go/common/types/ref"
 )
 
-// This file evaluates conditions on a single payload value directly from the payload's bytes,
-// without decoding the whole document.
+// This file compiles the conditions (condition.go) on a single value in a JSON payload, such as
+// payload.user.tier == "gold". They read the value directly from the payload's bytes, without
+// decoding the whole document.
+//
+// That works only for a payload that formOf has accepted: valid JSON without escape sequences, and
+// without numbers that a float64 might not hold. For other JSON the condition is undecided, and CEL
+// evaluates the decoded payload (payload.go).
+//
+// Invariant: the functions that scan JSON, from member on, are called only for accepted payloads.
+// They therefore do not check the syntax, and a string always ends at the next quote.
 
 // payloadKeys returns the path of keys in an expression such as payload.user["tier"]. It returns
 // false for other expressions.
@@ -23,17 +31,19 @@ func payloadKeys(e ast.Expr) (keys []string, ok bool) {
 	switch e.Kind() {
 	case ast.IdentKind:
 		return nil, isField(e, payloadField)
-	case ast.SelectKind:
-		s := e.AsSelect()
-		keys, ok = payloadKeys(s.Operand())
-		return append(keys, s.FieldName()), ok && !s.IsTestOnly()
-	case ast.CallKind:
-		c := e.AsCall()
-		if c.FunctionName() != operators.Index || len(c.Args()) != 2 {
+
+	case ast.SelectKind: // parent.key
+		selection := e.AsSelect()
+		keys, ok = payloadKeys(selection.Operand())
+		return append(keys, selection.FieldName()), ok && !selection.IsTestOnly()
+
+	case ast.CallKind: // parent["key"]
+		args := e.AsCall().Args()
+		if e.AsCall().FunctionName() != operators.Index || len(args) != 2 {
 			return nil, false
 		}
-		key, isText := constant(c.Args()[1]).(types.String)
-		keys, ok = payloadKeys(c.Args()[0])
+		key, isText := constant(args[1]).(types.String)
+		keys, ok = payloadKeys(args[0])
 		return append(keys, string(key)), ok && isText
 	}
 	return nil, false
@@ -63,16 +73,22 @@ func (p *compiler) payloadComparison(a, b ast.Expr, holds func(order int) bool) 
 	default:
 		return nil
 	}
-	equality := holds(1) == holds(-1) // == or !=, which accept operands of different types
+
+	// Only == and != treat "less" and "greater" alike. Unlike the other operators, they accept null
+	// and operands of different types.
+	const less, greater = -1, 1
+	testsEquality := holds(greater) == holds(less)
 	return p.payloadIs(a, func(value []byte) verdict {
 		order, ok := compareJSON(value, with)
 		switch {
-		case ok && (equality || with != types.NullValue):
+		case testsEquality && !ok: // values of different types are unequal
+			return verdictOf(holds(greater))
+		case testsEquality:
 			return verdictOf(holds(order))
-		case equality:
-			return verdictOf(holds(1))
+		case !ok || with == types.NullValue:
+			return invalid
 		}
-		return invalid
+		return verdictOf(holds(order))
 	})
 }
 
@@ -84,31 +100,36 @@ func compareJSON(value []byte, with ref.Val) (order int, ok bool) {
 		text, ok := with.(types.String)
 		return strings.Compare(string(unquoted(value)), string(text)), ok
 	case 't', 'f':
-		b, ok := with.(types.Bool)
-		is := types.Bool(value[0] == 't')
-		if is == b {
-			return 0, ok
-		}
-		if b {
-			return -1, ok
-		}
-		return 1, ok
+		other, ok := with.(types.Bool)
+		return compareBools(value[0] == 't', bool(other)), ok
 	case 'n':
 		return 0, with == types.NullValue
 	case '{', '[':
 		return 0, false
 	}
-	n, err := strconv.ParseFloat(string(value), 64)
-	compared, ok := types.Double(n).Compare(with).(types.Int)
+
+	number, err := strconv.ParseFloat(string(value), 64)
+	compared, ok := types.Double(number).Compare(with).(types.Int)
 	return int(compared), ok && err == nil
 }
 
+// compareBools orders false before true.
+func compareBools(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case b:
+		return -1
+	}
+	return 1
+}
+
 // payloadHas compiles a test for the presence of a key, such as has(payload.user.tier).
-func (p *compiler) payloadHas(s ast.SelectExpr) condition {
-	return p.payloadIs(s.Operand(), func(object []byte) verdict {
-		switch object[0] {
+func (p *compiler) payloadHas(selection ast.SelectExpr) condition {
+	return p.payloadIs(selection.Operand(), func(parent []byte) verdict {
+		switch parent[0] {
 		case '{':
-			return verdictOf(member(object, s.FieldName()) != nil)
+			return verdictOf(member(parent, selection.FieldName()) != nil)
 		case '[':
 			return invalid
 		}
@@ -122,33 +143,43 @@ func (p *compiler) payloadSearch(e ast.Expr, holds func(text string) bool) condi
 		if value[0] != '"' {
 			return invalid
 		}
-		return verdictOf(holds(string(unquoted(value))))
+		text := string(unquoted(value))
+		return verdictOf(holds(text))
 	})
 }
 
 // payloadIn returns a condition that holds if a payload value is one of the given strings.
 func (p *compiler) payloadIn(e ast.Expr, texts []string) condition {
 	return p.payloadIs(e, func(value []byte) verdict {
-		return verdictOf(value[0] == '"' && slices.Contains(texts, string(unquoted(value))))
+		if value[0] != '"' {
+			return no
+		}
+		text := string(unquoted(value))
+		return verdictOf(slices.Contains(texts, text))
 	})
 }
 
+// unquoted returns the contents of a JSON string without escape sequences.
 func unquoted(text []byte) []byte { return text[1 : len(text)-1] }
 
 // value returns the encoded payload value at a path of keys. found is yes if the value exists,
 // invalid if it does not, and undecided if the payload needs a full JSON decoder.
 func (s *subject) value(keys []string) (value []byte, found verdict) {
-	if s.form == no {
-		s.form = formOf(s.task.Payload)
+	payload := s.task.Payload
+	if s.form == no { // it has not been computed for this task yet
+		s.form = formOf(payload)
 	}
 	if s.form != yes {
 		return nil, s.form
 	}
-	from := skipSpace(s.task.Payload, 0)
-	value = s.task.Payload[from:valueEnd(s.task.Payload, from)]
-	if value[0] == 'n' {
+
+	from := skipSpace(payload, 0)
+	to := valueEnd(payload, from)
+	value = payload[from:to]
+	if value[0] == 'n' { // a payload of null counts as missing, as it does in subject.ResolveName
 		return nil, invalid
 	}
+
 	for _, key := range keys {
 		if value[0] != '{' {
 			return nil, invalid
@@ -165,31 +196,32 @@ func (s *subject) value(keys []string) (value []byte, found verdict) {
 // no decoding, and its numbers fit a float64. It returns undecided if the payload needs a full
 // decoder, even to validate it, and invalid if it is not JSON.
 func formOf(payload []byte) verdict {
-	isText := false
-	isWide := false
-	digits := 0
+	inString := false
+	hasNonASCII := false
+	digits := 0 // the length of the current run of digits
 	for _, c := range payload {
 		switch {
 		case c == '\\':
 			return undecided
 		case c == '"':
-			isText = !isText
+			inString = !inString
 			digits = 0
-		case isText:
-			isWide = isWide || c >= utf8.RuneSelf
+		case inString:
+			hasNonASCII = hasNonASCII || c >= utf8.RuneSelf
 		case '0' <= c && c <= '9':
 			digits++
 			if digits == maxDigits {
 				return undecided
 			}
-		case c|0x20 == 'e' && digits > 0: // an exponent may overflow a float64
+		case c|lowerCaseBit == 'e' && digits > 0: // an exponent may overflow a float64
 			return undecided
 		default:
 			digits = 0
 		}
 	}
+
 	switch {
-	case isWide && !utf8.Valid(payload):
+	case hasNonASCII && !utf8.Valid(payload): // a decoder replaces the invalid bytes
 		return undecided
 	case !json.Valid(payload):
 		return invalid
@@ -202,13 +234,15 @@ func formOf(payload []byte) verdict {
 // backslashes.
 func member(object []byte, key string) (value []byte) {
 	for i := skipSpace(object, 1); object[i] != '}'; {
-		name := object[i+1 : valueEnd(object, i)-1]
-		colon := skipSpace(object, i+len(name)+2)
+		nameEnd := valueEnd(object, i)
+		name := unquoted(object[i:nameEnd])
+		colon := skipSpace(object, nameEnd)
 		from := skipSpace(object, colon+1)
 		to := valueEnd(object, from)
 		if string(name) == key {
 			value = object[from:to]
 		}
+
 		i = skipSpace(object, to)
 		if object[i] == ',' {
 			i = skipSpace(object, i+1)
@@ -229,22 +263,12 @@ func skipSpace(b []byte, i int) int {
 func valueEnd(b []byte, i int) int {
 	switch b[i] {
 	case '"':
-		return i + 2 + bytes.IndexByte(b[i+1:], '"')
+		return stringEnd(b, i)
 	case '{', '[':
-		for depth := 0; ; i++ {
-			switch b[i] {
-			case '"':
-				i = valueEnd(b, i) - 1
-			case '{', '[':
-				depth++
-			case '}', ']':
-				depth--
-				if depth == 0 {
-					return i + 1
-				}
-			}
-		}
+		return containerEnd(b, i)
 	}
+
+	// A number, true, false or null ends at the next delimiter.
 	for ; i < len(b); i++ {
 		switch b[i] {
 		case ',', ']', '}', ' ', '\n', '\t', '\r':
@@ -252,4 +276,28 @@ func valueEnd(b []byte, i int) int {
 		}
 	}
 	return i
+}
+
+// stringEnd is valueEnd for a string.
+func stringEnd(b []byte, i int) int {
+	contents := i + 1
+	closingQuote := contents + bytes.IndexByte(b[contents:], '"')
+	return closingQuote + 1
+}
+
+// containerEnd is valueEnd for an object or array.
+func containerEnd(b []byte, i int) int {
+	for depth := 0; ; i++ {
+		switch b[i] {
+		case '"':
+			i = stringEnd(b, i) - 1 // brackets in a string do not count
+		case '{', '[':
+			depth++
+		case '}', ']':
+			depth--
+			if depth == 0 {
+				return i + 1
+			}
+		}
+	}
 }

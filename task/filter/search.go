@@ -18,6 +18,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// This file implements search("..."), the full-text search in a filter. The text consists of terms,
+// which must all match, regardless of case:
+//
+//	mailbox         a word, anywhere in the task
+//	"mailbox full"  a phrase
+//	4711            a number, but not as part of a longer one
+//	user=42         a label, a member of the JSON payload, or that text as a whole word
+//
+// A term that is a task ID also matches that task, the tasks of that workflow or batch, and the
+// retries of that task.
+//
+// There is no index. For each task, appendDocument joins the searchable fields into one text, the
+// task's document, and the terms are looked up in it. sieve.go rejects most tasks before that.
+
 const (
 	// maxSearches and maxTerms bound the work per task: searches per filter, and terms per search.
 	maxSearches = 4
@@ -34,41 +48,59 @@ var errNoTerms = errors.New("the search text is empty")
 
 // searchOptions declare the search macro.
 func searchOptions() []cel.EnvOption {
-	expand := func(f cel.MacroExprFactory, _ ast.Expr, args []ast.Expr) (ast.Expr, *cel.Error) {
-		if _, ok := constant(args[0]).(types.String); !ok {
-			return nil, f.NewError(args[0].ID(), `search requires a string literal, as in search("mailbox full")`)
-		}
-		return f.NewCall(operators.Index, f.NewIdent(searchResults), args[0]), nil
-	}
+	resultsType := cel.MapType(cel.StringType, cel.BoolType)
+	macro := cel.GlobalMacro("search", 1 /* argCount */, expandSearch)
 	return []cel.EnvOption{
-		cel.Variable(searchResults, cel.MapType(cel.StringType, cel.BoolType)), cel.Macros(cel.GlobalMacro("search", 1, expand)),
+		cel.Variable(searchResults, resultsType),
+		cel.Macros(macro),
 	}
+}
+
+// expandSearch rewrites search("x") into the lookup of "x" in searchResults.
+func expandSearch(factory cel.MacroExprFactory, _ ast.Expr, args []ast.Expr) (ast.Expr, *cel.Error) {
+	text := args[0]
+	if _, ok := constant(text).(types.String); !ok {
+		return nil, factory.NewError(text.ID(),
+			`search requires a string literal, as in search("mailbox full")`)
+	}
+	results := factory.NewIdent(searchResults)
+	return factory.NewCall(operators.Index, results, text), nil
 }
 
 // searchText returns the argument of an expanded search macro.
 func searchText(e ast.Expr) (text string, ok bool) {
-	if e.Kind() != ast.CallKind || e.AsCall().FunctionName() != operators.Index || !isField(e.AsCall().Args()[0], searchResults) {
+	if e.Kind() != ast.CallKind || e.AsCall().FunctionName() != operators.Index {
 		return "", false
 	}
-	literal, ok := constant(e.AsCall().Args()[1]).(types.String)
+	args := e.AsCall().Args()
+	if !isField(args[0], searchResults) {
+		return "", false
+	}
+	literal, ok := constant(args[1]).(types.String)
 	return string(literal), ok
 }
 
 // searchesOf parses the searches in an expression, keyed by their text.
 func searchesOf(expression *ast.AST) (map[string]textSearch, error) {
+	root := ast.NavigateAST(expression)
+	calls := ast.MatchDescendants(root, ast.KindMatcher(ast.CallKind))
+
 	searches := map[string]textSearch{}
-	for _, call := range ast.MatchDescendants(ast.NavigateAST(expression), ast.KindMatcher(ast.CallKind)) {
+	for _, call := range calls {
 		text, ok := searchText(call)
 		if !ok {
 			continue
 		}
-		var err error
-		if searches[text], err = parseSearch(text); err != nil {
+		search, err := parseSearch(text)
+		if err != nil {
 			return nil, err
 		}
+		searches[text] = search
 	}
+
 	if len(searches) > maxSearches {
-		return nil, fmt.Errorf("the filter has %d searches: at most %d are allowed", len(searches), maxSearches)
+		return nil, fmt.Errorf("the filter has %d searches: at most %d are allowed",
+			len(searches), maxSearches)
 	}
 	return searches, nil
 }
@@ -83,57 +115,72 @@ type searchTerm struct {
 	number bool
 	// id is the task ID that text spells, or 0.
 	id task.ID
-	// For key=value: label is its form in a document, key is the quoted JSON key, and value is the
-	// unquoted value.
-	label, key, value []byte
+
+	// These are set only for key=value.
+	label []byte // the pair as a label appears in a document, between zero bytes
+	key   []byte // the key in quotes, as in JSON
+	value []byte // the value, without quotes
 }
 
+// parseSearch splits the text of a search into terms, at the white space outside double quotes.
 func parseSearch(text string) (search textSearch, err error) {
-	var word []byte
-	quoted := false
-	equals := -1
-	for _, r := range text + "\x00" {
+	var word []byte // the current term
+	equals := -1    // the position in word of its first = outside quotes, or -1
+	inQuotes := false
+	for _, r := range text + "\x00" { // the zero byte ends the last term
+		endsTerm := r == 0 || (unicode.IsSpace(r) && !inQuotes)
 		switch {
 		case r == '"':
-			quoted = !quoted
-		case r == 0 || (unicode.IsSpace(r) && !quoted):
+			inQuotes = !inQuotes
+		case endsTerm:
 			if len(bytes.TrimSpace(word)) > 0 {
 				search = append(search, newTerm(word, equals))
 			}
 			word = nil
 			equals = -1
 		default:
-			if r == '=' && !quoted && equals < 0 {
+			if r == '=' && !inQuotes && equals < 0 {
 				equals = len(word)
 			}
 			word = utf8.AppendRune(word, unicode.ToLower(r))
 		}
 	}
+
 	if len(search) == 0 {
 		return nil, errNoTerms
 	}
 	if len(search) > maxTerms {
-		return nil, fmt.Errorf("the search text has %d words: at most %d are allowed; put a phrase in double quotes", len(search), maxTerms)
+		return nil, fmt.Errorf(
+			"the search text has %d words: at most %d are allowed; put a phrase in double quotes",
+			len(search), maxTerms)
 	}
 	return search, nil
 }
 
+// newTerm classifies a term. equals is the position of the = that may separate a key from its
+// value, or -1.
 func newTerm(word []byte, equals int) searchTerm {
-	t := searchTerm{text: word, number: !bytes.ContainsFunc(word, func(r rune) bool { return r < '0' || r > '9' })}
-	if id, err := task.ParseID(strings.ToUpper(string(word))); err == nil {
-		t.id = id
+	notDigit := func(r rune) bool { return r < '0' || r > '9' }
+	term := searchTerm{text: word, number: !bytes.ContainsFunc(word, notDigit)}
+
+	upperCase := strings.ToUpper(string(word))
+	if id, err := task.ParseID(upperCase); err == nil {
+		term.id = id
 	}
-	if equals > 0 && equals < len(word)-1 {
-		t.key = fmt.Appendf(nil, `"%s"`, word[:equals])
-		t.value = word[equals+1:]
-		t.label = fmt.Appendf(nil, "\x00%s\x00", word)
+
+	hasKeyAndValue := equals > 0 && equals < len(word)-1
+	if hasKeyAndValue {
+		term.key = fmt.Appendf(nil, `"%s"`, word[:equals])
+		term.value = word[equals+1:]
+		term.label = fmt.Appendf(nil, "\x00%s\x00", word)
 	}
-	return t
+	return term
 }
 
 // matches evaluates the search as a condition. The subject's task must include its payload.
 func (search textSearch) matches(s *subject) verdict {
-	s.document = appendDocument(s.document[:0], s.task, s.readable == nil || s.readable(s.task.Queue))
+	mayReadContents := s.readable == nil || s.readable(s.task.Queue)
+	s.document = appendDocument(s.document[:0], s.task, mayReadContents)
 	for i := range search {
 		if !search[i].matches(s.task, s.document) {
 			return no
@@ -142,36 +189,50 @@ func (search textSearch) matches(s *subject) verdict {
 	return yes
 }
 
-func (t *searchTerm) matches(in *task.Task, document []byte) bool {
+// matches reports whether the term matches a task with the given document.
+func (t *searchTerm) matches(candidate *task.Task, document []byte) bool {
 	switch {
-	case t.id != 0 && (t.id == in.ID || t.id == in.Workflow || t.id == in.Batch || t.id == in.RetryOf):
+	case t.id != 0 && refersTo(candidate, t.id):
 		return true
 	case t.key != nil:
-		return bytes.Contains(document, t.label) || containsMember(document, t.key, t.value) || containsWhole(document, t.text, isWordByte)
+		return bytes.Contains(document, t.label) ||
+			containsMember(document, t.key, t.value) ||
+			containsWhole(document, t.text, isWordByte)
 	case t.number:
 		return containsWhole(document, t.text, isDigit)
 	}
 	return bytes.Contains(document, t.text)
 }
 
+// refersTo reports whether id identifies a task, its workflow, its batch or the task it retries.
+func refersTo(t *task.Task, id task.ID) bool {
+	return id == t.ID || id == t.Workflow || id == t.Batch || id == t.RetryOf
+}
+
+// isWordByte reports whether a byte of a document, which is in lower case, can be part of a word.
 func isWordByte(c byte) bool {
 	return isDigit(c) || (c >= 'a' && c <= 'z') || c == '_' || c == '-' || c >= utf8.RuneSelf
 }
 
 // containsWhole reports whether part occurs in document with no byte of the given class next to it.
-func containsWhole(document, part []byte, class func(byte) bool) bool {
-	for from := 0; ; {
+func containsWhole(document, part []byte, inClass func(byte) bool) bool {
+	from := 0
+	for {
 		i := bytes.Index(document[from:], part)
 		if i < 0 {
 			return false
 		}
+
 		start := from + i
-		end := from + i + len(part)
-		if (start == 0 || !class(document[start-1])) && (end == len(document) || !class(document[end])) {
+		end := start + len(part)
+		startsWord := start == 0 || !inClass(document[start-1])
+		if startsWord && (end == len(document) || !inClass(document[end])) {
 			return true
 		}
+
 		// Skip the positions that follow a byte of the class, because no match can start there.
-		for from = start + 1; from < len(document) && class(document[from-1]); {
+		from = start + 1
+		for from < len(document) && inClass(document[from-1]) {
 			from++
 		}
 	}
@@ -180,63 +241,93 @@ func containsWhole(document, part []byte, class func(byte) bool) bool {
 // containsMember reports whether document has a JSON member, at any depth, whose value is the given
 // string, number or literal.
 func containsMember(document, key, value []byte) bool {
-	const space = " \t\r\n"
 	for {
-		var found bool
-		_, document, found = bytes.Cut(document, key)
+		_, afterKey, found := bytes.Cut(document, key)
 		if !found {
 			return false
 		}
-		rest, found := bytes.CutPrefix(bytes.TrimLeft(document, space), []byte(":"))
-		if !found {
-			continue
-		}
-		ends := space + ",}"
-		rest, quoted := bytes.CutPrefix(bytes.TrimLeft(rest, space), []byte(`"`))
-		if quoted {
-			ends = `"`
-		}
-		rest, found = bytes.CutPrefix(rest, value)
-		if found && len(rest) > 0 && strings.IndexByte(ends, rest[0]) >= 0 {
+		if continuesWithValue(afterKey, value) {
 			return true
 		}
+		document = afterKey
 	}
+}
+
+// continuesWithValue reports whether the text after a JSON key is a colon and then the whole value,
+// with or without quotes.
+func continuesWithValue(rest, value []byte) bool {
+	const whiteSpace = " \t\r\n"
+	rest = bytes.TrimLeft(rest, whiteSpace)
+	rest, hasColon := bytes.CutPrefix(rest, []byte(":"))
+	if !hasColon {
+		return false
+	}
+
+	rest = bytes.TrimLeft(rest, whiteSpace)
+	rest, isString := bytes.CutPrefix(rest, []byte(`"`))
+	terminators := whiteSpace + ",}"
+	if isString {
+		terminators = `"`
+	}
+
+	rest, hasValue := bytes.CutPrefix(rest, value)
+	return hasValue && len(rest) > 0 && strings.IndexByte(terminators, rest[0]) >= 0
 }
 
 // appendDocument appends the searchable fields of a task in lower case, separated by zero bytes. If
 // contents is true, it includes the errors and the payload.
 func appendDocument(b []byte, t *task.Task, contents bool) []byte {
-	for _, text := range [...]string{t.Queue, t.Kind, t.UniqueKey, t.FairKey, t.SingletonKey, t.StickyKey, t.Schedule, t.Ref} {
-		if text != "" {
-			b = append(append(b, text...), 0)
+	names := [...]string{
+		t.Queue, t.Kind, t.UniqueKey, t.FairKey, t.SingletonKey, t.StickyKey, t.Schedule, t.Ref,
+	}
+	for _, name := range names {
+		if name != "" {
+			b = append(b, name...)
+			b = append(b, 0)
 		}
 	}
-	for _, l := range t.Labels {
-		b = append(append(append(append(b, l.Key...), '='), l.Value...), 0)
+
+	for _, label := range t.Labels {
+		b = append(b, label.Key...)
+		b = append(b, '=')
+		b = append(b, label.Value...)
+		b = append(b, 0)
 	}
+
 	if contents {
-		for i := range t.Errors {
-			if i == 0 || t.Errors[i].Message != t.Errors[i-1].Message {
-				b = append(append(b, t.Errors[i].Message...), 0)
-			}
-		}
-		if !bytes.HasPrefix(t.Payload, []byte(encryptedPrefix)) {
-			b = appendUnescaped(b, t.Payload)
-		}
+		b = appendContents(b, t)
 	}
 	return toLower(b)
 }
 
+// appendContents appends a task's error messages, and its payload unless that is encrypted.
+func appendContents(b []byte, t *task.Task) []byte {
+	for i := range t.Errors {
+		message := t.Errors[i].Message
+		repeated := i > 0 && message == t.Errors[i-1].Message
+		if !repeated {
+			b = append(b, message...)
+			b = append(b, 0)
+		}
+	}
+
+	if bytes.HasPrefix(t.Payload, []byte(encryptedPrefix)) {
+		return b
+	}
+	return appendUnescaped(b, t.Payload)
+}
+
 // toLower converts b to lower case, in place if it is ASCII.
 func toLower(b []byte) []byte {
-	var all byte
+	var allBits byte
 	for i, c := range b {
-		all |= c
-		if c-'A' <= 'Z'-'A' {
+		allBits |= c
+		if c-'A' <= 'Z'-'A' { // one comparison is enough, because a byte below 'A' wraps around
 			b[i] = c + 'a' - 'A'
 		}
 	}
-	if all < utf8.RuneSelf {
+
+	if allBits < utf8.RuneSelf {
 		return b
 	}
 	return append(b[:0], bytes.ToLower(b)...)
@@ -245,7 +336,10 @@ func toLower(b []byte) []byte {
 // appendUnescaped appends a payload with its JSON escape sequences decoded: many encoders write
 // "Müller" as "M\u00fcller".
 func appendUnescaped(b, payload []byte) []byte {
-	const escapes, decoded = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
+	const (
+		escapes = `"\/bfnrt`        // the characters that can follow a backslash, except u
+		decoded = "\"\\/\b\f\n\r\t" // what each of them stands for
+	)
 	for {
 		i := bytes.IndexByte(payload, '\\')
 		if i < 0 || i == len(payload)-1 {
@@ -253,32 +347,51 @@ func appendUnescaped(b, payload []byte) []byte {
 		}
 		b = append(b, payload[:i]...)
 		payload = payload[i:]
+
 		if k := strings.IndexByte(escapes, payload[1]); k >= 0 {
 			b = append(b, decoded[k])
-			payload = payload[2:]
-		} else if r, ok := unicodeEscape(payload); ok {
-			payload = payload[len(`\u0000`):]
-			if low, ok := unicodeEscape(payload); ok && utf16.DecodeRune(r, low) != unicode.ReplacementChar {
-				r = utf16.DecodeRune(r, low)
-				payload = payload[len(`\u0000`):]
-			}
+			payload = payload[len(`\n`):]
+		} else if r, length := escapedRune(payload); length > 0 {
 			b = utf8.AppendRune(b, r)
-		} else {
+			payload = payload[length:]
+		} else { // the backslash starts no escape sequence
 			b = append(b, '\\')
 			payload = payload[1:]
 		}
 	}
 }
 
-func unicodeEscape(b []byte) (rune, bool) {
-	if len(b) < len(`\u0000`) || b[0] != '\\' || b[1] != 'u' {
-		return 0, false
+// unicodeEscapeLength is the length of an escape sequence for one UTF-16 code unit.
+const unicodeEscapeLength = len(`\u0000`)
+
+// escapedRune decodes the \u sequence at the start of b, or the two of a UTF-16 surrogate pair. It
+// returns the number of bytes that it has read, which is 0 if there is no such sequence.
+func escapedRune(b []byte) (r rune, length int) {
+	first, ok := unicodeEscape(b)
+	if !ok {
+		return 0, 0
 	}
-	n, err := strconv.ParseUint(string(b[2:6]), 16, 16)
-	return rune(n), err == nil
+
+	if second, ok := unicodeEscape(b[unicodeEscapeLength:]); ok {
+		if pair := utf16.DecodeRune(first, second); pair != unicode.ReplacementChar {
+			return pair, 2 * unicodeEscapeLength
+		}
+	}
+	return first, unicodeEscapeLength
 }
 
-// searched returns the value of the searchResults variable.
+// unicodeEscape decodes the \u sequence at the start of b.
+func unicodeEscape(b []byte) (rune, bool) {
+	if len(b) < unicodeEscapeLength || b[0] != '\\' || b[1] != 'u' {
+		return 0, false
+	}
+	digits := b[len(`\u`):unicodeEscapeLength]
+	unit, err := strconv.ParseUint(string(digits), 16, 16)
+	return rune(unit), err == nil
+}
+
+// searched returns the value of the searchResults variable. The first call for a task runs all the
+// filter's searches, except the one that is already known to match.
 func (s *subject) searched() map[string]bool {
 	if s.results == nil {
 		s.results = make(map[string]bool, len(s.searches))
