@@ -1,7 +1,7 @@
 package task
 
 // This file encodes the core commands for the Raft log. Most of them are declared and documented in
-// command.go. entry.go frames the encoded commands, and new_task_encode.go encodes the tasks in them.
+// command.go. entry.go frames the encoded commands, and new_task_encode.go encodes their tasks.
 //
 // Each command has a pair of methods: encode appends its fields, and decode reads them in the same
 // order. They use the primitives of wire.go:
@@ -33,6 +33,7 @@ func (c *Enqueue) encode(b []byte) []byte {
 	for i := range c.Tasks {
 		b = c.Tasks[i].append(b)
 	}
+
 	if c.Digest != 0 {
 		b = append(b, digestMarker)
 		b = appendUint(b, c.Digest)
@@ -45,10 +46,12 @@ func (c *Enqueue) decode(r *reader) {
 	c.Sequence = r.uint()
 	c.Part = r.uint32()
 	c.AckedBelow = r.uint()
-	c.Tasks = r.spare.take(r.countOf(minNewTask))
+	count := r.countOf(minNewTask)
+	c.Tasks = r.spare.take(count)
 	for i := range c.Tasks {
 		c.Tasks[i].read(r)
 	}
+
 	if len(r.b) > 0 && r.b[0] == digestMarker {
 		r.byte() // skip the marker
 		c.Digest = r.uint()
@@ -69,33 +72,17 @@ func (c *OpenProducer) decode(r *reader) {
 	c.Owner = r.owner()
 }
 
-const (
-	// maxRunningFollows is set in the encoded weight of a QueueWeight if MaxRunning follows. It is
-	// the first bit above the 16 bits of the weight.
-	maxRunningFollows = 1 << 16
-	// maxEncodedWeight is the highest weight, with maxRunningFollows set.
-	maxEncodedWeight = maxRunningFollows<<1 - 1
-)
-
 // encode ends with TTL and Local, which are omitted if neither is set.
 func (c *OpenSession) encode(b []byte) []byte {
 	b = appendBytes(b, c.Worker)
 	b = appendBytes(b, c.Pool)
 	b = appendUint(b, uint64(len(c.Queues)))
-	for _, q := range c.Queues {
-		b = appendBytes(b, q.Queue)
-		if q.MaxRunning > 0 {
-			b = appendUint(b, uint64(q.Weight)|maxRunningFollows)
-			b = appendUint(b, uint64(q.MaxRunning))
-		} else {
-			b = appendUint(b, uint64(q.Weight))
-		}
+	for i := range c.Queues {
+		b = appendQueueWeight(b, &c.Queues[i])
 	}
-	b = appendUint(b, uint64(len(c.Kinds)))
-	for _, k := range c.Kinds {
-		b = appendBytes(b, k)
-	}
+	b = appendNames(b, c.Kinds)
 	b = appendLabels(b, c.Labels)
+
 	if c.TTL != 0 || c.Local {
 		b = appendInt(b, c.TTL)
 		b = appendBool(b, c.Local)
@@ -108,19 +95,14 @@ func (c *OpenSession) decode(r *reader) {
 	c.Pool = r.string()
 	c.Queues = make([]QueueWeight, r.count())
 	for i := range c.Queues {
-		q := &c.Queues[i]
-		q.Queue = r.string()
-		weight := r.uintMax(maxEncodedWeight)
-		q.Weight = uint16(weight)
-		if weight >= maxRunningFollows {
-			q.MaxRunning = r.uint16()
-		}
+		c.Queues[i] = r.queueWeight()
 	}
 	c.Kinds = make([]string, r.count())
 	for i := range c.Kinds {
 		c.Kinds[i] = r.string()
 	}
 	c.Labels = r.labels()
+
 	if len(r.b) > 0 {
 		c.TTL = r.int()
 		c.Local = r.bool()
@@ -129,6 +111,35 @@ func (c *OpenSession) decode(r *reader) {
 			r.fail()
 		}
 	}
+}
+
+const (
+	// maxRunningFollows is set in the encoded weight of a QueueWeight if MaxRunning follows. It is
+	// the first bit above the 16 bits of the weight.
+	maxRunningFollows = 1 << 16
+	// maxEncodedWeight is the highest weight, with maxRunningFollows set.
+	maxEncodedWeight = maxRunningFollows<<1 - 1
+)
+
+// appendQueueWeight encodes one queue of an OpenSession. MaxRunning is omitted if it is not set.
+func appendQueueWeight(b []byte, q *QueueWeight) []byte {
+	b = appendBytes(b, q.Queue)
+	if q.MaxRunning == 0 {
+		return appendUint(b, uint64(q.Weight))
+	}
+	b = appendUint(b, uint64(q.Weight)|maxRunningFollows)
+	return appendUint(b, uint64(q.MaxRunning))
+}
+
+// queueWeight decodes the output of appendQueueWeight.
+func (r *reader) queueWeight() (q QueueWeight) {
+	q.Queue = r.string()
+	weight := r.uintMax(maxEncodedWeight)
+	q.Weight = uint16(weight) // without maxRunningFollows
+	if weight >= maxRunningFollows {
+		q.MaxRunning = r.uint16()
+	}
+	return q
 }
 
 func (c *CloseSession) encode(b []byte) []byte { return appendUint(b, c.Session) }
@@ -300,6 +311,7 @@ func (c *Progress) decode(r *reader) {
 	}
 }
 
+// encode ends with Grace, which is omitted if it is 0.
 func (c *Cancel) encode(b []byte) []byte {
 	b = appendIDs(b, c.IDs)
 	if c.Grace != 0 {

@@ -8,6 +8,16 @@ import (
 	"unicode/utf8"
 )
 
+// A document is a small named record, such as an access token or a saved view, that the API keeps
+// in the replicated state. The machine stores its body without interpreting it, so a feature can
+// store data without commands of its own. The one exception is quotas (quota.go).
+//
+// A document is identified by its space, which says what kind of thing it is, and by its name. Each
+// change gives it a new revision. A command can require a certain revision, so that a caller can
+// read, modify and write a document without overwriting a concurrent change.
+//
+// This file has the commands, the table of documents, its read API, and at the end the encodings.
+
 // DocumentSpace is a category of documents. Its numbers are part of the on-disk formats. Documents
 // in spaces that only a newer version knows are preserved.
 type DocumentSpace uint8
@@ -74,28 +84,36 @@ const (
 )
 
 // documents holds the documents of all spaces.
+//
+// Invariant: every document is both in byKey and in the sorted list of its space.
 type documents struct {
-	byKey  map[uniqueKey]*document
+	byKey  map[uniqueKey]*document // by documentKey
 	spaces map[DocumentSpace]*documentSpace
-	bytes  int    // of names and bodies
-	loaded uint64 // upper bound of the revisions assigned before the state was loaded
-	hashes hashSum
+	bytes  int     // of names and bodies
+	loaded uint64  // upper bound of the revisions assigned before the state was loaded
+	hashes hashSum // the documents' part of the state hash
 }
 
+// documentSpace holds the documents of one space. It remains when its last document is deleted.
 type documentSpace struct {
 	sorted  []*document // by name
 	changed uint64      // revision of the last change or deletion in this space
 }
 
+// document is the record of a Document.
 type document struct {
 	hashPart
 	Document
 }
 
 func newDocuments() documents {
-	return documents{byKey: map[uniqueKey]*document{}, spaces: map[DocumentSpace]*documentSpace{}}
+	return documents{
+		byKey:  map[uniqueKey]*document{},
+		spaces: map[DocumentSpace]*documentSpace{},
+	}
 }
 
+// size returns the bytes that count toward maxDocumentBytes.
 func (d *document) size() int { return len(d.Name) + len(d.Body) }
 
 // documentKey is the key of a document's record. It begins with the space.
@@ -107,40 +125,51 @@ func documentKey(space DocumentSpace, name string) uniqueKey {
 
 // find returns the index at which name is or would be inserted, and whether it is present.
 func (s *documentSpace) find(name string) (int, bool) {
-	return slices.BinarySearchFunc(s.sorted, name, func(d *document, name string) int { return strings.Compare(d.Name, name) })
+	return slices.BinarySearchFunc(s.sorted, name, func(d *document, name string) int {
+		return strings.Compare(d.Name, name)
+	})
 }
 
 // Document returns a document, or false if it does not exist.
 func (m *Machine) Document(space DocumentSpace, name string) (Document, bool) {
-	if s := m.documents.spaces[space]; s != nil {
-		if i, ok := s.find(name); ok {
-			return s.sorted[i].Document, true
-		}
+	inSpace := m.documents.spaces[space]
+	if inSpace == nil {
+		return Document{}, false
 	}
-	return Document{}, false
+	i, found := inSpace.find(name)
+	if !found {
+		return Document{}, false
+	}
+	return inSpace.sorted[i].Document, true
 }
 
-// Documents returns up to limit documents of a space whose names sort after the given name, in order.
+// Documents returns up to limit documents of a space whose names sort after the given name, in
+// order.
 func (m *Machine) Documents(space DocumentSpace, after string, limit int) []Document {
-	s := m.documents.spaces[space]
-	if s == nil || limit <= 0 {
+	inSpace := m.documents.spaces[space]
+	if inSpace == nil || limit <= 0 {
 		return nil
 	}
-	i, there := s.find(after)
-	rest := s.sorted[i+b2i(there):]
-	found := make([]Document, min(limit, len(rest)))
-	for i := range found {
-		found[i] = rest[i].Document
+
+	start, found := inSpace.find(after)
+	if found {
+		start++
 	}
-	return found
+	rest := inSpace.sorted[start:]
+
+	page := make([]Document, min(limit, len(rest)))
+	for i := range page {
+		page[i] = rest[i].Document
+	}
+	return page
 }
 
 // DocumentsRevision returns a value that changes whenever a document in the space changes,
 // including through a restore. It is meant for invalidating local caches, and may differ between
 // members.
 func (m *Machine) DocumentsRevision(space DocumentSpace) uint64 {
-	if s := m.documents.spaces[space]; s != nil {
-		return max(s.changed, m.documents.loaded)
+	if inSpace := m.documents.spaces[space]; inSpace != nil {
+		return max(inSpace.changed, m.documents.loaded)
 	}
 	return m.documents.loaded
 }
@@ -152,41 +181,51 @@ func (m *Machine) nextRevision() uint64 {
 	return m.lastToken
 }
 
+// PutDocument implements Command.
+
 func (*PutDocument) opcode() opcode    { return opPutDocument }
 func (*PutDocument) level() uint32     { return levelDocuments }
 func (*PutDocument) creates() creation { return creation{} }
 func (*PutDocument) needs(*needWalk)   {}
 
 func (c *PutDocument) apply(m *Machine) Result {
-	key := documentKey(c.Space, c.Name)
-	d := m.documents.byKey[key]
 	if c.Space == 0 || !isDocumentName(c.Name) {
 		return Result{Items: []Item{{Code: Invalid}}}
 	}
-	if !d.is(c.If) {
-		return d.refuse()
+	key := documentKey(c.Space, c.Name)
+	stored := m.documents.byKey[key]
+	if !stored.satisfies(c.If) {
+		return stored.conflict()
 	}
-	grows := len(c.Name) + len(c.Body)
-	if d != nil {
-		grows -= d.size()
+
+	growth := len(c.Name) + len(c.Body)
+	if stored != nil {
+		growth -= stored.size()
 	}
-	if len(c.Body) > maxDocumentBody || (d == nil && len(m.documents.byKey) >= m.bounds.documents) ||
-		(grows > 0 && m.documents.bytes+grows > m.bounds.documentBytes) {
+	tooLarge := len(c.Body) > maxDocumentBody
+	tooMany := stored == nil && len(m.documents.byKey) >= m.bounds.documents
+	exceedsTotal := growth > 0 && m.documents.bytes+growth > m.bounds.documentBytes
+	if tooLarge || tooMany || exceedsTotal {
 		return Result{Items: []Item{{Code: DocumentsFull}}}
 	}
-	if d == nil {
-		d = &document{Document: Document{Space: c.Space, Name: strings.Clone(c.Name)}}
-		m.enterDocument(key, d)
+
+	// The command's name and body alias a log entry, which the document outlives.
+	if stored == nil {
+		stored = &document{Document: Document{Space: c.Space, Name: strings.Clone(c.Name)}}
+		m.enterDocument(key, stored)
 	}
-	m.documents.bytes += grows
-	d.Body = bytes.Clone(c.Body)
-	d.ChangedAt = m.now
-	d.Revision = m.touchDocument(key, c.Space)
-	m.documents.hashes.changed(d)
-	m.dirty.bytes += d.size()
+	stored.Body = bytes.Clone(c.Body)
+	stored.ChangedAt = m.now
+	stored.Revision = m.touchDocument(key, c.Space)
+
+	m.documents.bytes += growth
+	m.documents.hashes.changed(stored)
+	m.dirty.bytes += stored.size()
 	m.documentChanged(c.Space, c.Name)
-	return Result{Items: []Item{{Other: d.Revision}}}
+	return Result{Items: []Item{{Other: stored.Revision}}}
 }
+
+// DeleteDocument implements Command.
 
 func (*DeleteDocument) opcode() opcode    { return opDeleteDocument }
 func (*DeleteDocument) level() uint32     { return levelDocuments }
@@ -195,26 +234,28 @@ func (*DeleteDocument) needs(*needWalk)   {}
 
 func (c *DeleteDocument) apply(m *Machine) Result {
 	key := documentKey(c.Space, c.Name)
-	d := m.documents.byKey[key]
-	if !d.is(c.If) {
-		return d.refuse()
+	stored := m.documents.byKey[key]
+	if !stored.satisfies(c.If) {
+		return stored.conflict()
 	}
-	if d != nil {
-		s := m.documents.spaces[c.Space]
-		i, _ := s.find(c.Name)
-		s.sorted = slices.Delete(s.sorted, i, i+1)
-		delete(m.documents.byKey, key)
-		m.documents.bytes -= d.size()
-		m.documents.hashes.drop(d)
-		m.touchDocument(key, c.Space)
-		m.documentChanged(c.Space, c.Name)
+	if stored == nil {
+		return Result{Items: []Item{{Code: OK}}}
 	}
-	return Result{Items: []Item{{}}}
+
+	inSpace := m.documents.spaces[c.Space]
+	i, _ := inSpace.find(c.Name)
+	inSpace.sorted = slices.Delete(inSpace.sorted, i, i+1)
+	delete(m.documents.byKey, key)
+
+	m.documents.bytes -= stored.size()
+	m.documents.hashes.drop(stored)
+	m.touchDocument(key, c.Space)
+	m.documentChanged(c.Space, c.Name)
+	return Result{Items: []Item{{Code: OK}}}
 }
 
-// is reports whether d, which is nil for a missing document, satisfies revision, the If condition
-// of a command.
-func (d *document) is(revision uint64) bool {
+// satisfies reports whether d meets the If condition of a command. d is nil for a missing document.
+func (d *document) satisfies(revision uint64) bool {
 	switch {
 	case revision == AnyRevision:
 		return true
@@ -224,29 +265,35 @@ func (d *document) is(revision uint64) bool {
 	return d.Revision == revision
 }
 
-func (d *document) refuse() Result {
-	i := Item{Code: DocumentChanged}
+// conflict returns the result of a command whose If condition d does not satisfy. d may be nil.
+func (d *document) conflict() Result {
+	item := Item{Code: DocumentChanged}
 	if d != nil {
-		i.Other = d.Revision
+		item.Other = d.Revision
 	}
-	return Result{Items: []Item{i}}
+	return Result{Items: []Item{item}}
 }
 
+// isDocumentName reports whether name is valid for PutDocument.
 func isDocumentName(name string) bool {
-	control := func(r rune) bool { return r < ' ' || (0x7f <= r && r < 0xa0) }
-	return len(name) > 0 && len(name) <= maxDocumentName && utf8.ValidString(name) && !strings.ContainsFunc(name, control)
+	if name == "" || len(name) > maxDocumentName {
+		return false
+	}
+	isControl := func(r rune) bool { return r < ' ' || (0x7f <= r && r < 0xa0) } // C0, DEL and C1
+	return utf8.ValidString(name) && !strings.ContainsFunc(name, isControl)
 }
 
 // enterDocument adds a new document to the indexes.
-func (m *Machine) enterDocument(key uniqueKey, d *document) {
-	s := m.documents.spaces[d.Space]
-	if s == nil {
-		s = &documentSpace{}
-		m.documents.spaces[d.Space] = s
+func (m *Machine) enterDocument(key uniqueKey, added *document) {
+	inSpace := m.documents.spaces[added.Space]
+	if inSpace == nil {
+		inSpace = &documentSpace{}
+		m.documents.spaces[added.Space] = inSpace
 	}
-	i, _ := s.find(d.Name)
-	s.sorted = slices.Insert(s.sorted, i, d)
-	m.documents.byKey[key] = d
+
+	i, _ := inSpace.find(added.Name)
+	inSpace.sorted = slices.Insert(inSpace.sorted, i, added)
+	m.documents.byKey[key] = added
 }
 
 // touchDocument marks a document as changed and returns the revision of the change.
@@ -257,6 +304,7 @@ func (m *Machine) touchDocument(key uniqueKey, space DocumentSpace) uint64 {
 	return revision
 }
 
+// append encodes the record of a document, which readDocument reads.
 func (d *document) append(b []byte) []byte {
 	b = append(b, recordVersion)
 	b = append(b, byte(d.Space))
@@ -266,28 +314,39 @@ func (d *document) append(b []byte) []byte {
 	return appendBytes(b, d.Body)
 }
 
+// hashNow returns the document's part of the state hash.
 func (d *document) hashNow(m *Machine) uint64 {
 	m.scratch = d.append(m.scratch[:0])
 	return hashOf(uint64(KindDocument)<<56, m.scratch)
 }
 
-func (m *Machine) readDocument(key, b []byte) error {
-	r := reader{b: b}
+// readDocument loads a document from the state file.
+func (m *Machine) readDocument(key, value []byte) error {
+	r := reader{b: value}
 	version := r.byte()
-	d := &document{Document: Document{
+	loaded := &document{Document: Document{
 		Space:     DocumentSpace(r.byte()),
 		Name:      strings.Clone(r.string()),
 		Revision:  r.uint(),
 		ChangedAt: r.int(),
+		Body:      bytes.Clone(r.bytes()),
 	}}
-	d.Body = bytes.Clone(r.bytes())
-	own := documentKey(d.Space, d.Name)
-	if r.done() != nil || version != recordVersion || d.Space == 0 || d.Revision == 0 || !bytes.Equal(key, own[:]) {
+	if r.done() != nil || version != recordVersion {
 		return errCorrupt
 	}
-	m.enterDocument(own, d)
-	m.documents.bytes += d.size()
-	m.documents.hashes.changed(d)
+	if loaded.Space == 0 || loaded.Revision == 0 {
+		return errCorrupt
+	}
+
+	// A record under any other key would not be replaced or deleted with the document.
+	wantKey := documentKey(loaded.Space, loaded.Name)
+	if !bytes.Equal(key, wantKey[:]) {
+		return errCorrupt
+	}
+
+	m.enterDocument(wantKey, loaded)
+	m.documents.bytes += loaded.size()
+	m.documents.hashes.changed(loaded)
 	return nil
 }
 
