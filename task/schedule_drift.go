@@ -6,25 +6,37 @@ import (
 	"slices"
 )
 
-// Storing a schedule does not change the runs that it has already created. This file compares their
-// tasks with the current definition.
+// Updating a schedule (schedule.go) does not change the runs that it has already created. A task of
+// such a run has drifted if the schedule would now create a different task for the same tick: one
+// with another queue, kind or payload, or none at all.
+//
+// FirstDrift detects this. It finds the template that corresponds to a task, expands the template's
+// placeholders for the task's tick, and compares the two. Nothing in this file changes the state.
 
 // payloadDigest stands for a payload in comparisons, because a task's payload may be on disk.
 type payloadDigest struct{ length, sum uint32 }
 
-func (r *record) payloadDigest() payloadDigest { return payloadDigest{r.payloadLen, r.payloadSum} }
+func (r *record) payloadDigest() payloadDigest {
+	return payloadDigest{length: r.payloadLen, sum: r.payloadSum}
+}
 
 // payloadDigests returns the digests of the payloads that a template can give a tick.
 func (p *SchedulePolicy) payloadDigests(template *NewTask, tick tickRef) []payloadDigest {
+	// The date of a tick depends on the offset of its time zone, which is not stored. The two
+	// extreme offsets and UTC produce every possible date.
 	offsets := []ZoneOffset{0}
-	if bytes.Contains(template.Payload, []byte(PlaceholderDate)) { // the tick's offset is not stored; these produce every possible date
+	if bytes.Contains(template.Payload, []byte(PlaceholderDate)) {
 		offsets = []ZoneOffset{-maxZoneOffset, 0, maxZoneOffset}
 	}
+
 	var digests []payloadDigest
 	for _, offset := range offsets {
-		t := *template
-		p.Expand(&t, tick.schedule, tick.nominal, offset)
-		digests = append(digests, payloadDigest{uint32(len(t.Payload)), crc32.Checksum(t.Payload, castagnoli)})
+		expanded := *template
+		p.Expand(&expanded, tick.schedule, tick.nominal, offset)
+		digests = append(digests, payloadDigest{
+			length: uint32(len(expanded.Payload)),
+			sum:    crc32.Checksum(expanded.Payload, castagnoli),
+		})
 	}
 	return digests
 }
@@ -33,9 +45,11 @@ func (p *SchedulePolicy) payloadDigests(template *NewTask, tick tickRef) []paylo
 type Drift struct {
 	ID ID
 	// Removed is set if the schedule has no corresponding task. The other fields are then unset.
-	Removed       bool
-	Kind, Payload bool
-	NewQueue      string // empty if the queue is the same
+	Removed bool
+
+	Kind     bool   // the kind differs
+	Payload  bool   // the payload differs
+	NewQueue string // empty if the queue is the same
 }
 
 // taskForm has the fields in which a task can drift, and its name in a workflow.
@@ -44,33 +58,39 @@ type taskForm struct {
 	payload          payloadDigest
 }
 
-// FirstDrift returns the first of some live tasks of a run that s would not create now. s may be a
-// definition that is not stored.
-func (m *Machine) FirstDrift(s *Schedule, run *Run, ids []ID) (Drift, bool) {
-	tick := tickRef{schedule: s.Name, nominal: run.Nominal}
-	var current map[taskForm]bool // built on demand, because that expands every template
+// FirstDrift returns how the first drifted task among ids differs from what the schedule would
+// create now. The IDs are tasks of run, and those that are not live are ignored. The schedule may
+// be a definition that is not stored.
+func (m *Machine) FirstDrift(schedule *Schedule, run *Run, ids []ID) (Drift, bool) {
+	tick := tickRef{schedule: schedule.Name, nominal: run.Nominal}
+	var currentForms map[taskForm]bool // built on demand, because that expands every template
 	for _, id := range ids {
 		slot := m.index.get(id)
 		if slot == 0 {
 			continue
 		}
-		r := m.tasks.at(slot)
-		if m.wasAddedToBatch(r, run) {
+		rec := m.tasks.at(slot)
+		if m.wasAddedToBatch(rec, run) {
 			continue
 		}
-		form := m.formOf(r)
-		drift := s.driftFrom(m.templateFor(s, run, r), tick, form)
+
+		form := m.formOf(rec)
+		template := m.templateFor(schedule, run, rec)
+		drift := schedule.driftFrom(template, tick, form)
 		if drift == (Drift{}) {
 			continue
 		}
-		if form.ref == "" { // a task without a name may match a template in another position
-			if current == nil {
-				current = s.formsAt(tick)
+
+		// A task without a name may match a template in another position.
+		if form.ref == "" {
+			if currentForms == nil {
+				currentForms = schedule.formsAt(tick)
 			}
-			if current[form] {
+			if currentForms[form] {
 				continue
 			}
 		}
+
 		drift.ID = id
 		return drift, true
 	}
@@ -79,12 +99,16 @@ func (m *Machine) FirstDrift(s *Schedule, run *Run, ids []ID) (Drift, bool) {
 
 // driftFrom compares a task with its template, which may be nil. The result has no ID, and is zero
 // if they match.
-func (s *Schedule) driftFrom(template *NewTask, tick tickRef, form taskForm) (drift Drift) {
+func (s *Schedule) driftFrom(template *NewTask, tick tickRef, form taskForm) Drift {
 	if template == nil {
 		return Drift{Removed: true}
 	}
-	drift.Kind = form.kind != template.Kind
-	drift.Payload = !slices.Contains(s.Policy.payloadDigests(template, tick), form.payload)
+
+	digests := s.Policy.payloadDigests(template, tick)
+	drift := Drift{
+		Kind:    form.kind != template.Kind,
+		Payload: !slices.Contains(digests, form.payload),
+	}
 	if form.queue != template.Queue {
 		drift.NewQueue = template.Queue
 	}
@@ -98,14 +122,16 @@ func (s *Schedule) formsAt(tick tickRef) map[taskForm]bool {
 	if s.Group != nil {
 		templates = s.Group.Tasks
 	}
+	isWorkflow := s.Group != nil && s.Group.Kind == WorkflowGroup
+
 	forms := map[taskForm]bool{}
 	for i := range templates {
-		t := &templates[i]
-		form := taskForm{queue: t.Queue, kind: t.Kind}
-		if s.Group != nil && s.Group.Kind == WorkflowGroup {
-			form.ref = t.Ref
+		template := &templates[i]
+		form := taskForm{queue: template.Queue, kind: template.Kind}
+		if isWorkflow {
+			form.ref = template.Ref
 		}
-		for _, digest := range s.Policy.payloadDigests(t, tick) {
+		for _, digest := range s.Policy.payloadDigests(template, tick) {
 			form.payload = digest
 			forms[form] = true
 		}
@@ -113,40 +139,46 @@ func (s *Schedule) formsAt(tick tickRef) map[taskForm]bool {
 	return forms
 }
 
-func (m *Machine) formOf(r *record) taskForm {
-	_, ref := m.membership(r)
+// formOf returns the form of a live task.
+func (m *Machine) formOf(rec *record) taskForm {
+	_, ref := m.membership(rec)
 	return taskForm{
 		ref:     ref,
-		queue:   first(m.coldOf(r).origin, m.queueOf(r).name), // a dead letter may have been moved
-		kind:    m.kindOf(r),
-		payload: r.payloadDigest(),
+		queue:   first(m.coldOf(rec).origin, m.queueOf(rec).name), // a dead letter may have been moved
+		kind:    m.kindOf(rec),
+		payload: rec.payloadDigest(),
 	}
 }
 
 // wasAddedToBatch reports whether a handler added a task to a run, so that it never had a template.
-func (m *Machine) wasAddedToBatch(r *record, run *Run) bool {
+func (m *Machine) wasAddedToBatch(rec *record, run *Run) bool {
 	batch := m.batches.byID[run.ID]
-	return batch != nil && r.enqueued > batch.created
+	return batch != nil && rec.enqueued > batch.created
 }
 
 // templateFor returns the template that corresponds to a task of a run, or nil. The tasks of a
 // workflow correspond by ref, and those of a batch by position, if their number is the same.
-func (m *Machine) templateFor(s *Schedule, run *Run, r *record) *NewTask {
-	if s.Group == nil && run.Group == NoGroup {
-		return &s.Template
+func (m *Machine) templateFor(schedule *Schedule, run *Run, rec *record) *NewTask {
+	if schedule.Group == nil && run.Group == NoGroup {
+		return &schedule.Template
 	}
-	if s.Group == nil || s.Group.Kind != run.Group {
+	if schedule.Group == nil || schedule.Group.Kind != run.Group {
 		return nil
 	}
-	templates := s.Group.Tasks
+	templates := schedule.Group.Tasks
+
 	if run.Group == BatchGroup {
-		position := int(r.id - run.ID - 1)
-		if len(templates) != m.membersOf(run.ID) || position < 0 || position >= len(templates) {
+		if len(templates) != m.membersOf(run.ID) {
+			return nil
+		}
+		position := int(rec.id - run.ID - 1) // the tasks' IDs follow the batch's; see makeGroup
+		if position < 0 || position >= len(templates) {
 			return nil
 		}
 		return &templates[position]
 	}
-	_, ref := m.membership(r)
+
+	_, ref := m.membership(rec)
 	for i := range templates {
 		if templates[i].Ref == ref {
 			return &templates[i]

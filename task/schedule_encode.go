@@ -79,81 +79,89 @@ const (
 
 // termsPresence returns the presence bits of the optional terms that are set. isGroup means that
 // the template is a TaskGroup instead of a single task.
-func termsPresence(s *ScheduleSpec, p *SchedulePolicy, isGroup bool) (has uint64) {
-	if s.Dialect != DialectFirst {
-		has |= hasDialect
+func termsPresence(spec *ScheduleSpec, policy *SchedulePolicy, isGroup bool) (present uint64) {
+	if spec.Dialect != DialectFirst {
+		present |= hasDialect
 	}
-	if p.MaxRuns != 0 || p.MaxFailures != 0 {
-		has |= hasRunLimits
+	if policy.MaxRuns != 0 || policy.MaxFailures != 0 {
+		present |= hasRunLimits
 	}
 	if isGroup {
-		has |= hasGroup
+		present |= hasGroup
 	}
-	if p.ExpandAll {
-		has |= hasExpandAll
+	if policy.ExpandAll {
+		present |= hasExpandAll
 	}
-	if p.Deadline != 0 {
-		has |= hasDeadline
+	if policy.Deadline != 0 {
+		present |= hasDeadline
 	}
-	return has
+	return present
 }
 
 // appendTerms encodes a schedule's spec and policy, and whether its template is a TaskGroup.
-func appendTerms(b []byte, s *ScheduleSpec, p *SchedulePolicy, isGroup bool) []byte {
-	b = s.append(b)
+func appendTerms(b []byte, spec *ScheduleSpec, policy *SchedulePolicy, isGroup bool) []byte {
+	b = spec.append(b)
 	misfireAt := len(b) // the policy starts with Misfire
-	b = p.append(b)
-	present := termsPresence(s, p, isGroup)
+	b = policy.append(b)
+
+	present := termsPresence(spec, policy, isGroup)
 	if present == 0 {
 		return b
 	}
+
 	b[misfireAt] |= optionalTermsFollow
 	b = appendUint(b, present)
 	if present&hasDialect != 0 {
-		b = append(b, byte(s.Dialect))
+		b = append(b, byte(spec.Dialect))
 	}
 	if present&hasRunLimits != 0 {
-		b = appendUint(b, uint64(p.MaxRuns))
-		b = appendUint(b, uint64(p.MaxFailures))
+		b = appendUint(b, uint64(policy.MaxRuns))
+		b = appendUint(b, uint64(policy.MaxFailures))
 	}
 	if present&hasDeadline != 0 {
-		b = appendInt(b, p.Deadline)
+		b = appendInt(b, policy.Deadline)
 	}
 	return b
 }
 
-// readTerms decodes the output of appendTerms into s and p, which must be zero. It reports whether
-// the template is a TaskGroup.
-func readTerms(r *reader, s *ScheduleSpec, p *SchedulePolicy) (isGroup bool) {
-	s.read(r)
-	if !p.read(r) {
+// readTerms decodes the output of appendTerms into spec and policy, which must be zero. It reports
+// whether the template is a TaskGroup.
+func readTerms(r *reader, spec *ScheduleSpec, policy *SchedulePolicy) (isGroup bool) {
+	spec.read(r)
+	hasOptional := policy.read(r)
+	if !hasOptional {
 		return false
 	}
+
 	present := r.uintMax(termsEnd - 1)
 	if present&hasDialect != 0 {
-		s.Dialect = ScheduleDialect(r.byteMax(byte(dialectCount - 1)))
+		spec.Dialect = ScheduleDialect(r.byteMax(byte(dialectCount - 1)))
 	}
 	if present&hasRunLimits != 0 {
-		p.MaxRuns = r.uint32()
-		p.MaxFailures = r.uint32()
+		policy.MaxRuns = r.uint32()
+		policy.MaxFailures = r.uint32()
 	}
 	if present&hasDeadline != 0 {
-		p.Deadline = r.int()
+		policy.Deadline = r.int()
 	}
 	isGroup = present&hasGroup != 0
-	p.ExpandAll = present&hasExpandAll != 0
+	policy.ExpandAll = present&hasExpandAll != 0
+
 	// Reject what appendTerms never writes: an empty set of bits, or a bit whose fields are zero.
-	if present == 0 || present != termsPresence(s, p, isGroup) {
+	if present == 0 || present != termsPresence(spec, policy, isGroup) {
 		r.fail()
 	}
 	return isGroup
 }
 
 func (c *PutSchedule) encode(b []byte) []byte {
+	isGroup := c.Group != nil
+	paused := uint64(b2i(c.Paused))
+
 	b = appendBytes(b, c.Name)
-	b = appendTerms(b, &c.Spec, &c.Policy, c.Group != nil)
+	b = appendTerms(b, &c.Spec, &c.Policy, isGroup)
 	b = c.appendTemplate(b)
-	b = appendWithOffset(b, uint64(b2i(c.Paused)), c.Offset)
+	b = appendWithOffset(b, paused, c.Offset)
 	b = appendInt(b, c.Next)
 	return appendInt(b, c.Due)
 }
@@ -175,7 +183,8 @@ func (c *PutSchedule) decode(r *reader) {
 	} else {
 		c.Template.read(r)
 	}
-	paused, offset := r.withOffset(1) // a boolean: 0 or 1
+
+	paused, offset := r.withOffset(1 /* limit */)
 	c.Paused = paused == 1
 	c.Offset = offset
 	c.Next = r.int()
@@ -222,10 +231,11 @@ func (r *reader) withOffset(limit uint64) (n uint64, offset ZoneOffset) {
 	if n&offsetFollows != 0 {
 		n &^= offsetFollows
 		offset = r.offset()
-		if offset == 0 {
+		if offset == 0 { // appendWithOffset would have omitted it
 			r.fail()
 		}
 	}
+
 	if n > limit {
 		r.fail()
 		return 0, 0
@@ -257,6 +267,7 @@ func (c *SetSchedulePaused) encode(b []byte) []byte {
 	if c.Revision != 0 {
 		flags |= revisionFollows
 	}
+
 	b = appendBytes(b, c.Name)
 	b = append(b, flags)
 	b = appendInt(b, c.Next)
@@ -281,15 +292,17 @@ func (c *SetSchedulePaused) decode(r *reader) {
 // encode writes the name and the list of tick times. If offsetFollows is set in the length of the
 // list, each time is followed by its offset.
 func (c *BackfillSchedule) encode(b []byte) []byte {
+	hasOffsets := len(c.Offsets) > 0
 	count := uint64(len(c.Nominals))
-	if len(c.Offsets) > 0 {
+	if hasOffsets {
 		count |= offsetFollows
 	}
+
 	b = appendBytes(b, c.Name)
 	b = appendUint(b, count)
-	for i, n := range c.Nominals {
-		b = appendInt(b, n)
-		if len(c.Offsets) > 0 {
+	for i, nominal := range c.Nominals {
+		b = appendInt(b, nominal)
+		if hasOffsets {
 			b = appendInt(b, int64(c.offset(i)))
 		}
 	}
@@ -301,11 +314,14 @@ func (c *BackfillSchedule) decode(r *reader) {
 	count := r.uint()
 	hasOffsets := count&offsetFollows != 0
 	count &^= offsetFollows
-	// An empty list has no offsets, and each time takes at least one byte.
-	if (hasOffsets && count == 0) || count > uint64(len(r.b)) {
+
+	strayOffsets := hasOffsets && count == 0
+	tooLong := count > uint64(len(r.b)) // each time takes at least one byte
+	if strayOffsets || tooLong {
 		r.fail()
 		return
 	}
+
 	c.Nominals = make([]Time, count)
 	for i := range c.Nominals {
 		c.Nominals[i] = r.int()
@@ -324,17 +340,9 @@ const minScheduleTick = 6
 func (c *FireSchedules) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Ticks)))
 	for i := range c.Ticks {
-		t := &c.Ticks[i]
-		b = appendBytes(b, t.Schedule)
-		b = appendUint(b, t.Revision)
-		b = appendInt(b, t.Nominal)
-		b = appendInt(b, t.Next)
-		b = appendInt(b, t.Due)
-		b = appendWithOffset(b, uint64(t.Missed), t.Offset)
-		if t.Missed != 0 {
-			b = appendInt(b, t.Last)
-		}
+		b = c.Ticks[i].append(b)
 	}
+
 	if c.hasRefusals() {
 		for i := range c.Ticks {
 			b = appendBool(b, c.Ticks[i].OverQuota)
@@ -351,26 +359,44 @@ func (c *FireSchedules) hasRefusals() bool {
 func (c *FireSchedules) decode(r *reader) {
 	c.Ticks = make([]ScheduleTick, r.countOf(minScheduleTick))
 	for i := range c.Ticks {
-		t := &c.Ticks[i]
-		t.Schedule = r.string()
-		t.Revision = r.uint()
-		t.Nominal = r.int()
-		t.Next = r.int()
-		t.Due = r.int()
-		missed, offset := r.withOffset(math.MaxUint32)
-		t.Missed = uint32(missed)
-		t.Offset = offset
-		if t.Missed != 0 {
-			t.Last = r.int()
-		}
+		c.Ticks[i].read(r)
 	}
 	if len(r.b) == 0 {
 		return
 	}
+
 	for i := range c.Ticks {
 		c.Ticks[i].OverQuota = r.bool()
 	}
 	if !c.hasRefusals() { // encode would have omitted the flags
 		r.fail()
+	}
+}
+
+// append encodes a tick, except for OverQuota. Last is written only for a series of missed ticks.
+func (t *ScheduleTick) append(b []byte) []byte {
+	b = appendBytes(b, t.Schedule)
+	b = appendUint(b, t.Revision)
+	b = appendInt(b, t.Nominal)
+	b = appendInt(b, t.Next)
+	b = appendInt(b, t.Due)
+	b = appendWithOffset(b, uint64(t.Missed), t.Offset)
+	if t.Missed != 0 {
+		b = appendInt(b, t.Last)
+	}
+	return b
+}
+
+func (t *ScheduleTick) read(r *reader) {
+	t.Schedule = r.string()
+	t.Revision = r.uint()
+	t.Nominal = r.int()
+	t.Next = r.int()
+	t.Due = r.int()
+	missed, offset := r.withOffset(math.MaxUint32)
+	t.Missed = uint32(missed)
+	t.Offset = offset
+	if t.Missed != 0 {
+		t.Last = r.int()
 	}
 }

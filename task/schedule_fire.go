@@ -1,12 +1,23 @@
 package task
 
-import (
-	"bytes"
-	"slices"
-	"strconv"
-	"strings"
-	"time"
-)
+import "slices"
+
+// This file fires the ticks of schedules (schedule.go). A tick has one of three origins:
+//
+//   - The leader proposes FireSchedules when a regular tick is due. fireTick advances the schedule,
+//     and applies the misfire policy if the tick is late.
+//   - An operator fires a tick now with TriggerSchedule.
+//   - An operator creates the ticks of past times with BackfillSchedule.
+//
+// The first two then pass applyOverlapPolicy, which decides what happens if earlier runs are
+// unfinished. A tick that fires ends in makeTask, which creates its run: a task, a workflow or a
+// batch. The schedule tracks the run in schedule.live until leaveSchedule finds that it has ended.
+// A tick that was queued behind it then fires in stepSchedules. The schedule's ledger records what
+// became of each tick.
+//
+// schedule_overlap.go cancels earlier runs, schedule_group.go creates workflows and batches,
+// schedule_placeholder.go expands the template, and schedule_end.go applies the limits on runs and
+// failures.
 
 // occurrence is one tick of a schedule.
 type occurrence struct {
@@ -19,6 +30,8 @@ type occurrence struct {
 	replaces bool
 }
 
+// FireSchedules implements Command.
+
 func (*FireSchedules) opcode() opcode    { return opFireSchedules }
 func (*FireSchedules) creates() creation { return creation{} }
 
@@ -26,7 +39,8 @@ func (c *FireSchedules) level() uint32 {
 	if c.hasRefusals() {
 		return LevelQuotas
 	}
-	return tickLevel(slices.ContainsFunc(c.Ticks, func(t ScheduleTick) bool { return t.Offset != 0 }))
+	hasOffsets := slices.ContainsFunc(c.Ticks, func(t ScheduleTick) bool { return t.Offset != 0 })
+	return tickLevel(hasOffsets)
 }
 
 func (c *FireSchedules) needs(w *needWalk) {
@@ -45,67 +59,133 @@ func (c *FireSchedules) apply(m *Machine) Result {
 	return Result{Items: items}
 }
 
-func (m *Machine) fireTick(t *ScheduleTick) Item {
-	s, ok := m.schedules.byName[t.Schedule]
+// fireTick processes a schedule's next tick, or a series of missed ticks that starts with it.
+func (m *Machine) fireTick(proposed *ScheduleTick) Item {
+	schedule, ok := m.schedules.byName[proposed.Schedule]
 	if !ok {
 		return Item{Code: NoSuchSchedule}
 	}
-	last := t.Nominal
-	if t.Missed > 0 {
-		last = t.Last
+	if code := m.checkProposedTick(schedule, proposed); code != OK {
+		return Item{Code: code}
 	}
+
+	// Advance the schedule first, so that the tick is not accepted a second time.
+	tick := occurrence{
+		nominal: schedule.next,
+		due:     schedule.due,
+		origin:  FromTick,
+		offset:  proposed.Offset,
+	}
+	m.schedules.setNextTick(schedule, proposed.Next, proposed.Due)
+	defer m.skipGaps(schedule)
+	m.touchSchedule(schedule)
+
+	misfired := m.now-tick.due > schedule.policy.Grace
+	if proposed.Missed > 0 || (misfired && schedule.policy.Misfire == MisfireSkip) {
+		m.recordMissedTicks(schedule, tick, max(proposed.Missed, 1), proposed.lastNominal())
+		return Item{}
+	}
+
+	m.budget -= m.fireCost(schedule)
 	switch {
-	case m.isClusterSuspended(), s.next == 0 || s.next != t.Nominal || s.revision != t.Revision || s.due > m.now:
-		return Item{Code: WrongState}
-	case !isNominalTime(t.Next) || (t.Next != 0 && t.Next <= last) || last < t.Nominal || !isNominalTime(last):
-		return Item{Code: Invalid}
-	case t.Missed > 0 && m.now-last <= s.policy.Grace:
-		return Item{Code: WrongState}
-	case m.budget < min(m.fireCost(s), m.bounds.transitions): // the leader proposes the tick again
-		return Item{Code: WrongState}
-	}
-	o := occurrence{nominal: s.next, due: s.due, origin: FromTick, offset: t.Offset}
-	m.schedules.setNextTick(s, t.Next, t.Due)
-	defer m.skipGaps(s)
-	m.touchSchedule(s)
-	late := m.now - o.due
-	if t.Missed > 0 || (late > s.policy.Grace && s.policy.Misfire == MisfireSkip) {
-		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: max(t.Missed, 1), Last: last})
+	case schedule.earlyTicks.has(tick.nominal):
+		m.skip(schedule, tick, Item{Code: TickRanEarly})
 		return Item{}
-	}
-	m.budget -= m.fireCost(s)
-	if s.earlyTicks.has(o.nominal) {
-		m.skip(s, o, Item{Code: TickRanEarly})
-		return Item{}
-	}
-	if t.OverQuota && m.level >= LevelQuotaDelays {
-		// Several tries per interval let the schedule catch up. The leader applies the misfire
-		// policy to the original due time.
-		m.schedules.setNextTick(s, o.nominal, m.now+min(max(t.Next-t.Nominal, second)/4, 5*second))
+
+	case proposed.OverQuota && m.level >= LevelQuotaDelays:
+		// The tick becomes the next one again. The leader applies the misfire policy to its original
+		// due time.
+		m.schedules.setNextTick(schedule, tick.nominal, m.now+proposed.quotaDelay())
 		return Item{Code: QuotaExceeded}
+
+	case proposed.OverQuota:
+		return m.skip(schedule, tick, Item{Code: QuotaExceeded})
+
+	case misfired && schedule.policy.Misfire == MisfireCatchUp && m.level >= levelCatchUpOverlaps:
+		// Ignore the overlap policy, or the first late tick would block the others.
+		return m.makeTask(schedule, tick)
 	}
-	if t.OverQuota {
-		return m.skip(s, o, Item{Code: QuotaExceeded})
+	return m.applyOverlapPolicy(schedule, tick)
+}
+
+// checkProposedTick returns OK if fireTick can process a tick now.
+func (m *Machine) checkProposedTick(schedule *schedule, proposed *ScheduleTick) Code {
+	// The tick may have fired already, or the schedule may have changed since it was proposed.
+	isNext := schedule.next != 0 && schedule.next == proposed.Nominal
+	isCurrent := isNext && schedule.revision == proposed.Revision
+
+	switch {
+	case m.isClusterSuspended() || !isCurrent:
+		return WrongState
+	case schedule.due > m.now:
+		return WrongState
+	case !proposed.hasValidTimes():
+		return Invalid
+	case proposed.Missed > 0 && m.now-proposed.Last <= schedule.policy.Grace:
+		return WrongState // the last tick of the series has not been missed
+	case m.budget < min(m.fireCost(schedule), m.bounds.transitions):
+		return WrongState // the leader proposes the tick again
 	}
-	if m.level >= levelCatchUpOverlaps && late > s.policy.Grace && s.policy.Misfire == MisfireCatchUp {
-		return m.makeTask(s, o) // ignore the overlap policy, or the first late tick would block the others
+	return OK
+}
+
+// lastNominal returns the nominal time of the tick, or of the last tick in a series of missed ones.
+func (t *ScheduleTick) lastNominal() Time {
+	if t.Missed > 0 {
+		return t.Last
 	}
-	return m.applyOverlapPolicy(s, o)
+	return t.Nominal
+}
+
+// hasValidTimes reports whether the end of the series and its successor are nominal times, and are
+// in order.
+func (t *ScheduleTick) hasValidTimes() bool {
+	last := t.lastNominal()
+	if !isNominalTime(last) || !isNominalTime(t.Next) {
+		return false
+	}
+	return t.Nominal <= last && (t.Next == 0 || last < t.Next)
+}
+
+// quotaDelay returns how long a tick that a quota has refused waits before its next try. Several
+// tries per interval let the schedule catch up.
+func (t *ScheduleTick) quotaDelay() Duration {
+	const (
+		triesPerInterval = 4
+		maxDelay         = 5 * second
+	)
+	interval := max(t.Next-t.Nominal, second)
+	return min(interval/triesPerInterval, maxDelay)
+}
+
+// recordMissedTicks records that count ticks were missed, from tick to the nominal time last.
+func (m *Machine) recordMissedTicks(schedule *schedule, tick occurrence, count uint32, last Time) {
+	m.recordTick(schedule, LedgerEntry{
+		Nominal: tick.nominal,
+		Outcome: TickMissed,
+		Late:    m.now - tick.due,
+		Missed:  count,
+		Last:    last,
+	})
 }
 
 // fireCost returns the maximum number of transitions of one tick: its new tasks, the tasks that
 // they replace through unique keys, and the tasks that the overlap policy cancels or makes pending.
-func (m *Machine) fireCost(s *schedule) int {
-	switch {
-	case s.policy.Overlap >= OverlapTerminate:
-		return s.makeCost() + m.countLive(s)
-	case s.policy.Overlap != OverlapAllow && m.level >= levelTickEndsBackoff:
-		return s.makeCost() + len(s.live)
+func (m *Machine) fireCost(schedule *schedule) int {
+	switch overlap := schedule.policy.Overlap; {
+	case overlap >= OverlapTerminate: // the policies that cancel tasks
+		return schedule.makeCost() + m.countLive(schedule)
+	case overlap != OverlapAllow && m.level >= levelTickEndsBackoff:
+		return schedule.makeCost() + len(schedule.live)
 	}
-	return s.makeCost()
+	return schedule.makeCost()
 }
 
+// makeCost returns the maximum number of transitions of makeTask. Each task of the tick takes one,
+// and may replace another task through its unique key.
 func (s *schedule) makeCost() int { return 2 * max(s.groupSize, 1) }
+
+// TriggerSchedule implements Command.
 
 func (*TriggerSchedule) opcode() opcode      { return opTriggerSchedule }
 func (c *TriggerSchedule) level() uint32     { return tickLevel(c.Offset != 0) }
@@ -113,36 +193,57 @@ func (*TriggerSchedule) creates() creation   { return creation{} }
 func (c *TriggerSchedule) needs(w *needWalk) { w.yield(w.needOfTicks(c.Name, 1)) }
 
 func (c *TriggerSchedule) apply(m *Machine) Result {
-	s, ok := m.schedules.byName[c.Name]
+	schedule, ok := m.schedules.byName[c.Name]
 	if !ok {
 		return Result{Code: NoSuchSchedule}
 	}
-	o := occurrence{nominal: m.now - m.now%second, due: m.now, origin: FromTrigger, offset: c.Offset}
-	return Result{Items: []Item{m.applyOverlapPolicy(s, o)}}
+
+	tick := occurrence{
+		nominal: m.now - m.now%second, // nominal times are whole seconds
+		due:     m.now,
+		origin:  FromTrigger,
+		offset:  c.Offset,
+	}
+	item := m.applyOverlapPolicy(schedule, tick)
+	return Result{Items: []Item{item}}
 }
+
+// BackfillSchedule implements Command.
 
 func (*BackfillSchedule) opcode() opcode    { return opBackfillSchedule }
 func (c *BackfillSchedule) level() uint32   { return tickLevel(len(c.Offsets) > 0) }
 func (*BackfillSchedule) creates() creation { return creation{} }
+
 func (c *BackfillSchedule) needs(w *needWalk) {
-	w.yield(w.needOfTicks(c.Name, uint64(len(c.Nominals))))
+	ticks := uint64(len(c.Nominals))
+	w.yield(w.needOfTicks(c.Name, ticks))
 }
 
 func (c *BackfillSchedule) apply(m *Machine) Result {
-	s, ok := m.schedules.byName[c.Name]
+	schedule, ok := m.schedules.byName[c.Name]
 	if !ok {
 		return Result{Code: NoSuchSchedule}
 	}
-	if len(c.Nominals) > MaxBackfill || len(c.Nominals)*s.groupSize > MaxBackfillTasks || slices.ContainsFunc(c.Nominals, func(n Time) bool { return !isNominalTime(n) }) {
+
+	ticks := len(c.Nominals)
+	if ticks > MaxBackfill || ticks*schedule.groupSize > MaxBackfillTasks {
 		return Result{Code: Invalid}
 	}
-	items := make([]Item, len(c.Nominals))
-	for i, n := range c.Nominals {
-		items[i] = m.makeTask(s, occurrence{nominal: n, due: m.now, origin: FromBackfill, offset: c.offset(i)})
+	for _, nominal := range c.Nominals {
+		if !isNominalTime(nominal) {
+			return Result{Code: Invalid}
+		}
+	}
+
+	items := make([]Item, ticks)
+	for i, nominal := range c.Nominals {
+		tick := occurrence{nominal: nominal, due: m.now, origin: FromBackfill, offset: c.offset(i)}
+		items[i] = m.makeTask(schedule, tick)
 	}
 	return Result{Items: items}
 }
 
+// offset returns the offset for c.Nominals[i], or 0 if the command has none.
 func (c *BackfillSchedule) offset(i int) ZoneOffset {
 	if i >= len(c.Offsets) {
 		return 0
@@ -151,41 +252,75 @@ func (c *BackfillSchedule) offset(i int) ZoneOffset {
 }
 
 // applyOverlapPolicy fires, queues or skips a tick according to the overlap policy.
-func (m *Machine) applyOverlapPolicy(s *schedule, o occurrence) Item {
-	if len(s.live) == 0 && (s.queued.nominal == 0 || (m.isHeldByPause(s, s.queued) && !m.isHeldByPause(s, o))) {
-		return m.makeTask(s, o)
+func (m *Machine) applyOverlapPolicy(schedule *schedule, tick occurrence) Item {
+	if !m.followsEarlierTick(schedule, tick) {
+		return m.makeTask(schedule, tick)
 	}
-	if s.policy.Overlap == OverlapReplaceWaiting {
-		return m.fireAndReplaceWaiting(s, o)
+	overlap := schedule.policy.Overlap
+	if overlap == OverlapReplaceWaiting {
+		return m.fireAndReplaceWaiting(schedule, tick)
 	}
-	if s.policy.Overlap >= OverlapTerminate && m.level >= levelRefusedTickKeepsTasks && !m.wouldAccept(s, o) {
-		return m.makeTask(s, o) // records the refusal without cancelling the earlier tasks
+
+	// A tick whose task is refused must not cancel the earlier runs. makeTask records the refusal.
+	cancelsRuns := overlap >= OverlapTerminate
+	if cancelsRuns && m.level >= levelRefusedTickKeepsTasks && !m.wouldAccept(schedule, tick) {
+		return m.makeTask(schedule, tick)
 	}
-	o.replaces = (replacement{m, s}).applies(o)
-	if o.replaces {
-		m.terminateLive(s)
-		return m.makeTask(s, o)
+
+	// Runs that no worker can run any more are replaced (schedule_outdated.go).
+	tick.replaces = replacement{m, schedule}.applies(tick)
+	if tick.replaces {
+		m.terminateLive(schedule)
+		return m.makeTask(schedule, tick)
 	}
-	if o.origin == FromTick {
-		m.endBackoffs(s)
+
+	// A run that holds back a regular tick is retried early (schedule_retry.go).
+	if tick.origin == FromTick {
+		m.endBackoffs(schedule)
 	}
-	switch s.policy.Overlap {
+
+	switch overlap {
 	case OverlapSkip:
-		return m.skip(s, o, Item{ID: s.oldest(), Code: ScheduleOverlap})
+		return m.skip(schedule, tick, Item{ID: schedule.oldest(), Code: ScheduleOverlap})
 	case OverlapQueueOne:
-		if s.queued.nominal != 0 {
-			return m.skip(s, o, Item{ID: s.oldest(), Code: ScheduleOverlap})
-		}
-		s.queued = o
-		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickQueued, Origin: o.origin, Late: m.now - o.due, Task: s.oldest()})
-		return Item{}
+		return m.queueOneTick(schedule, tick)
 	case OverlapTerminate:
-		m.terminateLive(s)
-		m.skipQueued(s)
+		m.terminateLive(schedule)
+		m.skipQueued(schedule)
 	case OverlapCancel:
-		return m.cancelThenFire(s, o)
+		return m.cancelThenFire(schedule, tick)
 	}
-	return m.makeTask(s, o)
+	return m.makeTask(schedule, tick)
+}
+
+// followsEarlierTick reports whether an unfinished run or the queued tick is ahead of a tick. A
+// tick that a pause does not hold overtakes a queued tick that it does hold.
+func (m *Machine) followsEarlierTick(schedule *schedule, tick occurrence) bool {
+	if len(schedule.live) > 0 {
+		return true
+	}
+	if schedule.queued.nominal == 0 {
+		return false
+	}
+	overtakes := m.isHeldByPause(schedule, schedule.queued) && !m.isHeldByPause(schedule, tick)
+	return !overtakes
+}
+
+// queueOneTick implements OverlapQueueOne. It queues a tick, or skips it if one is already queued.
+func (m *Machine) queueOneTick(schedule *schedule, tick occurrence) Item {
+	if schedule.queued.nominal != 0 {
+		return m.skip(schedule, tick, Item{ID: schedule.oldest(), Code: ScheduleOverlap})
+	}
+
+	schedule.queued = tick
+	m.recordTick(schedule, LedgerEntry{
+		Nominal: tick.nominal,
+		Outcome: TickQueued,
+		Origin:  tick.origin,
+		Late:    m.now - tick.due,
+		Task:    schedule.oldest(),
+	})
+	return Item{}
 }
 
 // oldest returns the schedule's oldest unfinished task, workflow or batch, or 0.
@@ -198,284 +333,181 @@ func (s *schedule) oldest() ID {
 
 // makeTask creates a tick's task or group, or records why it was refused. Backfilled tasks are not
 // tracked, so they neither block later ticks nor are cancelled by them.
-func (m *Machine) makeTask(s *schedule, o occurrence) Item {
-	follow := o.origin != FromBackfill
-	if follow && len(s.live) >= MaxScheduleLive {
-		return m.skip(s, o, Item{ID: s.oldest(), Code: ScheduleFull})
+func (m *Machine) makeTask(schedule *schedule, tick occurrence) Item {
+	tracked := tick.origin != FromBackfill
+	if tracked && len(schedule.live) >= MaxScheduleLive {
+		return m.skip(schedule, tick, Item{ID: schedule.oldest(), Code: ScheduleFull})
 	}
+
 	var item Item
-	if s.groupSize > 0 {
-		item = m.makeGroup(s, o)
+	if schedule.groupSize > 0 {
+		item = m.makeGroup(schedule, tick)
 	} else {
-		t := s.task(o)
-		item = m.acceptFor(&t, source{tick: m.tickRefOf(s, o)})
+		task := schedule.task(tick)
+		item = m.acceptFor(&task, source{tick: m.tickRefOf(schedule, tick)})
 	}
 	if item.Code != OK {
-		return m.skip(s, o, item)
+		return m.skip(schedule, tick, item)
 	}
-	if follow {
-		s.live = append(s.live, item.ID)
+	if tracked {
+		schedule.live = append(schedule.live, item.ID)
 	}
-	fired := LedgerEntry{Nominal: o.nominal, Outcome: TickFired, Origin: o.origin, Task: item.ID, Late: m.now - o.due}
-	if o.replaces {
+
+	fired := LedgerEntry{
+		Nominal: tick.nominal,
+		Outcome: TickFired,
+		Origin:  tick.origin,
+		Task:    item.ID,
+		Late:    m.now - tick.due,
+	}
+	if tick.replaces {
 		fired.Code = ScheduleOverlap
 	}
-	m.recordTick(s, fired)
-	m.countRun(s, o)
+	m.recordTick(schedule, fired)
+	m.countRun(schedule, tick)
 	return item
 }
 
-func (m *Machine) tickRefOf(s *schedule, o occurrence) tickRef {
-	return tickRef{schedule: s.name, nominal: o.nominal, backfill: o.origin == FromBackfill && m.level >= levelMixedStreaks}
+// tickRefOf returns the reference to a tick that its tasks store.
+func (m *Machine) tickRefOf(schedule *schedule, tick occurrence) tickRef {
+	return tickRef{
+		schedule: schedule.name,
+		nominal:  tick.nominal,
+		backfill: tick.origin == FromBackfill && m.level >= levelMixedStreaks,
+	}
 }
 
-func (m *Machine) skip(s *schedule, o occurrence, why Item) Item {
+// skip records that a tick was skipped, and returns why as its result. If an earlier run is the
+// reason, why.ID identifies that run, and the result also has its GroupKind.
+func (m *Machine) skip(schedule *schedule, tick occurrence, why Item) Item {
 	if why.Code == ScheduleOverlap || why.Code == ScheduleFull {
 		why.Other = uint64(m.groupOf(why.ID))
 	}
-	m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickSkipped, Origin: o.origin, Code: why.Code, Task: why.ID, Late: m.now - o.due})
+	m.recordTick(schedule, LedgerEntry{
+		Nominal: tick.nominal,
+		Outcome: TickSkipped,
+		Origin:  tick.origin,
+		Code:    why.Code,
+		Task:    why.ID,
+		Late:    m.now - tick.due,
+	})
 	return why
 }
 
 // leaveSchedule updates a task's schedule, if it has one, when the task ends in state to.
-func (m *Machine) leaveSchedule(r *record, to State) {
-	if r.flags&flagFromSchedule == 0 {
-		if r.flags&flagBatch != 0 && m.level >= LevelScheduleHealth {
-			m.leaveBatchRun(m.batches.byID[m.batchOf(r)])
+func (m *Machine) leaveSchedule(rec *record, to State) {
+	if rec.flags&flagFromSchedule == 0 {
+		// The task has no tick, but may have been added to a batch that is a run (schedule_stale.go).
+		if rec.flags&flagBatch != 0 && m.level >= LevelScheduleHealth {
+			m.leaveBatchRun(m.batches.byID[m.batchOf(rec)])
 		}
 		return
 	}
-	s, ok := m.schedules.byName[m.coldOf(r).tick.schedule]
+	schedule, ok := m.schedules.byName[m.coldOf(rec).tick.schedule]
 	if !ok {
 		return
 	}
-	i, found := m.runOf(s, r)
-	if !found { // the task was backfilled, is a retried dead letter, or is from a deleted schedule of the same name
-		m.recordRecovery(s, r, to)
+
+	i, tracked := m.runOf(schedule, rec)
+	if !tracked {
+		// The task was backfilled, is a retried dead letter, or is from a deleted schedule of the same
+		// name.
+		m.recordRecovery(schedule, rec, to)
 		return
 	}
-	as, ended := m.endOf(s.live[i], to)
+
+	runID := schedule.live[i]
+	runState, ended := m.endOf(runID, to)
 	if !ended {
 		return
 	}
-	m.recordRun(s, s.live[i], r, as)
-	m.endRun(s, i, as)
+	m.recordRun(schedule, runID, rec, runState)
+	m.endRun(schedule, i, runState)
 }
 
-// endRun removes the run s.live[i], which has ended in state as.
-func (m *Machine) endRun(s *schedule, i int, as State) {
-	m.countEnd(s, as)
-	s.live = slices.Delete(s.live, i, i+1)
-	m.touchSchedule(s)
-	if m.canFireQueuedTick(s) {
-		m.schedules.wake(s.id)
+// endRun removes the run schedule.live[i], which has ended in the given state.
+func (m *Machine) endRun(schedule *schedule, i int, state State) {
+	m.countEnd(schedule, state)
+	schedule.live = slices.Delete(schedule.live, i, i+1)
+	m.touchSchedule(schedule)
+	if m.canFireQueuedTick(schedule) {
+		m.schedules.wake(schedule.id)
 	}
 }
 
 // stepSchedules fires the queued ticks that can start, until the budget is used up.
 func (m *Machine) stepSchedules() {
-	x := &m.schedules
-	for len(x.wakes) > 0 && m.budget > 0 {
-		id := x.wakes[0]
-		x.wakes = x.wakes[1:]
-		s, ok := x.byID[id]
-		if !ok || !m.canFireQueuedTick(s) {
+	table := &m.schedules
+	for len(table.wakes) > 0 && m.budget > 0 {
+		id := table.wakes[0]
+		table.wakes = table.wakes[1:]
+		schedule, ok := table.byID[id]
+		if !ok || !m.canFireQueuedTick(schedule) {
 			continue
 		}
-		if s.groupSize > 0 && m.budget < min(s.makeCost(), m.bounds.transitions) {
-			x.wake(id)
+
+		// A workflow or batch is created at once, so it waits for a log entry with enough budget.
+		cost := schedule.makeCost()
+		if schedule.groupSize > 0 && m.budget < min(cost, m.bounds.transitions) {
+			table.wake(id)
 			return
 		}
-		m.budget -= s.makeCost()
-		o := s.queued
-		s.queued = occurrence{}
-		m.touchSchedule(s)
-		m.makeTask(s, o)
+		m.budget -= cost
+
+		tick := schedule.queued
+		schedule.queued = occurrence{}
+		m.touchSchedule(schedule)
+		m.makeTask(schedule, tick)
 	}
 }
 
 // task returns the task to enqueue for a tick. It may alias the template.
-func (s *schedule) task(o occurrence) NewTask {
-	t := s.unexpandedTask()
-	s.policy.Expand(&t, s.name, o.nominal, o.offset)
-	return t
+func (s *schedule) task(tick occurrence) NewTask {
+	task := s.unexpandedTask()
+	s.policy.Expand(&task, s.name, tick.nominal, tick.offset)
+	return task
 }
 
-// unexpandedTask decodes the template of a schedule of single tasks. The result aliases the template.
+// unexpandedTask decodes the template of a schedule of single tasks. The result aliases the
+// template.
 func (s *schedule) unexpandedTask() NewTask {
 	r := reader{b: s.template}
-	var t NewTask
-	t.read(&r)
+	var task NewTask
+	task.read(&r)
 	if r.done() != nil {
 		panic("task: a schedule's template in memory doesn't decode")
 	}
-	return t
-}
-
-// ScheduleEnd is the policy limit that ended a schedule.
-type ScheduleEnd uint8
-
-// The reasons. Their numbers are part of the state file's format.
-const (
-	// NotEnded means that no limit was reached. The schedule's time range may still be over.
-	NotEnded ScheduleEnd = iota
-	// EndedByRuns means that the schedule reached MaxRuns.
-	EndedByRuns
-	// EndedByFailures means that the schedule reached MaxFailures.
-	EndedByFailures
-
-	scheduleEnds
-)
-
-var scheduleEndNames = [scheduleEnds]string{"", "max_runs", "max_failures"}
-
-// String returns the name that users see.
-func (e ScheduleEnd) String() string {
-	if e < scheduleEnds {
-		return scheduleEndNames[e]
-	}
-	return "invalid"
-}
-
-// scheduleProgress counts a schedule's progress toward MaxRuns and MaxFailures. A counter is
-// maintained only if its limit is set.
-//
-// Invariant: an ended schedule has no next tick, and no queued tick except a manual trigger.
-type scheduleProgress struct {
-	runs     uint32 // ticks that created their task
-	failures uint32 // dead letters since the last task that completed
-	ended    ScheduleEnd
-}
-
-func (t *scheduleProgress) append(b []byte) []byte {
-	b = appendUint(b, uint64(t.runs))
-	b = appendUint(b, uint64(t.failures))
-	return append(b, byte(t.ended))
-}
-
-func (t *scheduleProgress) read(r *reader) {
-	if len(r.b) > 0 {
-		t.runs = uint32(r.uintMax(1<<32 - 1))
-		t.failures = uint32(r.uintMax(1<<32 - 1))
-		t.ended = ScheduleEnd(r.byteMax(byte(scheduleEnds - 1)))
-	}
-}
-
-// countRun counts a tick that created its task toward MaxRuns.
-func (m *Machine) countRun(s *schedule, o occurrence) {
-	if s.policy.MaxRuns == 0 || o.origin != FromTick || s.progress.ended != NotEnded {
-		return
-	}
-	s.progress.runs++
-	if reachedLimit(s.progress.runs, s.policy.MaxRuns) {
-		m.endSchedule(s, EndedByRuns)
-	}
-}
-
-// countEnd updates the count of consecutive failures when a run of the schedule ends in state to.
-func (m *Machine) countEnd(s *schedule, to State) {
-	if s.policy.MaxFailures == 0 || s.progress.ended != NotEnded {
-		return
-	}
-	switch to {
-	case Completed:
-		s.progress.failures = 0
-	case DeadLetter:
-		s.progress.failures++
-		if reachedLimit(s.progress.failures, s.policy.MaxFailures) {
-			m.endSchedule(s, EndedByFailures)
-		}
-	}
-}
-
-func (m *Machine) endSchedule(s *schedule, why ScheduleEnd) {
-	s.progress.ended = why
-	s.pauseGaps = nil
-	m.schedules.setNextTick(s, 0, 0)
-	if q := s.queued; q.nominal != 0 && q.origin == FromTick {
-		s.queued = occurrence{}
-		m.skip(s, q, Item{Code: ScheduleEnded})
-	}
-	m.touchSchedule(s)
+	return task
 }
 
 // resolveDueTick is called before a schedule's next tick is replaced. If the old tick's nominal
 // time has passed, only jitter or a late leader has delayed that tick. The old tick then fires now,
 // or the ledger records why it did not. next is the first tick of the new definition. If next is no
 // later than the old tick, next takes the old tick's place and resolveDueTick does nothing.
-func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
-	if m.level < levelDueTickSurvivesUpdate || s.next == 0 || s.next > m.now || (next != 0 && next <= s.next) {
+func (m *Machine) resolveDueTick(schedule *schedule, next Time, offset ZoneOffset) {
+	hasPassed := schedule.next != 0 && schedule.next <= m.now
+	superseded := next != 0 && next <= schedule.next
+	if m.level < levelDueTickSurvivesUpdate || !hasPassed || superseded {
 		return
 	}
-	o := occurrence{nominal: s.next, due: min(s.due, m.now), origin: FromTick, offset: offset}
-	m.schedules.setNextTick(s, 0, 0)
-	switch late := m.now - o.due; {
-	case s.paused:
-		m.skip(s, o, Item{Code: SchedulePaused})
-	case s.earlyTicks.has(o.nominal):
-		m.skip(s, o, Item{Code: TickRanEarly})
-	case m.isClusterSuspended() || (late > s.policy.Grace && s.policy.Misfire == MisfireSkip):
-		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: 1, Last: o.nominal})
+
+	tick := occurrence{
+		nominal: schedule.next,
+		due:     min(schedule.due, m.now),
+		origin:  FromTick,
+		offset:  offset,
+	}
+	m.schedules.setNextTick(schedule, 0 /* next */, 0 /* due */)
+
+	misfired := m.now-tick.due > schedule.policy.Grace
+	switch {
+	case schedule.paused:
+		m.skip(schedule, tick, Item{Code: SchedulePaused})
+	case schedule.earlyTicks.has(tick.nominal):
+		m.skip(schedule, tick, Item{Code: TickRanEarly})
+	case m.isClusterSuspended() || (misfired && schedule.policy.Misfire == MisfireSkip):
+		m.recordMissedTicks(schedule, tick, 1 /* count */, tick.nominal)
 	default:
-		m.applyOverlapPolicy(s, o)
+		m.applyOverlapPolicy(schedule, tick)
 	}
-}
-
-// reachedLimit reports whether n has reached bound, where 0 is unlimited.
-func reachedLimit(n, bound uint32) bool { return bound != 0 && n >= bound }
-
-// These are the placeholders of a template. They are replaced byte for byte wherever they occur,
-// and nothing else in the template is interpreted.
-const (
-	// PlaceholderTime becomes the nominal time in RFC 3339, UTC: 2026-03-29T01:00:00Z.
-	PlaceholderTime = "{{nominal_time}}"
-	// PlaceholderUnix becomes the nominal time in seconds since 1970.
-	PlaceholderUnix = "{{nominal_unix}}"
-	// PlaceholderSchedule becomes the schedule's name.
-	PlaceholderSchedule = "{{schedule}}"
-	// PlaceholderDate becomes the date of the nominal time in the schedule's time zone: 2026-03-29.
-	// It requires SchedulePolicy.ExpandAll.
-	PlaceholderDate = "{{nominal_date}}"
-)
-
-// ZoneOffset is a time zone's offset from UTC at a nominal time, in seconds. Time zone data can
-// differ between members, so commands carry it. It is 0 below LevelScheduleCalendar.
-type ZoneOffset int32
-
-// maxZoneOffset bounds a ZoneOffset in both directions.
-const maxZoneOffset = 24 * 60 * 60
-
-// ExpandPayload replaces the placeholders in the payload of a schedule that does not set
-// SchedulePolicy.ExpandAll. The result may be the template itself.
-func ExpandPayload(template []byte, schedule string, nominal Time) []byte {
-	return expandBytes(template, placeholderValues(schedule, nominal))
-}
-
-// Expand replaces the placeholders in a schedule's template with the values of one tick.
-func (p *SchedulePolicy) Expand(t *NewTask, schedule string, nominal Time, offset ZoneOffset) {
-	if !bytes.Contains(t.Payload, []byte("{{")) && !strings.Contains(t.UniqueKey, "{{") {
-		return
-	}
-	values := placeholderValues(schedule, nominal)
-	if p.ExpandAll {
-		values = append(values, PlaceholderDate, time.Unix(nominal/second+int64(offset), 0).UTC().Format(time.DateOnly))
-		t.UniqueKey = strings.NewReplacer(values...).Replace(t.UniqueKey)
-	}
-	t.Payload = expandBytes(t.Payload, values)
-}
-
-// placeholderValues returns pairs of placeholder and value.
-func placeholderValues(schedule string, nominal Time) []string {
-	return []string{
-		PlaceholderTime, time.UnixMicro(nominal).UTC().Format(time.RFC3339),
-		PlaceholderUnix, strconv.FormatInt(nominal/second, 10),
-		PlaceholderSchedule, schedule,
-	}
-}
-
-func expandBytes(template []byte, values []string) []byte {
-	if !bytes.Contains(template, []byte("{{")) {
-		return template
-	}
-	return []byte(strings.NewReplacer(values...).Replace(string(template)))
 }

@@ -2,6 +2,15 @@ package task
 
 import "slices"
 
+// A tick of a schedule (schedule.go) can create a group of tasks instead of a single one: a
+// workflow or a batch. The schedule's template is then a TaskGroup, and the whole group is one run,
+// which ends when its last task does.
+//
+// A schedule tracks an unfinished run by a single ID in schedule.live: that of the task, workflow
+// or batch. The first half of this file has the template and creates a group from it. The second
+// half, from groupOf on, relates runs to their tasks, so that other code can treat the three kinds
+// of run alike.
+
 // GroupKind specifies whether a tick creates a single task, a workflow or a batch.
 type GroupKind uint8
 
@@ -32,6 +41,7 @@ const (
 	MaxBackfillTasks = 10_000
 )
 
+// append encodes a group. Only a batch has callbacks, and each is preceded by whether it is set.
 func (g *TaskGroup) append(b []byte) []byte {
 	b = append(b, byte(g.Kind))
 	b = appendBytes(b, g.Name)
@@ -39,12 +49,14 @@ func (g *TaskGroup) append(b []byte) []byte {
 	for i := range g.Tasks {
 		b = g.Tasks[i].append(b)
 	}
-	if g.Kind == BatchGroup {
-		for _, t := range g.Callbacks {
-			b = appendBool(b, t != nil)
-			if t != nil {
-				b = t.append(b)
-			}
+	if g.Kind != BatchGroup {
+		return b
+	}
+
+	for _, callback := range g.Callbacks {
+		b = appendBool(b, callback != nil)
+		if callback != nil {
+			b = callback.append(b)
 		}
 	}
 	return b
@@ -56,131 +68,193 @@ func (g *TaskGroup) read(r *reader) {
 		r.fail()
 	}
 	g.Name = r.string()
-	g.Tasks = make([]NewTask, r.uintMax(uint64(min(len(r.b)/minNewTask, MaxGraphTasks))))
+
+	maxTasks := min(len(r.b)/minNewTask, MaxGraphTasks)
+	count := r.uintMax(uint64(maxTasks))
+	g.Tasks = make([]NewTask, count)
 	for i := range g.Tasks {
 		g.Tasks[i].read(r)
 	}
-	if g.Kind == BatchGroup {
-		for i := range g.Callbacks {
-			if r.bool() {
-				g.Callbacks[i] = new(NewTask)
-				g.Callbacks[i].read(r)
-			}
+	if g.Kind != BatchGroup {
+		return
+	}
+
+	for i := range g.Callbacks {
+		if isSet := r.bool(); isSet {
+			g.Callbacks[i] = new(NewTask)
+			g.Callbacks[i].read(r)
 		}
 	}
 }
 
 // valid checks the conditions that the machine relies on.
 func (g *TaskGroup) valid() bool {
-	if len(g.Tasks) == 0 || len(g.Tasks) > MaxGraphTasks || g.Kind == NoGroup || g.Kind >= groupKinds {
+	if g.Kind == NoGroup || g.Kind >= groupKinds {
 		return false
 	}
+	if len(g.Tasks) == 0 || len(g.Tasks) > MaxGraphTasks {
+		return false
+	}
+
 	for i := range g.Tasks {
-		t := &g.Tasks[i]
-		outside := func(e Edge) bool { return e.Parent != 0 || e.Member == 0 || int(e.Member) > i }
-		if !t.isTemplate() || t.Batch != 0 || t.UniqueMode == UniqueDebounce || slices.ContainsFunc(t.Edges, outside) || (g.Kind == BatchGroup && len(t.Edges) > 0) {
+		if !g.validTask(i) {
 			return false
 		}
 	}
-	size := 0
-	for _, t := range g.Callbacks {
-		if t != nil {
-			size += len(t.append(nil))
-			if !t.isTemplate() || !t.validCallback() || len(t.Edges) > 0 {
-				return false
-			}
+	return g.validCallbacks()
+}
+
+// validTask is the part of valid that checks g.Tasks[i].
+func (g *TaskGroup) validTask(i int) bool {
+	task := &g.Tasks[i]
+	if !task.isTemplate() || task.Batch != 0 || task.UniqueMode == UniqueDebounce {
+		return false
+	}
+	if g.Kind == BatchGroup {
+		return len(task.Edges) == 0
+	}
+
+	// Every parent must be an earlier task of the group. Members are numbered from 1.
+	for _, edge := range task.Edges {
+		if edge.Parent != 0 || edge.Member == 0 || int(edge.Member) > i {
+			return false
 		}
 	}
-	return size <= MaxBatchCallbackBytes && (size == 0 || g.Kind == BatchGroup)
+	return true
+}
+
+// validCallbacks is the part of valid that checks the callbacks, which only a batch may have.
+func (g *TaskGroup) validCallbacks() bool {
+	size := 0
+	for _, callback := range g.Callbacks {
+		if callback == nil {
+			continue
+		}
+		size += len(callback.append(nil))
+		if !callback.isTemplate() || !callback.validCallback() || len(callback.Edges) > 0 {
+			return false
+		}
+	}
+
+	if g.Kind != BatchGroup {
+		return size == 0
+	}
+	return size <= MaxBatchCallbackBytes
 }
 
 // isTemplate reports whether t can be enqueued repeatedly: its payload is within the limit, and it
 // has no absolute run time, RetryOf, DependsOn or ParentsDone.
 func (t *NewTask) isTemplate() bool {
-	return len(t.Payload) <= maxPayload && t.RunAt == 0 && t.RetryOf == 0 && len(t.DependsOn) == 0 && len(t.ParentsDone) == 0
+	namesOtherTasks := t.RetryOf != 0 || len(t.DependsOn) > 0 || len(t.ParentsDone) > 0
+	return len(t.Payload) <= maxPayload && t.RunAt == 0 && !namesOtherTasks
 }
 
 // group decodes a template that is a TaskGroup. The result aliases the template.
 func (s *schedule) group() *TaskGroup {
 	r := reader{b: s.template}
-	g := &TaskGroup{}
-	g.read(&r)
+	group := &TaskGroup{}
+	group.read(&r)
 	if r.done() != nil {
 		panic("task: a schedule's template in memory doesn't decode")
 	}
-	return g
+	return group
 }
 
 // groupAt returns the group to create for a tick, with its placeholders expanded.
-func (s *schedule) groupAt(o occurrence) *TaskGroup {
-	g := s.group()
-	for i := range g.Tasks {
-		s.policy.Expand(&g.Tasks[i], s.name, o.nominal, o.offset)
+func (s *schedule) groupAt(tick occurrence) *TaskGroup {
+	group := s.group()
+	for i := range group.Tasks {
+		s.policy.Expand(&group.Tasks[i], s.name, tick.nominal, tick.offset)
 	}
-	for _, t := range g.Callbacks {
-		if t != nil {
-			s.policy.Expand(t, s.name, o.nominal, o.offset)
+	for _, callback := range group.Callbacks {
+		if callback != nil {
+			s.policy.Expand(callback, s.name, tick.nominal, tick.offset)
 		}
 	}
-	return g
+	return group
 }
 
 // makeGroup creates a tick's workflow or batch, either completely or not at all.
 //
 // Invariant: the IDs of the tasks are consecutive. They start at the workflow's ID, or immediately
 // after the batch's.
-func (m *Machine) makeGroup(s *schedule, o occurrence) Item {
-	g := s.groupAt(o)
-	if o.origin != FromBackfill && len(s.live) > 0 && m.countLive(s)+len(g.Tasks) > MaxScheduleGroupLive {
-		return Item{ID: s.oldest(), Code: ScheduleFull}
+func (m *Machine) makeGroup(schedule *schedule, tick occurrence) Item {
+	group := schedule.groupAt(tick)
+
+	// Check all tasks before the first is created.
+	joinsOtherRuns := tick.origin != FromBackfill && len(schedule.live) > 0
+	if joinsOtherRuns && m.countLive(schedule)+len(group.Tasks) > MaxScheduleGroupLive {
+		return Item{ID: schedule.oldest(), Code: ScheduleFull}
 	}
-	if g.Kind == WorkflowGroup && m.workflowsFull() {
+	if group.Kind == WorkflowGroup && m.workflowsFull() {
 		return Item{Code: TooManyWorkflows}
 	}
 	check := newGraphCheck()
-	if res := m.checkGraph(&check, g.Tasks); res.Code != OK {
-		return refusalOf(res)
+	if checked := m.checkGraph(&check, group.Tasks); checked.Code != OK {
+		return refusalOf(checked)
 	}
-	tick := m.tickRefOf(s, o)
-	if g.Kind == WorkflowGroup {
-		return Item{ID: m.acceptGraph(g.Name, g.Tasks, tick).Items[0].ID, Other: uint64(WorkflowGroup)}
+
+	ref := m.tickRefOf(schedule, tick)
+	if group.Kind == WorkflowGroup {
+		accepted := m.acceptGraph(group.Name, group.Tasks, ref)
+		return Item{ID: accepted.Items[0].ID, Other: uint64(WorkflowGroup)}
 	}
-	create := CreateBatch{Name: g.Name, Callbacks: g.Callbacks, Owner: &BatchOwner{Queues: distinctQueues(g.Tasks)}}
-	res := create.apply(m)
-	if res.Code != OK {
-		return Item{Code: res.Code}
+	return m.makeBatchRun(group, ref)
+}
+
+// makeBatchRun creates, fills and closes the batch of a tick. checkGraph must have accepted its
+// tasks.
+func (m *Machine) makeBatchRun(group *TaskGroup, tick tickRef) Item {
+	create := CreateBatch{
+		Name:      group.Name,
+		Callbacks: group.Callbacks,
+		Owner:     &BatchOwner{Queues: distinctQueues(group.Tasks)},
 	}
-	id := res.Items[0].ID
-	for i := range g.Tasks {
-		t := g.Tasks[i]
-		t.Batch = id
-		if m.acceptFor(&t, source{tick: tick}).Code != OK {
+	created := create.apply(m)
+	if created.Code != OK {
+		return Item{Code: created.Code}
+	}
+	batchID := created.Items[0].ID
+
+	for i := range group.Tasks {
+		task := group.Tasks[i]
+		task.Batch = batchID
+		accepted := m.acceptFor(&task, source{tick: tick})
+		if accepted.Code != OK {
 			panic("task: a batch that was checked is refused")
 		}
 	}
-	m.markBatchClosed(m.batches.byID[id])
-	return Item{ID: id, Other: uint64(BatchGroup)}
+
+	m.markBatchClosed(m.batches.byID[batchID])
+	return Item{ID: batchID, Other: uint64(BatchGroup)}
 }
 
 // refusalOf converts a refusal by checkGraph to an item.
-func refusalOf(r Result) Item {
-	if len(r.Items) == 0 {
-		return Item{Code: r.Code}
+func refusalOf(result Result) Item {
+	if len(result.Items) == 0 {
+		return Item{Code: result.Code}
 	}
-	return Item{ID: r.Items[0].ID, Code: r.Code}
+	return Item{ID: result.Items[0].ID, Code: result.Code}
 }
 
 // wouldAcceptGroup reports whether a tick's workflow or batch would be accepted if the schedule's
 // tasks had ended.
-func (m *Machine) wouldAcceptGroup(s *schedule, o occurrence) bool {
+func (m *Machine) wouldAcceptGroup(schedule *schedule, tick occurrence) bool {
 	check := newGraphCheck()
-	check.endingSchedule = s
-	for _, i := range m.liveTasks(s) {
-		r := m.tasks.at(i)
-		l := check.addedUsage[m.queueOf(r).name]
-		check.addedUsage[m.queueOf(r).name] = quotaUsage{l.tasks - 1, l.bytes - uint64(r.payloadLen)}
+	check.endingSchedule = schedule
+
+	// Start the check with a negative usage, as if the schedule's tasks had left their queues.
+	for _, slot := range m.liveTasks(schedule) {
+		rec := m.tasks.at(slot)
+		queue := m.queueOf(rec).name
+		usage := check.addedUsage[queue]
+		usage.tasks--
+		usage.bytes -= uint64(rec.payloadLen)
+		check.addedUsage[queue] = usage
 	}
-	return m.checkGraph(&check, s.groupAt(o).Tasks).Code == OK
+
+	group := schedule.groupAt(tick)
+	return m.checkGraph(&check, group.Tasks).Code == OK
 }
 
 // groupOf returns whether id identifies a workflow, a batch or neither.
@@ -206,76 +280,85 @@ func (m *Machine) membersOf(id ID) int {
 }
 
 // countLive returns the total number of tasks in the schedule's unfinished runs.
-func (m *Machine) countLive(s *schedule) (n int) {
-	for _, id := range s.live {
-		n += m.membersOf(id)
+func (m *Machine) countLive(schedule *schedule) (count int) {
+	for _, id := range schedule.live {
+		count += m.membersOf(id)
 	}
-	return n
+	return count
 }
 
 // liveTasks returns the schedule's unfinished tasks. The tasks of a workflow or batch are in
 // descending order, so that cancelling them in this order never starts or dead-letters a task
 // because its parent was cancelled first.
-func (m *Machine) liveTasks(s *schedule) (tasks []slot) {
-	for _, id := range s.live {
-		if m.groupOf(id) == NoGroup {
-			tasks = append(tasks, m.index.get(id))
+func (m *Machine) liveTasks(schedule *schedule) (tasks []slot) {
+	for _, runID := range schedule.live {
+		if m.groupOf(runID) == NoGroup {
+			tasks = append(tasks, m.index.get(runID))
 			continue
 		}
-		for member := id + ID(m.membersOf(id)); member >= id; member-- {
-			i := m.index.get(member)
-			if i == 0 || m.tasks.at(i).state == DeadLetter {
+
+		// The IDs of a group's tasks are consecutive; see makeGroup. This range covers both a
+		// workflow and a batch, so it can also contain other tasks.
+		lastID := runID + ID(m.membersOf(runID))
+		for id := lastID; id >= runID; id-- {
+			slot := m.index.get(id)
+			if slot == 0 || m.tasks.at(slot).state == DeadLetter {
 				continue
 			}
-			if at, follows := m.runOf(s, m.tasks.at(i)); follows && s.live[at] == id {
-				tasks = append(tasks, i)
+			i, tracked := m.runOf(schedule, m.tasks.at(slot))
+			if tracked && schedule.live[i] == runID {
+				tasks = append(tasks, slot)
 			}
 		}
 	}
 	return tasks
 }
 
-// runOf returns the index in s.live of a task or of its workflow or batch, and whether the schedule
-// tracks it.
-func (m *Machine) runOf(s *schedule, r *record) (at int, follows bool) {
-	id, _ := m.membership(r)
-	if id == 0 {
-		at, follows = slices.BinarySearch(s.live, r.id)
-		if follows {
-			return at, m.groupOf(r.id) == NoGroup
-		}
-		id = m.batchOf(r)
+// runOf returns the index in schedule.live of a task or of its workflow or batch, and whether the
+// schedule tracks it.
+func (m *Machine) runOf(schedule *schedule, rec *record) (index int, tracked bool) {
+	if workflowID, _ := m.membership(rec); workflowID != 0 {
+		return slices.BinarySearch(schedule.live, workflowID)
 	}
-	return slices.BinarySearch(s.live, id)
+	if i, found := slices.BinarySearch(schedule.live, rec.id); found {
+		// A workflow has the ID of its first task, so the run may be a group instead of this task.
+		return i, m.groupOf(rec.id) == NoGroup
+	}
+	return slices.BinarySearch(schedule.live, m.batchOf(rec))
 }
 
 // isLive reports whether id is an unfinished task that the schedule tracks.
-func (m *Machine) isLive(s *schedule, id ID) bool {
-	i := m.index.get(id)
-	if i == 0 || m.tasks.at(i).state == DeadLetter {
+func (m *Machine) isLive(schedule *schedule, id ID) bool {
+	slot := m.index.get(id)
+	if slot == 0 {
 		return false
 	}
-	_, follows := m.runOf(s, m.tasks.at(i))
-	return follows
+	rec := m.tasks.at(slot)
+	if rec.state == DeadLetter {
+		return false
+	}
+	_, tracked := m.runOf(schedule, rec)
+	return tracked
 }
 
 // endOf reports whether the run id has ended, and in which state, after one of its tasks entered
 // state to.
-func (m *Machine) endOf(id ID, to State) (as State, ended bool) {
-	counts := Counts{}
-	cancelled := false
+func (m *Machine) endOf(id ID, to State) (state State, ended bool) {
+	var counts Counts
+	var cancelled bool
 	switch m.groupOf(id) {
 	case NoGroup:
 		return to, true
 	case WorkflowGroup:
-		w := m.workflows.byID[id]
-		counts = w.counts
-		cancelled = w.cancelled
+		workflow := m.workflows.byID[id]
+		counts = workflow.counts
+		cancelled = workflow.cancelled
 	case BatchGroup:
-		b := m.batches.byID[id]
-		counts = b.counts
-		cancelled = b.cancelled
+		batch := m.batches.byID[id]
+		counts = batch.counts
+		cancelled = batch.cancelled
 	}
+
 	switch {
 	case counts.Unfinished() > 0:
 		return None, false
@@ -294,23 +377,35 @@ func (m *Machine) isRun(id ID) bool {
 		_, ended := m.endOf(id, None)
 		return !ended
 	}
-	i := m.index.get(id)
-	return i != 0 && m.tasks.at(i).flags&flagFromSchedule != 0 && m.tasks.at(i).state != DeadLetter
+
+	slot := m.index.get(id)
+	if slot == 0 {
+		return false
+	}
+	rec := m.tasks.at(slot)
+	return rec.flags&flagFromSchedule != 0 && rec.state != DeadLetter
 }
 
 // supersede cancels a task in favor of a later tick of its schedule, and marks its workflow or
 // batch as cancelled.
-func (m *Machine) supersede(i slot, r *record) {
-	s := m.schedules.byName[m.coldOf(r).tick.schedule]
-	if at, follows := m.runOf(s, r); follows {
-		switch id := s.live[at]; m.groupOf(id) {
-		case WorkflowGroup:
-			m.workflows.byID[id].cancelled = true
-			m.touchWorkflow(m.workflows.byID[id])
-		case BatchGroup:
-			m.batches.byID[id].cancelled = true
-			m.touchBatch(m.batches.byID[id])
-		}
+func (m *Machine) supersede(slot slot, rec *record) {
+	schedule := m.schedules.byName[m.coldOf(rec).tick.schedule]
+	if i, tracked := m.runOf(schedule, rec); tracked {
+		m.markRunCancelled(schedule.live[i])
 	}
-	m.toFinished(i, r, Cancelled, ReasonSuperseded, nil)
+	m.toFinished(slot, rec, Cancelled, ReasonSuperseded, nil)
+}
+
+// markRunCancelled marks a workflow or batch as cancelled. It does nothing for a single task.
+func (m *Machine) markRunCancelled(id ID) {
+	switch m.groupOf(id) {
+	case WorkflowGroup:
+		workflow := m.workflows.byID[id]
+		workflow.cancelled = true
+		m.touchWorkflow(workflow)
+	case BatchGroup:
+		batch := m.batches.byID[id]
+		batch.cancelled = true
+		m.touchBatch(batch)
+	}
 }

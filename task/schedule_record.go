@@ -7,20 +7,43 @@ import (
 	"strings"
 )
 
+// This file encodes schedules (schedule.go) for the state file. A schedule has three kinds of
+// record, so that a tick does not rewrite the template or the whole ledger.
+//
+// The definition (KindSchedule) has what PutSchedule sets. schedule_encode.go explains the terms:
+//
+//	version | name | revision | terms | created | updated | template
+//
+// The state (KindScheduleState) has what ticks and pauses change. Parts in brackets are optional:
+//
+//	version | [tail] | flags | [pause gaps] | [notes] | next | due | queued tick |
+//	next ledger sequence | live runs | [progress | [early ticks | [recent runs]]]
+//
+// Each block of the ledger (KindScheduleLedger) has a record under ledgerKey:
+//
+//	version | number of entries | entries
+//
+// The other two kinds are loaded after the definitions, and finishLoadingSchedules then checks that
+// they agree. Released encodings never change; tail.go says where new fields go.
+
 // appendDefinition encodes the fields that PutSchedule sets.
 func (s *schedule) appendDefinition(b []byte) []byte {
+	isGroup := s.groupSize > 0
 	b = append(b, recordVersion)
 	b = appendBytes(b, s.name)
 	b = appendUint(b, s.revision)
-	b = appendTerms(b, &s.spec, &s.policy, s.groupSize > 0)
+	b = appendTerms(b, &s.spec, &s.policy, isGroup)
 	b = appendInt(b, s.created)
 	b = appendInt(b, s.updated)
 	return append(b, s.template...)
 }
 
-// hasGaps and hasNotes are added to the byte that holds schedule.paused if schedule.pauseGaps and
-// schedule.notes follow.
-const hasGaps, hasNotes = 2, 4
+// The flags in a schedule's state.
+const (
+	scheduleIsPaused = 1 << iota // the value of schedule.paused
+	scheduleHasGaps              // schedule.pauseGaps follows
+	scheduleHasNotes             // schedule.notes follows
+)
 
 // taggedScheduleState is the version of a schedule's state that has a tail. The tail comes first,
 // with its length, because the released encoding ends with untagged optional parts.
@@ -29,6 +52,7 @@ const taggedScheduleState = 2
 // Tags of the optional fields of a schedule's state.
 const tagAcknowledged = 1
 
+// appendTags implements tailed.
 func (s *schedule) appendTags(b []byte) []byte {
 	if len(s.acknowledgedRuns) > 0 {
 		b = append(b, tagAcknowledged)
@@ -37,252 +61,348 @@ func (s *schedule) appendTags(b []byte) []byte {
 	return b
 }
 
+// readTag implements tailed.
 func (s *schedule) readTag(tag byte, r *reader) {
-	if tag == tagAcknowledged {
-		s.acknowledgedRuns = r.ids()
+	if tag != tagAcknowledged {
+		r.fail()
+		return
 	}
-	if tag != tagAcknowledged || len(s.acknowledgedRuns) == 0 {
+	s.acknowledgedRuns = r.ids()
+	if len(s.acknowledgedRuns) == 0 { // appendTags would have omitted the tag
 		r.fail()
 	}
 }
 
-// appendState encodes the schedule's progress. The ledger has separate records.
+// appendState encodes the schedule's state, which loadScheduleState reads.
 func (s *schedule) appendState(b []byte) []byte {
-	noted := s.notes != ScheduleNotes{}
-	if tags := s.appendTags(nil); len(tags) > 0 {
+	if tail := s.appendTags(nil); len(tail) > 0 {
 		b = append(b, taggedScheduleState)
-		b = appendBytes(b, tags)
+		b = appendBytes(b, tail)
 	} else {
 		b = append(b, recordVersion)
 	}
-	flags := byte(b2i(s.paused))
-	if len(s.pauseGaps) > 0 {
-		flags |= hasGaps
-	}
-	if noted {
-		flags |= hasNotes
-	}
-	b = append(b, flags)
-	if len(s.pauseGaps) > 0 {
-		b = s.pauseGaps.append(b)
-	}
-	if noted {
-		b = s.notes.append(b)
-	}
+
+	b = s.appendPauseState(b)
 	b = appendInt(b, s.next)
 	b = appendInt(b, s.due)
-	b = appendInt(b, s.queued.nominal)
-	b = appendInt(b, s.queued.due)
-	b = appendWithOffset(b, uint64(s.queued.origin), s.queued.offset)
+	b = s.queued.append(b)
 	b = appendUint(b, s.ledger.next)
 	b = appendIDs(b, s.live)
-	switch { // the last parts are optional, so that the record of an earlier level keeps its bytes
-	case len(s.runs.ended) > 0:
+
+	// The last parts are optional, so that the record of an earlier level keeps its bytes. A part is
+	// written if it, or a part after it, is set.
+	withRuns := len(s.runs.ended) > 0
+	withEarlyTicks := withRuns || len(s.earlyTicks) > 0
+	withProgress := withEarlyTicks || s.progress != scheduleProgress{}
+	if withProgress {
 		b = s.progress.append(b)
+	}
+	if withEarlyTicks {
 		b = s.earlyTicks.append(b)
-		return s.runs.append(b)
-	case len(s.earlyTicks) > 0:
-		b = s.progress.append(b)
-		return s.earlyTicks.append(b)
-	case s.progress != scheduleProgress{}:
-		return s.progress.append(b)
+	}
+	if withRuns {
+		b = s.runs.append(b)
 	}
 	return b
 }
 
+// appendPauseState encodes the flags of a schedule's state, and the parts that they announce.
+func (s *schedule) appendPauseState(b []byte) []byte {
+	var flags byte
+	if s.paused {
+		flags |= scheduleIsPaused
+	}
+	if len(s.pauseGaps) > 0 {
+		flags |= scheduleHasGaps
+	}
+	if s.notes != (ScheduleNotes{}) {
+		flags |= scheduleHasNotes
+	}
+
+	b = append(b, flags)
+	if flags&scheduleHasGaps != 0 {
+		b = s.pauseGaps.append(b)
+	}
+	if flags&scheduleHasNotes != 0 {
+		b = s.notes.append(b)
+	}
+	return b
+}
+
+// readPauseState decodes the output of appendPauseState.
+func (s *schedule) readPauseState(r *reader) {
+	flags := r.byteMax(scheduleIsPaused | scheduleHasGaps | scheduleHasNotes)
+	s.paused = flags&scheduleIsPaused != 0
+	if flags&scheduleHasGaps != 0 {
+		s.pauseGaps.read(r)
+	}
+	if flags&scheduleHasNotes != 0 {
+		s.notes.read(r)
+	}
+}
+
+// append encodes a queued tick.
+func (o *occurrence) append(b []byte) []byte {
+	b = appendInt(b, o.nominal)
+	b = appendInt(b, o.due)
+	return appendWithOffset(b, uint64(o.origin), o.offset)
+}
+
+func (o *occurrence) read(r *reader) {
+	o.nominal = r.int()
+	o.due = r.int()
+	origin, offset := r.withOffset(uint64(originCount - 1))
+	o.origin = TickOrigin(origin)
+	o.offset = offset
+}
+
+// append encodes the record of a block, which loadLedger reads.
 func (k *ledgerBlock) append(b []byte) []byte {
 	b = append(b, recordVersion)
 	b = appendUint(b, uint64(k.count))
 	return append(b, k.b...)
 }
 
-// ledgerKey is the key of a block's record.
+// ledgerKey is the key of a block's record: the schedule's ID, and the sequence of the block's
+// first entry. They are big-endian, so that a schedule's blocks sort in the order of the ledger.
 func ledgerKey(id ID, first uint64) (key uniqueKey) {
 	binary.BigEndian.PutUint64(key[:8], uint64(id))
 	binary.BigEndian.PutUint64(key[8:], first)
 	return key
 }
 
+// splitLedgerKey is the inverse of ledgerKey.
+func splitLedgerKey(key uniqueKey) (id ID, first uint64) {
+	id = ID(binary.BigEndian.Uint64(key[:8]))
+	first = binary.BigEndian.Uint64(key[8:])
+	return id, first
+}
+
+// ledger marks a block of a schedule's ledger for saving.
 func (d *dirtySet) ledger(id ID, first uint64) {
 	d.markKey(KindScheduleLedger, ledgerKey(id, first))
 }
 
-// appendSchedule encodes a schedule's definition or state, depending on k. It returns nil if the
+// appendSchedule encodes a schedule's definition or state, depending on kind. It returns nil if the
 // schedule was deleted.
-func (m *Machine) appendSchedule(b []byte, k Kind, id ID) []byte {
-	s, ok := m.schedules.byID[id]
-	switch {
-	case !ok:
-		return nil
-	case k == KindSchedule:
-		return s.appendDefinition(b)
-	}
-	s.dirty = false
-	return s.appendState(b)
-}
-
-func (m *Machine) appendLedger(b []byte, key uniqueKey) []byte {
-	s, ok := m.schedules.byID[ID(binary.BigEndian.Uint64(key[:8]))]
+func (m *Machine) appendSchedule(b []byte, kind Kind, id ID) []byte {
+	schedule, ok := m.schedules.byID[id]
 	if !ok {
 		return nil
 	}
-	k := s.ledger.block(binary.BigEndian.Uint64(key[8:]))
-	if k == nil {
+	if kind == KindSchedule {
+		return schedule.appendDefinition(b)
+	}
+	schedule.dirty = false // so that touchSchedule marks the next change
+	return schedule.appendState(b)
+}
+
+// appendLedger encodes the ledger block with the given key. It returns nil if there is none.
+func (m *Machine) appendLedger(b []byte, key uniqueKey) []byte {
+	id, firstSequence := splitLedgerKey(key)
+	schedule, ok := m.schedules.byID[id]
+	if !ok {
 		return nil
 	}
-	return k.append(b)
+	block := schedule.ledger.block(firstSequence)
+	if block == nil {
+		return nil
+	}
+	return block.append(b)
 }
 
 // hashNow sums the hashes of the definition, the state and the ledger blocks. The definition's hash
 // is cached.
 func (s *schedule) hashNow(m *Machine) uint64 {
+	seed := uint64(s.id)
 	if s.definitionHash == 0 {
 		m.scratch = s.appendDefinition(m.scratch[:0])
-		s.definitionHash = hashOf(uint64(s.id), m.scratch)
+		s.definitionHash = hashOf(seed, m.scratch)
 	}
-	h := s.definitionHash
+	sum := s.definitionHash
+
 	m.scratch = s.appendState(m.scratch[:0])
-	h += hashOf(uint64(s.id), m.scratch)
+	sum += hashOf(seed, m.scratch)
+
 	for i := range s.ledger.blocks {
-		k := &s.ledger.blocks[i]
-		m.scratch = k.append(m.scratch[:0])
-		h += hashOf(mix(uint64(s.id))+k.first, m.scratch)
+		block := &s.ledger.blocks[i]
+		m.scratch = block.append(m.scratch[:0])
+		sum += hashOf(mix(seed)+block.first, m.scratch)
 	}
-	return h
+	return sum
 }
 
+// loadSchedule reads a schedule's definition from the state file, and adds the schedule.
 func (m *Machine) loadSchedule(id ID, value []byte) error {
 	r := reader{b: value}
-	if r.byte() != recordVersion {
+	if version := r.byte(); version != recordVersion {
 		return errCorrupt
 	}
-	s := &schedule{id: id}
-	s.name = strings.Clone(r.string())
-	s.revision = r.uint()
-	group := readTerms(&r, &s.spec, &s.policy)
-	s.spec.Expression = strings.Clone(s.spec.Expression)
-	s.spec.TimeZone = strings.Clone(s.spec.TimeZone)
-	s.created = r.int()
-	s.updated = r.int()
-	s.template = slices.Clone(r.b)
-	if group {
-		var g TaskGroup
-		g.read(&r)
-		s.groupSize = len(g.Tasks)
-		if !g.valid() {
+
+	// The schedule outlives value, so it needs copies of its strings and template.
+	loaded := &schedule{id: id}
+	loaded.name = strings.Clone(r.string())
+	loaded.revision = r.uint()
+	isGroup := readTerms(&r, &loaded.spec, &loaded.policy)
+	loaded.spec.Expression = strings.Clone(loaded.spec.Expression)
+	loaded.spec.TimeZone = strings.Clone(loaded.spec.TimeZone)
+	loaded.created = r.int()
+	loaded.updated = r.int()
+	loaded.template = slices.Clone(r.b)
+
+	// The template is kept in its encoding. Check it now, because a tick panics if it is malformed.
+	if isGroup {
+		var group TaskGroup
+		group.read(&r)
+		loaded.groupSize = len(group.Tasks)
+		if !group.valid() {
 			return errCorrupt
 		}
 	} else {
-		var t NewTask
-		t.read(&r)
+		var task NewTask
+		task.read(&r)
 	}
 	if err := r.done(); err != nil {
 		return err
 	}
-	if _, taken := m.schedules.byName[s.name]; taken || id >= m.nextID || s.name == "" {
+
+	_, nameTaken := m.schedules.byName[loaded.name]
+	if nameTaken || loaded.name == "" || id >= m.nextID {
 		return errCorrupt
 	}
-	m.schedules.byName[s.name] = s
-	m.schedules.byID[id] = s
-	m.schedules.bytes += s.size()
+	m.schedules.byName[loaded.name] = loaded
+	m.schedules.byID[id] = loaded
+	m.schedules.bytes += loaded.size()
 	return nil
 }
 
+// loadScheduleState reads a schedule's state from the state file. Its definition must be loaded
+// already.
 func (m *Machine) loadScheduleState(id ID, value []byte) error {
-	s, ok := m.schedules.byID[id]
-	r := reader{b: value}
-	version := r.byte()
-	if !ok || (version != recordVersion && version != taggedScheduleState) {
+	schedule, ok := m.schedules.byID[id]
+	if !ok {
 		return errCorrupt
 	}
-	if version == taggedScheduleState {
-		tail := reader{b: r.bytes()}
-		tail.tail(s)
-		if tail.done() != nil || len(s.acknowledgedRuns) == 0 {
-			return errCorrupt
-		}
+	r := reader{b: value}
+	if err := schedule.readVersionAndTail(&r); err != nil {
+		return err
 	}
-	flags := r.byteMax(1 + hasGaps + hasNotes)
-	s.paused = flags%hasGaps == 1
-	if flags&hasGaps != 0 {
-		s.pauseGaps.read(&r)
-	}
-	if flags&hasNotes != 0 {
-		s.notes.read(&r)
-	}
+
+	schedule.readPauseState(&r)
 	next := r.int()
 	due := r.int()
-	s.queued.nominal = r.int()
-	s.queued.due = r.int()
-	origin, offset := r.withOffset(uint64(originCount - 1))
-	s.queued.origin = TickOrigin(origin)
-	s.queued.offset = offset
-	s.ledger.next = r.uint()
-	s.live = r.ids()
-	s.progress.read(&r)
-	s.earlyTicks.read(&r)
+	schedule.queued.read(&r)
+	schedule.ledger.next = r.uint()
+	schedule.live = r.ids()
+	schedule.progress.read(&r)
+	schedule.earlyTicks.read(&r)
 	var runs runLog
 	if len(r.b) > 0 {
 		runs.read(&r)
 	}
-	if r.done() != nil || s.ledger.next == 0 || !slices.IsSorted(s.live) {
+
+	stopped := schedule.paused || schedule.progress.ended != NotEnded
+	switch {
+	case r.done() != nil:
+		return errCorrupt
+	case schedule.ledger.next == 0 || !slices.IsSorted(schedule.live):
+		return errCorrupt
+	case stopped && next != 0:
+		return errCorrupt
+	case !isNominalTime(next) || due < next:
 		return errCorrupt
 	}
-	stopped := s.paused || s.progress.ended != NotEnded
-	if (stopped && next != 0) || !isNominalTime(next) || due < next {
-		return errCorrupt
-	}
-	s.runs = runs
+
+	schedule.runs = runs
 	m.schedules.runCount += len(runs.ended)
-	m.schedules.setNextTick(s, next, due)
+	m.schedules.setNextTick(schedule, next, due)
 	return nil
 }
 
+// readVersionAndTail decodes the start of a schedule's state.
+func (s *schedule) readVersionAndTail(r *reader) error {
+	version := r.byte()
+	if version == recordVersion {
+		return nil
+	}
+	if version != taggedScheduleState {
+		return errCorrupt
+	}
+
+	// appendState uses this version only if the tail is not empty.
+	tailReader := reader{b: r.bytes()}
+	tailReader.tail(s)
+	if tailReader.done() != nil || len(s.acknowledgedRuns) == 0 {
+		return errCorrupt
+	}
+	return nil
+}
+
+// loadLedger reads a ledger block from the state file. Its schedule and the ledger's earlier blocks
+// must be loaded already.
 func (m *Machine) loadLedger(key, value []byte) error {
 	if len(key) != len(uniqueKey{}) {
 		return errCorrupt
 	}
-	s, ok := m.schedules.byID[ID(binary.BigEndian.Uint64(key))]
+	id, firstSequence := splitLedgerKey(uniqueKey(key))
+	schedule, ok := m.schedules.byID[id]
+	if !ok {
+		return errCorrupt
+	}
+
 	r := reader{b: value}
-	if !ok || r.byte() != recordVersion {
+	if version := r.byte(); version != recordVersion {
 		return errCorrupt
 	}
-	k := ledgerBlock{first: binary.BigEndian.Uint64(key[8:])}
-	k.count = int(r.uintMax(ledgerBlockEntries))
-	k.b = slices.Clone(r.b)
-	if _, err := k.entries(); r.bad || err != nil || k.count == 0 {
+	block := ledgerBlock{first: firstSequence}
+	block.count = int(r.uintMax(ledgerBlockEntries))
+	block.b = slices.Clone(r.b)
+	if _, err := block.entries(); r.bad || err != nil || block.count == 0 {
 		return errCorrupt
 	}
-	if n := len(s.ledger.blocks); n > 0 && s.ledger.blocks[n-1].first+ledgerBlockEntries != k.first {
+
+	// Blocks are consecutive, and each covers the same number of sequences.
+	earlier := schedule.ledger.blocks
+	if len(earlier) > 0 && earlier[len(earlier)-1].first+ledgerBlockEntries != block.first {
 		return errCorrupt
 	}
-	s.ledger.blocks = append(s.ledger.blocks, k)
+	schedule.ledger.blocks = append(earlier, block)
 	m.schedules.ledgerBlocks++
 	return nil
 }
 
 // finishLoadingSchedules validates the loaded schedules and rebuilds their indexes.
 func (m *Machine) finishLoadingSchedules() error {
-	x := &m.schedules
-	for _, name := range sortedKeys(x.byName) {
-		s := x.byName[name]
-		end := s.ledger.next
-		if n := len(s.ledger.blocks); n > 0 {
-			end = s.ledger.blocks[n-1].first + uint64(s.ledger.blocks[n-1].count)
-		}
-		if s.ledger.next == 0 || end != s.ledger.next {
+	table := &m.schedules
+	for _, name := range sortedKeys(table.byName) {
+		schedule := table.byName[name]
+		if !schedule.ledger.agreesWithState() {
 			return fmt.Errorf("schedule %q: its records are inconsistent: %w", name, errCorrupt)
 		}
-		for _, id := range s.live {
+		for _, id := range schedule.live {
 			if !m.mayTrack(id) {
 				return fmt.Errorf("schedule %q: its task %v isn't live: %w", name, id, errCorrupt)
 			}
 		}
-		x.sorted = append(x.sorted, s)
-		x.hashes.changed(s)
-		if m.canFireQueuedTick(s) {
-			x.wake(s.id)
+
+		table.sorted = append(table.sorted, schedule)
+		table.hashes.changed(schedule)
+		if m.canFireQueuedTick(schedule) {
+			table.wake(schedule.id)
 		}
 	}
 	return nil
+}
+
+// agreesWithState reports whether the loaded blocks end at the next sequence, which is stored in
+// the schedule's state.
+func (l *ledger) agreesWithState() bool {
+	if l.next == 0 { // the record of the state is missing
+		return false
+	}
+	if len(l.blocks) == 0 {
+		return true
+	}
+	last := &l.blocks[len(l.blocks)-1]
+	return last.first+uint64(last.count) == l.next
 }

@@ -5,6 +5,9 @@ import (
 	"strings"
 )
 
+// This file is the read API of schedules (schedule.go). The API server lists schedules and their
+// ledgers with it, and the leader finds the ticks that are due, in order to propose them.
+
 // Schedule is a copy of a schedule, for readers.
 type Schedule struct {
 	ID       ID
@@ -14,18 +17,22 @@ type Schedule struct {
 	Policy   SchedulePolicy
 	Template NewTask
 	Group    *TaskGroup // replaces Template if it is not nil
-	Paused   bool
-	Next     Time // nominal time of the next tick, or 0
-	Due      Time // when the next tick fires
-	Queued   Time // nominal time of the tick that waits for earlier tasks, or 0
-	Live     []ID // unfinished tasks, workflows and batches, oldest first, excluding backfills
+
+	Paused bool
+	Next   Time // nominal time of the next tick, or 0
+	Due    Time // when the next tick fires
+	Queued Time // nominal time of the tick that waits for earlier tasks, or 0
+	Live   []ID // unfinished tasks, workflows and batches, oldest first, excluding backfills
 	// LiveGroups has the kind of each ID in Live. It is nil if all are single tasks.
 	LiveGroups []GroupKind
-	Runs       uint32 // ticks that created their task; counted only if MaxRuns is set
-	Failures   uint32 // consecutive dead letters; counted only if MaxFailures is set
-	Ended      ScheduleEnd
-	CreatedAt  Time
-	UpdatedAt  Time // time of the last PutSchedule
+
+	Runs     uint32 // ticks that created their task; counted only if MaxRuns is set
+	Failures uint32 // consecutive dead letters; counted only if MaxFailures is set
+	Ended    ScheduleEnd
+
+	CreatedAt Time
+	UpdatedAt Time // time of the last PutSchedule
+
 	// LedgerFirst and LedgerNext are the sequences of the oldest retained ledger entry and of the
 	// next entry.
 	LedgerFirst, LedgerNext uint64
@@ -42,21 +49,25 @@ func (s *Schedule) FailureQueues() []string {
 	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
 }
 
-func (s *Schedule) queuesBy(queue func(*NewTask) string) []string {
+// queuesBy returns the distinct results of queueOf for the schedule's tasks and callbacks.
+func (s *Schedule) queuesBy(queueOf func(*NewTask) string) []string {
 	if s.Group == nil {
-		return []string{queue(&s.Template)}
+		return []string{queueOf(&s.Template)}
 	}
+
 	var names []string
-	add := func(t *NewTask) {
-		if t != nil && !slices.Contains(names, queue(t)) {
-			names = append(names, queue(t))
+	add := func(name string) {
+		if !slices.Contains(names, name) {
+			names = append(names, name)
 		}
 	}
 	for i := range s.Group.Tasks {
-		add(&s.Group.Tasks[i])
+		add(queueOf(&s.Group.Tasks[i]))
 	}
-	for _, t := range s.Group.Callbacks {
-		add(t)
+	for _, callback := range s.Group.Callbacks {
+		if callback != nil {
+			add(queueOf(callback))
+		}
 	}
 	return names
 }
@@ -73,62 +84,89 @@ type DueSchedule struct {
 	PausedAt Time
 }
 
-func (m *Machine) scheduleView(s *schedule) Schedule {
-	v := Schedule{
-		ID: s.id, Name: s.name, Revision: s.revision, Spec: s.spec, Policy: s.policy, Paused: s.paused, Next: s.next,
-		Due: s.due, Queued: s.queued.nominal, Live: slices.Clone(s.live),
-		Runs: s.progress.runs, Failures: s.progress.failures, Ended: s.progress.ended,
-		CreatedAt: s.created, UpdatedAt: s.updated,
-		LedgerFirst: s.ledger.next, LedgerNext: s.ledger.next,
+// scheduleView copies a schedule. The copy's Template or Group aliases the encoded template. That
+// is safe, because templates are replaced and never modified.
+func (m *Machine) scheduleView(stored *schedule) Schedule {
+	view := Schedule{
+		ID:          stored.id,
+		Name:        stored.name,
+		Revision:    stored.revision,
+		Spec:        stored.spec,
+		Policy:      stored.policy,
+		Paused:      stored.paused,
+		Next:        stored.next,
+		Due:         stored.due,
+		Queued:      stored.queued.nominal,
+		Live:        slices.Clone(stored.live),
+		LiveGroups:  m.groupKindsOf(stored.live),
+		Runs:        stored.progress.runs,
+		Failures:    stored.progress.failures,
+		Ended:       stored.progress.ended,
+		CreatedAt:   stored.created,
+		UpdatedAt:   stored.updated,
+		LedgerFirst: stored.ledger.next,
+		LedgerNext:  stored.ledger.next,
 	}
-	if len(s.ledger.blocks) > 0 {
-		v.LedgerFirst = s.ledger.blocks[0].first
+	if len(stored.ledger.blocks) > 0 {
+		view.LedgerFirst = stored.ledger.blocks[0].first
 	}
-	for i, id := range s.live {
-		if k := m.groupOf(id); k != NoGroup {
-			if v.LiveGroups == nil {
-				v.LiveGroups = make([]GroupKind, len(s.live))
-			}
-			v.LiveGroups[i] = k
+
+	if stored.groupSize > 0 {
+		view.Group = stored.group()
+	} else {
+		r := reader{b: stored.template}
+		view.Template.read(&r)
+	}
+	return view
+}
+
+// groupKindsOf returns the GroupKind of each run, or nil if all are single tasks.
+func (m *Machine) groupKindsOf(runs []ID) (kinds []GroupKind) {
+	for i, id := range runs {
+		kind := m.groupOf(id)
+		if kind == NoGroup {
+			continue
 		}
+		if kinds == nil {
+			kinds = make([]GroupKind, len(runs))
+		}
+		kinds[i] = kind
 	}
-	if s.groupSize > 0 {
-		v.Group = s.group()
-		return v
-	}
-	r := reader{b: s.template} // safe to alias, because templates are replaced and never modified
-	v.Template.read(&r)
-	return v
+	return kinds
 }
 
 // Schedule returns a schedule by its name.
 func (m *Machine) Schedule(name string) (Schedule, bool) {
-	s, ok := m.schedules.byName[name]
+	stored, ok := m.schedules.byName[name]
 	if !ok {
 		return Schedule{}, false
 	}
-	return m.scheduleView(s), true
+	return m.scheduleView(stored), true
 }
 
 // Schedules returns up to limit schedules whose names start with prefix and sort after the given
 // name, in order.
 func (m *Machine) Schedules(prefix, after string, limit int) []Schedule {
-	i, found := m.schedules.search(max(prefix, after))
-	if found && m.schedules.sorted[i].name == after {
-		i++
+	start, found := m.schedules.search(max(prefix, after))
+	if found && m.schedules.sorted[start].name == after {
+		start++
 	}
-	var out []Schedule
-	for ; i < len(m.schedules.sorted) && len(out) < limit && strings.HasPrefix(m.schedules.sorted[i].name, prefix); i++ {
-		out = append(out, m.scheduleView(m.schedules.sorted[i]))
+
+	var page []Schedule
+	for _, stored := range m.schedules.sorted[start:] {
+		if len(page) >= limit || !strings.HasPrefix(stored.name, prefix) {
+			break
+		}
+		page = append(page, m.scheduleView(stored))
 	}
-	return out
+	return page
 }
 
 // ScheduleCount returns the number of schedules.
 func (m *Machine) ScheduleCount() int { return len(m.schedules.sorted) }
 
-// NextSchedule returns when the earliest schedule tick is due. It returns false if there is none or
-// the cluster is suspended.
+// NextSchedule returns when the earliest schedule tick is due. It returns false if there is none,
+// if the cluster is suspended, or while the state time is being set back.
 func (m *Machine) NextSchedule() (Time, bool) {
 	if len(m.schedules.due) == 0 || m.isClusterSuspended() || m.RewindingTime() {
 		return 0, false
@@ -141,60 +179,96 @@ func (m *Machine) DueSchedules(now Time, limit int) []DueSchedule {
 	if m.isClusterSuspended() {
 		return nil
 	}
-	heap := m.schedules.due
-	var out []DueSchedule
-	var open []int // heap indexes of the next candidates, sorted by due time; their parents in the heap are already in out
-	enter := func(i int) {
-		if i >= len(heap) || heap[i].due > now {
-			return
-		}
-		at, _ := slices.BinarySearchFunc(open, heap[i], func(j int, s *schedule) int {
-			if (byDue{}).less(s, heap[j]) { // descending, so the earliest is last
-				return -1
-			}
-			return 1
-		})
-		open = slices.Insert(open, at, i)
+
+	walk := dueScheduleWalk{heap: m.schedules.due, now: now}
+	walk.offer(0) // the root
+
+	var due []DueSchedule
+	for len(walk.candidates) > 0 && len(due) < limit {
+		earliest := walk.take()
+		due = append(due, earliest.dueView())
 	}
-	for enter(0); len(open) > 0 && len(out) < limit; {
-		i := open[len(open)-1]
-		open = open[:len(open)-1]
-		s := heap[i]
-		due := DueSchedule{Name: s.name, Revision: s.revision, Spec: s.spec, Policy: s.policy, Nominal: s.next, Due: s.due}
-		if len(s.pauseGaps) > 0 {
-			due.PausedAt = s.pauseGaps[0].first
-		}
-		out = append(out, due)
-		for child := range indexedArity {
-			enter(i*indexedArity + 1 + child)
-		}
+	return due
+}
+
+// dueView returns the data for proposing the schedule's next tick.
+func (s *schedule) dueView() DueSchedule {
+	view := DueSchedule{
+		Name:     s.name,
+		Revision: s.revision,
+		Spec:     s.spec,
+		Policy:   s.policy,
+		Nominal:  s.next,
+		Due:      s.due,
 	}
-	return out
+	if len(s.pauseGaps) > 0 {
+		view.PausedAt = s.pauseGaps[0].first
+	}
+	return view
+}
+
+// dueScheduleWalk visits the due schedules in order, without modifying their heap. No schedule is
+// due before its parent in the heap, so it becomes a candidate only when its parent is taken.
+type dueScheduleWalk struct {
+	heap       indexed[*schedule, byDue]
+	now        Time
+	candidates []int // indexes in heap, in descending order of due time, so the earliest is last
+}
+
+// offer makes heap[index] a candidate, if it exists and is due.
+func (w *dueScheduleWalk) offer(index int) {
+	if index >= len(w.heap) || w.heap[index].due > w.now {
+		return
+	}
+
+	latestFirst := func(candidate int, offered *schedule) int {
+		if (byDue{}).less(offered, w.heap[candidate]) {
+			return -1
+		}
+		return 1
+	}
+	position, _ := slices.BinarySearchFunc(w.candidates, w.heap[index], latestFirst)
+	w.candidates = slices.Insert(w.candidates, position, index)
+}
+
+// take removes and returns the earliest candidate, and offers its children.
+func (w *dueScheduleWalk) take() *schedule {
+	last := len(w.candidates) - 1
+	index := w.candidates[last]
+	w.candidates = w.candidates[:last]
+
+	firstChild := index*indexedArity + 1
+	for child := range indexedArity {
+		w.offer(firstChild + child)
+	}
+	return w.heap[index]
 }
 
 // ScheduleLedger returns up to limit ledger entries with sequences less than before, newest first.
 // If before is 0, it starts at the newest. To continue, pass the sequence of the last entry
 // returned.
 func (m *Machine) ScheduleLedger(name string, before uint64, limit int) ([]LedgerEntry, bool) {
-	s, ok := m.schedules.byName[name]
+	stored, ok := m.schedules.byName[name]
 	if !ok {
 		return nil, false
 	}
-	var out []LedgerEntry
-	for i := len(s.ledger.blocks) - 1; i >= 0 && len(out) < limit; i-- {
-		k := &s.ledger.blocks[i]
-		if before != 0 && k.first >= before {
+
+	var page []LedgerEntry
+	for i := len(stored.ledger.blocks) - 1; i >= 0 && len(page) < limit; i-- {
+		block := &stored.ledger.blocks[i]
+		if before != 0 && block.first >= before {
 			continue
 		}
-		entries, err := k.entries()
+
+		entries, err := block.entries()
 		if err != nil {
 			panic("task: a ledger in memory doesn't decode")
 		}
-		for j := len(entries) - 1; j >= 0 && len(out) < limit; j-- {
+		for j := len(entries) - 1; j >= 0 && len(page) < limit; j-- {
 			if before == 0 || entries[j].Sequence < before {
-				out = append(out, entries[j])
+				page = append(page, entries[j])
 			}
 		}
 	}
-	return out, true
+	return page, true
 }

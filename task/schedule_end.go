@@ -1,0 +1,106 @@
+package task
+
+// A schedule's policy can end it after a number of runs (MaxRuns) or of consecutive failed runs
+// (MaxFailures). This file counts both, as ticks fire and runs end (schedule_fire.go). An ended
+// schedule keeps its definition and its ledger, but has no more regular ticks. Resuming it, or
+// changing its definition, restarts the counts (schedule.go).
+
+// ScheduleEnd is the policy limit that ended a schedule.
+type ScheduleEnd uint8
+
+// The reasons. Their numbers are part of the state file's format.
+const (
+	// NotEnded means that no limit was reached. The schedule's time range may still be over.
+	NotEnded ScheduleEnd = iota
+	// EndedByRuns means that the schedule reached MaxRuns.
+	EndedByRuns
+	// EndedByFailures means that the schedule reached MaxFailures.
+	EndedByFailures
+
+	scheduleEnds
+)
+
+var scheduleEndNames = [scheduleEnds]string{"", "max_runs", "max_failures"}
+
+// String returns the name that users see.
+func (e ScheduleEnd) String() string {
+	if e < scheduleEnds {
+		return scheduleEndNames[e]
+	}
+	return "invalid"
+}
+
+// scheduleProgress counts a schedule's progress toward MaxRuns and MaxFailures. A counter is
+// maintained only if its limit is set.
+//
+// Invariant: an ended schedule has no next tick, and no queued tick except a manual trigger.
+type scheduleProgress struct {
+	runs     uint32 // ticks that created their task
+	failures uint32 // dead letters since the last task that completed
+	ended    ScheduleEnd
+}
+
+func (p *scheduleProgress) append(b []byte) []byte {
+	b = appendUint(b, uint64(p.runs))
+	b = appendUint(b, uint64(p.failures))
+	return append(b, byte(p.ended))
+}
+
+// read decodes the output of append. It is an optional part of a schedule's state, so the input may
+// have ended.
+func (p *scheduleProgress) read(r *reader) {
+	if len(r.b) == 0 {
+		return
+	}
+	p.runs = r.uint32()
+	p.failures = r.uint32()
+	p.ended = ScheduleEnd(r.byteMax(byte(scheduleEnds - 1)))
+}
+
+// countRun counts a tick that created its task toward MaxRuns.
+func (m *Machine) countRun(schedule *schedule, tick occurrence) {
+	progress := &schedule.progress
+	if schedule.policy.MaxRuns == 0 || tick.origin != FromTick || progress.ended != NotEnded {
+		return
+	}
+
+	progress.runs++
+	if reachedLimit(progress.runs, schedule.policy.MaxRuns) {
+		m.endSchedule(schedule, EndedByRuns)
+	}
+}
+
+// countEnd updates the count of consecutive failures when a run of the schedule ends in state to.
+func (m *Machine) countEnd(schedule *schedule, to State) {
+	progress := &schedule.progress
+	if schedule.policy.MaxFailures == 0 || progress.ended != NotEnded {
+		return
+	}
+
+	switch to {
+	case Completed:
+		progress.failures = 0
+	case DeadLetter:
+		progress.failures++
+		if reachedLimit(progress.failures, schedule.policy.MaxFailures) {
+			m.endSchedule(schedule, EndedByFailures)
+		}
+	}
+}
+
+// endSchedule ends a schedule that has reached a limit. It drops the ticks that have not fired,
+// except for a queued manual trigger.
+func (m *Machine) endSchedule(schedule *schedule, why ScheduleEnd) {
+	schedule.progress.ended = why
+	schedule.pauseGaps = nil
+	m.schedules.setNextTick(schedule, 0 /* next */, 0 /* due */)
+
+	if queued := schedule.queued; queued.nominal != 0 && queued.origin == FromTick {
+		schedule.queued = occurrence{}
+		m.skip(schedule, queued, Item{Code: ScheduleEnded})
+	}
+	m.touchSchedule(schedule)
+}
+
+// reachedLimit reports whether n has reached bound, where 0 is unlimited.
+func reachedLimit(n, bound uint32) bool { return bound != 0 && n >= bound }
