@@ -274,7 +274,7 @@ func (m *Machine) applyOverlapPolicy(schedule *schedule, tick occurrence) Item {
 		return m.makeTask(schedule, tick)
 	}
 
-	// A run that holds back a regular tick is retried early (schedule_retry.go).
+	// A run that holds back a regular tick may have its backoff ended (schedule_retry.go).
 	if tick.origin == FromTick {
 		m.endBackoffs(schedule)
 	}
@@ -410,8 +410,8 @@ func (m *Machine) leaveSchedule(rec *record, to State) {
 
 	i, tracked := m.runOf(schedule, rec)
 	if !tracked {
-		// The task was backfilled, is a retried dead letter, or is from a deleted schedule of the same
-		// name.
+		// The task was backfilled, is a retried dead letter, or is from a deleted schedule of the
+		// same name.
 		m.recordRecovery(schedule, rec, to)
 		return
 	}

@@ -393,7 +393,7 @@ func (m *Machine) supersede(slot slot, rec *record) {
 	if i, tracked := m.runOf(schedule, rec); tracked {
 		m.markRunCancelled(schedule.live[i])
 	}
-	m.toFinished(slot, rec, Cancelled, ReasonSuperseded, nil)
+	m.toFinished(slot, rec, Cancelled, ReasonSuperseded, nil /* result */)
 }
 
 // markRunCancelled marks a workflow or batch as cancelled. It does nothing for a single task.

@@ -91,9 +91,9 @@ func (m *Machine) Poll(filter *ListFilter) *Poll {
 		if chance == leftOut {
 			continue
 		}
-		number := i >> markStates
+		number := mark(i).cohortNumber()
 		state := mark(i).state()
-		cohort := cohorts.at(uint32(number))
+		cohort := cohorts.at(number)
 
 		poll.keys[number] = cohort.cohortKey
 		poll.sorts = append(poll.sorts, pollEntry{
@@ -283,7 +283,7 @@ func (m *Machine) selectLazily(search *Search) selection {
 	}
 
 	chanceOf := func(taskMark mark) Chance {
-		cohort := m.summaryIndex.cohorts.at(uint32(taskMark >> markStates))
+		cohort := m.summaryIndex.cohorts.at(taskMark.cohortNumber())
 		otherQueue := onlyQueue != nil && cohort.queue != onlyQueue.number
 		otherState := stateMask&(1<<taskMark.state()) == 0
 		if otherQueue || !within.has(cohort.queue) || otherState {
