@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// A batch is a set of tasks, its members, whose outcomes are counted together. It enqueues a stored
-// task, a callback, when they have all ended or when one becomes a dead letter. A batch has no list
-// of its members. Instead, each member names its batch, and updates the counts when it changes
-// state.
+// A batch is a set of tasks, its members, whose outcomes are counted together. It can store tasks
+// to enqueue later, its callbacks: on_complete when all members have ended, on_success when all
+// have completed, and on_death when the first becomes a dead letter. A batch has no list of its
+// members. Instead, each member names its batch, and updates the counts when it changes state.
 //
 // A batch goes through these stages:
 //
@@ -50,10 +50,10 @@ type batch struct {
 	name      string
 	owner     *BatchOwner // may be nil
 	created   Time
-	closed    Time // 0 while the batch is open
-	ended     Time // when it was closed and all its tasks had ended, or 0
-	idle      Duration
-	active    Time // when it was created, or a task was last added, ended or revived
+	closed    Time     // 0 while the batch is open
+	ended     Time     // when it was closed and all its tasks had ended, or 0
+	idle      Duration // the idle timeout, which counts from active
+	active    Time     // when it was created, or a task was last added, ended or revived
 	counts    Counts
 	cancelled bool // suppresses on_success
 	expired   bool // closed by the idle timeout; also suppresses on_success
@@ -102,19 +102,19 @@ func (b *batch) size() int {
 }
 
 // add indexes a batch that has been created or loaded. Its ID must be the highest so far.
-func (bs *batches) add(b *batch) {
-	bs.byID[b.id] = b
-	bs.size += b.size()
-	bs.order = append(bs.order, b.id)
+func (bs *batches) add(batch *batch) {
+	bs.byID[batch.id] = batch
+	bs.size += batch.size()
+	bs.order = append(bs.order, batch.id)
 
-	for i := range b.callbacks {
-		bs.bytes += len(b.callbacks[i].template)
-		if b.callbacks[i].state == CallbackDue {
-			insertID(&bs.due, b.id)
+	for i := range batch.callbacks {
+		bs.bytes += len(batch.callbacks[i].template)
+		if batch.callbacks[i].state == CallbackDue {
+			insertID(&bs.due, batch.id)
 		}
 	}
-	if b.cursor != 0 {
-		insertID(&bs.cancelling, b.id)
+	if batch.cursor != 0 {
+		insertID(&bs.cancelling, batch.id)
 	}
 }
 
@@ -142,13 +142,13 @@ func compactIDs[T any](list []ID, byID map[ID]*T) []ID {
 }
 
 // touchBatch marks a batch for saving and rehashing. It must accompany every change to a batch.
-func (m *Machine) touchBatch(b *batch) {
-	if !b.dirty {
-		b.dirty = true
-		m.dirty.markID(KindBatch, uint64(b.id))
+func (m *Machine) touchBatch(batch *batch) {
+	if !batch.dirty {
+		batch.dirty = true
+		m.dirty.markID(KindBatch, uint64(batch.id))
 	}
-	m.batches.hashes.changed(b)
-	m.meter.noteItem(KindBatch, uint64(b.id))
+	m.batches.hashes.changed(batch)
+	m.meter.noteItem(KindBatch, uint64(batch.id))
 }
 
 // CreateBatch implements Command.
@@ -252,65 +252,65 @@ func (*CloseBatch) needs(*needWalk)   {}
 
 // apply closes a batch to new tasks. It is idempotent.
 func (c *CloseBatch) apply(m *Machine) Result {
-	b := m.batches.byID[c.ID]
-	if b == nil {
+	batch := m.batches.byID[c.ID]
+	if batch == nil {
 		return Result{Code: NoSuchBatch}
 	}
-	m.markBatchClosed(b)
-	return Result{Items: []Item{{ID: b.id}}}
+	m.markBatchClosed(batch)
+	return Result{Items: []Item{{ID: batch.id}}}
 }
 
 // markBatchClosed closes an open batch, which ends it if no member is waiting or running.
-func (m *Machine) markBatchClosed(b *batch) {
-	if b.closed != 0 {
+func (m *Machine) markBatchClosed(batch *batch) {
+	if batch.closed != 0 {
 		return
 	}
-	b.closed = m.now
-	m.touchBatch(b)
-	m.updateBatchEnd(b)
+	batch.closed = m.now
+	m.touchBatch(batch)
+	m.updateBatchEnd(batch)
 }
 
 // updateBatchEnd updates whether a batch has ended, and marks the callbacks that are due as a
-// result. Retrying a dead letter reopens the batch, but does not repeat callbacks.
-func (m *Machine) updateBatchEnd(b *batch) {
-	if b.closed == 0 || b.counts.Unfinished() > 0 {
-		b.ended = 0
+// result. Retrying a dead letter undoes the end, but does not repeat callbacks.
+func (m *Machine) updateBatchEnd(batch *batch) {
+	if batch.closed == 0 || batch.counts.Unfinished() > 0 {
+		batch.ended = 0
 		return
 	}
-	justEnded := b.ended == 0
+	justEnded := batch.ended == 0
 	if justEnded {
-		b.ended = m.now
+		batch.ended = m.now
 	}
 
-	allCompleted := b.counts.Completed == b.counts.Total()
-	if allCompleted && !b.cancelled && !b.expired {
-		m.makeDue(b, CallbackSuccess)
+	allCompleted := batch.counts.Completed == batch.counts.Total()
+	if allCompleted && !batch.cancelled && !batch.expired {
+		m.makeDue(batch, CallbackSuccess)
 	}
-	m.makeDue(b, CallbackComplete)
+	m.makeDue(batch, CallbackComplete)
 
 	if justEnded {
-		m.armBatchRemoval(b)
+		m.armBatchRemoval(batch)
 	}
-	m.finishBatch(b)
+	m.finishBatch(batch)
 }
 
 // dropBatch removes a batch. Its dead letters remain, but are no longer counted.
-func (m *Machine) dropBatch(b *batch) {
+func (m *Machine) dropBatch(batch *batch) {
 	all := &m.batches
-	m.touchBatch(b)
-	all.hashes.drop(b)
+	m.touchBatch(batch)
+	all.hashes.drop(batch)
 
-	delete(all.byID, b.id)
-	removeID(&all.due, b.id)
-	removeID(&all.cancelling, b.id)
+	delete(all.byID, batch.id)
+	removeID(&all.due, batch.id)
+	removeID(&all.cancelling, batch.id)
 	all.order = compactIDs(all.order, all.byID)
-	all.finished.remove(&b.eviction)
+	all.finished.remove(&batch.eviction)
 
-	for i := range b.callbacks {
-		all.bytes -= len(b.callbacks[i].template)
+	for i := range batch.callbacks {
+		all.bytes -= len(batch.callbacks[i].template)
 	}
-	all.size -= b.size()
-	m.releaseResults(b)
+	all.size -= batch.size()
+	m.releaseResults(batch)
 }
 
 // removalTime returns when the batch is to be dropped, or 0 if that is not yet known. A batch is
@@ -338,21 +338,21 @@ func (b *batch) removalTime() Time {
 
 // armBatchRemoval sets the alarm that drops a batch. It must be called whenever removalTime
 // changes.
-func (m *Machine) armBatchRemoval(b *batch) {
-	if at := b.removalTime(); at != 0 {
-		m.alarms.push(alarm{at: at, kind: alarmBatch, id: uint64(b.id)})
+func (m *Machine) armBatchRemoval(batch *batch) {
+	if at := batch.removalTime(); at != 0 {
+		m.alarms.push(alarm{at: at, kind: alarmBatch, id: uint64(batch.id)})
 	}
 }
 
 // batchAlarm drops a batch whose removal time has come, and reports whether it did. It ignores an
-// alarm for an outdated removal time, as when a retried dead letter has reopened the batch. The
-// current removal time has its own alarm.
+// alarm for an outdated removal time, as when the retry of a dead letter has undone the batch's
+// end. The current removal time has its own alarm.
 func (m *Machine) batchAlarm(id ID, firedAt Time) bool {
-	b := m.batches.byID[id]
-	if b == nil || b.removalTime() != firedAt {
+	batch := m.batches.byID[id]
+	if batch == nil || batch.removalTime() != firedAt {
 		return false
 	}
-	m.dropBatch(b)
+	m.dropBatch(batch)
 	return true
 }
 
@@ -368,10 +368,10 @@ func (b *batch) expiresAt() Time {
 // armBatchIdle sets the idle alarm of a batch that can expire, unless one is already set. An
 // existing alarm fires early and is then set again, so a batch has at most one idle alarm, however
 // often it becomes idle.
-func (m *Machine) armBatchIdle(b *batch) {
-	if at := b.expiresAt(); at != 0 && !b.idleArmed {
-		b.idleArmed = true
-		m.alarms.push(alarm{at: at, kind: alarmBatchIdle, id: uint64(b.id)})
+func (m *Machine) armBatchIdle(batch *batch) {
+	if at := batch.expiresAt(); at != 0 && !batch.idleArmed {
+		batch.idleArmed = true
+		m.alarms.push(alarm{at: at, kind: alarmBatchIdle, id: uint64(batch.id)})
 	}
 }
 
@@ -379,20 +379,20 @@ func (m *Machine) armBatchIdle(b *batch) {
 // client never confirmed that all tasks were added, so the batch cannot count as successful:
 // on_complete is enqueued, but on_success is not.
 func (m *Machine) batchIdleAlarm(id ID, firedAt Time) bool {
-	b := m.batches.byID[id]
-	if b == nil {
+	batch := m.batches.byID[id]
+	if batch == nil {
 		return false
 	}
 
-	b.idleArmed = false
-	if at := b.expiresAt(); at == 0 || m.firedEarly(firedAt, at) {
-		m.armBatchIdle(b)
+	batch.idleArmed = false
+	if at := batch.expiresAt(); at == 0 || m.firedEarly(firedAt, at) {
+		m.armBatchIdle(batch)
 		return false
 	}
 
-	b.expired = true
+	batch.expired = true
 	m.effects.ExpiredBatches++
-	m.markBatchClosed(b)
+	m.markBatchClosed(batch)
 	return true
 }
 
@@ -407,56 +407,56 @@ func (*CancelBatch) defersChanges()    {}
 // apply closes a batch and starts cancelling its unfinished tasks, which later Ticks carry out.
 // Items[0].Other is the number of those tasks.
 func (c *CancelBatch) apply(m *Machine) Result {
-	b := m.batches.byID[c.ID]
-	if b == nil {
+	batch := m.batches.byID[c.ID]
+	if batch == nil {
 		return Result{Code: NoSuchBatch}
 	}
 
 	// A batch that has already ended keeps its outcome.
-	unfinished := b.counts.Unfinished()
-	if unfinished > 0 || b.closed == 0 {
-		b.cancelled = true
-		m.touchBatch(b)
+	unfinished := batch.counts.Unfinished()
+	if unfinished > 0 || batch.closed == 0 {
+		batch.cancelled = true
+		m.touchBatch(batch)
 	}
-	m.markBatchClosed(b)
+	m.markBatchClosed(batch)
 
 	if unfinished > 0 {
-		b.mark = m.nextID
-		b.cursor = b.id // all tasks of the batch have higher IDs than the batch
-		insertID(&m.batches.cancelling, b.id)
+		batch.mark = m.nextID
+		batch.cursor = batch.id // all tasks of the batch have higher IDs than the batch
+		insertID(&m.batches.cancelling, batch.id)
 	}
-	return Result{Items: []Item{{ID: b.id, Other: unfinished}}}
+	return Result{Items: []Item{{ID: batch.id, Other: unfinished}}}
 }
 
 // stepBatchCancel continues cancelling the oldest batch, and reports whether that cancellation is
 // complete.
 func (m *Machine) stepBatchCancel() bool {
-	b := m.batches.byID[m.batches.cancelling[0]]
-	members, complete := m.nextMembersToCancel(b)
+	batch := m.batches.byID[m.batches.cancelling[0]]
+	members, complete := m.nextMembersToCancel(batch)
 	m.budget -= len(members)
 	for _, slot := range members {
 		_ = m.cancel(slot, m.tasks.at(slot)) // cannot fail for a live task
 	}
 
 	if complete {
-		b.mark = 0
-		b.cursor = 0
-		removeID(&m.batches.cancelling, b.id)
+		batch.mark = 0
+		batch.cursor = 0
+		removeID(&m.batches.cancelling, batch.id)
 	}
-	m.touchBatch(b)
+	m.touchBatch(batch)
 	return complete
 }
 
 // nextMembersToCancel searches the live tasks for the batch's unfinished members, and advances its
 // cursor. complete is false if the limits of one Tick have stopped the search.
-func (m *Machine) nextMembersToCancel(b *batch) (members []slot, complete bool) {
+func (m *Machine) nextMembersToCancel(batch *batch) (members []slot, complete bool) {
 	scansLeft := m.bounds.scan
 	plannedBytes := 0
 	complete = true
-	m.index.after(b.cursor, func(slot slot) bool {
+	m.index.after(batch.cursor, func(slot slot) bool {
 		rec := m.tasks.at(slot)
-		foundAll := uint64(len(members)) == b.counts.Unfinished()
-		if rec.id >= b.mark || foundAll {
+		foundAll := uint64(len(members)) == batch.counts.Unfinished()
+		if rec.id >= batch.mark || foundAll {
 			return false
 		}
 		if scansLeft == 0 || len(members) == m.budget || !m.mayWork(plannedBytes) {
@@ -465,8 +465,8 @@ func (m *Machine) nextMembersToCancel(b *batch) (members []slot, complete bool) 
 		}
 
 		scansLeft--
-		b.cursor = rec.id
-		if rec.state != DeadLetter && m.batchOf(rec) == b.id {
+		batch.cursor = rec.id
+		if rec.state != DeadLetter && m.batchOf(rec) == batch.id {
 			members = append(members, slot)
 			plannedBytes += m.transitionBytes(rec, Cancelled) + m.stepValueBytes(rec)
 		}

@@ -21,11 +21,11 @@ func (m *Machine) admitToBatch(task *NewTask) Code {
 		return OK
 	}
 
-	b := m.batches.byID[task.Batch]
-	if b == nil {
+	batch := m.batches.byID[task.Batch]
+	if batch == nil {
 		return NoSuchBatch
 	}
-	if b.closed != 0 && !m.addsToBatch(task.AddedBy, b) {
+	if batch.closed != 0 && !m.addsToBatch(task.AddedBy, batch) {
 		return BatchClosed
 	}
 	return OK
@@ -77,7 +77,7 @@ func (m *Machine) batchOf(rec *record) ID {
 	if rec.flags&flagBatch == 0 {
 		return 0
 	}
-	r := reader{b: m.coldBytes(rec)[1:]}
+	r := reader{b: m.coldBytes(rec)[1:]} // after the tag coldBatch
 	return ID(r.uint())
 }
 
@@ -133,19 +133,19 @@ func (m *Machine) countInBatches(rec *record, from, to State) {
 
 // countInBatch counts a member's transition, and updates what depends on the counts: the idle
 // timeout, the callbacks and the end of the batch.
-func (m *Machine) countInBatch(b *batch, from, to State) {
-	m.touchBatch(b)
-	b.counts.move(from, to)
+func (m *Machine) countInBatch(batch *batch, from, to State) {
+	m.touchBatch(batch)
+	batch.counts.move(from, to)
 
 	added := from == None
 	endedOrRevived := countsForQuota(from) != countsForQuota(to)
 	if added || endedOrRevived {
-		b.active = m.now
+		batch.active = m.now
 	}
 
 	if to == DeadLetter {
-		m.makeDue(b, CallbackDeath)
+		m.makeDue(batch, CallbackDeath)
 	}
-	m.updateBatchEnd(b)
-	m.armBatchIdle(b)
+	m.updateBatchEnd(batch)
+	m.armBatchIdle(batch)
 }

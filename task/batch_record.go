@@ -76,12 +76,12 @@ func (m *Machine) readBatch(id ID, value []byte) error {
 }
 
 // armLoadedBatch sets the alarms that a batch had when it was saved.
-func (m *Machine) armLoadedBatch(b *batch) {
-	m.armBatchRemoval(b)
-	m.armBatchIdle(b)
-	for i := range b.callbacks {
-		if callback := &b.callbacks[i]; callback.state == CallbackRefused {
-			m.armCallbackRetry(b, callback)
+func (m *Machine) armLoadedBatch(batch *batch) {
+	m.armBatchRemoval(batch)
+	m.armBatchIdle(batch)
+	for i := range batch.callbacks {
+		if callback := &batch.callbacks[i]; callback.state == CallbackRefused {
+			m.armCallbackRetry(batch, callback)
 		}
 	}
 }

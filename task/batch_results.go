@@ -66,27 +66,27 @@ func (m *Machine) holdResult(rec *record, queue *queue) {
 // holdHistory gives a batch a hold at the end of a queue's history, unless it has one in that
 // queue.
 func (m *Machine) holdHistory(id ID, queue *queue) {
-	b := m.batches.byID[id]
-	if b == nil {
+	batch := m.batches.byID[id]
+	if batch == nil {
 		return
 	}
 	byQueue := func(hold *resultHold, number uint32) int { return cmp.Compare(hold.queue, number) }
-	index, found := slices.BinarySearchFunc(b.holds, queue.number, byQueue)
+	index, found := slices.BinarySearchFunc(batch.holds, queue.number, byQueue)
 	if found {
 		return
 	}
 
 	hold := &resultHold{queue: queue.number, sequence: queue.history.next}
-	b.holds = slices.Insert(b.holds, index, hold)
+	batch.holds = slices.Insert(batch.holds, index, hold)
 	queue.history.holds.add(bySequence{}, hold)
 	m.batches.size += resultHoldSize
-	m.touchBatch(b)
+	m.touchBatch(batch)
 }
 
 // releaseResults releases a batch's holds, so that the results of its members are subject to the
 // normal retention of their queues again. The holds stay in the batch, for resultsDropped.
-func (m *Machine) releaseResults(b *batch) {
-	for _, hold := range b.holds {
+func (m *Machine) releaseResults(batch *batch) {
+	for _, hold := range batch.holds {
 		queue := m.queues[hold.queue]
 		if hold.place == 0 || queue == m.tombstone {
 			continue // already released, or the queue has been deleted
@@ -99,8 +99,8 @@ func (m *Machine) releaseResults(b *batch) {
 
 // resultsDropped reports whether a member of a batch has left the history through retention or the
 // deletion of its queue.
-func (m *Machine) resultsDropped(b *batch) bool {
-	return slices.ContainsFunc(b.holds, func(hold *resultHold) bool {
+func (m *Machine) resultsDropped(batch *batch) bool {
+	return slices.ContainsFunc(batch.holds, func(hold *resultHold) bool {
 		return hold.sequence < m.queues[hold.queue].history.first
 	})
 }
@@ -108,7 +108,7 @@ func (m *Machine) resultsDropped(b *batch) bool {
 // awaitCallback keeps a batch unfinished while the task of a callback is live. That task may be an
 // existing task that stands in for the callback because of its unique key. It may also be a dead
 // letter, which can be retried.
-func (m *Machine) awaitCallback(b *batch, callback *callback) {
+func (m *Machine) awaitCallback(batch *batch, callback *callback) {
 	if m.level < levelBatchResults {
 		return
 	}
@@ -116,7 +116,7 @@ func (m *Machine) awaitCallback(b *batch, callback *callback) {
 	accepted := callback.code.Err() == nil
 	if accepted && m.index.get(task) != 0 {
 		callback.live = true
-		m.batches.byCallback[task] = append(m.batches.byCallback[task], b.id)
+		m.batches.byCallback[task] = append(m.batches.byCallback[task], batch.id)
 	}
 }
 
@@ -128,35 +128,35 @@ func (m *Machine) callbackFinished(task ID) {
 	}
 	delete(m.batches.byCallback, task)
 
-	// All members must notify the batches in the same order, and a restarted member has them by
-	// ascending ID.
+	// Every server of the cluster must notify the batches in the same order, and one that has
+	// restarted has them by ascending ID.
 	slices.Sort(waiting)
 	for _, id := range slices.Compact(waiting) {
-		b := m.batches.byID[id]
-		for i := range b.callbacks {
-			if b.callbacks[i].task == task {
-				b.callbacks[i].live = false
+		batch := m.batches.byID[id]
+		for i := range batch.callbacks {
+			if batch.callbacks[i].task == task {
+				batch.callbacks[i].live = false
 			}
 		}
-		b.callbackFinishedAt = m.now
-		m.touchBatch(b)
-		m.armBatchRemoval(b)
-		m.finishBatch(b)
+		batch.callbackFinishedAt = m.now
+		m.touchBatch(batch)
+		m.armBatchRemoval(batch)
+		m.finishBatch(batch)
 	}
 }
 
 // isFinished reports whether nothing can happen to a batch any more: it has ended, its callbacks
-// have finished, and it has no dead letter whose retry would reopen it.
+// have finished, and it has no dead letter whose retry would undo its end.
 func (b *batch) isFinished() bool { return b.removalTime() != 0 && b.counts.DeadLetter == 0 }
 
 // finishBatch releases a batch's results and makes it evictable, if it has finished.
-func (m *Machine) finishBatch(b *batch) {
-	if !b.isFinished() {
+func (m *Machine) finishBatch(batch *batch) {
+	if !batch.isFinished() {
 		return
 	}
-	finishedAt := b.removalTime() - BatchTTL
-	m.batches.finished.put(&b.eviction, uint64(b.id), finishedAt, b.size())
-	m.releaseResults(b)
+	finishedAt := batch.removalTime() - BatchTTL
+	m.batches.finished.put(&batch.eviction, uint64(batch.id), finishedAt, batch.size())
+	m.releaseResults(batch)
 }
 
 // linkBatches rebuilds the indexes that connect loaded batches with histories and callback tasks. A
@@ -164,8 +164,8 @@ func (m *Machine) finishBatch(b *batch) {
 func (l *Loader) linkBatches() error {
 	m := l.m
 	for _, id := range m.batches.order {
-		b := m.batches.byID[id]
-		broken := m.dropBrokenLinks(b)
+		batch := m.batches.byID[id]
+		broken := m.dropBrokenLinks(batch)
 		if broken && l.repair == nil {
 			return fmt.Errorf("batch %v refers to a missing queue or callback task: %w",
 				id, errCorrupt)
@@ -173,40 +173,40 @@ func (l *Loader) linkBatches() error {
 		if broken {
 			l.repair.note("batch %v referred to a lost queue or callback task", id)
 			l.repair.markChanged(KindBatch, uint64(id))
-			m.armBatchRemoval(b)
+			m.armBatchRemoval(batch)
 		}
-		m.linkLoadedBatch(b)
+		m.linkLoadedBatch(batch)
 	}
 	return nil
 }
 
 // linkLoadedBatch registers a batch with its live callback tasks. It then puts the batch's holds
 // into their histories or, if the batch has finished, makes it evictable.
-func (m *Machine) linkLoadedBatch(b *batch) {
-	for i := range b.callbacks {
-		if callback := &b.callbacks[i]; callback.live {
-			m.awaitCallback(b, callback)
+func (m *Machine) linkLoadedBatch(batch *batch) {
+	for i := range batch.callbacks {
+		if callback := &batch.callbacks[i]; callback.live {
+			m.awaitCallback(batch, callback)
 		}
 	}
-	for _, hold := range b.holds {
-		if queue := m.queues[hold.queue]; queue != m.tombstone && !b.isFinished() {
+	for _, hold := range batch.holds {
+		if queue := m.queues[hold.queue]; queue != m.tombstone && !batch.isFinished() {
 			queue.history.holds.add(bySequence{}, hold)
 		}
 	}
-	m.finishBatch(b)
+	m.finishBatch(batch)
 }
 
 // dropBrokenLinks removes a loaded batch's references to missing queues and tasks, and reports
 // whether it had any.
-func (m *Machine) dropBrokenLinks(b *batch) bool {
-	oldSize := b.size()
+func (m *Machine) dropBrokenLinks(batch *batch) bool {
+	oldSize := batch.size()
 	lacksQueue := func(hold *resultHold) bool { return int(hold.queue) >= len(m.queues) }
-	b.holds = slices.DeleteFunc(b.holds, lacksQueue)
-	m.batches.size += b.size() - oldSize
-	broken := b.size() != oldSize
+	batch.holds = slices.DeleteFunc(batch.holds, lacksQueue)
+	m.batches.size += batch.size() - oldSize
+	broken := batch.size() != oldSize
 
-	for i := range b.callbacks {
-		if callback := &b.callbacks[i]; callback.live && m.index.get(callback.task) == 0 {
+	for i := range batch.callbacks {
+		if callback := &batch.callbacks[i]; callback.live && m.index.get(callback.task) == 0 {
 			callback.live = false
 			broken = true
 		}
