@@ -14,121 +14,132 @@ package task
 // extension those of levels 6 to 9. The extensions are omitted if no write needs one, so that
 // members at level 5 can read the command. Still newer fields are in the tagged tail (tail.go).
 
+// minJournalWrite is the smallest encoding of a JournalWrite: one byte for each of its base fields.
+// It bounds the allocation that a corrupt count can cause.
+const minJournalWrite = 11
+
 func (c *WriteJournal) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Writes)))
 	for i := range c.Writes {
-		w := &c.Writes[i]
-		b = appendUint(b, uint64(w.ID))
-		b = appendUint(b, w.Token)
-		b = append(b, byte(w.Kind))
-		b = appendBytes(b, w.Name)
-		b = appendBytes(b, w.Value)
-		b = appendBool(b, w.Failed)
-		b = appendInt(b, w.Duration)
-		b = appendUint(b, w.Revision)
-		b = appendNumbers(b, w.Forget)
-		b = appendNumbers(b, w.Cancel)
-		b = appendBool(b, w.Child != nil)
-		if w.Child != nil {
-			b = w.Child.append(b)
-		}
+		b = c.Writes[i].appendBase(b)
 	}
-	needsExtensions := c.usesStepRules()
-	if !needsExtensions {
-		return b
-	}
-	return c.appendExtensions(b)
-}
 
-// appendExtensions encodes the extension of each write. Attempt and SaveNumber are newer than the
-// other fields, so each has a flag and is written only if it is set.
-func (c *WriteJournal) appendExtensions(b []byte) []byte {
-	for i := range c.Writes {
-		w := &c.Writes[i]
-		b = appendBytes(b, w.Detail)
-		b = append(b, byte(w.Reopen))
-		b = appendNumbers(b, w.Confirm)
-		b = appendNumbers(b, w.Candidates)
-		b = appendBytes(b, w.ForgetPrefix)
-		b = appendBytes(b, w.Mailbox)
-		b = appendInt(b, w.Until)
-		b = appendFlags(b,
-			w.ConfirmsFailures,
-			w.Keep,
-			w.Interrupt,
-			w.Run,
-			w.Stopped,
-			w.Attempt != 0,
-			w.PlainSleep,
-			w.SaveNumber != 0,
-		)
-		if w.Attempt != 0 {
-			b = appendUint(b, uint64(w.Attempt))
-		}
-		if w.SaveNumber != 0 {
-			b = appendUint(b, w.SaveNumber)
+	needsExtensions := c.usesStepRules()
+	if needsExtensions {
+		for i := range c.Writes {
+			b = c.Writes[i].appendExtension(b)
 		}
 	}
 	return b
 }
 
-// minJournalWrite is the smallest encoding of a JournalWrite: one byte for each of its base fields.
-// It bounds the allocation that a corrupt count can cause.
-const minJournalWrite = 11
-
 func (c *WriteJournal) decode(r *reader) {
 	c.Writes = make([]JournalWrite, r.countOf(minJournalWrite))
 	for i := range c.Writes {
-		w := &c.Writes[i]
-		w.ID = ID(r.uint())
-		w.Token = r.uint()
-		w.Kind = EntryKind(r.byteMax(byte(entryKindCount - 1)))
-		w.Name = r.string()
-		w.Value = r.bytes()
-		w.Failed = r.bool()
-		w.Duration = r.int()
-		w.Revision = r.uint()
-		w.Forget = r.numbers()
-		w.Cancel = r.numbers()
-		if r.bool() {
-			w.Child = new(NewTask)
-			w.Child.read(r)
-		}
+		c.Writes[i].readBase(r)
 	}
+
 	hasExtensions := len(r.b) > 0
 	if hasExtensions {
-		c.readExtensions(r)
+		for i := range c.Writes {
+			c.Writes[i].readExtension(r)
+		}
 	}
 }
 
-// readExtensions decodes the output of appendExtensions into the writes that decode has read.
-func (c *WriteJournal) readExtensions(r *reader) {
-	for i := range c.Writes {
-		w := &c.Writes[i]
-		w.Detail = r.bytes()
-		w.Reopen = Reopen(r.byteMax(byte(ReopenAlways)))
-		w.Confirm = r.numbers()
-		w.Candidates = r.numbers()
-		w.ForgetPrefix = r.string()
-		w.Mailbox = r.string()
-		w.Until = r.int()
-		var hasAttempt, hasSaveNumber bool
-		r.flags(
-			&w.ConfirmsFailures,
-			&w.Keep,
-			&w.Interrupt,
-			&w.Run,
-			&w.Stopped,
-			&hasAttempt,
-			&w.PlainSleep,
-			&hasSaveNumber,
-		)
-		if hasAttempt {
-			w.Attempt = r.uint32()
-		}
-		if hasSaveNumber {
-			w.SaveNumber = r.uint()
-		}
+// appendBase encodes the fields that every write has.
+func (w *JournalWrite) appendBase(b []byte) []byte {
+	b = appendUint(b, uint64(w.ID))
+	b = appendUint(b, w.Token)
+	b = append(b, byte(w.Kind))
+	b = appendBytes(b, w.Name)
+	b = appendBytes(b, w.Value)
+	b = appendBool(b, w.Failed)
+	b = appendInt(b, w.Duration)
+	b = appendUint(b, w.Revision)
+	b = appendNumbers(b, w.Forget)
+	b = appendNumbers(b, w.Cancel)
+	b = appendBool(b, w.Child != nil)
+	if w.Child != nil {
+		b = w.Child.append(b)
+	}
+	return b
+}
+
+// readBase decodes the output of appendBase.
+func (w *JournalWrite) readBase(r *reader) {
+	w.ID = ID(r.uint())
+	w.Token = r.uint()
+	w.Kind = EntryKind(r.byteMax(byte(entryKindCount - 1)))
+	w.Name = r.string()
+	w.Value = r.bytes()
+	w.Failed = r.bool()
+	w.Duration = r.int()
+	w.Revision = r.uint()
+	w.Forget = r.numbers()
+	w.Cancel = r.numbers()
+	if hasChild := r.bool(); hasChild {
+		w.Child = new(NewTask)
+		w.Child.read(r)
+	}
+}
+
+// appendExtension encodes the extension of a write. Attempt and SaveNumber are newer than the other
+// fields, so each has a flag and is written only if it is set.
+func (w *JournalWrite) appendExtension(b []byte) []byte {
+	b = appendBytes(b, w.Detail)
+	b = append(b, byte(w.Reopen))
+	b = appendNumbers(b, w.Confirm)
+	b = appendNumbers(b, w.Candidates)
+	b = appendBytes(b, w.ForgetPrefix)
+	b = appendBytes(b, w.Mailbox)
+	b = appendInt(b, w.Until)
+
+	b = appendFlags(b,
+		w.ConfirmsFailures,
+		w.Keep,
+		w.Interrupt,
+		w.Run,
+		w.Stopped,
+		w.Attempt != 0,
+		w.PlainSleep,
+		w.SaveNumber != 0,
+	)
+	if w.Attempt != 0 {
+		b = appendUint(b, uint64(w.Attempt))
+	}
+	if w.SaveNumber != 0 {
+		b = appendUint(b, w.SaveNumber)
+	}
+	return b
+}
+
+// readExtension decodes the output of appendExtension.
+func (w *JournalWrite) readExtension(r *reader) {
+	w.Detail = r.bytes()
+	w.Reopen = Reopen(r.byteMax(byte(ReopenAlways)))
+	w.Confirm = r.numbers()
+	w.Candidates = r.numbers()
+	w.ForgetPrefix = r.string()
+	w.Mailbox = r.string()
+	w.Until = r.int()
+
+	var hasAttempt, hasSaveNumber bool
+	r.flags(
+		&w.ConfirmsFailures,
+		&w.Keep,
+		&w.Interrupt,
+		&w.Run,
+		&w.Stopped,
+		&hasAttempt,
+		&w.PlainSleep,
+		&hasSaveNumber,
+	)
+	if hasAttempt {
+		w.Attempt = r.uint32()
+	}
+	if hasSaveNumber {
+		w.SaveNumber = r.uint()
 	}
 }
 
