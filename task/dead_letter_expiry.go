@@ -89,8 +89,9 @@ func (e *deadLetterExpiry) findExpired(m *Machine) (expired []ID) {
 	plannedBytes := 0
 
 	above := e.cursor - 1
+	const below = 0 // no upper bound
 	e.cursor = 0
-	m.index.between(above, 0 /* no upper bound */, false /* backwards */, func(id ID, slot slot) bool {
+	m.index.between(above, below, false /* backwards */, func(id ID, slot slot) bool {
 		if scansLeft == 0 || len(expired) >= limit || !m.mayWork(plannedBytes) {
 			e.cursor = id
 			return false

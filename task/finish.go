@@ -157,7 +157,7 @@ func (m *Machine) applyOutcome(slot slot, rec *record, outcome *Outcome) State {
 		m.reopenSteps(slot, rec, markByRetry)
 		m.fail(slot, rec, CauseFailed, string(outcome.Data), outcome.Delay)
 	case OutcomeFailPermanent:
-		m.fail(slot, rec, CausePermanent, string(outcome.Data), 0)
+		m.fail(slot, rec, CausePermanent, string(outcome.Data), 0 /* minDelay */)
 	case OutcomeSnooze:
 		if outcome.requestsHold(m.level) {
 			m.waitForHold(slot, rec)
@@ -308,5 +308,5 @@ func (m *Machine) timedOut(slot slot, rec *record) {
 	}
 	millis := m.tasks.shape(rec).timeout
 	text := fmt.Sprintf("attempt timed out after %d.%03d s", millis/1000, millis%1000)
-	m.fail(slot, rec, CauseTimeout, text, 0)
+	m.fail(slot, rec, CauseTimeout, text, 0 /* minDelay */)
 }

@@ -308,8 +308,8 @@ func (m *Machine) adoptImportedSteps(rec *record, task *ImportedTask) {
 	m.adoptSteps(rec, &task.NewTask)
 	m.inherit(rec, task.Inherits)
 
-	// Progress restarts the count of failures, so the attempts that no counter explains have
-	// preceded the task's last progress; see stepState.attemptBaseline.
+	// Progress restarts the count of failures, so the attempts that are neither failures nor
+	// deaths are taken to precede the task's last progress; see stepState.attemptBaseline.
 	if len(task.Steps) > 0 && m.level >= LevelStepRules {
 		uncounted := int(task.Attempt) - int(task.Failures) - int(task.Deaths)
 		m.setBaseline(rec, uint16(max(uncounted, 0)))

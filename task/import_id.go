@@ -111,7 +111,7 @@ func (m *Machine) admitID(id ID) Code {
 // IsAhead reports whether an ID is too high to import only because of the time. Either the cluster
 // that assigned it had a clock that was ahead, or this one has applied no entry for a while.
 func (m *Machine) IsAhead(id ID) bool {
-	const idBits = 52 // the upper 12 bits of an ID are reserved
+	const idBits = 52 // the upper 12 bits of an ID are reserved; see id.go
 	wellFormed := id != 0 && id < 1<<idBits
 	return wellFormed && m.admitID(id) != OK
 }

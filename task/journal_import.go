@@ -190,7 +190,8 @@ func (m *Machine) adoptSteps(rec *record, task *NewTask) {
 		furthest = max(furthest, adopted.lastReached())
 	}
 
-	// If an entry is provisional, the entries say which failures stand, so the time must not.
+	// If an entry is provisional, the entries' marks say which failures stand. journalWriterStart
+	// must then not make others stand; see journal.unhandled.
 	journal := m.journalOf(rec)
 	if slices.ContainsFunc(task.Steps, func(e JournalEntry) bool { return e.Provisional }) {
 		journal.setTime(journalWriterStart, 0)
@@ -225,7 +226,8 @@ func (m *Machine) adoptEntry(rec *record, e *JournalEntry) entry {
 		adopted.setMark(markAbsolute) // another clock may have set the deadline
 	}
 
-	// A worker wrote any other entry, under a lease that began no later than e.StartedAt.
+	// Unless a client sent the entry, a worker wrote it, under a lease that began no later than
+	// e.StartedAt.
 	if !e.wasSent() {
 		writerStart := max(journal.time(journalWriterStart), e.StartedAt)
 		journal.setTime(journalWrittenAt, m.now)

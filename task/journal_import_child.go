@@ -35,8 +35,8 @@ func (m *Machine) childrenAreStale(c *ImportTasks, task *ImportedTask) bool {
 }
 
 // rejoinChildren links an imported task with the children that were imported before it, and sets a
-// deadline for the import of its other pending children. The task's journal must have the entries
-// of steps, in the same order.
+// deadline for the import of its other pending children. The task's journal must have exactly the
+// entries in the list steps, in the same order.
 func (m *Machine) rejoinChildren(slot slot, parent *record, steps []JournalEntry) {
 	journal := m.journalOf(parent)
 	offset := journalHeader

@@ -22,8 +22,7 @@ import (
 //
 // Invariant: no mailbox has both a message and a signal entry that can still receive one.
 
-// MaxMessages is the number of unreceived messages of a task, and the number of message IDs that it
-// remembers.
+// MaxMessages limits the unreceived messages of a task, and the message IDs that it remembers.
 const MaxMessages = 1000
 
 // Offsets in the envelope, which is the extension of a message or signal entry.
@@ -333,7 +332,8 @@ func (r *returns) deliver(slot slot) {
 const neverReceived = "the handler completed without receiving any of the messages for which it was started: " +
 	"check the names of its mailboxes, and see 'rowlock task steps'"
 
-// keepForMessages is called when a handler completes, and reports whether the task must not.
+// keepForMessages is called when a handler completes. It returns true if it has restarted or
+// failed the task, which must then not be completed.
 //
 // A message that was sent with Signal.Start would have started a new task if it had arrived a
 // moment later. If such a message is unreceived, the task therefore runs again. A run that received
@@ -373,7 +373,8 @@ func (m *Machine) keepForMessages(slot slot, rec *record) bool {
 }
 
 // restartForMessages makes a running task pending, with new counts of attempts and a journal that
-// has only its unreceived messages. count is their number, and lastOrigin that of the newest.
+// has only its unreceived messages. count is how many there are, and lastOrigin is the origin of
+// the newest.
 func (m *Machine) restartForMessages(slot slot, rec *record, count, lastOrigin uint32) {
 	m.leave(slot, rec)
 

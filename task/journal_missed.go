@@ -103,7 +103,7 @@ func (l nameList) decode() (names []string, ok bool) {
 func (o Outcome) missesSteps() bool { return len(o.MissedSteps) > 0 }
 
 // appendMissedSteps ends the encoding of a Finish with one nameList for each outcome. It adds
-// nothing unless an outcome has missed steps, so that older versions can read other commands.
+// nothing unless an outcome has missed steps, so that older versions can read the command.
 func (c *Finish) appendMissedSteps(b []byte) []byte {
 	if !slices.ContainsFunc(c.Outcomes, Outcome.missesSteps) {
 		return b

@@ -15,7 +15,7 @@ import (
 //
 // A task that was cancelled gracefully (journal_cancel.go) needs care. Once that cancellation was
 // delivered to it, the handler may have begun a compensation, which undoes its earlier steps.
-// Cancellation.Delivered is the position in the journal at which the compensation begins.
+// Cancellation.Delivered is the lowest number that an entry of the compensation can have.
 
 // Rerun is what a new task takes over from the finished task that it repeats.
 type Rerun struct {
@@ -65,8 +65,8 @@ func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
 }
 
 // entriesForRerun returns the entries that a rerun keeps: all but those with the sorted numbers,
-// and messages whose values the history did not keep. Those from the position from on count as not
-// yet reached. cancel is the cancellation that the rerun continues, if any.
+// and messages whose values the history did not keep. Those whose positions are at least from
+// count as not yet reached. cancel is the cancellation that the rerun continues, if any.
 func (t *Task) entriesForRerun(
 	removed []uint32, from uint32, cancel Cancellation,
 ) (kept []JournalEntry) {

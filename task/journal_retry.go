@@ -10,15 +10,16 @@ import (
 
 // A handler that runs again gets its recorded results and errors from its journal (journal.go). To
 // make a live task repeat work, entries must therefore be removed or reset. An operator has two
-// ways to do that, which are called repairs:
+// ways to do that:
 //
 //   - A retry of a dead letter undoes only the failures on which no later work depends; see
 //     reopenFailures, and journal_failure.go for the rule.
 //   - A Rewind removes the entries with a given name, whatever their outcome, and normally all that
 //     the handler reached later; see journal.repeated.
 //
-// "Later" refers to an entry's position, the order in which the handler reached it, and not to its
-// number. journal_rerun.go applies the same rules to a task that has finished.
+// "Later" refers to the order in which the handler reached the entries (entry.lastReached), and not
+// to the order in which they are stored. journal_rerun.go applies the same rules to a task that has
+// finished, and journal_complete.go replaces a failure without repeating the work.
 
 // reopenFailures resets the provisional failures in the journal of a dead letter that is being
 // retried. Failed steps will run again, and the task will wait again for signals that timed out and
@@ -159,7 +160,7 @@ func (c *Rewind) lacksChildOutcome(m *Machine, rec *record) bool {
 }
 
 // removeForRepair removes the entries with the sorted numbers and cancels their children. The other
-// entries from the position from on, which are signals, count as not yet reached.
+// entries whose positions are at least from, which are signals, count as not yet reached.
 func (m *Machine) removeForRepair(rec *record, removed []uint32, from uint32) {
 	if m.level >= LevelStepRules {
 		steps := m.stepStateOf(rec)

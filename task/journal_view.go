@@ -194,7 +194,7 @@ func (j journal) view(e entry) JournalEntry {
 		Interrupted: e.mark() == markInterrupted,
 		Supplied:    e.mark() == markSupplied,
 	}
-	if e.state() != EntryPending { // a pending child has its deadline in this field
+	if e.state() != EntryPending { // a pending child stores its deadline as its end time
 		out.FinishedAt = e.ended()
 	}
 	if e.kind() == EntryCheckpoint {
@@ -249,7 +249,7 @@ func (m *Machine) copyValue(out *JournalEntry, id ID, stored entry) {
 	}
 
 	if stored.has(entryExternal) {
-		key := valueKey{id, stored.origin()}
+		key := valueKey{task: id, number: stored.origin()}
 		out.fill(stored, m.cachedValue(key))
 	} else {
 		out.fill(stored, stored.inlineValue())

@@ -94,6 +94,8 @@ func (t *NewTask) append(b []byte) []byte {
 	b = appendBytes(b, t.Kind)
 	b = appendBytes(b, t.Payload)
 	b = append(b, t.Priority)
+
+	// The options follow in the order of their bits. Ordered, outside and Scoped have only a bit.
 	if present&hasRunAt != 0 {
 		b = appendInt(b, t.RunAt)
 		b = appendInt(b, t.Delay)
@@ -185,6 +187,7 @@ func (t *NewTask) read(r *reader) {
 	t.Kind = r.string()
 	t.Payload = r.bytes()
 	t.Priority = r.byteMax(priorities - 1)
+
 	if present&hasRunAt != 0 {
 		t.RunAt = r.int()
 		t.Delay = r.int()

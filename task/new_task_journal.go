@@ -91,6 +91,7 @@ func (e *JournalEntry) usesStepRules() bool {
 func (t *NewTask) appendStepRules(b []byte) []byte {
 	for i := range t.Steps {
 		e := &t.Steps[i]
+
 		// Attempt shares a varint with DetailLen, in the upper 32 bits. It is 0 below
 		// LevelStepAttempts, so older versions read only the length.
 		lengthAndAttempt := uint64(e.DetailLen)
@@ -110,6 +111,7 @@ func (t *NewTask) appendStepRules(b []byte) []byte {
 			e.Run,
 		)
 	}
+
 	b = appendBool(b, t.Inherits != nil)
 	if t.Inherits != nil {
 		b = t.Inherits.append(b)
@@ -138,7 +140,8 @@ func (t *NewTask) readStepRules(r *reader) {
 			&e.Run,
 		)
 	}
-	if r.bool() {
+
+	if hasInherits := r.bool(); hasInherits {
 		t.Inherits = new(Inheritance)
 		t.Inherits.read(r)
 	}

@@ -173,6 +173,7 @@ func (m *Machine) afterDeadLetter(rec *record, queue *queue) {
 	m.leaveOtherRuns(rec)
 
 	m.moveToDeadLetterQueue(rec, queue)
+
 	// A spawner is the task whose handler started this one as a durable step.
 	if spawner := m.spawnerOf(rec); spawner != 0 {
 		m.childEnded(spawner, rec.id, EntryFailed, []byte(m.deathText(rec)))
@@ -218,7 +219,8 @@ func (m *Machine) leave(slot slot, rec *record) {
 	}
 }
 
-// leaveRunning takes a running task from its session, and frees its slot.
+// leaveRunning takes a running task from its session, and stops counting it toward the limits on
+// running tasks.
 func (m *Machine) leaveRunning(slot slot, rec *record) {
 	queue := m.queueOf(rec)
 	if queue.live[Pending] > 0 && m.sessions.all[rec.owner].isFull(queue) {
