@@ -221,7 +221,7 @@ func (c *Catalog) finishedTask(id task.ID) (task.Task, bool, error) {
 		return task.Task{}, false, nil
 	}
 
-	// The queue's record may have trimmed more of the history than View.Finished knows.
+	// View.Finished applies only the stored watermark. The queue's history may begin later.
 	if t.HistorySequence < c.queues[t.QueueNumber].History.First {
 		return task.Task{}, false, nil
 	}

@@ -112,7 +112,8 @@ func (c *check) logEntries(log *LogStore, first, last uint64) error {
 // replay applies the entries that the member would apply at its next start, up to the first
 // unreadable one.
 func (c *check) replay(log *LogStore) error {
-	// If the entry at the state's position has another term, Reconcile drops the log at the start.
+	// If the entry at the state's position has another term, Reconcile drops the whole log when the
+	// member starts.
 	var entry raft.Log
 	readable := log.getLog(c.Position.Index, &entry) == nil
 	stale := readable && entry.Term != c.Position.Term

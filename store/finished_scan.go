@@ -40,7 +40,7 @@ type Sieve func(record, payload []byte) bool
 func (f Prefilter) Empty() bool { return f.Record == nil && f.Payload == nil }
 
 // access returns what a pass should read ahead. Payloads are included only if the prefilter reads
-// that of every task.
+// every task's payload.
 func (f Prefilter) access() access {
 	if f.Record == nil && f.Payload != nil {
 		return passValues

@@ -97,7 +97,8 @@ func (v *logVacuum) run(ctx context.Context) error {
 	return v.swap(ctx)
 }
 
-// notRewound is the value of LogStore.rewound while no entry has been written or truncated.
+// notRewound is the value to which a vacuum resets LogStore.rewound. It means that no entry has
+// been written or truncated since the reset.
 const notRewound = math.MaxUint64
 
 // begin starts the tracking of the entries that the log changes.

@@ -13,8 +13,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// This file edits the state file of a backup, so that it can become the state of a cluster. Both
-// edits change a temporary copy (an image; see image.go), before any member uses it:
+// This file edits the state file of a backup, so that it can become the state of a cluster. The
+// edits are made to a temporary copy (an image; see image.go), before any member uses it:
 //
 //   - PrepareRestore verifies the backup, and applies the changes that every restore needs.
 //   - MoveImage and MergeImage fit it into a running cluster. They give it the position of the log

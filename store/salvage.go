@@ -13,10 +13,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// This file has the first two steps that build a repaired state file (repair.go). salvage copies
-// each record of the damaged file that is reachable and matches its checksum, and puts the other
-// reachable ones in the quarantine. A large payload is a record of its own, so either it or its
-// task can be lost alone. tasks then quarantines the half that remains.
+// This file has the step of a repair (repair.go) that fills the new state file. It copies each
+// record of the damaged file that is reachable and matches its checksum, and puts the other
+// reachable ones in the quarantine.
+//
+// A large payload is a record of its own, so it can be lost without its task, and the task without
+// it. After the copy, repair.tasks moves the remaining record of such a pair to the quarantine.
 
 // salvager is a pages.Visitor that copies the intact records of a damaged state file. The file is
 // read with package pages, because bbolt does not validate the pages that it follows.
@@ -200,7 +202,8 @@ func (r *repair) quarantineTasksWithoutPayload(tx *bbolt.Tx) (map[task.ID]bool, 
 	return owners, r.moveToQuarantine(tasks, bucketTask, lost, "its payload is lost or damaged")
 }
 
-// quarantinePayloadsWithoutTask keeps only the payloads of those owners that are still in the file.
+// quarantinePayloadsWithoutTask quarantines each payload unless its task is among owners, the
+// result of quarantineTasksWithoutPayload, and is still in the file.
 func (r *repair) quarantinePayloadsWithoutTask(tx *bbolt.Tx, owners map[task.ID]bool) error {
 	tasks := tx.Bucket([]byte(bucketTask))
 	payloads := tx.Bucket([]byte(bucketPayload))

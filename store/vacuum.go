@@ -150,7 +150,7 @@ type vacuum struct {
 	store *Store
 	from  *handle   // the original file
 	path  string    // path of the copy
-	fresh *bbolt.DB // the copy, while the method copy has it open
+	fresh *bbolt.DB // the copy; open only during vacuum.copy
 	pace  *pace
 	held  time.Duration // how long the swap blocked commits
 }

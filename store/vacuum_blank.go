@@ -37,7 +37,7 @@ type blanking struct {
 	store   *Store
 	next    []byte // blanking continues with the first chunk from this key on; nil at the end
 	read    int64  // bytes of chunks that the current step has read
-	damaged error  // why the last chunk that could not be blanked was left as it is
+	damaged error  // error of the last chunk that could not be blanked
 }
 
 // blank rewrites the chunks in small transactions, between which commits continue.
@@ -171,7 +171,7 @@ func skipClean(view *View, history *cursor, next []byte) []byte {
 
 // parseHistoryKey is the inverse of historyKey. It reports false if key has another length.
 func parseHistoryKey(key []byte) (queue uint32, sequence uint64, ok bool) {
-	const size = 4 + 8
+	const size = 4 + 8 // the queue number and the sequence number
 	if len(key) != size {
 		return 0, 0, false
 	}

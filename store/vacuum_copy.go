@@ -14,7 +14,7 @@ import (
 // changing them. It does so in three ways:
 //
 //   - copyBucket is the main pass, which copies each bucket in key order.
-//   - drain copies the keys again that commits have changed behind the main pass.
+//   - drain copies keys again if commits have changed them after the main pass copied them.
 //   - applyChanges does the same after the copy is complete and verified. It also maintains the
 //     copy's digests, which confirm that the copy and the file have the same contents.
 //
@@ -250,7 +250,7 @@ func copyMeta(from, to *bbolt.Tx) error {
 	if err != nil {
 		return err
 	}
-	// The copy may have the garbage list of an earlier commit, which from no longer has.
+	// The copy may have the garbage list of an earlier commit, which the original no longer has.
 	if err := target.Delete(keyGarbage); err != nil {
 		return err
 	}

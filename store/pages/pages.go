@@ -505,8 +505,8 @@ func (c *checker) keyAndHead(p page, e element, headSize int) (key, head []byte,
 	}
 
 	key = b[:e.keySize]
-	if spilled := e.start+len(b) > len(p.data); spilled {
-		key = bytes.Clone(key)
+	if e.start+len(b) > len(p.data) {
+		key = bytes.Clone(key) // b is c.spill, which the next read overwrites
 	}
 	return key, b[e.keySize:], nil
 }
