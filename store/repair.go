@@ -193,12 +193,27 @@ func (r *repair) run() (err error) {
 //
 // The files are not replaced in one atomic step, so replace first marks the directory as diverged.
 // A server then refuses to start from a mix of old and new files.
+//
+// Another repair must be able to continue from that mix, so the state file is replaced first. The
+// repaired log has only the entries after the repaired state. With the damaged state file, that may
+// be too few to show that the log continues from the previous checkpoint (see logContinues).
 func (r *repair) replace(statePath, logPath string) error {
+	replacesLog := logPath != ""
+
+	// Both files are synced while a failure still leaves the directory unchanged.
+	if err := disk.Sync(statePath); err != nil {
+		return err
+	}
+	if replacesLog {
+		if err := disk.Sync(logPath); err != nil {
+			return err
+		}
+	}
+
 	const reason = "it was repaired, and isn't a cluster of its own yet: repeat 'rowlock check --repair'"
 	if err := MarkDiverged(string(r.dir), reason); err != nil {
 		return err
 	}
-	replacesLog := logPath != ""
 
 	if err := r.keepOriginal(r.dir.State()); err != nil {
 		return err
@@ -215,12 +230,13 @@ func (r *repair) replace(statePath, logPath string) error {
 		return err
 	}
 
-	if replacesLog {
-		if err := installRepaired(logPath, r.dir.Log()); err != nil {
-			return err
-		}
+	if err := disk.MoveDurably(statePath, r.dir.State()); err != nil {
+		return err
 	}
-	return installRepaired(statePath, r.dir.State())
+	if replacesLog {
+		return disk.MoveDurably(logPath, r.dir.Log())
+	}
+	return nil
 }
 
 // keepOriginal keeps one of the member's files in the quarantine, unless it is missing.
@@ -230,13 +246,6 @@ func (r *repair) keepOriginal(path string) error {
 		return nil
 	}
 	return err
-}
-
-// installRepaired syncs a repaired file and renames it over the original.
-func installRepaired(repaired, original string) error {
-	syncErr := disk.Sync(repaired)
-	moveErr := disk.MoveDurably(repaired, original)
-	return errors.Join(syncErr, moveErr)
 }
 
 // ClearDiverged durably removes the marker that MarkDiverged wrote.

@@ -1,0 +1,82 @@
+package store
+
+import (
+	"os"
+	"testing"
+	"time"
+)
+
+// prepareRepair runs a repair up to the replacement of the member's files. It returns the paths of
+// the repaired files, by the names of the originals.
+func prepareRepair(t *testing.T, dir Dir) (*repair, map[string]string) {
+	t.Helper()
+	quarantine, err := newQuarantine(dir, time.Unix(0, 0))
+	must(t, err)
+	t.Cleanup(quarantine.discard)
+	r := &repair{
+		options:    testOptions(string(dir)),
+		dir:        dir,
+		quarantine: quarantine,
+		report:     RepairReport{Quarantine: quarantine.dir},
+		ctx:        t.Context(),
+	}
+
+	r.source, err = r.chooseSource()
+	must(t, err)
+	statePath := dir.temporaryPath("repaired.db")
+	must(t, r.build(statePath))
+	logPath, err := r.log()
+	must(t, err)
+	return r, map[string]string{"state.db": statePath, "raft.db": logPath}
+}
+
+// TestFailedRepairCanBeRepeated makes the installation of each repaired file fail. A second repair
+// must still recover every entry.
+func TestFailedRepairCanBeRepeated(t *testing.T) { eachKind(t, testFailedRepairCanBeRepeated) }
+
+func testFailedRepairCanBeRepeated(t *testing.T, kind LogKind) {
+	// A dangling link can be renamed, but not synced. A directory can be synced, but cannot replace
+	// a file.
+	failSync := func(path string) error { return os.Symlink("missing", path) }
+	failRename := func(path string) error { return os.Mkdir(path, 0o700) }
+
+	for _, c := range []struct {
+		name   string
+		file   string
+		create func(path string) error
+	}{
+		{"sync of the state", "state.db", failSync},
+		{"sync of the log", "raft.db", failSync},
+		{"rename of the state", "state.db", failRename},
+		{"rename of the log", "raft.db", failRename},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			// The position of the last checkpoint is lost, so the repair needs the previous
+			// checkpoint and its log entry. The repaired log does not have that entry.
+			dir := loggedDir(t, kind, 1 /* first */)
+			losePage(t, dir.State(), "" /* bucket */)
+			damageEntry(t, dir, kind, 2 /* index */)
+
+			r, repaired := prepareRepair(t, dir)
+			must(t, os.Remove(repaired[c.file]))
+			must(t, c.create(repaired[c.file]))
+			original, err := os.Lstat(dir.path(c.file))
+			must(t, err)
+
+			if err := r.replace(repaired["state.db"], repaired["raft.db"]); err == nil {
+				t.Fatal("the failure was not reported")
+			}
+			current, err := os.Lstat(dir.path(c.file))
+			must(t, err)
+			if !os.SameFile(current, original) {
+				t.Fatalf("%s was replaced", c.file)
+			}
+
+			_, state, end := repairedRange(t, dir)
+			if state != loggedPrevious || end != loggedEnd {
+				t.Errorf("the state is at %d and the log ends at %d, want %d and %d",
+					state, end, loggedPrevious, loggedEnd)
+			}
+		})
+	}
+}
