@@ -1,9 +1,13 @@
 package store
 
 import (
+	"errors"
 	"os"
 	"testing"
 	"time"
+
+	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 )
 
 // prepareRepair runs a repair up to the replacement of the member's files. It returns the paths of
@@ -78,5 +82,24 @@ func testFailedRepairCanBeRepeated(t *testing.T, kind LogKind) {
 					state, end, loggedPrevious, loggedEnd)
 			}
 		})
+	}
+}
+
+// TestSalvagerSurvivesFailedBegin checks that the transaction can still be rolled back, as salvage
+// does on return, after the next one has failed to begin.
+func TestSalvagerSurvivesFailedBegin(t *testing.T) {
+	db, err := bbolt.Open(Dir(t.TempDir()).State(), 0o600, unsyncedOptions())
+	must(t, err)
+	s := &salvager{repair: &repair{fresh: db}}
+	s.tx, err = db.Begin(true /* writable */)
+	must(t, err)
+	s.tx.OnCommit(func() { must(t, db.Close()) })
+
+	err = guard(func() error {
+		defer func() { _ = s.tx.Rollback() }()
+		return s.nextTransaction()
+	})
+	if !errors.Is(err, bolterrors.ErrDatabaseNotOpen) {
+		t.Errorf("got %v, want the error of Begin", err)
 	}
 }

@@ -135,14 +135,20 @@ func (s *salvager) Leaf(bucket string, key, value []byte, _ int) error {
 	return s.nextTransaction()
 }
 
-// nextTransaction commits what has been copied, and begins another transaction.
-func (s *salvager) nextTransaction() (err error) {
+// nextTransaction commits what has been copied, and begins another transaction. After an error,
+// s.tx is still the old transaction, because salvage rolls it back on return.
+func (s *salvager) nextTransaction() error {
 	s.bytes = 0
 	if err := s.tx.Commit(); err != nil {
 		return err
 	}
-	s.tx, err = s.repair.fresh.Begin(true /* writable */)
-	return err
+
+	next, err := s.repair.fresh.Begin(true /* writable */)
+	if err != nil {
+		return err
+	}
+	s.tx = next
+	return nil
 }
 
 // verifyStandalone verifies a record without reading other records, and returns the ID of its task
