@@ -103,3 +103,25 @@ func TestSalvagerSurvivesFailedBegin(t *testing.T) {
 		t.Errorf("got %v, want the error of Begin", err)
 	}
 }
+
+// TestRepairQuarantinesPayloadWithShortKey repairs a file with a payload whose checksum is valid,
+// but whose key is too short for a task ID.
+func TestRepairQuarantinesPayloadWithShortKey(t *testing.T) {
+	// The log does not begin with its first entry, and both of the file's commits have the payload,
+	// so the repair cannot start from an earlier state.
+	dir := loggedDir(t, LogBolt, loggedCheckpoint)
+	db, err := bbolt.Open(dir.State(), 0o600, unsyncedOptions())
+	must(t, err)
+	key := []byte("short")
+	for range 2 {
+		must(t, db.Update(func(tx *bbolt.Tx) error {
+			return tx.Bucket([]byte(bucketPayload)).Put(key, frame(&arena{}, key, []byte("payload")))
+		}))
+	}
+	must(t, db.Close())
+
+	report, _, _ := repairedRange(t, dir)
+	if report.Records != 1 || report.LiveTasks != loggedCheckpoint*loggedTasks {
+		t.Errorf("got %+v, want one quarantined record and all tasks", report)
+	}
+}

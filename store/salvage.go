@@ -216,8 +216,8 @@ func (r *repair) quarantinePayloadsWithoutTask(tx *bbolt.Tx, owners map[task.ID]
 
 	var orphans [][]byte
 	err := payloads.ForEach(func(key, _ []byte) error {
-		hadOwner := owners[taskID(key)]
-		if len(key) != taskKeySize || !hadOwner || tasks.Get(key) == nil {
+		hadOwner := len(key) == taskKeySize && owners[taskID(key)]
+		if !hadOwner || tasks.Get(key) == nil {
 			orphans = append(orphans, slices.Clone(key))
 		}
 		return nil
