@@ -109,10 +109,16 @@ func TestUnspecifiedAddressRequiresAdvertiseHost(t *testing.T) {
 func TestCloseEndsConnections(t *testing.T) {
 	s := listen(t, "c1", "")
 	go echo(s)
-	c, err := listen(t, "c1", "").Dial(raft.ServerAddress(s.Addr().String()), time.Minute)
+	other := listen(t, "c1", "")
+	c, err := other.Dial(raft.ServerAddress(s.Addr().String()), time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}
+	live := other.Addr().String()
+	if _, err := s.Dial(raft.ServerAddress(live), time.Minute); err != nil {
+		t.Fatalf("an open layer cannot dial: %v", err)
+	}
+
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -122,8 +128,14 @@ func TestCloseEndsConnections(t *testing.T) {
 	if _, err := c.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 		t.Fatalf("the connection is still open: %v", err)
 	}
-	if _, err := s.Dial(raft.ServerAddress("127.0.0.1:1"), time.Minute); err == nil {
-		t.Fatal("a closed layer dials")
+
+	if _, err := s.Dial(raft.ServerAddress(live), time.Minute); err == nil {
+		t.Error("a closed layer dials")
+	}
+	// Close also cancels the context of Dial, which can hide a missing refusal. It does not cancel
+	// that of DialPeer.
+	if _, err := s.DialPeer(t.Context(), live); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("DialPeer of a closed layer returned %v, want %v", err, net.ErrClosed)
 	}
 }
 
