@@ -12,8 +12,8 @@ import (
 )
 
 // A member describes itself in two parts. Status has its identity and its position in Raft.
-// Condition, which Status includes, has its health. The other members receive the Condition when
-// they poll this member (peer_monitor.go).
+// Condition, which Status includes, has its health. The leader polls the Condition of every
+// member, and a follower polls that of the leader (peer_monitor.go).
 
 // Status is a member's view of itself and its cluster.
 type Status struct {

@@ -58,6 +58,7 @@ func (n *Node) AdmitStep(id task.ID) (pause time.Duration, err error) {
 	return n.memory.steps.admit(id)
 }
 
+// admit implements Node.AdmitStep. It checks the task's quotas, and then the cluster's memory.
 func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
 	withinQuotas, err := s.guard.quotas.admitStep(id)
 	if err != nil {
@@ -113,6 +114,7 @@ func (s *stepTurns) pauseLeases(results []task.Result) {
 	}
 }
 
+// jitteredPause returns a random duration between stepPause and twice that.
 func jitteredPause() time.Duration { return stepPause + rand.N(stepPause) }
 
 // take renews or assigns a task's turn. It reports whether the task had a turn, and whether it has

@@ -35,7 +35,8 @@ const (
 	EncryptionAge   = "age"
 )
 
-// maxManifest is the size limit of a manifest in bytes.
+// maxManifest is the size limit of a manifest in bytes, without its final newline. decodeTrailer
+// therefore accepts one byte more.
 const maxManifest = 1 << 20
 
 // stateHashSize is the size of a state hash in bytes.
@@ -175,6 +176,7 @@ func isHex(s string, size int) bool {
 	return err == nil && len(b) == size
 }
 
+// encodeManifest validates a manifest, and encodes it as indented JSON that ends with a newline.
 func encodeManifest(m Manifest) ([]byte, error) {
 	if err := m.validate(); err != nil {
 		return nil, err

@@ -137,7 +137,7 @@ func (u *upload) sendMultipart(ctx context.Context) error {
 // sendParts sends the part in u.body and all following parts.
 func (u *upload) sendParts(ctx context.Context, uploadID string) (err error) {
 	last := false
-	for u.body.Len() > 0 { // it ends up empty if the size is a multiple of the part size
+	for u.body.Len() > 0 { // the last read is empty if the size is a multiple of the part size
 		if err := u.sendPart(ctx, uploadID); err != nil {
 			return err
 		}

@@ -112,7 +112,8 @@ func (l *Line) spans(ctx context.Context, b bucket.Bucket, keys archive.Keys) ([
 		fulls = fulls[span.Fulls:]
 	}
 
-	// A log archive with the wrong signature is tolerated only if the last span ends after it.
+	// A log archive with the wrong signature is tolerated only if it does not extend beyond the
+	// last span, and the time at the end of that span is known.
 	for _, skipped := range spoilt {
 		if !errors.Is(skipped.Err, archive.ErrSignature) {
 			continue

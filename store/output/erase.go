@@ -102,8 +102,8 @@ func (s *segment) markErased(position int) error {
 	return err
 }
 
-// each calls fn for the entries of the index, with their positions. After an error it stops, in a
-// sealed segment at the end of the part of the index that it has read.
+// each calls fn for the entries of the index, with their positions, until fn returns an error. The
+// index of a sealed segment is read in parts, and each completes the current part before it stops.
 func (s *segment) each(fn func(position int, e entry) error) error {
 	if !s.sealed {
 		for i, e := range s.entries {

@@ -14,8 +14,8 @@ import (
 )
 
 // A segment is a file of records, each with a piece of a task's output. While records are appended,
-// the segment's index is in memory. A full segment is sealed: the index is sorted by key and
-// written to the file, followed by a trailer that locates it.
+// the segment's index is in memory. Sealing ends the appends (see Store.sealIfFull): the index is
+// sorted by key and written to the file, followed by a trailer that locates it.
 //
 //	file         magic | record ... | index entry ... | trailer
 //	record       checksum (4) | data size (4) | key (24) | data

@@ -40,7 +40,8 @@ const (
 	// segments is the number of segments into which Config.Bytes is divided. Output is removed one
 	// segment at a time.
 	segments = 16
-	// minSegment and largeSegment bound the size in bytes that results for a segment.
+	// minSegment and largeSegment bound that share of Config.Bytes. When the active segments
+	// together reach it, sealIfFull seals the largest.
 	minSegment   = 64 << 10
 	largeSegment = 16 << 20
 
