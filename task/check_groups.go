@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// This file has the checks (check.go) of the records that stand for many tasks: batches, workflows,
-// schedules and bulk operations. It also checks the cached parts of the state hash, and the order in
-// which finished records are evicted.
+// This part of Check (check.go) covers the records that stand for many tasks: batches, workflows,
+// schedules and bulk operations. It also covers the cached parts of the state hash, and the order
+// in which finished records are evicted.
 
 // batches checks the counts of the batches against their tasks.
 func (c *checker) batches() {
@@ -207,7 +207,7 @@ func (c *checker) taskHashes() {
 	var encoded []byte
 	c.each(func(_ slot, rec *record) {
 		sum += rec.hash
-		if rec.flags&flagNeedsRehash != 0 {
+		if rec.hasFlag(flagNeedsRehash) {
 			return
 		}
 		encoded = m.appendTask(encoded[:0], rec)

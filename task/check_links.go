@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// This file has the checks (check.go) of the references between records: from tasks to their
+// This part of Check (check.go) covers the references between records: from tasks to their
 // sessions, timers, parents, keys and journals, and back. Most references are stored at both ends,
 // so a check follows them from one end and compares the other.
 
@@ -201,7 +201,7 @@ func (c *checker) parents() {
 	m := c.m
 	children := map[ID]int64{} // by parent
 	c.each(func(_ slot, rec *record) {
-		if rec.flags&flagParents == 0 {
+		if !rec.hasFlag(flagParents) {
 			return
 		}
 		for _, edge := range m.coldOf(rec).parents {
@@ -231,7 +231,7 @@ func (c *checker) parents() {
 func (c *checker) unique() {
 	m := c.m
 	c.each(func(_ slot, rec *record) {
-		if rec.flags&flagHoldsUnique == 0 {
+		if !rec.hasFlag(flagHoldsUnique) {
 			return
 		}
 		name := m.coldOf(rec).uniqueKey
@@ -340,8 +340,8 @@ func (c *checker) journals() {
 func (c *checker) journal(rec *record, cancelAlarms map[ID]Time) (cachedValues int64) {
 	cold := c.m.coldOf(rec)
 	hasJournal := cold.journal != nil
-	journalFlagMatches := hasJournal == (rec.flags&flagJournal != 0)
-	childFlagMatches := (cold.spawner != 0) == (rec.flags&flagChild != 0)
+	journalFlagMatches := hasJournal == rec.hasFlag(flagJournal)
+	childFlagMatches := (cold.spawner != 0) == rec.hasFlag(flagChild)
 	if !journalFlagMatches || !childFlagMatches || (hasJournal && !cold.journal.valid()) {
 		c.report("journals", rec.id, "its journal or its flags are inconsistent")
 		return 0

@@ -2,8 +2,11 @@ package task
 
 import "slices"
 
-// quotaRecount has the use of each quota as Check (check.go) measures it from the records, without
-// the totals that the meter (quota_meter.go) maintains.
+// A quota limits what the queues that match a pattern may use together, and the meter
+// (quota_meter.go) maintains that use incrementally. This part of Check (check.go) measures the
+// records again, and compares their sums with the use of each quota.
+
+// quotaRecount has the recounted use of each quota.
 type quotaRecount map[*Quota]QuotaUse
 
 // add counts use toward each of the quotas.

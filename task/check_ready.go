@@ -2,8 +2,8 @@ package task
 
 import "cmp"
 
-// This file has the checks (check.go) of the ready tree, which orders the pending tasks for
-// dispatch, and of the fair keys and singleton keys that refer to it. The checks descend the tree:
+// This part of Check (check.go) covers the ready tree, which orders the pending tasks for
+// dispatch, and the fair keys and singleton keys that refer to it. The checks descend the tree:
 //
 //	stage   the tasks of a queue that the same workers may take
 //	class   those of a stage with the same kind, priority and risk
@@ -365,12 +365,13 @@ func (c *checker) fairKey(key *fairKey, pending, running int64) {
 	}
 }
 
-// singletonRecount has the fields of singleton, recomputed from the tasks for each key.
+// singletonRecount has the fields of singleton, recomputed from the tasks for each key. The last two
+// omit the holder.
 type singletonRecount struct {
-	running map[queueKey]int64
-	holder  map[queueKey]ID
-	ordered map[queueKey]int64
-	next    map[queueKey]int64
+	running map[queueKey]int64 // the number of running tasks
+	holder  map[queueKey]ID    // the ordered task that holds the key
+	ordered map[queueKey]int64 // the number of pending tasks that are ordered
+	next    map[queueKey]int64 // the lowest order of a pending task
 }
 
 // singletons checks each singleton key's running count and, for ordered keys, which task is next.
@@ -424,9 +425,9 @@ func (c *checker) countSingletons() singletonRecount {
 			counted.running[key]++
 		}
 
-		isOrdered := rec.flags&flagOrdered != 0
+		isOrdered := rec.hasFlag(flagOrdered)
 		switch {
-		case rec.flags&flagHoldsSingleton != 0:
+		case rec.hasFlag(flagHoldsSingleton):
 			if !isOrdered || rec.state == DeadLetter || counted.holder[key] != 0 {
 				c.report("singleton keys", rec.id, "it wrongly holds key %q of queue %s",
 					key.key, m.queueOf(rec).name)

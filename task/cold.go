@@ -54,7 +54,7 @@ type cold struct {
 	journal journal        // the encoded record of its durable steps, or nil
 	handler FailureHandler // the task to enqueue if it fails; see failure_task.go
 	failure *FailedTask    // the task whose failure it handles, or nil
-	giveUp  giveUp
+	giveUp  giveUp         // see NewTask.GiveUpAfter
 	cost    uint32
 
 	interruptions []Interruption // oldest first
@@ -147,7 +147,8 @@ func newCold(t *NewTask, resolved *resolvedParents) cold {
 
 // append appends the encoding of the fields that are set to b.
 func (c *cold) append(b []byte) []byte {
-	// Some readers decode only these first fields.
+	// The fields up to the labels are also read without decoding the others, which relies on their
+	// order.
 	if c.batch != 0 { // batchOf relies on the batch being the first field
 		b = append(b, coldBatch)
 		b = appendUint(b, uint64(c.batch))
@@ -470,13 +471,13 @@ func (m *Machine) leadingCold(rec *record) (limit giveUp, cost uint32) {
 	for len(r.b) > 0 {
 		switch r.byte() {
 		case coldBatch:
-			r.uint()
-		case coldOutside:
+			r.uint() // skipped
+		case coldOutside: // has no value
 		case coldGiveUp:
 			limit = r.giveUp()
 		case coldCost:
 			cost = r.uint32()
-		default:
+		default: // a later field
 			return limit, cost
 		}
 	}

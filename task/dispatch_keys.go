@@ -25,22 +25,22 @@ type dispatchKeys struct {
 	require   []Label // sorted by key
 }
 
-func (f *dispatchKeys) isZero() bool {
-	return f.fairKey == "" && f.singleton == "" && f.sticky == "" && len(f.require) == 0
+func (k *dispatchKeys) isZero() bool {
+	return k.fairKey == "" && k.singleton == "" && k.sticky == "" && len(k.require) == 0
 }
 
 // needsOwnLane reports whether the keys separate a task from the lane of tasks without keys. A
 // sticky key does not: it only determines the session for which the task is reserved.
-func (f *dispatchKeys) needsOwnLane() bool {
-	return f.fairKey != "" || f.singleton != "" || len(f.require) > 0
+func (k *dispatchKeys) needsOwnLane() bool {
+	return k.fairKey != "" || k.singleton != "" || len(k.require) > 0
 }
 
 // append encodes the keys for lookup in a dispatchKeyTable.
-func (f *dispatchKeys) append(b []byte) []byte {
-	b = appendBytes(b, f.fairKey)
-	b = appendBytes(b, f.singleton)
-	b = appendBytes(b, f.sticky)
-	return appendLabels(b, f.require)
+func (k *dispatchKeys) append(b []byte) []byte {
+	b = appendBytes(b, k.fairKey)
+	b = appendBytes(b, k.singleton)
+	b = appendBytes(b, k.sticky)
+	return appendLabels(b, k.require)
 }
 
 // dispatchKeysOf returns the dispatch keys in a task's cold fields. Below LevelFeatures there are

@@ -1,14 +1,18 @@
 package task
 
-// This file encodes the record of a fair key, which groups the tasks of a queue that take turns with
-// other groups, such as those of one customer. The record has the key's position in the round and
-// the state of its rate limit. Its counts of tasks are not stored, because loading the tasks
-// restores them.
+// A fair key groups the tasks of a queue, such as those of one customer, and the groups take turns
+// in dispatch (fair_key.go). This file encodes the record of a fair key, which has these fields:
 //
-//	version | queue number | key | turn | used | rate bucket | reading | floor seen | own limits
+//	version
+//	queue, key   the number of its queue, and its name
+//	turn, used   its place in the round of turns, and the tasks leased in that turn
+//	limit        the state of its rate limit
+//	reading      its position on the queue's fair clock; from version 2
+//	floorSeen    that clock's floor when its last lease ended; from version 3
+//	own          its own limits; present if any bytes remain
 //
-// The version says whether the reading and the floor are present. The key's own limits are present
-// if any bytes remain.
+// The fair clock measures the workers' time that the keys have used (fair_time.go). The key's counts
+// of tasks are not stored, because loading the tasks restores them.
 
 // Versions of a fair key's record that only an active key has; see fair_time.go.
 const (

@@ -2,9 +2,9 @@ package task
 
 import "maps"
 
-// This file has the checks (check.go) of holds, which keep some of a queue's tasks from being
-// leased (hold.go). It also checks the memory of controls: the holds, key limits and breakers that a
-// queue is charged for (control.go).
+// This part of Check (check.go) covers holds, which keep some of a queue's tasks from being leased
+// (hold.go). It also covers the memory of controls: the holds, key limits and breakers that a queue
+// is charged for (control.go).
 
 // controlRecount has the recounted totals of the controls of all queues.
 type controlRecount struct {

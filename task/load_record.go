@@ -11,7 +11,7 @@ import (
 // kinds that have none beside their encoding. Each decodes one record, and rebuilds what is derived
 // from it and not stored, such as its index entries and alarms.
 //
-// If Loader.repair is set, the state file is damaged, and some records may be missing (repair.go).
+// If Loader.repair is set, the state file may be damaged, and records may be missing (repair.go).
 
 // storedID returns the number in the key of a record that is identified by a number, such as an ID.
 func storedID(key []byte) uint64 { return binary.BigEndian.Uint64(key) }

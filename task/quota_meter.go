@@ -209,7 +209,7 @@ func (m *Machine) meterEverything() {
 	forQuotas := m.meter.mode == meterAll
 	m.index.after(0, func(slot slot) bool {
 		m.meterTask(slot)
-		if rec := m.tasks.at(slot); forQuotas && rec.flags&flagHoldsUnique != 0 {
+		if rec := m.tasks.at(slot); forQuotas && rec.hasFlag(flagHoldsUnique) {
 			queue := m.queueOf(rec)
 			key := makeUniqueKey(queue.number, m.coldOf(rec).uniqueKey)
 			m.meterWindow(key, queue.name)
@@ -310,10 +310,10 @@ func (m *Machine) measureTask(rec *record) (queue string, measured charge) {
 	}
 
 	measured.memory += uint32(m.arena.size(rec.cold))
-	if rec.flags&flagHoldsUnique != 0 {
+	if rec.hasFlag(flagHoldsUnique) {
 		measured.memory += uniqueFootprint
 	}
-	if rec.flags&flagParents != 0 {
+	if rec.hasFlag(flagParents) {
 		measured.memory += parentFootprint
 	}
 
@@ -325,7 +325,7 @@ func (m *Machine) measureTask(rec *record) (queue string, measured charge) {
 		}
 	}
 
-	if rec.flags&flagJournal != 0 {
+	if rec.hasFlag(flagJournal) {
 		usage := m.journalOf(rec).usage()
 		measured.payload += uint32(usage.valueBytes)
 		if countsForQuota(rec.state) {
@@ -373,7 +373,7 @@ func (m *Machine) meterTask(slot slot) {
 	previous := meter.chargeOf(slot)
 
 	var current charge
-	covered := meter.mode == meterAll || rec.flags&flagJournal != 0
+	covered := meter.mode == meterAll || rec.hasFlag(flagJournal)
 	if covered && m.index.get(rec.id) == slot { // a free slot is not in the index
 		var queue string
 		queue, current = m.measureTask(rec)

@@ -120,7 +120,7 @@ func (m *Machine) unlink(rec *record) {
 	rec.next = 0
 	rec.prev = 0
 
-	// The keys are found through the nodes, so they are looked up before dropLane releases those.
+	// The nodes lead to the keys, so the keys are looked up before dropLane releases the nodes.
 	queue := m.queueOf(rec)
 	share := m.tree.at(lane.parent)
 	fairKey := m.fairKeys.get(share.key)
@@ -135,8 +135,8 @@ func (m *Machine) unlink(rec *record) {
 	m.removePending(queue, fairKey)
 }
 
-// laneFor returns the lane for a task, creating the lane, share and class if necessary. singleton
-// is nil if the task has no singleton key. The lane of such a task is cached in its dispatch keys.
+// laneFor returns the lane for a task, creating the lane, share and class if necessary. For a task
+// without a singleton key, singleton is nil, and the lane is cached in the task's dispatch keys.
 func (m *Machine) laneFor(
 	queue *queue, fairKey *fairKey, singleton *singleton, session uint64, rec *record,
 ) uint32 {

@@ -51,7 +51,8 @@ func (m *Machine) fairKeyOfPending(rec *record) *fairKey {
 // other priorities. As in bestLane, a begun task (begun_first.go) is at least as old as the tasks
 // that it has overtaken.
 func (m *Machine) agesInKey(queue *queue, key *fairKey) func(*record) Duration {
-	var overtaken [priorities]Duration // by priority, the highest age of a first task not begun
+	// overtaken has, by priority, the age of the oldest task that leads a share and has not begun.
+	var overtaken [priorities]Duration
 	for _, share := range key.shares {
 		node := m.tree.at(share)
 		if len(node.children.heap) == 0 || isBegun(node.order) {
@@ -78,7 +79,7 @@ func (m *Machine) aheadInLane(
 	priority := m.tasks.shape(rec).priority
 	lanePriority := m.tasks.shape(m.tasks.at(node.head)).priority
 
-	// Without aging, another priority is either all ahead or all behind.
+	// Without aging, the tasks of another priority are either all ahead or all behind.
 	if queue.settings.PriorityAging == 0 && lanePriority != priority {
 		if lanePriority < priority {
 			return 0

@@ -35,8 +35,8 @@ func NewRepairer(supported uint32) *Loader {
 }
 
 // note describes a change for the operator.
-func (d *repair) note(format string, args ...any) {
-	d.notes = append(d.notes, fmt.Sprintf(format, args...))
+func (r *repair) note(format string, args ...any) {
+	r.notes = append(r.notes, fmt.Sprintf(format, args...))
 }
 
 // Repaired returns descriptions of the repairs and the checkpoint that writes them, which may have
@@ -71,9 +71,9 @@ func (l *Loader) Repaired() (notes []string, cp *Checkpoint) {
 }
 
 // drop marks an invalid record for deletion.
-func (d *repair) drop(kind Kind, key []byte, err error) {
-	d.dropped = append(d.dropped, Record{Kind: kind, Key: slices.Clone(key)})
-	d.note("dropped: %v", err)
+func (r *repair) drop(kind Kind, key []byte, err error) {
+	r.dropped = append(r.dropped, Record{Kind: kind, Key: slices.Clone(key)})
+	r.note("dropped: %v", err)
 }
 
 // queuesUpTo creates placeholders for lost queues up to the given number, so that their tasks can
@@ -129,9 +129,9 @@ func (l *Loader) repairLinks() {
 }
 
 // markChanged marks a record for rewriting.
-func (d *repair) markChanged(kind Kind, id uint64) {
+func (r *repair) markChanged(kind Kind, id uint64) {
 	key := binary.BigEndian.AppendUint64(nil, id)
-	d.records = append(d.records, Record{Kind: kind, Key: key})
+	r.records = append(r.records, Record{Kind: kind, Key: key})
 }
 
 // repairParents restores the rule that a task with dependents is either live or has a stored
@@ -303,11 +303,11 @@ func (l *Loader) repairQueues() {
 
 // finish marks the repaired records as changed, and fixes the journals and fair keys that refer to
 // lost tasks. It runs after the loader has cleared the marks left by loading.
-func (d *repair) finish(m *Machine) {
-	for _, record := range d.records {
+func (r *repair) finish(m *Machine) {
+	for _, record := range r.records {
 		m.dirty.markID(record.Kind, binary.BigEndian.Uint64(record.Key))
 	}
-	for _, slot := range d.tasks {
+	for _, slot := range r.tasks {
 		m.touch(slot, m.tasks.at(slot))
 	}
 	for key := range m.fairKeys.each { // a key's record or its tasks may be lost
@@ -315,11 +315,11 @@ func (d *repair) finish(m *Machine) {
 		m.dropFairKeyIfUnused(key)
 	}
 
-	for _, lost := range d.stopped {
+	for _, lost := range r.stopped {
 		m.stopForLostStep(lost)
 	}
 	m.index.after(0, func(slot slot) bool {
-		d.repairSuspension(m, slot)
+		r.repairSuspension(m, slot)
 		return true
 	})
 	m.endAnnouncements()
@@ -338,7 +338,7 @@ func (d *repair) finish(m *Machine) {
 
 // repairSuspension fails the lost children of a suspended task, and resumes the task if it waits for
 // nothing else.
-func (d *repair) repairSuspension(m *Machine, slot slot) {
+func (r *repair) repairSuspension(m *Machine, slot slot) {
 	rec := m.tasks.at(slot)
 	if !m.isSuspended(rec) {
 		return
@@ -346,7 +346,7 @@ func (d *repair) repairSuspension(m *Machine, slot slot) {
 	remaining := m.journalOf(rec).get(journalRemaining)
 	m.failLostChildren(slot, rec)
 	if m.journalOf(rec).get(journalRemaining) != remaining {
-		d.note("task %v has lost children, which count as failed", rec.id)
+		r.note("task %v has lost children, which count as failed", rec.id)
 		m.resumeIfReady(slot, rec)
 	}
 }

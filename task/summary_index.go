@@ -1,15 +1,15 @@
 package task
 
-// The summary index lets searches and counts examine many live tasks without reading their records.
-// Tasks with the same queue, kind and priority that either have or have not failed form a cohort,
-// which counts them by state. For each slot, the index has a mark, which names the task's cohort
-// and state, and a Bloom filter of the task's labels.
-
-// summaryIndex records each live task's queue, kind, state, priority and whether it has failed, in
-// four bytes per task, and counts the tasks with each combination. Queries over many tasks use it
-// instead of the records, which are twenty times as large and rarely in the CPU cache.
+// The summary index lets searches and counts examine many live tasks without reading their records,
+// which are twenty times as large as its marks and rarely in the CPU cache.
 //
-// The index is not part of the replicated state. Each member rebuilds it on loading.
+//   - A cohort counts, by state, the tasks that agree in queue, kind, priority and whether they have
+//     failed.
+//   - A mark has one task's cohort and state in four bytes.
+//   - A task's label bits are a Bloom filter of its labels.
+
+// summaryIndex has the cohorts, and the mark and label bits of each live task. It is not part of the
+// replicated state. Each member rebuilds it on loading.
 type summaryIndex struct {
 	marks   [][]mark      // by slot, in chunks
 	labels  [][]labelBits // by slot, in the same chunks; nil if no task in the chunk has had labels
@@ -39,7 +39,7 @@ func (m *Machine) cohortOf(rec *record) cohortKey {
 		queue:    shape.queue,
 		kind:     shape.kind,
 		priority: shape.priority,
-		failed:   rec.flags&flagErrors != 0 || m.tasks.extra(rec).failures > 0,
+		failed:   rec.hasFlag(flagErrors) || m.tasks.extra(rec).failures > 0,
 	}
 }
 
@@ -68,7 +68,7 @@ func newSummaryIndex() summaryIndex {
 }
 
 // at returns the mark of a slot, whose chunk must exist.
-func (c *summaryIndex) at(s slot) mark { return c.marks[s>>summaryBits][s&(summaryChunk-1)] }
+func (x *summaryIndex) at(s slot) mark { return x.marks[s>>summaryBits][s&(summaryChunk-1)] }
 
 // updateSummary records a task's cohort and its new state, to. It must be called whenever the
 // cohort or the state changes.
@@ -102,35 +102,35 @@ func (m *Machine) updateSummary(slot slot, rec *record, to State) {
 }
 
 // cohort returns the number of a cohort, creating it if necessary.
-func (c *summaryIndex) cohort(key cohortKey) uint32 {
-	if c.cohorts.at(c.last).cohortKey == key {
-		return c.last
+func (x *summaryIndex) cohort(key cohortKey) uint32 {
+	if x.cohorts.at(x.last).cohortKey == key {
+		return x.last
 	}
-	if number, ok := c.byKey[key]; ok {
-		c.last = number
+	if number, ok := x.byKey[key]; ok {
+		x.last = number
 		return number
 	}
 
-	if len(c.byKey) >= fewCohorts {
-		c.reclaimCohorts()
+	if len(x.byKey) >= fewCohorts {
+		x.reclaimCohorts()
 	}
-	number := c.cohorts.add(cohort{cohortKey: key})
-	c.byKey[key] = number
+	number := x.cohorts.add(cohort{cohortKey: key})
+	x.byKey[key] = number
 	return number
 }
 
 // reclaimCohorts examines a few cohorts and frees the empty ones. Each call continues where the
 // last one stopped, so that no command has to scan millions of cohorts.
-func (c *summaryIndex) reclaimCohorts() {
-	c.last = 0
+func (x *summaryIndex) reclaimCohorts() {
+	x.last = 0
 	for range reclaimChecks {
-		c.hand = (c.hand + 1) % uint32(c.cohorts.top())
-		candidate := c.cohorts.at(c.hand)
+		x.hand = (x.hand + 1) % uint32(x.cohorts.top())
+		candidate := x.cohorts.at(x.hand)
 		exists := candidate.cohortKey != cohortKey{}
 		isEmpty := candidate.live == cohort{}.live
 		if exists && isEmpty {
-			delete(c.byKey, candidate.cohortKey)
-			c.cohorts.drop(c.hand)
+			delete(x.byKey, candidate.cohortKey)
+			x.cohorts.drop(x.hand)
 		}
 	}
 }
@@ -157,8 +157,8 @@ func (l Label) bits() labelBits {
 
 // setLabels stores the label bits of a task that enters a slot, or whose labels a debounce has
 // replaced.
-func (c *summaryIndex) setLabels(s slot, bits labelBits) {
-	chunk := &c.labels[s>>summaryBits]
+func (x *summaryIndex) setLabels(s slot, bits labelBits) {
+	chunk := &x.labels[s>>summaryBits]
 	if *chunk == nil {
 		if bits == 0 {
 			return
@@ -169,8 +169,8 @@ func (c *summaryIndex) setLabels(s slot, bits labelBits) {
 }
 
 // mayHave reports whether the task in a slot may have the labels that bits represents.
-func (c *summaryIndex) mayHave(s slot, bits labelBits) bool {
-	chunk := c.labels[s>>summaryBits]
+func (x *summaryIndex) mayHave(s slot, bits labelBits) bool {
+	chunk := x.labels[s>>summaryBits]
 	return bits == 0 || (chunk != nil && chunk[s&(summaryChunk-1)]&bits == bits)
 }
 

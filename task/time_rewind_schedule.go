@@ -23,15 +23,15 @@ type tickRanges []tickRange
 const maxTickRanges = 16
 
 // has reports whether one of the ranges includes a nominal time.
-func (e tickRanges) has(nominal Time) bool {
-	return slices.ContainsFunc(e, func(r tickRange) bool {
+func (ranges tickRanges) has(nominal Time) bool {
+	return slices.ContainsFunc(ranges, func(r tickRange) bool {
 		return r.first <= nominal && nominal <= r.last
 	})
 }
 
-func (e tickRanges) append(b []byte) []byte {
-	b = appendUint(b, uint64(len(e)))
-	for _, r := range e {
+func (ranges tickRanges) append(b []byte) []byte {
+	b = appendUint(b, uint64(len(ranges)))
+	for _, r := range ranges {
 		b = appendInt(b, r.first)
 		b = appendInt(b, r.last)
 	}
@@ -39,17 +39,17 @@ func (e tickRanges) append(b []byte) []byte {
 }
 
 // read decodes the output of append. The list is optional at the end of a record.
-func (e *tickRanges) read(r *reader) {
+func (ranges *tickRanges) read(r *reader) {
 	if len(r.b) == 0 {
 		return
 	}
 	for range r.uintMax(maxTickRanges) {
-		*e = append(*e, tickRange{
+		*ranges = append(*ranges, tickRange{
 			first: r.int(),
 			last:  r.int(),
 		})
 	}
-	if len(*e) == 0 && len(r.b) == 0 { // an empty list is written only if more follows
+	if len(*ranges) == 0 && len(r.b) == 0 { // an empty list is written only if more follows
 		r.fail()
 	}
 }
@@ -153,16 +153,16 @@ func (m *Machine) noteEarlyTicks(schedule *schedule) {
 
 // normalize sorts the ranges in place, removes duplicates, and merges the last ones until at most
 // maxTickRanges remain.
-func (e tickRanges) normalize() tickRanges {
-	slices.SortFunc(e, func(a, b tickRange) int {
+func (ranges tickRanges) normalize() tickRanges {
+	slices.SortFunc(ranges, func(a, b tickRange) int {
 		return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.last, b.last))
 	})
-	e = slices.Compact(e)
+	ranges = slices.Compact(ranges)
 
-	for len(e) > maxTickRanges {
-		end := len(e) - 1
-		e[end-1].last = max(e[end-1].last, e[end].last)
-		e = e[:end]
+	for len(ranges) > maxTickRanges {
+		end := len(ranges) - 1
+		ranges[end-1].last = max(ranges[end-1].last, ranges[end].last)
+		ranges = ranges[:end]
 	}
-	return e
+	return ranges
 }

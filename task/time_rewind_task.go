@@ -87,13 +87,13 @@ func (m *Machine) rewindTasks() bool {
 
 // rewindTask corrects one live task, and then sets its unique window from the new times.
 func (m *Machine) rewindTask(slot slot, rec *record) {
-	// A task without an extra and cold fields has no time but that of its enqueue.
+	// The enqueue time is the only time of a task that has neither extra nor cold fields.
 	enqueueMoves := m.timeRewind.past(rec.enqueued) != rec.enqueued
 	if enqueueMoves || rec.extra != 0 || rec.cold != 0 {
 		m.rewindTaskTimes(slot, rec)
 	}
 
-	if rec.flags&flagHoldsUnique != 0 { // recompute the unique window, as loading the task does
+	if rec.hasFlag(flagHoldsUnique) { // recompute the unique window, as loading the task does
 		cold := m.coldOf(rec)
 		queue := m.queueOf(rec)
 		key := makeUniqueKey(queue.number, cold.uniqueKey)
@@ -146,7 +146,8 @@ func (m *Machine) rewindTaskEvents(rec *record, extra *extra, cold *cold, undo *
 		cold.visitEvents(fn)
 	}
 
-	// The floor would make distinct times equal, but the replay of a journal depends on their order.
+	// Capping the times at shift.floor would make distinct times equal, but the replay of a journal
+	// depends on their order.
 	eventShift := shift
 	if cold.journal != nil {
 		eventShift.floor = 0
