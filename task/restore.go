@@ -1,12 +1,9 @@
 package task
 
 import (
-	"bytes"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // A restore replaces a cluster's state with that of a backup:
@@ -14,8 +11,8 @@ import (
 //  1. PrepareRestore changes the backup's state, so that it begins a new Timeline and is suspended.
 //  2. In an online restore, every member receives the resulting state file, called the image, and
 //     InstallImage makes them switch to it. The cluster keeps its own access tokens and audit log
-//     (Kept). A new cluster also takes over, or adopts, those of the backup (Adopts).
-//  3. ResumeCluster ends the Suspension.
+//     (Kept). A new cluster also takes over, or adopts, those of the backup (restore_adopt.go).
+//  3. ResumeCluster ends the Suspension (restore_suspension.go).
 //
 // A log entry names the timeline in which it was proposed, so an entry from before the restore is
 // never applied to the restored state (checkTimeline). For example:
@@ -169,38 +166,6 @@ func (c *InstallImage) apply(m *Machine) Result {
 	return Result{}
 }
 
-// Kept returns this machine's records that an online restore carries over into the restored state:
-// access tokens, settings, quotas and the audit log. Restoring old tokens could revive revoked ones
-// or lock users out.
-func (m *Machine) Kept() []Record {
-	var kept []Record
-	for key, document := range m.documents.byKey {
-		isKeptQuota := document.Space == SpaceQuota && m.level >= LevelRestoreKeepsQuotas
-		if IsKept(KindDocument, key[:]) || isKeptQuota {
-			kept = append(kept, Record{
-				Kind:  KindDocument,
-				Key:   bytes.Clone(key[:]),
-				Value: document.append(nil),
-			})
-		}
-	}
-	slices.SortFunc(kept, compareRecords)
-
-	// The audit log has two parts: its reserve (audit_reserve.go), and its current records.
-	kept = m.audit.appendKept(kept, true /* all */)
-	return m.audit.appendFrom(kept, 0)
-}
-
-// IsKept reports whether a record is an access token, a setting or part of the audit log. For
-// those, an online restore keeps the cluster's own records, and so removes the backup's.
-func IsKept(kind Kind, key []byte) bool {
-	if kind != KindDocument || len(key) == 0 {
-		return kind == KindAudit
-	}
-	space := DocumentSpace(key[0])
-	return space == SpaceToken || space == SpaceSetting
-}
-
 // Installs reports whether a log entry contains an InstallImage.
 func Installs(entry []byte) bool {
 	_, commands, err := readEntry(entry, nil)
@@ -209,132 +174,6 @@ func Installs(entry []byte) bool {
 		return ok
 	}
 	return err == nil && slices.ContainsFunc(commands, isInstall)
-}
-
-// Tags of the meta record's optional fields, which are omitted when zero. They are part of the
-// on-disk formats.
-const (
-	tagTimeline = iota + 1
-	tagSuspension
-	tagRequestsEvicted
-	tagAbandoned
-	tagTimeRewind
-	tagJump
-	tagRewindFloor
-	tagFirstID
-	tagLastMark
-	tagExpiry
-	tagCutsAfter
-)
-
-// appendMetaTags encodes the optional fields of the meta record.
-func (m *Machine) appendMetaTags(b []byte) []byte {
-	if at := m.requests.evictedUntil; at != 0 {
-		b = append(b, tagRequestsEvicted)
-		b = appendInt(b, at)
-	}
-	if len(m.abandoned) > 0 {
-		b = append(b, tagAbandoned)
-		b = appendIDs(b, m.abandoned)
-	}
-
-	if timeline := m.timeline; timeline.ID != 0 {
-		b = append(b, tagTimeline)
-		b = appendUint(b, timeline.ID)
-		b = appendUint(b, timeline.Parent)
-		b = appendUint(b, timeline.Index)
-		b = appendInt(b, timeline.Time)
-	}
-
-	if m.jump != 0 {
-		b = append(b, tagJump)
-		b = appendInt(b, m.jump)
-	}
-	if floor := m.timeRewind.floor; floor != 0 {
-		b = append(b, tagRewindFloor)
-		b = appendInt(b, floor)
-	}
-
-	if m.firstID != 0 {
-		b = append(b, tagFirstID)
-		b = appendUint(b, uint64(m.firstID))
-	}
-	if mark := m.lastMark; mark.Mark != 0 {
-		b = append(b, tagLastMark)
-		b = appendUint(b, mark.Index)
-		b = appendUint(b, uint64(mark.Ordinal))
-		b = appendInt(b, mark.Mark)
-	}
-
-	if m.cutsAfter != 0 {
-		b = append(b, tagCutsAfter)
-		b = appendInt(b, m.cutsAfter)
-	}
-	if m.expiry != (deadLetterExpiry{}) {
-		b = append(b, tagExpiry)
-		b = m.expiry.append(b)
-	}
-	if m.RewindingTime() {
-		b = append(b, tagTimeRewind)
-		b = m.timeRewind.append(b)
-	}
-
-	if m.isClusterSuspended() {
-		b = append(b, tagSuspension)
-		b = appendInt(b, m.suspension.Since)
-		b = appendBytes(b, m.suspension.Why)
-	}
-	return b
-}
-
-// readMetaTags decodes the output of appendMetaTags.
-func (m *Machine) readMetaTags(r *reader) {
-	for len(r.b) > 0 {
-		switch r.byte() {
-		case tagTimeline:
-			m.timeline = Timeline{
-				ID:     r.uint(),
-				Parent: r.uint(),
-				Index:  r.uint(),
-				Time:   r.int(),
-			}
-			if m.timeline.ID <= m.timeline.Parent {
-				r.fail()
-			}
-		case tagRequestsEvicted:
-			m.requests.evictedUntil = r.int()
-		case tagJump:
-			m.jump = r.int()
-		case tagRewindFloor:
-			m.timeRewind.floor = r.int()
-		case tagFirstID:
-			m.firstID = ID(r.uint())
-		case tagLastMark:
-			m.lastMark = Position{
-				Index:   r.uint(),
-				Ordinal: uint32(r.uintMax(entryEnd)),
-				Mark:    r.int(),
-			}
-		case tagCutsAfter:
-			m.cutsAfter = r.int()
-		case tagExpiry:
-			m.expiry.read(r)
-		case tagTimeRewind:
-			m.timeRewind.read(r)
-		case tagAbandoned:
-			m.abandoned = r.ids()
-		case tagSuspension:
-			since := r.int()
-			why := r.string()
-			if since <= 0 {
-				r.fail()
-				return
-			}
-			m.suspend(since, why)
-		default:
-			r.fail()
-		}
-	}
 }
 
 // AnyTimeline marks an entry that is valid in every timeline because it does not depend on its
@@ -368,139 +207,4 @@ func (m *Machine) checkTimeline(header Header) error {
 	}
 	return fmt.Errorf("%w: the entry belongs to timeline %d, the state to timeline %d",
 		ErrMissedRestore, header.Timeline, m.timeline.ID)
-}
-
-// Adoption says that a cluster takes over the tokens, settings and audit log of a backup. It
-// identifies the last record in the backup's audit log, after which the cluster's own records are
-// appended. The zero value means that nothing is adopted.
-type Adoption struct {
-	Sequence uint64
-	Hash     [sha256.Size]byte
-}
-
-// Adopts decides whether restoring a backup should bring the backup's tokens, settings and audit
-// log into this cluster. Only a new cluster adopts them: one that shares no history with the
-// backup, has not been restored before, and either has no tokens or has never had a task. Any other
-// cluster keeps its own tokens, which are more recent than the backup's.
-func (m *Machine) Adopts(backup *Machine) Adoption {
-	last := Adoption{Sequence: backup.audit.nextSequence() - 1, Hash: backup.audit.lastHash}
-	if m.level < levelAdoption || last.Sequence == 0 {
-		return Adoption{}
-	}
-
-	restored := m.timeline.ID != 0
-	trimmedAudit := m.audit.firstSequence > 1
-	inUse := m.TokenRecords() > 0 && m.HasAssignedIDs()
-	if restored || trimmedAudit || inUse {
-		return Adoption{}
-	}
-
-	// The cluster shares history with the backup if it has the backup's oldest audit record.
-	oldest := backup.Audit(0, 1)[0]
-	if own := m.Audit(oldest.Sequence-1, 1); len(own) > 0 && own[0].Hash == oldest.Hash {
-		return Adoption{}
-	}
-	return last
-}
-
-// TokenRecords returns the number of named tokens and OIDC grants.
-func (m *Machine) TokenRecords() int {
-	if space := m.documents.spaces[SpaceToken]; space != nil {
-		return len(space.sorted)
-	}
-	return 0
-}
-
-// KeptAfter is like Kept, but for an adoption. The returned records are added to those of the
-// backup: a document replaces the backup's document of the same name, and the audit records are
-// renumbered and rehashed to continue the backup's chain.
-func (m *Machine) KeptAfter(adoption Adoption) []Record {
-	kept := slices.DeleteFunc(m.Kept(), func(r Record) bool { return r.Kind == KindAudit })
-
-	// Each audit record includes the hash of the one before it, so renumbering changes every record.
-	sequence := adoption.Sequence
-	previousHash := adoption.Hash
-	for _, record := range m.Audit(0, len(m.audit.entries)) {
-		sequence++
-		record.Sequence = sequence
-		value := record.append(nil, previousHash)
-		previousHash = sha256.Sum256(value) // a record's hash omits its scope
-		value = record.appendScope(value)
-		kept = append(kept, Record{Kind: KindAudit, Key: auditKey(sequence), Value: value})
-	}
-	return kept
-}
-
-// append encodes an adoption. The zero value takes no bytes.
-func (a *Adoption) append(b []byte) []byte {
-	if a.Sequence == 0 {
-		return b
-	}
-	b = appendUint(b, a.Sequence)
-	return append(b, a.Hash[:]...)
-}
-
-// read decodes the output of append, which must be the last field of its input.
-func (a *Adoption) read(r *reader) {
-	if len(r.b) == 0 {
-		return
-	}
-	a.Sequence = r.uint()
-	r.fill(a.Hash[:])
-	if a.Sequence == 0 {
-		r.fail()
-	}
-}
-
-// maxSuspendedWhy is the maximum length of Suspension.Why in bytes.
-const maxSuspendedWhy = 1 << 10
-
-// Suspension is the state in which a restored cluster starts. Requests can create and change tasks,
-// but nothing happens automatically: no task is leased, and timers, schedules, bulk operations,
-// callbacks and retention are paused. Worker sessions still open and expire.
-//
-// Invariant: no task runs while the cluster is suspended.
-type Suspension struct {
-	Since Time // state time, or 0 if the cluster is not suspended
-	Why   string
-}
-
-// ResumeCluster ends the suspension. Items[0].Other is 1 if the cluster was suspended, and
-// otherwise 0. Overdue work is then handled as after an outage of the same length.
-type ResumeCluster struct{}
-
-// Suspended returns the current suspension, or false if the cluster is not suspended.
-func (m *Machine) Suspended() (Suspension, bool) { return m.suspension, m.isClusterSuspended() }
-
-func (m *Machine) isClusterSuspended() bool { return m.suspension.Since != 0 }
-
-// suspend begins a suspension. It keeps a truncated copy of why.
-func (m *Machine) suspend(since Time, why string) {
-	m.suspension = Suspension{
-		Since: max(since, 1), // 0 would mean that the cluster is not suspended
-		Why:   strings.Clone(cut(why, maxSuspendedWhy)),
-	}
-}
-
-func (*ResumeCluster) opcode() opcode         { return opResumeCluster }
-func (*ResumeCluster) level() uint32          { return LevelFeatures }
-func (*ResumeCluster) creates() creation      { return creation{} }
-func (*ResumeCluster) needs(*needWalk)        {}
-func (*ResumeCluster) isNoOp(m *Machine) bool { return !m.isClusterSuspended() }
-
-// apply ends the suspension, announces the queues with pending tasks and applies the overdue
-// retention.
-func (*ResumeCluster) apply(m *Machine) Result {
-	if !m.isClusterSuspended() {
-		return Result{Items: []Item{{}}}
-	}
-
-	m.suspension = Suspension{}
-	for queue := range m.allQueues() {
-		if queue.live[Pending] > 0 {
-			m.announce(queue)
-		}
-		m.enforceRetention(queue)
-	}
-	return Result{Items: []Item{{Other: 1}}}
 }

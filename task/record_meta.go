@@ -1,0 +1,131 @@
+package task
+
+// The meta record holds the state that belongs to no other record, such as the feature level and the
+// counters. appendMeta (record.go) encodes the fields that have fixed positions. This file encodes
+// the optional fields after them, each as a tag byte followed by its value.
+
+// Tags of the meta record's optional fields, which are omitted when zero. They are part of the
+// on-disk formats.
+const (
+	tagTimeline = iota + 1
+	tagSuspension
+	tagRequestsEvicted
+	tagAbandoned
+	tagTimeRewind
+	tagJump
+	tagRewindFloor
+	tagFirstID
+	tagLastMark
+	tagExpiry
+	tagCutsAfter
+)
+
+// appendMetaTags encodes the optional fields of the meta record.
+func (m *Machine) appendMetaTags(b []byte) []byte {
+	if at := m.requests.evictedUntil; at != 0 {
+		b = append(b, tagRequestsEvicted)
+		b = appendInt(b, at)
+	}
+	if len(m.abandoned) > 0 {
+		b = append(b, tagAbandoned)
+		b = appendIDs(b, m.abandoned)
+	}
+
+	if timeline := m.timeline; timeline.ID != 0 {
+		b = append(b, tagTimeline)
+		b = appendUint(b, timeline.ID)
+		b = appendUint(b, timeline.Parent)
+		b = appendUint(b, timeline.Index)
+		b = appendInt(b, timeline.Time)
+	}
+
+	if m.jump != 0 {
+		b = append(b, tagJump)
+		b = appendInt(b, m.jump)
+	}
+	if floor := m.timeRewind.floor; floor != 0 {
+		b = append(b, tagRewindFloor)
+		b = appendInt(b, floor)
+	}
+
+	if m.firstID != 0 {
+		b = append(b, tagFirstID)
+		b = appendUint(b, uint64(m.firstID))
+	}
+	if mark := m.lastMark; mark.Mark != 0 {
+		b = append(b, tagLastMark)
+		b = appendUint(b, mark.Index)
+		b = appendUint(b, uint64(mark.Ordinal))
+		b = appendInt(b, mark.Mark)
+	}
+
+	if m.cutsAfter != 0 {
+		b = append(b, tagCutsAfter)
+		b = appendInt(b, m.cutsAfter)
+	}
+	if m.expiry != (deadLetterExpiry{}) {
+		b = append(b, tagExpiry)
+		b = m.expiry.append(b)
+	}
+	if m.RewindingTime() {
+		b = append(b, tagTimeRewind)
+		b = m.timeRewind.append(b)
+	}
+
+	if m.isClusterSuspended() {
+		b = append(b, tagSuspension)
+		b = appendInt(b, m.suspension.Since)
+		b = appendBytes(b, m.suspension.Why)
+	}
+	return b
+}
+
+// readMetaTags decodes the output of appendMetaTags.
+func (m *Machine) readMetaTags(r *reader) {
+	for len(r.b) > 0 {
+		switch r.byte() {
+		case tagTimeline:
+			m.timeline = Timeline{
+				ID:     r.uint(),
+				Parent: r.uint(),
+				Index:  r.uint(),
+				Time:   r.int(),
+			}
+			if m.timeline.ID <= m.timeline.Parent {
+				r.fail()
+			}
+		case tagRequestsEvicted:
+			m.requests.evictedUntil = r.int()
+		case tagJump:
+			m.jump = r.int()
+		case tagRewindFloor:
+			m.timeRewind.floor = r.int()
+		case tagFirstID:
+			m.firstID = ID(r.uint())
+		case tagLastMark:
+			m.lastMark = Position{
+				Index:   r.uint(),
+				Ordinal: uint32(r.uintMax(entryEnd)),
+				Mark:    r.int(),
+			}
+		case tagCutsAfter:
+			m.cutsAfter = r.int()
+		case tagExpiry:
+			m.expiry.read(r)
+		case tagTimeRewind:
+			m.timeRewind.read(r)
+		case tagAbandoned:
+			m.abandoned = r.ids()
+		case tagSuspension:
+			since := r.int()
+			why := r.string()
+			if since <= 0 {
+				r.fail()
+				return
+			}
+			m.suspend(since, why)
+		default:
+			r.fail()
+		}
+	}
+}

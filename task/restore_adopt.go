@@ -1,0 +1,128 @@
+package task
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"slices"
+)
+
+// An online restore (restore.go) replaces the state of a running cluster, except for its access
+// tokens, settings, quotas and audit log. This file selects the records that are carried over:
+//
+//   - Usually the cluster keeps its own tokens, settings and audit log, and those of the backup are
+//     removed (Kept, IsKept).
+//   - A new cluster adopts those of the backup, and adds its own to them (Adopts, KeptAfter).
+
+// Kept returns this machine's records that an online restore carries over into the restored state:
+// access tokens, settings, quotas and the audit log. Restoring old tokens could revive revoked ones
+// or lock users out.
+func (m *Machine) Kept() []Record {
+	var kept []Record
+	for key, document := range m.documents.byKey {
+		isKeptQuota := document.Space == SpaceQuota && m.level >= LevelRestoreKeepsQuotas
+		if IsKept(KindDocument, key[:]) || isKeptQuota {
+			kept = append(kept, Record{
+				Kind:  KindDocument,
+				Key:   bytes.Clone(key[:]),
+				Value: document.append(nil),
+			})
+		}
+	}
+	slices.SortFunc(kept, compareRecords)
+
+	// The audit log has two parts: its reserve (audit_reserve.go), and its current records.
+	kept = m.audit.appendKept(kept, true /* all */)
+	return m.audit.appendFrom(kept, 0)
+}
+
+// IsKept reports whether a record is an access token, a setting or part of the audit log. For
+// those, an online restore keeps the cluster's own records, and so removes the backup's.
+func IsKept(kind Kind, key []byte) bool {
+	if kind != KindDocument || len(key) == 0 {
+		return kind == KindAudit
+	}
+	space := DocumentSpace(key[0])
+	return space == SpaceToken || space == SpaceSetting
+}
+
+// Adoption says that a cluster takes over the tokens, settings and audit log of a backup. It
+// identifies the last record in the backup's audit log, after which the cluster's own records are
+// appended. The zero value means that nothing is adopted.
+type Adoption struct {
+	Sequence uint64
+	Hash     [sha256.Size]byte
+}
+
+// Adopts decides whether restoring a backup should bring the backup's tokens, settings and audit
+// log into this cluster. Only a new cluster adopts them: one that shares no history with the
+// backup, has not been restored before, and either has no tokens or has never had a task. Any other
+// cluster keeps its own tokens, which are more recent than the backup's.
+func (m *Machine) Adopts(backup *Machine) Adoption {
+	last := Adoption{Sequence: backup.audit.nextSequence() - 1, Hash: backup.audit.lastHash}
+	if m.level < levelAdoption || last.Sequence == 0 {
+		return Adoption{}
+	}
+
+	restored := m.timeline.ID != 0
+	trimmedAudit := m.audit.firstSequence > 1
+	inUse := m.TokenRecords() > 0 && m.HasAssignedIDs()
+	if restored || trimmedAudit || inUse {
+		return Adoption{}
+	}
+
+	// The cluster shares history with the backup if it has the backup's oldest audit record.
+	oldest := backup.Audit(0, 1)[0]
+	if own := m.Audit(oldest.Sequence-1, 1); len(own) > 0 && own[0].Hash == oldest.Hash {
+		return Adoption{}
+	}
+	return last
+}
+
+// TokenRecords returns the number of named tokens and OIDC grants.
+func (m *Machine) TokenRecords() int {
+	if space := m.documents.spaces[SpaceToken]; space != nil {
+		return len(space.sorted)
+	}
+	return 0
+}
+
+// KeptAfter is like Kept, but for an adoption. The returned records are added to those of the
+// backup: a document replaces the backup's document of the same name, and the audit records are
+// renumbered and rehashed to continue the backup's chain.
+func (m *Machine) KeptAfter(adoption Adoption) []Record {
+	kept := slices.DeleteFunc(m.Kept(), func(r Record) bool { return r.Kind == KindAudit })
+
+	// Each audit record includes the hash of the one before it, so renumbering changes every record.
+	sequence := adoption.Sequence
+	previousHash := adoption.Hash
+	for _, record := range m.Audit(0, len(m.audit.entries)) {
+		sequence++
+		record.Sequence = sequence
+		value := record.append(nil, previousHash)
+		previousHash = sha256.Sum256(value) // a record's hash omits its scope
+		value = record.appendScope(value)
+		kept = append(kept, Record{Kind: KindAudit, Key: auditKey(sequence), Value: value})
+	}
+	return kept
+}
+
+// append encodes an adoption. The zero value takes no bytes.
+func (a *Adoption) append(b []byte) []byte {
+	if a.Sequence == 0 {
+		return b
+	}
+	b = appendUint(b, a.Sequence)
+	return append(b, a.Hash[:]...)
+}
+
+// read decodes the output of append, which must be the last field of its input.
+func (a *Adoption) read(r *reader) {
+	if len(r.b) == 0 {
+		return
+	}
+	a.Sequence = r.uint()
+	r.fill(a.Hash[:])
+	if a.Sequence == 0 {
+		r.fail()
+	}
+}
