@@ -11,9 +11,9 @@ import "slices"
 //
 // The first two then pass applyOverlapPolicy, which decides what happens if earlier runs are
 // unfinished. A tick that fires ends in makeTask, which creates its run: a task, a workflow or a
-// batch. The schedule tracks the run in schedule.live until leaveSchedule finds that it has ended.
-// A tick that was queued behind it then fires in stepSchedules. The schedule's ledger records what
-// became of each tick.
+// batch. Unless the run is backfilled, schedule.live tracks it until leaveSchedule finds that it
+// has ended. A tick that was queued behind it then fires in stepSchedules. The schedule's ledger
+// records the outcome of each tick.
 //
 // schedule_overlap.go cancels earlier runs, schedule_group.go creates workflows and batches,
 // schedule_placeholder.go expands the template, and schedule_end.go applies the limits on runs and
@@ -293,8 +293,8 @@ func (m *Machine) applyOverlapPolicy(schedule *schedule, tick occurrence) Item {
 	return m.makeTask(schedule, tick)
 }
 
-// followsEarlierTick reports whether an unfinished run or the queued tick is ahead of a tick. A
-// tick that a pause does not hold overtakes a queued tick that it does hold.
+// followsEarlierTick reports whether an unfinished run or the queued tick is ahead of a tick. If a
+// pause holds the queued tick but not the new one, the new tick overtakes it.
 func (m *Machine) followsEarlierTick(schedule *schedule, tick occurrence) bool {
 	if len(schedule.live) > 0 {
 		return true

@@ -149,7 +149,7 @@ type Search struct {
 }
 
 // chance returns the Chance of a cohort's tasks in one state. The poll does not cover a cohort that
-// is newer than itself, or that has since taken the number of another.
+// was created after it, even if that cohort reuses the number of a polled one.
 func (s *Search) chance(number int, key cohortKey, state State) Chance {
 	poll := s.Poll
 	if poll != nil && number < len(poll.keys) && poll.keys[number] == key {

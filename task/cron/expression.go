@@ -39,7 +39,7 @@ const (
 type field struct {
 	name     string
 	min, max int
-	words    []string // full names of the values, from min; a prefix of shortName letters matches too
+	words    []string // full names of the values, from min; abbreviations match too (shortName)
 	day      bool     // a day field, in which ? means *
 	anyStep  bool     // a step may exceed its range, and then selects the first value
 }

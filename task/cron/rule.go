@@ -225,7 +225,7 @@ func (c *calendar) next(after time.Time) time.Time {
 	reading := wall(at)    // a match must be later than this wall time
 	for range maxSegments {
 		// If the clock was set back at the start of the segment, its first wall times have already
-		// had their chance to fire.
+		// occurred, so skip them unless repeated times fire twice.
 		start, end := zoneBounds(at)
 		if seen := repeatedUntil(start); !c.elapsed && reading.Before(seen) {
 			reading = seen.Add(-time.Nanosecond)

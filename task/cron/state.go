@@ -76,8 +76,8 @@ func Read(spec *task.ScheduleSpec, level uint32) (*Schedule, error) {
 	return parsed, nil
 }
 
-// sameRule reports whether two rules fire at the same times. It compares only the kinds of rule
-// that task.DialectFirst has, and returns false for the others.
+// sameRule reports whether two rules are known to fire at the same times. It compares only the
+// kinds of rule that task.DialectFirst has, and returns false for the others.
 func sameRule(a, b rule) bool {
 	switch a := a.(type) {
 	case every:

@@ -264,7 +264,7 @@ func (p *compiler) call(call ast.CallExpr) condition {
 	return nil
 }
 
-// logical compiles && or ||, which decides identifies as for decidedBy.
+// logical compiles && if decides is no, and || if it is yes; see decidedBy.
 func (p *compiler) logical(decides verdict, args []ast.Expr) condition {
 	operands := make([]condition, len(args))
 	for i, arg := range args {
@@ -349,8 +349,8 @@ func (p *compiler) comparison(a, b ast.Expr, holds func(order int) bool) conditi
 // calculation fails, as in a division by zero.
 type value[T any] func(s *subject) (T, bool)
 
-// compare returns the condition that holds is true for the order of a and b. It returns nil if
-// either is nil.
+// compare returns a condition that compares a and b with order, and tests the result with holds. It
+// returns nil if a or b is nil.
 func compare[T any](a, b value[T], order func(a, b T) int, holds func(order int) bool) condition {
 	if a == nil || b == nil {
 		return nil

@@ -130,7 +130,8 @@ func maskAtColon(text string, kept, i int) masking {
 	return masking{from, from + pathLength(text[from:]), pathMask}
 }
 
-// maskAtHyphen masks a UUID that begins with eight letters, where no digit has found it earlier.
+// maskAtHyphen masks a UUID that begins with eight letters. If the first group has a digit,
+// maskAtDigit has already masked the UUID.
 func maskAtHyphen(text string, kept, i int) masking {
 	from := wordStart(text, kept, i)
 	if !startsWithUUID(text[from:], i-from) {

@@ -22,8 +22,8 @@ import (
 // without numbers that a float64 might not hold. For other JSON the condition is undecided, and CEL
 // evaluates the decoded payload (payload.go).
 //
-// Invariant: the functions that scan JSON, from member on, are called only for accepted payloads.
-// They therefore do not check the syntax, and a string always ends at the next quote.
+// Invariant: member and valueEnd, which scan the JSON, are called only for accepted payloads. They
+// therefore do not check the syntax, and a string always ends at the next quote.
 
 // payloadKeys returns the path of keys in an expression such as payload.user["tier"]. It returns
 // false for other expressions.

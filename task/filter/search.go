@@ -26,8 +26,8 @@ import (
 //	4711            a number, but not as part of a longer one
 //	user=42         a label, a member of the JSON payload, or that text as a whole word
 //
-// A term that is a task ID also matches that task, the tasks of that workflow or batch, and the
-// retries of that task.
+// A term that is an ID also matches the task with that ID and its retries, or the tasks of the
+// workflow or batch with that ID.
 //
 // There is no index. For each task, appendDocument joins the searchable fields into one text, the
 // task's document, and the terms are looked up in it. sieve.go rejects most tasks before that.
