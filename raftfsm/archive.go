@@ -15,12 +15,16 @@ import (
 
 // The log archive is a continuous backup. The leader copies applied log entries to a bucket, called
 // the destination, where they extend a full backup. A restore can then reach any point in between.
+// Each restore starts a new timeline, which is archived separately. The "replicated position" is
+// the last archived index that the leader has recorded in the state machine, where every member can
+// read it.
 //
 // This file connects the archiver (archiver.go) to the Node: it creates the archiver, writes its
 // full backups and reports its status. It also has the methods with which a client copies the log
 // itself. Package logarchive defines the format of the archives.
 
-// verdictTimeout is how long a full backup waits for the members to confirm its state hash.
+// verdictTimeout is how long a full backup waits for a verdict: the state hash on which a majority
+// of the voters agrees (consistency_checker.go).
 const verdictTimeout = 30 * time.Second
 
 // saveFull writes a full backup of this member's state to the archive destination. If the members
@@ -128,6 +132,7 @@ func (a *archiver) lag(replicatedAt task.Time) time.Duration {
 }
 
 // newArchiver returns nil if archiving is not configured. It creates the counters in either case.
+// hold keeps the entries from index onward in this member's log until release is called.
 func (n *Node) newArchiver(
 	stateClock *clock.Clock, hold func(index uint64) (release func(linger bool)),
 ) *archiver {

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// errBusy means that an earlier call to the destination has not returned yet.
+// errBusy means that an earlier call to the destination, the bucket that stores the log archive,
+// has not returned yet.
 var errBusy = errors.New("an earlier request to the destination is still pending")
 
 // boundedCall puts a timeout on calls that may ignore their context and hang, such as calls to a

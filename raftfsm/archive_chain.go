@@ -12,8 +12,8 @@ import (
 )
 
 // A chain is a full backup and the consecutive log archives after it. The archiver (archiver.go)
-// appends to the end of a chain. Every restore of the cluster starts a new timeline, which has
-// chains of its own.
+// appends to the end of a chain at the destination, which is the bucket that stores the archives.
+// Every restore of the cluster starts a new timeline, which has chains of its own.
 //
 // This file finds that end, and keeps checking it:
 //
@@ -85,8 +85,8 @@ func (a *archiver) resumePoint(ctx context.Context, chain chainStatus) (*logarch
 }
 
 // coverNewKeys saves a full backup if this member's keys alone cannot restore the end of the chain,
-// because the log archives that it is about to add would be useless to them. The chain still
-// continues from its end, so that a holder of both keys finds no gap.
+// because a holder of only these encryption keys could not use the log archives that follow. The
+// chain still continues from its end, so that a holder of both keys finds no gap.
 func (a *archiver) coverNewKeys(ctx context.Context, chain chainStatus) error {
 	if a.checkContinuity(*chain.end) != nil {
 		return nil //nolint:nilerr // resume starts a new chain or reports the error
@@ -325,7 +325,8 @@ func (a *archiver) setEnd(end *logarchive.Link) {
 }
 
 // startOver starts a new chain with a full backup, and makes the members keep the entries that
-// follow the backup. oldEnd is the last index of the previous chain, or 0.
+// follow the backup. oldEnd is the last index of the previous chain, or 0. why is the reason that
+// the previous chain cannot be continued.
 func (a *archiver) startOver(ctx context.Context, oldEnd uint64, why error) error {
 	a.setEnd(nil)
 

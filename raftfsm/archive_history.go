@@ -14,7 +14,7 @@ import (
 
 // Two clusters can have the same ID, for example if one was started from a copy of the other's data
 // directory. From then on, each applies different entries, and so has its own history. If both
-// archived their logs to one destination, they would overwrite each other's archives.
+// archived their logs to one destination (a bucket), they would overwrite each other's archives.
 //
 // This file decides whether an archive belongs to this cluster's history. Indexes and terms are not
 // sufficient, because both histories can use the same ones. It therefore also compares the entries,
@@ -47,7 +47,8 @@ func (n *Node) newLineage() *lineage {
 	return &lineage{log: n.appliedLog, at: n.replica.at}
 }
 
-// verifyAll verifies the last full backup and the last log archive of each timeline in lines.
+// verifyAll verifies the last full backup and the last log archive of each timeline in lines. Each
+// restore of a cluster starts a new timeline, and a Line lists the archives of one timeline.
 func (l *lineage) verifyAll(
 	ctx context.Context, b bucket.Bucket, lines []logarchive.Line, keys archive.Keys,
 ) error {

@@ -14,8 +14,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The archiver writes the log archive (archive.go). While this member leads, run repeats three
-// steps:
+// The archiver writes the log archive, a continuous copy of the applied log entries in a bucket
+// that is called the destination (archive.go). While this member leads, run repeats three steps:
 //
 //  1. Locate the end of the chain, which is a full backup and the consecutive log archives after
 //     it (archive_chain.go).
@@ -75,13 +75,13 @@ type archiver struct {
 	erased    atomic.Bool        // the log was erased since the last call of ship
 
 	// All fields below are used only by run, and by finish after run has returned.
-	timeline  string            // the timeline of the chain
-	end       *logarchive.Link  // end of the chain, or nil if it must be located first
-	pieces    logarchive.Pieces // the small archives at the end of the chain that this leader wrote
-	shipped   time.Time         // when the archiver last caught up with the applied log
-	announced time.Time         // when the members were last told the end of the chain
-	backoff   time.Duration     // the delay after the last attempt, if it failed
-	holdoff   logarchive.Holdoff
+	timeline  string             // the timeline of the chain
+	end       *logarchive.Link   // end of the chain, or nil if it must be located first
+	pieces    logarchive.Pieces  // the small archives at the end of the chain that this leader wrote
+	shipped   time.Time          // when the archiver last caught up with the applied log
+	announced time.Time          // when the members were last told the end of the chain
+	backoff   time.Duration      // the delay after the last attempt, if it failed
+	holdoff   logarchive.Holdoff // whether the destination belongs to another cluster
 
 	// State of the checks in archive_chain.go.
 	located   time.Time // when the chain was last verified at the destination
@@ -253,7 +253,7 @@ func (a *archiver) findEndAtShutdown(
 // step performs the work that is due. The log of a suspended cluster is not archived, because the
 // operator has yet to confirm that the right state was restored.
 func (a *archiver) step(ctx context.Context) error {
-	if a.suspended() || a.heldOff(ctx) {
+	if a.suspended() || a.checkHoldoff(ctx) {
 		a.condition.wait()
 		return nil
 	}
@@ -309,8 +309,9 @@ func (a *archiver) due() bool {
 	return a.log.log.BytesBehind(a.end.Index) >= a.config.Bytes
 }
 
-// maybeAnnounce replicates the archive's position if NoteEvery has elapsed or announceBytes have
-// been archived since the last announcement.
+// maybeAnnounce tells the members the end of the chain if NoteEvery has elapsed or announceBytes
+// have been archived since the last announcement. It does nothing below the feature level
+// task.LevelFeatures, which the NoteArchived command requires.
 func (a *archiver) maybeAnnounce(ctx context.Context) error {
 	var known task.Archived
 	var level uint32
@@ -364,9 +365,11 @@ func (a *archiver) suspended() (suspended bool) {
 	return suspended
 }
 
-// heldOff reports whether archiving must wait because this cluster is Unused and the destination
-// belongs to another cluster.
-func (a *archiver) heldOff(ctx context.Context) bool {
+// checkHoldoff reports whether archiving must wait because this cluster is Unused and the
+// destination belongs to another cluster. Such a cluster has usually been started to restore a
+// backup from there, and its own empty backup would become the newest one. The destination is
+// listed once, and a.holdoff keeps the result.
+func (a *archiver) checkHoldoff(ctx context.Context) bool {
 	var unused bool
 	a.read(func(m *task.Machine) { unused = Unused(m) })
 	if !unused {

@@ -39,7 +39,8 @@ type CheckResult struct {
 // memory. It then compares the copy's hash with that of the live state, and reads every log entry.
 //
 // Problems are reported as findings, not as errors. Check returns ErrNoSpace if the disk has no
-// space for the copy. If the result contradicts this member's Damage, a scrub follows.
+// space for the copy. If the check finds damage that this member has not recorded, or finds none
+// although the member is marked as damaged, Check requests a scrub of the member's files.
 func (n *Node) Check(ctx context.Context, progress func(phase string)) (*CheckResult, error) {
 	result, err := n.check(ctx, progress)
 

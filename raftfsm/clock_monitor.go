@@ -33,7 +33,7 @@ const (
 	// unknownTimePollInterval replaces clockPollInterval until the agreed time is known.
 	unknownTimePollInterval = peerPollInterval / 5
 	// agreementTimeout is how long a new leader waits for the clocks of a majority. It then
-	// continues from the state time.
+	// continues from the state time, which is the time that the applied log entries have reached.
 	agreementTimeout = 2 * peerTimeout
 )
 
@@ -49,8 +49,8 @@ type clockMonitor struct {
 	polling   sync.Map // IDs of the voters with a request in progress
 }
 
-// run polls the voters until ctx is done, and logs each change of the verdict on this member's
-// clock.
+// run polls the voters until ctx is done, and logs each change of the verdict, which is the result
+// of comparing the voters' clocks with this member's clock.
 func (c *clockMonitor) run(ctx context.Context) {
 	var polls sync.WaitGroup
 	defer polls.Wait()
@@ -137,9 +137,9 @@ func (c *clockMonitor) poll(ctx context.Context, voter raft.Server) *Description
 }
 
 // refresh reads a majority's clocks if this member's clock is ahead of the agreed time, as it is
-// just after the machines wake up. The leader calls it before it stamps an entry.
+// just after the machines wake up. The leader calls it before it puts a time in an entry.
 func (c *clockMonitor) refresh() {
-	for range 2 { // the second reading confirms a jump
+	for range 2 { // a second reading confirms a sudden change of the clocks
 		if !c.agreement.Ahead() {
 			return
 		}

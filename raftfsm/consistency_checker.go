@@ -104,8 +104,8 @@ func (c *consistencyChecker) run(ctx context.Context) {
 }
 
 // round publishes the previous verdict and finds the next one, unless there is nothing to check.
-// triggered means that the round was requested. The checker must stop if ctx ends during the wait
-// for the voters, or if this member has failed.
+// triggered means that trigger requested the round. The checker must stop if ctx ends during the
+// wait for the voters, or if this member has failed.
 func (c *consistencyChecker) round(
 	ctx context.Context, progress *verdictProgress, triggered bool,
 ) (stop bool) {

@@ -114,7 +114,8 @@ func (n *Node) eraseLog(ctx context.Context) error {
 }
 
 // awaitUnneeded waits until the entries up to last can be deleted after the next checkpoint. It
-// asks the members and the archive themselves, because the compactor's pins outlast their need.
+// asks the members and the archive themselves, because the compactor, which normally deletes old
+// entries, goes by pins that keep entries for longer than they are needed.
 func (n *Node) awaitUnneeded(ctx context.Context, last uint64) error {
 	deadline := time.Now().Add(eraseTimeout)
 	if archiving := n.config.Archive; archiving != nil {
@@ -182,7 +183,7 @@ func (n *Node) neededByArchive(ctx context.Context, last uint64) error {
 	case archived.Index > last:
 		return nil
 	case archiver != nil:
-		// Ask the destination, because the replicated position lags by up to NoteEvery.
+		// Ask the archive's bucket, because archived.Index is updated only every NoteEvery.
 		return archiver.checkArchived(ctx, last+1)
 	case archived.Index == 0:
 		return nil // the log has never been archived

@@ -90,8 +90,8 @@ func lacksRaftState(dir string, position store.Position) (bool, error) {
 		return true, nil
 	}
 
-	// There is a state, but no log. See foundingPosition in package offline for the position of a
-	// restored state.
+	// There is a state, but no log. An offline restore leaves the state in term 1, with the
+	// configuration as its last entry (see foundingPosition in package offline).
 	justRestored := position.Term == 1 && position.ConfigurationIndex == position.Index
 	if justRestored || !hasSeveralVoters(position) {
 		return false, nil

@@ -74,7 +74,7 @@ type leaderHealth struct {
 	leaderSince time.Time     // start of this member's leadership, or zero
 	tryAgain    time.Time     // earliest time of the next transfer
 	pause       time.Duration // delay after the next failed transfer
-	reached     time.Time     // when this leader was last not known to be unreachable
+	reached     time.Time     // the last check that did not find this leader unreachable
 	outages     peerOutages
 
 	// The stall timer; see stalled.
@@ -239,9 +239,10 @@ func (h *leaderHealth) diagnose(now time.Time) (reason, why string) {
 	return "", ""
 }
 
-// checkQuorumSpace returns a message that names the full voters if fewer than a majority have space
-// for new tasks, and "" otherwise. Without such a majority, new tasks must be rejected: they would
-// use up the followers' remaining space, and outcomes could no longer be committed.
+// checkQuorumSpace returns a message that names the voters with full disks if fewer than a majority
+// have space for new tasks, and "" otherwise. Without such a majority, new tasks must be rejected:
+// they would use up the followers' remaining space, and the outcomes of running tasks could no
+// longer be committed.
 func (h *leaderHealth) checkQuorumSpace(voters []raft.Server) string {
 	var full []string
 	withSpace := 0

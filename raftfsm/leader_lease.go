@@ -18,8 +18,8 @@ import (
 // by a quorum (confirm_leadership.go). Rounds are batched: all callers that arrive during one round
 // share the next round.
 //
-// A valid lease does not rule out a successor, which an early election or a leadership transfer can
-// produce at any time. Reads must therefore call confirm, never valid.
+// A valid lease does not rule out a successor, which an early election (failover.go) or a
+// leadership transfer can produce at any time. Reads must therefore call confirm, never valid.
 type leaderLease struct {
 	length time.Duration // how long the lease holds
 

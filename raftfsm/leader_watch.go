@@ -20,8 +20,8 @@ const silenceSteps = 20
 //   - From silentAfter on, requests are no longer forwarded to the leader.
 //   - At lostAfter, failover (failover.go) suspects the leader.
 //
-// Only time in which this process ran counts as silence. After a stall, the leader's heartbeats may
-// be waiting in the socket buffers.
+// Only time in which this process ran counts as silence. If this process was paused, the leader's
+// heartbeats may be waiting in the socket buffers.
 type leaderWatch struct {
 	silentAfter time.Duration
 	lostAfter   time.Duration
@@ -113,8 +113,8 @@ type silenceMeasurement struct {
 	wait    time.Duration // the planned delay until the next measurement
 }
 
-// run measures the silence until ctx is done. While the leader responds, it wakes up together with
-// the health check. It sleeps while this member follows no leader.
+// run measures the silence until ctx is done. While the leader responds, run wakes up at the same
+// times as the health check (leader_health.go). run sleeps while this member follows no leader.
 func (w *leaderWatch) run(ctx context.Context) {
 	previous := silenceMeasurement{at: time.Now()}
 	for {
@@ -141,7 +141,8 @@ func (w *leaderWatch) measure(previous silenceMeasurement) silenceMeasurement {
 	now := time.Now()
 	last := w.contact()
 
-	// Any delay of more than a step beyond the plan was a stall of this process.
+	// This measurement was planned for previous.wait after the previous one. If it is more than one
+	// step late, this process was paused, and the excess does not count as silence.
 	passed := min(now.Sub(previous.at), previous.wait+w.step)
 
 	var silence time.Duration
@@ -149,6 +150,7 @@ func (w *leaderWatch) measure(previous silenceMeasurement) silenceMeasurement {
 	case last.leader == "" || last.leader != previous.contact.leader:
 		silence = 0
 	case last != previous.contact: // the leader has been heard in the meantime
+		// The silence starts again at that message, and counts as at most silentAfter.
 		silence = min(passed, now.Sub(last.at), w.silentAfter)
 	default:
 		silence = previous.silence + passed
@@ -158,7 +160,7 @@ func (w *leaderWatch) measure(previous silenceMeasurement) silenceMeasurement {
 	return silenceMeasurement{at: now, contact: last, silence: silence, wait: max(wait, w.step)}
 }
 
-// report publishes a measurement. before is the result of the previous one.
+// report publishes a measurement. before is the silence at the previous measurement.
 func (w *leaderWatch) report(last contact, before, silence time.Duration) {
 	silent := silence >= w.silentAfter
 	wasSilent := w.silent.Swap(silent)

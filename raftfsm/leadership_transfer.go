@@ -208,8 +208,9 @@ func (t *transport) urge(ctx context.Context, voter raft.Server) {
 	_ = t.NetworkTransport.TimeoutNow(voter.ID, voter.Address, request, &raft.TimeoutNowResponse{})
 }
 
-// pause stops sealing entries until resume is called. It returns when no entry is in flight or the
-// timeout expires.
+// pause stops the proposer, which batches commands into log entries, from completing further
+// entries until resume is called. pause returns when no entry is in flight, that is, being
+// replicated, or the timeout expires.
 func (p *proposer) pause(timeout time.Duration) {
 	p.mu.Lock()
 	p.pauses++

@@ -7,9 +7,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// leaseReader completes leased tasks before they are sent to a worker (hydrator.go). The state
-// machine does not keep all of a task's data in memory. Its payload, the values in its journal and
-// the results of its parents may be only in the state file.
+// leaseReader reads the missing data of leased tasks, which have been assigned to a worker, before
+// they are sent to that worker (hydrator.go). The state machine does not keep all of a task's data
+// in memory. A task's payload, the values in its journal (the record of its earlier steps) and the
+// results of its parents (the tasks that it depends on) may be only in the state file.
 //
 // A leaseReader opens a view of the file on first use, and must be closed.
 type leaseReader struct {
@@ -43,7 +44,9 @@ func (r *leaseReader) complete(leased *task.Leased) error {
 	return r.fillParentResults(leased)
 }
 
-// fillPayload reads a small payload. It leaves a large one to Node.ReadPayloads.
+// fillPayload reads a payload of up to task.InlinePayload bytes. A larger payload is not read: its
+// size is stored in leased.Unread and PayloadOnDisk stays set, so that Node.ReadPayloads reads it
+// when the task is sent.
 func (r *leaseReader) fillPayload(leased *task.Leased) (err error) {
 	if !leased.PayloadOnDisk {
 		return nil
@@ -59,6 +62,7 @@ func (r *leaseReader) fillPayload(leased *task.Leased) (err error) {
 	return nil
 }
 
+// fillJournal reads the values of the journal entries that are marked OnDisk.
 func (r *leaseReader) fillJournal(leased *task.Leased) error {
 	onDisk := func(entry task.JournalEntry) bool { return entry.OnDisk }
 	if leased.Journal == nil || !slices.ContainsFunc(leased.Journal.Entries, onDisk) {
@@ -76,7 +80,7 @@ func (r *leaseReader) fillParentResults(leased *task.Leased) (err error) {
 		if !parent.ResultOnDisk {
 			continue
 		}
-		if parent.Result, err = r.result(parent.ID); err != nil {
+		if parent.Result, err = r.loadResult(parent.ID); err != nil {
 			return err
 		}
 		parent.ResultOnDisk = false
@@ -84,8 +88,8 @@ func (r *leaseReader) fillParentResults(leased *task.Leased) (err error) {
 	return nil
 }
 
-// result returns a parent's result, which it reads from the state file only once.
-func (r *leaseReader) result(parent task.ID) ([]byte, error) {
+// loadResult returns a parent's result, which it reads from the state file only once.
+func (r *leaseReader) loadResult(parent task.ID) ([]byte, error) {
 	if result, ok := r.results[parent]; ok {
 		return result, nil
 	}

@@ -33,8 +33,9 @@ const (
 // applied the log. last is the leader's last log index. This is the only definition of a healthy
 // member: lists, metrics, promotions and leadership transfers all use it.
 //
-// Both the leader's and the member's own lagTracker must agree. Only the member knows that it has
-// restarted since the previous poll, and the report of an older version is more lenient.
+// The member must keep up both by the leader's measurement (s.applied) and by its own report
+// (Condition.Follows). Neither is sufficient alone: only the member knows that it has restarted
+// since the previous poll, and the report of an older version is more lenient.
 func (s *peerStatus) health(heartbeat time.Duration, last uint64) error {
 	if s.err != nil {
 		return s.err

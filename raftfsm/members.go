@@ -96,9 +96,10 @@ func (n *Node) member(id string) (raft.Configuration, raft.Server, error) {
 // Join adds a server to the cluster as a standby, or updates the address of an existing member. It
 // is idempotent.
 //
-// It returns ErrTooOld if the cluster's feature level is above supportedLevel, ErrMemberExists if
-// another live member has the same node ID or address or if another process responds as this server
-// at its old address, and a *NotLeaderError if this member is not the leader.
+// It returns ErrTooOld if the cluster's feature level, which determines the commands that it may
+// use, is above the server's supportedLevel, ErrMemberExists if another live member has the same
+// node ID or address or if another process responds as this server at its old address, and a
+// *NotLeaderError if this member is not the leader.
 func (n *Node) Join(ctx context.Context, id, address string, supportedLevel uint32) error {
 	add := func() error {
 		return n.addStandby(ctx, raft.ServerID(id), raft.ServerAddress(address))

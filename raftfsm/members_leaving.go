@@ -11,8 +11,9 @@ import (
 )
 
 // Release removes members that are leaving permanently, given by their node IDs. They are demoted
-// immediately, in the given order, and serve requests as standbys until they stop. They are then
-// removed. If this member is among them, it first transfers leadership to a voter that stays.
+// immediately, in the given order, and serve requests as standbys (members without a vote) until
+// they stop. They are then removed. If this member is among them, it first transfers leadership to
+// a voter that stays.
 //
 // The caller must call Release repeatedly, each time with the full list. A member that is no longer
 // listed may be promoted again.
@@ -50,8 +51,8 @@ func (n *Node) Release(ctx context.Context, nodeIDs []string) error {
 	return nil
 }
 
-// release demotes a leaving voter, or removes a leaving standby that has stopped responding. The
-// caller must hold n.membershipMu.
+// release demotes a leaving voter, or removes a leaving standby that has not responded for
+// freshFor, the time for which a status response stays valid. The caller must hold n.membershipMu.
 func (n *Node) release(server raft.Server) error {
 	status := n.peerMonitor.status(server.ID)
 	configuration, err := n.leaderConfiguration() // the previous step may have changed it

@@ -14,8 +14,8 @@ import (
 
 // CheckQuorumWithoutSelf tells a member that wants to stop whether the cluster needs it. It returns
 // ErrMajority if the healthy voters other than this member are not a quorum. It polls them, so it
-// works on any member. It returns nil on a standby, and in a cluster of one or two voters, where
-// waiting would not help.
+// works on any member. It returns nil on a standby, which has no vote, and in a cluster of one or
+// two voters, where waiting would not help.
 func (n *Node) CheckQuorumWithoutSelf(ctx context.Context) error {
 	voters := votersOf(n.servers())
 	others := n.otherVoters(voters)

@@ -38,6 +38,8 @@ type MemoryStatus struct {
 }
 
 // StepsTakeTurns reports whether memory is so full that only a few tasks at a time may start steps.
+// A step adds to its task's journal, which takes memory. The threshold is journalPercent of the
+// budget.
 func (s MemoryStatus) StepsTakeTurns() bool {
 	return s.ClusterBudget != 0 && s.Used >= s.ClusterBudget/100*journalPercent
 }
@@ -78,8 +80,8 @@ func (m *memoryMonitor) run(ctx context.Context) {
 	}
 }
 
-// survey finds the smallest budget of all members. A member that is down still counts, because it
-// must be able to load the state when it returns.
+// survey finds the smallest budget of all members, from the reports that they last sent. A member
+// that is down still counts, because it must be able to load the state when it returns.
 func (m *memoryMonitor) survey() *clusterMemory {
 	node := m.node
 	known := m.lastSurvey()
@@ -95,7 +97,8 @@ func (m *memoryMonitor) survey() *clusterMemory {
 		peer := node.peerMonitor.status(server.ID)
 		switch {
 		case peer.Condition != nil:
-			// The member's last report. Its budget outlasts an outage, but a full heap does not.
+			// The member's last report. Its budget still counts while the member is unreachable,
+			// but its report of a full heap does not.
 			status := peer.Condition.Memory
 			status.HeapFull = status.HeapFull && peer.err == nil
 			next.include(id, status)
@@ -191,8 +194,9 @@ func (m *memoryMonitor) logChange() {
 	}
 }
 
-// clearlyRecovered reports whether the state is well below the budget. Without this margin, a state
-// that stays near the budget would be logged as full and as available in turn.
+// clearlyRecovered reports whether the state is well below the budget, at less than briefPercent of
+// it. Without this margin, a state that stays near the budget would be logged as full and as
+// available in turn.
 func (m *memoryMonitor) clearlyRecovered() bool {
 	used := m.node.replica.footprint.Load()
 	return used < m.node.memory.cluster.Load().percent(briefPercent)

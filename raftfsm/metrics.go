@@ -325,7 +325,7 @@ func (n *Node) countMembers(suffrage raft.ServerSuffrage) (members int) {
 }
 
 // maxUndated is the number of oldest entries that age searches for a timestamp. The bootstrap entry
-// and placeholders have none.
+// has none, and neither has a placeholder, which replaces an entry that conflicts with a snapshot.
 const maxUndated = 8
 
 // age returns the age of the oldest entry that has a timestamp, or 0 if there is none. The
@@ -402,8 +402,8 @@ func (m *metrics) scheduleGauges(n *Node) {
 		func() float64 { return n.scheduleLag().Seconds() })
 }
 
-// scheduleLag returns how long the oldest due tick has been waiting. It returns 0 if no tick is
-// due, and on a member that is not the leader.
+// scheduleLag returns how long the oldest due tick (an occurrence of a schedule) has been waiting.
+// It returns 0 if no tick is due, and on a member that is not the leader.
 func (n *Node) scheduleLag() time.Duration {
 	if !n.leadership.serving() {
 		return 0

@@ -8,9 +8,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// quotaCollector exports the limits and use of quotas. Each series is labeled with a quota's queue
-// pattern and one of its limits. Only administrators create quotas, and at most task.MaxQuotas,
-// which bounds the number of series.
+// quotaCollector exports the limits and use of quotas. A quota limits the resources of the queues
+// whose names match a pattern. Each series is labeled with a quota's queue pattern and one of its
+// limits. Only administrators create quotas, and at most task.MaxQuotas, which bounds the number of
+// series.
 type quotaCollector struct {
 	guard *quotaGuard
 
@@ -71,7 +72,7 @@ func (c *quotaCollector) Collect(ch chan<- prometheus.Metric) {
 //	LimitHistory   yes   yes  no
 //	the others     yes   yes  yes
 //
-// A limit that the quota does not set has only its use.
+// If the quota does not set the limit, the max and refusals series are omitted.
 func (c *quotaCollector) collectLimit(
 	ch chan<- prometheus.Metric, quota *task.Quota, limit task.QuotaLimit, refused refusals,
 ) {
@@ -90,7 +91,7 @@ func (c *quotaCollector) collectLimit(
 		bound = float64(status.Rate.Tasks) * microsecondsPerSecond / float64(status.Rate.Per)
 	}
 	if bound == 0 {
-		return
+		return // the quota does not set this limit
 	}
 	if limit != task.LimitSessions {
 		emit(c.max, prometheus.GaugeValue, bound)

@@ -108,12 +108,14 @@ func (s *Scheduler) appendSchedule(
 	return ticks
 }
 
-// catchUp adjusts a tick that a quota has postponed by delay. The ticks that became due in the
-// meantime would fire in quick succession, and the overlap policy would skip them.
+// catchUp adjusts a tick that a quota has postponed by delay. A quota postpones a tick by moving
+// its stored due time. Without the adjustment, the ticks that became due in the meantime would fire
+// in quick succession, and the schedule's overlap policy, which applies to a tick whose earlier
+// runs have not ended, would skip them.
 //
 // A postponed tick therefore waits for the runs before it. It also postpones its successor, so that
 // the successor waits in turn. If the successor is not due yet, it is postponed by a microsecond.
-// This ends with a tick that has no other delay than that microsecond. It also ends with a late
+// The postponing stops at a tick whose only delay is that microsecond. It also stops at a late
 // tick, because the state machine must recognize its successors as late.
 func (s *Scheduler) catchUp(
 	tick *task.ScheduleTick, delay task.Duration, now task.Time, late bool,

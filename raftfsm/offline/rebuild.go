@@ -20,7 +20,7 @@ type Rebuilding struct {
 // Rebuild resets the damaged data directory of a stopped member, so that the server rejoins its
 // cluster and receives the state from the other members. The old files are moved aside. The server
 // keeps its node ID and cluster ID, so it cannot join another cluster. It gets a new incarnation,
-// so the cluster treats it as a new member.
+// the random part of its Raft server ID, so the cluster treats it as a new member.
 //
 // leave is called with the directory locked, before anything is changed. It must remove the old
 // member from the cluster, which fails if no majority would remain. An error from it cancels the

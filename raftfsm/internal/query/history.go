@@ -15,11 +15,12 @@ import (
 // This file reads pages of a history across both parts. The state file can still have tasks that
 // the machine has removed, so every read skips two kinds:
 //
-//   - trimmed tasks, whose sequence numbers are below the queue's watermark
+//   - trimmed tasks, whose sequence numbers are below the queue's watermark, which is the
+//     sequence number of the oldest task that the history still keeps
 //   - erased tasks, which were deleted individually
 
 // withoutErased removes the tasks that have been deleted but are still on disk. It also corrects
-// the times of tasks that finished before a time rewind.
+// the times of tasks that finished before a time rewind, which sets the cluster's time back.
 func (v *View) withoutErased(tasks []task.Task) []task.Task {
 	for i := range tasks {
 		v.CorrectFinished(&tasks[i])
@@ -159,18 +160,22 @@ func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Ta
 	return page.tasks, err
 }
 
-// SiftFinished is Sift with a prefilter that tests only payloads.
+// SiftFinished is like Sift, but its only test is passes, which receives a task's stored record and
+// payload and reports whether the task is worth decoding.
 func (v *View) SiftFinished(
 	queue uint32, before uint64, limit int, passes store.Sieve,
 ) ([]task.Task, error) {
 	return v.Sift(queue, before, limit, store.Prefilter{Payload: passes})
 }
 
-// Sift is like FinishedBefore, but saves a search from decoding tasks that cannot match. Of the
-// next limit tasks on disk, it returns those that prefilter does not reject. It also returns the
-// oldest task that it examined, from which the caller continues; if prefilter has rejected that
-// task, it lacks its payload. If the page starts in memory, Sift ignores prefilter and returns
-// every task.
+// Sift is like FinishedBefore, but saves a search from decoding tasks that cannot match. prefilter
+// tests the stored bytes of a task before the task is decoded.
+//
+// Of the next limit tasks on disk, Sift returns those that prefilter does not reject. The caller
+// needs a position from which to continue, so the result also ends with the oldest task that was
+// examined. If prefilter rejected that task, the task has no payload.
+//
+// If the page starts in memory, Sift ignores prefilter and returns every task.
 func (v *View) Sift(
 	queue uint32, before uint64, limit int, prefilter store.Prefilter,
 ) ([]task.Task, error) {
@@ -184,8 +189,8 @@ func (v *View) Sift(
 	from := before - min(before-first, uint64(limit))
 	page := historyPage{view: v, left: limit}
 	err := page.addStored(func(disk *store.View) ([]task.Task, error) {
-		// Each read examines up to a limit of bytes, which this page does not count. The page
-		// therefore ends with the first read that adds a task.
+		// disk.Sift limits the bytes that one call examines, but page.bytes counts only the tasks
+		// that it returns. To bound the work, the page ends with the first call that adds a task.
 		if len(page.tasks) > 0 {
 			return nil, nil
 		}
@@ -200,7 +205,8 @@ func (v *View) Sift(
 
 // PassFinished calls visit with the headline of each task on disk in a queue's history whose
 // sequence number is in [from, before), until visit returns false. The order is ascending unless
-// backwards is set.
+// backwards is set. A headline is the leading fields of a task's stored record: its ID, state,
+// priority and kind.
 func (v *View) PassFinished(
 	queue uint32,
 	from, before uint64,

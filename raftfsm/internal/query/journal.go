@@ -8,15 +8,16 @@ import (
 )
 
 // A task's journal has numbered entries for its steps, children and checkpoints, so that a later
-// attempt can continue where an earlier one stopped. This file reads journals for clients.
+// attempt can continue where an earlier one stopped. A checkpoint here is a named value that the
+// task has saved, not a write of the state file. This file reads journals for clients.
 //
 // The entries of a live task are in memory, but their values may be only in the state file. The
 // journal of a finished task is part of its record in the history. That record does not change, so
 // the outcome of a child that was still pending is looked up when the journal is read.
 
 // maxChildReads limits the children that are looked up for one page of a finished task's journal,
-// because a view blocks the application of entries. Each child counts as one read, plus one for
-// every childReadBytes of its payload and result.
+// because an open View blocks the application of log entries. Each child counts as one read, plus
+// one for every childReadBytes of its payload and result.
 const (
 	maxChildReads  = 1000
 	childReadBytes = 16 << 10

@@ -19,7 +19,7 @@ import (
 // A bulk operation applies one action, such as a retry or a cancellation, to every task that
 // matches a filter. The state machine neither evaluates filters nor reads the disk, so the leader
 // finds the tasks, and proposes them in steps. Each step is a StepOperation command that names some
-// tasks and advances the operation's cursor.
+// tasks and advances the operation's cursor, the position that its scan has reached.
 //
 // An operation can have a rate limit, and a canary: the first few tasks, whose results it awaits
 // before it continues. While it waits, the leader proposes steps without tasks, which make the
@@ -183,8 +183,8 @@ func (r *Runner) advance(ctx context.Context, job *job) time.Duration {
 	return runnerRetry
 }
 
-// next builds an operation's next command. A panic in its filter stops the operation, which would
-// otherwise crash one leader after another.
+// next builds an operation's next command. If the operation's filter panics, the command aborts the
+// operation. Each new leader would otherwise evaluate the same filter and crash.
 func (r *Runner) next(ctx context.Context, job *job) (command task.Command, err error) {
 	abort := func(why string) task.Command { return &task.AbortOperation{ID: job.ID, Why: why} }
 	defer func() {
@@ -259,7 +259,9 @@ func (r *Runner) gather(
 		step.Visited = scan.Visited
 		step.Failed = scan.Failed
 		if len(step.Tasks) == limit {
-			// A full canary stage must be awaited even if no more tasks follow.
+			// The step is full, so it may complete the canary, whose results the operation must
+			// await even if no more tasks follow. The step therefore stops at its last task, and
+			// does not report the end of the scan.
 			step.To = scan.After(&tasks[len(tasks)-1])
 			step.End = false
 		}
@@ -270,7 +272,7 @@ func (r *Runner) gather(
 	return step, ctx.Err()
 }
 
-// addToStep adds tasks to a step, and returns their total weight.
+// addToStep adds tasks to a step, and returns their approximate size in bytes.
 func addToStep(step *task.StepOperation, tasks []task.Task) (bytes int) {
 	for i := range tasks {
 		found := &tasks[i]

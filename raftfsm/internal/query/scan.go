@@ -10,15 +10,17 @@ import (
 )
 
 // A scan finds the tasks that match a filter. Reading the state blocks the application of log
-// entries, and a filter can be slow, so each call advances the scan by one portion, in two phases:
+// entries, and a filter can be slow, so each call advances the scan by one portion, which is a
+// bounded batch of tasks. A call has two phases:
 //
 //  1. fill holds the state lock. It evaluates only the cheap conditions of the filter, and copies
 //     the tasks that may match into the portion.
 //  2. sift runs without the lock, and evaluates the whole filter for those copies
 //     (scan_portion.go).
 //
-// The machine's summary index groups similar live tasks. Before the first portion, survey evaluates
-// the filter once for each group, so that the scan can skip or count whole groups.
+// The machine's summary index groups similar live tasks, which are the tasks that have not
+// finished. Before the first portion, survey evaluates the filter once for each group, so that the
+// scan can skip or count whole groups.
 //
 // This file fills portions with live tasks. scan_finished.go fills them with finished tasks, and
 // scan_count.go counts those.
@@ -36,7 +38,8 @@ const (
 	// lock.
 	quickPayload = 4 << 10
 	// A scan reads the clock only after this many tasks, because that costs more than examining
-	// most tasks. The smaller number applies if more than a task's outline is needed.
+	// most tasks. The smaller number applies if more is needed than a task's outline: its queue,
+	// kind, state, times and counts.
 	outlinesPerClockCheck   = 64
 	wholeTasksPerClockCheck = 8
 )
@@ -77,7 +80,9 @@ type Scan struct {
 	lanes    []lane     // the queues left in a count of finished tasks; nil until it starts
 }
 
-// After returns the cursor that resumes the scan after t, which the scan has returned.
+// After returns the cursor that resumes the scan after t, which the scan has returned. For finished
+// tasks, the cursor's A is the queue's number and its B is the next position in that queue's
+// history.
 func (s *Scan) After(t *task.Task) task.OperationCursor {
 	if t.State.Finished() {
 		return task.OperationCursor{A: uint64(t.QueueNumber), B: t.HistorySequence + 1}
@@ -85,7 +90,8 @@ func (s *Scan) After(t *task.Task) task.OperationCursor {
 	return s.afterLive(t.ID)
 }
 
-// afterLive returns the cursor that resumes the scan after a live task, in the same direction.
+// afterLive returns the cursor that resumes the scan after a live task. For live tasks, the
+// cursor's A is the last visited ID and its B is the direction, which stays the same.
 func (s *Scan) afterLive(id task.ID) task.OperationCursor {
 	return task.OperationCursor{A: uint64(id), B: s.At.B}
 }
@@ -93,9 +99,9 @@ func (s *Scan) afterLive(id task.ID) task.OperationCursor {
 // Reader runs fn on a view of the state, as Node.Read does. A scan calls it several times.
 type Reader func(fn func(*View) error) error
 
-// Next returns up to limit matching tasks, and fewer once their weight reaches task.WorkBytes. It
-// may return none before the scan is complete, so callers must check End. A task whose payload
-// cannot be read is returned with PayloadOnDisk set.
+// Next returns up to limit matching tasks, and fewer once their size (see weight) reaches
+// task.WorkBytes. It may return none before the scan is complete, so callers must check End. A task
+// whose payload cannot be read is returned with PayloadOnDisk set.
 func (s *Scan) Next(ctx context.Context, read Reader, limit int) (found []task.Task, err error) {
 	s.pacer.Rest()
 	limit = min(limit, scanTasks)
@@ -157,7 +163,7 @@ func (s *Scan) Count(ctx context.Context, read Reader) (n uint64, err error) {
 
 	coversAllIDs := s.At == (task.OperationCursor{}) && s.Below == 0
 	if coversAllIDs {
-		matching, known, err := s.total(ctx, read)
+		matching, known, err := s.tryCountAll(ctx, read)
 		if known || err != nil {
 			return matching, err
 		}
@@ -190,9 +196,11 @@ func (s *Scan) listFilter() task.ListFilter {
 	return task.ListFilter{Queue: s.Queue, Within: s.Within, Kind: s.Kind, States: s.States}
 }
 
-// total counts all matching live tasks and completes the scan, if that is possible without
+// tryCountAll counts all matching live tasks and completes the scan, if that is possible without
 // examining individual tasks. known reports whether it is.
-func (s *Scan) total(ctx context.Context, read Reader) (matching uint64, known bool, err error) {
+func (s *Scan) tryCountAll(
+	ctx context.Context, read Reader,
+) (matching uint64, known bool, err error) {
 	var visited uint64
 	if s.Filter.All() {
 		selection := s.listFilter()
@@ -271,7 +279,7 @@ func (s *Scan) search(tally bool) task.Search {
 	}
 
 	if s.Filter.All() {
-		search.Other = task.FullChance
+		search.Other = task.FullChance // without a filter, every selected task matches
 	} else {
 		search.Label = s.Filter.Label()
 	}
@@ -299,8 +307,8 @@ func startLockTimer(checkEvery int) lockTimer {
 	return lockTimer{begin: time.Now(), checkEvery: checkEvery}
 }
 
-// visited counts the visit of one task, and reports whether the search may continue.
-func (t *lockTimer) visited() (more bool) {
+// recordVisit counts the visit of one task, and reports whether the search may continue.
+func (t *lockTimer) recordVisit() (more bool) {
 	t.visits++
 	return t.visits%t.checkEvery != 0 || time.Since(t.begin) < ScanTime
 }
@@ -331,7 +339,7 @@ func (s *Scan) fillLive(ctx context.Context, v *View, p *portion) error {
 				return false
 			}
 		}
-		return timer.visited()
+		return timer.recordVisit()
 	})
 	p.counted += search.Sure
 	s.endSearch(&search, cursor)
@@ -339,7 +347,7 @@ func (s *Scan) fillLive(ctx context.Context, v *View, p *portion) error {
 	if !needsPayload {
 		return nil
 	}
-	// Evicted payloads are read later, from the state file as it is now.
+	// Payloads that are not in memory are read later, from the state file as it is now.
 	var err error
 	p.disk, err = v.takeDisk()
 	return err
@@ -352,7 +360,7 @@ func (s *Scan) visitLive(v *View, visit func(t *task.Task)) {
 	cursor := v.Search(&search, func(t *task.Sight) (more bool) {
 		t.FillLastError()
 		visit(&t.Task)
-		return timer.visited()
+		return timer.recordVisit()
 	})
 	s.endSearch(&search, cursor)
 }
