@@ -17,8 +17,8 @@ import (
 // Reclaim punches holes where those pages are: the file system takes their blocks back, and the
 // file keeps its length. Vacuum (vacuum.go) shortens the file, but needs space for a copy.
 
-// ErrPinned means that Reclaim cannot run because an old view may still read freed pages. It can be
-// retried after the view is closed.
+// ErrPinned means that Reclaim cannot run because an old view, which is a read-only snapshot of the
+// state file, may still read freed pages. Reclaim can be retried after the view is closed.
 var ErrPinned = errors.New("the state file's free pages are still being read: retry later")
 
 const (
@@ -42,7 +42,7 @@ func (s *Store) Reclaim(ctx context.Context) (int64, error) {
 
 	from := firstDataPage
 	retries := 0
-	for from > 0 {
+	for from > 0 { // a step returns 0 at the end of the file
 		next, err := s.reclaim(from)
 		switch {
 		case errors.Is(err, ErrPinned) && retries < reclaimTries:
@@ -134,7 +134,7 @@ func releasePendingPages(db *bbolt.DB) error {
 }
 
 // punchFreePages punches holes for the free pages among reclaimPages pages, starting at page from.
-// Its result is that of reclaim.
+// It returns the page at which to continue, or 0 at the end of the file.
 func punchFreePages(tx *bbolt.Tx, file *os.File, from int) (next int, err error) {
 	pageSize := int64(tx.DB().Info().PageSize)
 	punch := func(first, end int) {

@@ -132,6 +132,7 @@ func (r *repair) refuseNewer() error {
 
 	meta := salvageMeta(r.dir.State())
 	formatErr := checkFormat(meta.get(keyFormat))
+	// The garbage list names the keys that an interrupted checkpoint has left to delete.
 	list, garbageErr := unframe(bucketMeta, keyGarbage, meta.get(keyGarbage))
 	if garbageErr == nil {
 		_, garbageErr = decodeGarbage(list)
@@ -191,12 +192,14 @@ func (r *repair) run() (err error) {
 // replace quarantines the original files and installs the repaired ones. logPath is empty if the
 // log needs no repair.
 //
-// The files are not replaced in one atomic step, so replace first marks the directory as diverged.
-// A server then refuses to start from a mix of old and new files.
+// The files are not replaced in one atomic step, so replace first marks the directory as diverged,
+// meaning that its state differs from that of the other members. A server refuses to start from
+// such a directory, and so never starts from a mix of old and new files.
 //
 // Another repair must be able to continue from that mix, so the state file is replaced first. The
-// repaired log has only the entries after the repaired state. With the damaged state file, that may
-// be too few to show that the log continues from the previous checkpoint (see logContinues).
+// repaired log has only the entries after the repaired state. If a crash left that log beside the
+// damaged state file, those entries might be too few to show that the log continues from the
+// previous checkpoint (see logContinues).
 func (r *repair) replace(statePath, logPath string) error {
 	replacesLog := logPath != ""
 
@@ -266,7 +269,13 @@ func (r *repair) build(path string) (err error) {
 	}
 	defer func() { err = errors.Join(err, r.fresh.Sync(), r.fresh.Close()) }()
 
-	steps := []func() error{r.salvage, r.tasks, r.load, r.histories, r.digests}
+	steps := []func() error{
+		r.salvage,
+		r.quarantineUnpaired,
+		r.load,
+		r.repairHistories,
+		r.storeDigests,
+	}
 	for _, step := range steps {
 		ctxErr := r.ctx.Err()
 		stepErr := guard(step)
@@ -367,8 +376,9 @@ func (r *repair) writeTask(tx *bbolt.Tx, a *arena, change *task.TaskChange) erro
 	return tasks.Put(key[:], value)
 }
 
-// digests computes and stores the digest of every bucket in the new file.
-func (r *repair) digests() error {
+// storeDigests computes and stores the digest of every bucket in the new file. A digest is the
+// number of a bucket's records and the sum of their hashes.
+func (r *repair) storeDigests() error {
 	return r.fresh.Update(func(tx *bbolt.Tx) error {
 		a := &arena{}
 		meta := tx.Bucket([]byte(bucketMeta))

@@ -13,14 +13,18 @@ import (
 
 // This file has the step of a repair (repair.go) that restores the history of finished tasks.
 //
-// A queue's record names a range of sequence numbers, and its chunks (chunk.go) must cover that
-// range without a gap. A lost chunk is therefore replaced by placeholders, which are empty tasks
-// with a tombstone: a record that marks a finished task as deleted, so that readers skip it. A task
-// with a damaged payload gets a tombstone too. The index (index.go) is then built from the tasks
-// that remain.
+// Each finished task has a sequence number in its queue's history, and consecutive tasks are stored
+// together in a chunk (chunk.go). A queue's record names a range of sequence numbers, which its
+// chunks must cover without a gap. A lost chunk is therefore replaced by placeholders, which are
+// empty tasks with a tombstone: a record that marks a finished task as deleted, so that readers
+// skip it. A task with a damaged payload gets a tombstone too.
+//
+// The index (index.go), which finds a finished task by its ID, is then built from the tasks that
+// remain. The index locates a task by its run, the tasks that one checkpoint added to the queue's
+// history, and by its distance from the run's first sequence number.
 
-// histories closes the gaps in each queue's history and rebuilds the index.
-func (r *repair) histories() error {
+// repairHistories closes the gaps in each queue's history and rebuilds the index.
+func (r *repair) repairHistories() error {
 	ranges := map[uint32]task.HistoryRange{} // by queue number
 	forEachQueue(r.machine, func(queue *task.Queue) { ranges[queue.Number] = queue.History })
 
@@ -87,7 +91,7 @@ func (h *historyRepair) run(want task.HistoryRange) error {
 			return err
 		}
 		if c.last() < want.First {
-			continue // below the watermark, waiting to be trimmed
+			continue // older than the queue's retained history, and waiting to be trimmed
 		}
 
 		fillErr := h.fill(c.first)

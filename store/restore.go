@@ -21,6 +21,9 @@ import (
 //     entry that installs it, and the records that the cluster keeps, such as its tokens.
 //
 // An offline restore, into new data directories, continues in claim.go.
+//
+// A position identifies the last log entry that a state file includes. A timeline is a cluster's
+// history between two restores, so each restore starts a new one.
 
 // RestoreOptions configures PrepareRestore.
 type RestoreOptions struct {
@@ -42,15 +45,15 @@ type RestoreOptions struct {
 
 // Restored describes a state file that PrepareRestore has prepared.
 type Restored struct {
-	Was       Position // position of the backup
-	Position  Position
-	Hash      uint64 // state hash of the backup, before any changes
-	StateTime task.Time
+	Was       Position  // position of the backup
+	Position  Position  // position of the prepared file; see RestoreOptions.Place
+	Hash      uint64    // state hash of the backup, before any changes
+	StateTime task.Time // the cluster's time in the backup
 	LiveTasks uint64
 	Queues    int
 	Tokens    int           // named tokens and OIDC grants in the backup
 	Timeline  task.Timeline // the new timeline
-	Level     uint32
+	Level     uint32        // feature level of the prepared state
 }
 
 // ErrHash means that the hash of a backup's state differs from the hash in its manifest.
@@ -119,7 +122,8 @@ func (s *Store) restore(o RestoreOptions) (Restored, error) {
 	restored.Level = m.FeatureLevel()
 	restored.Tokens = m.TokenRecords()
 
-	// The changes are written as an ordinary checkpoint.
+	// The changes are written as an ordinary checkpoint: Freeze begins the checkpoint, Capture
+	// copies the changed tasks into it, and Frozen returns it.
 	m.Freeze()
 	for done := false; !done; {
 		done = m.Capture(captureAll)
@@ -140,8 +144,9 @@ func MoveImage(path string, p Position, kept []task.Record) error {
 	return moveImage(path, p, func(w *writer) error { return w.keep(kept) })
 }
 
-// MergeImage is MoveImage for a cluster that adopts the file's tokens and audit log: it adds the
-// records of task.Machine.KeptAfter.
+// MergeImage is like MoveImage, but for a cluster that adopts the file's tokens and audit log. kept
+// holds the cluster's own records (see task.Machine.KeptAfter). They are added to the file's
+// records, and overwrite only those with the same key.
 func MergeImage(path string, p Position, kept []task.Record) error {
 	return moveImage(path, p, func(w *writer) error { return w.writeRecords(kept) })
 }
@@ -155,6 +160,7 @@ func moveImage(path string, position Position, write func(*writer) error) error 
 
 	w := &writer{scratch: &scratch{}, cost: txCost{limit: DefaultTransactionBytes}}
 	move := func() error {
+		// Delete any keys that an interrupted checkpoint has left in the file.
 		if err := w.sweep(); err != nil {
 			return err
 		}
@@ -174,7 +180,8 @@ func moveImage(path string, position Position, write func(*writer) error) error 
 	return nil
 }
 
-// keep deletes the file's records for which task.IsKept is true, and writes kept instead.
+// keep deletes the file's records of the sorts that a cluster preserves across a restore
+// (task.IsKept), and writes kept instead. A record without a value stands for a deletion.
 func (w *writer) keep(kept []task.Record) error {
 	var changes []task.Record
 	for _, kind := range task.Kinds {

@@ -13,12 +13,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// This file has the step of a repair (repair.go) that fills the new state file. It copies each
-// record of the damaged file that is reachable and matches its checksum, and puts the other
-// reachable ones in the quarantine.
+// This file has the step of a repair (repair.go) that fills the new state file. The step copies
+// each record of the damaged file that is reachable and matches its checksum. It puts the other
+// reachable records in the quarantine, the directory in which a repair keeps what it drops.
 //
-// A large payload is a record of its own, so it can be lost without its task, and the task without
-// it. After the copy, repair.tasks moves the remaining record of such a pair to the quarantine.
+// A large payload is stored separately from its task, so either one can be lost without the other.
+// After the copy, quarantineUnpaired moves the remaining record of such a pair to the quarantine.
 
 // salvager is a pages.Visitor that copies the intact records of a damaged state file. The file is
 // read with package pages, because bbolt does not validate the pages that it follows.
@@ -30,7 +30,7 @@ type salvager struct {
 }
 
 // salvage copies the readable records to the new file. The repair can succeed only if they include
-// the position and the counters.
+// the file's log position and the state machine's counters.
 func (r *repair) salvage() (err error) {
 	s := &salvager{repair: r, found: digests{}}
 	if s.tx, err = r.fresh.Begin(true /* writable */); err != nil {
@@ -62,7 +62,8 @@ func (r *repair) salvage() (err error) {
 	return s.tx.Commit()
 }
 
-// countLosses compares the records that were reached with the digests that were stored with them.
+// countLosses adds the lost records to the report. For each bucket, it compares the records that
+// were reached with the stored digest, which has the number of records and the sum of their hashes.
 func (s *salvager) countLosses() {
 	r := s.repair
 	for _, name := range dataBuckets() {
@@ -173,8 +174,8 @@ func verifyStandalone(bucket string, key, value []byte) ([]task.ID, error) {
 	return nil, err
 }
 
-// tasks quarantines tasks whose payload is lost, and payloads whose task is lost.
-func (r *repair) tasks() error {
+// quarantineUnpaired quarantines tasks whose payload is lost, and payloads whose task is lost.
+func (r *repair) quarantineUnpaired() error {
 	return r.fresh.Update(func(tx *bbolt.Tx) error {
 		owners, err := r.quarantineTasksWithoutPayload(tx)
 		if err != nil {

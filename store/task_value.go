@@ -44,10 +44,10 @@ const (
 // taskValue is a decoded value of the task bucket.
 type taskValue struct {
 	record     []byte
-	payload    []byte // inline; nil if outside
-	payloadLen int
-	payloadCRC uint32
-	outside    bool // whether the payload is in the payload bucket
+	payload    []byte // nil if the payload is in the payload bucket
+	payloadLen int    // size of the payload, wherever it is stored
+	payloadCRC uint32 // checksum of the key and the payload
+	outside    bool   // whether the payload is in the payload bucket
 }
 
 // decodeTaskValue decodes a value of the task bucket. It verifies the record, but not the payload.
@@ -112,7 +112,7 @@ func (v taskValue) verifiedPayload(tx *bbolt.Tx, key []byte) ([]byte, error) {
 		if len(framed) != crcSize+v.payloadLen {
 			return nil, corrupt(bucketPayload, key, "payload is missing or has the wrong size")
 		}
-		payload = framed[crcSize:]
+		payload = framed[crcSize:] // a value of the payload bucket starts with a checksum
 	}
 
 	if err := checkPayload(bucketTask, key, payload, v.payloadCRC); err != nil {

@@ -40,7 +40,7 @@ type VacuumOptions struct {
 	// Progress is called at most five times per second. It may be nil.
 	Progress func(VacuumProgress)
 	// Erase makes the vacuum fail instead of keeping deleted data, such as a deleted task in a
-	// damaged chunk.
+	// damaged chunk (a record that stores several finished tasks).
 	Erase bool
 }
 
@@ -104,7 +104,7 @@ func (s *Store) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResult, 
 		return VacuumResult{}, err
 	}
 
-	live := int64(s.Bytes()) - int64(s.Stats().FreeAlloc)
+	live := int64(s.Bytes()) - int64(s.Stats().FreeAlloc) // bytes in pages that are in use
 	if err := checkSpaceForCopy(string(s.dir), live, o.MinFree); err != nil {
 		return VacuumResult{}, err
 	}
@@ -155,6 +155,7 @@ type vacuum struct {
 	held  time.Duration // how long the swap blocked commits
 }
 
+// run copies the state file, switches the store to the copy, and frees the old file's space.
 func (v *vacuum) run(ctx context.Context) error {
 	if err := v.begin(); err != nil {
 		return err
@@ -255,6 +256,7 @@ func (v *vacuum) copy(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	// Without a bucket, drain copies all keys that have changed so far, and the meta bucket.
 	return v.drain(ctx, "" /* bucket */, nil /* last */)
 }
 

@@ -23,8 +23,9 @@ import (
 const (
 	// blankChunks is the most chunks that blanking examines per transaction.
 	blankChunks = 1024
-	// blankPinned is how many bytes of replaced pages open views may keep from reuse before
-	// blanking checks the free space.
+	// blankPinned is a number of bytes. bbolt cannot reuse a replaced page while an open view may
+	// still read it. Once such pages exceed blankPinned, blanking checks the free disk space before
+	// each step.
 	blankPinned = 16 << 20
 )
 
@@ -101,7 +102,8 @@ func (b *blanking) step() error {
 
 // write blanks as many chunks from b.next on as fit in one step, and commits if any has changed.
 func (b *blanking) write(w *writer) error {
-	// The garbage that a full disk has left can include deleted payloads.
+	// A full disk can keep a checkpoint from deleting its obsolete keys, the garbage. Those keys
+	// can include deleted payloads, so they are removed first.
 	if err := w.sweep(); err != nil {
 		return err
 	}
@@ -143,7 +145,7 @@ func (b *blanking) write(w *writer) error {
 }
 
 // skipClean returns the key from which blanking continues, given the key of the next chunk. It
-// passes over the chunks that have nothing to remove without reading them.
+// passes over clean chunks, which have nothing to remove, without reading them.
 func skipClean(view *View, history *cursor, next []byte) []byte {
 	queue, first, ok := parseHistoryKey(next)
 	if !ok {

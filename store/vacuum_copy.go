@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// This file copies records from the state file to a vacuum's copy (vacuum.go), while commits keep
-// changing them. It does so in three ways:
+// A vacuum (vacuum.go) replaces the state file with a copy that has no free pages. This file copies
+// the records while commits keep changing them. It does so in three ways:
 //
 //   - copyBucket is the main pass, which copies each bucket in key order.
 //   - drain copies keys again if commits have changed them after the main pass copied them.
@@ -244,7 +244,8 @@ func (v *vacuum) redoSome(
 	return nil, copied, nil
 }
 
-// copyMeta copies the position, the digests and the garbage list.
+// copyMeta copies the meta bucket: the file's log position, the digests (each bucket's record count
+// and sum of hashes), and the garbage list (keys that a checkpoint has left to delete).
 func copyMeta(from, to *bbolt.Tx) error {
 	target, err := to.CreateBucketIfNotExists([]byte(bucketMeta))
 	if err != nil {

@@ -34,7 +34,7 @@ type View struct {
 
 // View opens a view of the last commit. It returns ErrCorrupt if the file has lost that commit.
 func (s *Store) View() (*View, error) {
-	written := s.Position().Index // read first, because a commit may follow
+	written := s.Position().Index // read first, so that the view cannot be older than this
 	h, err := s.use()
 	if err != nil {
 		return nil, err
@@ -61,7 +61,8 @@ func (s *Store) View() (*View, error) {
 	return nil, err
 }
 
-// guard is like the function guard, and also reports damage to the store's owner.
+// guard calls fn, which reads bbolt's pages, and converts a panic or memory fault into ErrCorrupt.
+// It also reports any ErrCorrupt to Options.OnDamage.
 func (v *View) guard(fn func() error) error {
 	err := guard(fn)
 	if v.onDamage != nil && errors.Is(err, ErrCorrupt) {
@@ -93,7 +94,8 @@ func (v *View) Payload(id task.ID) (payload []byte, err error) {
 	return payload, err
 }
 
-// PayloadUpTo is like Payload, but returns only the size of a payload that is larger than limit.
+// PayloadUpTo is like Payload, but does not read a payload that is larger than limit. It then
+// returns the payload's size in unread, which is otherwise 0.
 func (v *View) PayloadUpTo(id task.ID, limit int) (payload []byte, unread int, err error) {
 	err = v.guard(func() error {
 		payload, unread, err = v.payload(id, limit)
@@ -102,8 +104,9 @@ func (v *View) PayloadUpTo(id task.ID, limit int) (payload []byte, unread int, e
 	return payload, unread, err
 }
 
-// LeasedPayload is like PayloadUpTo for a leased task. A failure task that is not in the file yet
-// has the payload of its dead letter.
+// LeasedPayload is like PayloadUpTo for a leased task. A failure task, which the cluster creates
+// when a task with a failure handler becomes a dead letter, may not be in the file yet. Its payload
+// is then read from that dead letter.
 func (v *View) LeasedPayload(l *task.Leased, limit int) (payload []byte, unread int, err error) {
 	payload, unread, err = v.PayloadUpTo(l.ID, limit)
 	if errors.Is(err, ErrNotFound) && l.Failure != nil {
@@ -184,7 +187,8 @@ func (v *View) WriteTo(w io.Writer) (int64, error) {
 	return n, nil
 }
 
-// framed returns a record as it is stored, or nil if it or its bucket does not exist.
+// framed returns a record as it is stored, with its leading checksum, or nil if the record or its
+// bucket does not exist.
 func (v *View) framed(bucket string, key []byte) []byte {
 	if b := v.tx.Bucket([]byte(bucket)); b != nil {
 		return b.Get(key)
@@ -192,7 +196,8 @@ func (v *View) framed(bucket string, key []byte) []byte {
 	return nil
 }
 
-// JournalValues reads the values of a live task's journal entries that are on disk.
+// JournalValues sets the values of those entries that have their value on disk. The entries are
+// from a live task's journal, which records the task's steps, signals and similar progress.
 //
 // It returns ErrNotFound if a value is missing, and ErrCorrupt if its record is damaged.
 func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {

@@ -14,7 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The body of a log archive is a sequence of records, one for each entry:
+// A log archive is a copy of consecutive Raft log entries, kept for point-in-time recovery. Its
+// body is a sequence of records, one for each entry:
 //
 //	index (8) | term (8) | type (1) | size of the data (4) | data | CRC-32C of all of that (4)
 //
@@ -104,7 +105,8 @@ func readError(what string, err error) error {
 	return fmt.Errorf("read %s: %w", what, err)
 }
 
-// digest computes the Body.PlainSHA256 that an archive of exactly the added entries would have.
+// digest computes the SHA-256 of the records of the added entries. An archive of exactly those
+// entries has the same value in the Body.PlainSHA256 of its manifest.
 type digest struct {
 	hash    hash.Hash // nil until the first entry is added
 	scratch []byte    // reused for each record

@@ -12,6 +12,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A log archive is a copy of consecutive Raft log entries, stored in a bucket (the destination).
+// Archives form a chain: the manifest of each archive records the last index, the term and the
+// digest of its predecessor, which is a full backup or another log archive.
+
 // Verified describes a log archive that passed Verify.
 type Verified struct {
 	Manifest archive.Manifest
@@ -84,9 +88,9 @@ func findPredecessor(
 		candidate, err := ReadManifest(ctx, b, name, keys)
 		switch {
 		case errors.Is(err, bucket.ErrNotFound):
-			// It has been merged into a larger archive since the listing.
+			// The candidate has been merged into a larger archive since the listing.
 		case errors.Is(err, bucket.ErrUnreadable):
-			// This says nothing about the archive that follows it.
+			// A candidate that cannot be read is no evidence against the archive being verified.
 		case err != nil:
 			problems = errors.Join(problems, err)
 		case isPredecessor(candidate, m):
@@ -101,9 +105,10 @@ func findPredecessor(
 }
 
 // possiblePredecessors returns the names of the archives that end where m begins, and are of the
-// kind that m follows.
+// kind that m follows: full backups or log archives. Each Line lists the archives of one timeline,
+// which is a cluster's history between two restores.
 func possiblePredecessors(lines []Line, m archive.Manifest) (names []string) {
-	followsFull := m.PrevSHA256 == ""
+	followsFull := m.PrevSHA256 == "" // a digest is recorded only for a preceding log archive
 	for _, line := range lines {
 		if line.Timeline != m.Timeline {
 			continue
@@ -123,7 +128,8 @@ func possiblePredecessors(lines []Line, m archive.Manifest) (names []string) {
 }
 
 // isPredecessor reports whether candidate has the term and the digest that m records for its
-// predecessor, as far as m records them.
+// predecessor. A zero term or an empty digest means that m does not record the value, so any
+// candidate matches it.
 func isPredecessor(candidate, m archive.Manifest) bool {
 	termMatches := m.PrevTerm == 0 || candidate.Term == m.PrevTerm
 	digestMatches := m.PrevSHA256 == "" || candidate.Body.PlainSHA256 == m.PrevSHA256

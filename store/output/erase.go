@@ -7,9 +7,13 @@ import (
 	"slices"
 )
 
-// The output of a deleted task normally stays on disk until its segment is removed. Sweep erases it
-// sooner. It overwrites each record in place with a record of zeros of the same size, so that no
-// other record moves, and sets the size in its index entry to 0 (segment.go has the layout).
+// Output is stored in segments, which are files of records from many tasks. Each segment has an
+// index of its records. The index is in memory until the segment is sealed, and in the file
+// afterward.
+//
+// The output of a deleted task normally stays on disk until its segment is removed. Sweep erases
+// the output sooner. It overwrites each record in place with a record of zeros of the same size, so
+// that no other record moves, and sets the size in the record's index entry to 0.
 //
 // Sweep does not hold the store's lock while it asks which tasks are gone. A segment can be removed
 // meanwhile, so each step first checks that the store still has it.
@@ -59,7 +63,7 @@ func (s *Store) tasks(segment *segment) (tasks []uint64, err error) {
 
 	err = segment.each(func(_ int, e entry) error {
 		repeated := len(tasks) > 0 && tasks[len(tasks)-1] == e.task
-		if segment.holds(e) && !repeated {
+		if segment.locatesRecord(e) && !repeated {
 			tasks = append(tasks, e.task)
 		}
 		return nil
@@ -81,7 +85,7 @@ func (s *Store) erase(segment *segment, tasks []uint64) error {
 
 	return segment.each(func(position int, e entry) error {
 		_, deleted := slices.BinarySearch(tasks, e.task)
-		if !deleted || !segment.holds(e) {
+		if !deleted || !segment.locatesRecord(e) {
 			return nil
 		}
 		if err := segment.erase(e); err != nil {
@@ -103,7 +107,8 @@ func (s *segment) markErased(position int) error {
 }
 
 // each calls fn for the entries of the index, with their positions, until fn returns an error. The
-// index of a sealed segment is read in parts, and each completes the current part before it stops.
+// index of a sealed segment is read in parts. After an error, fn is still called for the remaining
+// entries of the current part.
 func (s *segment) each(fn func(position int, e entry) error) error {
 	if !s.sealed {
 		for i, e := range s.entries {

@@ -7,17 +7,20 @@ import (
 	"time"
 )
 
-// A task's records can be in any segment. Read first collects their index entries from all segments
-// (find), then sorts them and selects a page, and only then reads the data of that page.
+// A task's records can be in any segment, which is a file of records with an index. Read first
+// collects the task's index entries from all segments (find), then sorts them and selects a page,
+// and only then reads the data of that page.
 //
-// The index of a sealed segment is sorted by key, so find searches it by bisection. That index has
-// no checksum, so if its entries turn out to be out of order, find reads all of it instead.
+// A sealed segment receives no more records, and its index is sorted by key, so find searches that
+// index by bisection. The index has no checksum. If its entries turn out to be out of order, find
+// reads the whole index instead.
 
 // Query selects records of a task.
 type Query struct {
 	Task    uint64
 	Attempt uint32 // 0 selects all attempts
-	// Token and Sequence identify the record after which to start. Zeros start at the first record.
+	// Token and Sequence identify the record after which to start, by the fencing token of its
+	// lease and its number within that lease. Zeros start at the first record.
 	Token    uint64
 	Sequence uint32
 	// Bytes limits the data returned, except that at least one record is returned. If Last is set,
@@ -116,7 +119,7 @@ func (s *segment) find(all []match, q *Query) ([]match, error) {
 	collect := func(e entry) {
 		inRange := e.task == q.Task && e.compare(after) > 0
 		ofAttempt := q.Attempt == 0 || e.attempt == q.Attempt
-		if inRange && ofAttempt && s.holds(e) {
+		if inRange && ofAttempt && s.locatesRecord(e) {
 			all = append(all, match{entry: e, in: s})
 		}
 	}
@@ -146,8 +149,10 @@ func (s *segment) find(all []match, q *Query) ([]match, error) {
 const margin = 2
 
 // around returns the index entries of a task that follow the key after, with a margin of other
-// entries. It reports false if they are out of order. A damaged key misleads the search to its own
-// position, so the entries that were asked for may then be elsewhere.
+// entries on either side. It reports false if the entries are out of order.
+//
+// The margin is there to detect damage. A damaged key can mislead the binary search, which then
+// ends next to that key, while the requested entries are elsewhere in the index.
 func (s *segment) around(after key) (entries []entry, sorted bool, err error) {
 	start, err := s.searchIndex(after)
 	if err != nil {

@@ -50,10 +50,10 @@ var errDamaged = errors.New("output: a record is damaged")
 
 // key identifies a record. Keys are ordered by task, lease token and sequence number.
 type key struct {
-	task     uint64
-	token    uint64
-	attempt  uint32
-	sequence uint32
+	task     uint64 // the task's ID
+	token    uint64 // the fencing token, which identifies the lease that wrote the record
+	attempt  uint32 // the attempt number; compare ignores it
+	sequence uint32 // the record's number within the lease
 }
 
 func (k key) compare(other key) int {
@@ -105,12 +105,12 @@ func readEntry(b []byte) entry {
 // segment is an open segment file. It is guarded by Store.mu.
 type segment struct {
 	file  *os.File
-	team  uint32    // see teamNumber
+	team  uint32    // the team whose output the segment stores, as a teamNumber
 	end   int64     // offset after the last record
 	size  int64     // file size
 	until time.Time // when the last record was written
 
-	sealed  bool
+	sealed  bool    // whether the index and the trailer are in the file
 	entries []entry // the index of an unsealed segment, in file order
 	count   int     // the number of index entries of a sealed segment
 }
@@ -275,9 +275,9 @@ func (s *segment) index(from, most int) ([]entry, error) {
 // entryOffset returns the file offset of the index entry at a position of a sealed segment.
 func (s *segment) entryOffset(position int) int64 { return s.end + int64(position)*entrySize }
 
-// holds reports whether e locates a record that has not been erased. The index has no checksum, so
-// a damaged entry can point outside the records.
-func (s *segment) holds(e entry) bool {
+// locatesRecord reports whether e points to a record that has not been erased. The index has no
+// checksum, so a damaged entry can point outside the records.
+func (s *segment) locatesRecord(e entry) bool {
 	return e.size > 0 && int64(e.offset)+headerSize+int64(e.size) <= s.end
 }
 

@@ -13,9 +13,10 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// A Store is a directory of segment files (segment.go). Append adds each record to the active
-// segment of its team (share.go). Output is removed one whole segment at a time, for one of three
-// reasons:
+// A Store is a directory of segments, which are files of records (segment.go). Each team, meaning
+// the clients whose tokens can change the same queues, appends to its own active segment
+// (share.go). A full segment is sealed: its index is written to the file, and it receives no more
+// records. Output is removed one whole segment at a time, for one of three reasons:
 //
 //   - The segments together would exceed Config.Bytes (Append).
 //   - A segment's last record is older than Config.Age (Tend).
@@ -40,8 +41,9 @@ const (
 	// segments is the number of segments into which Config.Bytes is divided. Output is removed one
 	// segment at a time.
 	segments = 16
-	// minSegment and largeSegment bound that share of Config.Bytes. When the active segments
-	// together reach it, sealIfFull seals the largest.
+	// minSegment and largeSegment are the lower and upper bounds of the target size of a segment,
+	// which is Config.Bytes / segments. When the active segments together reach the target size,
+	// sealIfFull seals the largest one.
 	minSegment   = 64 << 10
 	largeSegment = 16 << 20
 
@@ -149,7 +151,7 @@ func (s *Store) Append(r *Record) error {
 		s.drop(s.victim())
 	}
 
-	segment, err := s.last(teamNumber(r.Team))
+	segment, err := s.activeOrCreate(teamNumber(r.Team))
 	if err != nil {
 		return disk.NoSpace(err)
 	}
@@ -160,9 +162,9 @@ func (s *Store) Append(r *Record) error {
 	return nil
 }
 
-// last returns the segment to which a team appends, creating it if necessary. The caller must hold
-// s.mu.
-func (s *Store) last(team uint32) (*segment, error) {
+// activeOrCreate returns the segment to which a team appends, creating it if necessary. The caller
+// must hold s.mu.
+func (s *Store) activeOrCreate(team uint32) (*segment, error) {
 	segment, team := s.activeOf(team)
 	if segment != nil {
 		return segment, nil

@@ -57,7 +57,7 @@ const (
 
 	minPageSize = 1 << 10
 	maxPageSize = 64 << 10
-	maxDepth    = 48
+	maxDepth    = 48 // a tree with more levels is reported as corrupt
 )
 
 var native = binary.NativeEndian
@@ -342,7 +342,7 @@ type pageRef struct {
 	bucket    string // the bucket that the page belongs to
 	head      int    // number of leading value bytes to pass to the visitor
 	low, high []byte
-	depth     int
+	depth     int // number of pages above this one, including those of the root tree
 }
 
 // covers reports whether a key is in the range that the parent allows.
@@ -457,8 +457,11 @@ func (c *checker) elements(ref pageRef, p page) (int, error) {
 	}
 
 	at := p.elementsEnd() // where the next key must start
-	var previous []byte
-	var child pageRef // visited once the next key gives its upper bound
+	var previous []byte   // the key of the previous element
+
+	// In a branch page, each element's key is the lower bound of its own child and the upper bound
+	// of the previous child. A child is therefore walked one iteration after its element is read.
+	var child pageRef
 	for i := range p.count {
 		e := readElement(p, i)
 		if e.start != at || !e.fits(p) {
@@ -497,7 +500,8 @@ func (c *checker) elements(ref pageRef, p page) (int, error) {
 }
 
 // keyAndHead returns the key of an element and up to headSize leading bytes of its value. The key
-// remains valid while the page is checked, but head only until the next call of bytes.
+// remains valid while the page is checked. head may point into c.spill, so it is valid only until
+// the next call of checker.bytes.
 func (c *checker) keyAndHead(p page, e element, headSize int) (key, head []byte, err error) {
 	b, err := c.bytes(p, e.start, e.keySize+min(e.valueSize, headSize))
 	if err != nil {
@@ -505,8 +509,9 @@ func (c *checker) keyAndHead(p page, e element, headSize int) (key, head []byte,
 	}
 
 	key = b[:e.keySize]
-	if e.start+len(b) > len(p.data) {
-		key = bytes.Clone(key) // b is c.spill, which the next read overwrites
+	inSpill := e.start+len(b) > len(p.data)
+	if inSpill {
+		key = bytes.Clone(key) // the next read overwrites c.spill
 	}
 	return key, b[e.keySize:], nil
 }
@@ -579,7 +584,7 @@ func (c *checker) bucket(ref pageRef, p page, e element, name []byte) error {
 		}
 	}
 
-	if top.id == 0 {
+	if isInline := top.id == 0; isInline {
 		err := c.inline(top, value[bucketHeader:])
 		return c.reportLost(top.bucket, err)
 	}
@@ -629,8 +634,8 @@ func (c *checker) inline(ref pageRef, b []byte) error {
 	return nil
 }
 
-// checkFreelist checks a stored freelist. Only a vacuum's copy has one, or a file that another
-// bbolt tool has written.
+// checkFreelist checks a stored list of free pages. A file has such a list only if it is the
+// compacted copy that a vacuum makes, or if another bbolt tool has written it.
 func (c *checker) checkFreelist(id uint64) error {
 	if err := c.markSeen(id, 1 /* count */); err != nil {
 		return err

@@ -20,6 +20,10 @@ import (
 //
 // When the active segment is full, roll ends it with a seal record and switches to the next one,
 // which maintenance.go has prepared in the background. The encodings are in format.go.
+//
+// One obsolete segment file can be kept for reuse as a later segment; that file is the spare. Each
+// segment has its own salt, a number in its record headers, so that stale data in a reused file is
+// not mistaken for records.
 
 const (
 	// segmentSize is the normal size of a segment in bytes. The first segments of a log are
@@ -133,8 +137,9 @@ func (l *Log) Close() (err error) {
 	return errors.Join(err, l.closeFiles())
 }
 
-// recordEnd appends a close record, with any pending DeleteFront, and writes the end marker. The
-// log is valid without either, so a full disk is not an error.
+// recordEnd appends a close record, with any pending DeleteFront, and writes the end marker, a
+// separate file that says where the synced records end. The log is valid without either, so a full
+// disk is not an error.
 func (l *Log) recordEnd() error {
 	if !l.endsWithClose || l.pendingFront > 0 {
 		err := l.append(func(w *batch) { w.record(kindClose, 0 /* index */, nil /* body */) })

@@ -12,9 +12,11 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// Opening a log replays its segments in order, to rebuild the index of its entries. Each append
-// wrote one batch of records, and every segment except the active one ends with a seal record
-// (doc.go has the format).
+// Opening a log replays its files, the segments, in order, to rebuild the index of its entries.
+// Each append wrote one batch of records to the newest segment, the active one. Every earlier
+// segment ends with a seal record, which says that the log continues in the next segment. A
+// prepared segment is a file that was created in advance to follow the active one. doc.go has the
+// format.
 //
 // Unreadable data can mean two things. A crash can tear the last batch, which was never
 // acknowledged and is dropped. Damage to an earlier batch must be reported, because dropping it
@@ -125,7 +127,7 @@ func (l *Log) missingSegment(number uint64) error {
 // segment. Otherwise the last entry, or the record that deletes it, would be in some segment.
 func (l *Log) checkStart() error {
 	active := l.active()
-	startedEmpty := active.next == 0
+	startedEmpty := active.next == 0 // the header has the log's next index, or 0 if it was empty
 	if len(l.segments) == 1 && !active.hasRecords() && !startedEmpty {
 		return l.missingSegment(active.number - 1)
 	}
@@ -143,8 +145,8 @@ func (l *Log) failLoad(err error) (*Log, error) {
 	return nil, errors.Join(err, l.closeFiles())
 }
 
-// listSegments returns the segment numbers in ascending order, and records whether a spare file
-// exists.
+// listSegments returns the segment numbers in ascending order. It also records whether a spare file
+// exists, which is an obsolete segment that is kept for reuse.
 func (l *Log) listSegments() (numbers []uint64, err error) {
 	files, err := os.ReadDir(l.dir) // sorted by name
 	if err != nil {
