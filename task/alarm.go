@@ -11,14 +11,15 @@ import (
 // due. Alarms are not stored: loading a record sets its alarms again.
 //
 // Alarms are lazy: an alarm may fire before the record's current deadline, in which case the alarm
-// is set again. Members can therefore have different alarms, for example after a restart. To keep
-// the members' states equal, the work that a Tick does within its budget must depend only on the
+// is set again. The members of a cluster can therefore have different alarms, for example after a
+// restart. A Tick has a budget, which limits the number of changes that it makes. To keep the
+// members' states equal, the work that a Tick does within that budget must depend only on the
 // records' own deadlines, never on the alarms.
 type alarm struct {
-	at   Time
+	at   Time // when the alarm fires
 	kind alarmKind
-	id   uint64
-	key  uniqueKey
+	id   uint64    // identifies the record, except for alarmUnique
+	key  uniqueKey // set only for alarmUnique
 }
 
 // alarmKind says which record an alarm's id or key identifies, and what is due.

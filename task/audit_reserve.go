@@ -8,10 +8,12 @@ import (
 	"slices"
 )
 
-// The audit log is a chain without gaps, whose oldest records are dropped at its limits. One team's
-// many changes could thus evict the records of all other teams. To prevent that, a record moves to
-// the reserve instead if its team has at most half of the log. A full reserve drops the oldest
-// records of the team that has the largest part of it.
+// The audit log is a chain without gaps, in which each record includes the hash of the previous
+// one. The oldest records are dropped when the log reaches its limits. Many changes by one team
+// (the clients whose tokens can change the same queues) could thus evict the records of all other
+// teams. To prevent that, a record whose team has at most half of the log is not dropped, but moves
+// to a second list, the reserve. The code calls such a record kept. A full reserve drops the oldest
+// records of the team that has the largest part of the reserve.
 //
 // The reserve has gaps, so the hash chain cannot verify it. Each change to the reserve therefore
 // adds a seal to the chain: an ordinary record that has a digest of the reserve. A gap that the
@@ -21,8 +23,8 @@ import (
 // of the chain.
 
 const (
-	// sealShare is the fraction of the log that is freed for each seal, which spreads the cost of a
-	// seal over many records.
+	// A full log frees 1/sealShare of its capacity for each seal, which spreads the cost of a seal
+	// over many records.
 	sealShare = 64
 	// sealBytes is the room that is freed for a seal itself, and exceeds its size.
 	sealBytes = 512
@@ -65,8 +67,8 @@ type keptEntry struct {
 	unsaved  bool // no checkpoint has it as a record of the reserve yet
 }
 
-// cost returns a record's size, or the size that corresponds to one record of the count limit if
-// that is larger.
+// cost returns how much of the log a record counts as using. The log limits both bytes and records,
+// so a record costs its size, but at least the byte limit divided by the count limit.
 func (e *auditEntry) cost() int { return max(len(e.value), maxAuditBytes/maxAudits) }
 
 // expireAudit drops the expired records. If that adds a seal, the log may exceed its count and size
@@ -141,7 +143,7 @@ func (m *Machine) dropAudits(maxCount, maxBytes int) (wasFull bool) {
 			kept.value = append(slices.Clip(oldest.value), keptMark)
 			log.keep(kept, log.firstSequence, true /* unsaved */)
 			m.dirty.bytes += len(kept.value)
-		case log.firstSequence < log.savedBelow:
+		case log.firstSequence < log.savedBelow: // the record is in the state file
 			log.deleted = append(log.deleted, log.firstSequence)
 		}
 
@@ -176,8 +178,8 @@ func (a *audit) keep(entry auditEntry, sequence uint64, unsaved bool) {
 // keptUntil returns when the reserve must next be trimmed for age. It must not be empty.
 func (a *audit) keptUntil() Time { return after(a.kept[0].at, auditRetention+sealDelay) }
 
-// trimReserve drops the expired records of the reserve, and then the oldest ones of the largest
-// holders until it is within its limits.
+// trimReserve drops the expired records of the reserve. While the reserve exceeds its limits, it
+// then drops the oldest record of the team whose records cost the most.
 func (m *Machine) trimReserve() {
 	log := &m.audit
 	var count, bytes int

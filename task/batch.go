@@ -17,15 +17,20 @@ import (
 //	ended     No member is waiting or running. Retrying a dead letter makes it closed again.
 //	finished  Its callbacks have finished too, and it has no dead letter, so it can be evicted.
 //
-// It is dropped BatchTTL after it has ended and its callbacks have finished, even if it has dead
-// letters.
+// A batch is dropped BatchTTL after it has ended and its callbacks have finished, even if it has
+// dead letters.
+//
+// A dead letter is a task that has failed permanently, and is kept so that it can be inspected or
+// retried. To evict a batch is to drop it early to free memory. An alarm (alarm.go) is a deadline
+// that a Tick command handles.
 //
 // This file creates, closes, cancels and drops batches. batch_command.go declares the commands,
 // batch_member.go counts the members, batch_callback.go enqueues the callbacks, batch_results.go
 // keeps the members' results for them, and batch_record.go has the stored form.
 
 const (
-	// maxBatches limits live and finished batches together below LevelEviction.
+	// maxBatches limits live and finished batches together, while the cluster's feature level is
+	// below LevelEviction.
 	maxBatches = 100_000
 	// MaxBatchCallbackBytes limits the encoded callbacks of one batch. The limit is small because
 	// the callbacks are rewritten whenever the batch's counts change.
@@ -61,11 +66,11 @@ type batch struct {
 	cursor    ID   // last task that the cancellation visited; 0 if none is in progress
 	callbacks [callbackKinds]callback
 
-	holds              []*resultHold // by ascending queue number
+	holds              []*resultHold // keep the members' results in history; by ascending queue number
 	callbackFinishedAt Time          // when a callback task last finished, or 0
-	eviction           evictable
+	eviction           evictable     // the entry in batches.finished
 
-	dirty     bool // already in the dirty set
+	dirty     bool // already marked for the next checkpoint
 	idleArmed bool // an alarmBatchIdle is set
 	hashPart
 }
@@ -80,9 +85,9 @@ type batches struct {
 	bytes           int      // total size of all callbacks
 	hashes          hashSum
 
-	byCallback map[ID][]ID // the batches that wait for each live callback task
-	finished   evictionQueue
-	size       int // estimated memory of all batches
+	byCallback map[ID][]ID   // the batches that wait for each live callback task
+	finished   evictionQueue // the batches that can be evicted
+	size       int           // estimated memory of all batches
 }
 
 func newBatches() batches {
@@ -113,7 +118,7 @@ func (bs *batches) add(batch *batch) {
 			insertID(&bs.due, batch.id)
 		}
 	}
-	if batch.cursor != 0 {
+	if beingCancelled := batch.cursor != 0; beingCancelled {
 		insertID(&bs.cancelling, batch.id)
 	}
 }

@@ -31,8 +31,9 @@ func (m *Machine) admitToBatch(task *NewTask) Code {
 	return OK
 }
 
-// mayJoinBatch reports whether the holder of a unique key has joined fewer than maxJoined batches.
-// It also returns true if mode would not return the holder in place of the new task.
+// mayJoinBatch reports whether the holder of a unique key, the existing task that has the key, has
+// joined fewer than maxJoined batches. It also returns true if there is no live holder, or if mode
+// would not return the holder in place of the new task.
 func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
 	slot := m.index.get(m.unique[key].holder)
 	returnsHolder := mode == UniqueReturn || mode == UniqueDebounce
@@ -71,8 +72,9 @@ func (m *Machine) joinBatch(batch ID, resp Item) Item {
 	return resp
 }
 
-// batchOf returns the task's own batch, or 0. The batch is the first cold field, so the others need
-// not be decoded.
+// batchOf returns the task's own batch, or 0. The batch is stored among the task's cold fields, the
+// optional fields that stay encoded in memory (cold.go). It is the first of them, so the others
+// need not be decoded.
 func (m *Machine) batchOf(rec *record) ID {
 	if rec.flags&flagBatch == 0 {
 		return 0
@@ -137,6 +139,8 @@ func (m *Machine) countInBatch(batch *batch, from, to State) {
 	m.touchBatch(batch)
 	batch.counts.move(from, to)
 
+	// countsForQuota is true for waiting and running tasks. A change in its result therefore means
+	// that the member has ended, or that a dead letter has been retried (revived).
 	added := from == None
 	endedOrRevived := countsForQuota(from) != countsForQuota(to)
 	if added || endedOrRevived {

@@ -8,6 +8,11 @@ import "strings"
 //	batch     version | name | times | expired | counts | cancellation | 3 callbacks | tail
 //	callback  state | template | at | task | code | tries | since | next
 //
+// A callback is a task that the batch enqueues when it ends, succeeds or has its first dead letter.
+// Its template is the encoded NewTask. at, task and code are the time, the task ID and the result
+// of the last attempt to enqueue it. tries counts the refused attempts, since is the time of the
+// first refusal, and next is the time of the next attempt.
+//
 // A callback that the batch does not have consists only of its state. The tail has the optional
 // fields that later versions added, each after its tag; see tail.go.
 //
@@ -153,11 +158,11 @@ func (c *callback) validNext() bool {
 	return c.next == 0
 }
 
-// Tags of the optional fields that follow a batch record from level 5 on. They are part of the
-// state file's format.
+// Tags of the optional fields that follow a batch record from feature level 5 on. They are part of
+// the state file's format.
 const (
 	tagBatchOwner            = iota + 1 // a BatchOwner
-	tagBatchHold                        // a resultHold; repeated by ascending queue number
+	tagBatchHold                        // a queue number and a history position; repeated
 	tagBatchLiveCallback                // the kind of a callback whose task is live; repeated
 	tagBatchCallbackFinished            // batch.callbackFinishedAt
 )
@@ -203,7 +208,8 @@ func (b *batch) readTags(r *reader) {
 	}
 }
 
-// readHold decodes the value of tagBatchHold. Queue numbers start at 1, and must ascend.
+// readHold decodes the value of tagBatchHold: a resultHold, which is the position from which a
+// queue keeps its history for the batch. Queue numbers start at 1, and must ascend.
 func (b *batch) readHold(r *reader) {
 	hold := &resultHold{
 		queue:    uint32(r.uintMax(maxQueueNumbers)),

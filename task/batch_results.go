@@ -6,9 +6,11 @@ import (
 	"slices"
 )
 
-// The callback of a batch (batch.go) may read the results of the batch's members. Those are in the
-// histories of the members' queues, whose retention could drop them before a long batch has ended.
-// This file keeps them until the batch has finished, which includes the tasks of its callbacks:
+// A batch (batch.go) is a set of tasks, its members, and can enqueue further tasks, its callbacks.
+// A callback may read the results of the members. Each result is in the history of the member's
+// queue, which is the list of its finished tasks. Retention drops a history's oldest tasks a block
+// at a time, and could do so before a long batch has ended. This file keeps the results until the
+// batch has finished, which includes the tasks of its callbacks:
 //
 //  1. When a member enters a history, holdResult gives the batch a resultHold there.
 //  2. Retention keeps a history's oldest block while history.oldestIsHeld.
@@ -120,7 +122,8 @@ func (m *Machine) awaitCallback(batch *batch, callback *callback) {
 	}
 }
 
-// callbackFinished notifies the batches that wait for a task that is leaving memory.
+// callbackFinished is called for a task that is leaving memory. If the task is a callback of any
+// batches, it records that they no longer wait for the task, which may finish them.
 func (m *Machine) callbackFinished(task ID) {
 	waiting, ok := m.batches.byCallback[task]
 	if !ok {
@@ -128,8 +131,9 @@ func (m *Machine) callbackFinished(task ID) {
 	}
 	delete(m.batches.byCallback, task)
 
-	// Every server of the cluster must notify the batches in the same order, and one that has
-	// restarted has them by ascending ID.
+	// Every server of the cluster must notify the batches in the same order. A running server lists
+	// them in the order in which their callbacks were enqueued, but a restarted server has loaded
+	// them by ascending ID. Sorting removes that difference.
 	slices.Sort(waiting)
 	for _, id := range slices.Compact(waiting) {
 		batch := m.batches.byID[id]
@@ -147,14 +151,18 @@ func (m *Machine) callbackFinished(task ID) {
 
 // isFinished reports whether nothing can happen to a batch any more: it has ended, its callbacks
 // have finished, and it has no dead letter whose retry would undo its end.
-func (b *batch) isFinished() bool { return b.removalTime() != 0 && b.counts.DeadLetter == 0 }
+func (b *batch) isFinished() bool {
+	// A batch has a removal time only once it has ended and its callbacks have finished.
+	endedWithCallbacks := b.removalTime() != 0
+	return endedWithCallbacks && b.counts.DeadLetter == 0
+}
 
 // finishBatch releases a batch's results and makes it evictable, if it has finished.
 func (m *Machine) finishBatch(batch *batch) {
 	if !batch.isFinished() {
 		return
 	}
-	finishedAt := batch.removalTime() - BatchTTL
+	finishedAt := batch.removalTime() - BatchTTL // removal is due BatchTTL after the finish
 	m.batches.finished.put(&batch.eviction, uint64(batch.id), finishedAt, batch.size())
 	m.releaseResults(batch)
 }

@@ -82,10 +82,12 @@ func (c *checker) each(fn func(s slot, r *record)) {
 type indexRecount struct {
 	tasks        uint64
 	payloadBytes int    // of the payloads that are in memory
-	lastBase     uint64 // of the previous page
+	lastBase     uint64 // ID >> pageBits of the previous page
 }
 
-// tasks checks the task index and each task's own fields.
+// tasks checks the task index and each task's own fields. The index maps an ID to a slot, which is
+// the position of the task's record in memory. It consists of blocks of pages, and each page covers
+// a range of consecutive IDs.
 func (c *checker) tasks() {
 	m := c.m
 	var recount indexRecount
@@ -161,6 +163,8 @@ func (c *checker) indexPage(page *indexPage, base uint64, recount *indexRecount)
 func (c *checker) task(id ID, rec *record) {
 	m := c.m
 	queue := m.tasks.shape(rec).queue
+	// A pending task is linked into a list of tasks that are ready for dispatch, and a running task
+	// into the leases of its worker's session. rec.owner identifies that list.
 	belongsInList := rec.state == Running || rec.state == Pending
 
 	switch {
@@ -274,7 +278,10 @@ func (c *checker) history(part string, history *history) {
 	c.expect(part, 0, "the bytes of the history", int64(history.bytes), int64(bytes))
 }
 
-// names checks the reference counts of shapes, kinds and dispatch keys.
+// names checks the reference counts of shapes, kinds and dispatch keys, each of which is stored
+// once for all tasks that use it. A shape is a combination of fields that many tasks have in
+// common, such as the queue and the priority. names also counts the extras, which hold the fields
+// that a task needs only once it is leased, has a deadline or is a dead letter.
 func (c *checker) names() {
 	m := c.m
 	byKind := make([]int64, m.kinds.held.top())
@@ -373,7 +380,8 @@ func (c *checker) documents() {
 	checkHashes(c, "documents", &table.hashes, maps.Values(table.byKey))
 }
 
-// audit checks the hash chain, the reserve (audit_reserve.go) and the total size of the audit log.
+// audit checks the hash chain and the total size of the audit log. It also checks the reserve,
+// which keeps older records that have left the chain (audit_reserve.go).
 func (c *checker) audit() {
 	log := &c.m.audit
 	bytes := 0
@@ -407,7 +415,9 @@ func (c *checker) audit() {
 	}
 }
 
-// producers checks each producer's recorded responses and expiry alarm.
+// producers checks each producer's recorded responses and expiry alarm. A producer is a client
+// whose requests are applied at most once, so the machine keeps the responses that it may ask for
+// again.
 func (c *checker) producers() {
 	m := c.m
 	alarms := firstAlarms(m, alarmProducer, func(a *alarm) uint64 { return a.id })
@@ -487,8 +497,9 @@ func firstAlarms[K comparable](m *Machine, kind alarmKind, keyOf func(*alarm) K)
 	return earliest
 }
 
-// summaryIndex checks each task's mark and label bits, and recounts the cohorts; see
-// summary_index.go.
+// summaryIndex checks the index that counts live tasks (summary_index.go). A cohort is a group of
+// tasks with the same queue, kind, priority and similar attributes. For each task, the index has a
+// mark, which holds the task's cohort and state, and bits that summarize the task's labels.
 func (c *checker) summaryIndex() {
 	m := c.m
 	index := &m.summaryIndex
