@@ -30,8 +30,9 @@ func (r peerOutages) update(n *Node, now time.Time) peerOutages {
 	next := peerOutages{}
 	for _, server := range n.servers() {
 		status := n.peerMonitor.status(server.ID)
-		silent := !status.since.IsZero()
-		polled := silent || !status.at.IsZero()
+		silent := status.pollsFail()
+		hasResponded := !status.at.IsZero()
+		polled := silent || hasResponded
 		if server.ID == self || !polled {
 			continue
 		}
@@ -58,8 +59,8 @@ func (r peerOutages) update(n *Node, now time.Time) peerOutages {
 	return next
 }
 
-// continues reports whether the same outage lasts, given whether the member is now unavailable
-// and whether its last poll failed.
+// continues reports whether the outage is still in progress, given whether the member is now
+// unavailable and whether its last poll failed.
 func (o outage) continues(unavailable, silent bool) bool {
 	if unavailable {
 		return silent == o.silent
@@ -67,10 +68,13 @@ func (o outage) continues(unavailable, silent bool) bool {
 	return silent // its polls have only just begun to fail, which is not a recovery
 }
 
+// pollsFail reports whether the latest poll of the member failed.
+func (s *peerStatus) pollsFail() bool { return !s.since.IsZero() }
+
 // unavailable reports whether the member has been unresponsive or lagging for too long. It also
 // returns the error of the last poll, if that failed.
 func (s *peerStatus) unavailable() (bool, error) {
-	if !s.since.IsZero() {
+	if s.pollsFail() {
 		return s.silent() > freshFor, s.err
 	}
 	seenLagging := s.log.behind(s.LastIndex, time.Now()) > followTimeout

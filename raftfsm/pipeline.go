@@ -58,7 +58,7 @@ type pipeline struct {
 
 	// These fields are used only by the goroutine that calls AppendEntries.
 	last      raft.AppendFuture // future of the last request that was sent
-	skipped   bool              // whether skip dropped raft's most recent request
+	skipped   bool              // whether dropWhileBusy dropped raft's latest request
 	update    commitUpdate      // the last request without entries that was sent
 	updatedAt time.Time         // when it was sent
 
@@ -119,15 +119,16 @@ func (t *transport) lags(id raft.ServerID) bool {
 	return node == nil || index+maxAppendEntries/2 < node.LastIndex()
 }
 
-// AppendEntries implements raft.AppendPipeline. It blocks while the pipeline is full. A split
-// request yields a future per part.
+// AppendEntries implements raft.AppendPipeline. It blocks while the pipeline is full. A large
+// request is sent in parts (see split). Consumer delivers a future for each part, and the result is
+// the future of the last part.
 func (p *pipeline) AppendEntries(
 	args *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse,
 ) (_ raft.AppendFuture, err error) {
 	if len(args.Entries) >= maxAppendEntries {
 		return nil, errLagging // raft has filled the request, so more entries may be waiting
 	}
-	if dropped := p.skip(args) || p.redundant(args); dropped {
+	if dropped := p.dropWhileBusy(args) || p.redundant(args); dropped {
 		return p.last, nil
 	}
 
@@ -140,9 +141,10 @@ func (p *pipeline) AppendEntries(
 	return p.last, nil
 }
 
-// skip reports whether to drop a request that only updates the commit index. Such updates must not
-// fill the pipeline ahead of entries, and raft repeats them every commit timeout.
-func (p *pipeline) skip(args *raft.AppendEntriesRequest) bool {
+// dropWhileBusy decides whether to drop a request that only updates the commit index, which it does
+// while earlier requests are unacknowledged. It records the decision in p.skipped. Such updates
+// must not fill the pipeline ahead of entries, and raft repeats them every commit timeout.
+func (p *pipeline) dropWhileBusy(args *raft.AppendEntriesRequest) bool {
 	repeated := p.skipped
 	p.skipped = len(args.Entries) == 0 && p.requests.Load() > 0
 	if p.skipped && repeated {
@@ -155,7 +157,8 @@ func (p *pipeline) skip(args *raft.AppendEntriesRequest) bool {
 
 // redundant reports whether to drop a request that only repeats the last commit index update. raft
 // sends one every commit timeout, which would keep an idle follower awake. A new commit index is
-// never delayed.
+// never delayed. An update that is not dropped is recorded in p.update, for comparison with the
+// next one.
 func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
 	if len(args.Entries) > 0 {
 		return false
@@ -168,6 +171,7 @@ func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
 		failures: p.transport.failures.Load(),
 	}
 	sentRecently := update == p.update && now.Sub(p.updatedAt) < repeatInterval
+	// A caller that waits for an acknowledgment needs the response to the repeated update.
 	if sentRecently && p.transport.awaitingAcks.Load() == 0 {
 		return true
 	}

@@ -8,9 +8,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A running task adds to the use of its quota when it records a durable step, spawns a child, or
-// enqueues a follow-up task from its handler. These cannot wait for room in a full quota
-// (quota_guard.go), because the tasks that would wait hold that room. They are paced instead:
+// A quota limits the resources of the queues that match a pattern, and its use is the amount that
+// those queues take now. A running task adds to the use of its quota when it records a durable
+// step, spawns a child, or enqueues a follow-up task from its handler. These additions cannot wait
+// for room in a full quota (quota_guard.go), because the tasks that would wait hold that room until
+// they finish. The additions are slowed down, or paced, instead:
 //
 //   - The pace: the use may grow by the limit per hour, and what is freed can be reused at once.
 //   - The burst: the use may run a few minutes ahead of the pace (quotaPace.allows).
@@ -21,7 +23,8 @@ import (
 // memory of the whole cluster.
 
 const (
-	// pacedPercent is the use of a limit on memory or payloads at which pacing starts.
+	// pacedPercent is the percentage of a limit on memory or payloads that must be in use for
+	// pacing to start.
 	pacedPercent = 125
 	// minHourlyGrowth is the pace of small quotas, in bytes.
 	minHourlyGrowth = 4 << 20
@@ -33,24 +36,24 @@ const (
 // its tasks are paced.
 func StepsTakeTurnsIn(full *task.QuotaError) bool { return full.Percent() >= pacedPercent }
 
-// growthMark is an amount of bytes at a time.
-type growthMark struct {
+// usageSample is the number of bytes that were in use at some time. Growth is measured from it.
+type usageSample struct {
 	bytes uint64
 	at    time.Time
 }
 
-// ahead reports whether the growth from the mark to bytes exceeds what the pace of a limit allows
-// until a time.
-func (k growthMark) ahead(bytes, limit uint64, until time.Time) bool {
-	grown := float64(bytes) - float64(k.bytes)
+// ahead reports whether the growth from the sample to bytes exceeds what the pace of a limit allows
+// between the sample's time and until.
+func (s usageSample) ahead(bytes, limit uint64, until time.Time) bool {
+	grown := float64(bytes) - float64(s.bytes)
 	hourlyGrowth := float64(max(limit, minHourlyGrowth))
-	return grown > until.Sub(k.at).Hours()*hourlyGrowth
+	return grown > until.Sub(s.at).Hours()*hourlyGrowth
 }
 
 // quotaPace is the state of one limit of a quota.
 type quotaPace struct {
-	limit uint64
-	mark  growthMark // of the quota's use, when it was last within the pace
+	limit    uint64      // in bytes
+	baseline usageSample // of the quota's use, when it was last within the pace
 
 	// Steps that have run are always recorded, and can take the use far ahead of the pace. Tasks
 	// then finish one at a time. Children have their own turn, so that they do not wait for their
@@ -61,8 +64,8 @@ type quotaPace struct {
 // quotaTurn lets one task continue regardless of the pace.
 type quotaTurn struct {
 	holder  task.ID
-	start   growthMark // of the holder's own use
-	spawned uint64     // bytes of the children that the holder has spawned
+	start   usageSample // of the holder's own use
+	spawned uint64      // bytes of the children that the holder has spawned
 }
 
 // paceOf returns the pace of a full limit. A limit that has changed gets a new pace, which starts
@@ -71,7 +74,8 @@ func (g *quotaGuard) paceOf(full *task.QuotaError) *quotaPace {
 	key := limitKey{pattern: full.Pattern, limit: full.Limit}
 	pace := g.paces[key]
 	if pace == nil || pace.limit != full.Max {
-		pace = &quotaPace{limit: full.Max, mark: growthMark{bytes: full.Used, at: g.now()}}
+		baseline := usageSample{bytes: full.Used, at: g.now()}
+		pace = &quotaPace{limit: full.Max, baseline: baseline}
 		g.paces[key] = pace
 	}
 	return pace
@@ -79,10 +83,11 @@ func (g *quotaGuard) paceOf(full *task.QuotaError) *quotaPace {
 
 // allows reports whether the pace lets a task add to the use. A task that has begun to do so gets a
 // longer burst, and a child a longer one than its parent, so that the room goes to the work that is
-// closest to freeing it.
+// closest to freeing it. While the use is within the pace, allows also moves the baseline up to
+// now.
 func (p *quotaPace) allows(used uint64, begun, child bool, now time.Time) bool {
-	if !p.mark.ahead(used, p.limit, now) {
-		p.mark = growthMark{bytes: used, at: now} // unused growth is not saved for later
+	if !p.baseline.ahead(used, p.limit, now) {
+		p.baseline = usageSample{bytes: used, at: now} // unused growth is not saved for later
 	}
 
 	burst := paceBurst
@@ -92,10 +97,10 @@ func (p *quotaPace) allows(used uint64, begun, child bool, now time.Time) bool {
 	if child {
 		burst += 2 * paceBurst
 	}
-	return !p.mark.ahead(used, p.limit, now.Add(burst))
+	return !p.baseline.ahead(used, p.limit, now.Add(burst))
 }
 
-// take reports whether a task has or gets the turn.
+// take gives the turn to a task if the turn is vacant, and reports whether the task now holds it.
 func (t *quotaTurn) take(m *task.Machine, id task.ID, full *task.QuotaError, now time.Time) bool {
 	if id == t.holder {
 		return true
@@ -104,12 +109,13 @@ func (t *quotaTurn) take(m *task.Machine, id task.ID, full *task.QuotaError, now
 		return false
 	}
 	use, _ := m.QuotaCharge(id)
-	*t = quotaTurn{holder: id, start: growthMark{bytes: use.Of(full.Limit), at: now}}
+	*t = quotaTurn{holder: id, start: usageSample{bytes: use.Of(full.Limit), at: now}}
 	return true
 }
 
-// vacant reports whether the turn can pass to another task. It can if its holder has finished, or
-// is not running and the pace has caught up with what it has added.
+// vacant reports whether the turn can pass to another task. That is the case if the holder has
+// finished, or if the holder is not running and the pace has caught up with the bytes that the
+// holder and its children have added.
 func (t *quotaTurn) vacant(m *task.Machine, full *task.QuotaError, now time.Time) bool {
 	switch m.LiveState(t.holder) {
 	case task.None:
@@ -122,8 +128,9 @@ func (t *quotaTurn) vacant(m *task.Machine, full *task.QuotaError, now time.Time
 	}
 }
 
-// admitsTask reports whether a task with durable steps may continue, and returns the turn that it
-// needs for that, if any.
+// admitsTask reports whether a task with durable steps may continue, and returns the turn that the
+// task needs for that. The turn is nil if the pace allows the task. Otherwise the task takes the
+// turn if it is vacant.
 func (p *quotaPace) admitsTask(
 	m *task.Machine, id task.ID, full *task.QuotaError, now time.Time,
 ) (bool, *quotaTurn) {
@@ -194,7 +201,8 @@ func (n *Node) StepTurnHolders(full *task.QuotaError) []task.ID {
 	return slices.DeleteFunc(holders, func(id task.ID) bool { return id == 0 })
 }
 
-// keepsPace reports whether a child or follow-up may be added to a paced limit.
+// keepsPace reports whether a child or follow-up may be added to a paced limit. A child that the
+// pace does not allow needs its parent to hold a turn, and is then charged to that turn.
 func (r *quotaRequest) keepsPace(need *task.QuotaNeed, full *task.QuotaError) bool {
 	pace := r.guard.paceOf(full)
 	if need.Kind == task.NeedFollowUp {

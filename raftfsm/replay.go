@@ -25,8 +25,10 @@ import (
 // A replay reconstructs the cluster's state at a point in time, outside Raft. It unpacks a full
 // backup into a directory, and applies the archived log entries that follow the backup to a state
 // machine of its own. Package logarchive selects the archives (Plan) and reads them (Chain).
+// The target is the log index or the time at which the replay stops.
 //
-// The result is compared with every state hash that is known:
+// A state hash is a checksum of the whole state machine. The result is compared with every state
+// hash that is known:
 //
 //   - the hash in the manifest of the full backup (replayer.load)
 //   - the hashes of later full backups (replayer.checkBackupHash)
@@ -89,8 +91,8 @@ type Replayed struct {
 var (
 	// ErrReplay means that replaying the archives does not reproduce the cluster's state.
 	ErrReplay = errors.New("the replayed state differs from the cluster's")
-	// ErrTimelineEnds means that a restore ended the timeline before the target. It wraps
-	// ErrReplay.
+	// ErrTimelineEnds means that a restore ended the timeline before the target. A timeline is a
+	// period of a cluster's history, and each restore begins a new one. The error wraps ErrReplay.
 	ErrTimelineEnds = fmt.Errorf(
 		"%w: a restore ends the timeline at this point: choose an earlier target", ErrReplay)
 )
@@ -254,7 +256,7 @@ func (p *replayer) load() (err error) {
 	if p.machine, p.position, err = p.store.Load(); err != nil {
 		return err
 	}
-	p.machine.KeepEvents(0, p.position.Index)
+	p.machine.KeepEvents(0 /* number */, p.position.Index)
 
 	want := p.config.Plan.Manifest.Hash
 	own := archive.HashText(p.machine.Hash())
@@ -264,7 +266,8 @@ func (p *replayer) load() (err error) {
 	}
 
 	p.now = p.machine.Now()
-	p.reached = p.target.Index != 0 && p.position.Index >= p.target.Index
+	targetIsIndex := p.target.Index != 0
+	p.reached = targetIsIndex && p.position.Index >= p.target.Index
 	return nil
 }
 
@@ -335,7 +338,11 @@ func (p *replayer) pastTarget(entry logarchive.Entry) bool {
 }
 
 // warnOfJump warns if the first entry past the target time was written by a clock that was ahead.
-// Later entries may then precede the target in real time.
+// The replay stops at that entry, although the entry and later ones may have been written before
+// the target in real time.
+//
+// A timestamp counts as ahead if it is more than ClockAlarm after the end of the archives, or after
+// the present.
 func (p *replayer) warnOfJump(entry logarchive.Entry) {
 	header, err := task.ReadHeader(entry.Data)
 	at := time.UnixMicro(header.Time)
@@ -403,14 +410,17 @@ func (p *replayer) applyEntry(entry logarchive.Entry) error {
 // have accumulated.
 func (p *replayer) apply(entry logarchive.Entry) error {
 	effects, err := p.applyCommands(&raft.Log{Index: entry.Index, Term: entry.Term, Data: entry.Data})
+	beginsTimeline := effects.Image.Timeline != 0 // the entry restores a backup
 	switch {
 	case errors.Is(err, task.ErrNewerLevel):
 		return err
-	case errors.Is(err, task.ErrRestored): // the members skipped this entry too
+	case errors.Is(err, task.ErrRestored):
+		// The entry was proposed for a timeline that a restore has ended. The members skipped it
+		// too.
 		return nil
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrReplay, err)
-	case effects.Image.Timeline != 0:
+	case beginsTimeline:
 		return ErrTimelineEnds
 	}
 

@@ -18,9 +18,9 @@ const (
 	// imageSilence is how long a member may fail to respond to polls before the transfer of a
 	// restored state to it is abandoned.
 	imageSilence = 15 * time.Second
-	// imageStall is how long a member that responds may accept no part of that state. It is long
-	// because the connection buffers several megabytes, and because the member first applies the
-	// earlier entries and finally syncs the file.
+	// imageStall is how long a member that responds to polls may accept no data before the transfer
+	// is abandoned. The time is long because the connection buffers several megabytes, and because
+	// the member first applies the earlier entries and finally syncs the file.
 	imageStall = 5 * time.Minute
 )
 
@@ -47,8 +47,8 @@ func (n *Node) streamImage(
 	return sendWithProgress(ctx, image, silent, send)
 }
 
-// sendWithProgress calls send, and cancels it once it stops reading from image. silent returns how
-// long the recipient has not responded.
+// sendWithProgress calls send, and cancels the call if it stops reading from image for too long
+// (see checkImageProgress). silent returns how long the recipient has not responded.
 func sendWithProgress(
 	ctx context.Context,
 	image io.Reader,

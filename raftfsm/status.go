@@ -18,7 +18,7 @@ import (
 // Status is a member's view of itself and its cluster.
 type Status struct {
 	NodeID    string
-	ServerID  string // node ID and incarnation
+	ServerID  string // node ID and incarnation, a random ID that tells reuses of a node ID apart
 	ClusterID string
 	Address   string // Raft address, as other members dial it
 
@@ -36,9 +36,10 @@ type Status struct {
 	StateBytes   uint64 // size of the state file, including free pages
 
 	Members   []Member
-	StateTime task.Time
+	StateTime task.Time // the state machine's time, which applied entries advance
 
-	// FeatureLevel is the cluster's feature level as known to this member.
+	// FeatureLevel is the cluster's feature level as known to this member. The level determines
+	// which commands the cluster may use.
 	FeatureLevel uint32
 	// SupportedLevel is the highest level that this member supports.
 	SupportedLevel uint32
@@ -177,15 +178,15 @@ type Condition struct {
 	// DiskFree, DiskSize and DiskReserve describe the data directory's file system, in bytes. New
 	// tasks are refused while less than the reserve is free.
 	DiskFree, DiskSize, DiskReserve uint64
-	// Memory is zero for a member of an older version.
+	// Memory describes the memory use. It is zero for a member of an older version.
 	Memory MemoryStatus
-	// Clock is nil if the member runs an older version, or has no recent response from a majority
-	// of the voters.
+	// Clock compares the member's clock with those of the voters. It is nil if the member runs an
+	// older version, or has no recent response from a majority of the voters.
 	Clock *ClockStatus
 	// Damage is nil unless the member has found damage in its files.
 	Damage *Damage
-	// ScrubbedAt is when the member last completed a scrub. It is zero if it never has, or runs an
-	// older version.
+	// ScrubbedAt is when the member last completed a scrub, which reads its files to find damage.
+	// The time is zero if the member has completed none, or runs an older version.
 	ScrubbedAt time.Time
 	// Restarting reports that the member is about to restart; see Node.ClaimRestart.
 	Restarting bool

@@ -21,13 +21,13 @@ import (
 //	stepRefusalPercent  the steps of a task that had no turn are refused
 
 const (
-	// maxTurns is how many tasks may run steps at once when the backlog reaches journalPercent of
-	// the budget. It applies separately to tasks with and without a journal.
+	// maxTurns is how many tasks may run steps at once when the state reaches journalPercent of the
+	// memory budget. It applies separately to tasks with and without a journal.
 	maxTurns = 16
 	// turnIdleTime is how long a task that is not running steps can keep its turn.
 	turnIdleTime = 10 * time.Second
-	// stepPause is the shortest time for which a task without a turn is snoozed. The longest is
-	// twice that.
+	// stepPause is the shortest time for which a task without a turn is told to pause. The longest
+	// is twice that.
 	stepPause = time.Second
 )
 
@@ -93,7 +93,7 @@ func (s *stepTurns) pauseLeases(results []task.Result) {
 	used := s.guard.replica.footprint.Load()
 	clusterFull := cluster.budget != 0 && used >= cluster.percent(journalPercent)
 	if !clusterFull && !s.guard.replica.metered.Load() {
-		return
+		return // memory is not nearly full, and there are no quotas to check
 	}
 
 	scarce := used >= cluster.percent(singleTurnPercent)
@@ -118,11 +118,12 @@ func (s *stepTurns) pauseLeases(results []task.Result) {
 func jitteredPause() time.Duration { return stepPause + rand.N(stepPause) }
 
 // take renews or assigns a task's turn. It reports whether the task had a turn, and whether it has
-// one now.
+// one now. resumed says that the task has a journal, and selects the group of turns for which it
+// competes.
 //
-// If memory is scarce, tasks with and without a journal have one turn each, and a task keeps it for
-// a while when it suspends. A suspension frees no memory, so passing the turn on at once would let
-// the journals grow at full speed.
+// If memory is scarce, tasks with and without a journal have one turn each, and a task keeps its
+// turn for up to turnIdleTime when it suspends, that is, stops running to wait. A suspension frees
+// no memory, so passing the turn on at once would let the journals grow at full speed.
 func (s *stepTurns) take(scarce bool, id task.ID, resumed bool) (had, has bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -35,9 +35,9 @@ const (
 //
 // raft identifies servers by ID, but its NetworkTransport dials an address and accepts a response
 // from any server that listens there. A server that lost its disk restarts at its old address with
-// an empty log. If its vote counted for its previous incarnation, it could help elect a leader that
-// lacks entries which that incarnation had acknowledged, and committed writes would be lost. Two
-// rules prevent this:
+// an empty log. It is then a new incarnation of the member, with a new server ID. If its vote
+// counted for the previous incarnation, it could help elect a leader that lacks entries which that
+// incarnation had acknowledged, and committed writes would be lost. Two rules prevent this:
 //
 //   - A request names its target server, and every other server rejects it. The target's ID travels
 //     in the deprecated Leader or Candidate field. raft reads those fields only if the RPC header
@@ -46,7 +46,8 @@ const (
 //     treated as an error.
 //
 // Versions that predate feature level 4 neither name a target nor check it. Their responses still
-// name the sender, so the second rule covers them. See receiver for how their requests are handled.
+// name the sender, so the second rule covers them. See receiver for how requests from those
+// versions are handled.
 type transport struct {
 	*raft.NetworkTransport
 	bulk     *raft.NetworkTransport // sends snapshots, and large requests outside pipelines
@@ -97,8 +98,9 @@ type peer struct {
 	advanced  time.Time // when index last rose
 	restoring bool      // the peer has installed a snapshot, and has not caught up with the log since
 
+	// A probe is a request that asks the peer to confirm that this server is still its leader.
 	nextProbe *leadershipProbe // sent after the outstanding probe returns; may be nil
-	probing   bool
+	probing   bool             // a probe is outstanding
 }
 
 var (
@@ -223,8 +225,9 @@ func (t *transport) outgoing(
 	if log := t.receiver.log; log != nil && log.speed.hangs() {
 		return nil, errDiskStalled
 	}
-	// The same check in RequestPreVote keeps a copy of a member from being elected, but a copy of
-	// the only voter needs no votes to lead.
+	// A server that may be running on a copy of another member's data directory must not lead. The
+	// same check in RequestPreVote keeps such a copy from being elected. It is repeated here
+	// because a copy of the only voter needs no votes to lead.
 	if err := t.receiver.checkOwnAddress(); err != nil {
 		return nil, err
 	}
@@ -401,7 +404,8 @@ func (p *peer) acknowledge(request *raft.AppendEntriesRequest, sent, now time.Ti
 	}
 
 	last := request.PrevLogEntry + uint64(len(request.Entries))
-	if last == 0 {
+	isHeartbeat := last == 0
+	if isHeartbeat {
 		return // a heartbeat says nothing about the peer's log
 	}
 	if last > p.index {
@@ -464,8 +468,11 @@ func (t *transport) advancedAfter(since time.Time) bool {
 }
 
 // restoringFrom returns the lowest index of the followers that are catching up after a snapshot and
-// have made progress after the given time. A follower has caught up once it has the entry at index
-// goal.
+// have made progress after the given time. ok is false if there is no such follower. The compactor
+// uses the result to keep the entries that these followers need.
+//
+// restoringFrom also changes state. A follower that has the entry at index goal has caught up, so
+// its restoring flag is cleared, and later calls ignore it until it installs another snapshot.
 func (t *transport) restoringFrom(goal uint64, since time.Time) (lowest uint64, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -82,7 +82,8 @@ func (n *Node) Vacuum(
 	}
 
 	n.metrics.vacuumHeld.WithLabelValues(file).Observe(result.Held.Seconds())
-	if n.damage.current.Load() != nil { // the damaged data may have been deleted
+	if n.damage.current.Load() != nil {
+		// Damage that was found earlier may have been in deleted data, so check the files again.
 		n.damage.requestScrub()
 	}
 	n.config.Logger.Info("vacuum finished",
@@ -130,7 +131,8 @@ func vacuumError(err error) error {
 const (
 	// vacuumCheckInterval is how often a member checks whether a vacuum is due.
 	vacuumCheckInterval = time.Minute
-	// vacuumSlot is the length of each member's turn.
+	// vacuumSlot is the length of each member's turn, the period in which only that member starts
+	// automatic vacuums.
 	vacuumSlot = 15 * time.Minute
 )
 
@@ -204,7 +206,7 @@ func vacuumTurn(servers []raft.Server, self raft.ServerID, now time.Time) bool {
 
 // vacuumMetrics holds the vacuum metrics, labeled by file.
 type vacuumMetrics struct {
-	vacuumHeld  *prometheus.HistogramVec
+	vacuumHeld  *prometheus.HistogramVec // how long each vacuum blocked writes
 	vacuumFails *prometheus.CounterVec
 }
 

@@ -45,7 +45,8 @@ type Restore struct {
 	// Confirm is called after the backup is verified and before anything is changed. An error
 	// cancels the restore.
 	Confirm func(Summary) error
-	// Why is the reason that the cluster reports while it is suspended.
+	// Why is the reason that the restored cluster, which starts suspended, reports until it is
+	// resumed.
 	Why    string
 	Logger *slog.Logger
 	Now    func() time.Time
@@ -101,7 +102,8 @@ func (r *Restore) Run() (summary Summary, err error) {
 	return summary, r.fill(claims, identities, image, summary.ClusterID)
 }
 
-// voters generates the members' identities and the encoded Raft configuration.
+// voters generates the members' identities and the encoded Raft configuration. Each member gets a
+// new incarnation, a random ID that distinguishes it from earlier members with the same node ID.
 func (r *Restore) voters(clusterID string) ([]store.Identity, []byte, error) {
 	var ids []store.Identity
 	var configuration raft.Configuration
@@ -147,7 +149,11 @@ func (r *Restore) prepare(
 	return image.Name(), err
 }
 
-// restoration describes how the backup's state, m, continues on the next timeline.
+// restoration describes how the backup's state, m, continues on the next timeline. A timeline is a
+// period of a cluster's history, and each restore begins a new one.
+//
+// The original cluster may have issued task IDs and lease tokens after the backup. The counters
+// that issue them are therefore advanced, so that no value is issued twice.
 func (r *Restore) restoration(m *task.Machine, backup store.Position) (task.Restoration, error) {
 	now := r.Now().UnixMicro()
 	counters := m.Counters().Ahead() // in case the local clock is behind

@@ -31,8 +31,9 @@ import (
 //     The directory is marked as diverged meanwhile, so that the member cannot start and bring that
 //     state into its old cluster.
 
-// unfinishedSetAside is the divergence mark of a data directory during a set-aside with NewCluster,
-// when its state may already differ from that of its cluster.
+// unfinishedSetAside is the text with which a data directory is marked as diverged during a
+// set-aside with NewCluster, when the member's state may already differ from that of its cluster. A
+// later run that finds this text resumes the job.
 const unfinishedSetAside = "setting commands aside was interrupted: repeat 'rowlock cluster set-aside --new-cluster'"
 
 // SetAside moves the commands that panic from the log of a stopped member to a file. Package
@@ -74,7 +75,7 @@ func (o SetAside) Run(ctx context.Context) (SetAsideReport, error) {
 		err = fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if err == nil && changed && o.NewCluster {
-		err = job.steps(job.formCluster, job.clearDiverged)
+		err = job.runSteps(job.formCluster, job.clearDiverged)
 	}
 	return job.report, err
 }
@@ -127,13 +128,13 @@ func (j *setAsideJob) changeFiles(ctx context.Context) (changed bool, err error)
 		return false, err
 	}
 	if j.NewCluster {
-		return true, j.steps(j.writeFile, j.markDiverged, j.checkpoint, j.dropLog)
+		return true, j.runSteps(j.writeFile, j.markDiverged, j.checkpoint, j.dropLog)
 	}
-	return true, j.steps(j.writeFile, j.rewriteLog)
+	return true, j.runSteps(j.writeFile, j.rewriteLog)
 }
 
-// steps runs durable steps in order, and stops at the first error.
-func (j *setAsideJob) steps(steps ...func() error) error {
+// runSteps runs durable steps in order, and stops at the first error.
+func (j *setAsideJob) runSteps(steps ...func() error) error {
 	for _, step := range steps {
 		err := step()
 		if err == nil && j.afterStep != nil {
@@ -186,6 +187,7 @@ func (j *setAsideJob) pass(ctx context.Context) (err error) {
 		return err
 	}
 
+	// evidence looks in later entries for signs that a leader applied the first omitted command.
 	var evidence *setaside.Evidence // nil until a command has been set aside
 	restored := false
 	for j.position.Index < last {

@@ -8,13 +8,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A session's renewer is the credential of its latest request. Once the renewer is revoked, the
-// session has only the default TTL, until another credential renews it. Renewers therefore matter
-// only to sessions with a longer TTL, and other sessions have none.
+// A worker keeps its leases through a session, which expires unless a request renews it within its
+// time to live (TTL). A session's renewer is the credential, such as an access token, of its latest
+// request. Once the renewer is revoked, the session has only the default TTL, until another
+// credential renews it. Renewers therefore matter only to sessions with a longer TTL, and other
+// sessions have none.
 //
 // A change of renewer is replicated before the request proceeds, so that a new leader judges a
-// session by the same credential. Below task.LevelSessionRenewers, only the current leader knows
-// it.
+// session by the same credential. While the cluster's feature level is below
+// task.LevelSessionRenewers, the renewer is not replicated, and only the current leader knows it.
 
 // Credentials identifies the callers that renew sessions.
 type Credentials interface {
@@ -96,8 +98,8 @@ func (s *Keeper) revokedRenewers() map[uint64]string {
 	return renewers
 }
 
-// shorten gives sessions the default TTL, counted from since, unless their renewer has changed. The
-// caller must hold s.mu.
+// shorten gives sessions the default TTL, counted from since, unless their renewer has changed.
+// revoked is a result of revokedRenewers. The caller must hold s.mu.
 func (s *Keeper) shorten(revoked map[uint64]string, since time.Time) {
 	for id, renewer := range revoked {
 		tracked := s.sessions[id]

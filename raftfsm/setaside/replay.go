@@ -176,8 +176,8 @@ func (r *Replay) write(file io.Writer, record Record) {
 	}
 }
 
-// omit keeps later tasks from taking the IDs of a command that panicked. It returns the command's
-// replacement, or nil.
+// omit records the omission of a command that panicked, and keeps later tasks from taking the IDs
+// that the command would have assigned. It returns the command's replacement, or nil.
 func (r *Replay) omit(m *task.Machine, c task.Command, panicked *PanicError) task.Command {
 	before := m.Counters()
 	if !r.Changed() {
@@ -187,7 +187,7 @@ func (r *Replay) omit(m *task.Machine, c task.Command, panicked *PanicError) tas
 
 	if r.Applied {
 		if exact := m.Skip(c); !exact {
-			r.distrust(before.NextID)
+			r.markUncertain(before.NextID)
 		}
 		return nil
 	}
@@ -201,8 +201,9 @@ func (r *Replay) omit(m *task.Machine, c task.Command, panicked *PanicError) tas
 	return nil
 }
 
-// distrust records that IDs starting at from may differ from the IDs that were originally assigned.
-func (r *Replay) distrust(from task.ID) {
+// markUncertain records that IDs starting at from may differ from the IDs that were originally
+// assigned.
+func (r *Replay) markUncertain(from task.ID) {
 	if r.summary.UncertainFrom == 0 {
 		r.summary.UncertainFrom = from
 	}
@@ -241,7 +242,7 @@ func (r *Replay) applyDependent(
 		if code != task.NotLive {
 			// The log does not say whether the command was also rejected originally. If it was
 			// not, it may have assigned IDs that later tasks now get.
-			r.distrust(next)
+			r.markUncertain(next)
 		}
 	case ambiguous:
 		record(c, Ambiguous, "")
@@ -260,9 +261,10 @@ func onlyCreates(c task.Command) bool {
 	return false
 }
 
-// matchLeases gives each outcome the token that its task has in this replay, because one missing
-// task shifts the tokens of all later leases. It removes and returns the outcomes of tasks whose
-// identity is uncertain.
+// matchLeases changes a Finish command, which reports the outcomes of attempts. It gives each
+// outcome the lease token that its task has in this replay, because one missing task shifts the
+// tokens of all later leases. It removes and returns the outcomes of tasks whose identity is
+// uncertain.
 func (r *Replay) matchLeases(m *task.Machine, finish *task.Finish) (withheld []task.Outcome) {
 	for i, outcome := range finish.Outcomes {
 		if r.uncertain(outcome.ID) {
@@ -270,7 +272,8 @@ func (r *Replay) matchLeases(m *task.Machine, finish *task.Finish) (withheld []t
 			continue
 		}
 		session, token, running := m.LeaseOf(outcome.ID)
-		if running && outcome.Token > r.lastToken {
+		leasedAfterOmission := outcome.Token > r.lastToken
+		if running && leasedAfterOmission {
 			finish.Outcomes[i].Session = session
 			finish.Outcomes[i].Token = token
 		}
@@ -283,6 +286,8 @@ func (r *Replay) matchLeases(m *task.Machine, finish *task.Finish) (withheld []t
 }
 
 // rejection returns a result's first code other than OK, preferring any other code to NotLive.
+// NotLive means that a task has finished or never existed. It is the only rejection after which
+// applyDependent still trusts later IDs, so it must not hide another code.
 func rejection(result task.Result) task.Code {
 	code := result.Code
 	for _, item := range result.Items {

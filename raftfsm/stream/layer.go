@@ -24,10 +24,11 @@ import (
 //
 //	listen -> TLS handshake, if any -> preface -> Accept (Raft) or the peer listener (gRPC)
 //
-// The preface (preface.go) names the dialer's cluster and the protocol that follows. Dial takes the
-// same steps from the other side. The layer tracks every connection, so that Close ends them all.
-// It also closes Raft connections that stall (progress.go), and connections whose certificate is no
-// longer trusted (trust.go).
+// The preface (preface.go) is a short greeting. It names the dialer's cluster and, with a fixed
+// string called the magic, the protocol that follows. Dial takes the same steps from the other
+// side. The layer tracks every connection, so that Close ends them all. It also closes Raft
+// connections that stall (progress.go), and connections whose certificate is no longer trusted
+// (trust.go).
 
 // maxPrefaces limits the number of accepted connections that have not completed their preface.
 const maxPrefaces = 64
@@ -50,9 +51,9 @@ type Layer struct {
 	listener  net.Listener
 	advertise memberAddr
 	logger    *slog.Logger
-	security  *cert.Security // nil if TLS is disabled
-	onForeign func(clusterID string, from net.Addr)
-	warnings  *rate.Limiter // limits the warnings about rejected connections
+	security  *cert.Security                        // nil if TLS is disabled
+	onForeign func(clusterID string, from net.Addr) // Config.OnForeign; may be nil
+	warnings  *rate.Limiter                         // limits the warnings about rejected connections
 
 	// clusterID is empty until this member has a cluster. All connections are rejected until then.
 	clusterID atomic.Pointer[string]
@@ -64,11 +65,11 @@ type Layer struct {
 	closing  sync.Once
 	wg       sync.WaitGroup
 
-	disconnects chan struct{} // see Disconnects
+	disconnects chan struct{} // the channel that Disconnects returns
 
 	stallTimeout time.Duration
 	watched      sync.Map                  // the set of open *raftConn
-	sent         atomic.Pointer[time.Time] // see SentAfter
+	sent         atomic.Pointer[time.Time] // when a large request last made progress
 
 	mu    sync.Mutex             // guards conns
 	conns map[net.Conn]*tls.Conn // open connections, with their TLS layer if any; nil after Close
@@ -91,8 +92,8 @@ type Config struct {
 	ClusterID     string // empty if the member has no cluster yet
 	Logger        *slog.Logger
 	Security      *cert.Security // nil if TLS is disabled
-	// StallTimeout is how long a Raft connection may be waited on without moving data. Default
-	// DefaultStallTimeout.
+	// StallTimeout is how long a read or write on a Raft connection may wait without moving data
+	// before the layer closes the connection. Default DefaultStallTimeout.
 	StallTimeout time.Duration
 	// Network carries the connections. The default is TCP.
 	Network network.Network

@@ -16,7 +16,8 @@ import (
 //	dialer:   "ROWLOCK1" or "ROWLOCKP"  length(1)  cluster ID
 //	acceptor: one byte, prefaceOK or prefaceForeign
 //
-// ROWLOCK1 is followed by the Raft protocol, and ROWLOCKP by gRPC.
+// The first eight bytes, called the magic, select the protocol: ROWLOCK1 is followed by the Raft
+// protocol, and ROWLOCKP by gRPC. The next byte is the length of the cluster ID.
 const (
 	prefaceRaft  = "ROWLOCK1"
 	prefacePeers = "ROWLOCKP"

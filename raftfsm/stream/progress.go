@@ -52,14 +52,17 @@ type raftConn struct {
 	answered   atomic.Bool  // the dialer has read since it last wrote
 	stalled    atomic.Bool  // the layer has closed the connection for lack of progress
 
-	bulk *allowance // nil unless Layer.Bulk dialed the connection; used only by Write
+	// bulk limits how much Write passes to the socket (see awaitRoom). It is nil unless Layer.Bulk
+	// dialed the connection, and only Write uses it.
+	bulk *allowance
 
 	// The fields below are used only by Layer.checkProgress.
 	last  progress      // as of the previous check
 	quiet time.Duration // how long the connection has been waited on without progress
 }
 
-// progress changes whenever a connection moves data.
+// progress holds a connection's byte counts. Two values differ if the connection has moved data
+// between them.
 type progress struct {
 	read, written int64
 	queued        int // bytes in the socket's send queue; see link
@@ -169,37 +172,39 @@ func (s *Layer) watchProgress() {
 	tick := aligned.NewTicker(s.stallTimeout / stallChecks)
 	defer tick.Stop()
 
-	silences := map[string]time.Duration{}
+	sinceResponse := map[string]time.Duration{}
 	for {
 		select {
 		case <-s.closed:
 			return
 		case <-tick.C:
-			s.checkProgress(silences)
+			s.checkProgress(sinceResponse)
 		}
 	}
 }
 
-// checkProgress checks all Raft connections once. silences holds the addresses that have recently
-// responded, with the time since then.
-func (s *Layer) checkProgress(silences map[string]time.Duration) {
+// checkProgress checks all Raft connections once. sinceResponse holds the dialed addresses that
+// have responded within the stall timeout, each with the time since its last response.
+func (s *Layer) checkProgress(sinceResponse map[string]time.Duration) {
 	step := s.stallTimeout / stallChecks
-	for address := range silences {
-		silences[address] += step
-		if silences[address] >= s.stallTimeout {
-			delete(silences, address)
+	for address := range sinceResponse {
+		sinceResponse[address] += step
+		if sinceResponse[address] >= s.stallTimeout {
+			delete(sinceResponse, address)
 		}
 	}
 
 	for key := range s.watched.Range {
 		conn, _ := key.(*raftConn)
-		s.checkConn(conn, step, silences)
+		s.checkConn(conn, step, sinceResponse)
 	}
 }
 
 // checkConn records the progress that a connection has made since the previous check, which was
 // step ago, and closes it if it has stalled.
-func (s *Layer) checkConn(c *raftConn, step time.Duration, silences map[string]time.Duration) {
+func (s *Layer) checkConn(
+	c *raftConn, step time.Duration, sinceResponse map[string]time.Duration,
+) {
 	before := c.last
 	c.last = progress{
 		read:    c.read.Load(),
@@ -211,7 +216,7 @@ func (s *Layer) checkConn(c *raftConn, step time.Duration, silences map[string]t
 	if c.dialed() {
 		switch {
 		case c.last.read != before.read: // the peer has responded
-			silences[c.address] = 0
+			sinceResponse[c.address] = 0
 		case moved && c.unanswered.Load() > progressUnit: // a large request is being sent
 			s.sent.Store(new(time.Now()))
 		}
@@ -221,7 +226,7 @@ func (s *Layer) checkConn(c *raftConn, step time.Duration, silences map[string]t
 	if moved || !c.waits() {
 		c.quiet = 0
 	}
-	_, responds := silences[c.address]
+	_, responds := sinceResponse[c.address]
 	if c.quiet >= s.stallTimeout+c.extension(responds) {
 		c.stalled.Store(true)
 		_ = c.Close()

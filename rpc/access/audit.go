@@ -20,11 +20,12 @@ import (
 )
 
 // The audit log records who changed what, from where and why. This file decides which requests are
-// audited, and builds their notes.
+// audited, and builds their notes. A note is the content of one audit record: the caller, the
+// action, its target and the reason.
 //
 // Before the handler runs, auditOf describes the request in a note. The note is normally replicated
-// with the commands that the request proposes (see node.Audit). If no command carried it, record
-// proposes it separately after the handler has returned.
+// with the commands that the request proposes (see node.Audit). If no command carried it,
+// Guard.record proposes the note separately after the handler has returned.
 //
 // audit_target.go describes the resources that a request names, and audit_queues.go decides who may
 // read its record.
@@ -67,11 +68,14 @@ var signInMethods = map[string]bool{
 func (g *Guard) auditsMethod(caller *Principal, method string) bool {
 	action := rules[method].action
 	changes := action == Operate || action == Administer || signInMethods[method]
-	if changes && !unauditedMethods[method] && !strings.Contains(method, ".PeerService/") {
+	if changes && !unauditedMethods[method] && !isPeerMethod(method) {
 		return true
 	}
 	return cancelMethods[method] && g.On() && caller.Somewhere(Operate)
 }
+
+// isPeerMethod reports whether a method belongs to the service that members call on each other.
+func isPeerMethod(method string) bool { return strings.Contains(method, ".PeerService/") }
 
 // auditOf returns the audit note for a request, or nil if the request is not audited.
 func (g *Guard) auditOf(
@@ -134,8 +138,8 @@ func auditReason(ctx context.Context, request protoreflect.Message) string {
 	return ""
 }
 
-// completeTarget names the new leader in the note of a transfer that left the choice to the server.
-// audit may be nil.
+// completeTarget adds the new leader to the note of a leadership transfer whose request named no
+// member, and so left the choice to the server. audit may be nil.
 func completeTarget(audit *node.Audit, response any) {
 	transfer, ok := response.(*pb.TransferLeadershipResponse)
 	if ok && audit != nil && audit.Note.Target == "" {
@@ -147,6 +151,8 @@ func completeTarget(audit *node.Audit, response any) {
 // headers.
 func (g *Guard) supportsAudit() bool { return g.featureLevel() >= task.LevelAudit }
 
+// supportsTeams reports whether the cluster can store teams. A team is a list of queue names and
+// patterns that identifies a group of callers.
 func (g *Guard) supportsTeams() (ok bool) {
 	g.cfg.Node.Machine(func(m *task.Machine) { ok = m.SupportsTeams() })
 	return ok

@@ -12,8 +12,9 @@ import (
 // queues may read only the records about those queues. This file finds the queues of a request when
 // its note is built (audit.go).
 
-// auditQueues returns the queues that a reader must have to see the audit record of a request. The
-// empty result admits only administrators.
+// auditQueues returns the queues to which a reader must have access to see the audit record of a
+// request. The result has the form of a task.Team, a comma-separated list of queue names and
+// patterns. If it is empty, only administrators may see the record.
 //
 // If the queues of a resource are unknown, it returns the queues on which the caller may use the
 // method, because the request cannot have affected other queues. If the caller has all queues, the
@@ -23,7 +24,8 @@ func (g *Guard) auditQueues(
 ) task.Team {
 	// Changing a quota requires all queues, but affects only those of its pattern.
 	changesQuota := len(affected.resources) == 1 && affected.resources[0].kind == "quota"
-	if required.scope != named && !changesQuota {
+	authorizedByResource := required.scope == named
+	if !authorizedByResource && !changesQuota {
 		return ""
 	}
 
@@ -75,7 +77,8 @@ func (r resource) queues(v *raftfsm.View) (queues []string, known bool) {
 
 	case "task":
 		found, _ := v.PeekTask(id)
-		if found.OriginQueue != "" {
+		deadLettered := found.OriginQueue != ""
+		if deadLettered {
 			return []string{found.Queue, found.OriginQueue}, true
 		}
 		if found.Queue != "" {

@@ -21,11 +21,11 @@ import (
 // shortens and joins the names.
 
 const (
-	// shownTargets is the number of tasks that an audit record spells out. Below
-	// task.LevelAuditTargets, it limits all resources.
+	// shownTargets is the number of tasks that an audit record spells out. While the feature level
+	// is below task.LevelAuditTargets, it limits the resources of all kinds together.
 	shownTargets = 4
-	// maxNameBytes limits the names of other resources, so that the packed IDs of a request always
-	// fit in the target.
+	// maxNameBytes limits the names of other resources, so that the target always has room for all
+	// task IDs of a request, which task.AuditTarget appends in a compact encoding.
 	maxNameBytes = 3 << 10
 
 	// These words precede a task ID and a unique key in a target.
@@ -117,8 +117,9 @@ type targets struct {
 	resources []resource      // the names that decide who may read the record; see auditQueues
 }
 
-// collect adds the names in a message, then those in its nested messages. An operation's name is a
-// comment and comes last.
+// collect adds the names in a message, then those in its nested messages. The order is reversed for
+// a request that starts a bulk operation, because the operation's name is only a label and
+// identifies no resource.
 func (t *targets) collect(m protoreflect.Message) {
 	descriptor := m.Descriptor()
 	if descriptor.ParentFile().Package() != "rowlock.v1" {
@@ -173,7 +174,7 @@ func (t *targets) add(field protoreflect.FieldDescriptor, value protoreflect.Val
 }
 
 // resourceKind returns the kind of resource that a field with a target prefix names, or "" if the
-// name is only a comment.
+// name does not affect who may read the audit record.
 func resourceKind(field protoreflect.FieldDescriptor, prefix string) string {
 	parent := string(field.Parent().Name())
 	if prefix == keyPrefix || parent == "HoldTarget" || parent == "KeyLimits" {

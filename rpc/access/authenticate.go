@@ -20,7 +20,8 @@ import (
 //
 // A caller with a bearer token has the rights of that token (directory.go). A caller without one is
 // identified by its connection: it may be another member, or the owner of an embedded server's
-// socket. Any other caller is anonymous, and is rejected unless Config.Anonymous is set.
+// socket. Any other caller is anonymous, and is rejected unless Config.Anonymous is set. A request
+// arrives on one of two ports: Clients, which serves the API, or Members, which is the Raft port.
 
 // Authenticate verifies a request's credentials from its headers and peer alone. The member that
 // receives a request calls it before it reads the body. The result is not cached: a token can be
@@ -47,8 +48,9 @@ func (g *Guard) AuthenticateHTTP(r *http.Request) error {
 var errNoToken = unauthenticated(
 	"this cluster requires a token: pass one with --token-file or ROWLOCK_TOKEN, or over HTTP as 'Authorization: Bearer TOKEN'")
 
-// errIdentityTooEarly is not a denial: the founders of a new cluster get it until the cluster has
-// raised its feature level.
+// errIdentityTooEarly rejects a member's request that was forwarded while the feature level is too
+// low for IdentityHeader to be trusted. It is not a denial: the first members of a new cluster get
+// it until the cluster has raised its feature level.
 var errIdentityTooEarly = fault.Unavailable("feature_level",
 	"at this feature level, a member must send its request to the leader directly")
 
@@ -58,8 +60,9 @@ func (g *Guard) identify(ctx context.Context, port Port) (*Principal, error) {
 	return g.identifyWith(ctx, port, freshnessFor(method))
 }
 
-// identifyWith returns the caller of a request, using token records of the given freshness. A token
-// takes precedence over the identity of the connection.
+// identifyWith returns the caller of a request, using this member's copy of the token records. need
+// says whether that copy must be recent, or may have any age. A token takes precedence over the
+// identity of the connection.
 func (g *Guard) identifyWith(ctx context.Context, port Port, need freshness) (*Principal, error) {
 	token, err := bearer(ctx)
 	if err != nil {
@@ -178,8 +181,8 @@ func hasMemberCertificate(ctx context.Context) bool {
 }
 
 // fromSocket reports whether the caller opened the socket of an embedded server. Only the owner of
-// the data directory can, so the caller has the identity of the embedding program, and shares its
-// request IDs.
+// the data directory can open that socket. The caller therefore has the identity of the program
+// that embeds the server, and shares that program's request IDs.
 func fromSocket(ctx context.Context) bool {
 	p, ok := peer.FromContext(ctx)
 	return ok && p.Addr != nil && p.Addr.Network() == unixsocket.Network

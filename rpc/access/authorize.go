@@ -27,6 +27,9 @@ import (
 //  4. The request is audited (audit.go).
 //  5. The permit releases the response, without the task contents that the caller may not read.
 //
+// A rule has an action, such as Produce, and a scope, which says on which queues the caller must
+// have that action. A permit holds the caller's rights for the duration of one request.
+//
 // Streams and long polls can outlast the caller's rights, so live.go ends them when those change.
 
 // Unary wraps a handler with authentication, authorization and auditing. It runs on the member that
@@ -107,8 +110,9 @@ func (g *Guard) Stream(port Port, method string, handler grpc.StreamHandler) grp
 			return cause
 		}
 
-		// The key may be missing only from a stale response of the issuer. Identifying the caller
-		// fetches the keys again.
+		// The key that signed the caller's OIDC token was missing from the issuer's list of keys,
+		// but that list may have been stale. Identifying the caller fetches the keys again. If the
+		// token is still valid, the client is told to retry.
 		if _, err := g.identify(in.Context(), port); err != nil {
 			return err
 		}
@@ -139,8 +143,8 @@ func (s *guardedStream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
-// RecvMsg receives a message. The first one stands for the stream in the rate limit and the audit
-// log.
+// RecvMsg receives a message. Only the first message of a stream counts toward the rate limit, and
+// only that message is described in the audit log.
 func (s *guardedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
@@ -218,8 +222,8 @@ func (p *Principal) checkRule(method string, required rule) error {
 	return forbidden(p, action, "any queue")
 }
 
-// isProbe reports whether clients or the doctor call a method to find out whether a token is
-// required.
+// isProbe reports whether clients or the doctor command call a method to find out whether a token
+// is required.
 func isProbe(method string) bool {
 	return method == pb.AccessService_WhoAmI_FullMethodName ||
 		method == pb.MaintenanceService_GetSecurity_FullMethodName
@@ -305,6 +309,8 @@ func (g *Guard) permit(caller *Principal, method string) *permit.Permit {
 // needsPermit reports whether a method could reach a queue or task contents that the caller may not
 // access.
 func (p *Principal) needsPermit(required rule) bool {
+	// In these scopes, the queues that a method reaches depend on the resources that the request
+	// names or lists.
 	scope := required.scope
 	dependsOnRequest := scope == named || scope == listed || scope == served
 	if !dependsOnRequest {
@@ -324,7 +330,7 @@ func (p *Principal) right(a Action) permit.Right {
 // methodRight returns the queues on which the caller may use a method.
 func (p *Principal) methodRight(r rule) permit.Right {
 	right := p.right(r.action)
-	if r.scope == served {
+	if r.scope == served { // the worker role is sufficient too
 		right.Role += " or " + wording[Work].role
 		right.Patterns = slices.Concat(right.Patterns, p.allowed[Work])
 	}

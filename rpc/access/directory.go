@@ -13,10 +13,13 @@ import (
 )
 
 // The directory is a member's in-memory index of the token records (record.go), in which the tokens
-// of requests are looked up. It is rebuilt when a lookup finds that the records have changed.
+// of requests are looked up. A record is the replicated entry that stores a name's grants and
+// tokens. A grant gives a role on some queues. The directory is rebuilt when a lookup finds that
+// the records have changed.
 //
-// Its entries are holders. A record has one holder for each token or session, and one for its OIDC
-// subject or group. Each holder has a Principal with the record's grants.
+// The entries of the directory are holders. A record has one holder for each token or sign-in
+// session, and one for its OIDC subject or group. Each holder has a Principal with the record's
+// grants.
 //
 // Invariant: a holder keeps the same *Principal across rebuilds for as long as its rights are
 // unchanged. live.go relies on this: a stream ends when its principal has left the directory.
@@ -32,7 +35,7 @@ type directory struct {
 	principals map[*Principal]*holder
 
 	records map[string]*Record // by name
-	teams   *task.Teams
+	teams   *task.Teams        // the holders' teams, each a list of queue names and patterns
 	// newest has the newest token of each record or, for a record without one, the times of its
 	// OIDC grant.
 	newest []Secret
@@ -62,9 +65,9 @@ type holder struct {
 	*Principal
 	record    string // the name of the record
 	oidc      oidcBinding
-	user      string    // see Secret.User
-	parts     int       // see Secret.Parts
-	perSecond float64   // see Record.Rate
+	user      string    // the user's name, for a session that uses group grants
+	parts     int       // the number of records that store such a session; otherwise 0
+	perSecond float64   // the rate limit in requests per second; 0 means no limit
 	expiresAt time.Time // zero means never
 
 	used        atomic.Int64 // Unix time of the last use, to the minute
@@ -96,7 +99,8 @@ func (h *holder) sameRights(old *holder) bool {
 		equalGrants(old.Grants, h.Grants)
 }
 
-// bootstrap is the principal of the tokens in the server's own file.
+// bootstrap is the principal of the bootstrap tokens, which are in a file on the server rather than
+// in a record, and have full access.
 var bootstrap = adminPrincipal("bootstrap")
 
 // authenticateToken returns the caller who presents a bootstrap token, an OIDC token, or a token of
@@ -143,10 +147,11 @@ func (g *Guard) authenticateStored(ctx context.Context, hash Hash) (*Principal, 
 	}
 
 	first := holders[0]
-	if first.parts == 0 {
+	usesGroupGrants := first.parts != 0 // only a session can
+	if !usesGroupGrants {
 		return first.Principal, nil
 	}
-	return combine(first.user, holders), nil // a session that uses group grants
+	return combine(first.user, holders), nil
 }
 
 // token returns the holders of a token, or nil if it is unknown or is a session that has been

@@ -11,7 +11,8 @@ import (
 )
 
 // This file finds the credentials that a name has issued, so that an admin who revokes the name can
-// see what access may be left behind.
+// see what access may be left behind. A name is the identity under which a record stores grants and
+// tokens.
 //
 // A credential is a token or an OIDC grant (a record with a subject or group). Its creators are the
 // caller who created it (CreatedBy), and the group grants that made that caller an admin
@@ -53,8 +54,8 @@ func (g *Guard) IssuedBy(name, except string) *pb.IssuedTokens {
 // issued is a record or one of its tokens. A record has the empty ID.
 type issued struct {
 	*pb.IssuedToken
-	// valid is set if it gives access. One that does not is never listed, but it is still followed,
-	// because its name may have issued others.
+	// valid is set if the credential gives access. An invalid credential is never listed, but the
+	// search still visits its name, which may have issued other credentials.
 	valid bool
 }
 
@@ -63,7 +64,7 @@ type issued struct {
 type creatorIndex map[string][]issued
 
 // descendants returns what a name has issued directly or indirectly, in breadth-first order and
-// without duplicates. It consumes the index.
+// without duplicates. It deletes the visited names from the index, which cannot be used again.
 func (index creatorIndex) descendants(name string) []issued {
 	var found []issued
 	seen := map[*pb.IssuedToken]bool{}

@@ -29,8 +29,8 @@ import (
 //
 // On first use, discover reads the issuer's discovery document, which says where its signing keys
 // are (issuer_keys.go). verify then checks a token against those keys, and caches the identity in
-// it: a subject and its groups. An identity has no rights of its own; oidc_grants.go looks them up
-// in the records. The dashboard's sign-in is in sign_in.go.
+// it: a subject and its groups. An identity has no rights of its own; oidc_grants.go looks up the
+// rights that are stored for the subject and its groups. The dashboard's sign-in is in sign_in.go.
 
 // IssuerConfig describes an OpenID Connect issuer.
 type IssuerConfig struct {
@@ -85,7 +85,7 @@ type Issuer struct {
 	failure     error          // returned until discoveryRetryDelay after failedAt
 
 	mu   sync.Mutex        // guards seen
-	seen map[Hash]identity // verified tokens
+	seen map[Hash]identity // the identities in verified tokens, by the hash of the token
 }
 
 // LogTo logs failed requests to the issuer. Call it before the first token is verified.
@@ -130,7 +130,7 @@ const (
 func isJWT(token string) bool { return strings.Count(token, ".") == 2 }
 
 // verify returns the identity in a token. A cached identity is used until the token expires or its
-// signing key is withdrawn.
+// signing key is withdrawn, which means that the issuer no longer lists the key.
 func (i *Issuer) verify(ctx context.Context, token string, now time.Time) (identity, error) {
 	hash := HashOf(token)
 	i.mu.Lock()
@@ -156,6 +156,7 @@ func (i *Issuer) verify(ctx context.Context, token string, now time.Time) (ident
 		signer:    checked.signer,
 	}
 	who.groups, who.hasGroups = groupsIn(claims, i.groupsClaim())
+	// _claim_names lists the claims that must be fetched from another source.
 	_, who.groupsOmitted = groupsIn(claims, "_claim_names."+i.groupsClaim())
 	i.remember(hash, who)
 	return who, nil
@@ -304,8 +305,9 @@ func (i *Issuer) httpClient() *http.Client {
 }
 
 // RoundTrip implements http.RoundTripper. It sends the token of TokenFile to the issuer's host, and
-// to the jwks_uri if that demands credentials: kube-apiserver publishes its keys under its
-// advertised address rather than the issuer's name.
+// to the URL of the signing keys (jwks_uri) if that URL demands credentials. The two hosts can
+// differ: kube-apiserver publishes its keys under its advertised address rather than the issuer's
+// name.
 func (i *Issuer) RoundTrip(r *http.Request) (*http.Response, error) {
 	isSecureGet := r.Method == http.MethodGet && r.URL.Scheme == "https"
 	hasCredentials := r.Header.Get("Authorization") != ""

@@ -109,8 +109,9 @@ func (g *Guard) endStreams() {
 			return nil
 		}
 
-		// A caller that is newer than the directory would look revoked, so the directory is read
-		// while the streams are locked.
+		// The directory is this member's index of the records. A caller that was authenticated with
+		// a later directory would look revoked in an earlier one. The directory is therefore read
+		// while the streams are locked, when no caller can be added.
 		if current == nil {
 			current = g.current()
 		}
@@ -124,7 +125,8 @@ func (g *Guard) endStreams() {
 	})
 }
 
-// revocable reports whether the caller's rights depend on a record.
+// revocable reports whether the caller's rights depend on a record, the replicated entry that
+// stores a name's grants and tokens.
 func (p *Principal) revocable() bool { return p.TokenID != "" || len(p.holders) > 0 }
 
 // keyWithdrawn reports whether a response of the issuer has lacked the key that signed the caller's
@@ -138,7 +140,9 @@ var errKeysChanged = fault.Unavailable("resolve_again",
 
 // stillGrants reports whether a revocable caller has the rights with which it was authenticated.
 func (d *directory) stillGrants(caller *Principal, now time.Time) bool {
-	// The caller is either a principal of the directory, or was built from holders by combine.
+	// A holder is an entry of the directory: a token, a session, or an OIDC subject or group. The
+	// caller is either the principal of one holder, or combine built it from caller.holders, all of
+	// which must still be valid.
 	if len(caller.holders) == 0 && !d.hasValid(caller, now) {
 		return false
 	}
@@ -168,8 +172,8 @@ var errGrantsChanged = fault.Unavailable("resolve_again",
 
 // whileValid wraps the handler of a long poll, so that it ends like a stream when the caller's
 // rights change. The rights are checked again before the response is returned, because it may
-// contain data that was written since the last periodic check. Leases in a withheld response are
-// recovered like those in a lost one.
+// contain data that was written since the last periodic check. If the withheld response carried
+// leases, they are recovered as if the network had lost the response.
 func (g *Guard) whileValid(
 	port Port, caller *Principal, handler grpc.UnaryHandler,
 ) grpc.UnaryHandler {

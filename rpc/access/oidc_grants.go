@@ -10,8 +10,9 @@ import (
 )
 
 // An OIDC token proves an identity, which is a subject and its groups (issuer.go), but it carries
-// no rights. Those come from OIDC grants: records that name a subject or a group. A caller gets the
-// combined rights of the grant for its subject and of all grants for its groups.
+// no rights. The rights come from OIDC grants: stored records that give roles to a subject or a
+// group. A caller gets the combined rights of the grant for its subject and of all grants for its
+// groups.
 
 // oidcPrefix starts the name of a caller who has only group grants. Record names cannot contain a
 // colon, so the names never collide.
@@ -56,9 +57,10 @@ func (g *Guard) authenticateOIDC(ctx context.Context, token string) (*Principal,
 		return nil, noGrant(g.cfg.Issuers, issuer, who)
 	}
 
-	// The grant of the subject, if there is one, comes first and names the caller.
+	// The grant of the subject, if there is one, comes first, and the caller gets its name.
 	name := grants[0].record
-	if grants[0].oidc.subject == "" {
+	onlyGroupGrants := grants[0].oidc.subject == ""
+	if onlyGroupGrants {
 		name = oidcPrefix + g.cfg.Issuers.subjects(issuer, who.subject)[0]
 	}
 	caller := combine(name, grants)
@@ -68,7 +70,8 @@ func (g *Guard) authenticateOIDC(ctx context.Context, token string) (*Principal,
 }
 
 // match returns the unexpired grants of an identity: first that of its subject, then those of its
-// groups.
+// groups. A record can refer to a subject or group with or without the issuer's URL, and
+// all.subjects returns the possible spellings.
 func (d *directory) match(all Issuers, issuer *Issuer, who identity, now time.Time) []*holder {
 	var found []*holder
 	for _, subject := range all.subjects(issuer, who.subject) {

@@ -13,8 +13,8 @@ import (
 // Rights are built from three things. An Action is what a method requires (rules.go). A Role is a
 // fixed set of actions. A Grant gives a role on the queues that match some patterns.
 //
-// newPrincipal flattens a caller's grants into one list of patterns for each action, so that checks
-// of access do not involve roles.
+// A Principal is an authenticated caller. newPrincipal flattens a caller's grants into one list of
+// patterns for each action, so that checks of access do not involve roles.
 
 // Action is a category of access that a method requires.
 type Action uint8

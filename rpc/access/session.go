@@ -12,10 +12,13 @@ import (
 	"github.com/rowlock/rowlock/rpc/node"
 )
 
-// A session is a token obtained by signing in. It is stored with the other tokens of each record
-// that admitted the user, so it is listed, rotated and revoked as they are. It is valid only while
-// all those records contain it. That makes a partly written session harmless, and lets a revocation
-// in any one record end the session.
+// A session is a token obtained by signing in. A user's rights come from OIDC grants: stored
+// records that give roles to the user's subject or to one of the user's groups. The session is
+// stored in each of those records, so it is listed, rotated and revoked like any other token of a
+// record.
+//
+// A session is valid only while all those records contain it. That makes a partly written session
+// harmless, and lets a revocation in any one record end the session.
 
 // maxSessions is the number of sessions per user. A new session evicts the oldest.
 const maxSessions = 20
@@ -25,6 +28,7 @@ func SignIn(
 	ctx context.Context, n node.Writer, now time.Time, life time.Duration,
 ) (name, token string, ends time.Time, err error) {
 	caller := From(ctx)
+	// An OIDC token gets its rights from grants (holders), and unlike a session it has no ID.
 	hasOIDCToken := len(caller.holders) > 0 && caller.TokenID == ""
 	if !hasOIDCToken {
 		return "", "", time.Time{}, fault.New(codes.FailedPrecondition, "not_issued",
@@ -55,6 +59,7 @@ func newSession(caller *Principal, now time.Time, life time.Duration) (string, S
 	for _, grant := range caller.holders {
 		session.ExpiresAt = earlier(session.ExpiresAt, grant.expiresAt)
 		if grant.oidc.group != "" {
+			// The record of a group does not name the user, and may be one of several.
 			session.User = caller.Name
 			session.Parts = len(caller.holders)
 		}

@@ -20,9 +20,11 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 )
 
-// Users sign in through the authorization code flow with PKCE (RFC 7636). The state, nonce and
-// verifier are all derived from one random secret, which the browser keeps in a cookie. Any member
-// can therefore complete a sign-in that another began.
+// Users sign in through the authorization code flow with PKCE (RFC 7636). The flow needs three
+// unguessable values: the state ties the redirect to the sign-in, the nonce ties the ID token to
+// it, and the verifier proves that the client that redeems the code also requested it. All three
+// are derived from one random secret, which the browser keeps in a cookie. Any member can therefore
+// complete a sign-in that another began.
 //
 // begin returns the issuer's URL to which the browser is sent. The issuer redirects it back with a
 // code, which finish exchanges for tokens. SignIn (session.go) then turns those into a session.

@@ -68,7 +68,8 @@ func IsID(id string) bool {
 // to have been generated randomly.
 const minTokenLength = 32
 
-// Bootstrap holds the tokens from a server's bootstrap token file. They have full access.
+// Bootstrap holds the tokens from a server's bootstrap token file. They have full access, and do
+// not depend on the replicated state.
 type Bootstrap struct {
 	Hashes []Hash
 	Token  string // the first plain token in the file, or empty if it has only hashes

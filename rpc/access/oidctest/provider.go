@@ -45,8 +45,8 @@ type Provider struct {
 
 	mu      sync.Mutex            // guards the fields below
 	subject string                // the signed-in user, or empty
-	skew    time.Duration         // see Skew
-	away    bool                  // see GoAway
+	skew    time.Duration         // how far the provider's clock is ahead
+	away    bool                  // an outage is being simulated
 	codes   map[string]url.Values // authorization requests, by the code issued for them
 }
 
@@ -191,7 +191,7 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusUnauthorized, map[string]string{"error": "invalid_client"})
 		return
 	}
-	if request == nil || !continues(r, request) {
+	if request == nil || !matchesAuthorization(r, request) {
 		reply(w, http.StatusBadRequest, map[string]string{"error": "invalid_grant"})
 		return
 	}
@@ -212,9 +212,9 @@ func clientCredentials(r *http.Request) (id, secret string) {
 	return r.PostFormValue("client_id"), r.PostFormValue("client_secret")
 }
 
-// continues reports whether a token request has the redirect URI of an authorization request, and
-// the verifier for its PKCE challenge.
-func continues(r *http.Request, authorization url.Values) bool {
+// matchesAuthorization reports whether a token request has the redirect URI of an authorization
+// request, and the verifier for its PKCE challenge.
+func matchesAuthorization(r *http.Request, authorization url.Values) bool {
 	sum := sha256.Sum256([]byte(r.PostFormValue("code_verifier")))
 	challenge := base64.RawURLEncoding.EncodeToString(sum[:])
 	return authorization.Get("redirect_uri") == r.PostFormValue("redirect_uri") &&

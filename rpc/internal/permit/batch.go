@@ -9,10 +9,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Grants are on queues, but a batch is not in a queue, and it may have no tasks yet. Each batch
-// therefore stores an owner: the name of its creator, and the patterns on which the creator could
-// enqueue. A caller needs the queues of the batch's callbacks and, unless it is the creator, those
-// of the owner. batchQueues has the exceptions.
+// A batch is a group of tasks, and its callbacks are tasks that are enqueued when the group reaches
+// an outcome. A caller's rights apply to queues, but a batch is not in a queue, and it may have no
+// tasks yet. Each batch therefore stores an owner: the name of its creator, and the patterns on
+// which the creator could enqueue. To use a batch, a caller needs rights on the queues of the
+// batch's callbacks and, unless it is the creator, those of the owner. batchQueues has the
+// exceptions.
 //
 // Cancelling a batch also needs the queue of each of its unfinished tasks; see wholeBatch.
 
@@ -21,9 +23,9 @@ const (
 	maxOwnerBytes = 4 << 10
 	// ownerlessScan bounds the search for a task of a batch that has no owner.
 	ownerlessScan = 1024
-	// memberScan bounds one read of the search for a batch's tasks, because a read blocks the state
-	// machine.
-	memberScan = 4096
+	// batchTaskScan bounds one read of the search for a batch's tasks, because a read blocks the
+	// state machine.
+	batchTaskScan = 4096
 )
 
 // BatchOwner returns the owner of a batch that the caller creates. Patterns that are too long to
@@ -54,8 +56,9 @@ func (p *Permit) Batch(v *raftfsm.View, id task.ID) error {
 	return p.decide(check(v))
 }
 
-// wholeBatch authorizes the method on a batch and on its unfinished tasks. A caller with access to
-// several teams may have added tasks outside the owner's queues, or moved them there.
+// wholeBatch authorizes the method on a batch and on its unfinished tasks. The tasks are checked
+// too, because a caller with rights on more queues than the owner may have added tasks outside the
+// owner's queues, or moved tasks out of those queues.
 func (p *Permit) wholeBatch(ctx context.Context, id task.ID) error {
 	cursor := id // a batch is older than its tasks, so their IDs are larger
 	for cursor != 0 {
@@ -89,7 +92,7 @@ func (p *Permit) checkBatchPage(v *raftfsm.View, id, cursor task.ID) (next task.
 		Batch:  id,
 		States: []task.State{task.Scheduled, task.Blocked, task.Pending, task.Running},
 		After:  cursor,
-		Scan:   memberScan,
+		Scan:   batchTaskScan,
 	}
 	all, next := v.Count(page)
 
@@ -107,14 +110,15 @@ func (p *Permit) checkBatchPage(v *raftfsm.View, id, cursor task.ID) (next task.
 }
 
 // reachesBatch reports whether the method is allowed on a batch that the request names. A batch
-// from before task.LevelBatchOwner may have nothing that ties it to a queue. It stays accessible by
-// ID, so that an upgrade does not strand the program that is filling it.
+// that was created before the feature level task.LevelBatchOwner has no owner, and may have nothing
+// else that ties it to a queue. Such a batch stays accessible by ID, so that a program that is
+// adding tasks to it keeps working after an upgrade.
 func (p *Permit) reachesBatch(v *raftfsm.View, b *task.Batch) bool {
 	queues := p.batchQueues(v, b)
 	return len(queues) == 0 || p.Method.coversAll(queues)
 }
 
-// CoversBatch reports whether a batch is listed for the caller.
+// CoversBatch reports whether a batch is included when the caller lists batches.
 func (p *Permit) CoversBatch(v *raftfsm.View, b *task.Batch) bool {
 	if p.Covers(AllQueues) {
 		return true

@@ -15,8 +15,9 @@ import (
 // and a write may spawn a child task. This file authorizes those writes, and redacts a journal for
 // a caller who may not read the task's contents.
 
-// Leases reports whether a task is live and in a queue that the caller may work on. Otherwise the
-// handler returns "not found" rather than a denial, because workers stop when they are denied.
+// Leases reports whether a task is live (unfinished) and in a queue that the caller may work on. If
+// not, the handler returns "not found" rather than a denial, because workers stop when they are
+// denied. The call also records that the handler has consulted the permit.
 func (p *Permit) Leases(v *raftfsm.View, id task.ID) bool {
 	queue := v.LiveQueue(id)
 	if p == nil {
@@ -26,11 +27,13 @@ func (p *Permit) Leases(v *raftfsm.View, id task.ID) bool {
 	return queue != "" && p.Method.covers(queue)
 }
 
-// errRefused makes resolve repeat a check on an up-to-date state.
+// errRefused tells resolve that a check failed. resolve first runs a check on this member's state,
+// which may be stale, and repeats a failed check on an up-to-date state.
 var errRefused = errors.New("refused")
 
-// JournalWrites sets refusals[i] for each write that Commands would deny, unless it is already set.
-// A request carries the writes of many tasks, and a denial would fail them all.
+// JournalWrites sets refusals[i] for each write that the caller may not make, unless refusals[i] is
+// already set. A request carries the writes of many tasks. Permit.Commands would deny the whole
+// request for one such write, and so fail the writes of all those tasks.
 func (p *Permit) JournalWrites(
 	ctx context.Context, writes []task.JournalWrite, refusals []error,
 ) error {
