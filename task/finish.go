@@ -48,7 +48,8 @@ func (c *Finish) isPredictable(m *Machine) bool {
 
 // apply records the outcomes of attempts. An outcome is accepted only with the current lease's
 // token, and therefore only once. A duplicate gets StaleToken or, if the task has finished,
-// NotLive, in which case the proposer finds the recorded outcome in the history by its token.
+// NotLive. After NotLive, the server that proposed the command uses the token to find the recorded
+// outcome in the history of finished tasks.
 func (c *Finish) apply(m *Machine) Result {
 	items := make([]Item, len(c.Outcomes))
 	for i := range c.Outcomes {
@@ -125,8 +126,8 @@ func (m *Machine) namesOtherSession(rec *record, outcome *Outcome) bool {
 	return outcome.Session != 0 && outcome.Session != m.sessions.all[rec.owner].id
 }
 
-// cancelIfRequested carries out a cancellation that has waited for the end of an unsuccessful
-// attempt, and reports whether it did.
+// cancelIfRequested carries out a cancellation that was requested while the task was running, and
+// that has waited for the end of an unsuccessful attempt. It reports whether it cancelled the task.
 func (m *Machine) cancelIfRequested(slot slot, rec *record, kind OutcomeKind) bool {
 	cancelled := m.cancelIfStopping(slot, rec)
 	if cancelled {
@@ -209,6 +210,7 @@ func (m *Machine) heldUnder(rec *record, token uint64) bool {
 // its backoff and minDelay. A requested cancellation can shorten that delay.
 func (m *Machine) fail(slot slot, rec *record, cause Cause, text string, minDelay Duration) {
 	worker := m.sessions.all[rec.owner].worker
+	// A canary is a task on which a bulk operation tries its change before it changes the others.
 	m.countFailure(rec)                    // against the session
 	m.failCanary(rec, canaryAttemptFailed) // against the bulk operations that use it as a canary
 	if cause != CausePermanent {
@@ -230,8 +232,8 @@ func (m *Machine) fail(slot slot, rec *record, cause Cause, text string, minDela
 	})
 	m.detailOf(rec).trim(&cold)
 
-	// A streak is a queue's failures since its last success. It omits those after which the handler
-	// has asked to wait, as for a rate limit.
+	// A streak is a queue's failures since its last success. A failure does not extend the streak
+	// if the handler has asked for a delay, for example because of a rate limit.
 	if minDelay == 0 {
 		m.extendStreak(rec, &cold)
 	}

@@ -5,6 +5,11 @@ import "maps"
 // This part of Check (check.go) covers holds, which keep some of a queue's tasks from being leased
 // (hold.go). It also covers the memory of controls: the holds, key limits and breakers that a queue
 // is charged for (control.go).
+//
+// The ready tree (ready_tree.go) groups a queue's pending tasks into classes by kind and priority,
+// each class into shares by fair key, and each share into lanes by singleton key. A hold marks its
+// target by setting a held flag: that of the fair key, or those of the kind's classes. The checks
+// recount the flags and totals, and report each difference from the values that the machine keeps.
 
 // controlRecount has the recounted totals of the controls of all queues.
 type controlRecount struct {
@@ -14,8 +19,8 @@ type controlRecount struct {
 	bytes          int
 }
 
-// holds checks the marks that holds leave in the ready tree, and the counts of held tasks and of
-// controls.
+// holds is the check of KindHold in recordKinds. It verifies the held flags in the ready tree, and
+// the counts of held tasks and of controls.
 func (c *checker) holds() {
 	m := c.m
 	heldTasks := map[*queue]int64{}
@@ -32,10 +37,10 @@ func (c *checker) holds() {
 
 	var total controlRecount
 	for queue := range m.allQueues() {
-		heldKinds, holdBytes := c.holdsOf(queue, &total)
-		limitBytes := c.controlledKeysOf(queue, &total)
+		heldKinds, holdBytes := c.checkQueueHolds(queue, &total)
+		limitBytes := c.checkControlledKeys(queue, &total)
 		for _, class := range queue.classes {
-			c.heldClass(queue, class)
+			c.checkHeldClass(queue, class)
 		}
 		bytes := queue.breakers.bytes + holdBytes + limitBytes
 		total.bytes += bytes
@@ -59,9 +64,9 @@ func (c *checker) holds() {
 		int64(m.controlBytes), int64(total.bytes))
 }
 
-// holdsOf checks the holds of a queue and counts them in total. It returns the number of held kinds
-// and the memory of the holds.
-func (c *checker) holdsOf(queue *queue, total *controlRecount) (heldKinds, bytes int) {
+// checkQueueHolds checks that a queue's holds are indexed, and adds them to total. It returns the
+// number of held kinds and the memory of the holds.
+func (c *checker) checkQueueHolds(queue *queue, total *controlRecount) (heldKinds, bytes int) {
 	for hold := range queue.holds.from(HoldTarget{}) {
 		hasEnd := hold.Until != 0
 		total.holds++
@@ -78,9 +83,9 @@ func (c *checker) holdsOf(queue *queue, total *controlRecount) (heldKinds, bytes
 	return heldKinds, bytes
 }
 
-// controlledKeysOf checks the marks of a queue's fair keys, and counts those with controls in total.
-// It returns the memory of the keys' own limits.
-func (c *checker) controlledKeysOf(queue *queue, total *controlRecount) (bytes int) {
+// checkControlledKeys checks that a queue's fair keys agree with its lists of holds and limited
+// keys, and adds the keys with controls to total. It returns the memory of the keys' own limits.
+func (c *checker) checkControlledKeys(queue *queue, total *controlRecount) (bytes int) {
 	for key := range c.m.fairKeys.of(queue) {
 		name := key.at.key
 		hasLimits := key.own != nil
@@ -99,12 +104,12 @@ func (c *checker) controlledKeysOf(queue *queue, total *controlRecount) (bytes i
 	return bytes
 }
 
-// heldClass checks the mark of a class, and the numbers of tasks that it and its shares keep.
-func (c *checker) heldClass(queue *queue, class uint32) {
+// checkHeldClass checks the held flag of a class, and the task counts of the class and its shares.
+func (c *checker) checkHeldClass(queue *queue, class uint32) {
 	tree := &c.m.tree
 	classNode := tree.at(class)
 	if classNode.children == nil {
-		return // reported by lanes
+		return // checker.lanes reports this damage
 	}
 	if classNode.held != queue.isKindHeld(c.m, classNode.index) {
 		c.report("lanes", 0, "a class of queue %s has a wrong held flag", queue.name)
@@ -115,7 +120,7 @@ func (c *checker) heldClass(queue *queue, class uint32) {
 		shareNode := tree.at(share)
 		key := c.fairKeyOfShare(shareNode)
 		if shareNode.children == nil || key == nil {
-			continue // reported by lanes
+			continue // checker.lanes reports this damage
 		}
 
 		tasks := int64(0)

@@ -5,10 +5,10 @@ import "slices"
 // An import recreates tasks that were exported, possibly from another cluster. Unlike an enqueue,
 // it keeps each task's ID, state and attempt history.
 //
-// An ID must not be imported if a finished task has it. The machine cannot read the history on
-// disk, so the proposer of the command looks up the IDs there, and the command carries the results.
-// Other log entries can be applied between that lookup and the command. ImportTasks therefore works
-// in three steps:
+// An ID must not be imported if a finished task has it. The machine cannot read the history of
+// finished tasks, which is on disk. The proposer, the server code that submits the command to the
+// log, therefore looks up the IDs there, and the command carries the results. Other log entries can
+// be applied between that lookup and the command, so ImportTasks works in three steps:
 //
 //  1. isStale refuses the whole command if a lookup may be outdated, so that the proposer repeats
 //     it.
@@ -224,8 +224,9 @@ func (m *Machine) importOne(c *ImportTasks, task *ImportedTask, carries bool) It
 
 // createImported creates a task that validateImport has accepted, and returns its state.
 func (m *Machine) createImported(task *ImportedTask, deps *resolvedParents, carries bool) State {
-	// A task that requires the failure of a completed parent is blocked on that parent, until a
-	// cascade cancels it.
+	// notNeeded is a parent that has completed, although the task runs only if that parent fails.
+	// The task is blocked on that parent until a cascade, which notifies the children of an ended
+	// parent, cancels the task.
 	if deps.notNeeded != 0 {
 		deps.waits = append(deps.waits, deps.notNeeded)
 	}
@@ -344,7 +345,8 @@ func (m *Machine) setImportedState(slot slot, rec *record, task *ImportedTask, b
 		runAt = 0
 	}
 
-	// The task's times were not computed from the state time, which matters if that is set back.
+	// A rewind of the state time moves the deadlines that were computed from the state time. An
+	// imported run time or expiry was not, so it is recorded as absolute.
 	notesExpiry := task.ExpiresAt != 0 && m.level >= LevelJumps
 	if runAt > m.now || notesExpiry {
 		m.noteBasis(rec, 0 /* delay */, basisAbsolute)

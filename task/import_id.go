@@ -71,7 +71,8 @@ func (m *Machine) Reserve(tasks []ImportedTask) *AdvanceCounters {
 		return nil
 	}
 
-	// Least is preferred, because the older forms also move the fencing tokens.
+	// AdvanceCounters has three forms. Least raises only the ID counter, so it is preferred. The
+	// older forms, Spare and Now, also move the counter of fencing tokens.
 	if m.level >= LevelClockIDs {
 		return &AdvanceCounters{Least: Counters{NextID: highest + 1}}
 	}

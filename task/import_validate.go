@@ -9,6 +9,9 @@ import "slices"
 // The same checks serve ImportTasks and its dry run, CheckImport. They differ only in their
 // queueAdmission: the command may evict idle queues to make room for new ones, and the dry run only
 // asks whether that is possible.
+//
+// A parent is a task on which the imported task depends, and an Edge names one parent. A task is
+// live until it is completed, cancelled or deleted.
 
 // queueAdmission reports whether n more queues can be created without evicting one that is spared.
 type queueAdmission func(n int, spared func(name string) bool) bool
@@ -158,8 +161,8 @@ func (m *Machine) admitImportInto(queue *queue, task *ImportedTask) Code {
 	return OK
 }
 
-// admitKey checks that an imported task's unique key is available, and otherwise returns the key's
-// holder. A dead letter needs no key.
+// admitKey checks that an imported task's unique key is available, and otherwise returns the ID of
+// the task that holds the key. A dead letter needs no key.
 func (m *Machine) admitKey(task *ImportedTask) (holder uint64, code Code) {
 	queue := m.queueNames[task.Queue]
 	if task.UniqueKey == "" || task.State == DeadLetter || queue == nil {
@@ -205,8 +208,9 @@ func (m *Machine) knownParentsOf(task *ImportedTask) (deps resolvedParents) {
 	return deps
 }
 
-// hasPendingCascade reports whether a pending cascade (dependency.go) for an earlier end of parent
-// covers the task's ID. That cascade would wrongly notify the task, which is meant to wait for the
+// hasPendingCascade reports whether a pending cascade for an earlier end of parent covers the
+// task's ID. A cascade notifies the children of an ended parent, possibly over several log entries
+// (dependency.go). It would wrongly notify the imported task, which is meant to wait for the
 // parent's next run.
 func (m *Machine) hasPendingCascade(task *ImportedTask, parent ID) bool {
 	return slices.ContainsFunc(m.cascades, func(pending cascade) bool {

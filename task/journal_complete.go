@@ -7,9 +7,14 @@ import "slices"
 // failure in the task's journal (journal.go) with the result, so that the handler's next run finds
 // the step done.
 //
-// That is safe only if nothing in the journal depends on the failure. Otherwise the next run would
-// take another path than the one that is recorded. journal.completable decides that, in the terms
-// of journal_failure.go.
+// Replacing the failure is safe only if nothing in the journal depends on it. Otherwise the next
+// run would take another path than the one that is recorded. journal.completable lists the safe
+// failures.
+//
+// A failure is provisional while a retry may still undo it, and confirmed once the worker reports
+// that the handler has acted on it (journal_failure.go). A step's backoff is the sleep entry that
+// delays its retry. An entry's number identifies it in the journal, and its position says when the
+// handler reached it (0 if it has not).
 
 // CompleteStep records a result in place of a step's failure, so that the task continues without
 // running the step: Items[0] = {ID, Code, State}. It requires LevelStepRepairs.

@@ -15,10 +15,16 @@ import (
 //
 // new_task_journal.go encodes the list for the log, and journal_import_child.go restores the links
 // between imported tasks and the children that they have spawned.
+//
+// An entry's number identifies it in the journal, and its position says when the handler reached it
+// (0 if it has not). Its mark says what is known about it besides its state, and its extension has
+// the data that only some kinds of entry need. A failure stands if later work may depend on it.
+// Otherwise it is provisional, and a retry may undo it (journal_failure.go).
 
-// LimitTo removes what a cluster at a lower feature level cannot store and does not need: it
-// decides by time which failures stand, and its workers derive keys from the task's ID. A task with
-// other data of LevelStepRules still requires that level.
+// LimitTo removes the fields that a cluster at a lower feature level cannot store and does not
+// need. Such a cluster decides by time which failures stand, so it needs no marks for them. Its
+// workers derive idempotency keys from the task's ID, so it needs no Inherits. A task with other
+// data of LevelStepRules still requires that level.
 func (t *NewTask) LimitTo(level uint32) {
 	if level >= LevelStepRepairs {
 		return
@@ -190,8 +196,9 @@ func (m *Machine) adoptSteps(rec *record, task *NewTask) {
 		furthest = max(furthest, adopted.lastReached())
 	}
 
-	// If an entry is provisional, the entries' marks say which failures stand. journalWriterStart
-	// must then not make others stand; see journal.unhandled.
+	// If any entry is provisional, the marks alone say which failures stand. A failure can also
+	// stand because it precedes journalWriterStart, the start of the last lease that wrote to the
+	// journal (see journal.unhandled). Clearing that time turns this second rule off.
 	journal := m.journalOf(rec)
 	if slices.ContainsFunc(task.Steps, func(e JournalEntry) bool { return e.Provisional }) {
 		journal.setTime(journalWriterStart, 0)

@@ -9,8 +9,8 @@ package task
 // whichever comes second, restores the link between them: see rejoinChildren and rejoinParent.
 //
 // If a child ended before its parent arrived, or after its parent finished, the entry is still
-// pending. The proposer or reader then looks up the child, and derives the entry from it with
-// JournalEntry.Follow or FollowInHistory.
+// pending. The server code that proposes the import (the proposer) or reads the parent then looks
+// up the child, and derives the entry from it with JournalEntry.Follow or FollowInHistory.
 
 // ChildImportWait is how long an imported parent waits for a child to be imported too.
 const ChildImportWait = 3600 * second
@@ -19,14 +19,18 @@ const ChildImportWait = 3600 * second
 const neverImported = "the task was not imported with its parent, and its outcome is unknown"
 
 // childrenAreStale reports whether a pending child may have finished since the proposer looked for
-// it.
+// it. Such a child would never report its outcome to the imported parent, so the proposer must
+// repeat the lookup.
 func (m *Machine) childrenAreStale(c *ImportTasks, task *ImportedTask) bool {
 	for i := range task.Steps {
 		e := &task.Steps[i]
 		if !e.IsPendingChild() || m.index.get(e.Child) != 0 {
 			continue
 		}
-		wasLive := e.Deadline <= 0 // the proposer sets a deadline if it does not find the child
+
+		// The child is not live now. The proposer gives the entry a deadline only if it did not
+		// find the child, so a child without a deadline was live at the lookup.
+		wasLive := e.Deadline <= 0
 		if wasLive || !m.stillAbsent(c, e.Child) {
 			return true
 		}
@@ -53,10 +57,12 @@ func (m *Machine) rejoinChildren(slot slot, parent *record, steps []JournalEntry
 	}
 }
 
-// followMovedParent updates a child that names its parent by the parent's original ID, because the
-// child was imported before the parent got a new ID. e is the parent's entry for the child.
+// followMovedParent corrects a child's spawner, the ID by which the child refers to its parent. An
+// import gives a task an alternative ID if its own is taken (import_id.go), so a child that was
+// imported earlier may still have the parent's original ID. e is the parent's entry for the child.
 func (m *Machine) followMovedParent(childSlot slot, parent *record, e *JournalEntry) {
-	// The proposer has translated the child IDs only of pending and failed entries.
+	// Only in pending and failed entries has the proposer replaced the child's exported ID with its
+	// ID in this cluster. In any other entry, the ID may belong to an unrelated task.
 	if e.State != EntryPending && e.State != EntryFailed {
 		return
 	}
@@ -66,6 +72,9 @@ func (m *Machine) followMovedParent(childSlot slot, parent *record, e *JournalEn
 	if cold.spawner == 0 || cold.spawner == parent.id {
 		return
 	}
+
+	// The task is taken to be this parent's child if the parent's ID is an alternative ID of its
+	// spawner, and the task was enqueued after the parent.
 	if cold.spawner.MayBe(parent.id) && child.youngerThan(parent) {
 		m.touch(childSlot, child)
 		cold.spawner = parent.id

@@ -45,8 +45,9 @@ func (m *Machine) noteMissedSteps(slot slot, rec *record, outcome *Outcome) {
 	m.setStepState(rec, &steps)
 }
 
-// noteReached removes a step from a task's missed steps, so that its new failure counts before the
-// handler next suspends. The caller must have called touch.
+// noteReached removes a step that the handler has reached from the task's missed steps. A new
+// failure of the step then counts as being retried at once, and not only after the handler's next
+// report of missed steps. The caller must have called touch.
 func (m *Machine) noteReached(rec *record, step string) {
 	steps := m.stepStateOf(rec)
 	names, _ := steps.missed.decode()

@@ -10,12 +10,16 @@ import (
 // part of its journal (journal.go), so that it does not repeat the work that is recorded there. It
 // also inherits the task's idempotency keys.
 //
-// This file plans that journal. It is not part of Apply: the proposer reads the finished task from
-// the history, and puts the plan into the NewTask (journal_import.go).
+// This file plans that journal. It is not part of Apply: the server that proposes the rerun reads
+// the finished task from the history, and puts the plan into the NewTask (journal_import.go).
 //
 // A task that was cancelled gracefully (journal_cancel.go) needs care. Once that cancellation was
 // delivered to it, the handler may have begun a compensation, which undoes its earlier steps.
 // Cancellation.Delivered is the lowest number that an entry of the compensation can have.
+//
+// An entry's number identifies it in the journal, and its position says when the handler reached it
+// (0 if it has not). A race is an entry that waits for the first of several other entries
+// (journal_race.go).
 
 // Rerun is what a new task takes over from the finished task that it repeats.
 type Rerun struct {

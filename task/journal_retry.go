@@ -20,6 +20,11 @@ import (
 // "Later" refers to the order in which the handler reached the entries (entry.lastReached), and not
 // to the order in which they are stored. journal_rerun.go applies the same rules to a task that has
 // finished, and journal_complete.go replaces a failure without repeating the work.
+//
+// An entry's number identifies it in the journal, and its position says when the handler reached it
+// (0 if it has not). Its mark says what is known about it besides its state; a failure is unmarked
+// if its worker has not said whether a retry may undo it. A race is an entry that waits for the
+// first of several other entries, its candidates.
 
 // reopenFailures resets the provisional failures in the journal of a dead letter that is being
 // retried. Failed steps will run again, and the task will wait again for signals that timed out and
@@ -290,10 +295,11 @@ func (j journal) rewound(name string, only bool) (removed []uint32, from uint32)
 		from = math.MaxUint32
 	}
 
-	// A step can record the winner of a race (steps.First). If it is removed, so are the entries
-	// that its race cancelled, because a cancelled entry counts as ready and would win the repeated
-	// race. They are recognized by their end time, which is that of the step. No step has cancelled
-	// the candidates of race entries or interrupted entries, which need LevelStepRules.
+	// A step can record the winner of a race (steps.First), and cancel the losers. A cancelled
+	// entry counts as ready, so it would win the repeated race. If such a step is removed, its
+	// losers must therefore be removed too. They are recognized by their end time, which equals
+	// that of the step. Interrupted entries and the candidates of race entries, both of which need
+	// LevelStepRules, were not cancelled by a step and are excluded.
 	losers := map[Time][]uint32{} // by end time
 	raced := j.raced()
 

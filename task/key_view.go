@@ -9,6 +9,8 @@ import (
 
 // This file has the read API for holds (hold.go), which keep tasks from being leased, and for fair
 // keys, which group the tasks of a queue, for example by customer. The results are copies.
+//
+// A fair key's controls are its hold, its own limits and its circuit breaker.
 
 // HoldOn returns the hold that covers a pending, scheduled or blocked task. If several do, it
 // returns the one that ends last.
@@ -168,8 +170,9 @@ func (m *Machine) BusiestKeys(
 		start.at.key = from.Key
 	}
 
-	// The queue lists its keys by size class, a power of two of pending tasks. A class is unsorted,
-	// so all its keys are candidates, but smaller classes are needed only until there are enough.
+	// The queue lists its keys by size class: the keys of one class have the same number of pending
+	// tasks to within a factor of two. A class is unsorted, so all its keys are candidates. Smaller
+	// classes are examined only until there are enough candidates.
 	var found []*fairKey
 	for size := start.size(); size >= 0 && len(found) < limit; size-- {
 		next := q.keysBySize[size]

@@ -35,23 +35,23 @@ func (c *RaiseFeatureLevel) apply(m *Machine) Result {
 		m.enableFairKeys()
 	}
 	if reaches(LevelCorrected) {
-		m.wakeStartable()
-		m.protectUniqueWindows()
+		m.wakeStartable()        // the schedules whose queued ticks can fire
+		m.protectUniqueWindows() // keep all queues until the existing unique windows end
 	}
 	if reaches(LevelScheduleHealth) || reaches(levelGrownRuns) {
-		m.endStaleRuns()
+		m.endStaleRuns() // the schedules' runs whose batches have ended
 	}
 	if reaches(LevelQuotas) {
-		m.resumeQuotas()
+		m.resumeQuotas() // build the quotas from their stored documents
 	}
 	if previous < levelMarks {
-		m.markNextEvent()
+		m.markNextEvent() // a mark tells the event histories of clusters apart
 	}
 	if reaches(levelIsolation) {
-		m.announceUnisolated()
+		m.announceUnisolated() // wake workers for the tasks that may now run side by side
 	}
 	if reaches(levelCutErrors) {
-		m.cutsAfter = m.now
+		m.cutsAfter = m.now // only errors after this time may be shortened
 	}
 	return Result{}
 }

@@ -7,9 +7,9 @@ import (
 )
 
 // A Loader rebuilds a machine from the records of a state file. For each record, it calls the load
-// function in the row of the record's kind in recordKinds. This file has those functions for the
-// kinds that have none beside their encoding. Each decodes one record, and rebuilds what is derived
-// from it and not stored, such as its index entries and alarms.
+// function in the row of the record's kind in recordKinds. This file has the load functions
+// that are not in the same file as their kind's encoding. Each decodes one record, and rebuilds
+// what is derived from it and not stored, such as its index entries and its alarms (timers).
 //
 // If Loader.repair is set, the state file may be damaged, and records may be missing (repair.go).
 

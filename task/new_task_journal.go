@@ -2,8 +2,9 @@ package task
 
 import "slices"
 
-// This file encodes the journal with which a rerun or imported task starts (NewTask.Steps) for the
-// Raft log. The stored form of a journal is different; see journal.go.
+// A journal records the durable steps of a task, one entry for each. This file encodes the journal
+// with which a rerun or imported task starts (NewTask.Steps) for the Raft log. JournalEntry
+// documents the fields. The stored form of a journal is different; see journal.go.
 //
 // Released encodings never change, so the fields that a later feature level (level.go) added to an
 // entry follow the whole list, in a section that is named after the level. Each section has a row
@@ -71,7 +72,8 @@ func (t *NewTask) usesStepRules() bool {
 
 // usesStepRules reports whether the entry requires LevelStepRules.
 func (e *JournalEntry) usesStepRules() bool {
-	return e.Kind > EntryChild || // a race or a message
+	isRaceOrMessage := e.Kind > EntryChild // the only kinds after EntryChild
+	return isRaceOrMessage ||
 		e.DetailLen != 0 ||
 		e.Attempt != 0 ||
 		e.Mailbox != "" ||

@@ -31,7 +31,7 @@ func (q *queue) quotaTasks() uint64 {
 }
 
 // admits reports whether a new task with a payload of the given size fits in the quota. replaced is
-// a task that the new one replaces, and whose share is therefore free, or nil.
+// a task that the new one replaces, and whose part of the quota is therefore free, or nil.
 func (q *queue) admits(payload int, replaced *record) bool {
 	if q.settings.MaxTasks == 0 && q.settings.MaxBytes == 0 {
 		return true

@@ -8,6 +8,11 @@ package task
 // A node exists only while it has tasks: link creates the nodes that a task needs, and unlink drops
 // those that become empty. Both then bring the counts and heap positions of the lane's ancestors up
 // to date.
+//
+// A task's risk classifies it by its worker deaths and lost leases. Above the classes, a stage
+// groups the tasks that require the same worker labels, are reserved for the same session, and
+// agree in whether they have begun (begun_first.go). A node is open if a task below it may be
+// leased, and only open nodes are in their parent's heap. Nodes refer to each other by number.
 
 // priorities is the number of priority levels. They range from 0 to 9, and 9 is leased first.
 const priorities = 10
@@ -190,6 +195,7 @@ func (m *Machine) readyClassFor(queue *queue, session uint64, rec *record) uint3
 		return class
 	}
 
+	// A class has no list of tasks, so head and tail hold its queue and its index in queue.classes.
 	class := m.tree.addParent(node{
 		head:     queue.number,
 		tail:     uint32(len(queue.classes)),
@@ -227,7 +233,8 @@ func (m *Machine) isLaneFor(
 	node := m.tree.at(lane)
 	share := m.tree.at(node.parent)
 	isLane := share.parent != 0 && node.children == nil
-	if !isLane || node.key != 0 {
+	hasSingletonKey := node.key != 0
+	if !isLane || hasSingletonKey {
 		return false
 	}
 

@@ -7,6 +7,10 @@ package task
 //   - Position: how many tasks will be leased before this one?
 //   - Hold: what keeps this task from being leased?
 //   - Demand: how many tasks of this queue could start, given enough workers?
+//
+// A node of the tree is open if a task below it may be leased, and is otherwise closed. Only an
+// open node has a place, its position in its parent's heap. A breaker uses the word in the opposite
+// sense: an open circuit breaker makes tasks wait, and starts only a probe task.
 
 // Place is the position of a pending task in its queue.
 type Place struct {
@@ -48,8 +52,9 @@ func (m *Machine) fairKeyOfPending(rec *record) *fairKey {
 }
 
 // agesInKey returns a function that gives the age with which a task of a fair key competes with
-// other priorities. As in bestLane, a begun task (begun_first.go) is at least as old as the tasks
-// that it has overtaken.
+// other priorities. A begun task is work in progress, which goes before the other tasks of its
+// priority (begun_first.go). As in bestLane, it counts as at least as old as the tasks that it has
+// overtaken.
 func (m *Machine) agesInKey(queue *queue, key *fairKey) func(*record) Duration {
 	// overtaken has, by priority, the age of the oldest task that leads a share and has not begun.
 	var overtaken [priorities]Duration

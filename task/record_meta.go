@@ -7,17 +7,17 @@ package task
 // Tags of the meta record's optional fields, which are omitted when zero. They are part of the
 // on-disk formats.
 const (
-	tagTimeline = iota + 1
-	tagSuspension
-	tagRequestsEvicted
-	tagAbandoned
-	tagTimeRewind
-	tagJump
-	tagRewindFloor
-	tagFirstID
-	tagLastMark
-	tagExpiry
-	tagCutsAfter
+	tagTimeline        = iota + 1 // the period of history since the last restore
+	tagSuspension                 // since when and why a restored cluster waits to be resumed
+	tagRequestsEvicted            // the time of the newest request ID that was evicted
+	tagAbandoned                  // the child tasks that are still to be cancelled
+	tagTimeRewind                 // the progress of a rewind, which sets the state time back
+	tagJump                       // the time since which the state time has not jumped
+	tagRewindFloor                // the time at which a rewind caps the events before a jump
+	tagFirstID                    // the value to which nextID was raised before its first use
+	tagLastMark                   // the latest mark, a time that tells event histories apart
+	tagExpiry                     // the state of deleting dead letters after their retention
+	tagCutsAfter                  // the time after which recorded errors may be shortened
 )
 
 // appendMetaTags encodes the optional fields of the meta record.

@@ -41,8 +41,8 @@ func (*ResumeCluster) creates() creation      { return creation{} }
 func (*ResumeCluster) needs(*needWalk)        {}
 func (*ResumeCluster) isNoOp(m *Machine) bool { return !m.isClusterSuspended() }
 
-// apply ends the suspension, announces the queues with pending tasks and applies the overdue
-// retention.
+// apply ends the suspension. It announces the queues with pending tasks, which wakes their workers,
+// and deletes the finished tasks whose retention has ended meanwhile.
 func (*ResumeCluster) apply(m *Machine) Result {
 	if !m.isClusterSuspended() {
 		return Result{Items: []Item{{}}}

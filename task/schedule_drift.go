@@ -12,6 +12,9 @@ import (
 //
 // FirstDrift detects this. It finds the template that corresponds to a task, expands the template's
 // placeholders for the task's tick, and compares the two. Nothing in this file changes the state.
+//
+// A tick is one occurrence of a schedule. A run is the task, workflow or batch that a tick creates.
+// A template describes a task that each tick enqueues.
 
 // payloadDigest stands for a payload in comparisons, because a task's payload may be on disk.
 type payloadDigest struct{ length, sum uint32 }

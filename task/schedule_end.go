@@ -4,6 +4,9 @@ package task
 // (MaxFailures). This file counts both, as ticks fire and runs end (schedule_fire.go). An ended
 // schedule keeps its definition and its ledger, but has no more regular ticks. Resuming it, or
 // changing its definition, restarts the counts (schedule.go).
+//
+// A tick is one occurrence of a schedule. A run is the task, workflow or batch that a tick creates.
+// The ledger is a schedule's history of recent ticks.
 
 // ScheduleEnd is the policy limit that ended a schedule.
 type ScheduleEnd uint8

@@ -18,13 +18,17 @@ import "slices"
 // schedule_overlap.go cancels earlier runs, schedule_group.go creates workflows and batches,
 // schedule_placeholder.go expands the template, and schedule_end.go applies the limits on runs and
 // failures.
+//
+// A tick is one occurrence of a schedule, and its nominal time is the time for which it is planned,
+// without jitter. A tick has misfired if it is processed more than the policy's Grace after it was
+// due. m.budget is the number of task transitions that the current command may still make.
 
 // occurrence is one tick of a schedule.
 type occurrence struct {
-	nominal Time
-	due     Time
+	nominal Time // the planned time; in schedule.queued, 0 means that no tick is queued
+	due     Time // when the tick should fire
 	origin  TickOrigin
-	offset  ZoneOffset
+	offset  ZoneOffset // of the schedule's time zone at the nominal time
 	// replaces is set if the tick has cancelled outdated runs. Such a tick is never queued, so the
 	// field is not stored.
 	replaces bool
@@ -262,7 +266,7 @@ func (m *Machine) applyOverlapPolicy(schedule *schedule, tick occurrence) Item {
 	}
 
 	// A tick whose task is refused must not cancel the earlier runs. makeTask records the refusal.
-	cancelsRuns := overlap >= OverlapTerminate
+	cancelsRuns := overlap >= OverlapTerminate // the policies from this one on cancel tasks
 	if cancelsRuns && m.level >= levelRefusedTickKeepsTasks && !m.wouldAccept(schedule, tick) {
 		return m.makeTask(schedule, tick)
 	}

@@ -10,6 +10,9 @@ import (
 // A schedule's template can contain placeholders, such as {{nominal_time}}, so that each task knows
 // which tick it is for. They are expanded when a tick creates its tasks (schedule_fire.go): always
 // in payloads, and with SchedulePolicy.ExpandAll also in unique keys.
+//
+// A tick is one occurrence of a schedule, and its nominal time is the time for which it is planned,
+// without jitter.
 
 // placeholderStart begins every placeholder. A template without it needs no expansion.
 const placeholderStart = "{{"

@@ -25,6 +25,10 @@ import (
 //
 // The other two kinds are loaded after the definitions, and finishLoadingSchedules then checks that
 // they agree. Released encodings never change; tail.go says where new fields go.
+//
+// A tick is one occurrence of a schedule. A run is the task, workflow or batch that a tick creates.
+// The ledger is a schedule's history of recent ticks. Early ticks are those that were handled while
+// the state time was ahead, and must not run again.
 
 // appendDefinition encodes the fields that PutSchedule sets.
 func (s *schedule) appendDefinition(b []byte) []byte {

@@ -7,6 +7,9 @@ import (
 
 // This file is the read API of schedules (schedule.go). The API server lists schedules and their
 // ledgers with it, and the leader finds the ticks that are due, in order to propose them.
+//
+// A tick is one occurrence of a schedule, and its nominal time is the time for which it is planned,
+// without jitter. The ledger is a schedule's history of recent ticks.
 
 // Schedule is a copy of a schedule, for readers.
 type Schedule struct {

@@ -7,6 +7,10 @@ package task
 //
 // These rules are frozen. They apply rewinds below LevelJumps as 0.4.0 did, for old logs and mixed
 // clusters.
+//
+// The methods of shift do the correction: shift.to is the real time when the rewind began, so a
+// later recorded time is known to be wrong. A task's basis records how its run time was specified
+// (runBasis), and extra.at is the run time or other deadline of its current state.
 
 // moveDeadlinesLevel6 moves the deadlines of a task that were computed from the wrong time.
 func (s shift) moveDeadlinesLevel6(rec *record, extra *extra, journal journal) {
@@ -61,7 +65,9 @@ func (s shift) movesRunTime(rec *record, extra *extra) bool {
 	switch {
 	case extra.basis != basisNone:
 		return extra.basis == basisLater || (extra.basis == basisEnqueue && enqueuedAhead)
-	case extra.token != 0: // a backoff or snooze, unless the task was rescheduled
+	case extra.token != 0:
+		// The task has had a lease, so its run time is a backoff or snooze, unless the task was
+		// rescheduled.
 		return extra.at%second != 0 || extra.started%second == 0
 	}
 

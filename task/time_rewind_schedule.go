@@ -12,6 +12,9 @@ import (
 // While the state time was ahead, a schedule may have handled ticks whose nominal times are still in
 // the future. They must not run again when those times come, so the rewind records them in
 // schedule.earlyTicks. It finds them in the ledger, the schedule's history of recent ticks.
+//
+// The rewind's target, timeRewind.to, is the real time when the rewind began. The jump is the step
+// by which the state time got ahead. A rewind spans several commands, each limited by m.budget.
 
 // tickRange is a closed range of nominal times.
 type tickRange struct{ first, last Time }
@@ -54,8 +57,10 @@ func (ranges *tickRanges) read(r *reader) {
 	}
 }
 
-// rewindSchedules corrects schedules in the order of their names, as far as ticks covers them, and
-// reports whether it has corrected the last one. The cursor is the number of corrected schedules.
+// rewindSchedules corrects schedules in the order of their names, and reports whether it has
+// corrected the last one. ticks has the first tick after the rewind's target for each of the next
+// schedules, and the work stops where that list ends. The cursor is the number of corrected
+// schedules.
 func (m *Machine) rewindSchedules(ticks []FirstTick) bool {
 	schedules := m.schedules.sorted
 	total := uint64(len(schedules))

@@ -11,6 +11,9 @@ import "encoding/binary"
 //     A deadline that was given as an absolute time stays.
 //
 // To tell the deadlines apart, a task records the basis of its run time when that time is set.
+//
+// A jump is a step by which the state time got ahead. shift.floor is the corrected time of the
+// latest jump, and events before that jump are capped at it. The floor is 0 below LevelJumps.
 
 // runBasis records how a task's run time was specified. A rewind keeps an absolute run time, and
 // moves a delay together with the event from which it was counted. The numbers are part of the
@@ -111,7 +114,7 @@ func (m *Machine) rewindTaskTimes(slot slot, rec *record) {
 	cold := m.coldOf(rec)
 	undo := m.undo.before[rec.id] // what the task regains if its lease is undone
 
-	// The deadlines go first, because they need the uncorrected times of the events.
+	// The deadlines are moved first, because that needs the uncorrected times of the events.
 	shift.moveDeadlines(rec, &extra, cold.journal)
 	if undo.basis != basisAbsolute {
 		undo.expires = shift.counted(undo.expires, rec.enqueued)

@@ -62,8 +62,10 @@ func (m *Machine) transit(slot slot, rec *record, to State) {
 	m.enterState(slot, rec, from, to)
 }
 
-// transitBack is transit from Running to Pending for an undone lease, which counts as no activity.
-// A task that was not reserved before its lease must not now wait for the worker that returned it.
+// transitBack is transit from Running to Pending for an undone lease: one whose worker returned the
+// task without starting it. The change is not counted in the activity statistics. A sticky key can
+// reserve a pending task for one worker. The task is reserved again only if wasReserved is set,
+// because it must not otherwise wait for the worker that returned it.
 func (m *Machine) transitBack(slot slot, rec *record, wasReserved bool) {
 	m.beforeTransition(slot, rec, Running, Pending)
 	m.changeState(slot, rec, Running, Pending)
@@ -82,9 +84,10 @@ func (m *Machine) beforeTransition(slot slot, rec *record, from, to State) {
 	m.touch(slot, rec)
 	m.chargeBytes(rec, to)
 
-	// Purging a queue and notifying the children of an ended task can span several log entries. A
-	// task's rank tells whether it was already waiting when they began. A task that starts waiting
-	// again gets a new rank, so that a purge or notification in progress skips it.
+	// Purging a queue and notifying the children of an ended task can span several log entries.
+	// Both must affect only the tasks that were waiting when they began. They recognize those tasks
+	// by their rank, a number from the sequence of task IDs that says when a task began to wait. A
+	// task that starts waiting again gets a new rank, so that work in progress skips the task.
 	if m.needsNewRank(rec, from, to) {
 		blockedAgain := from == DeadLetter && to == Blocked
 		m.rerank(rec, blockedAgain)
@@ -220,7 +223,8 @@ func (m *Machine) leave(slot slot, rec *record) {
 }
 
 // leaveRunning takes a running task from its session, and stops counting it toward the limits on
-// running tasks.
+// running tasks. If the queue shares the workers' time among fair keys, the task's key also records
+// the floor: the highest reading of the queue's fair clock at which a lease was granted.
 func (m *Machine) leaveRunning(slot slot, rec *record) {
 	queue := m.queueOf(rec)
 	if queue.live[Pending] > 0 && m.sessions.all[rec.owner].isFull(queue) {
@@ -236,9 +240,10 @@ func (m *Machine) leaveRunning(slot slot, rec *record) {
 	}
 }
 
-// stateDeadline is Machine.deadline without the limit of give_up.go. One timer serves two
-// times, either of which may be unset: extra.expires, the end of the TTL, and extra.at, whose
-// meaning depends on the state.
+// stateDeadline returns when a task's timer must fire for its current state, or 0. Machine.deadline
+// also considers the time at which the task gives up (give_up.go). One timer serves two times,
+// either of which may be unset: extra.expires, the end of the TTL, and extra.at, whose meaning
+// depends on the state.
 func (s *slab) stateDeadline(rec *record) Time {
 	extra := s.extra(rec)
 	switch rec.state {
@@ -268,6 +273,7 @@ func (s *slab) stateDeadline(rec *record) Time {
 
 // discard removes a task from memory.
 func (m *Machine) discard(slot slot, rec *record) {
+	// A streak counts the tasks that have failed since their queue's last success.
 	if streak := m.streakOfTask(rec); streak != nil {
 		streak.remove(m.coldOf(rec).streak)
 	}
@@ -312,7 +318,10 @@ func (m *Machine) placeFirst(rec *record) {
 func (m *Machine) placeLast(rec *record) {
 	holdsKey := rec.flags&flagHoldsSingleton != 0
 
-	// A new task is ready from its enqueue time, and a pending one keeps its ready time.
+	// extra.ready is the time from which a task's wait for a worker is measured. A new task is
+	// ready from its enqueue time, and a pending one keeps its ready time. The time is recorded
+	// from levelReadyTime on, but for the holder of a singleton key only from LevelJumps on. Both
+	// conditions must stay, so that old log entries give the same state as before.
 	becomesReady := rec.state != None && rec.state != Pending
 	recordsReady := m.level >= levelReadyTime && (!holdsKey || m.level >= LevelJumps)
 	if becomesReady && recordsReady {

@@ -1,9 +1,9 @@
 package task
 
 // A task is unreached while its leases end because the worker cannot pass it to its handler, for
-// example because an HTTP endpoint is down (unreached.go). That fact is in the task's cold fields.
-// Each queue also indexes its unreached tasks, so that an outage can be reported without examining
-// all tasks of the queue.
+// example because an HTTP endpoint is down (unreached.go). The task records this in its cold
+// fields, the rarely used fields that must be decoded to be read. Each queue also indexes its
+// unreached tasks, so that an outage can be reported without examining all tasks of the queue.
 
 // unreachedIndex finds the tasks of a queue that cannot reach their handler. It is not part of the
 // replicated state.
