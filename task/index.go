@@ -11,10 +11,11 @@ const (
 	blockPages = 1024
 )
 
-// index maps task IDs to slots and iterates over tasks in ID order. IDs are assigned sequentially,
-// so it is a sorted list of pages of 16 consecutive IDs, which takes about five bytes per task
-// where IDs are dense. Pages are grouped into blocks, so that a change moves the pages of at most
-// one block, however many tasks there are. For example, with three pages per block:
+// index maps task IDs to slots, the positions of the tasks' records in memory, and iterates over
+// tasks in ID order. IDs are assigned sequentially, so the index is a sorted list of pages of 16
+// consecutive IDs, which takes about five bytes per task where IDs are dense. Pages are grouped
+// into blocks, so that a change moves the pages of at most one block, however many tasks there are.
+// For example, with three pages per block:
 //
 //	firsts   0                      7
 //	bases    0     1      4         7        8

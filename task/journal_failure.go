@@ -18,6 +18,9 @@ import "slices"
 // A retry undoes the failure of a step by reopening it (reopenSteps), and that of a child by making
 // its entry pending again (undoChildFailure). journal_retry.go has the retries of operators, and
 // docs/adr/0024-rules-for-failures-in-durable-steps.md explains the rules.
+//
+// An entry's number identifies it in the journal, and its position says when the handler reached it
+// (0 if it has not). A step's backoff is the sleep entry that delays its retry.
 
 // entryMark says what is known about an entry besides its state. It is stored in the entry's flags.
 type entryMark uint8
@@ -87,9 +90,9 @@ func (w *JournalWrite) failureMark() entryMark {
 	return unmarked
 }
 
-// unhandled reports whether no entry can depend on the outcome of e. That is the case if e is not
-// confirmed, and ended after journalWriterStart, so that no worker can have acted on it without
-// confirming it.
+// unhandled reports whether no entry can depend on the outcome of e. Two conditions must hold: no
+// worker has confirmed e, and e ended after journalWriterStart, so that a worker that does not
+// confirm failures cannot have acted on it either.
 func (j journal) unhandled(e entry) bool {
 	return e.ended() > j.time(journalWriterStart) && e.mark() != markConfirmed
 }
@@ -143,8 +146,10 @@ func (m *Machine) confirmStepFailures(slot slot, rec *record) {
 	}
 }
 
-// reopenSteps reopens the provisional failures of steps whose marks are at most limit. The next
-// attempt then decides whether each of these steps runs again.
+// reopenSteps reopens the provisional failures of steps whose marks are at most limit. With
+// markByRetry, those are the steps that any retry may repeat. markByOperator adds the steps that
+// only an operator's retry may repeat. The next attempt then decides whether each of these steps
+// runs again.
 func (m *Machine) reopenSteps(slot slot, rec *record, limit entryMark) {
 	if m.level < LevelStepRules {
 		return
@@ -232,8 +237,8 @@ func (m *Machine) undoChildFailure(slot slot, rec *record, j journal, offset int
 // undoneChild is the error of a child whose failure settleUndone has restored.
 const undoneChild = "the task failed, and was retried after its parent had acted on the failure"
 
-// settleUndone ends the effect of undoChildFailure on the current lease. With restore, the failures
-// stand after all.
+// settleUndone ends the effect of undoChildFailure on the current lease, by clearing entryReopened
+// in the child entries. If restore is set, those entries fail again, and their failures stand.
 func (m *Machine) settleUndone(rec *record, restore bool) {
 	steps := m.stepStateOf(rec)
 	if !steps.childFailureUndone {

@@ -21,6 +21,10 @@ import (
 // move a value that is only on disk.
 //
 // Invariant: no mailbox has both a message and a signal entry that can still receive one.
+//
+// An entry's number identifies it in the journal, and its position says when the handler reached it
+// (0 if it has not). A race is an entry that waits for the first of several other entries. An
+// entry's extension has the data that only some kinds of entry need.
 
 // MaxMessages limits the unreceived messages of a task, and the message IDs that it remembers.
 const MaxMessages = 1000
@@ -113,8 +117,9 @@ func (j journal) unreceived() (count uint32) {
 	return count
 }
 
-// noteTold records that the result of a write includes the message of an entry. The result of a
-// decided race includes the message of its winner.
+// noteTold records that the worker has been told of a message, because the result of its write
+// includes the entry that holds the message. The result of a decided race includes the message of
+// its winner.
 func (j journal) noteTold(written entry) {
 	told := written
 	if written.kind() == EntryRace && written.state() == EntryDone {
@@ -152,8 +157,8 @@ type mailboxView struct {
 	messages, messageBytes int // in all mailboxes
 }
 
-// openMailbox scans the journal for a mailbox. A signal entry whose deadline has passed by now
-// cannot receive a message.
+// openMailbox scans the journal for a mailbox, and changes nothing. A signal entry whose deadline
+// has passed by now cannot receive a message.
 func (j journal) openMailbox(name string, now Time) (view mailboxView) {
 	for offset, e := range j.all() {
 		if e.isOpenRace() {

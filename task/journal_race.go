@@ -14,8 +14,9 @@ import (
 // approval or for a day to pass. The race records its winner, so that every later run of the
 // handler takes the same path. The losers are cancelled, unless the race keeps them.
 //
-// A race entry's extension lists the numbers of its candidates, and its ref is 1 if it keeps the
-// losers. Once it is decided, its value names the winner.
+// A race entry's extension, the data that only some kinds of entry have, lists the numbers of its
+// candidates. Its ref, a field whose meaning depends on the kind, is 1 if the race keeps the
+// losers. Once the race is decided, its value names the winner.
 //
 // An entry can be a candidate of several races, so one decision can affect the next. decideRaces
 // therefore first decides all races on a model, in which a race is a contest and a candidate is a

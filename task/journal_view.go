@@ -14,6 +14,9 @@ import (
 // tell whether the entry fits in a page. Machine.copyValue then adds the value if it is in memory.
 // The machine does no I/O, so a value that is only in the state file is marked OnDisk, and the
 // caller reads it.
+//
+// A value is inline if it is in the journal's own bytes, and external if it is stored separately.
+// An entry's extension has the data that only some kinds of entry need.
 
 const (
 	// JournalPageBytes is the size of the first page of a journal, which comes with a lease or a

@@ -48,6 +48,7 @@ func (m *Machine) suspendTask(slot slot, rec *record, outcome *Outcome) {
 	awaited := journal.pendingAmong(numbers)
 	someEnded := len(awaited) < len(numbers)
 	if len(awaited) == 0 || (outcome.First && someEnded) {
+		// placeBegun queues the task as work in progress; see begun_first.go.
 		if journal.isAnswered(numbers, extra.started) {
 			m.placeBegun(rec)
 		} else {
@@ -57,7 +58,8 @@ func (m *Machine) suspendTask(slot slot, rec *record, outcome *Outcome) {
 		return
 	}
 
-	// A graceful cancellation ends the wait at once, unless the handler has shielded it.
+	// A graceful cancellation asks the handler to stop and to undo its work. It ends the wait at
+	// once, unless the handler has shielded the wait from cancellation.
 	if !outcome.Shielded {
 		interrupted := m.interruptWait(slot, rec, numbers)
 		if interrupted {

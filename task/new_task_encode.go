@@ -31,18 +31,18 @@ const (
 	hasBackoff
 	hasParents
 	hasRetryOf
-	hasDispatch
-	hasGraph
+	hasDispatch // the singleton key, the sticky key and the required worker labels
+	hasGraph    // the fields of a task in a dependency graph
 	hasBatch
-	hasOrder
-	hasSteps
-	hasAddedBy
-	hasStepRules
-	hasStepRepairs
-	hasOutside
-	hasCallback
-	hasOnFailure
-	hasFailure
+	hasOrder       // Ordered
+	hasSteps       // the spawning task and the initial journal
+	hasAddedBy     // the lease of the running task that adds this one
+	hasStepRules   // the journal fields of LevelStepRules
+	hasStepRepairs // the journal fields of LevelStepRepairs
+	hasOutside     // the task was added from outside its quota
+	hasCallback    // the task repeats a batch's callback
+	hasOnFailure   // the task's failure handler
+	hasFailure     // the failed task that this task handles
 	hasScoped
 	hasGiveUp
 	hasCost

@@ -79,12 +79,15 @@ const (
 	outsideCharge = 1 << 30
 )
 
-// sharedShape is the memory that an account's tasks of one shape share.
+// sharedShape is the memory that an account's tasks of one shape share. A shape holds the
+// attributes that many tasks have in common, such as the queue and kind, and is stored only once.
 type sharedShape struct{ account, shape, shapeBytes uint32 }
 
 // use returns what a charge adds to a quota's use, without the memory of its shape.
 func (c charge) use() QuotaUse {
 	use := QuotaUse{MemoryBytes: uint64(c.memory), PayloadBytes: uint64(c.payload)}
+
+	// The parts break the use down by its cause.
 	if c.journal&deadCharge != 0 {
 		use.parts[partDead] = use.MemoryBytes
 		use.parts[partDeadPayloads] = use.PayloadBytes
@@ -143,8 +146,8 @@ func (t *meter) footprint() int {
 // Metered reports whether a quota may refuse work.
 func (m *Machine) Metered() bool { return m.meter.mode == meterAll }
 
-// resetMeter stops metering for quotas. It keeps the queues of unique windows, which cannot be
-// found again.
+// resetMeter stops metering for quotas. It keeps the queue to which each unique window is charged,
+// because a window's key is a hash from which the queue cannot be found again.
 func (m *Machine) resetMeter() {
 	old := m.meter
 	m.meter = newMeter()
@@ -305,7 +308,7 @@ func (m *Machine) measureTask(rec *record) (queue string, measured charge) {
 	if rec.state == DeadLetter {
 		measured.journal = deadCharge
 	}
-	if rec.cold == 0 { // everything below requires cold fields
+	if rec.cold == 0 { // everything below is in the cold fields, which few tasks have
 		return queue, measured
 	}
 

@@ -13,6 +13,9 @@ import (
 //  2. repairLinks fixes the loaded records that refer to lost ones.
 //  3. repair.finish marks what was changed for saving, and fixes the journals and fair keys.
 //  4. Repaired returns notes for the operator, and the checkpoint that writes the changes.
+//
+// A parent is a task on which other tasks depend. A run is the task, workflow or batch that a
+// schedule creates for one tick, and a schedule's ledger is its history of recent ticks.
 
 // repair collects the changes of a repairing Loader. Instead of refusing a damaged state, such a
 // loader drops invalid records and fixes the references to them. These changes do not come from the
@@ -324,7 +327,8 @@ func (r *repair) finish(m *Machine) {
 	})
 	m.endAnnouncements()
 
-	// A fair key whose pending tasks are lost must not keep its turn.
+	// A queue serves its fair keys in turn. A key whose pending tasks are lost must not keep its
+	// place in that round.
 	for key := range m.fairKeys.each {
 		hasTurn := key.turn != 0 || key.used != 0
 		if key.pending == 0 && hasTurn {

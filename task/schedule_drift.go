@@ -55,7 +55,7 @@ type Drift struct {
 	NewQueue string // empty if the queue is the same
 }
 
-// taskForm has the fields in which a task can drift, and its name in a workflow.
+// taskForm has the fields in which a task can drift, and ref, its name in a workflow.
 type taskForm struct {
 	ref, queue, kind string
 	payload          payloadDigest

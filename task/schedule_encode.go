@@ -20,6 +20,9 @@ import (
 // an older field, so a command that does not set it keeps the bytes that older versions can read. A
 // field may be set only from the feature level that introduces it (level.go). New fields use tags
 // instead; see tail.go.
+//
+// A tick is one occurrence of a schedule, and its nominal time is the time for which it is planned,
+// without jitter.
 
 // append encodes the fields that every spec has. appendTerms adds the optional Dialect.
 func (s *ScheduleSpec) append(b []byte) []byte {

@@ -54,7 +54,7 @@ const (
 const taggedScheduleState = 2
 
 // Tags of the optional fields of a schedule's state.
-const tagAcknowledged = 1
+const tagAcknowledged = 1 // followed by the IDs in schedule.acknowledgedRuns
 
 // appendTags implements tailed.
 func (s *schedule) appendTags(b []byte) []byte {

@@ -8,6 +8,10 @@ import (
 // A session is a worker's registration with the cluster: it says which tasks the worker runs, and
 // holds the worker's leases (session.go). This file has the read API of sessions. Its first half
 // copies sessions and their leases, and its second half finds out whether a session has work.
+//
+// Pending tasks are grouped in the ready tree (ready_tree.go). There, a stage has the tasks of a
+// queue that ask the same of a worker, such as its labels. A class has the tasks of one stage with
+// the same kind, priority and risk, which classifies a task by its worker deaths and lost leases.
 
 // Session is a copy of a worker session.
 type Session struct {
@@ -221,7 +225,7 @@ func (m *Machine) HasBacklog(session uint64) bool {
 
 	suitsClass := func(number uint32) bool {
 		class := m.tree.at(number)
-		kind := *m.kinds.at(class.index)
+		kind := *m.kinds.at(class.index) // a class has its kind in index, and its stage in key
 		return worker.takes(kind) && m.mayTake(worker, m.stages.all[class.key])
 	}
 	return m.anyServedQueue(worker, func(queue *queue) bool {

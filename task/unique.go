@@ -41,9 +41,9 @@ type uniqueEntry struct {
 	until  Time // end of its window, or 0
 }
 
-// claim decides whether a new task may take a key, without changing anything. If free is false,
-// resp is the response for the new task. Otherwise victim is the task that must first give up the
-// key, or 0.
+// claim decides whether a new task may take a key. It changes nothing; takeKey takes the key. If
+// free is false, resp is the response for the new task. Otherwise victim is the task that must
+// first give up the key, or 0.
 func (m *Machine) claim(key uniqueKey, mode UniqueMode) (resp Item, victim slot, free bool) {
 	entry, taken := m.unique[key]
 	if !taken {
@@ -302,8 +302,8 @@ func (m *Machine) isOtherKind(existing *record, task *NewTask) bool {
 }
 
 // isBeyondTemplate reports whether the holder's failure handler would pass the payload of a scoped
-// template to a queue that the template does not name. The template's author was authorized only
-// for the queues that it names.
+// template to a queue that the template does not name. A template is scoped if its author was
+// authorized only for the queues that it names.
 func (m *Machine) isBeyondTemplate(holder *record, template *NewTask) bool {
 	if !template.Scoped {
 		return false

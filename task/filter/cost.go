@@ -21,6 +21,9 @@ import (
 //   - chargeResults counts the bytes of the values that a filter builds, up to maxBuilt.
 //   - operandCost adds the size of the values that it reads to CEL's own cost.
 //   - checkTypeGrowth bounds the work of CEL's type checker, before the filter is compiled.
+//
+// CEL is the Common Expression Language, in which filters are written. A step is one operation of a
+// compiled expression, and the subject is the task under evaluation, with the state of its limits.
 
 const (
 	// maxBuilt limits the total size, in bytes, of the values that a filter builds for one task.

@@ -24,6 +24,9 @@ import (
 //
 // Invariant: member and valueEnd, which scan the JSON, are called only for accepted payloads. They
 // therefore do not check the syntax, and a string always ends at the next quote.
+//
+// A condition is a Go function that evaluates part of a filter for a subject, the task under
+// evaluation. Its verdict is yes, no, invalid if the evaluation fails, or undecided.
 
 // payloadKeys returns the path of keys in an expression such as payload.user["tier"]. It returns
 // false for other expressions.

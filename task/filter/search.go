@@ -177,7 +177,8 @@ func newTerm(word []byte, equals int) searchTerm {
 	return term
 }
 
-// matches evaluates the search as a condition. The subject's task must include its payload.
+// matches evaluates the search for a subject, the task under evaluation. That task must include its
+// payload.
 func (search textSearch) matches(s *subject) verdict {
 	mayReadContents := s.readable == nil || s.readable(s.task.Queue)
 	s.document = appendDocument(s.document[:0], s.task, mayReadContents)
