@@ -22,9 +22,10 @@ import (
 // A worker sends the output of its running tasks in chunks, to any member. That member stores the
 // chunks itself: they are not replicated, so writing them costs no log entry.
 //
-// Each chunk names its task, its queue and the token of its lease. The member checks them against
-// its own state, so that a worker can write only to tasks that it has leased. A lease that passes
-// is cached as a writer, which also limits the rate of its output.
+// Each chunk names its task, its queue and the token of its lease, a number that increases with
+// each new lease. The member checks them against its own state, so that a worker can write only to
+// tasks that it has leased. A lease that passes is cached as a writer, which also limits the rate
+// of its output.
 
 // Member is the part of the node that the output service uses.
 type Member interface {
@@ -120,7 +121,7 @@ func (s *Service) WriteOutput(
 	}
 
 	response := &pb.WriteOutputResponse{}
-	caughtUp := s.node.Serving()
+	caughtUp := s.node.Serving() // a serving leader has applied every lease
 	for i, chunk := range chunks {
 		w, err := s.writer(ctx, ids[i], chunk)
 
@@ -227,11 +228,11 @@ func (s *Service) writer(ctx context.Context, id task.ID, chunk *pb.OutputChunk)
 // mayWrite reports whether a chunk's lease may write to a task. t is the zero Task if it does not
 // exist, and verifiedBefore says that this member has already accepted the lease.
 func mayWrite(chunk *pb.OutputChunk, t *task.Task, verifiedBefore bool, now time.Time) bool {
-	if t.ID == 0 {
+	if exists := t.ID != 0; !exists {
 		return false
 	}
 	// The caller was authorized for the chunk's queue, so the task must be in that queue, or have
-	// been dead-lettered from it.
+	// been moved from there to a dead-letter queue.
 	if chunk.GetQueue() != t.Queue && chunk.GetQueue() != t.OriginQueue {
 		return false
 	}
@@ -303,8 +304,8 @@ func (s *Service) storeChunk(id task.ID, w *writer, chunk *pb.OutputChunk) error
 	case errors.Is(err, raftfsm.ErrNoOutput):
 		return fault.New(codes.FailedPrecondition, "no_output", "%v", err)
 	case errors.Is(err, raftfsm.ErrNoSpace):
-		// Unlike for new tasks, this is reported without a retry delay, because retrying is
-		// pointless.
+		// A full disk refuses new tasks with a retry delay. Output is refused without one, because
+		// retrying is pointless.
 		return fault.New(codes.FailedPrecondition, "no_output",
 			"this member is not storing task output: its disk is nearly full")
 	}

@@ -24,9 +24,11 @@ var errNotLeading = errors.New("not the leader")
 // dispatcher decides when to propose Lease commands, and for which sessions, while this member is
 // the leader. The state machine selects the tasks, by priority, weight and kind.
 //
-// A requester (leaseRequester) is a stream or unary request that wants leases. It is in the wait
-// list of each queue or pattern that its worker serves. When a requester or wait list may need a
-// Lease command, it is marked as dirty, and run then serves it (dispatcher_loop.go).
+// A requester (leaseRequester) is a stream or unary request that wants leases. A wait list holds
+// the requesters of one queue or queue pattern, and a requester is in the wait list of each one
+// that its worker serves. A command is in flight from its proposal until its result arrives. When a
+// requester or wait list may need a Lease command, it is marked as dirty, and run then serves it
+// (dispatcher_loop.go).
 //
 // A lost wake-up would leave a task pending while a worker is idle. The dispatcher therefore
 // maintains this invariant for every requester with free capacity and every pending task that it
@@ -64,13 +66,13 @@ type dispatcher struct {
 	streams    map[uint64]*workStream       // by session
 
 	// What is known about their leases.
-	lost   lostLeases // for sessions without a stream
-	losses lossLedger
-	loads  loadTable
+	lost   lostLeases // why leases were revoked, for sessions that have no stream to be told on
+	losses lossLedger // which tasks have had their leases lost
+	loads  loadTable  // how many leases each session holds and has requested
 
 	// The work that is due.
-	dirty      []*leaseRequester
-	dirtyLists []*waitList
+	dirty      []*leaseRequester // requesters that may need a Lease command
+	dirtyLists []*waitList       // wait lists whose queues may have pending tasks
 	touched    []*leaseRequester // requesters whose lease count changed in the current entry
 
 	// Scratch space of the apply goroutine.
@@ -208,8 +210,10 @@ func (d *dispatcher) drop(requester *leaseRequester) {
 	}
 }
 
-// leaseOnce proposes one Lease command for a requester that has not been added yet. It does so if
-// tasks are pending for it, or if it has a request ID, for which a result may already be recorded.
+// leaseOnce proposes one Lease command for a requester that has not been added yet. The command is
+// proposed if tasks are pending for the requester. It is also proposed if the request has an ID:
+// the request may then be a retry, and the command returns the result that the state machine
+// recorded for the original.
 func (d *dispatcher) leaseOnce(requester *leaseRequester) {
 	var asks []leaseProposal
 	d.inspect(func(m *task.Machine) {
@@ -229,7 +233,8 @@ func (d *dispatcher) retire(requester *leaseRequester) bool {
 	return requester.inFlight > 0 || requester.concluded
 }
 
-// stats counts the requesters, and those among them whose outboxes are full.
+// stats counts the requesters, and those among them whose outboxes are full. An outbox holds the
+// messages that a stream has yet to send to its worker.
 func (d *dispatcher) stats() Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -273,9 +278,12 @@ func (d *dispatcher) unblock(requester *leaseRequester) {
 	d.signal()
 }
 
-// finish proposes a worker's outcomes. Unless the requester is starved, the same entry has a Lease
-// command for the capacity that they free. It requests no more than that, so that the remaining
-// capacity is available to the companions of later entries.
+// finish proposes a worker's outcomes. The same log entry gets a Lease command for the capacity
+// that the outcomes free, unless the requester is starved: it last found no task, and none has
+// become pending in its queues since.
+//
+// The Lease command requests at most one task per outcome. Any other free capacity stays available
+// for companions, which are Lease commands that are added to the entry that enqueues their tasks.
 func (d *dispatcher) finish(
 	requester *leaseRequester, outcomes []task.Outcome, done func(task.Result, error),
 ) {
@@ -327,8 +335,9 @@ func resultAt(results []task.Result, i int) task.Result {
 	return task.Result{}
 }
 
-// finished updates a requester's counters after a Finish command has been applied or has failed. Of
-// the sent outcomes, ended is the number known to have ended a lease.
+// finished updates a requester's counters after a Finish command has been applied or has failed.
+// sent is the number of outcomes in the command, and ended is how many of those are known to have
+// ended a lease.
 func (d *dispatcher) finished(requester *leaseRequester, sent, ended int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -353,7 +362,7 @@ func (d *dispatcher) granted(
 	d.countGrant(requester, requested, &result)
 
 	// A unary request returns with its first tasks, or with an error.
-	unary := !requester.counted
+	unary := !requester.counted // counted is set only for streams
 	switch {
 	case unary && len(result.Leased) > 0:
 		requester.concluded = true
@@ -363,6 +372,8 @@ func (d *dispatcher) granted(
 		requester.concluded = true
 	}
 
+	// A result with fewer tasks than requested shows that no task is left, unless the result is
+	// partial or is the recorded result of an earlier request.
 	noTaskLeft := len(result.Items) < requested && !result.Replayed && !result.Partial
 	switch {
 	case err != nil: // the sweep retries, if the requester is still served
@@ -399,8 +410,8 @@ func (d *dispatcher) countGrant(requester *leaseRequester, requested int, result
 	requester.updatePayloadSize(result.Leased)
 }
 
-// releaseUndelivered releases leases that did not reach their worker. This does not count as an
-// attempt.
+// releaseUndelivered releases leases that did not reach their worker. The release does not use up
+// one of the task's attempts.
 func (d *dispatcher) releaseUndelivered(
 	session uint64, leased []task.Leased, why task.RevokeReason,
 ) {
@@ -442,14 +453,15 @@ func (d *dispatcher) endLeases(
 	d.node.Submit(commands, true /* urgent */, func(_ []task.Result, err error) {
 		d.reported(outcomes)
 		if err != nil {
-			// They are released after the worker's next lease list, or when the session ends.
+			// The leases are released after the worker's next lease list, or when the session ends.
 			d.log.Warn("cannot release undelivered leases yet",
 				"session", session, "leases", len(refs), "error", err)
 		}
 	})
 }
 
-// touch records that a requester's lease count has changed. The caller must hold mu.
+// touch records that a stream's lease count has changed, so that the count is copied from the state
+// machine again. It ignores unary requests. The caller must hold mu.
 func (d *dispatcher) touch(requester *leaseRequester) {
 	if requester.counted && !requester.touched {
 		requester.touched = true
@@ -498,7 +510,7 @@ func (d *dispatcher) endAll(cause error) {
 		stream.end(cause)
 	}
 	for requester := range d.requesters {
-		if !requester.counted { // a unary request
+		if unary := !requester.counted; unary {
 			requester.deliver(nil, cause)
 		}
 		d.drop(requester)

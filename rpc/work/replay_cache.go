@@ -8,8 +8,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A worker that loses the response to an Exchange request retries it with the same request ID, and
-// should get the same tasks instead of leasing more. The leader keeps recent responses for this.
+// Exchange is the unary method with which a worker reports outcomes and leases tasks. A worker that
+// loses the response retries the request with the same request ID, and should get the same tasks
+// instead of leasing more. The leader keeps recent responses so that it can replay them, which
+// means returning their tasks again.
 //
 // A request first claims its ID with acquire, so that a retry cannot run at the same time as the
 // original. The claim has the tasks of the previous response, if there is one. release ends the
@@ -22,10 +24,12 @@ const (
 	maxReplayBytes        = 64 << 20 // bytes of all sessions
 )
 
-// replayCache holds the tasks of recent Exchange responses, by session and request ID. It is not
-// replicated, because exchanges are frequent enough to evict the request IDs of producers from the
-// request log. If a response is missing, its retry leases other tasks, and heartbeats release the
-// original ones.
+// replayCache holds the tasks of recent Exchange responses, by session and request ID.
+//
+// The cache is not replicated. The replicated request log, which deduplicates other requests, has a
+// limited size, and exchanges are frequent enough to evict the request IDs of producers from it. If
+// a response is missing from the cache, the retry leases other tasks. The original leases are then
+// released, because the worker's heartbeats do not list them.
 type replayCache struct {
 	// mu guards the fields below and every sessionReplays. No other lock is acquired under it.
 	mu       sync.Mutex
@@ -61,7 +65,7 @@ type claim struct {
 	session   uint64
 	requestID string
 	polls     bool          // the request may wait for tasks
-	previous  []task.Leased // of the last response with this ID; some of the leases may have ended
+	previous  []task.Leased // tasks of the last response with this ID; some leases may have ended
 	done      chan struct{} // closed by release
 }
 
@@ -105,8 +109,8 @@ func (s *sessionReplays) tasksOf(requestID string) []task.Leased {
 }
 
 // release ends a claim, and records tasks as its response unless there are none. If a limit is
-// exceeded, it evicts responses of the same session: first those that the ended function returns,
-// and then the oldest.
+// exceeded, it evicts responses of the same session: first those that the ended function selects as
+// obsolete, and then the oldest.
 func (c *replayCache) release(
 	own *claim, tasks []task.Leased, ended func([]*response) []*response,
 ) {

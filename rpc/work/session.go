@@ -104,9 +104,12 @@ func parseServedQueues(served []*pb.QueueWeight) ([]task.QueueWeight, error) {
 	return queues, nil
 }
 
-// checkKindsLevel refuses a session with more kinds than the cluster's feature level allows. A
-// proposal would fail too, but workers retry that error. They should do so only while the level is
-// unknown: before this member leads, and before a new cluster has raised it.
+// checkKindsLevel refuses a session with more kinds than the cluster's feature level allows. The
+// feature level says which commands all members can apply.
+//
+// Proposing the command would fail too, but with an error that workers retry. A retry is useful
+// only while the level is unknown: before this member is the leader, and while a new cluster is
+// still at task.BaseLevel. In those two cases, the check passes.
 func (s *Service) checkKindsLevel(kinds []string) error {
 	if !s.dispatch.isLeader() {
 		return nil
@@ -185,7 +188,8 @@ func checkSession(id uint64) error {
 	return nil
 }
 
-// session returns an open session that the caller may use, and is about to renew.
+// session returns an open session if the caller may use it, and records the caller as the one that
+// renews the session.
 func (s *Service) session(ctx context.Context, id uint64) (session task.Session, err error) {
 	known := false
 	s.node.Machine(func(m *task.Machine) { session, known = m.Session(id) })
@@ -238,6 +242,7 @@ func (s *Service) Heartbeat(
 		return nil, s.renewalError(err)
 	}
 
+	// A foreign lease is one that the worker lists, but that its session does not hold.
 	foreign, err := s.reconcile(id, held, s.unlistedOf(id))
 	if err != nil {
 		return nil, err
@@ -304,8 +309,8 @@ func (s *Service) recordProgress(session uint64, reports map[uint64]task.Progres
 	s.node.Submit(commands, false /* urgent */, func([]task.Result, error) {})
 }
 
-// unlistedOf returns the tracker of missing leases for a session that uses unary requests, creating
-// it if necessary.
+// unlistedOf returns the tracker of the leases that a session holds but its heartbeats do not list,
+// creating the tracker if necessary. It is for sessions that use unary requests.
 func (s *Service) unlistedOf(session uint64) *unlisted {
 	s.mu.Lock()
 	defer s.mu.Unlock()

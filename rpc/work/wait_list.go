@@ -7,15 +7,18 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A wait list gives the workers of a queue their turns. It collects the candidates for some tasks
-// in round-robin order, and deal (deal.go) divides the tasks among them. There are two occasions:
+// A wait list gives the workers of a queue their turns. Its members are requesters: streams or
+// unary requests that want leases. When there are tasks, the list collects candidates, the
+// requesters that can take them, in round-robin order. deal (deal.go) then divides the tasks among
+// the candidates. There are two occasions:
 //
 //   - share is for tasks that are already pending in the state machine.
 //   - offer is for an arrival: tasks in a log entry that has not been applied yet. Their Lease
 //     commands are added to the same entry (dispatcher_companions.go).
 //
-// If there are enough requesters, both collect one more candidate than there are tasks. That
-// candidate has no turn, but it can relieve the one before it.
+// If there are enough requesters, both collect one more candidate than there are tasks. The extra
+// candidate has no turn, but it can relieve the candidate before it: it takes that candidate's task
+// if it holds fewer leases.
 
 // waitList holds the requesters of one queue or queue pattern, which take turns. It is guarded by
 // dispatcher.mu.
@@ -33,12 +36,16 @@ type waitList struct {
 }
 
 // share deals the pending tasks to the next requesters with free capacity, and appends their
-// commands to asks. It also returns how many requesters it has examined, at most maxCandidates. The
-// replicas of a worker that no task suits are passed over without counting.
+// commands to asks. It also returns how many requesters it has examined, at most maxCandidates.
 //
-// It stops at the first worker whose pending tasks have all been requested by other commands, so
-// one task costs one command however many workers wait. Those commands may lease other tasks
-// instead, so their results mark the list as dirty again, and that worker has the next turn.
+// Two kinds of requester with free capacity are known to find no task, and are skipped without
+// counting as examined. One is a starved requester: it last found no task, and none has become
+// pending in its queues since. The other is a replica, a worker configured like one that no pending
+// task suits.
+//
+// The search stops at the first worker whose pending tasks have all been requested by other
+// commands, so one task costs one command however many workers wait. Those commands may lease other
+// tasks instead, so their results mark the list as dirty again, and that worker has the next turn.
 func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leaseProposal, examined int) {
 	candidates := make([]candidate, 0, usualCandidates)
 	turns := 1 // how many candidates use up their turn; see advancePast
@@ -127,8 +134,9 @@ func (l *waitList) offer(candidates []candidate, a *arrival, limit int) []candid
 	return deal(candidates)
 }
 
-// isSurplus reports whether every task has a candidate and the requester belongs to the same worker
-// as the last, which it therefore cannot relieve.
+// isSurplus reports whether the requester would be useless as the extra candidate. That is the case
+// if every task already has a candidate, and the requester has the same session as the last
+// candidate: a worker cannot relieve itself.
 func isSurplus(requester *leaseRequester, candidates []candidate) bool {
 	if len(candidates) == 0 {
 		return false
@@ -151,8 +159,11 @@ func (l *waitList) inTurn(yield func(int, *leaseRequester) bool) {
 	}
 }
 
-// advancePast ends the turn of the requester at an index. After a deal in which every eligible
-// requester had a turn, that is the first of them, so that they also take turns at being first.
+// advancePast ends the turn of the requester at an index. The next search starts after that index.
+//
+// After a deal in which every eligible requester had a turn, the callers pass the index of the
+// first candidate. The next deal then starts with the second, so that the requesters also take
+// turns at being first.
 func (l *waitList) advancePast(place int) {
 	l.served = l.requesters[place].session
 	l.next = place + 1
@@ -163,7 +174,7 @@ func (l *waitList) add(requester *leaseRequester) {
 	place := sort.Search(len(l.requesters), func(i int) bool {
 		return l.requesters[i].session > requester.session
 	})
-	if requester.session <= l.served { // it waits for the next round
+	if requester.session <= l.served { // its turn in this round has passed, so it waits for the next
 		place = min(place, l.next)
 		l.next++
 	}

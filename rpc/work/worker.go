@@ -134,7 +134,8 @@ func viewLeasedTasks(p *permit.Permit, v *raftfsm.View, session uint64) ([]*pb.T
 	return tasks, nil
 }
 
-// DrainWorker marks a session as draining. Its stream is notified when the command is applied.
+// DrainWorker marks a session as draining: it keeps its leases, but gets no more tasks. Its stream
+// is notified when the command is applied.
 func (s *Service) DrainWorker(
 	ctx context.Context, req *pb.DrainWorkerRequest,
 ) (*pb.DrainWorkerResponse, error) {
@@ -182,7 +183,7 @@ func (s *Service) worker(ctx context.Context, name string) (found task.Session, 
 // findOwnWorker is findWorker with authorization. It prefers the caller's sessions, so that two
 // teams can use the same worker_id.
 func findOwnWorker(p *permit.Permit, v *raftfsm.View, name string) (task.Session, error) {
-	// Workers ask about their own sessions by ID, which must not cost a copy of all others.
+	// Workers ask about their own sessions by ID, and such a lookup must not copy all sessions.
 	if id, err := strconv.ParseUint(name, 10, 64); err == nil {
 		if session, open := v.Session(id); open && p.CoversSession(&session) {
 			return session, p.Session(&session)
@@ -194,7 +195,8 @@ func findOwnWorker(p *permit.Permit, v *raftfsm.View, name string) (task.Session
 		return own, nil
 	}
 
-	// If the name belongs to a session that the caller cannot list, the permit decides.
+	// If the name belongs to a session that the caller cannot list, the permit (the caller's
+	// rights) decides whether the caller may use that session.
 	if other, otherErr := findWorker(v.Sessions(), name); otherErr == nil {
 		return other, p.Session(&other)
 	}

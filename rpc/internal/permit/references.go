@@ -10,6 +10,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// A Permit holds the caller's rights for one request. Each Right is one kind of access to the
+// queues that match its patterns; it is said to cover those queues. Permit.Method is the right that
+// the requested method needs.
+//
 // A queue that a command names can be checked against the caller's patterns at once. A reference,
 // such as a task ID or the name of a schedule, must first be resolved to its queues in the state.
 //
@@ -20,18 +24,21 @@ import (
 // references are the resources of a request whose queues must be looked up.
 type references struct {
 	tasks   []task.ID
-	parents []task.ID
+	parents []task.ID // tasks that new tasks depend on
 	batches []task.ID
-	other   []check
+	other   []check // for all other kinds of resource
 
 	wholeBatches []task.ID // batches, including their unfinished tasks
 }
 
-// accepts reports whether the right allows a reference to a resource ID. An unassigned ID is
-// denied, because it could be assigned to another team's resource before a command is applied. An
-// assigned ID whose resource is gone is harmless, because IDs are never reused. It is left to the
-// handler, so that a retried deletion gets its recorded response and one expired parent does not
-// fail the other tasks of a request.
+// accepts reports whether the right allows a reference to a resource ID. exists says that the
+// resource is in the state, and covered that the right covers its queues. A right on all queues
+// allows any ID.
+//
+// For other rights, an unassigned ID is denied, because it could be assigned to another team's
+// resource before a command is applied. An assigned ID whose resource is gone is harmless, because
+// IDs are never reused. Such an ID is accepted and left to the handler, so that a retried deletion
+// gets its recorded response and one expired parent does not fail the other tasks of a request.
 func (r Right) accepts(v *raftfsm.View, id task.ID, exists, covered bool) bool {
 	if exists && covered {
 		return true
@@ -47,7 +54,8 @@ type check func(*raftfsm.View) error
 
 func (r *references) add(c check) { r.other = append(r.other, c) }
 
-// authorize resolves all references that earlier steps of the request have not.
+// authorize resolves all references that earlier steps of the request have not resolved, and
+// returns an error unless the caller has the rights for all of them.
 func (p *Permit) authorize(ctx context.Context, refs *references) error {
 	// A whole batch can take several reads, so it is checked separately.
 	for _, id := range refs.wholeBatches {
@@ -119,7 +127,8 @@ func (p *Permit) tasksCheck(right Right, ids []task.ID) check {
 	}
 }
 
-// batchesCheck covers the batches themselves, but not their tasks; see wholeBatch.
+// batchesCheck requires the method's right on the batches themselves. Their tasks are checked
+// separately, by wholeBatch.
 func (p *Permit) batchesCheck(ids []task.ID) check {
 	return func(v *raftfsm.View) error {
 		for _, id := range ids {
@@ -156,8 +165,9 @@ func (p *Permit) operationCheck(id task.ID) check {
 	}
 }
 
-// scheduleCheck accepts an unused name. The schedule service serializes the writes to a name, so
-// that it is still unused when the command is applied.
+// scheduleCheck requires the method's right on the queues of a schedule, but accepts an unused
+// name. The schedule service serializes the writes to a name, so that the name is still unused when
+// the command is applied.
 func (p *Permit) scheduleCheck(name string) check {
 	return func(v *raftfsm.View) error {
 		schedule, exists := v.Schedule(name)
@@ -168,8 +178,8 @@ func (p *Permit) scheduleCheck(name string) check {
 	}
 }
 
-// sessionCheck accepts a session that has ended, but not an ID that has yet to be assigned, for the
-// reasons given at Right.accepts.
+// sessionCheck accepts a session that has ended, but not an ID that has yet to be assigned, because
+// another team's session could get that ID before the command is applied.
 func (p *Permit) sessionCheck(id uint64) check {
 	return func(v *raftfsm.View) error {
 		session, open := v.Session(id)
@@ -183,8 +193,8 @@ func (p *Permit) sessionCheck(id uint64) check {
 	}
 }
 
-// leaseCheck rejects a missing task with the worker protocol's own error, because workers stop when
-// they are denied.
+// leaseCheck authorizes a worker's reference to a leased task. It rejects a missing task with
+// task.NotLive instead of a denial, because workers stop when they are denied.
 func (p *Permit) leaseCheck(id task.ID) check {
 	return func(v *raftfsm.View) error {
 		// The usual case needs only the queue, which avoids a copy of the payload.

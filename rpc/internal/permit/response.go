@@ -13,9 +13,10 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Every response to a restricted caller passes through Release, which does two things. It fails
-// closed: a handler that authorized nothing, or ignored a denial, cannot respond. And it redacts: a
-// caller may be allowed to see a task (Permit.View) but not its contents (Permit.Read), and Release
+// A restricted caller is one whose request has a non-nil Permit, which lists its rights on queues.
+// Every response to such a caller passes through Release, which does two things. It fails closed: a
+// handler that authorized nothing, or ignored a denial, cannot respond. And it redacts: a caller
+// may be allowed to see a task (Permit.View) but not its contents (Permit.Read), and Release
 // removes those wherever they are nested in the response.
 
 // Redacted replaces text that the caller may not read.
@@ -35,7 +36,8 @@ func (p *Permit) Release(response any) error {
 		return *denial
 	}
 	message, ok := response.(proto.Message)
-	if !ok || !p.consulted.Load() {
+	handlerChecked := p.consulted.Load()
+	if !ok || !handlerChecked {
 		return ErrUnchecked
 	}
 
@@ -55,8 +57,8 @@ func (p *Permit) Release(response any) error {
 
 // redact removes task contents from a message. It selects by message type, so that it also covers
 // new methods that return those types. Error and progress messages count as contents, because a
-// program's error message is the end of its output. So does the filter of an operation, which can
-// quote payload values.
+// program's error message is the end of its output. So does the filter (Selection.Where) of a bulk
+// operation, which can quote payload values.
 func (p *Permit) redact(message proto.Message) {
 	switch m := message.(type) {
 	case *pb.Task:
