@@ -24,13 +24,13 @@ import (
 
 // Bucket names. They are part of the file format.
 const (
-	bucketMeta           = "meta"
-	bucketTask           = "task"
-	bucketPayload        = "payload"
-	bucketHistory        = "history"
-	bucketHistoryID      = "history_id"
-	bucketHistoryMark    = "history_mark"
-	bucketHistoryDeleted = "history_deleted"
+	bucketMeta           = "meta"            // the file's format, log position and digests
+	bucketTask           = "task"            // live (unfinished) tasks
+	bucketPayload        = "payload"         // payloads that are not stored with their live tasks
+	bucketHistory        = "history"         // finished tasks, by queue and in order of finishing
+	bucketHistoryID      = "history_id"      // index from task IDs to locations in the history
+	bucketHistoryMark    = "history_mark"    // per queue, the point up to which history is trimmed
+	bucketHistoryDeleted = "history_deleted" // tombstones of deleted finished tasks
 )
 
 // bucketOf returns the name of the bucket for records of kind k.
@@ -65,8 +65,9 @@ func bucketsUpTo(last task.Kind) []string {
 	return names
 }
 
-// statePage is the page size in bytes of a new state file. A checkpoint changes many adjacent keys,
-// so pages larger than the system's leave fewer pages to traverse, split and write.
+// statePage is the page size in bytes of a new state file. A checkpoint, which writes the state
+// machine's recent changes to the file, changes many adjacent keys, so pages larger than the
+// system's leave fewer pages to traverse, split and write.
 const statePage = 16 << 10
 
 // boltLockTimeout is how long bbolt waits for the lock of a file that another process has open.
@@ -101,7 +102,7 @@ func readOnlyOptions() *bbolt.Options {
 	return &bbolt.Options{ReadOnly: true, Timeout: boltLockTimeout}
 }
 
-// openBolt calls bbolt.Open under guard.
+// openBolt calls bbolt.Open under guard, which turns a panic on a damaged page into ErrCorrupt.
 func openBolt(path string, options *bbolt.Options) (db *bbolt.DB, err error) {
 	err = guard(func() (err error) {
 		db, err = bbolt.Open(path, 0o600, options)
@@ -110,7 +111,8 @@ func openBolt(path string, options *bbolt.Options) (db *bbolt.DB, err error) {
 	return db, err
 }
 
-// openState opens a state file that must exist, and verifies its pages and digests.
+// openState opens a state file that must exist, and verifies its pages and digests. A digest is the
+// count and checksum of a bucket's records.
 func openState(path string, options *bbolt.Options) (*bbolt.DB, Position, error) {
 	// The pages come first, because a damaged one can make bbolt panic where guard cannot recover.
 	found := digests{}
@@ -235,7 +237,7 @@ func (h *handle) close() {
 }
 
 // boltErrorLogger is a bbolt logger that stops the watchdog timer of a write as soon as the write
-// fails.
+// fails. The watchdog detects a hung disk by timing each write.
 //
 // After a failed write, bbolt scans the whole file for free pages before it returns the error. The
 // scan is slow for a large file, but is not I/O that could hang. If the timer kept running, the

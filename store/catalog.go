@@ -9,8 +9,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// Catalog iterates over the tasks of a View without building a state machine, so its memory use
-// does not depend on the number of tasks. It is valid until the view is closed.
+// Catalog iterates over the tasks of a View, a read-only snapshot of the state file, without
+// building a state machine, so its memory use does not depend on the number of tasks. It is valid
+// until the view is closed.
 //
 // A task's record refers to its queue and its worker's session by number. The catalog keeps only
 // those two tables in memory, and decodes each task when it is reached.
@@ -85,8 +86,8 @@ func (c *Catalog) queueName(number uint32) string {
 	return ""
 }
 
-// Live calls fn for each live task in ID order, and stops at the first error. The tasks have
-// PayloadOnDisk set instead of a payload; use Hydrate to read it.
+// Live calls fn for each live (unfinished) task in ID order, and stops at the first error. The
+// tasks have PayloadOnDisk set instead of a payload; use Hydrate to read it.
 func (c *Catalog) Live(fn func(t *task.Task) error) error {
 	var id task.ID
 	var stored taskValue
@@ -130,7 +131,8 @@ func (c *Catalog) decode(id task.ID, record []byte) (task.Task, error) {
 	return t, nil
 }
 
-// Hydrate loads the whole journal of t, and its payload if that is still on disk.
+// Hydrate loads the parts of t that Live leaves on disk: the whole journal, which records the
+// task's steps, and the payload.
 func (c *Catalog) Hydrate(t *task.Task) (err error) {
 	t.Journal = t.ReadJournal(0, math.MaxInt)
 	if err := c.view.JournalValues(t.ID, t.Journal.Entries); err != nil {

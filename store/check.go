@@ -59,9 +59,9 @@ const PartReplay = "replay"
 
 // CheckReport is the result of a check.
 type CheckReport struct {
-	Position   Position
-	Hash       uint64 // state hash, or 0 if the state cannot be loaded
-	Loaded     bool
+	Position   Position // the last log entry that the state file includes
+	Hash       uint64   // state hash, or 0 if the state cannot be loaded
+	Loaded     bool     // whether the state could be loaded
 	LiveTasks  uint64
 	Records    uint64 // number of records in the state file
 	LogEntries uint64
@@ -82,9 +82,10 @@ type check struct {
 	chunks map[uint32]span // range of the history chunks seen so far, by queue number
 	loaded *task.Machine   // nil if the state cannot be loaded
 
-	// unconfirmed is the number of index values whose last location has not been found in a chunk.
-	// If none is left after the history, the index needs no lookups, which would read every chunk
-	// again.
+	// The history of finished tasks is stored in chunks, and each value of its index lists the
+	// locations of some tasks. unconfirmed is the number of index values whose last location has
+	// not been found in a chunk yet. If it is zero once all chunks have been read, the index values
+	// need not be looked up one by one, which would read every chunk again.
 	unconfirmed uint64
 	index       *cursor // over the history_id bucket; nil until the first chunk
 }
@@ -125,8 +126,8 @@ func CheckDir(ctx context.Context, dir string, o CheckOptions) (*CheckReport, er
 	defer func() { _ = lock.Close() }() // nothing was written
 
 	c := newCheck(ctx, o)
-	c.identity(dir)
-	if err := c.state("state.db", d.State()); err != nil {
+	c.checkIdentity(dir)
+	if err := c.checkStateFile("state.db", d.State()); err != nil {
 		return nil, err
 	}
 	if err := c.log(d); err != nil {
@@ -138,14 +139,15 @@ func CheckDir(ctx context.Context, dir string, o CheckOptions) (*CheckReport, er
 // CheckImage runs the state file checks of CheckDir on the image at path.
 func CheckImage(ctx context.Context, path string, o CheckOptions) (*CheckReport, error) {
 	c := newCheck(ctx, o)
-	if err := c.state("state.db", path); err != nil {
+	if err := c.checkStateFile("state.db", path); err != nil {
 		return nil, err
 	}
 	return &c.CheckReport, nil
 }
 
-// identity checks that the member has an identity, and that it is not marked as diverged.
-func (c *check) identity(dir string) {
+// checkIdentity checks that the member has an identity, and that it is not marked as diverged: as
+// having a state that differs from the cluster's.
+func (c *check) checkIdentity(dir string) {
 	_, found, err := LoadIdentity(dir)
 	switch {
 	case err != nil:
@@ -165,9 +167,9 @@ func (c *check) identity(dir string) {
 	}
 }
 
-// structural records err as a finding if it means that the file is damaged, missing or in an
+// addIfStructural records err as a finding if it means that the file is damaged, missing or in an
 // unknown format. It returns any other error.
-func (c *check) structural(file string, err error) error {
+func (c *check) addIfStructural(file string, err error) error {
 	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrFormat) || errors.Is(err, os.ErrNotExist) {
 		c.addGrave(file, partStructure, err.Error())
 		return nil

@@ -14,7 +14,11 @@ import (
 
 // This file has the part of a check (check.go) that reads the Raft log. It runs after the check of
 // the state file, because it needs the file's position, which is the last entry that the file
-// includes. A member applies the later entries again when it starts, so damage to them is grave.
+// includes. A member applies the later entries again when it starts, so damage to them is grave:
+// the member must not serve.
+//
+// The entries are either in raft.db or in segments, the append-only files of the raft-log
+// directory. raft.db always holds the terms and votes.
 
 // The names of the log's files in findings.
 const (
@@ -46,18 +50,18 @@ func (c *check) log(dir Dir) error {
 	}
 	switch {
 	case errors.As(err, new(segmentsError)):
-		return c.structural(segmentsDir, err)
+		return c.addIfStructural(segmentsDir, err)
 	case errors.Is(err, fs.ErrNotExist):
 		c.addGrave(logFile, partStructure,
 			"there is no log: this is normal for a restored directory that has never been started, which needs no repair; otherwise votes and entries are lost")
 		return nil
 	case err != nil:
-		return c.structural(logFile, err)
+		return c.addIfStructural(logFile, err)
 	}
 
 	first := log.sizes.first
 	last := log.sizes.last()
-	if last == 0 {
+	if empty := last == 0; empty {
 		return nil
 	}
 	c.LogEntries = last - first + 1
@@ -68,15 +72,15 @@ func (c *check) log(dir Dir) error {
 			first, c.Position.Index)
 		c.addGrave(log.EntriesFile(), "entries", text)
 	}
-	if err := c.logEntries(log, first, last); err != nil {
+	if err := c.checkLogEntries(log, first, last); err != nil {
 		return err
 	}
-	return c.replay(log)
+	return c.replayLog(log)
 }
 
-// logEntries checks that the entries from first to last are readable, and that their terms never
-// decrease. It also counts the tasks that are enqueued after the state file's position.
-func (c *check) logEntries(log *LogStore, first, last uint64) error {
+// checkLogEntries checks that the entries from first to last are readable, and that their terms
+// never decrease. It also counts the tasks that are enqueued after the state file's position.
+func (c *check) checkLogEntries(log *LogStore, first, last uint64) error {
 	var previousTerm uint64
 	for i := first; i <= last; i++ {
 		if err := c.ctx.Err(); err != nil {
@@ -109,11 +113,12 @@ func (c *check) logEntries(log *LogStore, first, last uint64) error {
 	return nil
 }
 
-// replay applies the entries that the member would apply at its next start, up to the first
-// unreadable one.
-func (c *check) replay(log *LogStore) error {
+// replayLog applies the entries that the member would apply at its next start, up to the first
+// unreadable one. It passes each command to the caller's CheckOptions.Replay, and does nothing if
+// that is nil or the state could not be loaded.
+func (c *check) replayLog(log *LogStore) error {
 	// If the entry at the state's position has another term, Reconcile drops the whole log when the
-	// member starts.
+	// member starts. Such a log is stale, and none of its entries would be applied.
 	var entry raft.Log
 	readable := log.getLog(c.Position.Index, &entry) == nil
 	stale := readable && entry.Term != c.Position.Term
@@ -124,7 +129,7 @@ func (c *check) replay(log *LogStore) error {
 	c.Progress("replay")
 	for i := c.Position.Index + 1; c.ctx.Err() == nil; i++ {
 		if err := log.getLog(i, &entry); err != nil {
-			break // the end of the log, or damage that logEntries has reported
+			break // the end of the log, or damage that checkLogEntries has reported
 		}
 		if entry.Type != raft.LogCommand {
 			continue

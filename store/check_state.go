@@ -18,19 +18,24 @@ import (
 //     agrees with its index (index.go).
 //   - state: the records load into a state machine whose invariants hold.
 //
-// Damage is added to the report. The methods of check return an error only if they cannot continue.
+// The history stores each queue's finished tasks in chunks of consecutive sequence numbers. Each
+// index value locates the tasks of one group (IDs that differ only in their low bits) in one run
+// (the tasks that one checkpoint added to one queue's history).
+//
+// Damage is added to the report. A finding is grave if the member must not serve. The methods of
+// check return an error only if they cannot continue.
 
-// state checks the state file at path. file is its name in findings.
-func (c *check) state(file, path string) error {
+// checkStateFile checks the state file at path. file is its name in findings.
+func (c *check) checkStateFile(file, path string) error {
 	c.Progress("pages")
 	found := digests{}
 	if err := checkPages(path, found); err != nil {
-		return c.structural(file, err)
+		return c.addIfStructural(file, err)
 	}
 
 	db, err := openBolt(path, readOnlyOptions())
 	if err != nil {
-		return c.structural(file, openError(path, err))
+		return c.addIfStructural(file, openError(path, err))
 	}
 	h := newHandle(db)
 	defer h.retire()
@@ -47,7 +52,7 @@ func (c *check) state(file, path string) error {
 		defer func() { _ = tx.Rollback() }()
 	}
 	if err != nil {
-		return c.structural(file, err)
+		return c.addIfStructural(file, err)
 	}
 
 	err = guard(func() error { return found.compare(tx.Bucket([]byte(bucketMeta))) })
@@ -64,7 +69,7 @@ func (c *check) state(file, path string) error {
 	}
 
 	c.Progress("state")
-	return c.machine(file, &View{handle: h, tx: tx, position: c.Position})
+	return c.checkMachine(file, &View{handle: h, tx: tx, position: c.Position})
 }
 
 // records verifies each record of a state file, and checks the history and its index against each
@@ -76,7 +81,7 @@ func (c *check) records(file string, tx *bbolt.Tx) error {
 			continue
 		}
 
-		err := guard(func() error { return c.bucketRecords(file, tx, name, bucket) })
+		err := guard(func() error { return c.checkBucketRecords(file, tx, name, bucket) })
 		if err != nil && c.ctx.Err() != nil {
 			return c.ctx.Err()
 		}
@@ -90,9 +95,14 @@ func (c *check) records(file string, tx *bbolt.Tx) error {
 // cancelCheckEvery is the number of records after which a check looks at its context.
 const cancelCheckEvery = 4096
 
-// bucketRecords verifies the records of one bucket. It must be called under guard.
-func (c *check) bucketRecords(file string, tx *bbolt.Tx, name string, bucket *bbolt.Bucket) error {
-	// A damaged garbage list is reported with the meta bucket, and again when the state is loaded.
+// checkBucketRecords verifies the records of one bucket. It must be called under guard, which turns
+// a panic on a damaged page into an error.
+func (c *check) checkBucketRecords(
+	file string, tx *bbolt.Tx, name string, bucket *bbolt.Bucket,
+) error {
+	// Garbage is the records that an unfinished checkpoint has left. The error is ignored, because
+	// a damaged list of garbage is reported with the meta bucket, and again when the state is
+	// loaded.
 	isGarbage, _ := garbageIn(tx, name)
 	holdsTasks := name == bucketTask || name == bucketPayload || name == bucketHistory
 
@@ -111,7 +121,7 @@ func (c *check) bucketRecords(file string, tx *bbolt.Tx, name string, bucket *bb
 
 		tasks, err := verifyRecord(tx, name, key, value)
 		if name == bucketHistory && err == nil {
-			tasks, err = c.chunk(tx, &previous, key, value)
+			tasks, err = c.checkChunk(tx, &previous, key, value)
 		}
 		if err != nil {
 			c.add(Finding{
@@ -177,7 +187,8 @@ func chunkIDs(key, value []byte) (ids []task.ID) {
 }
 
 // verifyIndex checks that the last location in an index value refers to a chunk of the same run and
-// to a task of the same ID group. Trimming depends on this invariant; see index.go.
+// to a task of the same ID group. Trimming, which deletes the oldest chunks, depends on this
+// invariant: it computes the key of the index value to delete from that chunk (index.go).
 func verifyIndex(tx *bbolt.Tx, key, value []byte) error {
 	locations, err := decodeIndex(key, value)
 	if err != nil {
@@ -203,9 +214,9 @@ func verifyIndex(tx *bbolt.Tx, key, value []byte) error {
 	return corrupt(bucketHistoryID, key, "it points to no history chunk")
 }
 
-// chunk checks that a chunk directly follows the previous chunk of its queue, and that its tasks
-// are indexed. It updates previous.
-func (c *check) chunk(tx *bbolt.Tx, previous *chunk, key, value []byte) ([]task.ID, error) {
+// checkChunk checks that a chunk directly follows the previous chunk of its queue, and that its
+// tasks are indexed. It updates previous.
+func (c *check) checkChunk(tx *bbolt.Tx, previous *chunk, key, value []byte) ([]task.ID, error) {
 	current, err := decodeChunk(key, value)
 	if err != nil {
 		return nil, err
@@ -229,16 +240,16 @@ func (c *check) chunk(tx *bbolt.Tx, previous *chunk, key, value []byte) ([]task.
 	if sameQueue && before.last()+1 != current.first {
 		return nil, gap(before, current)
 	}
-	return c.indexed(tx, current)
+	return c.checkIndexed(tx, current)
 }
 
-// indexed checks that the index contains each task of a chunk that has not been trimmed or deleted.
-// It returns the missing tasks.
-func (c *check) indexed(tx *bbolt.Tx, current chunk) ([]task.ID, error) {
+// checkIndexed checks that the index contains each task of a chunk that has not been trimmed or
+// deleted. It returns the missing tasks.
+func (c *check) checkIndexed(tx *bbolt.Tx, current chunk) ([]task.ID, error) {
 	view := &View{tx: tx}
-	watermark, err := view.mark(current.queue)
+	watermark, err := view.mark(current.queue) // tasks with lower sequence numbers are trimmed
 	if err != nil {
-		return nil, nil //nolint:nilerr // the mark is a finding of its own
+		return nil, nil //nolint:nilerr // a damaged watermark is a finding of its own
 	}
 	if c.index == nil {
 		c.index = newCursor(tx.Bucket([]byte(bucketHistoryID)), passValues, false /* backwards */)
@@ -283,9 +294,9 @@ func (c *check) indexed(tx *bbolt.Tx, current chunk) ([]task.ID, error) {
 	return nil, nil
 }
 
-// machine loads the state machine, verifies its invariants and derived data, and checks each queue
-// against its stored history.
-func (c *check) machine(file string, view *View) error {
+// checkMachine loads the state machine, verifies its invariants and derived data, and checks each
+// queue against its stored history.
+func (c *check) checkMachine(file string, view *View) error {
 	m, err := view.Machine(cmp.Or(c.SupportedLevel, task.SupportedLevel))
 	if errors.Is(err, task.ErrNewerLevel) {
 		return err
@@ -307,7 +318,7 @@ func (c *check) machine(file string, view *View) error {
 	}
 	c.loaded = m
 
-	forEachQueue(m, func(queue *task.Queue) { c.history(file, queue) })
+	forEachQueue(m, func(queue *task.Queue) { c.checkHistory(file, queue) })
 	return c.ctx.Err()
 }
 
@@ -327,8 +338,9 @@ func forEachQueue(m *task.Machine, visit func(*task.Queue)) {
 	}
 }
 
-// history checks that the stored chunks cover the history range that the state records for a queue.
-func (c *check) history(file string, queue *task.Queue) {
+// checkHistory checks that the stored chunks cover the history range that the state records for a
+// queue.
+func (c *check) checkHistory(file string, queue *task.Queue) {
 	want := span{first: queue.History.First, next: queue.History.Next}
 	have := c.chunks[queue.Number]
 	covered := have.first <= want.first && have.next >= want.next

@@ -82,8 +82,9 @@ func claim(dir Dir) (*Claim, error) {
 		return nil, err
 	}
 
-	// Locking creates the lock file and the tag. A directory that has none of Rowlock's files is
-	// inspected before that, so that a refusal leaves it unchanged.
+	// Locking creates the lock file and ROWLOCK.TAG, which marks the directory as Rowlock's. A
+	// directory that has none of Rowlock's files is inspected before that, so that a refusal leaves
+	// it unchanged.
 	ownNames, err := dir.existingNames()
 	if err == nil && len(ownNames) == 0 {
 		unlocked := &Claim{Dir: dir}
@@ -107,7 +108,7 @@ func claim(dir Dir) (*Claim, error) {
 }
 
 // inspect sets c.unfinished or c.finished from the directory's contents. It returns ErrNotEmpty if
-// a restore cannot have left them.
+// the directory has files that a restore cannot have left.
 func (c *Claim) inspect() error {
 	clusterID, marked, err := Unfinished(string(c.Dir))
 	if err != nil {
@@ -157,7 +158,7 @@ func (c *Claim) restoredFiles() (hasState, hasIdentity bool, err error) {
 		case c.Dir.Restoring() + disk.New:
 			// A restore crashed while writing its marker.
 		case c.Dir.path(authName):
-			// Fill sets this marker in any case.
+			// This file says that authentication is required. Fill writes it in any case.
 		case c.Dir.path("lost+found"):
 			// The directory is a mount point.
 		default:

@@ -13,10 +13,11 @@ import (
 //
 // A search may visit many tasks for each one that it returns, so a scan decodes as little as it
 // can. Walk hands out each task still encoded, and the caller chooses how much of it to read: the
-// headline at the start of its record, the record, or the payload too. Sift and PassFinished are
-// built on Walk. Reads that decode every task are in finished.go.
+// headline (the few fields at the start of its record), the whole record, or the payload too. Sift
+// and PassFinished are built on Walk. Reads that decode every task are in finished.go.
 
-// Pass selects the tasks of a queue's history with sequence numbers in [From, Before).
+// Pass describes one scan. It selects the tasks of a queue's history with sequence numbers in
+// [From, Before).
 type Pass struct {
 	Queue        uint32
 	From, Before uint64
@@ -184,7 +185,8 @@ func (e *Encoded) Decode() (task.Task, error) {
 	return e.chunk.copy(e.Sequence, payload).decode()
 }
 
-// siftBytes is how many bytes of tasks one call of Sift examines, so that it ends soon.
+// siftBytes is how many bytes of tasks one call of Sift examines, so that the call is short even if
+// the prefilter rejects every task.
 const siftBytes = 16 * task.ReadBytes
 
 // Sift returns the tasks with sequence numbers in [from, before) that f does not reject, newest
@@ -218,7 +220,7 @@ func (v *View) Sift(queue uint32, from, before uint64, f Prefilter) (tasks []tas
 			return true, nil
 		}
 		if err != nil && v.isErased(e.ID()) {
-			return true, nil // see IgnoreDamage
+			return true, nil // the damaged task was deleted after the view's commit
 		}
 
 		tasks = append(tasks, t)

@@ -25,8 +25,9 @@ import (
 //  2. PrepareImage verifies it.
 //  3. Store.Replace renames it over the state file.
 //
-// The image of an online restore must survive a restart until its log entry is applied. AdoptImage
-// therefore stages it in Dir.Images, under a name made from its SHA-256 digest.
+// An online restore replaces the state of a running cluster through a log entry. Its image must
+// survive a restart until its log entry is applied. AdoptImage therefore stages it in Dir.Images,
+// under a name made from its SHA-256 digest.
 
 // CreateImage creates an empty temporary file in the data directory, to hold an image. Open removes
 // any such files that remain.
@@ -42,7 +43,7 @@ func CreateStateCopy(dir string) (*os.File, error) {
 }
 
 // PrepareImage verifies every page and checksum of a received image, syncs it, and returns its
-// position. It does not modify the file.
+// position: the last log entry that the image includes. It does not modify the file.
 func PrepareImage(path string) (Position, error) {
 	db, position, err := openState(path, readOnlyOptions())
 	if err != nil {
@@ -82,7 +83,8 @@ func verifyValue(bucket string, key, value []byte) (err error) {
 	switch bucket {
 	case bucketTask:
 		stored, err := decodeTaskValue(key, value)
-		if err != nil || stored.outside {
+		inPayloadBucket := stored.outside // such a payload is not part of this value
+		if err != nil || inPayloadBucket {
 			return err
 		}
 		return checkPayload(bucketTask, key, stored.payload, stored.payloadCRC)

@@ -11,7 +11,7 @@ import (
 )
 
 // This file builds the state machine from the state file. It passes the records of each kind to a
-// task.Loader, and then the live tasks. Finished tasks are not loaded.
+// task.Loader, and then the live (unfinished) tasks. Finished tasks are not loaded.
 //
 // The tasks go through a pipeline: one goroutine reads, verifies and decodes them in batches, while
 // the caller's goroutine adds earlier batches to the machine.
@@ -86,8 +86,8 @@ const (
 // loadTasks passes the live tasks to l. A separate goroutine reads, verifies and decodes them ahead
 // of the loader.
 func (v *View) loadTasks(l loader) error {
-	// The batches circulate between the goroutines. Besides those that wait, each goroutine is
-	// working on one.
+	// The batches circulate between the goroutines. Up to loadAhead batches wait in decoded, and
+	// each of the two goroutines works on one more.
 	decoded := make(chan []task.LoadedTask, loadAhead)
 	spare := make(chan []task.LoadedTask, loadAhead+2)
 	for range cap(spare) {
@@ -161,9 +161,12 @@ func (v *View) decodeTasks(
 	return err
 }
 
-// each iterates over a bucket in key order, without its garbage. For each record it calls decode
-// under guard, and then take outside guard, so that a panic in the caller's code is not reported as
-// corruption.
+// each iterates over a bucket in key order, without the garbage records that an unfinished
+// checkpoint has left.
+//
+// For each record it calls decode and then take. decode runs under guard, which turns a panic on a
+// damaged page into ErrCorrupt. take runs outside guard, so that a panic in the caller's code is
+// not reported as corruption.
 func (v *View) each(bucket string, decode func(key, value []byte) error, take func() error) error {
 	records := stateCursor{tx: v.tx, bucket: bucket}
 	found := false

@@ -15,12 +15,13 @@ import (
 	"github.com/rowlock/rowlock/store/wal"
 )
 
-// A member's Raft log keeps its entries in one of two ways (LogKind). This file creates a log of
-// either kind, and converts a log when it is opened with the other kind in its options.
+// A member's Raft log keeps its entries in one of two ways (LogKind): in the bbolt file raft.db, or
+// in append-only files called segments. This file creates a log of either kind, and converts a log
+// when it is opened with the other kind in its options.
 //
 // Invariant: raft.db decides what the log is. The segments are part of the log only if raft.db has
-// the bucket bucketElsewhere. Creation and conversion therefore build all files in a temporary
-// directory, and move raft.db into place last.
+// the bucket bucketElsewhere, which marks the entries as stored elsewhere. Creation and conversion
+// therefore build all files in a temporary directory, and move raft.db into place last.
 
 // LogKind selects where a log stores its entries. raft.db always holds the terms and votes, and
 // records which kind the log is.
@@ -262,7 +263,8 @@ func (l *LogStore) eachStep(take func([]*raft.Log) error) error {
 	return nil
 }
 
-// copyConf copies the terms and votes, each preceded by its checksum.
+// copyConf copies the terms and votes, whose keys are in l.conf. Each value is written with its
+// checksum in front.
 func (l *LogStore) copyConf(to *raftboltdb.BoltStore) error {
 	for key := range l.conf {
 		value, err := l.Get([]byte(key))

@@ -9,7 +9,8 @@ import (
 )
 
 // Reconcile deletes the whole log if it does not match the state at position p, and reports whether
-// it did. It must be called before the log is used.
+// it did. p is the index and term of the last entry that the state file includes. It must be called
+// before the log is used.
 //
 // The log does not match if it ends before p, or if its entry at p.Index has another term. This
 // happens when a snapshot from the leader was installed while the log was behind or held
@@ -50,8 +51,9 @@ func (l *LogStore) Reconcile(p Position) (dropped bool, err error) {
 	return false, l.dropBeforeRestore(first, &entry)
 }
 
-// dropBeforeRestore deletes the entries before applied, the entry at the state's position, if that
-// is an online restore.
+// dropBeforeRestore deletes the entries before applied, the entry at the state's position, if
+// applied is an online restore. Such an entry replaces the state of a running cluster with an
+// image, a copy of a state file.
 //
 // Such entries remain if the process crashed between installing the restored state and truncating
 // the log. A lagging member must receive a snapshot instead of them, because the image that the

@@ -76,15 +76,15 @@ func (l *LogStore) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResul
 // logVacuum holds the state of one vacuum of raft.db.
 //
 // Invariant: after discardStale, the copy's entries from first to last equal the log's, except for
-// later changes. LogStore.rewound tracks the entries that have since been overwritten or truncated.
+// later changes. LogStore.rewound is the lowest index that has since been written or truncated.
 // Entries that have since been deleted from the front of the log may still be in the copy.
 type logVacuum struct {
 	log         *LogStore
 	path        string                // path of the copy
 	fresh       *raftboltdb.BoltStore // the open copy
-	pace        *pace
-	first, last uint64        // range of entries in the copy; last is 0 if it is empty
-	held        time.Duration // how long the swap blocked writes
+	pace        *pace                 // counts the copied bytes and limits their rate
+	first, last uint64                // range of entries in the copy; last is 0 if it is empty
+	held        time.Duration         // how long the swap blocked writes
 }
 
 func (v *logVacuum) run(ctx context.Context) error {
@@ -160,7 +160,7 @@ func (v *logVacuum) catchUp(ctx context.Context, sync func() error) error {
 		}
 
 		if v.pace.copied > v.pace.total {
-			v.pace.rate = math.MaxInt64 // see logBehind
+			v.pace.rate = math.MaxInt64 // the log is outrunning the copy, so lift the rate limit
 		}
 		if err := v.pace.pause(ctx, copied, v.pace.since(start)); err != nil {
 			return err
@@ -266,7 +266,8 @@ func (v *logVacuum) step(get func(uint64, *raft.Log) error) (size int64, err err
 	return size, nil
 }
 
-// store writes the pieces of entries (log_pieces.go) to the copy.
+// store writes pieces to the copy. raft.db stores each entry as one or more records, called pieces
+// (log_pieces.go).
 func (v *logVacuum) store(pieces []raft.Log) error {
 	pointers := make([]*raft.Log, len(pieces))
 	for i := range pieces {

@@ -10,9 +10,10 @@ import (
 	"time"
 )
 
-// The manifest is the JSON part of an archive (doc.go has the layout). It says which cluster and
-// which part of its history the archive holds, and how the body is stored. A reader can therefore
-// select and chain archives without reading or decrypting their bodies.
+// An archive is a backup object: a body, which holds a state file or a range of log entries,
+// followed by a JSON manifest (doc.go has the layout). The manifest says which cluster and which
+// part of its history the archive holds, and how the body is stored. A reader can therefore select
+// and chain archives without reading or decrypting their bodies.
 //
 // A cluster's history is divided into timelines: each restore starts a new one. The state time is
 // the time of the replicated state, which the entries of the log carry.
@@ -89,7 +90,7 @@ type Manifest struct {
 // is normally its state time. If no command has set that yet, as in a new cluster, it is the time
 // at which the archive was created.
 func (m *Manifest) Moment() time.Time {
-	if m.StateTime.UnixMicro() > 0 {
+	if hasStateTime := m.StateTime.UnixMicro() > 0; hasStateTime {
 		return m.StateTime
 	}
 	return m.Created
@@ -119,12 +120,12 @@ type Body struct {
 	PlainSHA256 string `json:"plain_sha256"`
 	Compression string `json:"compression"`          // CompressionZstd
 	Encryption  string `json:"encryption,omitempty"` // EncryptionAge, or empty
-	// RecipientsSHA256 identifies the set of recipients. It is empty if the body is not encrypted,
-	// or was written before version 0.6.0.
+	// RecipientsSHA256 identifies the set of recipients, the age keys that the body is encrypted
+	// to. It is empty if the body is not encrypted, or was written before version 0.6.0.
 	RecipientsSHA256 string `json:"recipients_sha256,omitempty"`
 }
 
-// Encrypted reports whether an identity is needed to read the body.
+// Encrypted reports whether an age identity (a private key) is needed to read the body.
 func (b Body) Encrypted() bool { return b.Encryption != "" }
 
 var (

@@ -14,16 +14,20 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// An archive (doc.go has the layout) is read in two stages. Open works from the end: the trailer
-// locates and authenticates the manifest, and the manifest has the size and digests of the body.
-// Reader.Body then streams the body, and hashes it both as it is stored and after decoding:
+// An archive consists of a fixed first line (the magic line), a body, a JSON manifest and a trailer
+// of fixed size; doc.go has the details. The body is compressed with zstd, and may be encrypted
+// with age, in which an identity is a private key.
+//
+// An archive is read in two stages. Open works from the end: the trailer locates and authenticates
+// the manifest, and the manifest has the size and digests of the body. Reader.Body then streams the
+// body, and hashes it both as it is stored and after decoding:
 //
 //	stored bytes -> body.raw -> age, if encrypted -> zstd -> body.plain -> caller
 //
 // Errors distinguish a damaged archive from a wrong key and from a failure to read the object.
 
 // Keys holds the keys for reading an archive. The manifest must be signed by Verify or by one of
-// Trusted. If there is no such key, any signer or none is accepted.
+// Trusted. If neither field is set, an archive is accepted with any signature or without one.
 type Keys struct {
 	Identities []age.Identity // tried in turn to decrypt the body
 	Verify     ed25519.PublicKey
@@ -307,9 +311,9 @@ func (f *errorRecorder) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// CheckBody verifies the digest of the stored body, which requires no key. It reads from the reader
-// that through returns, so the caller can throttle it. It returns ErrDamaged if the digest does not
-// match, and may also return a read error or the context's error.
+// CheckBody verifies the digest of the stored body, which requires no key. through wraps the reader
+// of the stored body, so that the caller can throttle the reads. It returns ErrDamaged if the
+// digest does not match, and may also return a read error or the context's error.
 func (r *Reader) CheckBody(ctx context.Context, through func(io.Reader) io.Reader) error {
 	const block = 1 << 20 // bytes between two checks of ctx
 

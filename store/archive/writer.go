@@ -15,13 +15,17 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// An archive (doc.go has the layout) is written in one pass. Create writes the magic line, and
-// Write sends the body through this chain:
+// An archive consists of a fixed first line (the magic line), a body, a JSON manifest and a
+// trailer; doc.go has the details. The body is compressed with zstd. It is encrypted with age if
+// there are recipients, the keys whose owners may decrypt it.
+//
+// An archive is written in one pass. Create writes the magic line, and Write sends the body through
+// this chain:
 //
 //	caller -> Writer.plain -> zstd -> age, if there are recipients -> Writer.body -> destination
 //
-// The two ends count and hash what passes through them. Close puts those sizes and digests into the
-// manifest, and appends it with the trailer.
+// Writer.plain and Writer.body count and hash the bytes that pass through them. Close puts those
+// sizes and digests into the manifest, and appends it with the trailer.
 
 // Options configures a Writer.
 type Options struct {
@@ -58,7 +62,7 @@ func (o Options) PublicKeys() (keys []string) {
 }
 
 // SameRecipients reports whether b is known to be encrypted to exactly o's recipients, in any
-// order, or whether neither has any.
+// order. If o has no recipients, it reports whether b is unencrypted.
 func (o Options) SameRecipients(b Body) bool {
 	encrypts := len(o.Recipients) > 0
 	return b.Encrypted() == encrypts && b.RecipientsSHA256 == o.recipientsDigest()

@@ -85,7 +85,8 @@ func Discard(ctx context.Context, b Bucket, name string) error {
 	return bucket.Discard(ctx, b, name)
 }
 
-// Stream stores what write writes as an object, and returns its size in bytes.
+// Stream calls write, stores the bytes that write produces as the object name, and returns the
+// object's size in bytes.
 func Stream(
 	ctx context.Context, to Bucket, name string, write func(ctx context.Context, w io.Writer) error,
 ) (size int64, err error) {

@@ -33,7 +33,8 @@ const (
 	maxRetries = 6
 	// stallTimeout aborts a request that makes no progress.
 	stallTimeout = time.Minute
-	// outageGrace keeps failures that the library's retries resolve out of the log.
+	// outageGrace is how long requests must fail before an outage is logged. Failures that the
+	// library's retries resolve are shorter, and so stay out of the log.
 	outageGrace = 10 * time.Second
 )
 
@@ -43,7 +44,7 @@ type s3 struct {
 	options       minio.Options
 	credentials   *credentialChain
 	current       atomic.Pointer[minio.Client] // replaced if the region turns out to be wrong
-	regionAssumed atomic.Bool                  // see confirmRegion
+	regionAssumed atomic.Bool                  // the region is an unconfirmed guess
 	versioned     atomic.Bool                  // the last upload created a version
 
 	bucket  string
@@ -166,8 +167,8 @@ func parseS3Address(address *url.URL) (s3Address, error) {
 	}, nil
 }
 
-// chooseEndpoint returns the host of the URL's parameters, of the environment or of AWS, in that
-// order, and whether it uses TLS.
+// chooseEndpoint returns the host to connect to, and whether it uses TLS. The host comes from the
+// URL's endpoint parameter, or else from the environment. The default is AWS.
 func chooseEndpoint(query url.Values) (host string, secure bool, err error) {
 	secure = query.Get("insecure") != "true"
 	if host := query.Get("endpoint"); host != "" {

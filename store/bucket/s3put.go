@@ -32,8 +32,8 @@ const (
 // the upload fails, Put removes its parts. Parts left by a killed process are not listed as
 // objects, and are removed by the store's lifecycle rule for incomplete uploads.
 //
-// Put does not use the S3 library's streaming upload. That treats io.ErrUnexpectedEOF as the end of
-// the stream, gives up on a part after about three seconds, and rejects streams to Google's
+// Put does not use the S3 library's streaming upload, which treats io.ErrUnexpectedEOF as the end
+// of the stream, gives up on a part after about three seconds, and rejects streams to Google's
 // endpoint.
 func (s *s3) Put(ctx context.Context, name string, r io.Reader) (int64, error) {
 	if err := bucket.CheckName(name); err != nil {
@@ -76,18 +76,19 @@ type upload struct {
 	leftover error // why the parts of a failed upload could not be removed
 }
 
-// next reads the next part into u.body. It reports whether the part is short, and therefore the
+// readPart reads the next part into u.body. It reports whether the part is short, and therefore the
 // last.
-func (u *upload) next() (last bool, err error) {
+func (u *upload) readPart() (last bool, err error) {
 	u.body.Reset()
 	n, err := io.Copy(&u.body, io.LimitReader(u.from, u.part))
 	u.size += n
 	return n < u.part, err
 }
 
-// send uploads the object. The first part decides how, because the size is not known in advance.
+// send uploads the object. The size is not known in advance, so send reads the first part and then
+// chooses between a single request and a multipart upload.
 func (u *upload) send(ctx context.Context) error {
-	last, err := u.next()
+	last, err := u.readPart()
 	if err != nil {
 		return err
 	}
@@ -144,7 +145,7 @@ func (u *upload) sendParts(ctx context.Context, uploadID string) (err error) {
 		if last {
 			break
 		}
-		last, err = u.next()
+		last, err = u.readPart()
 		if err != nil {
 			return err
 		}
@@ -173,8 +174,8 @@ func (u *upload) sendPart(ctx context.Context, uploadID string) error {
 }
 
 // complete assembles the parts into the object. If the store no longer knows the upload, an earlier
-// request may have completed it without the response arriving. The upload succeeded if the object
-// has its tag.
+// request may have completed it without the response arriving. The upload succeeded if the object's
+// metadata has tag, the random ID that sendMultipart gave to this upload.
 func (u *upload) complete(ctx context.Context, uploadID, tag string) error {
 	return u.retry(ctx, func() error {
 		_, err := u.core.CompleteMultipartUpload(

@@ -122,7 +122,7 @@ func (s *Source) Close() error {
 	return errors.Join(err, s.remove())
 }
 
-// StateTime returns the time of the state.
+// StateTime returns the time of the replicated state in the backup, which the log entries set.
 func (s *Source) StateTime() time.Time { return s.stateTime }
 
 // Index returns the index of the last log entry that the state includes.
@@ -145,8 +145,9 @@ type Selection struct {
 }
 
 // Tasks calls fn for each selected task, including its payload, and stops at the first error. It
-// visits live tasks by ID, and then each queue's finished tasks in the order in which they
-// finished. If sel.IDs is set, it uses that order instead, and returns the IDs that were not found.
+// visits live (unfinished) tasks by ID, and then each queue's finished tasks in the order in which
+// they finished. If sel.IDs is set, it follows the order of sel.IDs instead, and returns the IDs
+// that were not found.
 func (s *Source) Tasks(
 	ctx context.Context, sel Selection, fn func(t *task.Task) error,
 ) (missing []task.ID, err error) {

@@ -12,9 +12,12 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// A Chain reads log archives one after another, as a replay needs them. The archives may overlap,
-// and the archiver may merge and remove them meanwhile (doc.go), so the chain chooses each archive
-// only when it needs it:
+// A log archive, or segment, is an object that holds a range of Raft log entries. A timeline is the
+// history of a cluster from its creation, or from a restore, to the next restore.
+//
+// A Chain reads log archives one after another, as a restore needs them to replay the log. The
+// archives may overlap, and the archiver that writes them may merge and remove them meanwhile
+// (doc.go), so the chain chooses each archive only when it needs it:
 //
 //  1. candidates lists the archives that contain the next entry.
 //  2. next reads and verifies the one that extends furthest, or another if that fails.
@@ -195,7 +198,8 @@ func (c *Chain) checkPredecessor(ctx context.Context, m archive.Manifest) error 
 		return nil
 	}
 
-	// The predecessor may be another archive that ends with the same entry.
+	// The digests differ, but archives overlap: the predecessor that m names may be another archive
+	// that ends with the same entry as the one that the chain has read.
 	for _, segment := range c.segments {
 		if segment.Last != m.PrevIndex {
 			continue

@@ -10,8 +10,9 @@ import (
 )
 
 // This file works out which points in a cluster's history can be restored from a destination. A
-// restore needs a full backup and every log entry from there to the point, so the archives of a
-// timeline (list.go) fall into spans:
+// restore needs a full backup and every log entry from there to the point, and a log archive holds
+// a range of those entries. A timeline is the cluster's history up to the next restore. Its
+// archives fall into spans, the ranges without missing entries:
 //
 //	full backups   F       F              F
 //	log archives    [---][---][--]         [---][--]
@@ -41,9 +42,9 @@ type Span struct {
 	Timeline  string `json:"timeline"`
 	From      Point  `json:"from"`
 	To        Point  `json:"to"`
-	Fulls     int    `json:"fulls"`
-	Logs      int    `json:"logs"`
-	Bytes     int64  `json:"bytes"`
+	Fulls     int    `json:"fulls"` // number of full backups
+	Logs      int    `json:"logs"`  // number of log archives
+	Bytes     int64  `json:"bytes"` // size of both
 	// Missing is the number of entries between the end of the timeline's previous span and the
 	// start of this one.
 	Missing uint64 `json:"missing"`
@@ -94,6 +95,7 @@ func spansOf(
 
 // spans returns the spans of one timeline, sorted by index.
 func (l *Line) spans(ctx context.Context, b bucket.Bucket, keys archive.Keys) ([]Span, error) {
+	// spoilt lists the unusable log archives at the ends of spans, and sound is l without them.
 	sound, spoilt, err := l.Sound(ctx, b, keys)
 	if err != nil {
 		return nil, err
@@ -189,7 +191,7 @@ func (s *Span) readTimes(
 	}
 	err := errors.Join(fromErr, toErr)
 	if errors.Is(err, bucket.ErrNotFound) {
-		return err // the listing is out of date; see retryIfMissing
+		return err // the listing is out of date, so the caller lists the archives again
 	}
 
 	if fromErr == nil {

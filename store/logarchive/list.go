@@ -14,6 +14,8 @@ import (
 // This file lists the archives at a destination by timeline, and answers questions about how far
 // they lead. It uses these terms:
 //
+//	timeline the history of a cluster from its creation, or from a restore, to the next restore
+//	span     a range of a timeline that a full backup and log archives cover without a gap
 //	line     the full backups and log archives (segments) of one timeline
 //	reach    the last index up to which log archives follow an index without a gap
 //	spoilt   a log archive whose manifest is unusable (see Unusable)
@@ -284,8 +286,9 @@ func (l *Line) Sound(
 }
 
 // dropUnusableEnd drops the last of the consecutive log archives after an index until the last one
-// is usable. It returns those that it has examined one by one. It does not modify the original
-// slice of segments, which other copies of the line may share.
+// is usable. It returns the dropped archives that it has examined one by one, but not those that
+// dropUnusableRun has dropped. It does not modify the original slice of segments, which other
+// copies of the line may share.
 func (l *Line) dropUnusableEnd(
 	ctx context.Context, b bucket.Bucket, after uint64, keys archive.Keys,
 ) (dropped []Spoilt, _ error) {
@@ -312,8 +315,8 @@ func (l *Line) dropUnusableEnd(
 const probesInTurn = 16
 
 // dropUnusableRun drops a long run of unusable archives at the end of the range from after to upTo,
-// except its first. A bucket's lifecycle rule or a disabled key affects thousands of consecutive
-// archives, so it finds the start of the run by bisection.
+// except the first archive of the run. A bucket's lifecycle rule or a disabled key affects
+// thousands of consecutive archives, so dropUnusableRun finds the start of the run by bisection.
 func (l *Line) dropUnusableRun(
 	ctx context.Context, b bucket.Bucket, after, upTo uint64, keys archive.Keys,
 ) {

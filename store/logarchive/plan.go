@@ -13,9 +13,13 @@ import (
 )
 
 // A restore to a point in time needs a full backup and the log archives from there to that point,
-// the target. MakePlan searches the timelines (list.go) from the newest to the oldest, and the full
-// backups of each in the same order. It takes the first backup that can be read and is not after
-// the target. The plan fails if the span of that backup (coverage.go) ends before the target.
+// the target. A timeline is the history of a cluster up to the next restore, and a span is a range
+// of a timeline that the archives cover without a gap. The state time is the time of the replicated
+// state, which the log entries set.
+//
+// MakePlan searches the timelines (list.go) from the newest to the oldest, and the full backups of
+// each in the same order. It takes the first backup that can be read and is not after the target.
+// The plan fails if the span of that backup (coverage.go) ends before the target.
 //
 // Planning reads only names and manifests. A Chain (chain.go) reads the archives of a plan.
 
@@ -199,6 +203,8 @@ func (l *Line) plan(
 		}
 
 		if !target.Time.IsZero() && manifest.Moment().After(target.Time) {
+			// The backup appears to be after the target. If it has no state time, its span may
+			// still begin early enough.
 			begin, err := l.begin(ctx, b, full, manifest, keys)
 			if err != nil {
 				return Plan{}, true, err
@@ -231,7 +237,7 @@ func (l *Line) plan(
 func (l *Line) begin(
 	ctx context.Context, b bucket.Bucket, full Full, manifest archive.Manifest, keys archive.Keys,
 ) (time.Time, error) {
-	if manifest.StateTime.UnixMicro() > 0 {
+	if hasStateTime := manifest.StateTime.UnixMicro() > 0; hasStateTime {
 		return time.Time{}, nil
 	}
 
@@ -262,6 +268,7 @@ func (p *Plan) check(ctx context.Context, b bucket.Bucket, line *Line, keys arch
 	target := p.Target
 	end := p.Covers.To
 	byTime := !target.Time.IsZero()
+	toLatest := target == (Target{})
 	notReached := func() error {
 		return fmt.Errorf("%w: the archives at %s don't reach %s: they cover %s",
 			ErrNotCovered, b, target, describe(spans))
@@ -273,7 +280,7 @@ func (p *Plan) check(ctx context.Context, b bucket.Bucket, line *Line, keys arch
 		return errors.New(p.Covers.Problem)
 	case byTime && target.Time.After(end.Time):
 		return notReached()
-	case target == (Target{}) && p.Covers.Problem != "":
+	case toLatest && p.Covers.Problem != "":
 		return fmt.Errorf(
 			"%w: the latest changes at %s cannot be restored, %s: --to-index %d is the last restorable point",
 			ErrNotCovered, b, p.Covers.Problem, end.Index)
