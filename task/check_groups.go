@@ -9,6 +9,11 @@ import (
 // This part of Check (check.go) covers the records that stand for many tasks: batches, workflows,
 // schedules and bulk operations. It also covers the cached parts of the state hash, and the order
 // in which finished records are evicted.
+//
+// A batch is a group of tasks that are tracked together, and a callback is a task that the batch
+// enqueues to report how the group has fared. A workflow is a group of tasks with dependencies
+// between them. An alarm is a deadline of such a record, which a Tick command handles when it is
+// due. The state hash is what members compare to verify that their states are equal.
 
 // batches checks the counts of the batches against their tasks.
 func (c *checker) batches() {
@@ -31,7 +36,8 @@ func (c *checker) batches() {
 		if _, listed := slices.BinarySearch(table.due, id); listed != hasDueCallback {
 			c.report("batches", id, "its callbacks disagree with the list of due callbacks")
 		}
-		if _, listed := slices.BinarySearch(table.cancelling, id); listed != (batch.cursor != 0) {
+		cancelling := batch.cursor != 0
+		if _, listed := slices.BinarySearch(table.cancelling, id); listed != cancelling {
 			c.report("batches", id, "its cursor disagrees with the list of cancellations")
 		}
 		if _, listed := slices.BinarySearch(table.order, id); !listed {
@@ -54,7 +60,8 @@ func (c *checker) counts(part string, id ID, kept, counted Counts) {
 }
 
 // batchAlarms checks that every deadline of a batch has an alarm. The alarms for a removal and for
-// the retry of a callback must have the exact time. The idle alarm may be early.
+// the retry of a callback must have the exact time. The alarm for the idle timeout, which closes a
+// batch, may be early, because an alarm that fires before its deadline is set again.
 func (c *checker) batchAlarms() {
 	type deadline struct {
 		kind alarmKind
@@ -111,7 +118,8 @@ func (c *checker) workflows() {
 		c.counts("workflows", id, workflow.counts, counted[id])
 		c.expect("workflows", id, "the number of its tasks",
 			int64(workflow.members), int64(workflow.counts.Total()))
-		if (workflow.ended != 0) != (workflow.counts.live() == 0) {
+		shouldHaveEnded := workflow.counts.live() == 0
+		if (workflow.ended != 0) != shouldHaveEnded {
 			c.report("workflows", id, "its end time does not match its task counts")
 		}
 
@@ -126,7 +134,8 @@ func (c *checker) workflows() {
 	checkHashes(c, "workflows", &table.hashes, maps.Values(table.byID))
 }
 
-// schedules checks the schedules' indexes, their live tasks and the heap of due ticks.
+// schedules checks the schedules' indexes, their live tasks and the heap that orders the schedules
+// by their next tick. A tick is one scheduled time of a schedule.
 func (c *checker) schedules() {
 	table := &c.m.schedules
 	var bytes, runs int
@@ -238,6 +247,8 @@ func checkHashes[T hashed](c *checker, part string, hashes *hashSum, records ite
 }
 
 // waiters checks that every callback that waits for space will be retried when its queue has space.
+// A waiter is the entry that a queue keeps for a callback that it has refused because it was full
+// or draining.
 func (c *checker) waiters() {
 	m := c.m
 	waiting := map[waiter]bool{}
@@ -249,6 +260,7 @@ func (c *checker) waiters() {
 		for i := range batch.callbacks {
 			callback := &batch.callbacks[i]
 			waiter := waiter{batch: id, kind: CallbackKind(i)}
+			// An existing queue that does not list a waiting callback would never retry it.
 			lost := callback.waitsForSpace() && !callback.listed &&
 				m.queueNames[callback.newTask().Queue] != nil
 			if callback.listed != waiting[waiter] || lost {
@@ -336,7 +348,8 @@ func (c *checker) operation(id ID, op *operation) {
 	c.canary(op)
 }
 
-// canary checks an operation's canary: the tasks whose outcomes it awaits before it retries more.
+// canary checks the canary of a bulk retry: the few tasks that the operation retries first, and
+// whose outcomes it awaits before it retries more. StageLimit is the size of the current canary.
 func (c *checker) canary(op *operation) {
 	limit := op.StageLimit()
 	tasks := len(op.Canary)
@@ -359,7 +372,8 @@ func (c *checker) canary(op *operation) {
 	}
 }
 
-// eviction checks the eviction queues and the memory estimates against the records.
+// eviction checks the eviction queues and the memory estimates against the records. An eviction
+// queue orders the records of one kind that may be dropped to free memory, oldest first.
 func (c *checker) eviction() {
 	m := c.m
 	workflows := map[uint64]evictable{}
@@ -376,6 +390,7 @@ func (c *checker) eviction() {
 	for id, batch := range m.batches.byID {
 		batchSize += batch.size()
 		if batch.isFinished() {
+			// A batch is removed BatchTTL after it has finished.
 			finishedAt := batch.removalTime() - BatchTTL
 			batches[uint64(id)] = evictable{since: finishedAt, size: batch.size()}
 		}
@@ -412,14 +427,16 @@ func (c *checker) evictionQueue(part string, queue *evictionQueue, want map[uint
 }
 
 // resultHolds checks that exactly the unfinished batches hold history, and that each batch is
-// registered with its live callback tasks.
+// registered with its live callback tasks. A result hold keeps the finished tasks of a batch in
+// their queue's history until the batch itself has finished.
 func (c *checker) resultHolds() {
 	m := c.m
 	holdsByQueue := map[*queue]int64{}
 	for id, batch := range m.batches.byID {
 		for _, hold := range batch.holds {
 			queue := m.queues[hold.queue]
-			if queue == m.tombstone || batch.isFinished() {
+			queueDeleted := queue == m.tombstone
+			if queueDeleted || batch.isFinished() {
 				continue
 			}
 			holdsByQueue[queue]++

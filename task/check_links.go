@@ -9,7 +9,8 @@ import (
 // sessions, timers, parents, keys and journals, and back. Most references are stored at both ends,
 // so a check follows them from one end and compares the other.
 
-// leases checks each session, and that the sessions together hold all running tasks.
+// leases checks each session, and that the sessions together hold all running tasks. A session is a
+// worker's registration with the cluster, and a lease is its exclusive right to run one task.
 func (c *checker) leases() {
 	m := c.m
 	listed := int64(0)
@@ -33,6 +34,9 @@ func (c *checker) leases() {
 
 // leasesOf checks a session's list of leases, which has the oldest first, and the counts that are
 // derived from it. place is the session's index in the table. It returns the length of the list.
+//
+// A task's risk classifies it by its worker deaths and lost leases. The digest is the XOR of a hash
+// of each lease's fencing token, and summarizes the session's leases in heartbeats.
 func (c *checker) leasesOf(session *session, place uint32) (leases int64) {
 	m := c.m
 	var (
@@ -73,7 +77,8 @@ func (c *checker) leasesOf(session *session, place uint32) (leases int64) {
 	return leases
 }
 
-// patternsOf checks that each queue pattern that a session serves refers to the shared pattern.
+// patternsOf checks that each queue pattern that a session serves refers to the entry in
+// Machine.patterns, which all sessions with that pattern share.
 func (c *checker) patternsOf(session *session) {
 	for i := range session.queues {
 		served := &session.queues[i]
@@ -103,7 +108,8 @@ func (c *checker) patterns() {
 }
 
 // timers checks that each task has the timer that its state requires, and that the heaps of timers
-// and alarms are ordered.
+// and alarms are ordered. A timer is the deadline of a live task. An alarm is any other deadline,
+// such as the time at which a finished workflow is removed.
 func (c *checker) timers() {
 	m := c.m
 	for i := range m.timers.heap.len() {
@@ -138,7 +144,8 @@ func (c *checker) timers() {
 	}
 }
 
-// blockedChildren checks the index of blocked tasks by parent.
+// blockedChildren checks the index of blocked tasks by parent. A parent is a task that another
+// task, its child, depends on.
 func (c *checker) blockedChildren() {
 	m := c.m
 	waiting := map[ID]int64{} // by parent
@@ -147,6 +154,7 @@ func (c *checker) blockedChildren() {
 			return
 		}
 		cold := m.coldOf(rec)
+		// A task that handles another task's failure can be blocked until its queue has room.
 		_, waitsForRoom := m.roomWaiters.find(cold.awaitedQueue())
 		if len(cold.waits) == 0 && !waitsForRoom {
 			c.report("dependencies", rec.id, "it is blocked and waits for nothing")
@@ -189,7 +197,9 @@ func (m *Machine) missedParentEnd(parent ID, child *record) bool {
 	return ended && !m.cascadePending(parent, child)
 }
 
-// cascadePending reports whether a pending cascade will notify child that parent has ended.
+// cascadePending reports whether a pending cascade will notify child that parent has ended. A
+// cascade is the deferred notification of a parent's children. It covers only the children that
+// were already waiting when the parent ended.
 func (m *Machine) cascadePending(parent ID, child *record) bool {
 	return slices.ContainsFunc(m.cascades, func(pending cascade) bool {
 		return pending.parent == parent && m.waitsSince(child) < pending.below
@@ -227,7 +237,9 @@ func (c *checker) parents() {
 	}
 }
 
-// unique checks the holders of unique keys.
+// unique checks the holders of unique keys. The holder is the task that has the key, and thereby
+// prevents duplicates. A key's window is a period for which the key stays taken even if its holder
+// ends.
 func (c *checker) unique() {
 	m := c.m
 	c.each(func(_ slot, rec *record) {
@@ -253,7 +265,8 @@ func (c *checker) unique() {
 	}
 }
 
-// sticky checks the table of sticky keys against the sessions.
+// sticky checks the table of sticky keys against the sessions. The tasks with a sticky key prefer
+// the session that last ran one of them, and the table records that session.
 func (c *checker) sticky() {
 	m := c.m
 	sum := uint64(0)
@@ -327,6 +340,10 @@ func (c *checker) windows() {
 }
 
 // journals checks each journal against its task's state, its children and the cached values.
+//
+// A journal has an entry for each step, sleep, signal, message and child that a task has recorded.
+// The value of an entry with the flag entryExternal is stored separately, under a number that is
+// called the entry's origin, and may be cached in memory.
 func (c *checker) journals() {
 	alarms := firstAlarms(c.m, alarmCancel, func(a *alarm) ID { return ID(a.id) })
 	cachedValues := int64(0)
@@ -377,10 +394,10 @@ func (c *checker) awaitedEntry(rec *record, entry entry) {
 }
 
 // suspension checks that a task is suspended exactly if it waits for journal entries, and that its
-// state, reason and deadline match those entries. awaited is their number.
+// state, reason and deadline match those entries. awaited is the number of those entries.
 func (c *checker) suspension(rec *record, journal journal, awaited uint32) {
 	extra := c.m.tasks.extra(rec)
-	remaining := journal.get(journalRemaining)
+	remaining := journal.get(journalRemaining) // how many must end before the task resumes
 	if !extra.reason.Suspended() {
 		c.expect("journals", rec.id, "the number of awaited entries", int64(awaited+remaining), 0)
 		return
@@ -397,7 +414,10 @@ func (c *checker) suspension(rec *record, journal journal, awaited uint32) {
 	}
 }
 
-// stepRules checks a task's mailboxes, races and graceful cancellation.
+// stepRules checks a task's mailboxes, races, missed steps and graceful cancellation. A mailbox is
+// a named list of messages that were sent to the task. A race is an entry that waits for the first
+// of several other entries. A missed step is a recorded step that the handler did not reach in its
+// last run.
 func (c *checker) stepRules(rec *record, cold *cold, cancelAlarms map[ID]Time) {
 	steps := cold.stepState()
 	cancelAt := steps.cancel.At
@@ -444,7 +464,7 @@ func (c *checker) journalEntries(rec *record, journal journal) {
 
 	for entry := range journal.watched() {
 		canReceive := entry.kind() == EntrySignal && hasMessage[string(entry.mailbox())]
-		if canReceive && entry.endBy(c.m.now) == 0 {
+		if canReceive && entry.endBy(c.m.now) == 0 { // it has neither ended nor timed out
 			c.report("journals", rec.id,
 				"entry %d waits although its mailbox has a message", entry.number())
 		}
@@ -455,9 +475,9 @@ func (c *checker) journalEntries(rec *record, journal journal) {
 	}
 }
 
-// hasStrayMark reports whether the entry has a mark that does not apply to it. Only a sleep that is
-// named like a step's backoff needs to be marked as a plain sleep, and only a step that is done can
-// have a supplied value.
+// hasStrayMark reports whether the entry has a mark, an annotation beside its kind and state, that
+// does not apply to it. Only a sleep that is named like a step's backoff needs to be marked as a
+// plain sleep, and only a step that is done can have a value that an operator has supplied.
 func (e entry) hasStrayMark() bool {
 	markedAsPlainSleep := e.kind() == EntrySleep && e.has(entryExtended)
 	if markedAsPlainSleep && !NamesBackoff(e.kind(), string(e.name())) {

@@ -33,12 +33,16 @@ func (c *checker) quotas() {
 	}
 
 	c.meteredTasks(counted)
+
+	// Items are the records other than tasks that count toward quotas.
 	for key := range m.meteredItems() {
 		if use, live := m.measureItem(key); live {
 			queues := m.itemQueues(key)
 			counted.add(m.quotasOfAll(queues), use)
 		}
 	}
+
+	// A unique key with a window can outlive its task, so the meter charges it to a queue's account.
 	for _, number := range m.meter.windows {
 		queue := m.meter.accounts[number].name
 		counted.add(m.quotas.matching(queue), windowUse)
@@ -52,8 +56,9 @@ func (c *checker) quotas() {
 	}
 }
 
-// meteredTasks adds the use of the live tasks to counted. The tasks of a queue that have the same
-// shape share its memory, so that memory is counted for the first of them only.
+// meteredTasks adds the use of the live tasks to counted. A shape holds the fields that many tasks
+// have in common, such as the kind and priority, and is stored once. Its memory is therefore
+// counted only for the first task of a queue that has the shape.
 func (c *checker) meteredTasks(counted quotaRecount) {
 	type queueShape struct {
 		queue string

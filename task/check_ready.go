@@ -10,8 +10,16 @@ import "cmp"
 //	share   those of a class with the same fair key
 //	lane    those of a share with the same singleton key, as a list
 //
+// A task's risk classifies it by its worker deaths and lost leases. The fair keys of a queue, such
+// as tenant IDs, take turns in dispatch. The tasks with one singleton key run one at a time.
+//
 // A node is open if a task below it may be leased. It is then in its parent's heap, and its place
-// is not 0. ready_tree.go says what the other fields of a node mean at each level.
+// is not 0. Classes, shares and lanes are all of type node, so some fields depend on the level:
+//
+//	        key                   index                        head, tail
+//	class   its stage's number    its kind                     its queue, index in queue.classes
+//	share   its fair key's        index in fairKey.shares
+//	lane    its singleton key's   index in singleton.lanes     its first and last task
 
 // lanes checks the tree of pending tasks. Each task must be in the correct lane and in order, and
 // each node's position and count must match its children.
@@ -54,7 +62,7 @@ func (c *checker) readyTreeOf(queue *queue) (tasks int64, nodes int) {
 		tasksBelow, nodesBelow := c.class(queue, number)
 		tasks += tasksBelow
 		nodes += nodesBelow
-		if class.place != 0 {
+		if isOpen := class.place != 0; isOpen {
 			recount := byStage[class.key]
 			recount.classes++
 			recount.ready[class.risk] += uint64(class.count)
@@ -68,7 +76,7 @@ func (c *checker) readyTreeOf(queue *queue) (tasks int64, nodes int) {
 	return tasks, nodes
 }
 
-// stage checks the heaps of a stage.
+// stage checks a stage's heaps of open classes. There is one heap for each risk and priority.
 func (c *checker) stage(queue *queue, stage *stage, recount stageRecount) {
 	part := "queue " + queue.name
 	inHeaps := 0
@@ -152,7 +160,9 @@ func (c *checker) share(queue *queue, class, share uint32) (tasks int64, lanes i
 	}
 	c.parentNode(queue, share, key.closed || key.held)
 
-	// An open share has a copy of the fields by which its fair key is ordered.
+	// An open share has a copy of the fields by which its fair key is ordered: the key's turn in the
+	// round of keys, and its standing. The standing consists of the load (running tasks) and the
+	// reading (workers' time used), both per unit of the key's weight.
 	isOpen := node.place != 0
 	if isOpen && node.turn != key.turn {
 		c.report("lanes", 0, "the turn of fair key %q of queue %s is %d, and a share has %d",
@@ -206,7 +216,7 @@ func (c *checker) parentNode(queue *queue, number uint32, closed bool) {
 func (c *checker) lane(queue *queue, class, share, lane uint32) int64 {
 	m := c.m
 	node := m.tree.at(lane)
-	singletonNumber := int(node.key &^ heldLane)
+	singletonNumber := int(node.key &^ heldLane) // heldLane is a flag, and not part of the number
 	if node.children != nil || node.parent != share || singletonNumber >= m.singletons.top() {
 		c.report("lanes", 0, "a lane of queue %s is inconsistent", queue.name)
 		return 0
@@ -365,8 +375,9 @@ func (c *checker) fairKey(key *fairKey, pending, running int64) {
 	}
 }
 
-// singletonRecount has the fields of singleton, recomputed from the tasks for each key. The last two
-// omit the holder.
+// singletonRecount has the fields of singleton, recomputed from the tasks for each key. An ordered
+// task holds its key between attempts, so that the key's tasks run in order. The fields ordered and
+// next do not include that holder.
 type singletonRecount struct {
 	running map[queueKey]int64 // the number of running tasks
 	holder  map[queueKey]ID    // the ordered task that holds the key

@@ -43,26 +43,35 @@ type cold struct {
 	callbackOf   ID // the batch that enqueued it
 	callback     CallbackKind
 
-	origin      string // the queue that it came from, if it was moved to a dead letter queue
-	rank        ID     // its position for a purge, or 0 for its ID; see Machine.rank
-	blockedRank ID     // rank at which a retry blocked it again, or 0; see Machine.waitsSince
-	joined      []ID   // the batches that count it besides its own
-	ordered     bool   // it runs in enqueue order within its singleton key
+	origin  string // the queue that it came from, if it was moved to a dead letter queue
+	joined  []ID   // the batches that count it besides its own
+	ordered bool   // it runs in enqueue order within its singleton key
+
+	// A rank is a number from the sequence of task IDs that says when a task began to wait. A purge,
+	// or the end of a parent, affects only the tasks that were already waiting at the time.
+	rank        ID // when it began to wait in its queue, or 0 if its ID is its rank
+	blockedRank ID // when a retry blocked it on its parents again, or 0
 
 	spawner ID             // the task whose child it is
-	steps   []byte         // an encoded stepState, or nil
+	steps   []byte         // encoded state of its durable steps (stepState), or nil
 	journal journal        // the encoded record of its durable steps, or nil
 	handler FailureHandler // the task to enqueue if it fails; see failure_task.go
 	failure *FailedTask    // the task whose failure it handles, or nil
-	giveUp  giveUp         // see NewTask.GiveUpAfter
-	cost    uint32
+	giveUp  giveUp         // the time after which no attempt starts
+	cost    uint32         // how many starts it counts as under a rate limit; 0 means 1
 
-	interruptions []Interruption // oldest first
-	delayed       attemptDelay   // see NoteDelay
+	interruptions []Interruption // leases that did not count as attempts, oldest first
+	delayed       attemptDelay   // whether a quota has delayed the tasks that its attempt enqueues
 	lostLeases    uint16         // consecutive leases that ended without an outcome
 	unreached     Unreached      // set while its leases end without reaching the handler
-	streak        streakRef      // the queue's failure streak in which it last failed
-	outside       bool           // added from outside one of its quotas; see MarkOutside
+
+	// streak identifies the failure streak in which the task last failed. A streak consists of the
+	// tasks of a queue that have failed since the queue's last success.
+	streak streakRef
+
+	// outside is set if the task was added by another task that one of its quotas does not cover.
+	// It then does not count when the leader decides whether that quota's schedules must wait.
+	outside bool
 }
 
 // tickRef identifies a tick of a schedule.
@@ -72,12 +81,14 @@ type tickRef struct {
 	backfill bool   // created by BackfillSchedule; requires levelMixedStreaks
 }
 
-// isRun reports whether the task belongs to a schedule's run. A backfill is not a run.
+// isRun reports whether the task belongs to a schedule's run. A backfill, which enqueues a
+// schedule's tasks for a past time range, is not a run.
 func (t tickRef) isRun() bool { return t.schedule != "" && !t.backfill }
 
 // Tags of the encoded fields. They are part of the state file's format, so a new tag goes last.
+// Each tag is named after its field of cold, unless its comment says otherwise.
 const (
-	coldUnique = iota + 1
+	coldUnique = iota + 1 // uniqueKey and uniqueWindow
 	coldFairKey
 	coldLabels
 	coldTrace
@@ -92,10 +103,10 @@ const (
 	coldTick
 	coldOrigin
 	coldParents
-	coldParentFailure
-	coldWorkflow
-	coldBatch // always encoded first; see Machine.batchOf
-	coldCallback
+	coldParentFailure // onFailure
+	coldWorkflow      // workflow and ref
+	coldBatch         // always encoded first; see Machine.batchOf
+	coldCallback      // callbackOf and callback
 	coldRank
 	coldJoined
 	coldBlockedRank
@@ -111,8 +122,8 @@ const (
 	coldHandler
 	coldFailure
 	coldStreak
-	coldStraggler
-	coldBackfill
+	coldStraggler // streak.straggler: it was already failing before the queue's last success
+	coldBackfill  // tick.backfill
 	coldGiveUp
 	coldCost
 )
@@ -147,8 +158,8 @@ func newCold(t *NewTask, resolved *resolvedParents) cold {
 
 // append appends the encoding of the fields that are set to b.
 func (c *cold) append(b []byte) []byte {
-	// The fields up to the labels are also read without decoding the others, which relies on their
-	// order.
+	// Some functions read one of the fields up to the labels without decoding the rest. Those
+	// functions rely on the order of these fields.
 	if c.batch != 0 { // batchOf relies on the batch being the first field
 		b = append(b, coldBatch)
 		b = appendUint(b, uint64(c.batch))
@@ -500,7 +511,8 @@ func (c *cold) decode(b []byte) {
 	}
 }
 
-// setCold replaces a task's cold fields. As for any change, Machine.touch must precede it.
+// setCold replaces a task's cold fields. The caller must first call Machine.touch, which marks the
+// task as changed for the next checkpoint and for the state hash.
 func (m *Machine) setCold(rec *record, c cold) {
 	// Three facts are duplicated outside the cold fields, where they can be read without decoding:
 	// whether the task gives up, whether it has errors, and its count of lost leases, capped at
@@ -518,9 +530,9 @@ func (m *Machine) setCold(rec *record, c cold) {
 
 	before := m.tasks.cold.total
 	m.setColdBytes(rec, c.append(nil))
-	if rec.gen == m.dirty.gen {
-		// The task is in the next checkpoint. touch has added its old size to the estimated size of
-		// that checkpoint, so only the growth is missing.
+	if inNextCheckpoint := rec.gen == m.dirty.gen; inNextCheckpoint {
+		// touch has added the task's old size to the estimated size of the checkpoint, so only the
+		// growth is missing.
 		m.dirty.bytes += max(m.tasks.cold.total-before, 0)
 	}
 }

@@ -17,13 +17,15 @@ package task
 // Released encodings never change: old logs are replayed, and members of different versions share
 // one log during an upgrade. A field that was added to a released command is therefore written only
 // if it is set. The reader holds exactly one command, so decode detects a trailing field by the
-// bytes that remain. New fields use tags instead; see tail.go.
+// bytes that remain. New fields go in a tail instead: a list of tagged fields that ends the command
+// (tail.go).
 
 // digestMarker precedes the Digest of an Enqueue, to distinguish it from the Owner. An owner cannot
 // start with this byte, because it starts with its length and is omitted if it is empty.
 const digestMarker = 0
 
-// encode ends with two optional fields, Digest and Owner, either of which may be absent.
+// encode ends with two optional fields, either of which may be absent: Digest, which identifies the
+// input of the request, and Owner, which identifies the caller.
 func (c *Enqueue) encode(b []byte) []byte {
 	b = appendUint(b, c.Producer)
 	b = appendUint(b, c.Sequence)
@@ -216,8 +218,9 @@ func (c *Lease) decode(r *reader) {
 //	all but a completion  Delay, Revoke, and Hold if it is set
 //	a suspension          Await, flags
 //
-// If any outcome has MissedSteps, the list is followed by that field of every outcome
-// (journal_missed.go). Revoke and Hold are encoded in hold_record.go.
+// MissedSteps lists the recorded steps that the handler did not reach. If any outcome has some, the
+// list of outcomes is followed by the MissedSteps of every outcome. appendRevoke writes both Revoke
+// and Hold.
 func (c *Finish) encode(b []byte) []byte {
 	b = appendUint(b, uint64(len(c.Outcomes)))
 	for i := range c.Outcomes {

@@ -1,6 +1,7 @@
 package task
 
-// Correct changes a live task that is not running: Items[0] = {ID, Code, State}. A refused
+// Correct is the command that edits a live task that is not running, and can retry it in the same
+// step. Its result has one Item, with the task's ID, a Code and the task's State. A refused
 // correction leaves the task unchanged.
 //
 // The task is changed in place and keeps its ID, so its dependencies, workflow, batch, keys,
@@ -10,17 +11,17 @@ type Correct struct {
 	ID         ID
 	Queue      string // empty keeps the queue
 	Priority   uint8  // 0 to 9, or KeepPriority
-	SetPayload bool
+	SetPayload bool   // replace the payload with Payload
 	Payload    []byte
-	SetTimeout bool
+	SetTimeout bool     // replace the timeout of an attempt with Timeout
 	Timeout    Duration // 0 means the queue's default
 
 	// Retry also retries a scheduled task or a dead letter. Without it, the task keeps its state
 	// and its run time.
 	Retry bool
 
-	// KeepDependencies refuses a task that has Machine.FailedParents, with the code
-	// DependencyFailed.
+	// KeepDependencies refuses the correction, with the code DependencyFailed, if a parent of the task
+	// has ended without meeting the condition of its dependency; see Machine.FailedParents.
 	KeepDependencies bool
 }
 
@@ -71,7 +72,8 @@ func (m *Machine) correctLiveTask(slot slot, rec *record, c *Correct) Code {
 	if len(c.Payload) > maxPayload {
 		return Invalid
 	}
-	if removed := m.sweep(slot, rec); removed { // by an unfinished purge or cancellation
+	// If a purge or cancellation in progress covers the task, sweep removes the task now.
+	if removed := m.sweep(slot, rec); removed {
 		return NotLive
 	}
 	if c.KeepDependencies && m.hasFailedParent(rec.id) {
@@ -97,7 +99,8 @@ func (m *Machine) correctLiveTask(slot slot, rec *record, c *Correct) Code {
 }
 
 // retriesAfterCorrection reports whether Correct.Retry applies to a task. A blocked task keeps
-// waiting, and so does a suspended task unless it has a step to retry.
+// waiting. So does a suspended task, which waits for a sleep, signal or child, unless it has a step
+// to retry.
 func (m *Machine) retriesAfterCorrection(rec *record) bool {
 	if m.isSuspended(rec) {
 		return m.hasStepToRetry(rec)
@@ -134,6 +137,7 @@ func (m *Machine) admitCorrection(rec *record, c *Correct) (*queue, Code) {
 		return nil, QueueFull
 	}
 
+	// A retried dead letter needs its unique key again. claim only checks whether the key is free.
 	if dead && cold.uniqueKey != "" {
 		key := makeUniqueKey(queue.number, cold.uniqueKey)
 		holder, _, free := m.claim(key, UniqueReject)
@@ -182,7 +186,8 @@ func (m *Machine) setPriority(slot slot, rec *record, priority uint8) {
 	if m.keysOf(rec).singleton == "" {
 		m.placeLast(rec)
 	}
-	m.tasks.setAt(rec, 0) // a sticky reservation starts again
+	// If the task is reserved for the worker of its sticky key, the reservation starts again.
+	m.tasks.setAt(rec, 0)
 	m.transit(slot, rec, Pending)
 }
 

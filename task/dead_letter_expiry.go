@@ -6,8 +6,9 @@ package task
 //
 // A dead letter has no timer. Instead, the machine makes passes over the live tasks by ascending
 // ID, which costs a dead letter no memory and lets a new setting apply to the existing ones. A pass
-// is spread over several Tick commands. The next pass is planned for the earliest expiry among the
-// dead letters that this one has kept, and those that have been added since.
+// is spread over several Tick commands, with which the leader runs timers and deferred work. The
+// next pass is planned for the earliest expiry among the dead letters that the previous pass has
+// kept, and those that have been added since.
 
 // deadLetterExpiry is the state of the passes. It is part of the replicated state.
 type deadLetterExpiry struct {
@@ -71,10 +72,10 @@ func (e *deadLetterExpiry) step(m *Machine) {
 	}
 
 	expired := e.findExpired(m)
-	m.budget -= len(expired)
+	m.budget -= len(expired) // the transitions that this Tick may still make
 	for _, id := range expired {
-		// The task is missing, or its deletion is refused, only if an earlier deletion has changed
-		// it.
+		// A deletion earlier in this loop may have changed the task. Only then is the task missing,
+		// or its deletion refused, so the code is ignored.
 		if slot := m.index.get(id); slot != 0 {
 			_ = m.delete(slot, m.tasks.at(slot), DeadLetter)
 		}
@@ -97,6 +98,7 @@ func (e *deadLetterExpiry) findExpired(m *Machine) (expired []ID) {
 			return false
 		}
 		scansLeft--
+		// The summary index has each task's state, and is cheaper to read than the task's record.
 		if m.summaryIndex.at(slot).state() != DeadLetter {
 			return true
 		}
@@ -115,8 +117,9 @@ func (e *deadLetterExpiry) findExpired(m *Machine) (expired []ID) {
 	return expired
 }
 
-// rewind plans a pass for the time to which the state time was set back (time_rewind.go), because
-// that changes when the dead letters expire.
+// rewind is called when the cluster's time is set back because clocks were wrong (time_rewind.go).
+// That changes when the dead letters expire, so rewind plans a pass for the new time, unless no
+// pass is planned or in progress.
 func (e *deadLetterExpiry) rewind(to Time) {
 	if *e != (deadLetterExpiry{}) {
 		e.plan(to)

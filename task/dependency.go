@@ -8,11 +8,11 @@ import "slices"
 // letters or have been deleted.
 //
 //  1. At the enqueue, resolveParents determines the parents for which the task must wait. The
-//     machine cannot read the history on disk, so the proposer of the command supplies the outcomes
-//     of the parents that have finished.
+//     machine cannot read the history on disk, so the proposer, the server that submits the command
+//     to the log, supplies the outcomes of the parents that have finished.
 //  2. await adds the child to Machine.blockedOn, under each of those parents.
-//  3. When a parent ends, parentEnded only queues a cascade, because a parent can have more
-//     children than one log entry may change.
+//  3. When a parent ends, parentEnded only queues a cascade, a deferred notification of its
+//     children, because a parent can have more children than one log entry may change.
 //  4. The following Tick commands run the cascade. notifyChild lets each child continue, or ends it
 //     if the edge's condition can no longer be met.
 //
@@ -48,7 +48,8 @@ func (m *Machine) resolveParents(task *NewTask) (resolved resolvedParents, code 
 // resolveParent adds one edge of a new task to resolved, or returns the reason for refusing the
 // task.
 func (m *Machine) resolveParent(resolved *resolvedParents, task *NewTask, edge Edge) Code {
-	if edge.Member != 0 { // member edges are valid only in a graph
+	// Only a task that is submitted as part of a graph can name a parent by its position in it.
+	if edge.Member != 0 {
 		return Invalid
 	}
 
@@ -69,10 +70,11 @@ func (m *Machine) resolveParent(resolved *resolvedParents, task *NewTask, edge E
 		// The condition is already met.
 	case edge.When == OnSuccess:
 		return DependencyFailed
-	case resolved.notNeeded == 0:
+	case resolved.notNeeded == 0: // the edge requires a failure, but the parent has completed
 		resolved.notNeeded = edge.Parent
 	}
 
+	// Below LevelFeatures, a task with only DependsOn stores just the parents that it waits for.
 	storesEdges := m.level >= LevelFeatures || len(task.Edges) > 0
 	if storesEdges && !resolved.hasEdgeTo(edge.Parent) {
 		resolved.parents = append(resolved.parents, Edge{Parent: edge.Parent, When: edge.When})
@@ -204,8 +206,8 @@ func (m *Machine) cascadeNotNeeded(parent ID) {
 	m.cascades = append(m.cascades, cascade{parent: parent, ok: true, below: m.nextID})
 }
 
-// stepCascades notifies children, oldest cascade first, until the budget is used up. A child that
-// ends as a result appends its own cascade.
+// stepCascades notifies children, oldest cascade first, until the budget, the number of transitions
+// that one command may make, is used up. A child that ends as a result appends its own cascade.
 func (m *Machine) stepCascades() {
 	for len(m.cascades) > 0 {
 		complete := m.runCascade(m.cascades[0])
@@ -237,8 +239,9 @@ func (m *Machine) runCascade(ended cascade) (complete bool) {
 			continue
 		}
 
-		// Stale entries of the list vanish at a restart, so they must not affect where the Tick
-		// stops, or members would diverge.
+		// An entry is stale if its child no longer waits. A member that has restarted has no stale
+		// entries, so they must not affect where the Tick stops, or members would diverge. Below
+		// LevelFeatures, the Tick stops at any entry.
 		if m.budget == 0 && (waiting || m.level < LevelFeatures) {
 			return false
 		}

@@ -33,7 +33,8 @@ func (w EdgeWhen) String() string {
 	return "invalid"
 }
 
-// possible reports whether the condition is satisfied by a parent that has ended.
+// possible reports whether a parent that has ended satisfies the condition, so that its child can
+// run. completed says whether that parent has completed successfully.
 func (w EdgeWhen) possible(completed bool) bool {
 	if w == OnAny {
 		return true
@@ -45,8 +46,9 @@ func (w EdgeWhen) possible(completed bool) bool {
 // Edge is a dependency of a task on another.
 type Edge struct {
 	Parent ID
-	// Member identifies the parent by its position in the same graph, starting at 1. It replaces
-	// Parent, whose ID is not yet known.
+	// Member identifies the parent by its position, starting at 1, in a graph: a set of tasks that
+	// are submitted together. It replaces Parent, because those tasks have no IDs yet. It is 0 if
+	// Parent is set.
 	Member uint32
 	When   EdgeWhen
 }

@@ -37,9 +37,9 @@ type parent struct {
 	ended    bool // the task has left memory, and the following fields have its outcome
 
 	state   State  // None if it was deleted
-	omitted bool   // the proposer has left out the result; see ParentOutcome.Omitted
+	omitted bool   // the command that supplied the outcome left out the result for its size
 	ref     string // its name in its workflow
-	result  ref    // in the arena; 0 if the result is empty or only on disk
+	result  ref    // its place in Machine.arena; 0 if the result is empty or only on disk
 	length  uint32 // the size of the result, even if it is only on disk
 	hash    uint64 // its part of parents.sum
 }
@@ -50,7 +50,7 @@ func (p *parent) resultOnDisk() bool { return p.result == 0 && p.length > 0 }
 // parents holds the parents of all live tasks.
 type parents struct {
 	byID map[ID]*parent
-	sum  uint64 // sum of the hashes of the ended parents
+	sum  uint64 // sum of the hashes of the ended parents, which is part of the state hash
 
 	edges  int // sum of the parents' child counts
 	cached int // bytes of results in memory
@@ -185,8 +185,8 @@ func (m *Machine) Parents(id ID) []ParentOutcome {
 	return m.outcomes(m.tasks.at(slot), map[ID][]byte{})
 }
 
-// outcomes implements Parents. Calls that pass the same map as copies share one copy of each
-// result.
+// outcomes implements Parents. copies holds the results that have been copied so far, by parent.
+// Calls that pass the same map therefore copy each result only once.
 func (m *Machine) outcomes(rec *record, copies map[ID][]byte) []ParentOutcome {
 	if rec.flags&flagParents == 0 {
 		return nil
@@ -249,8 +249,9 @@ func (m *Machine) releaseResult(parent *parent) {
 	parent.result = 0
 }
 
-// evictResults calls evictResult for the parents in a committed checkpoint, newest first, because
-// their children are leased last.
+// evictResults calls evictResult for the parents in a committed checkpoint, which is a write of
+// recent changes to the state file. It starts with the newest parents, because their children are
+// leased last.
 func (m *Machine) evictResults(committed []Record) {
 	for i := len(committed) - 1; i >= 0 && m.parents.cached > maxCachedResults; i-- {
 		if saved := &committed[i]; saved.Kind == KindParent && saved.Value != nil {
@@ -329,7 +330,7 @@ func (m *Machine) readParent(id ID, record []byte) error {
 func (m *Machine) checkParents() bool {
 	for id, parent := range m.parents.byID {
 		live := m.index.get(id) != 0
-		if parent.children == 0 || parent.ended == live {
+		if parent.children == 0 || parent.ended == live { // it must be one or the other
 			return false
 		}
 	}

@@ -12,9 +12,12 @@ import (
 //   - A sticky key reserves a task for the worker that last leased a task with that key.
 //   - The required labels restrict a task to the workers that have them.
 //
-// The keys are among the task's cold fields (cold.go), which must be decoded to be read. Dispatch
-// uses a copy in dispatchKeyTable, which has each distinct set of keys once. A task's shape has the
-// number of its set.
+// The keys are among a task's cold fields (cold.go), which are encoded to save memory. Dispatch
+// uses a copy in dispatchKeyTable, which has each distinct set of keys once. The number of a task's
+// set is in its shape, the fields that it has in common with many other tasks.
+//
+// Pending tasks wait in lanes (ready_tree.go). A lane is a list of tasks that agree in their queue,
+// kind, priority, fair key, singleton key and required labels.
 
 // dispatchKeys are the attributes of a task that affect dispatch, besides its queue, kind and
 // priority.
@@ -55,7 +58,9 @@ func (m *Machine) dispatchKeysOf(c *cold) dispatchKeys {
 		sticky:    c.sticky,
 		require:   c.require,
 	}
-	if c.failure != nil { // only a worker that names its kind may run a failure task
+	// A failure task handles the failure of another task. Only a worker that lists its kind may run
+	// it, and not one that accepts all kinds. The pseudo-label namedKind stands for that requirement.
+	if c.failure != nil {
 		keys.require = append([]Label{namedKind}, c.require...)
 	}
 	return keys
@@ -136,8 +141,8 @@ func (t *dispatchKeyTable) release(number uint32, requirements *interner[string]
 	t.drop(number)
 }
 
-// satisfies reports whether the session has all required labels, and meets the requirement
-// namedKind if there is one.
+// satisfies reports whether the session has all required labels. If the requirements start with
+// namedKind, the session must also list its kinds instead of accepting all kinds.
 func (s *session) satisfies(require []Label) bool {
 	if len(require) > 0 && require[0] == namedKind && len(s.kinds) == 0 {
 		return false
@@ -188,7 +193,7 @@ func (m *Machine) enableFairKeys() {
 		default:
 			m.setDispatchKeys(rec, keys)
 			if rec.state == Running {
-				m.occupy(rec)
+				m.occupy(rec) // counts the task as running under its new keys
 			}
 		}
 		return true

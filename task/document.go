@@ -54,8 +54,8 @@ const (
 	NoRevision uint64 = math.MaxUint64
 )
 
-// PutDocument creates or replaces a document: Items[0] = {Code, Other: its revision}. The error
-// codes are:
+// PutDocument creates or replaces a document. Its result has one Item, with a Code and with the new
+// revision in Other. The error codes are:
 //   - DocumentChanged if the condition If fails. Other is the current revision, or 0 if the
 //     document does not exist.
 //   - DocumentsFull if the document is too large or would exceed the limits on all documents.
@@ -67,7 +67,7 @@ type PutDocument struct {
 	If    uint64 // the required revision, AnyRevision or NoRevision
 }
 
-// DeleteDocument removes a document: Items[0] = {Code}. The code is DocumentChanged if the
+// DeleteDocument removes a document. Its result has one Item, whose Code is DocumentChanged if the
 // condition If fails. An unconditional deletion of a missing document succeeds.
 type DeleteDocument struct {
 	Space DocumentSpace
@@ -116,7 +116,8 @@ func newDocuments() documents {
 // size returns the bytes that count toward maxDocumentBytes.
 func (d *document) size() int { return len(d.Name) + len(d.Body) }
 
-// documentKey is the key of a document's record. It begins with the space.
+// documentKey returns the key of a document's record: a hash of the space and name, whose first
+// byte is replaced with the space. Documents only borrow the type and hash function of unique keys.
 func documentKey(space DocumentSpace, name string) uniqueKey {
 	key := makeUniqueKey(uint32(space), name)
 	key[0] = byte(space)
@@ -174,8 +175,9 @@ func (m *Machine) DocumentsRevision(space DocumentSpace) uint64 {
 	return m.documents.loaded
 }
 
-// nextRevision assigns a revision. Revisions share the fencing token counter, because a restore
-// advances that counter past every value that may have been issued.
+// nextRevision assigns a revision. Revisions come from the counter of fencing tokens, the numbers
+// that identify leases. A restore from a backup advances that counter past every value that may
+// have been issued, so a revision is never reused.
 func (m *Machine) nextRevision() uint64 {
 	m.lastToken++
 	return m.lastToken

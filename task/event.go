@@ -77,17 +77,22 @@ type eventLog struct {
 	ring  []eventRecord // its length is a power of two
 	total uint64        // events so far; the newest has the number total-1
 
-	since     uint64   // this machine has seen all events after this log entry
-	index     uint64   // the current or last applied log entry
-	ordinal   uint32   // of that entry's next event
-	firstMark Position // the first value of Machine.lastMark on this machine, or zero
+	since   uint64 // this machine has seen all events after this log entry
+	index   uint64 // the current or last applied log entry
+	ordinal uint32 // of that entry's next event
+
+	// firstMark is the first value that Machine.lastMark, the position of the latest event with its
+	// mark, had on this machine, or zero. A mark is the state time of the event. It distinguishes a
+	// position from the same index and ordinal in another cluster, or in a restored one.
+	firstMark Position
 
 	// deletedQueues has the names of recently deleted queues. When its size reaches pruneAt, the
 	// names that no event refers to are removed.
 	deletedQueues map[uint32]string
 	pruneAt       int
 
-	activity Activity // also local to the member
+	// The statistics of state transitions are also local to the member.
+	activity Activity
 	tally    *tallier // nil until KeepEvents
 }
 
@@ -180,7 +185,7 @@ func (m *Machine) emitCheckpoint(rec *record) {
 // nextEvent allocates the next event, or returns nil if no events are kept. The record is reused,
 // so the caller must set the fields that nextEvent does not: kind, from, to and detail.
 func (m *Machine) nextEvent(rec *record, extra *extra) *eventRecord {
-	// Positions must be the same on all members, so one that keeps no events counts them too.
+	// Positions must be the same on all members, so a member without a ring counts events too.
 	log := &m.events
 	m.markNextEvent()
 	ordinal := log.ordinal
@@ -189,7 +194,7 @@ func (m *Machine) nextEvent(rec *record, extra *extra) *eventRecord {
 		return nil
 	}
 
-	// Replace the overwritten event's reference to its kind.
+	// Kinds are reference-counted. Release that of the overwritten event, and hold the new one.
 	event := log.at(log.total)
 	if event.taskKind != 0 {
 		m.kinds.release(event.taskKind)
@@ -225,8 +230,8 @@ func (l *eventLog) oldestPosition() Position {
 		return l.at(l.total).position()
 	}
 
-	// The entries between the last event and a restart, such as those of earlier restarts, have no
-	// events to miss.
+	// If the last event before this machine was loaded is known, the log entries from that event up
+	// to l.since have no events. A reader can therefore continue from that event without a gap.
 	if mark := l.firstMark; mark.Index != 0 && mark.Index <= l.since {
 		return Position{Index: mark.Index, Ordinal: mark.Ordinal}
 	}
@@ -354,7 +359,8 @@ func (m *Machine) event(stored *eventRecord) Event {
 	return event
 }
 
-// nameOf returns the name of the queue with a number, which may have been deleted.
+// nameOf returns the name of the queue with a number. The queue may have been deleted, in which
+// case m.queues has the tombstone in its place.
 func (m *Machine) nameOf(number uint32) string {
 	if queue := m.queues[number]; queue != m.tombstone {
 		return queue.name

@@ -24,11 +24,11 @@ const (
 )
 
 // Estimated memory of one record, including its index entries and alarms. Eviction depends on these
-// values, so changing one requires a feature level.
+// values, so changing one requires a new feature level, at which all members switch together.
 const (
 	workflowBaseSize = 384
 	batchBaseSize    = 768
-	resultHoldSize   = 48
+	resultHoldSize   = 48 // of a batch's hold on its results in one queue's history
 	producerBaseSize = 512
 	responseBaseSize = 128 // of a response that a producer keeps
 	requestBaseSize  = 120
@@ -137,6 +137,8 @@ func (m *Machine) evictProducer() {
 	m.dropProducer(m.producers[id])
 }
 
+// evictRequest drops the oldest request ID, and records its time as the point up to which request
+// IDs have been evicted.
 func (m *Machine) evictRequest() {
 	m.requests.evictedUntil = m.requests.entries.at(0).at
 	m.requests.dropOldest()
@@ -259,7 +261,7 @@ func (m *Machine) Usage() []Usage {
 		evicts("audit_records", len(m.audit.entries), m.bounds.audits, oldestAudit),
 		evicts("audit_bytes", m.audit.bytes, m.bounds.auditBytes, oldestAudit),
 	}
-	if m.level < LevelEviction {
+	if m.level < LevelEviction { // nothing is evicted yet, so these limits refuse new records
 		return append(all,
 			refuses("producers", len(m.producers), maxProducers),
 			refuses("workflows", len(m.workflows.byID), maxWorkflows),

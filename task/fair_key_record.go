@@ -7,14 +7,19 @@ package task
 //	queue, key   the number of its queue, and its name
 //	turn, used   its place in the round of turns, and the tasks leased in that turn
 //	limit        the state of its rate limit
-//	reading      its position on the queue's fair clock; from version 2
-//	floorSeen    that clock's floor when its last lease ended; from version 3
+//	reading      the workers' time that it has used; from version 2
+//	floorSeen    its queue's floor when its last lease ended; from version 3
 //	own          its own limits; present if any bytes remain
 //
-// The fair clock measures the workers' time that the keys have used (fair_time.go). The key's counts
-// of tasks are not stored, because loading the tasks restores them.
+// A queue can share the workers' time among its keys (fair_time.go). A key's reading then advances
+// by the duration of each of its leases, divided by its weight, and a lower reading goes first. The
+// floor is a reading to which a key is raised if it has fallen behind while it could not run, so
+// that it does not shut out the other keys until it has caught up.
+//
+// The key's counts of tasks are not stored, because loading the tasks restores them.
 
-// Versions of a fair key's record that only an active key has; see fair_time.go.
+// Versions of a fair key's record that only an active key has. In a queue that shares time, a key
+// is active while it has a running task, or has a pending task and is neither held nor throttled.
 const (
 	activeFairKey  = 2 // includes its reading
 	flooredFairKey = 3 // also includes floorSeen
@@ -26,7 +31,7 @@ func (t *fairKey) append(b []byte) []byte {
 	switch {
 	case t.floorSeen != 0:
 		version = flooredFairKey
-	case t.activeWeight != 0:
+	case t.activeWeight != 0: // the key is active
 		version = activeFairKey
 	}
 
@@ -84,7 +89,7 @@ func (m *Machine) readFairKey(b []byte) error {
 	key.reading = keyReading
 	key.floorSeen = floorSeen
 
-	if version >= activeFairKey {
+	if wasActive := version >= activeFairKey; wasActive {
 		queue.clock.setWeight(key, key.weight)
 	}
 	queue.setOwnLimits(m, key, own)

@@ -15,7 +15,7 @@ import (
 // adds what all lines of the expression share: the excluded dates and the time zone.
 
 // Describe returns an English description of the schedule. It is derived from the parsed rule, so
-// it is also correct for older dialects.
+// it is also correct for an expression that was stored in an older version of the syntax.
 func (s *Schedule) Describe() string {
 	rules, ok := s.rule.(ruleUnion)
 	if !ok {
@@ -111,15 +111,16 @@ func (e *everyDays) describe() string {
 }
 
 func (c *calendar) describe() string {
+	// Each field is a bit set, and members lists its values.
 	seconds := members(c.fields.Second)
 	minutes := members(c.fields.Minute)
 	hours := members(c.fields.Hour)
-	times, fixed := describeTimes(seconds, minutes, hours)
+	times, listsEach := describeTimes(seconds, minutes, hours)
 
 	months := members(c.fields.Month)
 	allMonths := len(months) == monthField.cycle()
 	days := describeDays(c.fields)
-	if days == "" && (fixed || !allMonths) {
+	if days == "" && (listsEach || !allMonths) {
 		days = "every day"
 	}
 	if !allMonths {
@@ -131,9 +132,9 @@ func (c *calendar) describe() string {
 // namedTimes is the maximum number of times of day that a description lists.
 const namedTimes = 8
 
-// describeTimes describes the times of day, and reports whether the text lists each time
-// individually.
-func describeTimes(seconds, minutes, hours []int) (text string, fixed bool) {
+// describeTimes describes the times of day. listsEach reports whether the text lists each time
+// individually, as in "at 09:00 and 17:00".
+func describeTimes(seconds, minutes, hours []int) (text string, listsEach bool) {
 	if len(seconds)*len(minutes)*len(hours) <= namedTimes {
 		times := timesOfDay(seconds, minutes, hours)
 		return "at " + enumerate(times, "and"), true
@@ -202,7 +203,8 @@ func describeUnit(values []int, f field) (text string, repeats bool) {
 	return "at " + plural(len(values), f.name) + " " + listed(values, strconv.Itoa), false
 }
 
-// describeDays describes the two day fields. It is empty if they match every day.
+// describeDays describes the two day fields: the day of the month (Dom) and the day of the week
+// (Dow). The result is empty if they match every day.
 func describeDays(fields *netcron.SpecSchedule) string {
 	monthDays := members(fields.Dom)
 	weekdays := members(fields.Dow)
@@ -258,7 +260,7 @@ func weekdayPhrases(weekdays []int, special []netcron.DowConstraint) []string {
 
 	for _, c := range special {
 		nth := "last"
-		if c.N > 0 {
+		if c.N > 0 { // go-cron numbers the last occurrence -1
 			nth = ordinal(c.N)
 		}
 		phrases = append(phrases, "the "+nth+" "+time.Weekday(c.Weekday).String()+" of the month")
@@ -266,7 +268,8 @@ func weekdayPhrases(weekdays []int, special []netcron.DowConstraint) []string {
 	return phrases
 }
 
-// describeMonthDay describes a day that depends on the month, such as L or 15W.
+// describeMonthDay describes a day that depends on the month, such as L (the last day) or 15W (the
+// weekday nearest the 15th).
 func describeMonthDay(c netcron.DomConstraint) string {
 	switch c.Type {
 	case netcron.DomLastOffset:

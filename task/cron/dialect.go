@@ -70,8 +70,9 @@ type dialect struct {
 	// Sunday.
 	sunday, lastWeekday int
 
-	// either reports whether one matching day field is enough if both are restricted. If it is nil,
-	// only one may be restricted.
+	// either reports whether a day needs to match only one of the two day fields, given their text.
+	// If either is nil, the dialect does not allow both fields to be restricted, which means that
+	// one of them must match every day.
 	either func(monthDay, weekday string) bool
 
 	// macros maps the shorthands that this dialect defines itself, such as @daily, to their
@@ -142,10 +143,12 @@ var dialects = map[string]dialect{
 // never is the dialect.either of the schedulers in which both day fields must always match.
 func never(string, string) bool { return false }
 
+// neitherStartsWithStar is the dialect.either of crontab.
 func neitherStartsWithStar(monthDay, weekday string) bool {
 	return monthDay[0] != '*' && weekday[0] != '*'
 }
 
+// neitherHasBareStar is the dialect.either of Kubernetes.
 func neitherHasBareStar(monthDay, weekday string) bool {
 	return !bareStar.MatchString(monthDay) && !bareStar.MatchString(weekday)
 }
@@ -246,7 +249,8 @@ func (t *translation) fields(list []string) (string, error) {
 	}
 
 	// In a native expression, one matching day field is enough, unless one of them starts with * or
-	// the day of the week starts with bothDays. Rewrite them to get the dialect's behavior.
+	// the day of the week starts with & (bothDays). Rewrite the day fields so that they keep the
+	// meaning that they have in the dialect.
 	either := t.either != nil && t.either(list[atDay], list[atWeekday])
 	bothRestricted := native[atDay] != "*" && native[atWeekday] != "*"
 	switch {
@@ -256,7 +260,7 @@ func (t *translation) fields(list []string) (string, error) {
 	case either && !bothRestricted: // one field matches every day, so the union of both does too
 		native[atDay] = "*"
 		native[atWeekday] = "*"
-	case either:
+	case either: // a leading * would require both fields to match
 		native[atDay] = strings.ReplaceAll(native[atDay], "*", "1-31")
 	case bothRestricted && native[atDay][0] != '*':
 		native[atWeekday] = bothDays + native[atWeekday]
@@ -329,6 +333,7 @@ func (t *translation) fieldItem(position int, item string) (text string, set uin
 	}
 
 	if position == atWeekday {
+		// Renumber the days so that Sunday is 0, as in the native syntax.
 		set = netcron.NormalizeDOW(set >> t.sunday)
 		return formatRuns(members(set), shortWeekday), set, nil
 	}
@@ -362,7 +367,7 @@ func (t *translation) special(item string, parsed *netcron.SpecSchedule) string 
 	constraint := parsed.DowConstraints[0]
 	weekday := (constraint.Weekday + weekdayCount - t.sunday) % weekdayCount
 	name := shortWeekday(weekday)
-	if constraint.N < 0 {
+	if isLastInMonth := constraint.N < 0; isLastInMonth {
 		return name + "L"
 	}
 	return fmt.Sprintf("%s#%d", name, constraint.N)
@@ -398,7 +403,8 @@ var (
 	randomItem = regexp.MustCompile(`^(\w*)~(\w*)(?:/(\d+))?$`)
 )
 
-// jenkinsItem resolves H, H(0-29), H/15 and H(0-29)/10.
+// jenkinsItem resolves H, H(0-29), H/15 and H(0-29)/10. In Jenkins, H stands for a value that is
+// chosen by a hash.
 func jenkinsItem(item string, position int, seed string) (string, error) {
 	return pick(hashItem, item, position, seed)
 }

@@ -151,8 +151,8 @@ func (x *exclusions) excludesYearly(date time.Time) bool {
 	return x.yearly[inLeapYear.YearDay()]
 }
 
-// dated returns the last day of a non-yearly range that contains date.
-func (x *exclusions) dated(date time.Time) (last time.Time, found bool) {
+// endOfDatedRange returns the last day of a range that contains date and is not yearly.
+func (x *exclusions) endOfDatedRange(date time.Time) (last time.Time, found bool) {
 	for _, r := range x.ranges {
 		if !r.yearly && !date.Before(r.first) && !date.After(r.last) {
 			return r.last, true
@@ -161,7 +161,7 @@ func (x *exclusions) dated(date time.Time) (last time.Time, found bool) {
 	return last, false
 }
 
-// except drops the ticks of a rule that fall on excluded dates.
+// except wraps a rule, and drops those of its ticks (scheduled times) that fall on excluded dates.
 type except struct {
 	rule  rule
 	zone  *time.Location
@@ -175,8 +175,9 @@ const exceptYears = 40
 // next returns the rule's first tick on a date that is not excluded. After an excluded tick, it
 // continues on the next day, or after the non-yearly range that contains the tick.
 func (e *except) next(after time.Time) time.Time {
-	// Yearly ranges can cover every tick, so the search ends after exceptYears in which only they
-	// have excluded ticks. limit is that end, or zero if the count has not started.
+	// Yearly ranges can exclude every tick, and the search would then never end. It therefore stops
+	// at limit, which is exceptYears after the first tick that a yearly range has excluded. limit is
+	// zero until then, and is reset whenever a range that is not yearly excludes a tick.
 	var limit time.Time
 	for {
 		at := e.rule.next(after)
@@ -186,7 +187,7 @@ func (e *except) next(after time.Time) time.Time {
 
 		year, month, monthDay := at.In(e.zone).Date()
 		date := time.Date(year, month, monthDay, 0, 0, 0, 0, time.UTC)
-		endOfRange, inRange := e.dates.dated(date)
+		endOfRange, inRange := e.dates.endOfDatedRange(date)
 		switch {
 		case inRange:
 			date = endOfRange

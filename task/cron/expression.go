@@ -88,8 +88,8 @@ var descriptors = map[string]string{
 // dashes replaces the typographic dashes that word processors substitute for a hyphen.
 var dashes = strings.NewReplacer("–", "-", "—", "-", "‑", "-", "−", "-")
 
-// bothDays is a prefix of the day-of-week field that requires both day fields to match. It is part
-// of task.DialectCalendar.
+// bothDays is a prefix of the day-of-week field that requires both day fields to match. Only
+// task.DialectCalendar, the newest version of the syntax, accepts it.
 const bothDays = "&"
 
 // parseFields parses an expression of five or six fields, or a shorthand. Its errors do not quote
@@ -105,7 +105,7 @@ func parseFields(text string, dialect task.ScheduleDialect) (*netcron.SpecSchedu
 	weekday, requiresBoth := strings.CutPrefix(list[atWeekday], bothDays)
 	if requiresBoth && weekday != "" && dialect == task.DialectCalendar {
 		list[atWeekday] = weekday
-		parsed.Dow = star
+		parsed.Dow = star // makes go-cron require both day fields
 	}
 
 	sets := [...]*uint64{
@@ -121,7 +121,7 @@ func parseFields(text string, dialect task.ScheduleDialect) (*netcron.SpecSchedu
 			return nil, err
 		}
 	}
-	parsed.Dow = netcron.NormalizeDOW(parsed.Dow)
+	parsed.Dow = netcron.NormalizeDOW(parsed.Dow) // Sunday as 7 becomes 0
 	return parsed, nil
 }
 
@@ -191,7 +191,8 @@ func (f field) parseSpecial(item string, parsed *netcron.SpecSchedule) (bool, er
 		return false, nil
 	}
 
-	if f.words == nil { // the day of the month
+	// Of the two day fields, only the day of the week has names for its values.
+	if isDayOfMonth := f.words == nil; isDayOfMonth {
 		constraint, ok, err := f.parseDay(item)
 		if ok {
 			parsed.DomConstraints = append(parsed.DomConstraints, constraint)
@@ -344,7 +345,8 @@ func (f field) bounds(body string, stepped bool) (first, last int, err error) {
 	return first, first, nil
 }
 
-// cycle is the number of distinct values of the field.
+// cycle is the number of distinct values of the field. A field with names is counted by its names,
+// because the day of the week has two numbers for Sunday.
 func (f field) cycle() int {
 	if f.words != nil {
 		return len(f.words)

@@ -23,6 +23,9 @@ import (
 // Prepare parses the spec of a new or updated schedule and rewrites it in place into the form to
 // store. The warnings describe valid input that probably does not mean what its author intended.
 // Errors are *FieldError.
+//
+// name is the schedule's name. level is the cluster's feature level, which says what syntax all
+// members can parse.
 func Prepare(
 	spec *task.ScheduleSpec, name string, level uint32,
 ) (parsed *Schedule, warnings []string, err error) {
@@ -114,7 +117,7 @@ func (p *preparation) line(text string) (native string, err error) {
 		return p.every(native, period), nil
 	}
 	list := strings.Fields(strings.ToLower(native))
-	p.review(text, list)
+	p.warnOfMistakes(text, list)
 	return native, nil
 }
 
@@ -161,9 +164,9 @@ func (p *preparation) native(text string) (string, error) {
 	}
 
 	if len(list) == fieldsFromMinute {
-		wholeSteps(list, nativeFields[atMinute:])
+		replaceWholeSteps(list, nativeFields[atMinute:])
 	} else {
-		wholeSteps(list, nativeFields[:])
+		replaceWholeSteps(list, nativeFields[:])
 	}
 	switch {
 	case len(list) == fieldsWithYear:
@@ -208,9 +211,11 @@ func isYear(text string) bool {
 	return err == nil && text[0] != '*'
 }
 
-// wholeSteps replaces items whose step is the length of their range, such as */24 for hours, with
-// the one value that they select. Older members refuse such steps.
-func wholeSteps(list []string, fields []field) {
+// replaceWholeSteps rewrites list in place. It replaces each item whose step is the length of its
+// range, such as */24 for hours, with the one value that the item selects. Cluster members of older
+// versions refuse such steps.
+func replaceWholeSteps(list []string, fields []field) {
+	// Count from the end, because the second is optional.
 	monthDay := len(fields) - (fieldsFromSecond - atDay)
 	weekday := len(fields) - 1
 	hadStar := list[monthDay][0] == '*' || list[weekday][0] == '*'
@@ -227,7 +232,8 @@ func wholeSteps(list []string, fields []field) {
 	}
 
 	// A day field that starts with * requires both day fields to match. If that * has been replaced,
-	// bothDays must keep the meaning, unless the day of the week already does.
+	// add the prefix & (bothDays), which has the same effect, unless the day of the week already
+	// requires both fields to match.
 	hasStar := list[monthDay][0] == '*' || list[weekday][0] == '*'
 	requiresBoth := list[weekday] == "?" || strings.HasPrefix(list[weekday], bothDays)
 	if hadStar && !hasStar && !requiresBoth {
@@ -275,8 +281,8 @@ func (p *preparation) everyDays(line string, days int) string {
 	return "@every " + elapsed.String()
 }
 
-// review warns of common mistakes in the fields of a native expression.
-func (p *preparation) review(text string, list []string) {
+// warnOfMistakes warns of common mistakes in the fields of a native expression.
+func (p *preparation) warnOfMistakes(text string, list []string) {
 	if len(list) == fieldsFromMinute {
 		list = slices.Insert(list, atSecond, "0")
 	}
@@ -284,7 +290,7 @@ func (p *preparation) review(text string, list []string) {
 		return
 	}
 
-	p.reviewSteps(text, list)
+	p.warnOfUnevenSteps(text, list)
 
 	hours, err := hourField.stride(list[atHour])
 	isolatedHours := err == nil && (hours.count == 1 || hours.step > 1)
@@ -301,9 +307,9 @@ func (p *preparation) review(text string, list []string) {
 	}
 }
 
-// reviewSteps warns of a step that does not divide its field evenly. For example, */45 as the
+// warnOfUnevenSteps warns of a step that does not divide its field evenly. For example, */45 as the
 // minute fires at intervals of 45 and 15 minutes.
-func (p *preparation) reviewSteps(text string, list []string) {
+func (p *preparation) warnOfUnevenSteps(text string, list []string) {
 	units := [...]struct{ suffix, period string }{
 		atSecond: {"s", "minute"},
 		atMinute: {"m", "hour"},

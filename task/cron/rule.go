@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// A rule computes the times of a schedule (schedule.go). parseRule turns each line of an expression
-// into one:
+// A rule computes the ticks of a schedule, the times at which it fires. parseRule turns each line
+// of an expression into one of these rules:
 //
 //	calendar   the local times that match cron fields, as in "30 9 * * mon-fri"
 //	every      an interval of elapsed time, as in "@every 90s"
@@ -46,8 +46,9 @@ const (
 // grammar summarizes the valid expressions for error messages.
 const grammar = `want 5 or 6 fields such as "30 9 * * mon-fri", or @hourly, @daily, @weekly, @monthly, @yearly or "@every 90s"`
 
-// parseRule parses the expression of a spec. An expression in task.DialectFirst has only one line,
-// and only task.DialectCalendar has excluded dates.
+// parseRule parses the expression of a spec. spec.Dialect is the version of the syntax. The oldest,
+// task.DialectFirst, allows only one line, and only the newest, task.DialectCalendar, has excluded
+// dates.
 func parseRule(spec Spec, zone *time.Location) (rule, error) {
 	text := strings.TrimSpace(spec.Expression)
 	switch {
@@ -215,9 +216,13 @@ func (e every) next(after time.Time) time.Time {
 // the zone's UTC offset is constant. go-cron therefore never sees a change of offset, and next
 // alone determines the behavior at daylight saving transitions.
 type calendar struct {
-	fields  *netcron.SpecSchedule
-	zone    *time.Location
-	elapsed bool // all hours match, so skipped times do not fire and repeated times fire twice
+	fields *netcron.SpecSchedule
+	zone   *time.Location
+
+	// elapsed is set if every hour matches. The rule then follows elapsed time when the clock is
+	// changed: a skipped wall time does not fire, and a repeated one fires twice. Otherwise, a
+	// skipped wall time fires at the transition, and a repeated one fires only the first time.
+	elapsed bool
 }
 
 func (c *calendar) next(after time.Time) time.Time {

@@ -13,6 +13,9 @@ import (
 // The syntax of expressions has changed between versions, so a stored spec names the version in
 // which it must be read, its task.ScheduleDialect. Read chooses the dialect of a new spec, Stored
 // parses a spec in its dialect, and Shown converts it back into what a user would write today.
+//
+// From oldest to newest, the dialects are DialectFirst, DialectCrond and DialectCalendar. The newer
+// two each require a feature level, the number that says which features a cluster has turned on.
 
 // Stored parses a spec from the replicated state, in the dialect with which it was stored.
 func Stored(stored *task.ScheduleSpec) (*Schedule, error) {
@@ -31,8 +34,9 @@ func Stored(stored *task.ScheduleSpec) (*Schedule, error) {
 	return Parse(spec)
 }
 
-// Tick returns the nominal and due times of the schedule's first tick after the given time. Both
-// are 0 if there is no such tick.
+// Tick returns the times of the schedule's first tick after the given time. nominal is the time
+// that the expression specifies, and due is that time plus the jitter. Both are 0 if there is no
+// such tick.
 func (s *Schedule) Tick(name string, after task.Time) (nominal, due task.Time) {
 	next, ok := s.Next(time.UnixMicro(after))
 	if !ok {
@@ -59,7 +63,7 @@ func Offset(spec *task.ScheduleSpec, at task.Time, level uint32) task.ZoneOffset
 func Read(spec *task.ScheduleSpec, level uint32) (*Schedule, error) {
 	spec.Dialect = task.DialectCrond
 	parsed, err := Stored(spec)
-	if err != nil {
+	if err != nil { // the expression may use syntax that only the newest dialect has
 		spec.Dialect = task.DialectCalendar
 		return Stored(spec)
 	}
@@ -89,8 +93,8 @@ func sameRule(a, b rule) bool {
 	return false
 }
 
-// Shown returns a stored schedule's expression in the current dialect, so that putting the result
-// does not change the schedule.
+// Shown returns a stored schedule's expression in the current dialect, so that a user who saves the
+// schedule again with that expression does not change its times.
 func Shown(stored *task.ScheduleSpec) string {
 	expression := withoutStrayCommas(stored.Expression)
 	if stored.Dialect != task.DialectFirst {

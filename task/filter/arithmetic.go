@@ -13,6 +13,8 @@ import (
 	"cel.dev/cel-go/interpreter"
 )
 
+// A filter selects tasks with an expression in CEL, the Common Expression Language.
+//
 // CEL treats the numbers in a JSON payload as doubles and has no arithmetic between a double and an
 // integer, so payload.amount * 2 is an error. If an evaluation fails, the filter is therefore
 // evaluated again with the mixed arithmetic in this file. Because that is only a fallback, it never

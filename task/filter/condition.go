@@ -15,8 +15,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// This file compiles the simple parts of a filter into conditions, which are Go functions that give
-// the same result as CEL in a fraction of the time. judge.go runs them.
+// A filter selects tasks with an expression in CEL, the Common Expression Language. This file
+// compiles the simple parts of a filter into conditions, which are Go functions that give the same
+// result as CEL in a fraction of the time. judge.go runs them on a subject, the task under test.
 //
 // conditionsOf splits an expression into its terms, the operands of its top-level && operators, and
 // compiles each on its own. The compiler knows boolean operators, comparisons, has(), in, search()
@@ -53,7 +54,8 @@ func verdictOf(b bool) verdict {
 // only if all of them hold.
 type conditions struct {
 	// quick holds the conditions that take at most a few microseconds unless the payload is long.
-	// It is indexed by the part of the task that they need.
+	// It is indexed by the part of the task that they need: Outline (the queue, kind, state, times
+	// and counts), Whole (everything except the payload) or Payload.
 	quick [Payload + 1][]condition
 	// slow holds the conditions without a time bound. If one is undecided, CEL evaluates the
 	// expression.
@@ -63,7 +65,7 @@ type conditions struct {
 
 	// search is the text of the search among the quick conditions, or "". It needs the whole task.
 	search string
-	sieve  sieve // the prefilter for that search
+	sieve  sieve // rejects tasks for that search without decoding them
 
 	// These let a scan reject a task before it is decoded.
 	label    task.Label   // a label that every matching task has; its key is empty if none is known
@@ -289,7 +291,7 @@ func decidedBy(decides verdict, operands []condition) condition {
 			if v == decides {
 				return v
 			}
-			result = max(result, v)
+			result = max(result, v) // a higher verdict is less certain
 		}
 		return result
 	}
@@ -299,7 +301,7 @@ func decidedBy(decides verdict, operands []condition) condition {
 func not(operand condition) condition {
 	return func(s *subject) verdict {
 		v := operand(s)
-		if v <= yes {
+		if isYesOrNo := v <= yes; isYesOrNo {
 			return yes - v
 		}
 		return v
@@ -365,8 +367,9 @@ func compare[T any](a, b value[T], order func(a, b T) int, holds func(order int)
 	}
 }
 
-// fingerprint compiles a comparison of the fingerprint field with a constant. It compares numbers,
-// because formatting each fingerprint as a string is slower.
+// fingerprint compiles a comparison of the fingerprint field with a constant. A fingerprint is a
+// hash of a task's normalized error message, which groups similar failures. The condition compares
+// numbers, because formatting each fingerprint as a string is slower.
 func (p *compiler) fingerprint(a, b ast.Expr, holds func(order int) bool) condition {
 	text, ok := constant(b).(types.String)
 	if !ok || !isField(a, fingerprintField) {
