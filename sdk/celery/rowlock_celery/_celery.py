@@ -13,7 +13,8 @@ from typing import Any, Protocol
 from billiard.einfo import ExceptionWithTraceback
 from celery import current_app, signals
 from celery._state import _get_active_apps
-from celery.exceptions import Ignore, Reject, Retry, TaskRevokedError
+from celery.concurrency.base import BasePool
+from celery.exceptions import Ignore, Reject, Retry, TaskRevokedError, WorkerLostError
 from celery.utils.saferepr import saferepr
 from celery.utils.serialization import get_pickled_exception
 from celery.worker import state
@@ -81,8 +82,12 @@ def submit(controller: Any, request: Any) -> None:
 
 
 def _is_stopping() -> bool:
-    """Report whether a shutdown has been requested. Each flag then holds the exit status."""
-    return any(flag is not None and flag is not False for flag in (state.should_stop, state.should_terminate))
+    """Report whether a warm or cold shutdown has been requested."""
+    return _is_set(state.should_stop) or _is_set(state.should_terminate)
+
+
+def _is_set(shutdown_flag: int | None) -> bool:
+    return shutdown_flag is not None and shutdown_flag is not False  # it holds the exit status, which can be 0
 
 
 def _exception_of(exc_info: Any) -> Any:
@@ -246,6 +251,9 @@ class LeasedRequest(Request):
     def on_failure(self, exc_info: Any, *args: Any, **options: Any) -> None:
         """Handle an exception of the task or the pool."""
         error = _exception_of(exc_info)
+        if isinstance(error, WorkerLostError) and _is_set(state.should_terminate) and not self._lease.is_over:
+            self._announce_cancelled()  # in a cold shutdown, Celery 5.4 kills the children without cancelling their tasks
+            return
         try:
             super().on_failure(exc_info, *args, **options)
         finally:
@@ -301,13 +309,15 @@ class LeasedRequest(Request):
     def on_lease_lost(self) -> None:
         """Stop the task if the servers have taken it away, and the pool can."""
         lease = self._lease
-        can_stop = self._worker.has_children or self._worker.pool.is_green
+        pool = self._worker.pool
+        can_kill_greenlets = pool.is_green and type(pool).terminate_job is not BasePool.terminate_job  # from Celery 5.5
+        can_stop = self._worker.has_children or can_kill_greenlets
         is_active = self in state.reserved_requests
         if lease.lost_reason == "cancelled" and not lease.is_running:
             self._announce_revoked("cancelled", False, None, False)
         elif not lease.is_running or not is_active or not can_stop:
             return
         elif lease.lost_reason == "cancelled":
-            self.terminate(self._worker.pool)
+            self.terminate(pool)
         elif lease.lost_reason != "expired" or not lease.runs_once:  # otherwise, no other worker runs it, so it may finish
-            self.cancel(self._worker.pool)
+            self.cancel(pool)

@@ -2,6 +2,7 @@
 
 import signal
 
+import celery
 from celery.exceptions import WorkerLostError
 
 from tests.harness import Case, until
@@ -12,6 +13,7 @@ SHORT_SESSIONS = "ttl=4&timeout=60"
 class Pool:
     pool = ""
     slots = 2
+    can_stop_tasks = False
 
     def worker(self, *arguments):
         return self.site.worker(*arguments, pool=self.pool, concurrency=self.slots)
@@ -80,11 +82,11 @@ class Pool:
     def test_lost_session(self):
         site = self.new_site()
         result = site.send("wait_late", "lost")
-        worker = self.worker()
+        worker = site.worker(pool=self.pool, concurrency=1)
         site.wait_for_run("lost")
         self.rowlock("workers", "evict", worker.name, "--yes")
         worker.wait_for_log("has ended on the servers")
-        if self.pool in ("prefork", "gevent"):  # the others cannot stop a task
+        if self.can_stop_tasks:
             site.wait_for_run("lost", 2)
         site.open_gate("lost")
         site.wait_for_state(result, "completed")
@@ -109,6 +111,7 @@ class Pool:
 
 class Prefork(Pool, Case):
     pool = "prefork"
+    can_stop_tasks = True
 
     def test_cold_shutdown_repeats_only_tasks_with_acks_late(self):
         site = self.new_site()
@@ -156,6 +159,7 @@ class Solo(Pool, Case):
 
 class Gevent(Pool, Case):
     pool = "gevent"
+    can_stop_tasks = celery.VERSION[:2] >= (5, 5)
 
     def test_time_limit(self):
         site = self.new_site()
