@@ -53,7 +53,7 @@ class Settings:
 
 def parse(url: str) -> Settings:
     """Parse a URL, or several that are separated by semicolons and name members of one cluster."""
-    first, *others = (_parse_one(part) for part in url.split(";") if part)
+    first, *others = (_parse_one(part.strip()) for part in url.split(";") if part.strip())
     hosts = first.hosts
     for other in others:
         if replace(other, hosts=first.hosts) != first:
@@ -85,7 +85,7 @@ def _parse_one(url: str) -> Settings:
     if not options.keys() <= set(OPTIONS):
         raise _invalid(f"it has an unknown option. The options are {', '.join(OPTIONS)}")
     return Settings(
-        hosts=tuple(_parse_host(host) for host in hosts.split(",")) if hosts else (),
+        hosts=tuple(_parse_host(host.strip()) for host in hosts.split(",")) if hosts else (),
         token=unquote(credentials[1:]),
         prefix=f"{prefix}." if prefix else "",
         tls=_choice(options, "tls", ("false", "true")) == "true",

@@ -72,6 +72,10 @@ class Url(unittest.TestCase):
                 _url.parse(url)
             self.assertNotIn(SECRET, str(raised.exception))
 
+    def test_white_space_around_a_url_or_a_host_is_ignored(self):
+        for url in ("rowlock://a,b/shop\r\n", "rowlock://a, b/shop ", "rowlock://a/shop; rowlock://b/shop;\n"):
+            self.assertEqual(_url.parse(url), _url.parse("rowlock://a,b/shop"))
+
     def test_masked(self):
         self.assertEqual(_url.masked(f"rowlock://:a/{SECRET}@b@host/shop?token={SECRET}"), "rowlock://:**@host/shop")
 
