@@ -12,16 +12,17 @@ from typing import Any, Protocol
 
 from billiard.einfo import ExceptionWithTraceback
 from celery import current_app, signals
-from celery._state import _get_active_apps
+from celery._state import _get_active_apps, get_current_worker_task
 from celery.concurrency.base import BasePool
 from celery.exceptions import Ignore, Reject, Retry, TaskRevokedError, WorkerLostError
 from celery.utils.saferepr import saferepr
 from celery.utils.serialization import get_pickled_exception
 from celery.worker import state
 from celery.worker.request import Request
+from rowlock._http import Message
 from rowlock.outcome import describe
 
-from rowlock_celery._lease import Lease
+from rowlock_celery._lease import LEASE_PROPERTY, Lease
 from rowlock_celery._payload import HiddenRepr
 
 SHUTDOWN_CHECK = 0.5  # seconds between the checks of a task that waits for the servers to confirm its start
@@ -64,6 +65,13 @@ def _mark_if_custom(headers: dict[str, Any], name: str, arguments: Any, max_size
         return
     if text != repr(arguments) and text != saferepr(arguments, max_size):  # the first test is only quicker
         headers[name] = HiddenRepr(text)
+
+
+def running_lease() -> Message | None:
+    """Return the lease of the task that this thread runs. A task sends its links, its retry and its chord's body before it ends."""
+    task = get_current_worker_task()
+    properties = task.request.properties if task is not None else None
+    return properties.get(LEASE_PROPERTY) if properties else None
 
 
 def mark_as_failure(request: Any, error: Exception) -> None:

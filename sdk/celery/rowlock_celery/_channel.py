@@ -87,6 +87,8 @@ class Channel(virtual.Channel):
 
     def _publish(self, publication: _routing.Publication) -> None:
         tasks = _routing.route(publication)
+        if lease := _celery.running_lease():  # a full quota accepts the follow-ups of a running task
+            tasks = [task | {"added_by": lease} for task in tasks]
         if tasks:
             self._cluster.enqueue(tasks)
         elif publication.is_task:

@@ -18,7 +18,7 @@ from rowlock.keyring import UnreadableError
 from rowlock_celery import _bus, _payload, _tasks
 from rowlock_celery._cluster import Cluster
 from rowlock_celery._inbox import Inbox
-from rowlock_celery._lease import Lease
+from rowlock_celery._lease import LEASE_PROPERTY, Lease
 from rowlock_celery._session import Session
 
 log = logging.getLogger("rowlock.celery")
@@ -254,6 +254,7 @@ class Consumer:
         raw: Message = _payload.decode(task, _tasks.payload_kind(task), self._cluster.client.codec)
         properties = raw["properties"]
         properties["delivery_tag"] = lease.token
+        properties[LEASE_PROPERTY] = {"task_id": task["id"], "token": lease.token}
         properties["delivery_info"] = {"exchange": "", "routing_key": queue, **properties["delivery_info"]}
         properties["delivery_info"]["redelivered"] = task["redelivered"]
         message = self._channel.Message(raw, channel=self._channel)

@@ -15,6 +15,9 @@ MAX_SUMMARY_BYTES = 200
 INTERRUPTED = "The task was interrupted, and is not repeated. It may have finished."
 """How an error starts if Celery has not recorded the failure."""
 
+LEASE_PROPERTY = "rowlock_lease"
+"""The property of a delivered message that has its task's ID and lease token. Celery passes it on to the process that runs it."""
+
 
 class Holder(Protocol):
     """What a lease and its request need of their session; see `_session.Session`."""

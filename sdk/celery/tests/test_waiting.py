@@ -1,8 +1,10 @@
-"""Which tasks wait on the servers, and what a purge leaves of them."""
+"""Which tasks wait on the servers, and what purges, quotas and the prefetch limit do to them."""
 
 import json
 from base64 import b64encode
 from datetime import datetime, timedelta, timezone
+
+from rowlock.errors import QueueFullError
 
 from tests.harness import Case, payload, until
 
@@ -93,3 +95,25 @@ class DisabledPrefetch(Case):
             site.send("wait", str(i))
         site.worker(pool="threads")
         site.wait_for_leases(2)
+
+
+class Quota(Case):
+    def test_full_quota_lets_chains_retries_and_control_commands_continue(self):
+        for pool in ("prefork", "threads", "gevent"):
+            with self.subTest(pool):
+                site = self.new_site()
+                self.rowlock("quota", "set", site.queue, "--max-memory", "64KiB")
+                link = (site.task("wait").s("head") | site.task("note").si("link")).delay()
+                retry = site.send("retry_once", "retry")
+                worker = site.worker(pool=pool, concurrency=2)
+                site.wait_for_run("head")
+                site.wait_for_run("retry")
+                with self.assertRaises(QueueFullError):
+                    for _ in range(10_000):
+                        site.send("note", "reminder", countdown=3600)
+
+                self.assertEqual(site.app.control.ping([worker.name], timeout=60), [{worker.name: {"ok": "pong"}}])
+                site.open_gate("head")
+                site.open_gate("retry")
+                self.assertEqual((site.result(link), site.result(retry)), ("link", 1))
+                worker.stop()
