@@ -199,7 +199,7 @@ func (s *Span) readTimes(
 	}
 	if err != nil {
 		s.Problem = err.Error()
-		return nil
+		return nil //nolint:nilerr // the span reports the problem
 	}
 	s.To.Time = to.Moment()
 	if to.Rewound > s.From.Index {
