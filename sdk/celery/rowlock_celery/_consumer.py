@@ -254,7 +254,9 @@ class Consumer:
         raw: Message = _payload.decode(task, _tasks.payload_kind(task), self._cluster.client.codec)
         properties = raw["properties"]
         properties["delivery_tag"] = lease.token
-        properties[LEASE_PROPERTY] = {"task_id": task["id"], "token": lease.token}
+        # The servers repeat an attempt that times out after a quota has delayed its follow-ups, even if it must not repeat.
+        if not task["timeout_seconds"]:
+            properties[LEASE_PROPERTY] = {"task_id": task["id"], "token": lease.token}
         properties["delivery_info"] = {"exchange": "", "routing_key": queue, **properties["delivery_info"]}
         properties["delivery_info"]["redelivered"] = task["redelivered"]
         message = self._channel.Message(raw, channel=self._channel)

@@ -42,7 +42,7 @@ def _on_worker_init(sender: Any, **_: Any) -> None:
 
 
 def _attach(controller: Any) -> None:
-    """Prepare a worker before its pool forks. With `broker_write_url`, it sends to another broker than it reads from."""
+    """Prepare a worker before its pool forks."""
     reader = controller.app.connection_for_read().transport
     if reader.driver_type == "rowlock":
         _startup.check_version()
@@ -51,7 +51,7 @@ def _attach(controller: Any) -> None:
         reader.cluster.probe_until_connected()
         controller.app.steps["consumer"].add(Step)
 
-    writer = controller.app.connection_for_write().transport
+    writer = controller.app.connection_for_write().transport  # with `broker_write_url`, it has a URL of its own
     if writer.driver_type == "rowlock":
         writer.cluster.be_patient()
 
@@ -67,6 +67,7 @@ class Step(bootsteps.StartStopStep):
 
     requires = ("celery.worker.consumer.connection:Connection",)
     _worker: Worker | None = None
+    _prefetch_count = 0  # when the consumer last stopped
 
     def __init__(self, consumer: Any, **options: Any) -> None:
         super().__init__(consumer, **options)
@@ -79,11 +80,19 @@ class Step(bootsteps.StartStopStep):
         if self._worker is None:
             _prepare_queues(consumer)
         self._worker = Worker(consumer, prefetches=self._prefetches)
+        if self._prefetch_count:
+            self._worker.post(partial(self._restore_prefetch_count, consumer))
+
+    def _restore_prefetch_count(self, consumer: Any) -> None:
+        """Undo Celery's reduction after a reconnection. Celery would undo it in acknowledgements, which our requests bypass."""
+        consumer.qos.value = self._prefetch_count
 
     def stop(self, consumer: Any) -> None:
         """Prepare for the stop of the pool."""
         if self._worker is not None:
             self._worker.stop()
+        if consumer.qos is not None:
+            self._prefetch_count = consumer.qos.value
 
     def info(self, consumer: Any) -> dict[str, Any]:
         """Replace the broker in `celery inspect stats`, where Celery would show the URL with its token."""
@@ -92,9 +101,14 @@ class Step(bootsteps.StartStopStep):
 
 def _prefetch_one_task_per_slot(consumer: Any) -> None:
     """Implement `worker_disable_prefetch`, together with `LeasedRequest.acknowledge`. Celery does so only for Redis."""
-    consumer.app.conf.worker_disable_prefetch = False  # Celery would warn that it ignores the setting
+    logging.getLogger("celery.worker.consumer.tasks").addFilter(_is_not_about_disabled_prefetch)
     consumer.prefetch_multiplier = 1
     consumer.initial_prefetch_count = consumer.controller.max_concurrency or consumer.pool.limit  # the first with --autoscale
+
+
+def _is_not_about_disabled_prefetch(record: logging.LogRecord) -> bool:
+    """Drop Celery's warning that it ignores the setting."""
+    return "worker_disable_prefetch" not in record.getMessage()
 
 
 def _prepare_queues(consumer: Any) -> None:

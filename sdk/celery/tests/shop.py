@@ -12,6 +12,7 @@ from pathlib import Path
 
 from celery import Celery, signals, states
 from celery.exceptions import Ignore, Reject
+from celery.worker.control import control_command
 from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
@@ -21,6 +22,16 @@ class DeclinedError(Exception):
 
     def __init__(self, code, advice):
         super().__init__(f"card declined with {code}\n{advice}")
+
+
+@control_command()
+def lose_connection(state):
+    """Make the worker reconnect, as it does if a request on its loop fails."""
+
+    def fail():
+        raise state.consumer.connection_errors[-1]("the test has cut the connection")
+
+    state.consumer.call_soon(fail)
 
 
 def create(url, directory, settings):

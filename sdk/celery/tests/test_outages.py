@@ -24,11 +24,29 @@ class Outages(Case):
         self.proxy.loses_request = lambda path, body: False
         self.assertEqual((site.result(link), site.result(retry)), ("link", 1))
 
-    def test_worker_without_retries_at_its_start_exits_after_one_probe(self):
+    def test_worker_without_retries_at_its_start_exits_at_once(self):
         site = self.site_behind_proxy(broker_connection_retry_on_startup=False)
         self.proxy.loses_request = lambda path, body: True
         self.assertEqual(site.start_worker(pool="solo").wait(), 1)
-        self.assertEqual({path for path, _ in self.proxy.requests} - {"/healthz"}, {"/v1/whoami"})
+        requests = [path for path, _ in self.proxy.requests if path != "/healthz"]
+        self.assertEqual(set(requests), {"/v1/whoami"})
+        self.assertLessEqual(len(requests), 2)  # Celery connects twice
+
+    def test_reconnection_keeps_all_slots_of_a_worker_without_prefetch(self):
+        site = self.new_site(worker_disable_prefetch=True)
+        worker = site.worker(concurrency=3)
+        for name in "ab":
+            site.send("wait", name)
+            site.wait_for_run(name)
+        site.app.control.broadcast("lose_connection", destination=[worker.name])
+        until(lambda: worker.log.count("Connected to rowlock://") == 2, "the reconnection")
+
+        for name in "ab":
+            site.open_gate(name)
+        site.wait_until_idle()
+        for name in "cdef":
+            site.send("wait", name)
+        site.wait_for_leases(3)
 
     def test_lost_session_stops_a_task_without_announcing_a_retry(self):
         site = self.new_site()

@@ -88,6 +88,7 @@ class DisabledPrefetch(Case):
         site.wait_for_run("4")
         site.wait_for_leases(4)
         self.assertNotIn("Ignoring disable_prefetch", worker.log)
+        self.assertTrue(site.app.control.inspect([worker.name], timeout=60).conf()[worker.name]["worker_disable_prefetch"])
 
     def test_default_worker_replaces_a_task_that_has_started(self):
         site = self.new_site(worker_prefetch_multiplier=1)
@@ -117,3 +118,11 @@ class Quota(Case):
                 site.open_gate("retry")
                 self.assertEqual((site.result(link), site.result(retry)), ("link", 1))
                 worker.stop()
+
+    def test_task_with_a_timeout_sends_no_follow_ups(self):
+        site = self.site_behind_proxy()
+        site.post(f"/v1/queues/{site.queue}", settings={"timeout_seconds": 3600})
+        site.worker()
+        self.assertEqual(site.result((site.task("note").s("head") | site.task("note").si("link")).delay()), "link")
+        enqueues = [body for path, body in self.proxy.requests if path == "/v1/tasks"]
+        self.assertEqual([b"added_by" in body for body in enqueues], [False, False])
