@@ -290,10 +290,25 @@ func (s *stored) await(what string, holds func() bool) {
 	}
 }
 
-// TestStoredData checks that a released data directory opens with all its contents, also after the feature level rises and after a restart.
-// Its tasks must run, and its log archive must continue without a gap.
+// firstAndLast returns the releases that are tested for every change, so that its checks do not grow with each release.
+func firstAndLast() []release { return []release{releases[0], releases[len(releases)-1]} }
+
+// between returns the other releases, which .ci/slow-tests leaves to the checks of a release.
+func between() []release { return releases[1 : len(releases)-1] }
+
 func TestStoredData(t *testing.T) {
 	t.Parallel()
+	testDirectories(t, firstAndLast())
+}
+
+func TestDataOfOtherReleases(t *testing.T) {
+	t.Parallel()
+	testDirectories(t, between())
+}
+
+// testDirectories checks that a released data directory opens with all its contents, also after the feature level rises and after a restart.
+// Its tasks must run, and its log archive must continue without a gap.
+func testDirectories(t *testing.T, releases []release) {
 	for _, r := range releases {
 		for _, data := range r.directories {
 			t.Run(r.version+"/"+data, func(t *testing.T) {
@@ -357,9 +372,18 @@ func testStoredData(t *testing.T, s *stored, data string) {
 	})
 }
 
-// TestStoredBackups restores each release's full backup and the end of its log archive.
 func TestStoredBackups(t *testing.T) {
 	t.Parallel()
+	testBackups(t, firstAndLast())
+}
+
+func TestBackupsOfOtherReleases(t *testing.T) {
+	t.Parallel()
+	testBackups(t, between())
+}
+
+// testBackups restores each release's full backup and the end of its log archive.
+func testBackups(t *testing.T, releases []release) {
 	for _, r := range releases {
 		for _, from := range []string{"full.backup", "archive"} {
 			t.Run(r.version+"/"+from, func(t *testing.T) {
