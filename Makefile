@@ -195,7 +195,7 @@ test: build ## Test simulated clusters under faults, the state machine against i
 
 .PHONY: test-all go-test slow-test
 test-all: test go-test slow-test ## Run the short tests of all Go packages and all end-to-end tests
-go-test: race-note ## Run them without .ci/slow-tests and the packages that `make test` covers; raftfsm with the race detector (PACKAGES=./store)
+go-test: race-note ## Run them without .ci/slow-tests and the packages that `make test` covers; a few packages with the race detector (PACKAGES=./store)
 	@PACKAGES="$${PACKAGES:-$$(go list ./... | grep -vxFf <(go list $(CORE_WHOLE)))}" SKIP='$(SLOW_TESTS)' .ci/test $(RACE_CORE) -short -timeout 40m
 slow-test: ## Run the tests in .ci/slow-tests (PACKAGES=./test/runbook)
 	@PACKAGES="$${PACKAGES:-$(SLOW_PACKAGES)}" .ci/test -race=false -short -timeout 60m -run '$(SLOW_TESTS)'
