@@ -33,6 +33,7 @@ export function renderForSearch(text, env, md) {
 function weight(id, headings, version) {
   if (id.startsWith("/docs/guides/steps-")) return 1.5; // A search for "retry" or "cancel" more likely means a task than a step.
   if (id.startsWith("/docs/guides/")) return headings.length === 1 ? 2.5 : 1.5;
+  if (id === "/CHANGELOG.html#before-you-upgrade") return 1; // The newest version's notes are part of the manual's upgrade steps.
   if (id.startsWith("/CHANGELOG.")) return headings.some((heading) => heading.startsWith(`${version} `)) ? 0.5 : 0.2;
   return /^\/(bench|docs\/(reference\/commands|api\/routes))\b/.test(id) ? 0.5 : 1;
 }
