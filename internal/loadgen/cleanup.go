@@ -24,8 +24,17 @@ func (b *bench) checkRemoval(ctx context.Context) error {
 	return nil
 }
 
-// removeQueue purges the queue and deletes it. A purge is asynchronous, and misses tasks whose
-// requests are still in flight.
+// enqueueContext returns the context for an enqueue. On a remote server, the call continues when ctx
+// is cancelled: an abandoned request could arrive after removeQueue, and create the queue again.
+func (b *bench) enqueueContext(ctx context.Context) context.Context {
+	if _, remote := b.server.(Remote); remote {
+		return context.WithoutCancel(ctx)
+	}
+	return ctx
+}
+
+// removeQueue purges the queue and deletes it. A purge is asynchronous, so the deletion is retried
+// until the queue is empty.
 func (b *bench) removeQueue(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, removalTime)
 	defer cancel()

@@ -103,7 +103,7 @@ func (b *bench) send(ctx context.Context, trips []trip, options []client.Option)
 		args := b.args(uint64(i))
 		calls.Go(func() error {
 			trips[i].sent = time.Now()
-			_, err := b.client.Enqueue(ctx, args, options...)
+			_, err := b.client.Enqueue(b.enqueueContext(ctx), args, options...)
 			trips[i].acked = time.Now()
 			return err
 		})

@@ -51,6 +51,11 @@ func (p *producers) run(ctx context.Context, n int, stop <-chan struct{}) error 
 
 // once makes one enqueue call. done is true if the limit has been reached.
 func (p *producers) once(ctx context.Context, c *client.Client) (done bool, err error) {
+	if err := ctx.Err(); err != nil {
+		return false, err
+	}
+	ctx = p.bench.enqueueContext(ctx)
+
 	size := int64(p.batch)
 	first := p.begun.Add(size) - size
 	if p.limit > 0 {

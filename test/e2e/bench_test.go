@@ -3,13 +3,21 @@
 package e2e
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
+	"google.golang.org/grpc"
+
+	"github.com/rowlock/rowlock/internal/loadgen"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -81,5 +89,42 @@ func TestBenchAgainstSecureServer(t *testing.T) {
 	signal(t, p, syscall.SIGINT)
 	if _, err := p.Wait(limited(t)); err != nil || queues() != none {
 		t.Errorf("after an interrupt: %v, queues %s\n%s", err, queues(), p.Stderr)
+	}
+}
+
+// An enqueue that reaches the cluster after the removal of the benchmark's queue creates the queue again.
+func TestInterruptedBenchRemovesItsQueueAfterTheLastEnqueue(t *testing.T) {
+	n := serve(t, t.TempDir(), nil)
+	queues := func() string { return must(t, n, "queue", "list", "-o", "json") }
+	none := queues()
+	for _, mode := range []loadgen.Mode{loadgen.Enqueue, loadgen.EnqueueSingle, loadgen.Latency} {
+		ctx, interrupt := context.WithCancel(limited(t))
+		var inFlight atomic.Int32
+		// The first enqueue interrupts the benchmark. Enqueues arrive late, even if the caller has given up.
+		slowLink := grpc.WithChainUnaryInterceptor(func(
+			ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+		) error {
+			if method == pb.QueueService_PurgeQueue_FullMethodName && inFlight.Load() > 0 {
+				t.Errorf("%s: the queue was purged while an enqueue was in flight", mode)
+			}
+			if method == pb.TaskService_Enqueue_FullMethodName {
+				inFlight.Add(1)
+				defer inFlight.Add(-1)
+				interrupt()
+				time.Sleep(200 * time.Millisecond) // fixed wait: the delay of a slow link
+				ctx = context.WithoutCancel(ctx)
+			}
+			return invoke(ctx, method, request, response, conn, options...)
+		})
+		remote := loadgen.Remote{Addrs: []string{n.API}, DialOptions: []grpc.DialOption{slowLink}}
+
+		_, err := loadgen.Run(ctx, loadgen.Config{
+			Mode: mode, PayloadBytes: 8, Producers: 2, Clients: 1, Batch: 2, Concurrency: 1, Duration: time.Minute, Rate: 100,
+			Server: func(loadgen.Mode) (loadgen.Server, error) { return remote, nil },
+		})
+		interrupt()
+		if left := queues(); !errors.Is(err, context.Canceled) || left != none {
+			t.Errorf("%s: got %v and the queues %s; want the interruption and no queue", mode, err, left)
+		}
 	}
 }
