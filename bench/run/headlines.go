@@ -59,7 +59,8 @@ func headlineTable(results string) (string, error) {
 		fmt.Fprintf(&b, "| **Rowlock's worst loss.** [%s](bench/README.md#%s) | %s | **%s** (%s) |\n",
 			c.title, c.anchor, c.ours.text, c.best.text, c.best.system)
 	}
-	fmt.Fprintf(&b, "\nAnother system is faster in %d of the %d comparisons of rates and times.\n", len(losses), len(all))
+	fmt.Fprintf(&b, "\nBy the rounded figures, another system is faster in %d of the %d comparisons of rates and times.\n",
+		len(losses), len(all))
 	return b.String(), nil
 }
 
