@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 const odd = "caf\xe9"

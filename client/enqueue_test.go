@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 func raw(kind string) client.Args { return client.Raw(kind, []byte("{}")) }

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/test/faultproxy"
+	"github.com/rowlock/rowlock/internal/test/memnet"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/faultproxy"
-	"github.com/rowlock/rowlock/test/memnet"
 )
 
 // startFreezable returns the address of a proxy for a server, and a function after which the proxy forwards nothing.

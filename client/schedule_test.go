@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 )
 
 // TestSchedules exercises the schedule API against a real server.

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client/keyring"
+	"github.com/rowlock/rowlock/internal/test/apifields"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/apifields"
 )
 
 // TestNoFieldIsLost fails when the API gains a field that this package's structs do not show.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/store/logarchive"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // saveFull saves a full backup, as the backup schedule does, and returns its index.

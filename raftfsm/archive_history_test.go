@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/bucket"
 	"github.com/rowlock/rowlock/store/logarchive"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // copyDataDir copies a stopped member's data directory, as a disk snapshot would.

@@ -9,10 +9,10 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestNewRecipientStartsFullBackup checks that a new key restores the latest state, that the chain has no gap, and that a restart with

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // loadBackup verifies the checksums of a backup's image and loads its state.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // drive calls fn b.N times from concurrent callers. It reports the throughput, where each call counts as carries items, and the median and

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 const month = 30 * 24 * time.Hour

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 )
 
 // TestStandbysDoNotConfirmLeadership checks that a leader that cannot reach the only other voter fails to confirm its leadership, although

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 )
 
 // suffrage returns a member's suffrage in the leader's configuration, or -1 if it is not a member.

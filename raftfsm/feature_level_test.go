@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // supporting returns a config change that simulates a version that supports the given feature level.

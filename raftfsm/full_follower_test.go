@@ -12,11 +12,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestFollowerRecoversFromFullDisk checks that a follower resumes replication when space is freed, so that the cluster again tolerates the

@@ -5,9 +5,9 @@ import (
 	"os"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 var savedStatus = bytes.Repeat([]byte("shipping "), 8000)

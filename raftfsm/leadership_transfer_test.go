@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/raftfsm/identity"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // healthyIn reports whether a leader lists the member m as healthy.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 )
 
 // TestCheckQuorumWithoutSelf checks that both the leader and a follower are needed exactly while the third voter is down.

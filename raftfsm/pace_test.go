@@ -7,10 +7,10 @@ import (
 	"io"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/store/bucket"
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestBackupIsPaced checks that reading a backup waits for the pacer, and fails when the context is cancelled.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 )
 
 // TestLagTrackerMeasuresTime checks that lag is the time for which an entry has been missing, not the number of missing entries.

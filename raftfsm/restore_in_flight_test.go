@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // gate is a dispatcher that, once armed, blocks the applying goroutine after the next entry.

@@ -15,10 +15,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/raftfsm/session"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // backup is a copy of a state file, with its hash and number of live tasks.

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/cron"
-	"github.com/rowlock/rowlock/test/eventually"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 const usecond = task.Duration(1_000_000)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/network"
-	"github.com/rowlock/rowlock/test/memnet"
+	"github.com/rowlock/rowlock/internal/test/memnet"
 )
 
 // networks maps each simulated test to its *memnet.Network.

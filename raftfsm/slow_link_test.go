@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 func shortLog(c *Config) { c.Raft.TrailingLogs = minTrailing }

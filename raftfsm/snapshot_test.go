@@ -6,8 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/store"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // scriptedLeader lets a test send a follower the requests that a leader would send.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/store"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestReplicationWaitsForAnUnreachableFollower checks that a request to an unreachable follower does not fail until a retry can succeed,

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // flips returns the number of bits that TestFlippedBitsOfADirectory flips. `make flips` sets it to 10,000 through the environment.

@@ -13,9 +13,9 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store/pages"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // sample is a small state file with every kind of content, and the models of its last two commits. Both are needed because bbolt falls back

@@ -14,9 +14,9 @@ import (
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/store/pages"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // converted returns test options that request the given kind of log.

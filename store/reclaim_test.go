@@ -4,10 +4,10 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestReclaimWorksOnFullDisk checks that Reclaim frees space on a full disk, but not while a view can read the pages.

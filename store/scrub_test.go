@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // overwrite writes data into a file in place, as a disk would.

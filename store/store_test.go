@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 func TestInvalidOptionsAreRejected(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 func keyTarget(key string) task.HoldTarget { return task.HoldTarget{Scope: task.HoldKey, Name: key} }

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // ruleModel applies random commands from LevelStepRules on, and checks the rules of ADR 24 against a ledger and the previous journals.

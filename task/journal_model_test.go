@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // journalModel is a naive model of journals. It predicts every entry, the result of every write and signal, and when tasks resume.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // stepping drives tasks with journals. It restarts the machine from its disk after every command, and checks its invariants.

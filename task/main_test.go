@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 // TestMain makes the long variants of the property tests opt-in too. With -short, rapid runs a fifth of the checks, with half the steps.

@@ -7,8 +7,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // churn creates and finishes many tasks, so that the machine's slabs, arenas and indexes grow, shrink and reuse memory. Each payload

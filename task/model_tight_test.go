@@ -8,7 +8,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 	"pgregory.net/rapid"
 
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 // tightGroup is a group of replicas with low limits on work per command, so that they are saved and loaded in the middle of work that takes

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/commands"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/commands"
 )
 
 func TestEveryOpcodeHasItsCommandAndSamples(t *testing.T) {
@@ -20,7 +20,7 @@ func TestEveryOpcodeHasItsCommandAndSamples(t *testing.T) {
 			t.Errorf("sampleCommands has no %T", c)
 		}
 		if !slices.ContainsFunc(commands.All(), func(s commands.Sample) bool { return task.Opcode(s.Command) == i+1 }) {
-			t.Errorf("test/commands has no %T: add it with its traits", c)
+			t.Errorf("internal/test/commands has no %T: add it with its traits", c)
 		}
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/memnet"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/eventually"
-	"github.com/rowlock/rowlock/test/memnet"
 	"github.com/rowlock/rowlock/worker"
 )
 

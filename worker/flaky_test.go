@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/faultproxy"
+	"github.com/rowlock/rowlock/internal/test/faultproxy"
 	"github.com/rowlock/rowlock/worker"
 )
 

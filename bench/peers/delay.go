@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/internal/loadgen"
-	"github.com/rowlock/rowlock/test/faultproxy"
+	"github.com/rowlock/rowlock/internal/test/faultproxy"
 )
 
 // startDelayProxy listens at addr, and delays each direction by half of the round trip.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/internal/loadgen"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/faultproxy"
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/faultproxy"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/process"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/process"
 )
 
 // pollPause is the interval between checks that background work still runs.

@@ -11,7 +11,7 @@ import (
 	grpccredentials "google.golang.org/grpc/credentials"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/worker"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/bench/internal/page"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // The bounds of -tasks. The log has seven digits for a task's number.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/rowlock/rowlock/bench/internal/page"
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 const (

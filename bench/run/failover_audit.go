@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 )
 
 // ledger records the producers' calls and the worker's attempts for the audit.

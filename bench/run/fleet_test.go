@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rowlock/rowlock/test/process"
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/process"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 func TestFleetRowJudgesTargetAndGrowth(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/loadgen"
-	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/worker"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/internal/loadgen"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // historyRate is how many tasks per second are enqueued during each operation.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/rowlock/rowlock/internal/loadgen"
 	"github.com/rowlock/rowlock/internal/render"
-	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 )
 
 // idleSettleTime lets the work that follows a start end, such as the first checkpoints and the exchange of activity histories.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/worker"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rowlock/rowlock/test/process"
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/process"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 func TestScalingRowJudgesMedians(t *testing.T) {

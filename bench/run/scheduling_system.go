@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // system is a column of the scheduling table: Rowlock with the workers of one SDK, or BullMQ.

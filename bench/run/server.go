@@ -12,8 +12,8 @@ import (
 	"syscall"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // server is a single Rowlock process with a client. All its files are under dir, and its data directory is dir/data.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/doctor"
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 )
 
 // reachablePort counts as reachable, as every host name but localhost does, yet it is on loopback.

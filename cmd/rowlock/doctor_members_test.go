@@ -12,7 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/doctor"
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 )
 
 // diagnose runs a command of the doctor, and returns its exit code and the findings of one check as "grade subject: found".

@@ -15,10 +15,10 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/doctor"
+	"github.com/rowlock/rowlock/internal/test/faultproxy"
+	"github.com/rowlock/rowlock/internal/test/process"
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/faultproxy"
-	"github.com/rowlock/rowlock/test/process"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // waitTimeout limits the wait for an expected condition. It is long enough for a heavily loaded machine.

@@ -21,7 +21,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 // TestMain lets the scripts run this test binary as rowlock.

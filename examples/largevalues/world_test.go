@@ -15,9 +15,9 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/clienttest"
 	"github.com/rowlock/rowlock/client/keyring"
-	"github.com/rowlock/rowlock/test/eventually"
-	"github.com/rowlock/rowlock/test/faultproxy"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/faultproxy"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // The credentials of the test's MinIO.

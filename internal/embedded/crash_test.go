@@ -10,7 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 

@@ -20,10 +20,10 @@ import (
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/embedded"
+	"github.com/rowlock/rowlock/internal/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/process"
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store"
-	"github.com/rowlock/rowlock/test/eventually"
-	"github.com/rowlock/rowlock/test/process"
-	"github.com/rowlock/rowlock/test/suite"
 	"github.com/rowlock/rowlock/worker"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock"
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 

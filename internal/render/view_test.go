@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/rowlock/rowlock/internal/test/apifields"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/apifields"
 )
 
 // checkJSON checks that the JSON of an output form has each field of its message.

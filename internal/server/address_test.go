@@ -14,9 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/memnet"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc"
-	"github.com/rowlock/rowlock/test/memnet"
 )
 
 // site is a network in memory with host names, on which servers run in fake time.

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/cert"
+	"github.com/rowlock/rowlock/internal/test/memnet"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc"
 	"github.com/rowlock/rowlock/rpc/access"
-	"github.com/rowlock/rowlock/test/memnet"
 )
 
 func fileWith(t *testing.T, content []byte) string {

@@ -3,8 +3,8 @@ package setaside
 import (
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/commands"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/commands"
 )
 
 func TestEveryCommandIsReplayedByItsTraits(t *testing.T) {

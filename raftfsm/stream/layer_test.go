@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/test/memnet"
+	"github.com/rowlock/rowlock/internal/test/memnet"
 )
 
 func listen(t *testing.T, cluster, advertise string) *Layer {

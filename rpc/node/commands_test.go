@@ -3,8 +3,8 @@ package node
 import (
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/commands"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/commands"
 )
 
 func TestEveryCommandIsOwnedByItsTraits(t *testing.T) {

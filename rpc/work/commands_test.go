@@ -3,8 +3,8 @@ package work
 import (
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/commands"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/commands"
 )
 
 func TestEveryEnqueueGetsCompanions(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 func must(t testing.TB, err error) {

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store/disk/disktest"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 func opened(t *testing.T, b []byte, k Keys) *Reader {

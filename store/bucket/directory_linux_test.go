@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store/disk/disktest"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestDirectoryFull checks that Put on a full disk returns ErrNoSpace, leaves no temporary file, and keeps existing objects.

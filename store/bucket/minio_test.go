@@ -17,7 +17,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 const minioSecret = "secret-of-the-test"

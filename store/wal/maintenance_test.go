@@ -8,9 +8,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/disk/disktest"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // writeOne appends one entry to the log.

@@ -42,7 +42,14 @@ var allowedImports = map[string][]string{
 
 // testTools are the packages that the test files of any package may import. Of the project, they import at most task.
 var testTools = []string{
-	"test/apifields", "test/commands", "test/eventually", "test/faultproxy", "test/memnet", "test/process", "test/randomyaml", "test/suite",
+	"internal/test/apifields",
+	"internal/test/commands",
+	"internal/test/eventually",
+	"internal/test/faultproxy",
+	"internal/test/memnet",
+	"internal/test/process",
+	"internal/test/randomyaml",
+	"internal/test/suite",
 }
 
 // validation lists the packages with which clienttest checks requests as the servers do. Only tests link it.
@@ -110,6 +117,9 @@ func component(rel string) string {
 	if rel == "internal/embedded" { // the implementation of the root package
 		return "embedded"
 	}
+	if strings.HasPrefix(rel, "internal/test/") { // support for the tests of all components
+		return "test"
+	}
 	top, _, _ := strings.Cut(rel, "/")
 	return top
 }
@@ -137,7 +147,7 @@ func Imports(packages []Package) []string {
 			if rel == "client/clienttest" && slices.Contains(validation, target) {
 				continue
 			}
-			if rel == "rpc/internal/rpctest" && target == "test/memnet" { // it starts the members of tests
+			if rel == "rpc/internal/rpctest" && target == "internal/test/memnet" { // it starts the members of tests
 				continue
 			}
 			if rel == "rpc/activity" && target == "store/disk" { // it creates a file in the data directory

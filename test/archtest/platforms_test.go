@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 var compile = flag.Bool("compile", false, "compile for each platform instead of checking types")

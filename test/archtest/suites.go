@@ -23,9 +23,9 @@ func (s *source) unmarkedSystemTests() []string {
 		return nil
 	}
 	mounts := s.calls(module+"/store/disk/disktest", "New", "Small")
-	builds := s.calls(module+"/test/process", "BuildReleased")
+	builds := s.calls(module+"/internal/test/process", "BuildReleased")
 	needs := slices.Concat(mounts, builds)
-	marks := s.calls(module+"/test/suite", "System")
+	marks := s.calls(module+"/internal/test/suite", "System")
 
 	var broken []string
 	for _, decl := range s.file.Decls {

@@ -106,7 +106,7 @@ def changes(old: Results, new: Results) -> Iterator[str]:
 def reserved_ports() -> Iterator[int]:
     """Reserve four ports and yield the first. They are below those that the kernel and the SDKs' tests choose.
 
-    As in test/process/ports.go, a UDP socket holds each port, so that the Go tests can run at the same time.
+    As in internal/test/process/ports.go, a UDP socket holds each port, so that the Go tests can run at the same time.
     """
     while True:
         first = next(PORTS)

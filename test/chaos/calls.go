@@ -12,7 +12,7 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/history"
+	"github.com/rowlock/rowlock/test/linearizability/history"
 )
 
 // unique returns a name or request ID that the run has not used yet.

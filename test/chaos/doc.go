@@ -35,7 +35,7 @@
 // Wrong clocks need a binary that was built with -tags faultinject. Steps that are not possible are skipped, and reported at startup.
 //
 // -single selects a short run, which test/linearizability repeats. Clients enqueue, lease, finish, cancel, retry, delete, reset and read
-// single tasks under two concurrent faults. Every response is recorded, and test/history checks that the history is
+// single tasks under two concurrent faults. Every response is recorded, and test/linearizability/history checks that the history is
 // linearizable. After each leader change, every acknowledged task is looked up. Other tasks record steps, spawn children, sleep and wait
 // for signals: no acknowledged entry may change or vanish, no child may be created twice, no stale lease may write, and all must complete.
 // Sessions are short, and the outcomes of expired leases must be refused, also those of SDK workers (single_sdk.go). The healed cluster must

@@ -14,7 +14,7 @@ import (
 
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/history"
+	"github.com/rowlock/rowlock/test/linearizability/history"
 )
 
 const (

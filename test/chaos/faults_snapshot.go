@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/store"
-	"github.com/rowlock/rowlock/test/cluster"
 )
 
 const (

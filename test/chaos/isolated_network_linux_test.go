@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store/disk/disktest"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestFillDiskDuringWrites fills a disk whose used size keeps growing. That must not fail the run.

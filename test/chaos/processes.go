@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // commandTimeout limits each rowlock command.

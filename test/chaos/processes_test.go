@@ -3,7 +3,7 @@ package chaos
 import (
 	"testing"
 
-	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 )
 
 // TestUnexpectedExitIsViolation checks that a member's exit is a violation unless it was expected.

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/longlock"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/history"
+	"github.com/rowlock/rowlock/test/linearizability/history"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/history"
+	"github.com/rowlock/rowlock/test/linearizability/history"
 )
 
 // operate changes tasks as an operator would. After a change with an unknown outcome, it no longer changes that task.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/history"
+	"github.com/rowlock/rowlock/test/linearizability/history"
 )
 
 // TestWatcherDetectsMissedEvents checks that a missed or duplicated event is detected, by the next event or by the task's final state.

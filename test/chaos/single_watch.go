@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/history"
+	"github.com/rowlock/rowlock/test/linearizability/history"
 )
 
 const (

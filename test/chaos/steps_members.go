@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/history"
+	"github.com/rowlock/rowlock/test/linearizability/history"
 )
 
 // killOne kills a member and starts it again after a while.

@@ -2,7 +2,7 @@
 
 package compat
 
-import "github.com/rowlock/rowlock/test/process"
+import "github.com/rowlock/rowlock/internal/test/process"
 
 // The queue invites has a dead letter with the payload "first" and its pending failure task, and a pending task with the payload "second"
 // and the same handler. The listings cover the queue's settings, and the step value that a completed task has kept.

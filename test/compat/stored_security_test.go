@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 func TestEveryReleaseHasStoredData(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 func TestStoredTasksResume(t *testing.T) {

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/process"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/process"
 )
 
 // waitTimeout limits each wait.

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/eventually"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/process"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 )
 
 // awaitAgreement waits until all members are voters that agree on the leader, and each has applied every entry that any member had

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // enoughProbes is the number of writes that must be acknowledged before the kill, and again after it.

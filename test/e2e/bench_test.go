@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/internal/loadgen"
+	"github.com/rowlock/rowlock/internal/test/process"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/process"
 )
 
 // TestBench runs `rowlock bench` against its own server, with and without credentials, and against an existing server.

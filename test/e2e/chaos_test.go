@@ -6,8 +6,8 @@ import (
 	"context"
 	"testing"
 
-	"github.com/rowlock/rowlock/test/process"
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/process"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 // TestChaos runs a few steps of `make chaos`: a kill -9 and a restore into the cluster under load. The long variant also checks one

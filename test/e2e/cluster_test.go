@@ -14,9 +14,9 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/process"
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/process"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 // testCluster wraps a cluster in methods that fail the test on errors. Where they take a member to query, they contact only that member.

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // TestServerRefusesBadDataDirectory checks that a server refuses a locked or damaged data directory with a clear error.

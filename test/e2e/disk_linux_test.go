@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/store/disk/disktest"
-	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // TestFullDisk fills the disk. The server must refuse new tasks with a clear error before the database fails, keep completing tasks, lose

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // goExample builds a program of examples/go, and returns its path and the options that point it at the node.

@@ -17,9 +17,9 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/process"
 	"github.com/rowlock/rowlock/store/disk/disktest"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/process"
 )
 
 // TestCommandsOnFullDisk runs each command that writes files against a full disk. The command must fail, name the path and leave no files.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 // fastElection shortens the election after a restart. Short timeouts are safe here, because a single server cannot lose leadership.

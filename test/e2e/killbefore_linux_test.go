@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/process"
-	"github.com/rowlock/rowlock/test/suite"
+	"github.com/rowlock/rowlock/internal/test/process"
+	"github.com/rowlock/rowlock/internal/test/suite"
 )
 
 // killCase is a command that the test kills just before each of its changes to the file system.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/process"
 	"github.com/rowlock/rowlock/store"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/process"
 )
 
 // TestKilledLogArchive kills `backup log`. The destination must be restorable after every kill, and the next run must continue from it.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // binary is the program under test, built by TestMain.

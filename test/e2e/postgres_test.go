@@ -18,9 +18,9 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/outbox"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/postgres"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/postgres"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // TestOutbox kills the relay and the server while an outbox table is drained. Each valid committed row must become exactly one task, and

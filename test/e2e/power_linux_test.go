@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store/disk/disktest"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 // TestPowerLoss simulates power failures under load, which discard all unsynced writes. Every acknowledged change must survive.

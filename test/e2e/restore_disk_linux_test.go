@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/process"
 	"github.com/rowlock/rowlock/store/disk/disktest"
-	"github.com/rowlock/rowlock/test/process"
 )
 
 // TestRestoreOntoFullDisk checks that a restore changes nothing if the state does not fit, and succeeds once there is free space.

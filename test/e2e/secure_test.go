@@ -17,7 +17,7 @@ import (
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 )
 
 // identities is a directory with a CA certificate, a member certificate and a client certificate.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 )
 
 // watched holds the events that a watch delivered.

@@ -15,8 +15,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/process"
 	"github.com/rowlock/rowlock/test/chaos"
-	"github.com/rowlock/rowlock/test/process"
 )
 
 // historyTimeout is how much longer than its nominal length a history may take. It is generous because test/chaos has its own timeouts.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/cert"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // dashboard is the registered redirect URI. Nothing connects to it: the browser stops at the redirect.

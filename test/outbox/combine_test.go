@@ -9,7 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/postgres"
+	"github.com/rowlock/rowlock/internal/test/postgres"
 	"github.com/rowlock/rowlock/worker"
 )
 

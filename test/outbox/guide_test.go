@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/outbox"
 	"github.com/rowlock/rowlock/client/outbox/relay"
-	"github.com/rowlock/rowlock/test/postgres"
+	"github.com/rowlock/rowlock/internal/test/postgres"
 )
 
 func TestGuideShowsTheSchema(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // TestRelayOfVersion070SharesTheTable drains a backlog through a bounded queue with a released relay beside a current one. The released

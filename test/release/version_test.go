@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/process"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/process"
 )
 
 const root = "../.."

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/longlock"
+	"github.com/rowlock/rowlock/internal/test/memnet"
 	"github.com/rowlock/rowlock/raftfsm"
-	"github.com/rowlock/rowlock/test/memnet"
 )
 
 const (

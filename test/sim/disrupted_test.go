@@ -7,8 +7,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/test/memnet"
 	"github.com/rowlock/rowlock/test/chaos"
-	"github.com/rowlock/rowlock/test/memnet"
 	"github.com/rowlock/rowlock/test/sim"
 )
 

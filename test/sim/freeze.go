@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rowlock/rowlock/test/memnet"
+	"github.com/rowlock/rowlock/internal/test/memnet"
 )
 
 // freezer imitates SIGSTOP for one process. Goroutines cannot be stopped, so it holds the process at the points where the process meets

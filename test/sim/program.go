@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/memnet"
+	"github.com/rowlock/rowlock/internal/test/memnet"
 	"github.com/rowlock/rowlock/worker"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/eventually"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // recipe is a program of examples/agent that serves the queue "support".

@@ -19,8 +19,8 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 

@@ -3,7 +3,7 @@ package web
 import (
 	"testing"
 
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 )
 
 func TestKeysAreHeldAndLimitedFromTheQueuePage(t *testing.T) {

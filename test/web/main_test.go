@@ -12,7 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/clienttest"
-	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 )
 
 // prebuilt names a server to use instead of building one. nginx then serves web/dist, because that server embeds another dashboard.

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/rowlock/rowlock/test/eventually"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // prefix is the path under which nginx serves the dashboard.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/exec"
 	"github.com/rowlock/rowlock/worker/steps"

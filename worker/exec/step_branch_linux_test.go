@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/rowlock/rowlock/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/eventually"
 )
 
 // TestSignalWaitsForTheProgram uses a shell as the step command. Its child is a subshell at first, and then executes a program.

@@ -15,8 +15,8 @@ import (
 	"github.com/hibiken/asynq"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/eventually"
-	"github.com/rowlock/rowlock/test/process"
+	"github.com/rowlock/rowlock/internal/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/process"
 )
 
 // freeAddress returns an unused loopback address that stays reserved until the test ends.

@@ -14,8 +14,8 @@ import (
 	"github.com/riverqueue/river/rivermigrate"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/test/eventually"
-	"github.com/rowlock/rowlock/test/postgres"
+	"github.com/rowlock/rowlock/internal/test/eventually"
+	"github.com/rowlock/rowlock/internal/test/postgres"
 )
 
 type sendMail struct {

@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/test/randomyaml"
 	"github.com/rowlock/rowlock/internal/yamlfile"
-	"github.com/rowlock/rowlock/test/randomyaml"
 )
 
 // TestConfigFileIsReadAsReleased compares the reader with that of 0.9.0, whose functions follow.

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/test/randomyaml"
 	"github.com/rowlock/rowlock/internal/yamlfile"
-	"github.com/rowlock/rowlock/test/randomyaml"
 )
 
 // TestConfigFileAsWritten checks that config values keep their original text, regardless of their YAML type.

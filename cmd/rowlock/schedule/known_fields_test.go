@@ -35,7 +35,7 @@ func (o objects) add(role string, value any) {
 }
 
 // TestExampleHasTheKnownFields adds an unknown field to each object of the manual's example. The error must list exactly the fields that
-// the example shows for such objects. test/runbook applies the example.
+// the example shows for such objects. test/docs/runbook applies the example.
 func TestExampleHasTheKnownFields(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/reference/schedules.md")
 	if err != nil {

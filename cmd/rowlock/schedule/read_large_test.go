@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
-	"github.com/rowlock/rowlock/test/randomyaml"
+	"github.com/rowlock/rowlock/internal/test/randomyaml"
 )
 
 // largeFile is a file with many keys, and a part of its error.

@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"pgregory.net/rapid"
 
-	"github.com/rowlock/rowlock/test/randomyaml"
+	"github.com/rowlock/rowlock/internal/test/randomyaml"
 )
 
 // TestYAMLIsReadAsReleased compares the reader with that of 0.9.0, which let the library's decoder check each document.

@@ -16,7 +16,7 @@
 // copied to a pointer as nil. An empty list is nil, unless JSON would show it as null. Other
 // conversions need a Rule.
 //
-// Copy panics if a view has a field that it cannot match or convert. Package test/apifields finds
+// Copy panics if a view has a field that it cannot match or convert. Package internal/test/apifields finds
 // the fields that a view lacks.
 package view
 

@@ -3,8 +3,8 @@ package permit
 import (
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/commands"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/commands"
 )
 
 // The permit covers every queue, so only a command that collect does not know is denied.

@@ -9,10 +9,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rowlock/rowlock/internal/base/network"
+	"github.com/rowlock/rowlock/internal/test/memnet"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/work"
-	"github.com/rowlock/rowlock/test/memnet"
 )
 
 // Config is what options can change about a member before it starts.

@@ -1,4 +1,4 @@
-"""Runs the interpreter for test/steprules: `step_rules_driver.py sync|async QUEUES`.
+"""Runs the interpreter for test/steps/steprules: `step_rules_driver.py sync|async QUEUES`.
 
 With queues, it is a worker. Otherwise it prints a port, on which it performs the operator's actions in the test double.
 """

@@ -1,4 +1,4 @@
-// Runs the interpreter for test/steprules. With queues as its argument, it is a worker. Otherwise it prints a port, on which it performs
+// Runs the interpreter for test/steps/steprules. With queues as its argument, it is a worker. Otherwise it prints a port, on which it performs
 // the operator's actions in the test double.
 import { type AddressInfo, createServer } from "node:net";
 import { createInterface } from "node:readline";

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rowlock/rowlock/test/memnet"
+	"github.com/rowlock/rowlock/internal/test/memnet"
 	"github.com/rowlock/rowlock/test/sim"
 )
 

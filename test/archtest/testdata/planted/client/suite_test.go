@@ -3,8 +3,8 @@ package client_test
 import (
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store/disk/disktest"
-	"github.com/rowlock/rowlock/test/suite"
 )
 
 func TestUnmarked(t *testing.T) {
