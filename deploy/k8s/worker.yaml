@@ -76,7 +76,7 @@ spec:
               mountPath: /tmp
       containers:
         - name: rowlock
-          image: rowlock:0.11.0
+          image: rowlock:0.12.0
           imagePullPolicy: IfNotPresent
           args:
             - worker

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.11.0/docs/guides/large-values.md"
+LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.12.0/docs/guides/large-values.md"
 """The URL of the guide to large values. Size errors end with it. `make version` keeps it current."""
 
 _ERROR_TYPE = re.compile(r"""(?:step ['"].*?['"] failed: )?(?:[\w<>]+\.)*(_*[A-Z]\w*|\w+error)(?:: |\n|$)""")
