@@ -8,7 +8,8 @@ import (
 
 const checkedProgram = `[
 	{"op": "step", "name": "hold"},
-	{"op": "try", "do": [{"op": "step", "name": "pay"}], "catch": ["declined"], "handle": [{"op": "step", "name": "refund"}]},
+	{"op": "try", "do": [{"op": "step", "name": "pay", "final": true}], "catch": ["declined"],
+		"handle": [{"op": "step", "name": "refund"}]},
 	{"op": "parallel", "branches": [[{"op": "step", "name": "left"}], [{"op": "step", "name": "right"}]]},
 	{"op": "loop", "name": "turn", "times": 2,
 		"do": [{"op": "receive", "name": "turn/in", "mailbox": "chat"}, {"op": "step", "name": "turn/out"}]},
@@ -37,7 +38,7 @@ func TestInvariants(t *testing.T) {
 		{"a call turn/out#1 k1; b call turn/out#0 k0", outOfOrder},
 		{"a got hold 1; b got hold 2", replayDiffer},
 		{"a call pay p; a fail pay declined; a threw pay declined; b threw pay lost", replayDiffer},
-		{"a call left l; a fail left busy; a threw left busy; operator ended dead_letter", notRetried},
+		{"a call left l; a fail left busy; a threw left busy; operator ended dead_letter", notFinal},
 		{"a call pay p; a fail pay declined; a threw pay declined; operator ended dead_letter", notRetried},
 		{"a call left l; a fail left fatal; a threw left fatal; operator ended dead_letter", ""},
 		{"a call hold k1; b call hold k2", keyChanged},

@@ -4,7 +4,6 @@ package steprules
 
 import (
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 )
@@ -67,29 +66,7 @@ func generate(seed uint64) plan {
 	for range 3 {
 		p.Repairs = append(p.Repairs, pick(g, "retry", "retry", "only_step", "from_step"))
 	}
-	if seed%2 == 0 {
-		g.useRun(p.Handler)
-	}
 	return p
-}
-
-// useRun changes the steps of a handler to run, and limits some of its fan-outs.
-func (g *generator) useRun(handler []op) {
-	for i := range handler {
-		o := &handler[i]
-		if o.Run = o.Op == "step"; o.Run {
-			o.Final = g.chance(40)
-		}
-		if len(o.Branches) > 2 && g.chance(70) {
-			o.Limit = 2
-		}
-		for _, winner := range slices.Sorted(maps.Keys(o.Then)) {
-			g.useRun(o.Then[winner])
-		}
-		for _, block := range slices.Concat([][]op{o.Do, o.Handle, o.Finally}, o.Branches) {
-			g.useRun(block)
-		}
-	}
 }
 
 func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
@@ -142,7 +119,7 @@ func (g *generator) statement(s scope) []op {
 }
 
 func (g *generator) step(s scope) op {
-	o := op{Op: "step", Name: g.name(s, "step"), MS: pick(g, 0, 0, 0, 10, 60)}
+	o := op{Op: "step", Name: g.name(s, "step"), MS: pick(g, 0, 0, 0, 10, 60), Final: g.chance(40)}
 	if g.chance(40) {
 		for range 1 + g.IntN(2) {
 			o.Calls = append(o.Calls, pick(g, busy, busy, busy, declined, declined, fatal))
@@ -196,6 +173,9 @@ func (g *generator) parallel(s scope) op {
 			g.mailboxes = append(g.mailboxes, s.mailbox)
 		}
 		o.Branches = append(o.Branches, g.block(s, 3))
+	}
+	if len(o.Branches) > 2 && g.chance(50) {
+		o.Limit = 2
 	}
 	return o
 }

@@ -142,11 +142,12 @@ func (in interpreter) durable(ctx context.Context, o op, label string) (string, 
 		in.handles.Store(o.Name, h)
 		return "", err
 	}
+	effect := func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }
 	switch o.Op {
 	case "step":
-		return in.step(ctx, o, label)
+		return steps.Run(ctx, o.Name, effect, optionsOf(o)...)
 	case "candidate":
-		return keep(steps.Candidate(ctx, o.Name, func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }, optionsOf(o)...))
+		return keep(steps.Candidate(ctx, o.Name, effect, optionsOf(o)...))
 	case "patched":
 		patched, err := steps.Patched(ctx, o.Name)
 		return strconv.FormatBool(patched), err
@@ -187,21 +188,13 @@ func optionsOf(o op) []steps.StepOption {
 	if o.Final {
 		options = append(options, steps.FinalIf(isScripted))
 	}
-	if !o.Run && o.Attempts > 0 || o.Backoff > 0 {
-		options = append(options, steps.Backoff(client.BackoffPolicy{Delays: []time.Duration{cmp.Or(ms(o.Backoff), retryDelay)}}))
+	if o.Backoff > 0 {
+		options = append(options, steps.Backoff(client.BackoffPolicy{Delays: []time.Duration{ms(o.Backoff)}}))
 	}
 	if o.KeyName != "" {
 		options = append(options, steps.KeyName(o.KeyName))
 	}
 	return options
-}
-
-func (in interpreter) step(ctx context.Context, o op, label string) (string, error) {
-	call := steps.Run[string]
-	if !o.Run {
-		call = steps.Step[string]
-	}
-	return call(ctx, o.Name, func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }, optionsOf(o)...)
 }
 
 // any races goroutines through a channel.

@@ -14,7 +14,7 @@ const (
 	outOfOrder   = "a step ran after the work that follows it"
 	replayDiffer = "a replay differs from the first run"
 	notRetried   = "a failure that nothing depends on was not retried"
-	notFinal     = "the handler saw a failure of run that was not final"
+	notFinal     = "the handler saw a failure of a step that was not final"
 	keyChanged   = "an idempotency key changed"
 	keyShared    = "two effects share an idempotency key"
 	mailboxOrder = "the messages were not received once and in order"
@@ -149,11 +149,11 @@ func (c *checker) threw(line int, e event) {
 			c.report(line, falseWinner, "%s threw %s", e.label, e.value)
 		}
 	case p.Op != "step", e.value == cancelled, e.value == other:
-	case p.Run && p.Attempts == 0 && !p.Final && (e.value == busy || e.value == declined) && c.calls[e.label] == 1 &&
+	case p.Attempts == 0 && !p.Final && (e.value == busy || e.value == declined) && c.calls[e.label] == 1 &&
 		!c.isBranchError(line, e):
 		c.report(line, notFinal, "%s threw %s", e.label, e.value)
-	case e.value == timedOut && (p.Timeout > 0 || p.Attempts > 0 || p.Run):
-	case (e.value == lost || e.value == timedOut) && slices.ContainsFunc(p.path, failsFast): // the step was cancelled
+	case e.value == timedOut:
+	case e.value == lost && slices.ContainsFunc(p.path, failsFast): // the step was cancelled
 	case c.isBranchError(line, e):
 	case e.value != c.failures[e.label]:
 		c.report(line, replayDiffer, "%s threw %s, but its last call ended with %s", e.label, e.value, cmp.Or(c.failures[e.label], "no error"))
@@ -235,12 +235,9 @@ func (c *checker) ended(line int, end event) {
 func (c *checker) isFinal(e event) bool {
 	p, _ := c.find(e.label)
 	if e.value == other || e.value == lost {
-		return (p.Attempts > 0 || p.Run) && p.guarded()
+		return p.guarded()
 	}
-	if p.swallows(e.value) {
-		return false
-	}
-	return p.Op != "step" || e.value == fatal || e.value == cancelled || p.Attempts > 0 || p.Run || p.guarded()
+	return !p.swallows(e.value)
 }
 
 // checkMailboxes requires that the messages that the handler has got are the first that were accepted.

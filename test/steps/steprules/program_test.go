@@ -18,7 +18,6 @@ type op struct {
 	Attempts int             `json:"attempts,omitempty"`
 	Backoff  int             `json:"backoff,omitempty"`
 	KeyName  string          `json:"key_name,omitempty"`
-	Run      bool            `json:"run,omitempty"`
 	Final    bool            `json:"final,omitempty"`
 	Limit    int             `json:"limit,omitempty"`
 	Value    string          `json:"value,omitempty"`

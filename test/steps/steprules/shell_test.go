@@ -111,11 +111,9 @@ func (s *script) arguments(o op) string {
 	command := "exec"
 	if o.Op == "candidate" {
 		command = o.Op
-	} else if !o.Run {
-		command = "run"
 	}
-	if !o.Run && o.Attempts > 0 || o.Backoff > 0 {
-		flags += fmt.Sprintf(" --retry-delays %v", cmp.Or(ms(o.Backoff), retryDelay))
+	if o.Backoff > 0 {
+		flags += fmt.Sprintf(" --retry-delays %v", ms(o.Backoff))
 	}
 	if o.KeyName != "" {
 		flags += " --key-name " + o.KeyName
