@@ -1,4 +1,4 @@
-# A cluster of three members and two workers: kubectl apply -k deploy/k8s
+# A cluster of three members: kubectl apply -k deploy/k8s
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: rowlock
@@ -9,7 +9,7 @@ resources:
   - services.yaml
   - disruption.yaml
   - network.yaml
-  - worker.yaml
+  # - worker/deployment.yaml # once it names your handler and queues
 images:
   # The image built from deploy/Containerfile. Set your registry and a fixed tag here.
   - name: rowlock

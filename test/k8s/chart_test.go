@@ -29,7 +29,7 @@ var update = flag.Bool("update", false, "regenerate the manifests in deploy/k8s"
 // rendered maps each manifest in deploy/k8s to the chart template that generates it.
 var rendered = map[string]string{
 	"members.yaml": "members.yaml", "services.yaml": "services.yaml", "disruption.yaml": "disruption.yaml", "network.yaml": "network.yaml",
-	"worker.yaml": "worker.yaml", "account.yaml": "account.yaml", "cert-manager/certificate.yaml": "certificate.yaml", "monitoring/monitoring.yaml": "monitoring.yaml",
+	"worker/deployment.yaml": "worker.yaml", "account.yaml": "account.yaml", "cert-manager/certificate.yaml": "certificate.yaml", "monitoring/monitoring.yaml": "monitoring.yaml",
 	"stopped-member/pod.yaml": "stopped-member.yaml", "admission/policy.yaml": "admission.yaml",
 }
 
@@ -43,12 +43,21 @@ func loadChart(t *testing.T) *chart.Chart {
 }
 
 // render renders the chart with the given YAML values, and returns the output of each template.
+// Unless the values list workers, it adds the pool of the plain manifests.
 func render(t *testing.T, values string) (map[string]string, error) {
 	t.Helper()
 	given, err := chartutil.ReadValues([]byte(values))
 	if err != nil {
 		t.Fatal(err)
 	}
+	if given["workers"] == nil {
+		plain, err := chartutil.ReadValuesFile("testdata/manifests.yaml")
+		if err != nil {
+			t.Fatal(err)
+		}
+		given["workers"] = plain["workers"]
+	}
+
 	c := loadChart(t)
 	capabilities := chartutil.DefaultCapabilities.Copy()
 	all, err := chartutil.ToRenderValues(c, given, chartutil.ReleaseOptions{Name: "rowlock", Namespace: "rowlock", IsInstall: true}, capabilities)
@@ -155,9 +164,9 @@ func TestChartValues(t *testing.T) {
 			}
 			set := maps.Clone(plain)
 			for manifest := range plain {
-				if template := rendered[manifest]; template != "" {
-					set[manifest] = files[template]
-					if files[template] == "" { // the values disable this template
+				if slices.Contains(slices.Collect(maps.Values(rendered)), manifest) { // its template has the same name
+					set[manifest] = files[manifest]
+					if files[manifest] == "" { // the values disable this template
 						delete(set, manifest)
 						set["kustomization.yaml"] = strings.Replace(set["kustomization.yaml"], "  - "+manifest+"\n", "", 1)
 					}

@@ -19,7 +19,20 @@ import (
 
 const deploy = "../../deploy"
 
+// readManifests returns the manifests of a user who has added the template for workers, as worker.yaml.
 func readManifests(t *testing.T) map[string]string {
+	t.Helper()
+	files := readDefaultManifests(t)
+	worker, err := os.ReadFile(deploy + "/k8s/worker/deployment.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	files["worker.yaml"] = string(worker)
+	files["kustomization.yaml"] = strings.Replace(files["kustomization.yaml"], "# - worker/deployment.yaml", "- worker.yaml", 1)
+	return files
+}
+
+func readDefaultManifests(t *testing.T) map[string]string {
 	t.Helper()
 	paths, err := filepath.Glob(deploy + "/k8s/*.yaml")
 	if err != nil || len(paths) == 0 {
@@ -45,6 +58,13 @@ func TestManifests(t *testing.T) {
 		if name != "kustomization.yaml" && !strings.Contains(files["kustomization.yaml"], "- "+name) {
 			t.Errorf("kustomization.yaml doesn't list %s", name)
 		}
+	}
+}
+
+func TestManifestsInstallNoWorkers(t *testing.T) {
+	m, _ := check(readDefaultManifests(t))
+	if len(m.members) != 1 || len(m.workers) != 0 {
+		t.Errorf("got %d StatefulSets and %d Deployments, want only the members", len(m.members), len(m.workers))
 	}
 }
 

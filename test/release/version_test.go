@@ -29,7 +29,7 @@ var versionCopies = map[string]string{
 	"deploy/k8s/kustomization.yaml":      `(newTag: )(.*)`,
 	"deploy/k8s/members.yaml":            `(image: rowlock:)(\S*)`,
 	"deploy/k8s/stopped-member/pod.yaml": `(image: rowlock:)(\S*)`,
-	"deploy/k8s/worker.yaml":             `(image: rowlock:)(\S*)`,
+	"deploy/k8s/worker/deployment.yaml":  `(image: rowlock:)(\S*)`,
 	"internal/embedded/config.go":        `(const version = ")([^"]*)`,
 	"sdk/celery/pyproject.toml":          `(?m)^(version = "|  "rowlock==)([^"]*)`,
 	"sdk/python/pyproject.toml":          `(rowlock-server==)([^;]*)`,

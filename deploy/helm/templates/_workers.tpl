@@ -17,17 +17,19 @@
 {{- end -}}
 
 {{/*
-A pool's handler, as YAML. The example handler of charts up to 0.3.0 runs any command that it is sent, and 'helm upgrade --reuse-values'
-keeps it in the values, so it is replaced by the current example.
+The pools to install, as a JSON list. Helm has stored the chart's former default pool with existing releases, and --reuse-values passes it
+in. Its handler completes every task without running it, so a pool with exactly that handler is left out.
 */}}
-{{- define "rowlock.handler" -}}
-{{- $handler := deepCopy (.handler | default dict) -}}
-{{- $oldImage := eq ($handler.image | default "") "registry.k8s.io/e2e-test-images/agnhost:2.53" -}}
-{{- if and $oldImage (eq (join " " $handler.args) "netexec --http-port=8080 --udp-port=-1") -}}
-{{- $_ := set $handler "image" "docker.io/hashicorp/http-echo:1.0.0" -}}
-{{- $_ := set $handler "args" (list "-listen=127.0.0.1:8080" "-text={}") -}}
+{{- define "rowlock.pools" -}}
+{{- $stored := list
+  "docker.io/hashicorp/http-echo:1.0.0 -listen=127.0.0.1:8080 -text={}"
+  "registry.k8s.io/e2e-test-images/agnhost:2.53 netexec --http-port=8080 --udp-port=-1" -}}
+{{- $pools := list -}}
+{{- range .Values.workers -}}
+  {{- $handler := printf "%v %s" (.handler).image (join " " (.handler).args) -}}
+  {{- if not (has $handler $stored) }}{{ $pools = append $pools . }}{{ end -}}
 {{- end -}}
-{{- toYaml $handler -}}
+{{- toJson $pools -}}
 {{- end -}}
 
 {{/*

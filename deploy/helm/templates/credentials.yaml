@@ -29,7 +29,7 @@ the other Job needs the members, so hooks would deadlock with --wait. Pods start
 {{- /* An operator who created NAME-token by hand also creates the other tokens. */ -}}
 {{- if or $bootstrapArgs .Values.auth.existingSecret -}}
   {{- $roles := dict -}}
-  {{- range .Values.workers }}{{ if not .tokenSecret }}{{ $_ := set $roles (printf "%s-worker-token" $name) "worker" }}{{ end }}{{ end -}}
+  {{- range include "rowlock.pools" . | fromJsonArray }}{{ if not .tokenSecret }}{{ $_ := set $roles (printf "%s-worker-token" $name) "worker" }}{{ end }}{{ end -}}
   {{- if and .Values.serviceMonitor.enabled (not .Values.serviceMonitor.tokenSecret) -}}
     {{- $_ := set $roles (printf "%s-prometheus-token" $name) "viewer" -}}
   {{- end -}}

@@ -35,7 +35,7 @@ spec:
       ports:
         - port: http
     {{- end }}
-{{- with .Values.workers }}
+{{- with include "rowlock.pools" . | fromJsonArray }}
 ---
 # Other pods can reach only the workers' metrics, not their handlers.
 apiVersion: networking.k8s.io/v1

@@ -1,5 +1,5 @@
 {{- $name := include "rowlock.name" . -}}
-{{- range $pool := .Values.workers }}
+{{- range $pool := include "rowlock.pools" . | fromJsonArray }}
 {{- with $pool.autoscale }}
 {{- if ne (.by | default "keda") "keda" }}
 {{- range $pool.queues }}

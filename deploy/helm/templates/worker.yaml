@@ -1,9 +1,9 @@
 {{- $name := include "rowlock.name" . -}}
-{{- range $i, $pool := .Values.workers }}
+{{- range $i, $pool := include "rowlock.pools" . | fromJsonArray }}
 {{- if $i }}
 ---
 {{ else -}}
-# Workers: each pod leases tasks from its queues and posts their payloads to the handler sidecar. Replace the handler with your own
+# Workers: each pod leases tasks from its queues and posts their payloads to the handler sidecar, which is your own
 # program: 2xx completes the task, 429 and 503 snooze it, other 4xx fail it permanently, and anything else is retried.
 {{ end -}}
 {{- $grace := $pool.gracePeriodSeconds | default 30 | int -}}
@@ -69,7 +69,7 @@ spec:
             matchLabels:
               app.kubernetes.io/name: {{ $name }}
               app.kubernetes.io/component: {{ $pool.name }}
-      {{- with include "rowlock.handler" $pool | fromYaml }}
+      {{- with $pool.handler }}
       # A sidecar: it starts before the worker leases its first task, and stops after the last task has finished. It should listen only
       # on 127.0.0.1, because its requests carry no token.
       initContainers:
@@ -176,7 +176,7 @@ spec:
           ports:
             - name: worker-metrics
               containerPort: {{ . }}
-          # Ready once the worker has registered with the members. This path is the same as /readyz, but older images also serve it.
+          # Ready once the worker has registered with the members.
           readinessProbe:
             httpGet:
               path: /metrics?ready

@@ -12,7 +12,7 @@ tests:
     set: {tls: {existingSecret: a}, auth: {existingSecret: b}, workers: [{name: a, queues: [a], http: b, tokenSecret: c}]}
     asserts: [hasDocuments: {count: 0}]
   - it: leaves the certificate to cert-manager
-    set: {tls: {certManager: {enabled: true, issuerRef: {name: a}}}, serviceMonitor: {enabled: true}}
+    set: {tls: {certManager: {enabled: true, issuerRef: {name: a}}}, serviceMonitor: {enabled: true}, workers: [{name: a, queues: [a], http: b}]}
     asserts:
       - equal: {path: 'rules[1].resourceNames', value: [rowlock-token, rowlock-prometheus-token, rowlock-worker-token]}
         documentIndex: 1

@@ -23,7 +23,7 @@ tests:
         - {<<: *ready, metadata: {name: rowlock-2, namespace: rowlock}}
     asserts: [failedTemplate: {errorPattern: "not ready: rowlock-1[.]"}]
   - it: allows one of three down with rollout.repair
-    set: {rollout: {repair: true, holdSeconds: 600}}
+    set: {rollout: {repair: true}}
     kubernetesProvider:
       scheme: *scheme
       objects:

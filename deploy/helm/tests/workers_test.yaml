@@ -2,6 +2,24 @@ suite: pools of workers
 templates: [worker.yaml]
 release: {name: rowlock, namespace: rowlock}
 tests:
+  - it: installs none by default
+    asserts: [hasDocuments: {count: 0}]
+
+  - it: leaves out the example pools that --reuse-values passes in, and keeps the user's
+    set:
+      rollout: {holdSeconds: 86400}
+      workers:
+        - name: worker
+          queues: [default]
+          handler: {image: "docker.io/hashicorp/http-echo:1.0.0", args: ["-listen=127.0.0.1:8080", "-text={}"], port: 8080}
+        - name: netexec
+          queues: [default]
+          handler: {image: "registry.k8s.io/e2e-test-images/agnhost:2.53", args: [netexec, --http-port=8080, --udp-port=-1], port: 8080}
+        - {name: mail, queues: [default], handler: {image: mail, port: 8080}}
+    asserts:
+      - hasDocuments: {count: 1}
+      - equal: {path: metadata.name, value: rowlock-mail}
+
   - it: makes a Deployment of each, whose pods no other selects
     set:
       workers:
@@ -41,9 +59,10 @@ tests:
           path: spec.template.spec.containers[0].env
           content: {name: SCALER_TOKEN, valueFrom: {secretKeyRef: {name: held, key: token}}}
 
-  - it: keeps the example handler on loopback, where the kubelet cannot probe it
+  - it: lets the worker wait for a handler on loopback, where the kubelet cannot probe it
+    set:
+      workers: [{name: mail, queues: [mail], handler: {image: mail, port: 8080}}]
     asserts:
-      - contains: {path: 'spec.template.spec.initContainers[0].args', content: '-listen=127.0.0.1:8080'}
       - notExists: {path: 'spec.template.spec.initContainers[0].startupProbe'}
       - contains: {path: 'spec.template.spec.containers[0].env', content: {name: ROWLOCK_AWAIT_HTTP, value: "true"}}
 

@@ -1,7 +1,7 @@
-# An upgrade from chart 0.4.0 that enables backups, the loss of quorum, and the loss of the whole namespace.
+# An upgrade from the last release that enables backups, the loss of quorum, and the loss of the whole namespace.
 start_bucket 9000
-released 0.4.0
-helm install rowlock released/deploy/helm -n rowlock --create-namespace >/dev/null
+released
+helm install rowlock released/deploy/helm -n rowlock --create-namespace --set-json "workers=$pools" >/dev/null
 voters 3
 doc deploy/helm/README.md#backups
 helm get notes rowlock -n rowlock | grep -A1 -F "image is $(kubectl get pod rowlock-0 -n rowlock -o jsonpath='{.spec.containers[0].image}')." |

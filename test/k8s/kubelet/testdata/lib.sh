@@ -48,7 +48,10 @@ voters() {
 # runs [QUEUE]: a worker completes a new task.
 runs() { timeout 300 kubectl exec -n rowlock rowlock-0 -- rowlock enqueue "${1:-default}" --wait; }
 
-install() { helm install rowlock deploy/helm -n rowlock --create-namespace "$@" >/dev/null; }
+# The workers of most scenarios. The test's node runs a stand-in for every handler.
+pools='[{"name": "worker", "replicaCount": 2, "queues": ["default"], "handler": {"image": "handler", "port": 8080}}]'
+
+install() { helm install rowlock deploy/helm -n rowlock --create-namespace --set-json "workers=$pools" "$@" >/dev/null; }
 
 # start_bucket PORT: runs MinIO with the bucket "backups", and writes its variables to the environment and to bucket.env.
 start_bucket() {
@@ -60,10 +63,10 @@ start_bucket() {
   await bash -c ": >/dev/tcp/$NODE/$1"
 }
 
-# released VERSION: extracts that version's chart to released/deploy/helm.
+# released: extracts the last release's chart to released/deploy/helm.
 released() {
   mkdir released
-  git -c safe.directory='*' -C "$REPOSITORY" archive "$(awk -v v="$1" '$1 == v {print $2}' "$REPOSITORY/.ci/released")" deploy/helm | tar -x -C released
+  git -c safe.directory='*' -C "$REPOSITORY" archive "$(awk 'END {print $2}' "$REPOSITORY/.ci/released")" deploy/helm | tar -x -C released
 }
 
 # install_crd GROUP KIND: lets the API server store objects of an operator that is not running.

@@ -3,7 +3,11 @@ doc deploy/k8s/README.md#install 1
 sed -i 's|newName: rowlock|newName: REGISTRY/rowlock|; s|newTag: .*|newTag: TAG|' deploy/k8s/kustomization.yaml
 doc deploy/k8s/README.md#install 2
 doc deploy/k8s/README.md#install 3
-doc deploy/k8s/README.md#install 4
+is deployments '.items == []'
+sed -i 's|# - worker/|- worker/|' deploy/k8s/kustomization.yaml
+sed -i 's|--queues=example|--queues=default|' deploy/k8s/worker/deployment.yaml
+doc deploy/k8s/README.md#workers
+runs
 
 install_crd cert-manager.io Certificate
 install_crd monitoring.coreos.com ServiceMonitor

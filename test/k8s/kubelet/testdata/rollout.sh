@@ -1,15 +1,14 @@
-# A release of chart 0.3.0 is upgraded, and then again while one member or all members are down.
-released 0.3.0
-helm install rowlock released/deploy/helm -n rowlock --create-namespace --set 'workers[0].name=worker,workers[0].queues={default}' \
-  --set 'workers[0].handler.image=registry.k8s.io/e2e-test-images/agnhost:2.53,workers[0].handler.port=8080' \
-  --set 'workers[0].handler.args={netexec,--http-port=8080,--udp-port=-1}' >/dev/null
+# An installation of the last release is upgraded, and then again while one member or all members are down.
+released
+helm install rowlock released/deploy/helm -n rowlock --create-namespace >/dev/null
 voters 3
 kept=$(member enqueue orders)
 doc docs/runbook/capacity.md#bigger-members 1
 voters 3
 is 'pod rowlock-0' '.spec.containers[0].resources.limits.memory == "8Gi"'
+await is deployments '.items == []' # --reuse-values does not keep the example pool
+helm upgrade rowlock deploy/helm -n rowlock --reuse-values --set-json "workers=$(jq '.[0].replicaCount = 1' <<<"$pools")" >/dev/null
 kubectl rollout status deployment/rowlock-worker -n rowlock
-is 'deployment rowlock-worker' '.spec.template.spec.initContainers[0].image | contains("agnhost") | not'
 
 upgrade() { helm upgrade rowlock deploy/helm -n rowlock --reuse-values "$@" >/dev/null; }
 # refused COMMAND…: the command fails to protect the quorum.

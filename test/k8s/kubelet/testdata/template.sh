@@ -1,6 +1,6 @@
 # The chart is rendered and applied without a Helm release.
 kubectl create namespace rowlock
-echo 'replicaCount: 1' >values.yaml
+echo "{replicaCount: 1, workers: $pools}" >values.yaml
 apply() {
   doc deploy/helm/README.md#helm-chart 2
 }

@@ -1,5 +1,5 @@
-# A release of chart 0.2.0, with its Secrets created by hand, is scaled with kubectl, upgraded and repaired.
-released 0.2.0
+# An installation of the last release, with its Secrets created by hand, is scaled with kubectl, upgraded and repaired.
+released
 kubectl create namespace rowlock
 rowlock cert init --dir ca
 rowlock cert issue --ca ca --member --name server --host 'rowlock,rowlock.rowlock.svc,*.rowlock-members.rowlock.svc'
@@ -10,7 +10,8 @@ helm install rowlock released/deploy/helm -n rowlock --set image.tag=v1,backup.t
   --set 'workers[0].queues={default},workers[0].handler.image=handler,workers[0].handler.port=8080' \
   --set 'tolerations[0].key=storage,tolerations[0].operator=Exists'
 voters 3
-doc deploy/k8s/README.md#install 3
+member token create worker --role worker >worker.token
+kubectl create secret generic rowlock-worker-token -n rowlock --from-file=token=worker.token
 kept=$(member enqueue orders)
 kubectl scale statefulset/rowlock -n rowlock --replicas=5
 kubectl scale deployment/rowlock-worker -n rowlock --replicas=2

@@ -1,4 +1,4 @@
-# Workers: each pod leases tasks from its queues and posts their payloads to the handler sidecar. Replace the handler with your own
+# Workers: each pod leases tasks from its queues and posts their payloads to the handler sidecar, which is your own
 # program: 2xx completes the task, 429 and 503 snooze it, other 4xx fail it permanently, and anything else is retried.
 apiVersion: apps/v1
 kind: Deployment
@@ -53,9 +53,8 @@ spec:
       # on 127.0.0.1, because its requests carry no token.
       initContainers:
         - name: handler
-          image: docker.io/hashicorp/http-echo:1.0.0
+          image: REGISTRY/handler:TAG
           restartPolicy: Always
-          args: ["-listen=127.0.0.1:8080","-text={}"]
           ports:
             - name: handler
               containerPort: 8080
@@ -82,7 +81,7 @@ spec:
             - worker
             - --addr=rowlock.$(POD_NAMESPACE).svc:7300
             - --name=$(POD_NAME)
-            - --queues=default
+            - --queues=example
             - --concurrency=16
             - "--metrics-addr=:7303"
             - --http=http://localhost:8080/
@@ -104,7 +103,7 @@ spec:
           ports:
             - name: worker-metrics
               containerPort: 7303
-          # Ready once the worker has registered with the members. This path is the same as /readyz, but older images also serve it.
+          # Ready once the worker has registered with the members.
           readinessProbe:
             httpGet:
               path: /metrics?ready
