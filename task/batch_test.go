@@ -85,18 +85,6 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 }
 
-// TestBatchesRequireFeatureLevel checks the feature level of the batch commands.
-func TestBatchesRequireFeatureLevel(t *testing.T) {
-	for _, c := range []task.Command{
-		&task.CreateBatch{}, &task.CloseBatch{}, &task.CancelBatch{}, &task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}, {Queue: "q", Batch: 1}}},
-		&task.Request{Command: &task.CreateBatch{}},
-	} {
-		if got := task.LevelOf(c); got != 3 {
-			t.Errorf("%T requires level %d, want 3", c, got)
-		}
-	}
-}
-
 // TestBatchWaitsForExistingTask checks that a batch counts the existing task that a unique key returns, and succeeds when that task
 // completes.
 func TestBatchWaitsForExistingTask(t *testing.T) {

@@ -263,15 +263,7 @@ func TestSearchForTheNewestProbeIsBounded(t *testing.T) {
 	}
 }
 
-func TestServiceFeaturesNeedLevel12(t *testing.T) {
+func TestBreakerNeedsLevel12(t *testing.T) {
 	setting := setAll(task.QueueSettings{Breaker: task.BreakerKey})
-	for _, c := range []task.Command{
-		setting,
-		&task.Enqueue{Tasks: []task.NewTask{{GiveUpAfter: 1, Scoped: true}}},
-		&task.Enqueue{Tasks: []task.NewTask{{Cost: 2}}},
-		&task.ImportTasks{Tasks: []task.ImportedTask{{GiveUpAt: 1}}},
-	} {
-		same(t, show([]task.Command{c}), task.LevelOf(c), 12)
-	}
 	same(t, "at level 11", newDirect(t).do(&task.RaiseFeatureLevel{Level: 11}, setting)[1].Code, task.Invalid)
 }

@@ -300,8 +300,5 @@ func TestKeepDependenciesEncoding(t *testing.T) {
 			t.Fatal(err)
 		}
 		same(t, "decoded commands", show(decoded), show(commands))
-		for _, c := range decoded {
-			same(t, "requires level 12", task.LevelOf(c) == keepDependenciesLevel, keep)
-		}
 	})
 }

@@ -50,12 +50,6 @@ func TestCountersAtMaximum(t *testing.T) {
 	}
 }
 
-func TestImportAtMaximumNeedsLevel5(t *testing.T) {
-	for failures, want := range map[uint16]uint32{math.MaxUint16 - 1: 3, math.MaxUint16: 5} {
-		same(t, "level", task.LevelOf(&task.ImportTasks{Tasks: []task.ImportedTask{{Failures: failures}}}), want)
-	}
-}
-
 // TestLongTimeoutIsNotCapped checks that an attempt may run for its full timeout, however long that is.
 func TestLongTimeoutIsNotCapped(t *testing.T) {
 	atLevels(t, func(d *direct, right bool) {

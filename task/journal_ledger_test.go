@@ -363,7 +363,6 @@ func TestStepRuleCommandsRoundTrip(t *testing.T) {
 			&task.Rewind{Name: m.name(), Only: true, Child: task.EndedChild{ID: task.ID(r.Uint64()), State: task.Completed, Result: m.name()}},
 			&task.Cancel{IDs: []task.ID{1}, Grace: 1 + r.Int64N(hour)},
 		}
-		level7 := len(commands)
 		commands = append(commands,
 			&task.WriteJournal{Writes: []task.JournalWrite{{Run: true, Stopped: m.oneIn(2)}}},
 			&task.WriteJournal{Writes: []task.JournalWrite{{Stopped: true}}},
@@ -379,7 +378,6 @@ func TestStepRuleCommandsRoundTrip(t *testing.T) {
 		decoded[3].(*task.Signal).Start = &start
 		for i, c := range commands {
 			same(t, "command", decoded[i], c)
-			same(t, "level of "+show([]task.Command{c}), task.LevelOf(c), task.LevelStepRules+uint32(btoi(i >= level7)))
 		}
 	}
 }
@@ -408,7 +406,6 @@ func TestStepRepairCommandsRoundTrip(t *testing.T) {
 		same(t, "decode", err, nil)
 		for i, c := range commands {
 			same(t, "command", decoded[i], c)
-			same(t, "level of "+show([]task.Command{c}), task.LevelOf(c), task.LevelStepRepairs)
 		}
 	}
 }

@@ -8,57 +8,47 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// fieldLevels lists the released fields of a type under the feature level that each requires when
-// it is set alone. The rows are frozen. A field that is not listed is new, and must require the
-// unreleased level. Add its row when that level is released.
-type fieldLevels map[uint32]string
+// The fields that the previous release knows. A field that is not listed is new, and must require
+// the unreleased level. Add it when MinLevel reaches that level.
+const (
+	releasedSettings = `MaxAttempts MaxWorkerDeaths Timeout TTL RetentionAge RetentionBytes RetentionTasks
+		Backoff.Initial Backoff.Maximum Backoff.Multiplier Backoff.Delays
+		MaxRunning KeyMaxRunning FairWeights PriorityAging StickyWait MaxTasks MaxBytes DeadLetterQueue
+		Rate.Tasks Rate.Per Rate.Burst KeyRate.Tasks KeyRate.Per KeyRate.Burst
+		DeadLetterRetention KeepStepValues Fairness BegunFirst Breaker`
 
-var settingLevels = fieldLevels{
-	1: `MaxAttempts MaxWorkerDeaths Timeout TTL RetentionAge RetentionBytes RetentionTasks
-		Backoff.Initial Backoff.Maximum Backoff.Multiplier Backoff.Delays`,
-	3: `MaxRunning KeyMaxRunning FairWeights PriorityAging StickyWait MaxTasks MaxBytes DeadLetterQueue
-		Rate.Tasks Rate.Per Rate.Burst KeyRate.Tasks KeyRate.Per KeyRate.Burst`,
-	10: "DeadLetterRetention KeepStepValues",
-	11: "Fairness BegunFirst",
-	12: "Breaker",
-}
-
-// MaxWait has no effect without a debounce, and OnFailure.Queue has none without OnFailure.Kind.
-var newTaskLevels = fieldLevels{
-	1: `Queue Kind Payload Priority RunAt Delay MaxAttempts MaxWorkerDeaths Timeout TTL
+	releasedTaskOptions = `Queue Kind Payload Priority RunAt Delay MaxAttempts MaxWorkerDeaths Timeout TTL
 		UniqueKey UniqueMode UniqueWindow FairKey Labels TraceContext DependsOn ParentsDone RetryOf
-		Backoff.Initial Backoff.Maximum Backoff.Multiplier Backoff.Delays MaxWait OnFailure.Queue`,
-	3:  "SingletonKey StickyKey Require Ref Edges OnParentFailure Ended Batch",
-	4:  "Ordered",
-	5:  "AddedBy.ID AddedBy.Token Steps SpawnedBy",
-	6:  "Inherits",
-	10: "OnFailure.Kind Failure",
-	11: "Scoped",
-	12: "GiveUpAfter Cost",
-}
+		Backoff.Initial Backoff.Maximum Backoff.Multiplier Backoff.Delays MaxWait
+		SingletonKey StickyKey Require Ref Edges OnParentFailure Ended Batch Ordered
+		AddedBy.ID AddedBy.Token Steps SpawnedBy Inherits OnFailure.Kind OnFailure.Queue Failure
+		Scoped GiveUpAfter Cost`
+)
+
+// servingLevel returns the lowest level at which a serving cluster accepts cmd.
+func servingLevel(cmd task.Command) uint32 { return max(task.LevelOf(cmd), task.MinLevel) }
 
 // TestEveryQueueSettingHasAGate checks that no setting can reach a member that cannot decode it.
 func TestEveryQueueSettingHasAGate(t *testing.T) {
-	forEachField(t, settingLevels, func(t *testing.T, settings task.QueueSettings, level uint32) {
+	forEachField(t, releasedSettings, func(t *testing.T, settings task.QueueSettings, level uint32) {
 		set := &task.SetQueue{Queue: "q", Settings: settings}
-		same(t, "required level", task.LevelOf(set), level)
-		if level <= task.LevelFeatures { // released versions apply these settings at any level
+		same(t, "required level", servingLevel(set), level)
+
+		own := task.LevelOf(set)
+		if own <= task.LevelFeatures { // Apply accepts these settings at any level
 			return
 		}
-
 		d := newDirect(t)
-		same(t, "result below that level", d.do(&task.RaiseFeatureLevel{Level: level - 1}, set)[1].Code, task.Invalid)
-		same(t, "result at that level", d.do(&task.RaiseFeatureLevel{Level: level}, set)[1].Code, task.OK)
+		same(t, "result below its level", d.do(&task.RaiseFeatureLevel{Level: own - 1}, set)[1].Code, task.Invalid)
+		same(t, "result at its level", d.do(&task.RaiseFeatureLevel{Level: own}, set)[1].Code, task.OK)
 	})
 }
 
 // TestEveryTaskOptionHasAGate checks the level of each option in the commands that carry new tasks.
 func TestEveryTaskOptionHasAGate(t *testing.T) {
-	plain := commandsWith(task.NewTask{})
-	forEachField(t, newTaskLevels, func(t *testing.T, n task.NewTask, level uint32) {
-		for i, c := range commandsWith(n) {
-			want := max(level, task.LevelOf(plain[i]))
-			same(t, "level of "+show([]task.Command{c}), task.LevelOf(c), want)
+	forEachField(t, releasedTaskOptions, func(t *testing.T, n task.NewTask, level uint32) {
+		for _, c := range commandsWith(n) {
+			same(t, "level of "+show([]task.Command{c}), servingLevel(c), level)
 		}
 	})
 }
@@ -69,7 +59,7 @@ func commandsWith(n task.NewTask) []task.Command {
 	return []task.Command{
 		&task.Enqueue{Tasks: tasks},
 		&task.EnqueueGraph{Tasks: tasks},
-		&task.Replace{Task: n},
+		&task.Audited{Command: &task.Request{Command: &task.Enqueue{Tasks: tasks}}},
 		&task.CreateBatch{Callbacks: callbacks},
 		&task.PutSchedule{Template: n},
 		&task.PutSchedule{Group: &task.TaskGroup{Kind: task.WorkflowGroup, Tasks: tasks}},
@@ -82,12 +72,10 @@ func commandsWith(n task.NewTask) []task.Command {
 
 // forEachField runs a subtest for each exported field of T, with a value in which only that field
 // is set, and the level that the field must require.
-func forEachField[T any](t *testing.T, released fieldLevels, test func(*testing.T, T, uint32)) {
+func forEachField[T any](t *testing.T, released string, test func(*testing.T, T, uint32)) {
 	levels := map[string]uint32{}
-	for level, names := range released {
-		for name := range strings.FieldsSeq(names) {
-			levels[name] = level
-		}
+	for name := range strings.FieldsSeq(released) {
+		levels[name] = task.MinLevel
 	}
 
 	for _, name := range fieldNames(reflect.TypeFor[T](), "") {

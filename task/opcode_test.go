@@ -25,18 +25,14 @@ func TestEveryOpcodeHasItsCommandAndSamples(t *testing.T) {
 	}
 }
 
-// The first release had the opcodes up to AdvanceCounters. Level 9 has those up to RecordRenewer.
-func TestLaterCommandsRequireLaterLevels(t *testing.T) {
-	for _, c := range task.EmptyCommands()[task.Opcode(&task.AdvanceCounters{}):] {
+// The previous release has the opcodes up to CutErrors.
+func TestNewCommandsRequireTheUnreleasedLevel(t *testing.T) {
+	for _, c := range task.EmptyCommands()[task.Opcode(&task.CutErrors{}):] {
 		if c == nil { // reported above
 			continue
 		}
-		want := task.LevelCorrected
-		if task.Opcode(c) > task.Opcode(&task.RecordRenewer{}) {
-			want = 10
-		}
-		if got := task.LevelOf(c); got < want {
-			t.Errorf("%T has level %d, want at least %d", c, got, want)
+		if got := task.LevelOf(c); got != task.SupportedLevel {
+			t.Errorf("%T has level %d, want %d", c, got, task.SupportedLevel)
 		}
 	}
 }

@@ -61,13 +61,6 @@ func TestOversizedOperationStepIsRefused(t *testing.T) {
 	same(t, "cancelled", d.queue("q").Cancelled, uint64(task.MaxOperationStep))
 }
 
-// TestOperationsRequireFeatureLevel checks the feature level of the bulk operation commands.
-func TestOperationsRequireFeatureLevel(t *testing.T) {
-	for _, c := range []task.Command{retryDead(), &task.StepOperation{}, &task.AbortOperation{}, &task.Request{Command: retryDead()}} {
-		same(t, show([]task.Command{c}), task.LevelOf(c), task.LevelFeatures)
-	}
-}
-
 // TestBulkRetryOfFailingParent checks that if a task dies again during a bulk retry, its direct and indirect dependents stay dead letters.
 // A dependent that is retried individually still runs.
 func TestBulkRetryOfFailingParent(t *testing.T) {

@@ -92,9 +92,6 @@ func TestLeaseSkipsIneligibleQueues(t *testing.T) {
 // versions treat it.
 func TestPatternIsLiteralBelowItsLevel(t *testing.T) {
 	open := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "*", Weight: 1, MaxRunning: 1}}}
-	if task.LevelOf(open) != task.LevelCorrected {
-		t.Errorf("a pattern may be proposed from level %d on", task.LevelOf(open))
-	}
 	atLevels(t, func(d *direct, corrected bool) {
 		d.enqueue(2, task.NewTask{Queue: "q", Kind: "k"})
 		w := uint64(d.do(open)[0].Items[0].ID)

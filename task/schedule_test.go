@@ -10,18 +10,6 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestSchedulesRequireFeatureLevel checks the feature level of the schedule commands, with and without a request ID.
-func TestSchedulesRequireFeatureLevel(t *testing.T) {
-	for _, c := range []task.Command{
-		&task.PutSchedule{}, &task.DeleteSchedule{}, &task.SetSchedulePaused{}, &task.TriggerSchedule{},
-		&task.BackfillSchedule{}, &task.FireSchedules{},
-	} {
-		if task.LevelOf(c) != 3 || task.LevelOf(&task.Request{ID: "x", Command: c}) != 3 {
-			t.Errorf("%T requires level %d", c, task.LevelOf(c))
-		}
-	}
-}
-
 // TestScheduleLimits checks that a schedule beyond the limits is refused without changes.
 func TestScheduleLimits(t *testing.T) {
 	d := newDirect(t)
@@ -290,12 +278,9 @@ func TestOffsetsRoundTrip(t *testing.T) {
 		} {
 			_, entry := (&group{clock: start}).encode([]task.Command{c})
 			_, got, err := task.ReadEntry(entry)
-			if err != nil || !reflect.DeepEqual(got[0], c) || (task.LevelOf(c) == task.LevelScheduleCalendar) != (offset != 0) {
-				t.Fatalf("%+v of level %d is read as %+v: %v", c, task.LevelOf(c), got, err)
+			if err != nil || !reflect.DeepEqual(got[0], c) {
+				t.Fatalf("%+v is read as %+v: %v", c, got, err)
 			}
 		}
 	})
-	if got := task.LevelOf(&task.PutSchedule{Spec: task.ScheduleSpec{Dialect: task.DialectCalendar}}); got != task.LevelScheduleCalendar {
-		t.Errorf("the calendar dialect has level %d, want %v", got, task.LevelScheduleCalendar)
-	}
 }

@@ -132,18 +132,6 @@ func (r *run) leader() (leader int, status *rowlockv1.GetStatusResponse, err err
 	return leader, status, err
 }
 
-// awaitLevel waits until the cluster has reached a feature level. It returns false if ctx is done first.
-func (r *run) awaitLevel(ctx context.Context, level uint32) bool {
-	for i := 0; ; i++ {
-		if status, _ := r.statusOf(i % size); status.GetFeatureLevel() >= level {
-			return true
-		}
-		if !r.rest(ctx, queryPause) {
-			return false
-		}
-	}
-}
-
 // excusable reports whether err is nil, or an error that a fault or a concurrent request can cause.
 func excusable(err error) bool {
 	return slices.Contains([]codes.Code{

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/linearizability/history"
 )
 
@@ -47,9 +46,6 @@ func (l *journalLoad) begin(s *single) {
 // produceJournals enqueues tasks and signals a random recent one, so that signals arrive early, on time, twice or too late.
 func (c *caller) produceJournals(ctx context.Context) {
 	ledger := c.journals.ledger
-	if !c.awaitLevel(ctx, task.LevelSteps) {
-		return
-	}
 	for n := 0; c.rest(ctx, 100*time.Millisecond); n++ {
 		if len(ledger.parents)-int(c.journals.finished.Load()) >= journalBacklog {
 			continue

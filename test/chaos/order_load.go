@@ -13,7 +13,6 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 )
@@ -62,9 +61,6 @@ func (s *single) startOrders() (*orderLoad, error) {
 }
 
 func (l *orderLoad) produce(ctx context.Context) {
-	if !l.awaitLevel(ctx, task.LevelQuotas) {
-		return
-	}
 	for pause(ctx, queryPause) {
 		if _, err := l.client.Quotas().Set(ctx, orderQueue, client.QuotaLimits{PayloadBytes: orderQuota}); err == nil {
 			break

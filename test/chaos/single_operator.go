@@ -17,7 +17,7 @@ import (
 
 // operate changes tasks as an operator would. After a change with an unknown outcome, it no longer changes that task.
 func (c *caller) operate() {
-	doubtful, corrects := map[string]bool{}, false
+	doubtful := map[string]bool{}
 	for n := 0; c.load.ctx.Err() == nil; n++ {
 		c.rest(c.load.ctx, 30*time.Millisecond)
 		if n%60 == 59 {
@@ -29,8 +29,7 @@ func (c *caller) operate() {
 			continue
 		}
 		t, state := c.get(id)
-		corrects = corrects || c.correctsInPlace()
-		if corrects && t != nil && rand.IntN(2) == 0 && (state != history.Completed || rand.IntN(8) == 0) {
+		if t != nil && rand.IntN(2) == 0 && (state != history.Completed || rand.IntN(8) == 0) {
 			doubtful[id] = !c.correct(t, n+1)
 			continue
 		}
