@@ -30,13 +30,12 @@ type Description struct {
 	Held bool
 	// Checksums are the member's most recent state hashes.
 	Checksums []Checksum
-	// Condition is nil if the member runs an older version that does not report it.
+	// Condition is the member's health. It is nil until the member has responded.
 	Condition *Condition
-	// WallTime is the member's own clock. It is zero if the member does not report it.
+	// WallTime is the member's own clock.
 	WallTime time.Time
 	// Reaches reports whether each other voter, by server ID, responded to the member's last
-	// request. Members lists the server IDs in the member's latest configuration. Both are empty if
-	// the member runs an older version.
+	// request. Members lists the server IDs in the member's latest configuration.
 	Reaches map[string]bool
 	Members []string
 }

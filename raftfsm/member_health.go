@@ -34,8 +34,7 @@ const (
 // member: lists, metrics, promotions and leadership transfers all use it.
 //
 // The member must keep up both by the leader's measurement (s.applied) and by its own report
-// (Condition.Follows). Neither is sufficient alone: only the member knows that it has restarted
-// since the previous poll, and the report of an older version is more lenient.
+// (Condition.Follows). Only the member knows that it has restarted since the previous poll.
 func (s *peerStatus) health(heartbeat time.Duration, last uint64) error {
 	if s.err != nil {
 		return s.err

@@ -11,7 +11,7 @@ import (
 const unreachableTimeout = 5 * time.Second
 
 // reachability holds each voter's Description.Reaches, as the leader knows them. A voter that does
-// not respond, or that runs an older version, has a nil entry, which is evidence of nothing.
+// not respond has a nil entry, which is evidence of nothing.
 //
 // Raft does not notice a leader that accepts no connections, because the leader opens those that
 // carry its heartbeats. Such a leader receives no requests.

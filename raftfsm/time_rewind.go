@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm/calendar"
@@ -50,6 +51,8 @@ type rewinder struct {
 	node   *Node
 	submit submitter
 	wake   chan struct{}
+
+	completedEarly atomic.Bool // completeEarly has completed a rewind that run has yet to conclude
 }
 
 // applied is called after each entry that leaves a rewind in progress. It sets the leader's clock
@@ -68,7 +71,7 @@ func (r *rewinder) run(ctx context.Context) {
 	for {
 		var rewinding bool
 		r.node.replica.read(func(m *task.Machine) { rewinding = m.RewindingTime() })
-		if rewinding && r.complete(ctx) {
+		if r.completedEarly.Swap(false) || (rewinding && r.complete(ctx)) {
 			r.node.config.Logger.Warn("the cluster's time has been set back")
 			r.saveBase(ctx)
 		}
@@ -99,6 +102,21 @@ func (r *rewinder) complete(ctx context.Context) bool {
 		}
 	}
 	return false
+}
+
+// completeEarly is like complete, for a new leader that does not accept requests yet. It does
+// nothing unless a rewind is in progress.
+func (r *rewinder) completeEarly(ctx context.Context) error {
+	for {
+		step := calendar.RewindStep(r.node.replica.read)
+		if step == nil {
+			return nil
+		}
+		if err := r.node.proposer.proposeEarly(ctx, step); err != nil {
+			return err
+		}
+		r.completedEarly.Store(true)
+	}
 }
 
 // saveBase adds a full backup to the log archive. A restore to a time stops at the first entry with

@@ -25,7 +25,6 @@ type voterPoll struct {
 	// leader counts, so a member that was cut off does not take the others for dead.
 	silent time.Duration
 	// members is the configuration in the voter's last response, and log is the end of its log.
-	// Older versions report no members.
 	members []string
 	log     rank
 	// address and processID identify the process that sent that response.

@@ -242,7 +242,7 @@ func TestEnqueueIsSplitIntoParts(t *testing.T) {
 		}
 		return list
 	}
-	large := task.NewTask{Payload: make([]byte, message.MaxTaskBytes)}
+	large := task.NewTask{Payload: make([]byte, 384<<10)}
 	for name, c := range map[string]struct {
 		tasks []task.NewTask
 		want  []int

@@ -12,9 +12,9 @@ import (
 func (d *direct) streak() task.FailureStreak {
 	d.t.Helper()
 	d.checkInvariants()
-	before, _ := d.machine().FailureStreak("q")
+	before := d.machine().FailureStreak("q")
 	d.reload()
-	after, _ := d.machine().FailureStreak("q")
+	after := d.machine().FailureStreak("q")
 	same(d.t, "streak after a restart", after, before)
 	return after
 }
@@ -166,7 +166,7 @@ func TestRecoveredTaskIsNoStraggler(t *testing.T) {
 		"wait 2s", "lease", `step 1 a value=ok forget=a,"a (retry)"`, "sleep 1 trial for=1s", "suspend 1",
 		"wait 2s", "lease", "step 1 b error=no attempt=1 run",
 	})
-	got, _ := s.machine().FailureStreak("q")
+	got := s.machine().FailureStreak("q")
 	same(t, "failures", got.Failures, 1)
 }
 
@@ -175,7 +175,7 @@ func TestFailureStreakOfSteps(t *testing.T) {
 	expect := func(failures uint64, lines ...string) {
 		t.Helper()
 		s.run(lines)
-		got, _ := s.machine().FailureStreak("q")
+		got := s.machine().FailureStreak("q")
 		same(t, "failures", got.Failures, failures)
 	}
 	expect(1, "level 10", "enqueue", "lease", `sleep 1 "a (retry)" for=1s`, "step 1 a error=no attempt=1 run", "suspend 1")
@@ -193,9 +193,8 @@ func TestFailureStreakStartsAtLevel10(t *testing.T) {
 	for failures, level := range []uint32{9, 10} {
 		d.do(&task.RaiseFeatureLevel{Level: level})
 		d.end(d.running(task.NewTask{Queue: "q"}), task.OutcomeFailPermanent, 0)
-		got, known := d.machine().FailureStreak("q")
+		got := d.machine().FailureStreak("q")
 		same(t, "failures", got.Failures, uint64(failures))
-		same(t, "known", known, level == 10)
 	}
 }
 

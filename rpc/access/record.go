@@ -25,7 +25,6 @@ type Record struct {
 	CreatedVia  string    `json:"created_via,omitempty"` // see Principal.AdminGroups
 	Epoch       string    `json:"epoch,omitempty"`       // see NewEpoch
 
-	// These fields require task.LevelOIDCGrants.
 	Group     string    `json:"group,omitempty"`     // OIDC group whose members have the grants
 	ExpiresAt time.Time `json:"expires_at,omitzero"` // expiry of the whole record; zero means never
 

@@ -58,7 +58,7 @@ type Role string
 const (
 	Viewer   Role = "viewer"
 	Reader   Role = "reader"
-	Enqueuer Role = "enqueuer" // requires task.LevelEnqueuer
+	Enqueuer Role = "enqueuer"
 	Producer Role = "producer"
 	Worker   Role = "worker"
 	Operator Role = "operator"

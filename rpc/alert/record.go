@@ -45,7 +45,6 @@ type Record struct {
 	// Due is the ID of the notification that is not yet known to be delivered, or empty.
 	Due string `json:"due,omitempty"`
 
-	Tries   int       `json:"tries,omitempty"`   // unused since 0.5.0
 	SentAt  time.Time `json:"sent_at,omitzero"`  // when a notification was last delivered
 	Problem string    `json:"problem,omitempty"` // why the last delivery failed, or empty
 

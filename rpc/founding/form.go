@@ -121,6 +121,17 @@ func (f *Former) Form(ctx context.Context, self raftfsm.Forming) (raftfsm.Foundi
 	}
 }
 
+// checkLevel returns an error if a server is too old to share a cluster with this one. Joining it
+// would leave a stopped member in its cluster.
+func checkLevel(server *pb.GetStatusResponse) error {
+	allowed := server.GetSupportedLevel()
+	if limit := server.GetMaxFeatureLevel(); limit != 0 {
+		allowed = min(allowed, limit)
+	}
+	allowed = max(allowed, server.GetFeatureLevel())
+	return raftfsm.CheckPeerLevel(server.GetNodeId(), server.GetVersion(), allowed)
+}
+
 // decide returns the cluster to join or bootstrap, given the servers that responded. If there is
 // none yet, it returns the reason for waiting.
 func (f *Former) decide(ctx context.Context, w *pendingServer, found []probeResult) (*raftfsm.Founding, string, error) {
@@ -129,6 +140,9 @@ func (f *Former) decide(ctx context.Context, w *pendingServer, found []probeResu
 	level := uint32(0)              // the highest feature level of a cluster
 	var peers []probeResult         // the other servers without state
 	for _, s := range found {
+		if err := checkLevel(s.status); err != nil {
+			return nil, "", err
+		}
 		id := s.status.GetSelf().GetServerId()
 		switch {
 		case id == w.self.Self.ServerID:

@@ -41,6 +41,9 @@ func (f *Forwarder) Stream(
 		if conn == nil { // this member has become the leader
 			return handler(srv, in)
 		}
+		if err := f.requireLevelOf(patience, nil); err != nil {
+			return err
+		}
 
 		call, endCall := withTenure(f.outgoingContext(ctx), tenure)
 		bidirectional := &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}

@@ -15,8 +15,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// LongLane is the number of forwarded long requests that share a connection. It stays below the
-// 4,096 concurrent requests per connection that earlier versions accept.
+// LongLane is the number of forwarded long requests that share a connection.
 const LongLane = 1000
 
 // Lanes is a pool of connections for forwarding requests to one server. Short requests share one

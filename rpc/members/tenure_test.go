@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/task"
 )
 
 // leaderView is what a member knows about the leader.
@@ -37,10 +38,11 @@ func (s *scriptedTracker) set(v leaderView) {
 	s.view, s.changed = v, make(chan struct{})
 }
 
-func (s *scriptedTracker) Serving() bool       { return s.get().serving }
-func (s *scriptedTracker) OtherLeader() string { return s.get().leader }
-func (s *scriptedTracker) LeaderSilent() bool  { return s.get().silent }
-func (s *scriptedTracker) LeaderAPI() string   { return "" }
+func (s *scriptedTracker) Serving() bool        { return s.get().serving }
+func (s *scriptedTracker) OtherLeader() string  { return s.get().leader }
+func (s *scriptedTracker) LeaderSilent() bool   { return s.get().silent }
+func (s *scriptedTracker) FeatureLevel() uint32 { return task.MinLevel }
+func (s *scriptedTracker) LeaderAPI() string    { return "" }
 
 func (s *scriptedTracker) LeaderChanged() <-chan struct{} {
 	s.mu.Lock()

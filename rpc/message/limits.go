@@ -22,9 +22,8 @@ type Limits struct {
 
 // Fixed limits. They come from the state machine, or prevent one request from delaying others.
 const (
-	MaxTaskBytes     = 384 << 10 // payload or result that fits in a log entry below raftfsm.LevelLargeEntries
-	MaxValueBytes    = 1 << 20   // payload or result
-	MaxHeld          = 4096      // the state machine's limit
+	MaxValueBytes    = 1 << 20 // payload or result
+	MaxHeld          = 4096    // the state machine's limit
 	MaxKind          = 128
 	MaxUniqueKey     = 256
 	MaxFairKey       = 128

@@ -52,7 +52,7 @@ func Author(ctx context.Context) string {
 }
 
 // audited adds the request's audit note, if any, to the commands of one entry. Several commands
-// share a record, which requires task.LevelAuditGroup.
+// share a record.
 func audited(ctx context.Context, cs []task.Command, done func([]task.Result, error)) ([]task.Command, func([]task.Result, error)) {
 	a, ok := ctx.Value(auditKey{}).(*Audit)
 	if !ok {
@@ -71,7 +71,7 @@ func audited(ctx context.Context, cs []task.Command, done func([]task.Result, er
 const maxGroupBytes = raftfsm.MaxEntryBytes / 2
 
 // SubmitGrouped replicates commands in order and in few entries, each with one audit record that
-// counts its changes. It requires task.LevelAuditGroup.
+// counts its changes.
 func SubmitGrouped(ctx context.Context, n Writer, cs []task.Command) (results []task.Result, err error) {
 	var encoded []byte
 	for len(cs) > 0 {

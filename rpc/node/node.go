@@ -108,6 +108,7 @@ type Tracker interface {
 	Locator
 	LeaderChanged() <-chan struct{}
 	LeaderSilent() bool
+	FeatureLevel() uint32
 }
 
 // Follower catches up with the leader.

@@ -99,7 +99,6 @@ func (s *Service) exchange(
 		return nil, nil, err
 	}
 
-	tasks = s.trimToResponse(session.ID, tasks)
 	resp.Tasks, err = s.responseTasks(ctx, session.ID, tasks, false /* replayed */)
 	if err != nil {
 		return nil, nil, err

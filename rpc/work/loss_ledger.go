@@ -22,9 +22,8 @@ import (
 // what matters: after a partition, a worker renews it over new connections while the leader still
 // holds the polls that the worker has abandoned.
 //
-// Fencing tokens serve as the clock. The ledger is not replicated, so it works at every feature
-// level. A new leader counts the leases that it inherits, but has no requester that it has not
-// heard from itself.
+// Fencing tokens serve as the clock. The ledger is not replicated. A new leader counts the leases
+// that it inherits, but has no requester that it has not heard from itself.
 type lossLedger struct {
 	lastToken atomic.Uint64    // the highest token known to have been granted; written under dispatcher.mu
 	tasks     map[task.ID]loss // guarded by dispatcher.mu

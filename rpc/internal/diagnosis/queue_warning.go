@@ -33,7 +33,6 @@ type Symptoms struct {
 	Failing, Hung Symptom
 	Breaker       Symptom
 	FailingTasks  uint64
-	KnowsFailures bool // false if the feature level does not record them
 }
 
 // Warns reports whether the queue has a warning.
@@ -43,11 +42,11 @@ func (s *Symptoms) Warns() bool {
 
 // Symptoms examines a queue for the conditions of its warnings.
 func (e *Examiner) Symptoms(q *task.Queue) Symptoms {
-	streak, known := e.View.FailureStreak(q.Name)
-	s := Symptoms{KnowsFailures: known}
+	var s Symptoms
 	if e.isStopped(q) {
 		return s
 	}
+	streak := e.View.FailureStreak(q.Name)
 	// Like a pause, a hold on the last task prevents the success that would end the streak.
 	if _, held := e.View.HoldOn(streak.Last); !held && streak.Failures >= minFailures {
 		s.Failing = e.failing(q, streak)

@@ -195,7 +195,7 @@ func (r *runReader) run(run task.Run) period {
 	return period{Run: r.unrecorded(run)}
 }
 
-// unrecorded finds out how a run ended below task.LevelScheduleHealth, as long as its task,
+// unrecorded finds out how a run ended that the stored schedule does not list, as long as its task,
 // workflow or batch is retained.
 func (r *runReader) unrecorded(run task.Run) task.Run {
 	switch run.Group {

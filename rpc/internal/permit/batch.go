@@ -110,9 +110,8 @@ func (p *Permit) checkBatchPage(v *raftfsm.View, id, cursor task.ID) (next task.
 }
 
 // reachesBatch reports whether the method is allowed on a batch that the request names. A batch
-// that was created before the feature level task.LevelBatchOwner has no owner, and may have nothing
-// else that ties it to a queue. Such a batch stays accessible by ID, so that a program that is
-// adding tasks to it keeps working after an upgrade.
+// that was stored without an owner may have nothing else that ties it to a queue. Such a batch stays
+// accessible by ID, so that a program that is adding tasks to it keeps working after an upgrade.
 func (p *Permit) reachesBatch(v *raftfsm.View, b *task.Batch) bool {
 	queues := p.batchQueues(v, b)
 	return len(queues) == 0 || p.Method.coversAll(queues)
