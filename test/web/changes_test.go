@@ -31,6 +31,21 @@ func (b *browser) closed(t *testing.T) {
 	b.until(t, "no dialog", `!document.querySelector("dialog")`)
 }
 
+// loseResponse lets the next request whose URL has the suffix reach the server, and replaces its response with a proxy's error.
+func (b *browser) loseResponse(t *testing.T, method, suffix string) {
+	t.Helper()
+	ask[chromedp.Void](t, b, `{
+		const real = fetch;
+		window.fetch = async (url, init) => {
+			const response = await real(url, init);
+			if (init.method !== `+quote(method)+` || !url.endsWith(`+quote(suffix)+`)) return response;
+			window.fetch = real;
+			return new Response("<h1>Gateway Time-out</h1>", {status: 504});
+		};
+		void 0;
+	}`)
+}
+
 // TestActionsApplyOnce checks that an action is applied exactly once, and does what the page showed.
 func TestActionsApplyOnce(t *testing.T) {
 	t.Parallel()
@@ -74,16 +89,7 @@ func TestActionsApplyOnce(t *testing.T) {
 
 	t.Run("lost response", func(t *testing.T) {
 		finished(t, "lost")
-		ask[chromedp.Void](t, s.browser, `{
-			const real = fetch;
-			window.fetch = async (url, init) => {
-				const response = await real(url, init);
-				if (!url.endsWith(":retry")) return response;
-				window.fetch = real;
-				return new Response("<h1>Gateway Time-out</h1>", {status: 504});
-			};
-			void 0;
-		}`)
+		s.loseResponse(t, "POST", ":retry")
 		s.click(t, "Run again")
 		s.confirm(t, "Run again")
 		s.see(t, "a proxy returned status 504")

@@ -217,7 +217,7 @@ func TestOnCall(t *testing.T) {
 	t.Run("fix and rerun 300 dead letters", func(t *testing.T) {
 		s.fromOverview(t, func() {
 			s.clickInCause(t, "unknown currency", "Edit and retry")
-			s.clickOn(t, "the currency", `[...document.querySelectorAll("dialog input")].find((i) => i.value === "EURO")`)
+			s.clickOn(t, "the currency", `[...document.querySelectorAll("dialog textarea")].find((i) => i.value === "EURO")`)
 			s.press(t, kb.Backspace)
 			s.see(t, "Edit and retry 300 tasks")
 			s.inspect(t, "edit")

@@ -3,7 +3,8 @@
 import { get, put } from "./api";
 import type { Alert } from "./schema";
 import { Form, show } from "./ui/dialog";
-import { nameInput, useDraft } from "./ui/draft";
+import { nameInput, namesIn, useDraft } from "./ui/draft";
+import { useEdit } from "./ui/edit";
 import { Field } from "./ui/field";
 
 export const newAlert = () => show((close) => <AlertForm close={close} />);
@@ -17,36 +18,42 @@ async function findAlert(name: string, cursor = ""): Promise<Alert | undefined> 
   return alerts.find((a) => a.name === name) ?? (next_cursor ? findAlert(name, next_cursor) : undefined);
 }
 
+const fieldsOf = (alert: Alert | undefined) => ({
+  queues: alert?.queues.join(", ") ?? "",
+  schedules: alert?.schedules.join(", ") ?? "",
+  rate: toText(alert?.failure_rate, 100),
+  age: toText(alert?.age_seconds, 1 / 60),
+  dead: alert?.dead_letters ?? "",
+  warnings: alert?.queue_warnings ? "on" : "off",
+  format: alert?.format ?? "json",
+  url: "",
+});
+
+const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
+  queues: namesIn(f.queues),
+  schedules: namesIn(f.schedules),
+  failure_rate: toNumber(f.rate, 1 / 100),
+  age_seconds: toNumber(f.age, 60),
+  dead_letters: f.dead || undefined,
+  queue_warnings: f.warnings === "on",
+  format: f.format,
+  url: f.url,
+});
+
+/** PutAlert replaces the whole alert, so what was not changed is sent as it is stored. */
+function storedSettings({ queues, schedules, failure_rate, age_seconds, dead_letters, queue_warnings, format, omit_output }: Alert) {
+  return { queues, schedules, failure_rate, age_seconds, dead_letters, queue_warnings, format, omit_output };
+}
+
 function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
-  const { values, changed, bind } = useDraft({
-    name: alert?.name ?? "",
-    queues: alert?.queues.join(", ") ?? "",
-    schedules: alert?.schedules.join(", ") ?? "",
-    rate: toText(alert?.failure_rate, 100),
-    age: toText(alert?.age_seconds, 1 / 60),
-    dead: alert?.dead_letters ?? "",
-    warnings: alert?.queue_warnings ? "on" : "off",
-    format: alert?.format ?? "json",
-    url: "",
-  });
-  // PutAlert replaces the whole alert, so unchanged fields come from its current version.
+  const named = useDraft({ name: alert?.name ?? "" });
+  const { name } = named.values;
+  const read = () => findAlert(name);
+  const { bind, changes, merge } = useEdit(alert, { what: "alert", read, fieldsOf, settingsOf });
   const run = async () => {
-    const { name, url } = values;
-    const current = await findAlert(name);
-    if (current && !alert) throw new Error(`name ${JSON.stringify(name)} is already in use`);
-    if (!current && alert) throw new Error("This alert has been deleted.");
-    await put("alerts/{name}", {
-      name,
-      url,
-      queues: changed("queues") ? values.queues.split(/[\s,]+/).filter(Boolean) : current?.queues,
-      schedules: changed("schedules") ? values.schedules.split(/[\s,]+/).filter(Boolean) : current?.schedules,
-      omit_output: current?.omit_output,
-      failure_rate: changed("rate") ? toNumber(values.rate, 1 / 100) : current?.failure_rate,
-      age_seconds: changed("age") ? toNumber(values.age, 60) : current?.age_seconds,
-      dead_letters: changed("dead") ? values.dead || undefined : current?.dead_letters,
-      queue_warnings: changed("warnings") ? values.warnings === "on" : current?.queue_warnings,
-      format: changed("format") ? values.format : current?.format,
-    });
+    if (!alert && (await read())) throw new Error(`name ${JSON.stringify(name)} is already in use`);
+    const stored = alert && storedSettings((await merge()).current);
+    await put("alerts/{name}", { name, ...stored, ...changes });
   };
   return (
     <Form
@@ -54,12 +61,12 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
       action={alert ? "Save" : "Create"}
       close={close}
       run={run}
-      done={`Saved ${values.name}`}
+      done={`Saved ${name}`}
     >
       <div class="columns">
         {!alert && (
           <Field label="Name" name="name">
-            <input {...nameInput} autofocus {...bind("name")} />
+            <input {...nameInput} autofocus {...named.bind("name")} />
           </Field>
         )}
         <Field label="Queues" name="queues">

@@ -1,6 +1,5 @@
 // Formatting of numbers, durations and stored bytes. For times, see time.ts.
 
-import { isJSON } from "./viewer/json";
 /** A 64-bit number of the API. */
 export const num = (value: string | number | undefined): number => Number(value ?? 0);
 
@@ -60,14 +59,17 @@ export function brief(seconds: number): string {
 
 export const fromBase64 = (base64: string) => Uint8Array.from(atob(base64), (c) => c.charCodeAt(0));
 
-/** Decodes a payload or a result. It returns null if the bytes are not UTF-8. */
-export function decode(base64: string): string | null {
+/** Decodes a payload, and keeps a byte order mark. It returns null if the bytes are not UTF-8. */
+export function decodeExactly(base64: string): string | null {
   try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(fromBase64(base64));
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(fromBase64(base64));
   } catch {
     return null;
   }
 }
+
+/** Decodes a payload or a result for reading. It returns null if the bytes are not UTF-8. */
+export const decode = (base64: string) => decodeExactly(base64)?.replace(/^\ufeff/, "") ?? null;
 
 /** Data that a client has encrypted begins with the byte F5 and "rowlock". */
 export const isEncrypted = (base64: string) => base64.startsWith("9XJvd2xvY2");
@@ -79,14 +81,6 @@ export function encode(text: string): string {
   let raw = "";
   for (const b of new TextEncoder().encode(text)) raw += String.fromCharCode(b);
   return btoa(raw);
-}
-
-/** Returns a warning about a typed payload, or "". */
-export function aboutPayload(text: string): string {
-  if (!text || isJSON(text)) return "";
-  return /^\s*[[{]/.test(text)
-    ? "This looks like JSON but is invalid. Check for missing double quotes and trailing commas."
-    : "This is not JSON. The worker receives it unchanged.";
 }
 
 /** Quotes a string for a CEL expression. */

@@ -1,19 +1,18 @@
 // The dialog that enqueues a new task or a copy, or edits a task and retries it.
 
-import { useState } from "preact/hooks";
-import { post } from "./api";
+import { get, post } from "./api";
 import { finished } from "./filter";
-import { aboutPayload, decode, encode } from "./format";
 import { numberText } from "./keys/rate";
+import { aboutPayload, editedPayload, payloadText } from "./payload-text";
 import { go, href } from "./route";
 import type { Task } from "./schema";
 import { GiveUpAndCostFields } from "./task/option-fields";
 import { DependencyWarning, endedBlocked, guardOne, useGuarded } from "./task/retry-guard";
 import { taskOptions } from "./task-options";
 import { Form, show } from "./ui/dialog";
-import { nameInput, optionalNumber, useDraft } from "./ui/draft";
+import { nameInput, optionalNumber } from "./ui/draft";
+import { useEdit } from "./ui/edit";
 import { Field } from "./ui/field";
-import { indent } from "./viewer/json";
 
 type Use = "new" | "like" | "correct";
 
@@ -27,51 +26,56 @@ export const newTask = (queue = "") => show((close) => <TaskForm use="new" queue
 export const taskLike = (task: Task) => show((close) => <TaskForm use="like" task={task} close={close} />);
 export const correctTask = (task: Task) => show((close) => <TaskForm use="correct" task={task} close={close} />);
 
-function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Task; queue?: string; close: () => void }) {
-  const stored = task ? decode(task.payload) : "";
-  const shown = stored === null ? "" : indent(stored);
-  const [queue, setQueue] = useState(task ? task.origin_queue || task.queue : first);
-  const [kind, setKind] = useState(task?.kind ?? "");
-  const [payload, setPayload] = useState(shown);
-  const [priority, setPriority] = useState(String(task?.priority ?? 5));
-  const [timeout, setTimeout] = useState(task?.timeout_seconds ? String(task.timeout_seconds) : "");
-  const [delay, setDelay] = useState("");
-  const [uniqueKey, setUniqueKey] = useState(task?.unique_key ?? "");
-  const { values, bind } = useDraft({ giveUp: numberText(task?.give_up_after_seconds), cost: numberText(task?.cost) });
+const fieldsOf = (task: Task | undefined, queue: string) => ({
+  queue: task ? task.origin_queue || task.queue : queue,
+  kind: task?.kind ?? "",
+  payload: payloadText(task?.payload ?? ""),
+  priority: String(task?.priority ?? 5),
+  timeout: numberText(task?.timeout_seconds),
+  delay: "",
+  uniqueKey: task?.unique_key ?? "",
+  giveUp: numberText(task?.give_up_after_seconds),
+  cost: numberText(task?.cost),
+});
+
+/** The settings that can be changed in an existing task. */
+const settingsOf = (f: ReturnType<typeof fieldsOf>, task: Task | undefined) => ({
+  queue: f.queue,
+  payload: editedPayload(task?.payload ?? "", f.payload),
+  priority: Number(f.priority),
+  timeout_seconds: Number(f.timeout),
+});
+
+function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; queue?: string; close: () => void }) {
+  const { values, bind, changes, edited, merge } = useEdit(task, {
+    what: "task",
+    read: async () => task && (await get("tasks/{id}", { id: task.id })).task,
+    fieldsOf: (t) => fieldsOf(t, queue),
+    settingsOf,
+  });
   const [title, action] = titles[use];
   const guarded = useGuarded();
   const forces = use === "correct" && task !== undefined && endedBlocked(task);
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
-  // An unchanged payload is sent byte for byte: without indentation, and even if it is binary.
-  const bytes = task && payload === shown ? task.payload : encode(payload);
-  // Only changed fields are sent, so that another user's edit is not undone.
-  const edits = task && {
-    ...(payload !== shown && { payload: bytes }),
-    ...(queue !== (task.origin_queue || task.queue) && { queue }),
-    ...(Number(priority) !== task.priority && { priority: Number(priority) }),
-    ...(Number(timeout) !== task.timeout_seconds && { timeout_seconds: Number(timeout) }),
-  };
-  const unedited = use === "correct" && Object.keys(edits ?? {}).length === 0;
+  const unedited = use === "correct" && !edited;
 
   const run = async (request: string) => {
     if (use === "correct" && task) {
+      await merge();
       const guard = await guardOne(task, guarded);
-      const { results } = await post("tasks:correct", { corrections: [{ id: task.id, ...edits }], request_id: request, ...guard });
+      const { results } = await post("tasks:correct", { corrections: [{ id: task.id, ...changes }], request_id: request, ...guard });
       open(results[0]?.error, results[0]?.new_id);
       return;
     }
     const made = {
       ...(task && Object.fromEntries(taskOptions.map((name) => [name, task[name]]))),
-      queue,
-      kind,
-      payload: bytes,
-      priority: Number(priority),
-      timeout_seconds: Number(timeout) || 0,
-      delay_seconds: Number(delay) || 0,
+      ...settingsOf(values, task),
+      kind: values.kind,
+      delay_seconds: Number(values.delay),
       give_up_after_seconds: optionalNumber(values.giveUp),
       cost: optionalNumber(values.cost),
-      unique_key: uniqueKey,
-      ...(!uniqueKey && { unique_window_seconds: 0 }),
+      unique_key: values.uniqueKey,
+      ...(!values.uniqueKey && { unique_window_seconds: 0 }),
     };
     const { results } = await post("tasks", { tasks: [made], request_id: request });
     open(results[0]?.error, results[0]?.task_id);
@@ -93,35 +97,26 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
     >
       {use === "correct" && task && <DependencyWarning task={task} />}
       <div class="columns">
-        <Field label="Queue">
-          <input {...nameInput} maxLength={128} value={queue} onInput={(e) => setQueue(e.currentTarget.value)} />
+        <Field label="Queue" name="queue">
+          <input {...nameInput} maxLength={128} {...bind("queue")} />
         </Field>
-        {use === "correct" ? (
-          <Field label="Kind">
-            <input disabled value={kind} />
-          </Field>
-        ) : (
-          <Field label="Kind">
-            <input maxLength={128} autocomplete="off" value={kind} onInput={(e) => setKind(e.currentTarget.value)} />
-          </Field>
-        )}
+        <Field label="Kind">
+          <input disabled={use === "correct"} maxLength={128} autocomplete="off" {...bind("kind")} />
+        </Field>
       </div>
-      <Field
-        label="Payload"
-        hint={stored === null && !payload ? "The payload is binary. Leave this empty to keep it." : aboutPayload(payload) || undefined}
-      >
-        <textarea rows={10} spellcheck={false} value={payload} onInput={(e) => setPayload(e.currentTarget.value)} />
+      <Field label="Payload" name="payload" hint={aboutPayload(task?.payload ?? "", values.payload)}>
+        <textarea rows={10} spellcheck={false} {...bind("payload")} />
       </Field>
       <div class="columns">
-        <Field label="Priority" hint="0 to 9; 9 runs first">
-          <input type="number" min="0" max="9" required value={priority} onInput={(e) => setPriority(e.currentTarget.value)} />
+        <Field label="Priority" name="priority" hint="0 to 9; 9 runs first">
+          <input type="number" min="0" max="9" required {...bind("priority")} />
         </Field>
-        <Field label="Timeout (seconds)" hint="Default: the queue's setting">
-          <input type="number" min="0" step="any" value={timeout} onInput={(e) => setTimeout(e.currentTarget.value)} />
+        <Field label="Timeout (seconds)" name="timeout_seconds" hint="Default: the queue's setting">
+          <input type="number" min="0" step="any" {...bind("timeout")} />
         </Field>
         {use !== "correct" && (
           <Field label="Delay (seconds)">
-            <input type="number" min="0" step="any" value={delay} onInput={(e) => setDelay(e.currentTarget.value)} />
+            <input type="number" min="0" step="any" {...bind("delay")} />
           </Field>
         )}
       </div>
@@ -136,7 +131,7 @@ function TaskForm({ use, task, queue: first = "", close }: { use: Use; task?: Ta
       {unedited && <p>Change a field first. To run the task unchanged, close this dialog and retry it.</p>}
       {use === "like" && task?.unique_key && (
         <Field label="Unique key" hint="Change or clear it if the original task still holds the key">
-          <input autocomplete="off" value={uniqueKey} onInput={(e) => setUniqueKey(e.currentTarget.value)} />
+          <input autocomplete="off" {...bind("uniqueKey")} />
         </Field>
       )}
       {use === "like" && <p class="faint">Options are copied. The run time, expiry, dependencies, workflow and batch are not.</p>}

@@ -9,7 +9,8 @@ import { showStillValid } from "./still-valid";
 import { Button } from "./ui/basics";
 import { Command } from "./ui/command";
 import { Form, show } from "./ui/dialog";
-import { nameInput } from "./ui/draft";
+import { nameInput, namesIn } from "./ui/draft";
+import { useEdit } from "./ui/edit";
 import { Field } from "./ui/field";
 import "./token-form.css";
 
@@ -142,20 +143,26 @@ function Rotate({ of: t, close }: { of: Named; close: () => void }) {
   );
 }
 
+async function findToken(name: string, cursor = ""): Promise<Named | undefined> {
+  const { tokens, next_cursor } = await get("tokens", { limit: 1000, cursor });
+  return tokens.find((t) => t.name === name) ?? (next_cursor ? findToken(name, next_cursor) : undefined);
+}
+
 function Change({ of: t, close }: { of: Named; close: () => void }) {
-  const [grants, setGrants] = useState<Typed[]>(
-    t.grants.map((g) => ({ role: g.role, queues: g.queues.includes("*") ? "" : g.queues.join(", ") })),
-  );
-  // SetGrants replaces all grants, and merging them could restore access that another admin has just removed.
+  // All grants are one setting, because merging them could restore access that another admin has just removed.
+  const { values, set, changes, merge } = useEdit(t, {
+    what: "token",
+    read: () => findToken(t.name),
+    fieldsOf: ({ grants }) => ({ grants: grants.map(typed) }),
+    settingsOf: ({ grants }) => ({ Grants: grants.map(granted) }),
+  });
   const save = async () => {
-    const current = (await get("tokens", { limit: 1000 })).tokens.find((other) => other.name === t.name);
-    if (current && JSON.stringify(current.grants) !== JSON.stringify(t.grants))
-      throw new Error("The grants have changed since you opened this dialog. Cancel and open it again.");
-    await put("tokens/{name}/grants", { name: t.name, grants: grants.map(granted) });
+    await merge();
+    if (changes.Grants) await put("tokens/{name}/grants", { name: t.name, grants: changes.Grants });
   };
   return (
     <Form title={`Grants of ${t.name}`} action="Save" close={close} run={save} done="Saved">
-      <Grants of={grants} change={setGrants} />
+      <Grants of={values.grants} change={(grants) => set("grants", grants)} />
     </Form>
   );
 }
@@ -166,7 +173,8 @@ interface Typed {
   queues: string;
 }
 
-const granted = (t: Typed): Grant => ({ role: t.role, queues: t.queues.split(/[\s,]+/).filter(Boolean) });
+const typed = (g: Grant): Typed => ({ role: g.role, queues: g.queues.includes("*") ? "" : g.queues.join(", ") });
+const granted = (t: Typed): Grant => ({ role: t.role, queues: namesIn(t.queues) });
 
 const roles: [name: string, may: string][] = [
   ["viewer", "sees tasks and queues, without payloads, results or output"],

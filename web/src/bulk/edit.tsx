@@ -3,14 +3,27 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { post } from "../api";
-import { count, decode, encode, plural } from "../format";
+import { count, decodeExactly, encode, plural } from "../format";
 import type { Task } from "../schema";
 import { DependencyRemark, dependencyFailed, endedBlocked, useGuarded } from "../task/retry-guard";
 import { show } from "../ui/dialog";
+import { conflict, overwrites } from "../ui/edit";
 import { Field } from "../ui/field";
-import { editPayload, leavesOf, type PayloadEdit, valuesByPath } from "./payload-fields";
+import { EditPreview } from "./edit-preview";
+import {
+  editedJSON,
+  fieldsOf,
+  leavesOf,
+  type PayloadEdit,
+  type PayloadField,
+  replace,
+  replacementsOf,
+  typeChange,
+  typedJSON,
+} from "./payload-fields";
 import { chunks, editable, loadTarget, parentsFirst, type Step, type Target, unchanged } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
+import { ValueInput } from "./value-input";
 import "./edit.css";
 
 export const editTasks = (target: Target, about?: ComponentChildren) =>
@@ -19,19 +32,43 @@ export const editTasks = (target: Target, about?: ComponentChildren) =>
 const maxFields = 30;
 
 function parse(task: Task) {
-  const text = decode(task.payload) ?? "";
+  const text = decodeExactly(task.payload) ?? "";
   return { task, text, leaves: leavesOf(text) };
 }
 
-const changes = (parsed: ReturnType<typeof parse>[], edit: PayloadEdit) =>
-  parsed.map((p) => ({ ...p, edited: editPayload(p.text, edit, p.leaves) })).filter((p) => p.edited !== p.text);
+type Parsed = ReturnType<typeof parse>;
+
+const changes = (parsed: Parsed[], edit: PayloadEdit) =>
+  parsed.map((p) => ({ ...p, replacements: replacementsOf(p.text, edit, p.leaves) })).filter((p) => p.replacements.length > 0);
+
+/** Throws if the edit would undo a change that someone has made to the same field of a task. */
+function checkConflicts(shown: Parsed[], current: Parsed[], edit: PayloadEdit) {
+  const shownLeaves = new Map(shown.map((p) => [p.task.id, p.leaves]));
+  for (const { task, leaves } of current) {
+    for (const path of edit.values.keys()) {
+      const before = shownLeaves.get(task.id)?.findLast((leaf) => leaf.path === path);
+      const now = leaves.findLast((leaf) => leaf.path === path);
+      if (overwrites(before?.json, before && editedJSON(before, edit), now?.json)) throw conflict(`Field ${path} of task ${task.id}`);
+    }
+  }
+}
 
 function Edit(dialog: DialogProps) {
   const { target } = dialog;
   const loaded = useTarget(target, editable, true);
   const parsed = useMemo(() => (loaded.data ?? []).map(parse), [loaded.data]);
-  const fields = useMemo(() => [...valuesByPath(parsed.map((p) => p.leaves))], [parsed]);
-  const [edit, setEdit] = useState<PayloadEdit>({ values: new Map() });
+  const fields = useMemo(() => fieldsOf(parsed.map((p) => p.leaves)), [parsed]);
+  const [typed, setTyped] = useState(new Map<string, string>());
+  const [added, setAdded] = useState({ name: "", value: "" });
+  const edit = useMemo(() => {
+    const values = new Map<string, string>();
+    for (const field of fields) {
+      const text = typed.get(field.path);
+      const json = text === undefined ? undefined : typedJSON(field, text);
+      if (json !== undefined) values.set(field.path, json);
+    }
+    return { values, added };
+  }, [fields, typed, added]);
   const [fieldFilter, setFieldFilter] = useState("");
   const [choice, choose] = useState<boolean>();
   const retry = choice ?? (parsed.length > 0 && parsed.every((p) => p.task.state === "dead_letter"));
@@ -42,20 +79,20 @@ function Edit(dialog: DialogProps) {
 
   const plan = async (shown: Task[]): Promise<Step[]> => {
     // The tasks are read again, so that the edit keeps what others have changed since the dialog opened.
-    const current = unchanged(shown, await loadTarget(target, { states: editable, payloads: true }));
-    const all = changes(parentsFirst(current).map(parse), edit).map((p) => ({ id: p.task.id, payload: encode(p.edited) }));
+    const current = parentsFirst(unchanged(shown, await loadTarget(target, { states: editable, payloads: true }))).map(parse);
+    checkConflicts(parsed, current, edit);
+    const all = changes(current, edit).map((p) => ({ id: p.task.id, payload: encode(replace(p.text, p.replacements)) }));
     const guard = retry && guarded && { keep_dependencies: true, unfinished_only: true };
     return chunks(all, (c) => c.payload.length).map(
       (corrections) => (request_id) => post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id, ...guard }),
     );
   };
-  const setValue = (path: string, value: string | undefined) => {
-    const values = new Map(edit.values);
-    if (value === undefined) values.delete(path);
-    else values.set(path, value);
-    setEdit({ ...edit, values });
+  const type = (field: PayloadField, text: string | undefined) => {
+    const next = new Map(typed);
+    if (text === undefined) next.delete(field.path);
+    else next.set(field.path, text);
+    setTyped(next);
   };
-  const { added = { name: "", value: "" } } = edit;
   const [example] = changed;
   const skipped = parsed.filter((p) => !runnable(p)).length;
   const unaffected = parsed.length - skipped - changed.length;
@@ -66,6 +103,7 @@ function Edit(dialog: DialogProps) {
       title="Edit payloads"
       verb={retry ? "Edit and retry" : "Edit"}
       done={retry ? "Edited and retried" : "Edited"}
+      blocked={edit.values.size < typed.size}
       loaded={loaded}
       tasks={changed.map((p) => p.task)}
       plan={plan}
@@ -83,49 +121,25 @@ function Edit(dialog: DialogProps) {
       )}
       <div class="payload-fields">
         {fields
-          .filter(([path]) => path.includes(fieldFilter) || edit.values.has(path))
-          .slice(0, maxFields)
-          .map(([path, values]) => {
-            const [first = ""] = values;
-            const varies = values.size > 1;
-            return (
-              <Field key={path} label={path}>
-                <input
-                  class={edit.values.has(path) ? "code changed" : "code"}
-                  placeholder={varies ? `${count(values.size)} different values, such as ${first.slice(0, 40)}` : ""}
-                  value={edit.values.get(path) ?? (varies ? "" : first)}
-                  onInput={({ currentTarget: { value } }) => setValue(path, value === (varies ? "" : first) ? undefined : value)}
-                />
-              </Field>
-            );
-          })}
+          .filter(({ path }) => path.includes(fieldFilter) || typed.has(path))
+          .filter(({ path }, i) => i < maxFields || typed.has(path))
+          .map((field) => (
+            <FieldEditor key={field.path} field={field} typed={typed.get(field.path)} type={(text) => type(field, text)} />
+          ))}
       </div>
       {fields.length > 0 && (
         <details class="add-field">
           <summary>Add a field</summary>
           <Field label="Field name" hint="It is added to the payloads that lack it.">
-            <input
-              class="code"
-              value={added.name}
-              onInput={(e) => setEdit({ ...edit, added: { ...added, name: e.currentTarget.value } })}
-            />
+            <input class="code" value={added.name} onInput={(e) => setAdded({ ...added, name: e.currentTarget.value })} />
           </Field>
           <Field label="Field value" hint="JSON, or text.">
-            <input
-              class="code"
-              value={added.value}
-              onInput={(e) => setEdit({ ...edit, added: { ...added, value: e.currentTarget.value } })}
-            />
+            <ValueInput value={added.value} change={(value) => setAdded({ ...added, value })} />
           </Field>
         </details>
       )}
       {example ? (
-        <dl class="edit-example">
-          <dt>Before</dt>
-          <dd class="code">{example.text.slice(0, 400)}</dd>
-          <dt>After</dt>
-          <dd class="code">{example.edited.slice(0, 400)}</dd>
-        </dl>
+        <EditPreview payload={example.text} replacements={example.replacements} />
       ) : (
         fields.length > 0 && <p class="faint">Change a field to set it in every payload that has it.</p>
       )}
@@ -145,5 +159,40 @@ function Edit(dialog: DialogProps) {
         </span>
       </label>
     </TargetForm>
+  );
+}
+
+interface FieldProps {
+  field: PayloadField;
+  /** It is undefined while the field is unchanged. */
+  typed: string | undefined;
+  type: (text: string | undefined) => void;
+}
+
+function FieldEditor({ field, typed, type }: FieldProps) {
+  const [first = ""] = field.values;
+  const varies = field.values.length > 1;
+  const initial = varies ? "" : first;
+  const multiline = useMemo(() => field.values.some((value) => /[\r\n]/.test(value)), [field]);
+  return (
+    <Field label={field.path} hint={typed !== undefined && <TypeRemark field={field} typed={typed} />}>
+      <ValueInput
+        value={typed ?? initial}
+        change={(text) => type(text === initial ? undefined : text)}
+        multiline={multiline}
+        changed={typed !== undefined}
+        placeholder={varies ? `${count(field.values.length)} different values, such as ${first.slice(0, 40)}` : ""}
+      />
+    </Field>
+  );
+}
+
+function TypeRemark({ field, typed }: { field: PayloadField; typed: string }) {
+  const json = typedJSON(field, typed);
+  if (json !== undefined) return <b>{typeChange(field, json)}</b>;
+  return (
+    <span class="error" role="alert">
+      This is not a JSON value, such as 12.5, false or null. To make it a string, put it in double quotes.
+    </span>
   );
 }

@@ -1,15 +1,33 @@
 import { expect, test } from "vitest";
-import { seeded } from "../testing";
-import { editPayload, leavesOf } from "./payload-fields";
+import { generatedJSON, seeded } from "../testing";
+import { keepLineEnds, withLF } from "../ui/text-change";
+import { fieldsOf, leavesOf, type PayloadField, replace, replacementsOf, typeChange, typedJSON } from "./payload-fields";
 
 const edit = (payload: string, values: Record<string, string>, added?: { name: string; value: string }) =>
-  editPayload(payload, { values: new Map(Object.entries(values)), added });
+  replace(payload, replacementsOf(payload, { values: new Map(Object.entries(values)), added }));
+
+const fieldOf = (...payloads: string[]) => fieldsOf(payloads.map(leavesOf))[0] as PayloadField;
 
 test("an edit changes only its field", () => {
-  const payload = '{"id": 9007199254740993, "price":1.10, "a":{"b":["x"]}, "a.b":"7"}';
-  expect(edit(payload, { "a.b[0]": 'say "y"', missing: "1" })).toBe(payload.replace('"x"', '"say \\"y\\""'));
-  expect(edit(payload, { '["a.b"]': "8", id: "9007199254740995" })).toBe(payload.replace('"7"', '"8"').replace("993", "995"));
+  const payload = '\ufeff{"id": 9007199254740993, "price":1.10, "a":{"b":["x"]}, "a.b":"7"}';
+  expect(edit(payload, { "a.b[0]": '"say \\"y\\""', missing: "1" })).toBe(payload.replace('"x"', '"say \\"y\\""'));
+  expect(edit(payload, { '["a.b"]': '"8"', id: "9007199254740995" })).toBe(payload.replace('"7"', '"8"').replace("993", "995"));
   expect(edit("not json", { ".": "1" }, { name: "a", value: "1" })).toBe("not json");
+});
+
+test("two changes in a string keep the escapes between them, and split no character", () => {
+  expect(edit(String.raw`"a Zo\u00eb\/ b"`, { ".": '"x Zoë/ y"' })).toBe(String.raw`"x Zo\u00eb\/ y"`);
+  expect(edit('"🎉"', { ".": '"🎊"' })).toBe('"🎊"');
+  expect(edit('"\u{1f389}"', { ".": '"\u{1f789}"' })).toBe('"\u{1f789}"');
+});
+
+test("a type changes only if the user writes another in JSON", () => {
+  const number = fieldOf("12.5");
+  expect(["12,50", "01067", "False", ""].map((typed) => typedJSON(number, typed))).toEqual(Array(4).fill(undefined));
+  expect(typeChange(number, "13")).toBe("");
+  expect(typeChange(number, '"12,50"')).toContain("from number to string");
+  expect(typedJSON(fieldOf('"7"'), "8")).toBe('"8"');
+  expect(fieldOf('"7"', "7", "null")).toMatchObject({ isText: false, values: ['"7"', "7", "null"] });
 });
 
 test("a field is added where it is missing", () => {
@@ -22,20 +40,14 @@ test("a field is added where it is missing", () => {
   ]);
 });
 
-test("any edit can be read back, and leaves the other fields alone", () => {
+test("editing one field of any payload leaves every other byte alone", () => {
   const random = seeded(2);
-  const pick = <T>(items: T[]) => items[random(items.length)] as T;
-  const text = () => `s${Array.from({ length: 3 }, () => pick([...'a.["\\ü🎉}\n'])).join("")}`;
-  const value = (depth: number): unknown => {
-    const children = () => Array.from({ length: pick([0, 1, 3]) }, () => value(depth - 1));
-    const scalars = [text, () => random(1000) / 8, () => null];
-    return pick(depth ? [...scalars, children, () => Object.fromEntries(children().map((v) => [text(), v]))] : scalars)();
-  };
-  for (let i = 0; i < 300; i++) {
-    const payload = JSON.stringify(value(3), null, pick([0, 2]));
-    const before = leavesOf(payload);
-    const [{ path }, next] = [pick(before), text()];
-    const after = leavesOf(edit(payload, { [path]: next }));
-    expect(after.map((l) => [l.path, l.value])).toEqual(before.map((l) => [l.path, l.path === path ? next : l.value]));
+  for (let i = 0; i < 1000; i++) {
+    const payload = generatedJSON(random);
+    const field = fieldsOf([leavesOf(payload)]).find(({ values }) => /BAD|^4711$/.test(values[0] ?? "")) as PayloadField;
+    const [value = ""] = field.values;
+    const fix = (text: string) => text.replace("BAD", "GOOD").replace("4711", "9007199254740995");
+    const json = typedJSON(field, keepLineEnds(value, fix(withLF(value)))) as string;
+    expect(edit(payload, { [field.path]: json })).toBe(fix(payload));
   }
 });

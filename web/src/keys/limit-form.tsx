@@ -1,28 +1,32 @@
 // The dialog for one fair key's own limits.
 
-import { post } from "../api";
+import { get, post } from "../api";
 import { count } from "../format";
 import { rateText } from "../queue-marks";
 import type { FairKey, Queue } from "../schema";
 import { Form, show } from "../ui/dialog";
-import { useDraft } from "../ui/draft";
+import { useEdit } from "../ui/edit";
 import { Field } from "../ui/field";
-import { draftOf, numberText, rateOf, rateParts } from "./rate";
+import { draftOf, joinRate, numberText, rateSettings } from "./rate";
 import { RateFields } from "./rate-fields";
 
 export const limitKey = (queue: Queue, key: FairKey) => show((close) => <LimitForm queue={queue} of={key} close={close} />);
 
 function LimitForm({ queue: { name, settings: s }, of: key, close }: { queue: Queue; of: FairKey; close: () => void }) {
-  const { values, changed, bind } = useDraft({ max_running: numberText(key.max_running), ...draftOf(key.rate) });
+  const { values, bind, changes, edited, merge } = useEdit(key, {
+    what: "queue",
+    read: async () => (await get("queues/{name}/keys", { name, fair_key: key.key })).keys[0],
+    fieldsOf: (k) => ({ max_running: numberText(k.max_running), ...draftOf(k.rate) }),
+    settingsOf: (f) => ({ max_running: Number(f.max_running), ...rateSettings(f) }),
+  });
   const run = async (request_id: string) => {
-    const max_running = changed("max_running") ? Number(values.max_running) : undefined;
-    const rate = rateParts.some(changed) ? (rateOf(values) ?? {}) : undefined;
-    if (max_running === undefined && !rate) return;
-    await post("queues/{name}:limit", { name, keys: [{ fair_key: key.key, max_running, rate }], request_id });
+    const limits = joinRate(changes, (await merge()).settings);
+    const rate = "rate" in limits ? (limits.rate ?? {}) : undefined; // an empty rate restores the queue's
+    if (edited) await post("queues/{name}:limit", { name, keys: [{ fair_key: key.key, ...limits, rate }], request_id });
   };
   return (
     <Form title={`Limits of ${key.key}`} action="Save" close={close} run={run} done="Saved">
-      <Field label="Concurrency limit" hint={`Default: ${s.key_max_running ? count(s.key_max_running) : "unlimited"}`}>
+      <Field label="Concurrency limit" name="max_running" hint={`Default: ${s.key_max_running ? count(s.key_max_running) : "unlimited"}`}>
         <input type="number" min="0" step="1" {...bind("max_running")} />
       </Field>
       <RateFields values={values} bind={bind} otherwise={s.key_rate?.tasks ? rateText(s.key_rate) : "unlimited"} />

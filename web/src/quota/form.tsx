@@ -1,10 +1,13 @@
 // The dialog that creates a quota or changes its limits.
 
-import { get, type Input, put } from "../api";
+import { get, put } from "../api";
 import { num } from "../format";
-import type { Quota, QuotaLimits } from "../schema";
+import { draftOf, joinRate, rateSettings } from "../keys/rate";
+import { RateFields } from "../keys/rate-fields";
+import type { Quota } from "../schema";
 import { Form, show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
+import { useEdit } from "../ui/edit";
 import { Field } from "../ui/field";
 import { parseSize, sizeText } from "./size";
 
@@ -15,36 +18,34 @@ export const managedNote = (q: Quota | undefined) => (q?.managed_by ? `It is man
 const sizes = ["memory_bytes", "payload_bytes", "history_bytes"] as const;
 const text = (n: string | number | undefined) => (num(n) ? String(n) : "");
 
+const fieldsOf = (quota: Quota | undefined) => ({
+  memory_bytes: sizeText(quota?.limits.memory_bytes ?? "0"),
+  payload_bytes: sizeText(quota?.limits.payload_bytes ?? "0"),
+  history_bytes: sizeText(quota?.limits.history_bytes ?? "0"),
+  queues: text(quota?.limits.queues),
+  schedules: text(quota?.limits.schedules),
+  ...draftOf(quota?.limits.rate),
+});
+
+const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
+  memory_bytes: parseSize(f.memory_bytes),
+  payload_bytes: parseSize(f.payload_bytes),
+  history_bytes: parseSize(f.history_bytes),
+  queues: String(Number(f.queues)),
+  schedules: String(Number(f.schedules)),
+  ...rateSettings(f),
+});
+
 function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => void }) {
-  const old = quota?.limits;
-  const { values, changed, bind } = useDraft({
-    pattern: quota?.pattern ?? "",
-    memory_bytes: sizeText(old?.memory_bytes ?? "0"),
-    payload_bytes: sizeText(old?.payload_bytes ?? "0"),
-    history_bytes: sizeText(old?.history_bytes ?? "0"),
-    queues: text(old?.queues),
-    schedules: text(old?.schedules),
-    tasks: text(old?.rate?.tasks),
-    per: text(old?.rate?.per_seconds),
-  });
-  const { pattern } = values;
-  /** The rate is one limit, so its unchanged parts come from its current value. */
-  const editedRate = async () => {
-    const now = quota && (await get("quotas/{pattern}", { pattern })).quota.limits.rate;
-    const tasks = changed("tasks") ? Number(values.tasks) : now?.tasks;
-    const per_seconds = (changed("per") ? Number(values.per) : now?.per_seconds) || 1;
-    return tasks ? { tasks, per_seconds, burst: tasks === now?.tasks ? now.burst : 0 } : undefined;
-  };
+  const named = useDraft({ pattern: quota?.pattern ?? "" });
+  const { pattern } = named.values;
+  const read = async () => (await get("quotas/{pattern}", { pattern })).quota;
+  const { values, bind, changes, edited, merge } = useEdit(quota, { what: "quota", read, fieldsOf, settingsOf });
   const run = async () => {
-    const limits: Input<QuotaLimits> = {};
-    for (const key of sizes.filter(changed)) {
-      limits[key] = parseSize(values[key]);
-      if (!limits[key]) throw new Error(`${key} must be a size such as 256 MiB or 10 GB.`);
-    }
-    for (const key of ["queues", "schedules"] as const) if (changed(key)) limits[key] = String(Number(values[key]));
-    if (changed("tasks") || changed("per")) limits.rate = await editedRate();
-    const fields = Object.keys(limits);
-    if (fields.length > 0) await put("quotas/{pattern}", { pattern, limits, fields });
+    const invalid = sizes.find((key) => !parseSize(values[key]));
+    if (invalid) throw new Error(`${invalid} must be a size such as 256 MiB or 10 GB.`);
+    const limits = joinRate(changes, quota ? (await merge()).settings : settingsOf(values));
+    if (edited) await put("quotas/{pattern}", { pattern, limits, fields: Object.keys(limits) });
     else if (!quota) throw new Error("Enter at least one limit.");
   };
   const size = (key: (typeof sizes)[number], label: string, hint: string) => (
@@ -52,16 +53,16 @@ function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => vo
       <input autocomplete="off" {...bind(key)} />
     </Field>
   );
-  const number = (key: keyof typeof values, label: string, hint?: string, step = "1") => (
-    <Field label={label} hint={hint}>
-      <input type="number" min="0" step={step} {...bind(key)} />
+  const number = (key: "queues" | "schedules", label: string) => (
+    <Field label={label} name={key}>
+      <input type="number" min="0" step="1" {...bind(key)} />
     </Field>
   );
   return (
     <Form title={quota ? `Quota ${pattern}` : "New quota"} action="Save" close={close} run={run} done="Saved">
       {!quota && (
         <Field label="Pattern" name="pattern" hint="Such as billing.*. If it has a quota, only the limits that you enter change.">
-          <input required autofocus autocomplete="off" pattern="[A-Za-z0-9*][A-Za-z0-9._*\-]*" {...bind("pattern")} />
+          <input required autofocus autocomplete="off" pattern="[A-Za-z0-9*][A-Za-z0-9._*\-]*" {...named.bind("pattern")} />
         </Field>
       )}
       <div class="columns">
@@ -73,10 +74,7 @@ function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => vo
         {number("queues", "Queues")}
         {number("schedules", "Schedules")}
       </div>
-      <div class="columns">
-        {number("tasks", "Rate limit (tasks)")}
-        {number("per", "Rate period (seconds)", "Default: 1", "any")}
-      </div>
+      <RateFields values={values} bind={bind} otherwise="unlimited" verb="be enqueued" />
       <p class="faint">An empty field is unlimited. {managedNote(quota)}</p>
     </Form>
   );

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Schedule } from "../schema";
 import { seeded } from "../testing";
-import { applyChanges, blank, commandOf, toFields } from "./draft";
+import { applyChanges, blank, commandOf, toFields, toSettings } from "./draft";
 
 const withExpression = (expression: string): Schedule => ({ ...blank, spec: { ...blank.spec, expression } });
 
@@ -11,14 +11,13 @@ test("the lines of an expression survive the form", () => {
   for (let i = 0; i < 200; i++) {
     const schedule = withExpression(["@daily", ...Array.from({ length: random(4) }, () => lines[random(lines.length)])].join("\n"));
     const fields = toFields(schedule);
-    expect(applyChanges(schedule, fields, { ...fields, kind: "other" }).spec).toEqual(schedule.spec);
-    expect(toFields(applyChanges(blank, toFields(blank), fields))).toEqual(fields);
+    expect(applyChanges(schedule, { "task.kind": "other" }).spec).toEqual(schedule.spec);
+    expect(toFields(applyChanges(blank, toSettings(fields, blank)))).toEqual(fields);
   }
 });
 
 test("editing the expression keeps dates that were excluded in the meantime", () => {
-  const opened = toFields(withExpression("0 9 * * *"));
-  const saved = applyChanges(withExpression("0 9 * * *\nexcept *-12-25"), opened, { ...opened, expression: "0 10 * * *" });
+  const saved = applyChanges(withExpression("0 9 * * *\nexcept *-12-25"), { "spec.expression": "0 10 * * *" });
   expect(saved.spec.expression).toBe("0 10 * * *\nexcept *-12-25");
 });
 

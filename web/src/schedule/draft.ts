@@ -1,9 +1,11 @@
 // Converts between a schedule and the fields of its form.
 
-import { decode, encode } from "../format";
+import { decode } from "../format";
+import { numberText } from "../keys/rate";
+import { editedPayload, payloadText } from "../payload-text";
 import type { Schedule } from "../schema";
 import { optionalNumber } from "../ui/draft";
-import { indent } from "../viewer/json";
+
 export const blank = {
   name: "",
   spec: { expression: "", time_zone: "", jitter_seconds: 0 },
@@ -31,54 +33,69 @@ export const toFields = (s: Schedule) => ({
   zone: s.spec.time_zone,
   queue: s.task?.queue ?? "",
   kind: s.task?.kind ?? "",
-  payload: indent(decode(s.task?.payload ?? "") ?? ""),
-  attempts: text(s.task?.max_attempts),
-  timeout: text(s.task?.timeout_seconds),
-  giveUp: text(s.task?.give_up_after_seconds),
-  cost: text(s.task?.cost),
+  payload: payloadText(s.task?.payload ?? ""),
+  attempts: numberText(s.task?.max_attempts),
+  timeout: numberText(s.task?.timeout_seconds),
+  giveUp: numberText(s.task?.give_up_after_seconds),
+  cost: numberText(s.task?.cost),
   overlap: s.overlap,
   misfire: s.misfire?.policy ?? "fire_once",
-  catchUp: text(s.misfire?.catch_up_ticks),
-  jitter: text(s.spec.jitter_seconds),
-  runs: text(s.max_runs),
-  deadline: text(s.deadline_seconds && s.deadline_seconds / 60),
+  catchUp: numberText(s.misfire?.catch_up_ticks),
+  jitter: numberText(s.spec.jitter_seconds),
+  runs: numberText(s.max_runs),
+  deadline: numberText(s.deadline_seconds && s.deadline_seconds / 60),
 });
 export type ScheduleFields = ReturnType<typeof toFields>;
-const text = (n: number | undefined) => (n ? String(n) : "");
 
-/** Applies the changed fields to a schedule. Everything else is kept, including fields that the form does not show. */
-export function applyChanges(s: Schedule, from: ScheduleFields, to: ScheduleFields): Schedule {
-  const is = <T>(key: keyof ScheduleFields, value: T, old: T): T => (to[key] === from[key] ? old : value);
-  const current = splitExpression(s.spec.expression);
-  const expression = joinExpression(is("expression", to.expression, current.expression), is("excluded", to.excluded, current.excluded));
+/** The settings that the fields stand for, by their names in the API. */
+export const toSettings = (f: ScheduleFields, s: Schedule) => ({
+  "spec.expression": f.expression.trim(),
+  excluded: f.excluded.trim(),
+  "spec.time_zone": f.zone.trim(),
+  "spec.jitter_seconds": Number(f.jitter),
+  "task.queue": f.queue.trim(),
+  "task.kind": f.kind.trim(),
+  "task.payload": editedPayload(s.task?.payload ?? "", f.payload),
+  "task.max_attempts": Number(f.attempts),
+  "task.timeout_seconds": Number(f.timeout),
+  "task.give_up_after_seconds": optionalNumber(f.giveUp),
+  "task.cost": optionalNumber(f.cost),
+  overlap: f.overlap,
+  misfire: { policy: f.misfire, catch_up_ticks: f.misfire === "catch_up" ? Number(f.catchUp) : 0 },
+  max_runs: Number(f.runs),
+  deadline_seconds: Math.round(Number(f.deadline) * 60),
+});
+type ScheduleSettings = ReturnType<typeof toSettings>;
+
+/** Applies changed settings to a schedule. Everything else is kept, including fields that the form does not show. */
+export function applyChanges(s: Schedule, changes: Partial<ScheduleSettings>): Schedule {
+  const or = <K extends keyof ScheduleSettings, T>(name: K, old: T) => (name in changes ? (changes[name] as ScheduleSettings[K]) : old);
+  const old = splitExpression(s.spec.expression);
+  const expression = joinExpression(or("spec.expression", old.expression), or("excluded", old.excluded));
   return {
     ...s,
     spec: {
       ...s.spec,
-      expression: to.expression === from.expression && to.excluded === from.excluded ? s.spec.expression : expression,
-      time_zone: is("zone", to.zone.trim(), s.spec.time_zone),
-      jitter_seconds: is("jitter", Number(to.jitter), s.spec.jitter_seconds),
+      expression: "spec.expression" in changes || "excluded" in changes ? expression : s.spec.expression,
+      time_zone: or("spec.time_zone", s.spec.time_zone),
+      jitter_seconds: or("spec.jitter_seconds", s.spec.jitter_seconds),
     },
     ...(s.task && {
       task: {
         ...s.task,
-        queue: is("queue", to.queue.trim(), s.task.queue),
-        kind: is("kind", to.kind.trim(), s.task.kind),
-        payload: is("payload", encode(to.payload), s.task.payload),
-        max_attempts: is("attempts", Number(to.attempts), s.task.max_attempts),
-        timeout_seconds: is("timeout", Number(to.timeout), s.task.timeout_seconds),
-        give_up_after_seconds: is("giveUp", optionalNumber(to.giveUp), s.task.give_up_after_seconds),
-        cost: is("cost", optionalNumber(to.cost), s.task.cost),
+        queue: or("task.queue", s.task.queue),
+        kind: or("task.kind", s.task.kind),
+        payload: or("task.payload", s.task.payload),
+        max_attempts: or("task.max_attempts", s.task.max_attempts),
+        timeout_seconds: or("task.timeout_seconds", s.task.timeout_seconds),
+        give_up_after_seconds: or("task.give_up_after_seconds", s.task.give_up_after_seconds),
+        cost: or("task.cost", s.task.cost),
       },
     }),
-    overlap: is("overlap", to.overlap, s.overlap),
-    misfire: {
-      ...s.misfire,
-      policy: is("misfire", to.misfire, s.misfire?.policy),
-      catch_up_ticks: to.misfire === "catch_up" ? is("catchUp", Number(to.catchUp), s.misfire?.catch_up_ticks ?? 0) : 0,
-    },
-    max_runs: is("runs", Number(to.runs), s.max_runs),
-    deadline_seconds: is("deadline", Math.round(Number(to.deadline) * 60), s.deadline_seconds),
+    overlap: or("overlap", s.overlap),
+    misfire: { ...s.misfire, ...changes.misfire },
+    max_runs: or("max_runs", s.max_runs),
+    deadline_seconds: or("deadline_seconds", s.deadline_seconds),
   };
 }
 

@@ -2,16 +2,17 @@
 
 import { useState } from "preact/hooks";
 import { get, put } from "../api";
-import { aboutPayload } from "../format";
+import { aboutPayload } from "../payload-text";
 import { useGet } from "../query";
 import { go, href } from "../route";
 import type { Schedule } from "../schema";
 import { GiveUpAndCostFields } from "../task/option-fields";
 import { Form, show } from "../ui/dialog";
 import { nameInput } from "../ui/draft";
+import { conflict, useEdit } from "../ui/edit";
 import { Field } from "../ui/field";
 import { note } from "../ui/notes";
-import { applyChanges, blank, type ScheduleFields, toFields } from "./draft";
+import { applyChanges, blank, type ScheduleFields, toFields, toSettings } from "./draft";
 import { nameConflict, SchedulePreview, usePreview } from "./preview";
 
 export const newSchedule = () => show((close) => <ScheduleForm close={close} />);
@@ -39,25 +40,33 @@ const examples = {
 const zones = ["UTC", ...Intl.supportedValuesOf("timeZone").filter((z) => z !== "UTC")];
 
 function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
-  const [first] = useState(() => toFields(of ?? blank));
-  const [form, set] = useState(first);
   const [name, setName] = useState(of?.name ?? "");
+  const {
+    initial: first,
+    values: form,
+    bind,
+    changes,
+    merge,
+  } = useEdit(of ?? blank, {
+    what: "schedule",
+    read: async () => (await get("schedules/{name}", { name })).schedule,
+    fieldsOf: toFields,
+    settingsOf: toSettings,
+    dependsOn: { "spec.expression": "spec.time_zone", "spec.time_zone": "spec.expression", "task.payload": "task.kind" },
+  });
   const queues = useGet("queues", { limit: 1000 }, { every: 60_000 });
   const isTask = !of || of.task !== undefined;
-  const draft = applyChanges(of ?? blank, first, form);
+  const draft = applyChanges(of ?? blank, changes);
   const read = usePreview(draft, of ? "" : name);
   const run = async (request: string) => {
     const refused = of ? "" : await nameConflict(name);
     if (refused) throw new Error(refused);
-    const now = of ? (await get("schedules/{name}", { name })).schedule : blank; // it may have changed since the form opened
-    const { warnings = [] } = await put("schedules/{name}", { name, schedule: applyChanges(now, first, form), request_id: request });
+    const now = of ? (await merge()).current : blank;
+    if (isTask && !now.task) throw conflict("task.queue"); // it enqueues a workflow or a batch now
+    const { warnings = [] } = await put("schedules/{name}", { name, schedule: applyChanges(now, changes), request_id: request });
     for (const warning of warnings) note(`Warning: ${warning}.`, true);
     if (!of) go(href(["schedules", name]));
   };
-  const bind = (key: keyof ScheduleFields) => ({
-    value: form[key],
-    onInput: ({ currentTarget: { value } }: { currentTarget: { value: string } }) => set((now) => ({ ...now, [key]: value })),
-  });
   const choice = (key: keyof ScheduleFields, names: Record<string, string>) => (
     <select {...bind(key)}>
       {Object.entries(names).map(([value, name]) => (
@@ -67,7 +76,6 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
       ))}
     </select>
   );
-  const binary = Boolean(of?.task?.payload) && !first.payload;
   return (
     <Form
       title={of ? `Edit ${of.name}` : "New schedule"}
@@ -109,7 +117,7 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
           <input list="time-zones" autocomplete="off" spellcheck={false} placeholder="UTC" {...bind("zone")} />
         </Field>
       </div>
-      <Field label="Excluded dates" hint="Dates and ranges; * means every year">
+      <Field label="Excluded dates" name="excluded" hint="Dates and ranges; * means every year">
         <input class="code" autocomplete="off" spellcheck={false} placeholder="2030-04-19, *-12-24..*-01-01" {...bind("excluded")} />
       </Field>
       <SchedulePreview expression={draft.spec.expression} read={read} />
@@ -127,9 +135,8 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
             label="Payload"
             name="task.payload"
             hint={
-              binary && !form.payload
-                ? "The payload is binary. Leave this empty to keep it."
-                : aboutPayload(form.payload) || "{{nominal_time}} and {{nominal_date}} expand to the time and date of the tick"
+              aboutPayload(of?.task?.payload ?? "", form.payload) ||
+              "{{nominal_time}} and {{nominal_date}} expand to the time and date of the tick"
             }
           >
             <textarea rows={4} spellcheck={false} {...bind("payload")} />
@@ -144,7 +151,7 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
         <Field label="If the previous run is unfinished" name="overlap">
           {choice("overlap", overlaps)}
         </Field>
-        <Field label="Ticks missed during an outage" name="misfire.policy">
+        <Field label="Ticks missed during an outage" name="misfire">
           {choice("misfire", misfires)}
         </Field>
         {form.misfire === "catch_up" && (

@@ -75,6 +75,12 @@ export function indent(text: string): string {
     .join("\n");
 }
 
+/** Puts JSON on one line, with the given space after each comma and colon. The text must be valid JSON. */
+export function oneLine(text: string, space: string): string {
+  const spell = (token: string) => (token === "," || token === ":" ? token + space : toSpan(token).text);
+  return (text.match(tokenPattern) ?? []).map(spell).join("");
+}
+
 /** Returns the indexes of the lines that contain the query, with the lines that enclose them and the members of matching containers. */
 export function findLines(lines: JSONLine[], query: string): { shown: number[]; matches: number } {
   const shown = new Set<number>();
