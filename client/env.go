@@ -47,9 +47,6 @@ func ConfigFromEnv() (Config, error) {
 	files := cert.Config{CA: setting("ROWLOCK_TLS_CA"), Cert: setting("ROWLOCK_TLS_CERT"), Key: setting("ROWLOCK_TLS_KEY")}
 	tokenFile := setting("ROWLOCK_TOKEN_FILE")
 	token := setting("ROWLOCK_TOKEN")
-	if os.Getenv("ROWLOCK_TASK_ID") != "" { // under a worker, ROWLOCK_TOKEN holds the lease's fencing token
-		token = ""
-	}
 	if dir := setting("ROWLOCK_CREDENTIALS_DIR"); dir != "" {
 		files.CA = cmp.Or(files.CA, existing(dir, "ca.crt"))
 		if files.Cert == "" && files.Key == "" {

@@ -70,8 +70,8 @@ func TestConfigFromEnv(t *testing.T) {
 	if c, err := client.ConfigFromEnv(); err != nil || c.TransportCredentials == nil || sent(c) != "Bearer rowlock_abc" {
 		t.Errorf("a directory: %+v, %v", c, err)
 	}
-	setEnv(t, "TOKEN=17", "TASK_ID=0000000000001") // under a worker, the token is the lease's fencing token
-	if c, err := client.ConfigFromEnv(); err != nil || c.CallCredentials != nil {
+	setEnv(t, "TOKEN=secret", "TASK_ID=0000000000001")
+	if c, err := client.ConfigFromEnv(); err != nil || sent(c) != "Bearer secret" {
 		t.Errorf("a task's program: %+v, %v", c, err)
 	}
 	for problem, values := range map[string][]string{

@@ -170,14 +170,15 @@ func TestExecCallsTheCLI(t *testing.T) {
 	own, _ := filepath.Abs("own")
 	admin("token", "create", "own", "--role", "producer", "--out", own)
 	write(t, own+".yaml", "token-file: "+own)
-	script := `set -e; cd /; test "$ROWLOCK_LEASE_TOKEN" -eq "$ROWLOCK_TOKEN"
+	script := `set -e; cd /; test "$ROWLOCK_LEASE_TOKEN" -gt 0; test "$ROWLOCK_TOKEN" = "$WANT_TOKEN"
 		rowlock enqueue next
 		rowlock token whoami | grep -q runner
 		rowlock token whoami --config ` + own + `.yaml | grep -q 'name *own'
 		ROWLOCK_TOKEN=$(cat ` + own + `) rowlock token whoami | grep -q 'name *own'
-		! rowlock token whoami --tls-ca "$ROWLOCK_WORKER_TLS_CA" --addr ` + strings.Replace(server.API, "127.0.0.1", "localhost", 1)
+		! ROWLOCK_TOKEN= rowlock token whoami --tls-ca "$ROWLOCK_WORKER_TLS_CA" --addr ` + strings.Replace(server.API, "127.0.0.1", "localhost", 1)
 	for variable, flags := range map[string][]string{token: nil, "": {"--token-file", "runner"}} {
 		t.Setenv("ROWLOCK_TOKEN", variable)
+		t.Setenv("WANT_TOKEN", variable)
 		id := admin("enqueue", "scripts", "--max-attempts", "1")
 		run(append([]string{"worker", "--queues", "scripts", "--max-tasks", "1", "--exec", script}, flags...)...)
 		admin("task", "wait", id)

@@ -25,7 +25,7 @@ func TestExecWorker(t *testing.T) {
 	work(t, n, "--queues", "q", "--concurrency", "4", "--exec", script(t, `
 payload=$(cat)
 case $payload in
-  env) echo "$ROWLOCK_TASK_ID $ROWLOCK_QUEUE $ROWLOCK_KIND $ROWLOCK_ATTEMPT ${ROWLOCK_TOKEN:+token}" ;;
+  env) echo "$ROWLOCK_TASK_ID $ROWLOCK_QUEUE $ROWLOCK_KIND $ROWLOCK_ATTEMPT ${ROWLOCK_LEASE_TOKEN:+token}" ;;
   second) echo once more >&2; [ "$ROWLOCK_ATTEMPT" = 2 ] || exit 1; echo at last ;;
   never) echo it never works >&2; exit 9 ;;
   permanent) echo no way >&2; exit 100 ;;

@@ -7,9 +7,7 @@
 //
 //   - ROWLOCK_TASK_ID, ROWLOCK_QUEUE, ROWLOCK_KIND and ROWLOCK_ATTEMPT describe the task.
 //   - ROWLOCK_LAST_ATTEMPT is true or false: the task's IsLastAttempt when the program starts.
-//   - ROWLOCK_LEASE_TOKEN is the fencing token. ROWLOCK_TOKEN has the same value, for older
-//     programs. If the worker has an API token in ROWLOCK_TOKEN, the program receives it as
-//     ROWLOCK_WORKER_TOKEN, which the rowlock command uses by default.
+//   - ROWLOCK_LEASE_TOKEN is the fencing token.
 //   - ROWLOCK_SCHEDULE and ROWLOCK_NOMINAL_TIME (RFC 3339, UTC) are set for a task that a schedule
 //     created.
 //   - ROWLOCK_PARENTS_FILE is set for a task with dependencies. It names a temporary JSON file with

@@ -45,7 +45,7 @@ func TestExitStatusDeterminesOutcome(t *testing.T) {
 		{"exit 75", worker.Snoozed, "", ""},
 		{"kill -9 $$", worker.Failed, "", "signal: killed"},
 		{"no-such-program-at-all", worker.Failed, "", "exit status 127"},
-		{`echo "$ROWLOCK_TASK_ID $ROWLOCK_QUEUE $ROWLOCK_KIND $ROWLOCK_ATTEMPT $ROWLOCK_TOKEN $MORE"`, worker.Completed,
+		{`echo "$ROWLOCK_TASK_ID $ROWLOCK_QUEUE $ROWLOCK_KIND $ROWLOCK_ATTEMPT $ROWLOCK_LEASE_TOKEN $MORE"`, worker.Completed,
 			"0000000000001 default job 2 1 yes\n", ""},
 		{"pwd", worker.Completed, "/\n", ""},
 		{`echo "$ROWLOCK_SCHEDULE $ROWLOCK_NOMINAL_TIME"`, worker.Completed, "nightly 2026-03-29T01:00:00Z\n", ""},

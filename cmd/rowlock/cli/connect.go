@@ -38,7 +38,6 @@ type ClientFlags struct {
 	addrFlag *pflag.Flag
 
 	tokenFile      string
-	workerToken    string // API token of the worker that runs this program
 	tls            tlsFlags
 	credentialsDir CredentialsDir
 

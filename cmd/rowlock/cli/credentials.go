@@ -1,14 +1,12 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -114,12 +112,7 @@ func (f *ClientFlags) token() func() (string, error) {
 			return firstToken(text)
 		}
 	}
-	token := input.Trim(f.p.Getenv("ROWLOCK_TOKEN"))
-	if _, err := strconv.ParseUint(token, 10, 64); err == nil && f.p.Getenv("ROWLOCK_TASK_ID") != "" {
-		token = "" // This is the fencing token that a worker sets for its programs, not an API token.
-	}
-	token = cmp.Or(token, f.workerToken)
-	if token != "" {
+	if token := input.Trim(f.p.Getenv("ROWLOCK_TOKEN")); token != "" {
 		return func() (string, error) { return token, nil }
 	}
 	return nil

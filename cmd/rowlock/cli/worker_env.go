@@ -88,6 +88,5 @@ func (f *ClientFlags) inheritCredentials() {
 	}
 	if f.token() == nil {
 		f.tokenFile = f.workerSetting("TOKEN_FILE")
-		f.workerToken = f.workerSetting("TOKEN")
 	}
 }
