@@ -97,8 +97,6 @@ linters:
       - {linters: [forbidigo], path: '((^|/)main|_test)\.go$', text: 'only main exits'}
       # An unchecked error in a test fails it soon enough.
       - {linters: [errcheck, bodyclose], path: '_test\.go$'}
-      # Deprecated steps must keep working.
-      - {linters: [staticcheck], path: '_test\.go$', text: 'SA1019: .*steps\.(Step|Do) '}
       # Backup keys are X25519 keys. Existing ones must keep working, and earlier versions must be able to use new ones.
       - {linters: [staticcheck], text: 'SA1019: filippo\.io/age\..*X25519'}
       # The deprecated handlers are the reference for the server's routes.

@@ -59,8 +59,8 @@ type snoozeError struct {
 
 func (e *snoozeError) Error() string { return fmt.Sprintf("snoozed for %v", e.delay) }
 
-// Transient keeps the replay of a step from snoozing the task again.
-func (*snoozeError) Transient() {}
+// Snoozes tells the journal that a step which returns this error has not failed.
+func (*snoozeError) Snoozes() {}
 
 // RetryAfter wraps an error so that the task waits at least d before its next attempt, even if its
 // backoff is shorter. It returns nil if err is nil.

@@ -83,8 +83,6 @@ func (t *RawTask) Fence() uint64 { return t.Token }
 // IsLastAttempt reports whether the task gets no retry if this attempt fails now. Worker deaths and
 // lost leases use no attempt. A durable step that succeeds restarts the count, so call it after the
 // handler has failed. A Permanent error is final in any attempt.
-//
-// Below feature level 10 it is an estimate, which can be wrong for a task that uses durable steps.
 func (t *RawTask) IsLastAttempt() bool {
 	if t.journal == nil {
 		return t.MaxAttempts > 0 && t.Attempt-t.WorkerDeaths >= t.MaxAttempts

@@ -46,6 +46,7 @@ func testTasksResume(t *testing.T, selected []release) {
 }
 
 func (s *stored) resumeTasks(data string) {
+	s.portScripts()
 	s.traceSteps()
 	server := s.serve(data)
 	if data == "restored" {
@@ -226,6 +227,21 @@ func (s *stored) resumeBegunWork() {
 	const want = "begun\nnew\nnew\n"
 	if got := string(readFile(s.t, s.path("shares"))); got != want {
 		s.t.Errorf("order of the tasks: got %q, want %q", got, want)
+	}
+}
+
+// portScripts replaces 'step run' in the stored scripts with 'step exec', as a user does who upgrades.
+func (s *stored) portScripts() {
+	s.t.Helper()
+	scripts, err := filepath.Glob(s.path("*.sh"))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	for _, script := range scripts {
+		ported := strings.ReplaceAll(string(readFile(s.t, script)), " step run ", " step exec ")
+		if err := os.WriteFile(script, []byte(ported), 0o600); err != nil {
+			s.t.Fatal(err)
+		}
 	}
 }
 

@@ -338,7 +338,7 @@ func (l *largeValues) runWorker(t *testing.T, queue string, handler worker.Handl
 func (l *largeValues) work(t *testing.T) {
 	l.enqueueBatch(t, "work")
 	l.runWorker(t, "work", func(ctx context.Context, task *worker.RawTask) error {
-		value, err := steps.Step(ctx, "copy", func(context.Context) (string, error) { return string(task.Payload[2:]), nil })
+		value, err := steps.Run(ctx, "copy", func(context.Context) (string, error) { return string(task.Payload[2:]), nil })
 		if err != nil {
 			return err
 		}

@@ -234,7 +234,7 @@ func stepping(size int) worker.HandlerFunc {
 	value := func(context.Context) ([]byte, error) { return largestValue[:size], nil }
 	return func(ctx context.Context, _ *worker.RawTask) error {
 		for i := 0; ; i++ {
-			if _, err := steps.Step(ctx, fmt.Sprintf("%0100d", i), value); err != nil {
+			if _, err := steps.Run(ctx, fmt.Sprintf("%0100d", i), value); err != nil {
 				return err
 			}
 		}

@@ -302,7 +302,7 @@ func handleBystander(ctx context.Context, task *worker.RawTask) error {
 	if len(task.Payload) == 0 {
 		return nil
 	}
-	value, err := steps.Step(ctx, "copy", func(context.Context) (string, error) { return string(task.Payload), nil })
+	value, err := steps.Run(ctx, "copy", func(context.Context) (string, error) { return string(task.Payload), nil })
 	if err != nil {
 		return err
 	}

@@ -72,7 +72,7 @@ func (o *durableOrders) handle(ctx context.Context, task *worker.Task[durableOrd
 	total := 0
 	for stage := range task.Args.Stages {
 		key := fmt.Sprint(task.ID, "/", stage)
-		value, err := steps.Step(ctx, fmt.Sprint("step-", stage), func(context.Context) (int, error) {
+		value, err := steps.Run(ctx, fmt.Sprint("step-", stage), func(context.Context) (int, error) {
 			if o.isRecorded(key) {
 				o.t.Errorf("step %s ran again after it was recorded", key)
 			}

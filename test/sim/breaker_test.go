@@ -22,11 +22,11 @@ type mailer struct {
 }
 
 func (m *mailer) handle(ctx context.Context, _ *worker.RawTask) error {
-	if err := steps.Do(ctx, "render", m.render); err != nil {
+	if err := steps.Exec(ctx, "render", m.render); err != nil {
 		return err
 	}
 	backoff := client.BackoffPolicy{Delays: []time.Duration{2 * time.Second}}
-	return steps.Do(ctx, "send", m.send, steps.MaxAttempts(100), steps.Backoff(backoff))
+	return steps.Exec(ctx, "send", m.send, steps.MaxAttempts(100), steps.Backoff(backoff))
 }
 
 func (m *mailer) render(context.Context) error {

@@ -16,10 +16,10 @@ import (
 type agent struct{ quotes, charges atomic.Int32 }
 
 func (a *agent) handle(ctx context.Context, _ *worker.RawTask) error {
-	if err := steps.Do(ctx, "quote", func(context.Context) error { a.quotes.Add(1); return nil }); err != nil {
+	if err := steps.Exec(ctx, "quote", func(context.Context) error { a.quotes.Add(1); return nil }); err != nil {
 		return err
 	}
-	if err := steps.Do(ctx, "charge", func(context.Context) error { a.charges.Add(1); return nil }); err != nil {
+	if err := steps.Exec(ctx, "charge", func(context.Context) error { a.charges.Add(1); return nil }); err != nil {
 		return err
 	}
 	var timers []*steps.Future[struct{}]

@@ -15,10 +15,10 @@ import (
 
 // refund catches a failed step and a timeout, waits for a signal, and then sleeps.
 func refund(ctx context.Context, _ *worker.RawTask) error {
-	if _, err := steps.Step(ctx, "quote <b>", func(context.Context) (string, error) { return "<i>42 euros</i>", nil }); err != nil {
+	if _, err := steps.Run(ctx, "quote <b>", func(context.Context) (string, error) { return "<i>42 euros</i>", nil }); err != nil {
 		return err
 	}
-	_ = steps.Do(ctx, "notify", func(context.Context) error { return errors.New("the mailbox is full") })
+	_ = steps.Exec(ctx, "notify", func(context.Context) error { return errors.New("the mailbox is full") }, steps.MaxAttempts(1))
 	if _, err := steps.Wait[bool](ctx, "veto", time.Millisecond); !errors.Is(err, steps.ErrSignalTimeout) {
 		return err
 	}

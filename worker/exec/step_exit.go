@@ -12,24 +12,24 @@ import (
 	"github.com/rowlock/rowlock/worker/steps"
 )
 
-// commandError is the failure of a step's command. Its fields are exported so that a replay has them.
+// commandError is the failure of a step's command.
 type commandError struct {
-	Program string
-	Code    int
-	Cause   string
+	program string
+	code    int
+	cause   string
 }
 
 func (e *commandError) Error() string {
-	if e.Cause == "" {
-		return fmt.Sprintf("%s: exit status %d", e.Program, e.Code)
+	if e.cause == "" {
+		return fmt.Sprintf("%s: exit status %d", e.program, e.code)
 	}
-	return fmt.Sprintf("%s: exit status %d: %s", e.Program, e.Code, e.Cause)
+	return fmt.Sprintf("%s: exit status %d: %s", e.program, e.code, e.cause)
 }
 
 // ErrorCode gives the final failure of 'rowlock step exec' its code.
-func (e *commandError) ErrorCode() string { return strconv.Itoa(e.Code) }
+func (e *commandError) ErrorCode() string { return strconv.Itoa(e.code) }
 
-// recordedCode finds the exit code in a failure of which only the message was recorded.
+// recordedCode finds the exit code in the message of a stored failure that has no code.
 var recordedCode = regexp.MustCompile(`: exit status (\d+)(?:$|: )`)
 
 // reported is an error that a step command has returned to the script.
@@ -52,25 +52,15 @@ func distinctive(err error) bool {
 	return code > 2 && code != stepsocket.ExitTimeout && code != stepsocket.ExitChildFailed && code < exitCannotRun
 }
 
-// response converts the result of a command, and remembers its error for blame. ran means that it
-// has run a program.
-func (s *script) response(req stepsocket.Request, ran bool, output []byte, err error) stepsocket.Response {
+// response converts the result of a command, and remembers its error for blame.
+func (s *script) response(req stepsocket.Request, output []byte, err error) stepsocket.Response {
 	if err == nil {
 		return stepsocket.Response{Output: output}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.errors = append(s.errors, reported{err, req.Op == stepsocket.Exec || distinctive(err)})
-	resp := stepsocket.Response{Code: exitCode(err), Error: err.Error()}
-	_, named := errors.AsType[*steps.StepFailedError](err)
-	switch _, exited := errors.AsType[*commandError](err); {
-	case named:
-	case errors.Is(err, steps.ErrStepTimeout), exited && !ran:
-		resp.Error = fmt.Sprintf("step %q failed: %s", req.Name, err)
-	case exited: // the program has reported its own error
-		resp.Error = ""
-	}
-	return resp
+	return stepsocket.Response{Code: exitCode(err), Error: err.Error()}
 }
 
 func exitCode(err error) int {
@@ -80,8 +70,8 @@ func exitCode(err error) int {
 	case errors.Is(err, steps.ErrSignalTimeout), errors.Is(err, steps.ErrCancelled), errors.Is(err, steps.ErrStepTimeout):
 		return stepsocket.ExitTimeout
 	}
-	if failed, ok := errors.AsType[*commandError](err); ok && failed.Code != 0 {
-		return failed.Code
+	if failed, ok := errors.AsType[*commandError](err); ok && failed.code != 0 {
+		return failed.code
 	}
 	if failed, ok := errors.AsType[*steps.StepFailedError](err); ok {
 		text := failed.Code

@@ -15,8 +15,7 @@
 // A task has a journal of named entries. Each attempt runs the handler from the top, and calls
 // whose entry exists return the recorded value. Code outside steps runs again every time. Entries
 // are found by kind and name, so use [Patched] to add or rename a step. Using a name twice in one
-// attempt is a permanent error. All functions need the handler's context, and servers at feature
-// level 5.
+// attempt is a permanent error. All functions need the handler's context.
 //
 // This package is for applications; docs/reference/go-packages.md lists the others.
 //

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -71,48 +70,6 @@ var forks = map[string]func(context.Context, ...handlerFunc) error{
 
 var errDeclined = errors.New("declined")
 
-type cardError struct{ Code string }
-
-func (e *cardError) Error() string { return e.Code }
-func (e *cardError) Unwrap() error { return errDeclined }
-
-func TestReplayedErrorKeepsItsChain(t *testing.T) {
-	for _, options := range [][]steps.StepOption{nil, {steps.MaxAttempts(1)}} {
-		var tr trace
-		r := run(t, func(ctx context.Context) error {
-			err := failing("card", fmt.Errorf("charge: %w", &cardError{"no_funds"}), options...)(ctx)
-			card, _ := errors.AsType[*cardError](err)
-			_, final := errors.AsType[*steps.StepFailedError](err)
-			tr.note(fmt.Sprint(errors.Is(err, errDeclined), card, final == (options != nil)))
-			return steps.Sleep(ctx, "replay", time.Hour)
-		})
-		tr.expect(t, r, worker.Completed, "true no_funds true true no_funds true")
-	}
-}
-
-// lookupError matches sentinels by a field that a record omits, so its Is method does not work in a replay.
-type lookupError struct{ matches []error }
-
-func (lookupError) Error() string          { return "lookup failed" }
-func (e lookupError) Is(target error) bool { return slices.Contains(e.matches, target) }
-
-func TestReplayedErrorMatchesRegisteredSentinels(t *testing.T) {
-	gone, moved, unregistered := errors.New("gone"), errors.New("moved"), errors.New("unregistered")
-	steps.RegisterSentinels(gone, moved)
-	var tr trace
-	r := run(t, func(ctx context.Context) error {
-		err := failing("lookup", lookupError{[]error{gone, unregistered}})(ctx)
-		for _, sentinel := range []error{gone, moved, unregistered} {
-			if errors.Is(err, sentinel) {
-				tr.note(sentinel.Error())
-			}
-		}
-		tr.note("|")
-		return steps.Sleep(ctx, "replay", time.Hour)
-	})
-	tr.expect(t, r, worker.Completed, "gone unregistered | gone |")
-}
-
 func TestFailureStandsAfterCleanup(t *testing.T) {
 	var tr trace
 	j := &workertest.Journal{}
@@ -135,84 +92,10 @@ func TestFailureStandsAfterCleanup(t *testing.T) {
 	tr.expect(t, run(t, handler, workertest.UseJournal(j)), worker.Completed, "hold capture it release capture it")
 }
 
-func TestSharedSentinelRevivesNoStep(t *testing.T) {
-	var tr trace
-	r := retried(t, func(ctx context.Context) error {
-		if tr.step(ctx, "a", 1) != nil {
-			_ = tr.step(ctx, "b", 0)
-		}
-		return tr.step(ctx, "receipt", 1)
-	})
-	tr.expect(t, r, worker.Completed, "a b receipt receipt")
-}
-
-func TestHandWrittenRetriesAreReplayed(t *testing.T) {
-	var tr trace
-	r := run(t, func(ctx context.Context) error {
-		for range 3 {
-			if tr.step(ctx, "a", 3) == nil {
-				return nil
-			}
-		}
-		return errors.Join(tr.step(ctx, "fallback", 0), steps.Sleep(ctx, "replay", time.Hour))
-	})
-	tr.expect(t, r, worker.Completed, "a a a fallback")
-}
-
-// siblings returns a branch whose step fails once, and one whose step starts after that failure.
-func siblings(tr *trace, options ...steps.StepOption) []handlerFunc {
-	failed := make(chan struct{})
-	return []handlerFunc{
-		func(ctx context.Context) error { defer close(failed); return tr.step(ctx, "upload", 1, options...) },
-		func(ctx context.Context) error {
-			if !tr.has("index") {
-				<-failed
-			}
-			return tr.step(context.WithoutCancel(ctx), "index", 0)
-		},
-	}
-}
-
-func TestSiblingDoesNotMakeFailureStand(t *testing.T) {
-	for name, fork := range forks {
-		t.Run(name, func(t *testing.T) {
-			var tr trace
-			r := retried(t, func(ctx context.Context) error { return fork(ctx, siblings(&tr)...) })
-			tr.expect(t, r, worker.Completed, "upload index upload")
-		})
-	}
-}
-
-func TestCompensationAfterJoinMakesFailureStand(t *testing.T) {
-	for name, fork := range forks {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var tr trace
-			r := retried(t, func(ctx context.Context) error {
-				err := fork(ctx, siblings(&tr)...)
-				if err != nil {
-					_ = tr.step(ctx, "undo", 0)
-				}
-				return err
-			})
-			tr.expect(t, r, worker.FailedForGood, "upload index undo")
-		})
-	}
-}
-
-func TestOperatorRetriesOnlyTheFailedSibling(t *testing.T) {
-	var tr trace
-	j := &workertest.Journal{}
-	handler := func(ctx context.Context) error { return steps.Parallel(ctx, siblings(&tr, steps.MaxAttempts(1))...) }
-	tr.expect(t, run(t, handler, workertest.UseJournal(j)), worker.FailedForGood, "upload index")
-	j.Retry()
-	tr.expect(t, run(t, handler, workertest.UseJournal(j)), worker.Completed, "upload index upload")
-}
-
 func TestStoppedBranchDoesNotRunAfterCompensation(t *testing.T) {
 	hotels := map[string]func(context.Context, *trace, func()) error{
 		"running": func(ctx context.Context, tr *trace, started func()) error {
-			return steps.Do(ctx, "hotel", func(ctx context.Context) error { started(); <-ctx.Done(); return ctx.Err() }, steps.MaxAttempts(3))
+			return steps.Exec(ctx, "hotel", func(ctx context.Context) error { started(); <-ctx.Done(); return ctx.Err() }, steps.MaxAttempts(3))
 		},
 		"not started": func(ctx context.Context, tr *trace, started func()) error {
 			if started(); !tr.has("refund") {
@@ -241,9 +124,9 @@ func TestStoppedBranchDoesNotRunAfterCompensation(t *testing.T) {
 						if tr.has("refund") {
 							time.Sleep(20 * time.Millisecond) // fixed wait: lets the other branch overtake the replay
 						}
-						return steps.Do(ctx, "flight", func(context.Context) error { <-started; return errDeclined })
+						return steps.Exec(ctx, "flight", func(context.Context) error { <-started; return errDeclined }, steps.Final(errDeclined))
 					})
-				tr.note(fmt.Sprint(errors.Is(err, errDeclined)))
+				tr.note(fmt.Sprint(errors.As(err, new(*steps.StepFailedError))))
 				return errors.Join(tr.step(ctx, "refund", 0), steps.Sleep(ctx, "replay", time.Hour))
 			})
 			tr.expect(t, r, worker.Completed, "true refund true")
@@ -270,7 +153,7 @@ func TestStoppedBranchDoesNotRunAfterCheckpoint(t *testing.T) {
 					if <-started; tr.has("refund") {
 						time.Sleep(20 * time.Millisecond) // fixed wait: lets the other branch overtake the replay
 					}
-					return steps.Do(ctx, "flight", func(context.Context) error { return errDeclined })
+					return steps.Exec(ctx, "flight", func(context.Context) error { return errDeclined }, steps.Final(errDeclined))
 				})
 				if err := tr.step(ctx, "refund", 0); err != nil {
 					return err
@@ -300,7 +183,7 @@ func TestWaitNeitherStarvesNorHidesOtherBranch(t *testing.T) {
 					if tr.note("token") == 1 {
 						return io.ErrClosedPipe
 					}
-					return tr.step(ctx, "request", 1)
+					return tr.step(ctx, "request", 1, steps.MaxAttempts(2), steps.Backoff(quick))
 				})
 			})
 			tr.expect(t, r, worker.Suspended, "token token request token request")
@@ -311,7 +194,7 @@ func TestWaitNeitherStarvesNorHidesOtherBranch(t *testing.T) {
 func TestFailedAttemptRecordsRunningSteps(t *testing.T) {
 	r := run(t, func(ctx context.Context) error {
 		started := make(chan struct{})
-		go steps.Do(ctx, "slow", func(context.Context) error {
+		go steps.Exec(ctx, "slow", func(context.Context) error {
 			close(started)
 			time.Sleep(20 * time.Millisecond) // fixed wait: outlasts the handler
 			return nil
@@ -332,14 +215,14 @@ func testStepTimeout(t *testing.T) {
 	ignore := func(context.Context) error { runs <- struct{}{}; <-hung; return nil }
 	compensated := func(options ...steps.StepOption) handlerFunc {
 		return func(ctx context.Context) error {
-			if err := steps.Do(ctx, "ship", ignore, options...); !errors.Is(err, steps.ErrStepTimeout) {
+			if err := steps.Exec(ctx, "ship", ignore, options...); !errors.Is(err, steps.ErrStepTimeout) {
 				return err
 			}
 			return errors.Join(tr.step(ctx, "refund", 0), steps.Sleep(ctx, "replay", time.Hour))
 		}
 	}
 	limit := workertest.Task(func(t *worker.RawTask) { t.Timeout = 100 * time.Millisecond })
-	tr.expect(t, run(t, compensated(steps.Timeout(20*time.Millisecond)), limit), worker.Completed, "refund")
+	tr.expect(t, run(t, compensated(steps.Timeout(20*time.Millisecond), steps.MaxAttempts(1)), limit), worker.Completed, "refund")
 	tr.expect(t, run(t, compensated(steps.MaxAttempts(2)), limit), worker.Completed, "refund refund")
 	for range 3 {
 		<-runs
@@ -352,7 +235,7 @@ func testStepTimeout(t *testing.T) {
 func panicInStep(context.Context) error { panic("x") }
 
 func TestPanicInLimitedStepKeepsItsStack(t *testing.T) {
-	r := run(t, func(ctx context.Context) error { return steps.Do(ctx, "a", panicInStep, steps.Timeout(time.Hour)) })
+	r := run(t, func(ctx context.Context) error { return steps.Exec(ctx, "a", panicInStep, steps.Timeout(time.Hour)) })
 	if expect(t, r, worker.Failed, ""); !strings.Contains(r.Err.Error(), "panicInStep") {
 		t.Errorf("the error is %q, want the step's stack", r.Err)
 	}

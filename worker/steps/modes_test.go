@@ -43,14 +43,19 @@ func (tr *trace) note(word string) (count int) {
 	return count
 }
 
+// withOneAttempt gives a step a single attempt, unless its options say otherwise.
+func withOneAttempt(options []steps.StepOption) []steps.StepOption {
+	return append([]steps.StepOption{steps.MaxAttempts(1)}, options...)
+}
+
 // step runs a step that fails the first few times.
 func (tr *trace) step(ctx context.Context, name string, failures int, options ...steps.StepOption) error {
-	return steps.Do(ctx, name, func(context.Context) error {
+	return steps.Exec(ctx, name, func(context.Context) error {
 		if tr.note(name) <= failures {
 			return io.EOF
 		}
 		return nil
-	}, options...)
+	}, withOneAttempt(options)...)
 }
 
 // loop counts to 2, and fails in its first attempts. If next does not advance the cursor, it also fails after each save.
@@ -144,7 +149,7 @@ var scenarios = map[string]struct {
 			err := tr.step(ctx, "ship", 3, steps.MaxAttempts(2), steps.Backoff(quick))
 			if failed, ok := errors.AsType[*steps.StepFailedError](err); ok {
 				tr.note(failed.Message)
-				if err := tr.step(ctx, "refund", 1); err != nil {
+				if err := tr.step(ctx, "refund", 1, steps.MaxAttempts(2), steps.Backoff(quick)); err != nil {
 					return err
 				}
 			}
@@ -186,7 +191,7 @@ var scenarios = map[string]struct {
 	"a permanent error ends a step's retries": {
 		handler: func(ctx context.Context, _ *worker.RawTask, tr *trace) error {
 			fail := func(context.Context) error { tr.note("ship"); return worker.Permanent(io.EOF) }
-			return steps.Do(ctx, "ship", fail, steps.MaxAttempts(9))
+			return steps.Exec(ctx, "ship", fail, steps.MaxAttempts(9))
 		},
 		trace: "ship dead_letter", journal: "ship:failed",
 	},

@@ -26,7 +26,7 @@ func TestTasksFinishInAFullQuota(t *testing.T) {
 		if task.Kind == "child" {
 			return nil
 		}
-		if err := steps.Do(ctx, "step", func(context.Context) error { return nil }); err != nil {
+		if err := steps.Exec(ctx, "step", func(context.Context) error { return nil }); err != nil {
 			return err
 		}
 		child, err := steps.Spawn[any](ctx, "child", client.Raw("child", nil), client.Queue(r.queue), client.MaxAttempts(1))

@@ -16,7 +16,7 @@ import (
 
 func failing(name string, err error, options ...steps.StepOption) func(context.Context) error {
 	return func(ctx context.Context) error {
-		return steps.Do(ctx, name, func(context.Context) error { return err }, options...)
+		return steps.Exec(ctx, name, func(context.Context) error { return err }, withOneAttempt(options)...)
 	}
 }
 
@@ -64,14 +64,9 @@ func TestStepWaitsForItsRetry(t *testing.T) {
 func TestInvalidRetriesFailPermanently(t *testing.T) {
 	for _, handler := range []func(context.Context) error{
 		failing("a", nil, steps.MaxAttempts(0)),
-		failing("a", nil, steps.Backoff(quick)),
 		failing("a", nil, steps.MaxAttempts(2), steps.Backoff(client.BackoffPolicy{Multiplier: 0.5})),
 		failing("a", nil, steps.MaxAttempts(2), steps.Backoff(client.BackoffPolicy{Maximum: -1})),
 		failing(strings.Repeat("a", 249), nil, steps.MaxAttempts(2)),
-		func(ctx context.Context) error { // not a failure of the step, so it is not recorded
-			_, err := steps.Step(ctx, "a", func(context.Context) (chan int, error) { return nil, nil }, steps.MaxAttempts(2))
-			return err
-		},
 	} {
 		expect(t, run(t, handler), worker.FailedForGood, "")
 	}

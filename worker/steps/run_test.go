@@ -64,24 +64,6 @@ func TestRunTimesOut(t *testing.T) {
 	}
 }
 
-func TestStepAsRun(t *testing.T) {
-	calls := 0
-	handler := func(ctx context.Context) error {
-		err := steps.Do(ctx, "capture", func(context.Context) error {
-			if calls++; calls%2 == 1 {
-				return io.EOF
-			}
-			return nil
-		})
-		return errors.Join(err, steps.Do(ctx, "release", func(context.Context) error { return nil }))
-	}
-	expect(t, run(t, handler, workertest.StepAsRun()), worker.Completed, "capture:done release:done")
-	r := run(t, handler)
-	if expect(t, r, worker.FailedForGood, "capture:failed release:done"); !strings.Contains(r.Err.Error(), "StepAsRun") {
-		t.Errorf("got %q, want the name of the setting", r.Err)
-	}
-}
-
 // TestRunHasTheBackoffOfItsTask also checks that progress, which raises a lease's max_attempts, does not add attempts to a step.
 func TestRunHasTheBackoffOfItsTask(t *testing.T) {
 	r := newRig(t, client.Config{})
@@ -125,24 +107,14 @@ func TestCancelledStepMayStillSucceed(t *testing.T) {
 	expect(t, r, worker.Completed, "charge:done ship:cancelled")
 }
 
-func TestCancellationSparesARunningCleanup(t *testing.T) {
-	for name, cleanUp := range map[string]func(context.Context, func() error) error{
-		"in a shield": steps.Shield,
-		"after a failure of Step": func(ctx context.Context, fn func() error) error {
-			_ = failing("ship", io.EOF)(ctx)
-			return fn()
-		},
-	} {
-		var j workertest.Journal
-		r := run(t, func(ctx context.Context) error {
-			return cleanUp(ctx, func() error {
-				return steps.Exec(ctx, "refund", func(ctx context.Context) error { j.Cancel(time.Hour); return ctx.Err() })
-			})
-		}, workertest.UseJournal(&j))
-		if got := summary(r.Steps); !strings.HasSuffix(got, "refund:done") {
-			t.Errorf("%s: got %q, want a refund", name, got)
-		}
-	}
+func TestCancellationSparesAShieldedStep(t *testing.T) {
+	var j workertest.Journal
+	r := run(t, func(ctx context.Context) error {
+		return steps.Shield(ctx, func() error {
+			return steps.Exec(ctx, "refund", func(ctx context.Context) error { j.Cancel(time.Hour); return ctx.Err() })
+		})
+	}, workertest.UseJournal(&j))
+	expect(t, r, worker.Completed, "refund:done")
 }
 
 func TestReplayedSavesAreHeld(t *testing.T) {

@@ -38,7 +38,7 @@ func TestEncryptedMailboxAndErrors(t *testing.T) {
 	r := newRig(t, client.Config{Codec: newKeys(t)})
 	var tr trace
 	r.work(1, func(ctx context.Context, t *worker.RawTask) error {
-		card, _ := errors.AsType[*cardError](failing("card", &cardError{"no_funds"})(ctx))
+		card, _ := errors.AsType[*steps.StepFailedError](failing("card", &CardError{})(ctx))
 		for i := 0; ; i++ {
 			item, err := steps.Receive[string](ctx, fmt.Sprint("item/", i), "cart", 0)
 			if errors.Is(err, steps.ErrTaskCancelled) {
@@ -77,8 +77,8 @@ func TestEncryptedMailboxAndErrors(t *testing.T) {
 	}
 	_, err = r.CancelGracefully(t.Context(), time.Hour, id)
 	r.check(err)
-	if r.until(id, "cancelled"); fmt.Sprint(tr.words) != "[+a +b no_funds]" {
-		t.Errorf("ran %v, want [+a +b no_funds]", tr.words)
+	if r.until(id, "cancelled"); fmt.Sprint(tr.words) != "[+a +b card_declined]" {
+		t.Errorf("ran %v, want [+a +b card_declined]", tr.words)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestResumeReadsOnlyWhatChanged(t *testing.T) {
 	r.work(1, func(ctx context.Context, _ *worker.RawTask) error {
 		for i := range turns {
 			want := bytes.Repeat([]byte{byte(i)}, size)
-			got, err := steps.Step(ctx, fmt.Sprint("llm/", i), func(context.Context) ([]byte, error) { return want, nil })
+			got, err := steps.Run(ctx, fmt.Sprint("llm/", i), func(context.Context) ([]byte, error) { return want, nil })
 			if err = errors.Join(err, steps.Sleep(ctx, fmt.Sprint("pause/", i), time.Millisecond)); err != nil || !bytes.Equal(got, want) {
 				return errors.Join(err, errors.New("wrong value"))
 			}
@@ -178,8 +178,8 @@ func TestScriptCompensatesAfterGracefulCancel(t *testing.T) {
 	}
 	r.check(err)
 	handler, err := exec.Handler(exec.Config{Dir: dir, Env: []string{"R=" + binary}, Command: `set -e
-		trap 'code=$?; "$R" step sleep replay 1ms; "$R" step run refund -- sh -c "echo $code >>refunds"; exit $code' EXIT
-		"$R" step run charge -- true
+		trap 'code=$?; "$R" step sleep replay 1ms; "$R" step exec refund -- sh -c "echo $code >>refunds"; exit $code' EXIT
+		"$R" step exec charge -- true
 		"$R" step wait approval`})
 	r.check(err)
 	r.work(1, handler)
@@ -264,53 +264,4 @@ func (s editedLeases) visit(m protoreflect.Message) {
 		}
 		return true
 	})
-}
-
-func TestWorkerAtLevel5(t *testing.T) {
-	config := onWrite(func(req *pb.WriteJournalRequest, send func() error) error {
-		for _, w := range req.GetWrites() {
-			w.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
-				if f.Number() > 12 {
-					t.Errorf("the write of %q has the field %s", w.GetName(), f.Name())
-				}
-				return true
-			})
-		}
-		return send()
-	})
-	r := newRig(t, onLease(config, func(task *pb.LeasedTask) { task.FeatureLevel = 0 }))
-	r.work(1, func(ctx context.Context, _ *worker.RawTask) error {
-		_ = failing("a", errDeclined)(ctx)
-		never, _ := steps.Signal[int](ctx, "never", 0)
-		soon, _ := steps.TimerAt(ctx, "soon", time.Now().Add(10*time.Millisecond))
-		if winner, err := steps.First(ctx, "race", []steps.Handle{never, soon}); err != nil || winner != soon {
-			return err
-		}
-		_, err := steps.Receive[int](ctx, "item", "cart", 0)
-		return err
-	})
-	id := r.add("job", client.Timeout(time.Minute))
-	for r.until(id, "scheduled").Reason != "" { // skip the sleep
-	}
-	if task := r.until(id, "scheduled"); summary(task.Steps) != "a:failed never:cancelled soon:done race:done" || len(task.Errors) > 0 {
-		t.Errorf("the journal is %q with errors %v, want a snooze before the receive", summary(task.Steps), task.Errors)
-	}
-}
-
-// TestClientAtLevel5 covers the requests that an older server would take for a rewind, an immediate cancellation and a signal.
-func TestClientAtLevel5(t *testing.T) {
-	r := newRig(t, onReply(func(reply any) {
-		if status, ok := reply.(*pb.GetStatusResponse); ok {
-			status.FeatureLevel = 5
-		}
-	}))
-	id := r.add("job")
-	_, retry := r.RetryOnlyStep(t.Context(), id, "a")
-	_, cancel := r.CancelGracefully(t.Context(), time.Hour, id)
-	_, send := r.Send(t.Context(), id, "cart", 1)
-	for _, err := range []error{retry, cancel, send} {
-		if refusal, ok := errors.AsType[*client.Error](err); !ok || refusal.Reason != "feature_level" {
-			t.Errorf("got %v, want a refusal for the feature level", err)
-		}
-	}
 }

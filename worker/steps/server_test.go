@@ -148,7 +148,7 @@ func TestEncryptedLargeValues(t *testing.T) {
 		}
 		same := true
 		for _, name := range []string{"a", "b"} {
-			value, _ := steps.Step(ctx, name, func(context.Context) ([]byte, error) { runs.Add(1); return large, nil })
+			value, _ := steps.Run(ctx, name, func(context.Context) ([]byte, error) { runs.Add(1); return large, nil })
 			same = same && bytes.Equal(value, large)
 		}
 		cursor, err := steps.Checkpoint(ctx, "cursor", "")
@@ -264,16 +264,6 @@ func TestUnreliableRequests(t *testing.T) {
 	c.expect(t, "a:1 child:3")
 }
 
-func TestServerWithoutSteps(t *testing.T) {
-	r := newRig(t, onWrite(func(*pb.WriteJournalRequest, func() error) error {
-		return status.Error(codes.Unimplemented, "unknown")
-	}))
-	r.work(1, func(ctx context.Context, _ *worker.RawTask) error { return steps.Sleep(ctx, "nap", time.Hour) })
-	if task := r.until(r.add("job"), "attempts_exhausted"); !strings.Contains(task.Errors[0].Message, "require feature level 5") {
-		t.Errorf("%v", task.Errors)
-	}
-}
-
 func TestWriteWaitsForFeatureLevel(t *testing.T) {
 	var requests atomic.Int32
 	r := newRig(t, onWrite(func(_ *pb.WriteJournalRequest, send func() error) error {
@@ -290,7 +280,7 @@ func TestStaleLeaseStopsHandler(t *testing.T) {
 	r := newRig(t, onWrite(func(req *pb.WriteJournalRequest, send func() error) error { req.Writes[0].Token++; return send() }))
 	causes := make(chan error, 1)
 	r.work(1, func(ctx context.Context, t *worker.RawTask) error {
-		err := steps.Do(ctx, "a", func(context.Context) error { return nil })
+		err := steps.Exec(ctx, "a", func(context.Context) error { return nil })
 		select {
 		case causes <- context.Cause(ctx):
 		default:

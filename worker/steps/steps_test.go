@@ -47,7 +47,7 @@ type calls struct {
 }
 
 func (c *calls) do(ctx context.Context, name string, err error) error {
-	return steps.Do(ctx, name, func(context.Context) error {
+	return steps.Exec(ctx, name, func(context.Context) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.n == nil {
@@ -55,7 +55,7 @@ func (c *calls) do(ctx context.Context, name string, err error) error {
 		}
 		c.n[name]++
 		return err
-	})
+	}, steps.MaxAttempts(1))
 }
 
 func (c *calls) expect(t *testing.T, want string) {
@@ -87,7 +87,7 @@ func TestDeployReordersSteps(t *testing.T) {
 func roundTrip[T any](t *testing.T, value, want T) {
 	t.Helper()
 	r := run(t, func(ctx context.Context) error {
-		got, err := steps.Step(ctx, "value", func(context.Context) (T, error) { return value, nil })
+		got, err := steps.Run(ctx, "value", func(context.Context) (T, error) { return value, nil })
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %#v, want %#v", got, want)
 		}
@@ -182,41 +182,9 @@ func TestHandledErrorIsRecorded(t *testing.T) {
 	})
 	expect(t, r, worker.Completed, "charge:failed nap:done last:failed")
 	c.expect(t, "charge:1 last:1")
-	if errs[0] != io.EOF || errs[1] != io.EOF { //nolint:errorlint // it must be unchanged
-		t.Errorf("errors: %v", errs)
+	if got, want := fmt.Sprint(errs), `[step "charge" failed: EOF step "charge" failed: EOF]`; got != want {
+		t.Errorf("got the errors %s, want %s", got, want)
 	}
-}
-
-func TestOnlyFollowedFailuresAreRecorded(t *testing.T) {
-	for name, test := range map[string]struct {
-		handler func(context.Context, *calls) error
-		journal string
-	}{
-		"at once": {func(ctx context.Context, c *calls) error { return c.do(ctx, "a", io.EOF) }, ""},
-		"another error": {func(ctx context.Context, c *calls) error {
-			_, _ = c.do(ctx, "a", io.EOF), c.do(ctx, "b", nil)
-			return io.ErrUnexpectedEOF
-		}, "a:failed b:done"},
-		"the same error of another step": {func(ctx context.Context, c *calls) error {
-			_ = c.do(ctx, "a", io.EOF)
-			return c.do(ctx, "b", io.EOF)
-		}, "a:failed"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			expect(t, run(t, func(ctx context.Context) error { return test.handler(ctx, &calls{}) }), worker.Failed, test.journal)
-		})
-	}
-}
-
-func TestFailedStepCanBeTriedAgain(t *testing.T) {
-	var c calls
-	r := run(t, func(ctx context.Context) error {
-		if c.do(ctx, "a", io.EOF) != nil && c.do(ctx, "a", io.ErrClosedPipe) != nil {
-			return errors.Join(steps.Sleep(ctx, "backoff", time.Second), c.do(ctx, "a", nil))
-		}
-		return nil
-	})
-	expect(t, r, worker.Completed, "backoff:done a:done")
 }
 
 func TestShutdown(t *testing.T) {
@@ -237,7 +205,7 @@ func TestIgnoredShutdownSkipsNoWork(t *testing.T) {
 		r := run(t, func(ctx context.Context) error {
 			cursor, _ := steps.Checkpoint(ctx, "cursor", 0)
 			for i := range 3 {
-				err := steps.Do(ctx, fmt.Sprint(i), func(ctx context.Context) error {
+				err := steps.Exec(ctx, fmt.Sprint(i), func(ctx context.Context) error {
 					if cancel(worker.ErrShutdown); interrupted {
 						return ctx.Err()
 					}
@@ -266,13 +234,13 @@ func TestCallersOwnCancellationCanBeHandled(t *testing.T) {
 func TestMisuseFailsPermanently(t *testing.T) {
 	nothing := func(context.Context) error { return nil }
 	for message, misuse := range map[string]func(context.Context){
-		"include the loop variable": func(ctx context.Context) { _, _ = steps.Do(ctx, "a", nothing), steps.Do(ctx, "a", nothing) },
+		"include the loop variable": func(ctx context.Context) { _, _ = steps.Exec(ctx, "a", nothing), steps.Exec(ctx, "a", nothing) },
 		"cannot be nested": func(ctx context.Context) {
-			_ = steps.Do(ctx, "a", func(ctx context.Context) error { return steps.Sleep(ctx, "b", 0) })
+			_ = steps.Exec(ctx, "a", func(ctx context.Context) error { return steps.Sleep(ctx, "b", 0) })
 		},
-		"without control characters": func(ctx context.Context) { _ = steps.Do(ctx, "a\n", nothing) },
+		"without control characters": func(ctx context.Context) { _ = steps.Exec(ctx, "a\n", nothing) },
 		"exceeds the limit of 1 MiB": func(ctx context.Context) {
-			_, _ = steps.Step(ctx, "a", func(context.Context) ([]byte, error) { return make([]byte, steps.MaxValueBytes+1), nil })
+			_, _ = steps.Run(ctx, "a", func(context.Context) ([]byte, error) { return make([]byte, steps.MaxValueBytes+1), nil })
 		},
 		"can't be encoded":         func(ctx context.Context) { _, _ = steps.Checkpoint(ctx, "a", func() {}) },
 		"does not decode into int": func(ctx context.Context) { _, _ = steps.Wait[int](ctx, "text", 0) },
@@ -282,7 +250,7 @@ func TestMisuseFailsPermanently(t *testing.T) {
 			t.Errorf("%v (%v), want %q", r.Kind, r.Err, message)
 		}
 	}
-	if err := steps.Do(t.Context(), "a", nothing); err == nil || !strings.Contains(err.Error(), "handler's context") {
+	if err := steps.Exec(t.Context(), "a", nothing); err == nil || !strings.Contains(err.Error(), "handler's context") {
 		t.Errorf("outside a handler: %v", err)
 	}
 }
@@ -358,7 +326,7 @@ func TestParallelBranchesWaitIndependently(t *testing.T) {
 			return err
 		}, func(ctx context.Context) error {
 			_ = steps.Sleep(ctx, "nap", time.Hour)
-			return steps.Do(ctx, "ask", func(context.Context) error {
+			return steps.Exec(ctx, "ask", func(context.Context) error {
 				_, err := journal.Signal("reply", 1)
 				return err
 			})
@@ -372,7 +340,7 @@ func TestParallelBranchesWaitIndependently(t *testing.T) {
 		return steps.Parallel(ctx, func(ctx context.Context) error { return steps.Sleep(ctx, "nap", time.Hour) },
 			func(ctx context.Context) error { return c.do(ctx, "a", io.EOF) })
 	})
-	if r.Kind != worker.Failed || !errors.Is(r.Err, io.EOF) {
+	if r.Kind != worker.FailedForGood || !errors.As(r.Err, new(*steps.StepFailedError)) {
 		t.Errorf("%v (%v), want the failure instead of a suspension", r.Kind, r.Err)
 	}
 	r = run(t, func(ctx context.Context) error {
@@ -386,7 +354,7 @@ func TestRunningStepFinishesBeforeSuspension(t *testing.T) {
 	r := run(t, func(ctx context.Context) error {
 		ctx, cancel := context.WithCancelCause(ctx)
 		started := make(chan struct{})
-		go steps.Do(ctx, "slow", func(own context.Context) error {
+		go steps.Exec(ctx, "slow", func(own context.Context) error {
 			close(started)
 			<-ctx.Done()
 			select {

@@ -105,7 +105,7 @@ func TestGracefulCancel(t *testing.T) {
 			return tr.step(ctx, "ship", 9, steps.MaxAttempts(9), steps.Backoff(hourly))
 		}, "ship "},
 		"while running": {func(ctx context.Context, tr *trace, j *workertest.Journal) error {
-			_ = steps.Do(ctx, "pack", func(context.Context) error { j.Cancel(time.Hour); return nil })
+			_ = steps.Exec(ctx, "pack", func(context.Context) error { j.Cancel(time.Hour); return nil })
 			return tr.step(ctx, "ship", 0)
 		}, ""},
 	} {
@@ -124,27 +124,6 @@ func TestGracefulCancel(t *testing.T) {
 				t.Error("the task completed, want it cancelled")
 			}
 		})
-	}
-}
-
-func TestCancellationDoesNotReplaceACompensation(t *testing.T) {
-	var tr trace
-	j := &workertest.Journal{}
-	r := run(t, func(ctx context.Context) error {
-		_ = steps.Do(ctx, "ship", func(context.Context) error {
-			j.Cancel(24 * time.Hour)
-			return errors.New("no truck")
-		}, steps.MaxAttempts(1))
-		if err := tr.step(ctx, "refund", 2, steps.MaxAttempts(3), steps.Backoff(hourly)); err != nil {
-			return err
-		}
-		if err := tr.step(ctx, "mail", 0); err != nil {
-			return err
-		}
-		return steps.Sleep(ctx, "nap", time.Hour)
-	}, workertest.UseJournal(j))
-	if tr.expect(t, r, worker.Completed, "refund refund refund mail"); !r.Cancelled {
-		t.Error("the task completed, want it cancelled")
 	}
 }
 

@@ -62,7 +62,7 @@ func TestAttemptContinuesProducerTrace(t *testing.T) {
 func TestStepSpans(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	workertest.RunRaw(t, func(ctx context.Context, _ *worker.RawTask) error {
-		_ = steps.Do(ctx, "a", func(context.Context) error { return nil })
+		_ = steps.Exec(ctx, "a", func(context.Context) error { return nil })
 		child, _ := steps.Spawn[int](ctx, "child", client.Raw("child", nil))
 		_, err := child.Result(ctx)
 		return err

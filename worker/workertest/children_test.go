@@ -36,7 +36,7 @@ func TestChildrenFollowTheParentsClock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var got []string
 			note := func(ctx context.Context, name string) error {
-				return steps.Do(ctx, name, func(context.Context) error { got = append(got, name); return nil })
+				return steps.Exec(ctx, name, func(context.Context) error { got = append(got, name); return nil })
 			}
 			child := func(ctx context.Context, _ *worker.RawTask) error {
 				err := errors.Join(note(ctx, "before"), steps.Sleep(ctx, "sleep", time.Hour))

@@ -3,13 +3,10 @@ package workertest_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/rowlock/rowlock/worker"
-	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
 )
 
@@ -58,22 +55,5 @@ func TestResultBytesRoundTrip(t *testing.T) {
 				t.Errorf("a %T: got %q (%v), want %q", value, got, err, want)
 			}
 		}
-	}
-}
-
-func TestStepsHaveTheTasksDeadline(t *testing.T) {
-	r := workertest.RunRaw(t, func(ctx context.Context, _ *worker.RawTask) error {
-		ctx, cancel := context.WithTimeout(ctx, time.Minute)
-		defer cancel()
-		return steps.Do(ctx, "slow", func(ctx context.Context) error {
-			<-ctx.Done()
-			if !errors.Is(ctx.Err(), context.DeadlineExceeded) || !errors.Is(context.Cause(ctx), worker.ErrTimeout) {
-				t.Errorf("got %v with the cause %v, want DeadlineExceeded and ErrTimeout", ctx.Err(), context.Cause(ctx))
-			}
-			return ctx.Err()
-		})
-	}, "k", nil, workertest.Task(func(task *worker.RawTask) { task.Timeout = 50 * time.Millisecond }))
-	if !errors.Is(r.Err, worker.ErrTimeout) || len(r.Steps) > 0 {
-		t.Errorf("got %v and the steps %v, want ErrTimeout and no recorded failure", r.Err, r.Steps)
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 	"unicode/utf8"
@@ -108,9 +107,6 @@ func conclude(p *cli.Program, resp stepsocket.Response, err error) error {
 func run(ctx context.Context, p *cli.Program, command []string, req stepsocket.Request, key string) stepsocket.Outcome {
 	name := req.Name
 	program := filepath.Base(command[0])
-	if req.KeyName != "" && !strings.HasSuffix(key, "/"+req.KeyName) { // an older worker ignores the field
-		return stepsocket.Outcome{Program: program, Code: stepsocket.ExitError, Cause: "the worker does not support --key-name: upgrade it"}
-	}
 	var output limitedBuffer
 	var stderr tail
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)

@@ -20,7 +20,7 @@ import (
 const envCandidate = "ROWLOCK_STEP_CANDIDATE"
 
 func candidateCommand(p *cli.Program) *cobra.Command {
-	cmd := programStepCommand(p, stepsocket.Candidate, "the task's")
+	cmd := programStepCommand(p, stepsocket.Candidate)
 	cmd.Short = "Define a step for 'step first' or 'step all', without running it"
 	cmd.Long = `Define a step for 'step first' or 'step all', without running it.
 
@@ -29,7 +29,6 @@ receives SIGTERM and its output is discarded. Print the winner's output with 'st
 	cmd.Example = `  rowlock step candidate dhl -- ./quote dhl; rowlock step candidate ups -- ./quote ups
   carrier=$(rowlock step first carrier dhl ups)
   price=$(rowlock step all "$carrier")`
-	cmd.Flags().IntSlice(finalFlag, nil, "exit codes that are not retried")
 	return cmd
 }
 

@@ -17,16 +17,5 @@ func (j *Journal) noteAttemptsLeft(w *pb.JournalWrite, r *pb.JournalWriteResult)
 // IsLastAttempt reports whether a failure of the journal's attempt, whose lease is t, would be
 // final. The journal need not have started.
 func (j *Journal) IsLastAttempt(t *pb.LeasedTask) bool {
-	if left := cmp.Or(j.attemptsLeft.Load(), t.GetAttemptsLeft()); left > 0 {
-		return left == 1
-	}
-	// Below feature level 10 the servers do not send the count, so this is an estimate.
-	attempt := t.GetAttempt()
-	limit := t.GetMaxAttempts()
-	if j.Restarted() {
-		attempt = 1
-	} else if t.GetJournal() == nil { // deaths do not count; with a journal, the server may have added them to the limit
-		attempt -= min(attempt, t.GetWorkerDeaths())
-	}
-	return limit > 0 && attempt >= limit && (attempt == 1 || !j.progressed.Load())
+	return cmp.Or(j.attemptsLeft.Load(), t.GetAttemptsLeft()) == 1
 }

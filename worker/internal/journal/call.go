@@ -51,7 +51,7 @@ type limit struct {
 	ofTask  bool          // the task's timeout determines it
 }
 
-// limitOf returns the limit of a step that starts now. One with its own attempts ends before the
+// limitOf returns the limit of a step that starts now. One that can fail ends before the
 // task's timeout, so that the failure counts against the step and the handler can compensate.
 func (j *Journal) limitOf(o Options) limit {
 	l := limit{timeout: o.Timeout, grace: abandonAfter}

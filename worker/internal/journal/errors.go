@@ -27,8 +27,7 @@ var (
 	errChanged  = errors.New("steps: a repair has changed the journal, so the task starts again")
 )
 
-// StepFailedError is the final failure of a step, or a failure that was recorded without its type.
-// Package steps describes its fields.
+// StepFailedError is the final failure of a step. Package steps describes its fields.
 type StepFailedError struct {
 	Name, Message       string
 	Type, Code, Details string
@@ -37,8 +36,7 @@ type StepFailedError struct {
 
 func (e *StepFailedError) Error() string { return fmt.Sprintf("step %q failed: %s", e.Name, e.Message) }
 
-// Unwrap returns ErrStepTimeout or nil for Run. For Step, it returns the function's error if more
-// than its message was recorded.
+// Unwrap returns ErrStepTimeout if the step has timed out, and otherwise nil.
 func (e *StepFailedError) Unwrap() error { return e.cause }
 
 // ChildFailedError is the result of a child that was dead-lettered, cancelled or deleted.

@@ -1,9 +1,16 @@
 package journal
 
 import (
+	"errors"
 	"slices"
-	"time"
 )
+
+// isSnooze reports whether err asks for a snooze of the task.
+func isSnooze(err error) bool {
+	defer func() { _ = recover() }() // the error's methods are the program's code
+	var snooze interface{ Snoozes() }
+	return errors.As(err, &snooze)
+}
 
 // setSnoozed notes whether the last call of a step has returned a snooze.
 func (j *Journal) setSnoozed(step string, snoozed bool) {
@@ -25,7 +32,7 @@ func (j *Journal) reportCaughtSnooze(err error) {
 	if len(steps) == 0 || j.attempt.Warner == nil {
 		return
 	}
-	if err == nil || !newRun(err, time.Now()).snoozed {
+	if !isSnooze(err) {
 		j.attempt.Warner.WarnOfCaughtSnooze(steps[0])
 	}
 }

@@ -25,9 +25,8 @@ type Try struct {
 	IsLast bool
 }
 
-// TryOf returns the attempt of the step that ctx belongs to, if that step has its own attempts, and
-// otherwise the attempt of the task, not counting those that ended in a worker death. ctx must belong
-// to a handler.
+// TryOf returns the attempt of the step that ctx belongs to. Outside a step, it returns the attempt
+// of the task, not counting those that ended in a worker death. ctx must belong to a handler.
 func TryOf(ctx context.Context) Try {
 	s := ctx.Value(scopeKey{}).(*scope)
 	if s.try.Number > 0 {
@@ -38,11 +37,8 @@ func TryOf(ctx context.Context) Try {
 	return Try{Number: number, IsLast: s.journal.IsLastAttempt(task)}
 }
 
-// try returns the step's next attempt, or zero if the step has no attempts of its own.
+// try returns the step's next attempt.
 func (c *stepCall) try() Try {
-	if c.Policy == nil {
-		return Try{}
-	}
 	number := c.failedAttempts() + 1
 	return Try{Number: number, IsLast: number >= c.MaxAttempts}
 }
