@@ -64,14 +64,9 @@ const page = () => location.origin + location.pathname;
 
 /** Returns the issuers that support sign-in, the last one used first. */
 export async function issuers(): Promise<string[]> {
-  try {
-    const all = (await get("sign-in", {})).issuers ?? [];
-    const last = localStorage.getItem(issuerKey);
-    return last && all.includes(last) ? [last, ...all.filter((i) => i !== last)] : all;
-  } catch (e) {
-    if (e instanceof Failure && e.status === 404) return []; // an earlier version
-    throw e;
-  }
+  const all = (await get("sign-in", {})).issuers ?? [];
+  const last = localStorage.getItem(issuerKey);
+  return last && all.includes(last) ? [last, ...all.filter((i) => i !== last)] : all;
 }
 
 /** Redirects to an issuer. A silent attempt shows no prompt, and succeeds if the user is still signed in there. */

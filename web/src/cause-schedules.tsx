@@ -6,11 +6,11 @@ import type { DeadLetterGroup } from "./schema";
 
 /** Names the schedules of a group, or counts them if there are many. It is empty if the group has none. */
 export const schedulesOf = (g: DeadLetterGroup) =>
-  g.schedules_total > 3 ? plural(g.schedules_total, "schedule") : (g.schedules ?? []).map((s) => s.name).join(", ");
+  g.schedules_total > 3 ? plural(g.schedules_total, "schedule") : g.schedules.map((s) => s.name).join(", ");
 
 /** Each name links to that schedule's share of the group, or to the schedule if the whole group is its own. */
 export function CauseSchedules({ of: g, only }: { of: DeadLetterGroup; only: (schedule: string) => string }) {
-  const named = g.schedules ?? []; // a leader of an earlier version names none
+  const named = g.schedules;
   if (named.length === 0) return null;
   const others = g.schedules_total - named.length;
   return (

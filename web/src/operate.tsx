@@ -10,7 +10,6 @@ import { useGet } from "./query";
 import { go, href } from "./route";
 import type { Operation, Selection } from "./schema";
 import { jobOf } from "./task/name";
-import { DependencyRemark, useGuarded, useGuardsExpiry } from "./task/retry-guard";
 import { TaskState } from "./task/state";
 import { Problem } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
@@ -37,9 +36,7 @@ const clip = (name: string) => name.slice(0, new TextEncoder().encodeInto(name, 
 export const operate = (change: Change) => show((close) => <Operate {...change} close={close} />);
 
 function Operate({ action, selection: chosen, what, about, close }: Change & { close: () => void }) {
-  const guarded = useGuarded();
-  const guardsExpiry = useGuardsExpiry();
-  const selection = action === "retry" && guarded ? { ...chosen, keep_dependencies: true } : chosen;
+  const selection = action === "retry" ? { ...chosen, keep_dependencies: true } : chosen;
   const [rate, setRate] = useState("");
   const [canary, setCanary] = useState(true);
   const who = useGet("whoami", {}, { every: 60_000 }).data;
@@ -54,9 +51,8 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
     : selection.keep_dependencies
       ? "the matching tasks"
       : `at least ${plural(matched, "task")}`;
-  // The server narrows a retry without states to failed tasks. An older leader does not, and would run delayed tasks.
+  // The server narrows a retry without states to failed tasks.
   const narrowed = action === "retry" && !selection.states?.length;
-  const unsupported = narrowed && n !== undefined && !n.selection;
   const run = async (request_id: string) => {
     const { operation } = await post("operations", {
       action,
@@ -74,7 +70,7 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
       title={`${verbs[action]} ${what}`}
       action={blocked ? verbs[action] : `${verbs[action]} ${amount}`}
       danger={action !== "retry"}
-      blocked={blocked || unsupported}
+      blocked={blocked}
       close={close}
       run={run}
     >
@@ -107,9 +103,7 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
           had to fail has completed. Retry a failed dependency first, or run a task from its own page.
         </p>
       )}
-      {action === "retry" && !guardsExpiry && <DependencyRemark guarded={guarded} />}
-      {unsupported && <p class="error">The leader runs an earlier version. Select the Dead letter or Scheduled tab first.</p>}
-      {narrowed && !unsupported && <p>Delayed tasks that have never failed are left out.</p>}
+      {narrowed && <p>Delayed tasks that have never failed are left out.</p>}
       {action === "retry" && selection.states?.includes("scheduled") && <p>Delayed tasks run now, even if they have never failed.</p>}
       {action === "delete" && <p>The tasks and their payloads are deleted permanently.</p>}
       {action === "delete" && !selection.states?.length && <p>Running, completed and cancelled tasks are left out.</p>}

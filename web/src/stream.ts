@@ -109,7 +109,7 @@ export class LiveStream {
         this.update();
       }
     } catch (e) {
-      if (e instanceof Failure && !e.transient && e.status !== 401) delay = restDelay; // for example, an earlier server version
+      if (e instanceof Failure && !e.transient && e.status !== 401) delay = restDelay; // for example, a proxy that blocks the route
     } finally {
       clearTimeout(watchdog);
     }

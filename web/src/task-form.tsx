@@ -7,7 +7,7 @@ import { aboutPayload, editedPayload, payloadText } from "./payload-text";
 import { go, href } from "./route";
 import type { Task } from "./schema";
 import { GiveUpAndCostFields } from "./task/option-fields";
-import { DependencyWarning, endedBlocked, guardOne, useGuarded } from "./task/retry-guard";
+import { DependencyWarning, endedBlocked, guardOne } from "./task/retry-guard";
 import { taskOptions } from "./task-options";
 import { Form, show } from "./ui/dialog";
 import { nameInput, optionalNumber } from "./ui/draft";
@@ -54,7 +54,6 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
     settingsOf,
   });
   const [title, action] = titles[use];
-  const guarded = useGuarded();
   const forces = use === "correct" && task !== undefined && endedBlocked(task);
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
   const unedited = use === "correct" && !edited;
@@ -62,7 +61,7 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
   const run = async (request: string) => {
     if (use === "correct" && task) {
       await merge();
-      const guard = await guardOne(task, guarded);
+      const guard = guardOne(task);
       const { results } = await post("tasks:correct", { corrections: [{ id: task.id, ...changes }], request_id: request, ...guard });
       open(results[0]?.error, results[0]?.new_id);
       return;

@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 import type { SearchTasksResponse, Task } from "./schema";
-import { append, searchPage, sortTasks } from "./task-search";
-import { stubFetch } from "./testing";
+import { append, sortTasks } from "./task-search";
 
 const task = (id: string, more: Partial<Task> = {}) => ({ id, errors: [], ...more }) as Task;
 const page = (tasks: Task[], visited: string): SearchTasksResponse => ({ tasks, visited, total: "9", next_cursor: "" });
@@ -9,13 +8,6 @@ const page = (tasks: Task[], visited: string): SearchTasksResponse => ({ tasks, 
 test("a task that finishes during a search is listed once", () => {
   const list = append(page([task("A", { state: "running" })], "2"), page([task("B"), task("A", { state: "completed" })], "3"));
   expect(list).toEqual(page([task("A", { state: "completed" }), task("B")], "5"));
-});
-
-test("a search falls back to this member if the leader does not support it", async () => {
-  stubFetch((url) =>
-    url.includes("stale=true") ? Response.json(page([task("A")], "1")) : Response.json({ code: 12, message: "unknown" }, { status: 501 }),
-  );
-  expect((await searchPage({ text: "4711" })).tasks).toHaveLength(1);
 });
 
 test("rows sort by duration and by the time of their last change", () => {

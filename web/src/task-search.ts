@@ -4,22 +4,14 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { get } from "./api";
 import type { SearchParams } from "./filter";
 import { num } from "./format";
-import { Failure, toFailure } from "./http";
+import { type Failure, toFailure } from "./http";
 import { keepAge, useGet, useHeld, usePoll } from "./query";
 import { historyEntry } from "./route";
 import type { SearchTasksResponse, Task } from "./schema";
 import { jobOf } from "./task/name";
 import { secondsTaken } from "./task/took";
 
-/** Requests a page. During a rolling upgrade the leader may not support searches yet, but the member that serves this page does. */
-export async function searchPage(params: SearchParams, signal?: AbortSignal): Promise<SearchTasksResponse> {
-  try {
-    return await get("tasks:search", params, signal);
-  } catch (e) {
-    if (e instanceof Failure && e.status === 501) return get("tasks:search", { ...params, stale: true }, signal);
-    throw e;
-  }
-}
+export const searchPage = (params: SearchParams, signal?: AbortSignal) => get("tasks:search", params, signal);
 
 /** Appends a page to a list. A task that changed state during the search can occur twice; its later version wins. */
 export function append(list: SearchTasksResponse, page: SearchTasksResponse): SearchTasksResponse {
@@ -58,9 +50,8 @@ export function useTaskSearch(search: SearchParams, scan: boolean, keepStill: bo
 
   const paused = snapshot !== undefined || keepStill;
   const streamed = useGet("tasks:search", scan ? null : params, { every: 2000, paused });
-  const polls = scan || streamed.error?.status === 501;
-  const polled = usePoll(polls ? ["search", params, run] : null, (signal) => searchPage(params, signal), { every: 3000, paused });
-  const first = polls ? polled : streamed;
+  const polled = usePoll(scan ? ["search", params, run] : null, (signal) => searchPage(params, signal), { every: 3000, paused });
+  const first = scan ? polled : streamed;
   const shown = useRef(first.data);
   shown.current = snapshot ?? ((keepStill && shown.current) || first.data);
   const list = shown.current;

@@ -3,7 +3,6 @@
 import { Plus, X } from "lucide";
 import { useRef, useState } from "preact/hooks";
 import { get, post, put } from "./api";
-import { useStatus } from "./banners";
 import type { Grant, RotateTokenResponse } from "./schema";
 import { showStillValid } from "./still-valid";
 import { Button } from "./ui/basics";
@@ -187,7 +186,6 @@ const roles: [name: string, may: string][] = [
 ];
 
 function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }) {
-  const level = useStatus().data?.feature_level ?? 0;
   const set = (i: number, next: Partial<Typed>) => change(of.map((g, at) => (at === i ? { ...g, ...next } : g)));
   return (
     <fieldset class="grant-list">
@@ -195,11 +193,9 @@ function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }
       {of.map((g, i) => (
         <div key={i}>
           <select aria-label="Role" value={g.role} onChange={(e) => set(i, { role: e.currentTarget.value })}>
-            {roles
-              .filter(([name]) => name !== "enqueuer" || name === g.role || level >= 10)
-              .map(([name]) => (
-                <option key={name}>{name}</option>
-              ))}
+            {roles.map(([name]) => (
+              <option key={name}>{name}</option>
+            ))}
           </select>
           <input
             aria-label={`Queues of the ${g.role}`}

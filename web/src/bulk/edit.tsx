@@ -5,7 +5,7 @@ import { useMemo, useState } from "preact/hooks";
 import { post } from "../api";
 import { count, decodeExactly, encode, plural } from "../format";
 import type { Task } from "../schema";
-import { DependencyRemark, dependencyFailed, endedBlocked, useGuarded } from "../task/retry-guard";
+import { DependencyRemark, dependencyFailed, endedBlocked } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import { conflict, overwrites } from "../ui/edit";
 import { Field } from "../ui/field";
@@ -74,7 +74,6 @@ function Edit(dialog: DialogProps) {
   const retry = choice ?? (parsed.length > 0 && parsed.every((p) => p.task.state === "dead_letter"));
   // As in the CLI, a filter does not run a task whose dependency has failed.
   const runnable = (p: { task: Task }) => !retry || "tasks" in target || !dependencyFailed(p.task);
-  const guarded = useGuarded();
   const changed = useMemo(() => changes(parsed.filter(runnable), edit), [parsed, edit, retry]);
 
   const plan = async (shown: Task[]): Promise<Step[]> => {
@@ -82,7 +81,7 @@ function Edit(dialog: DialogProps) {
     const current = parentsFirst(unchanged(shown, await loadTarget(target, { states: editable, payloads: true }))).map(parse);
     checkConflicts(parsed, current, edit);
     const all = changes(current, edit).map((p) => ({ id: p.task.id, payload: encode(replace(p.text, p.replacements)) }));
-    const guard = retry && guarded && { keep_dependencies: true, unfinished_only: true };
+    const guard = retry && { keep_dependencies: true, unfinished_only: true };
     return chunks(all, (c) => c.payload.length).map(
       (corrections) => (request_id) => post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id, ...guard }),
     );
@@ -150,7 +149,7 @@ function Edit(dialog: DialogProps) {
         </p>
       )}
       {example && unaffected > 0 && <p>{plural(unaffected, "task is", "tasks are")} left out because the edit changes nothing.</p>}
-      {retry && changed.some((p) => endedBlocked(p.task)) && <DependencyRemark guarded={guarded} />}
+      {retry && changed.some((p) => endedBlocked(p.task)) && <DependencyRemark />}
       <label class="check">
         <input type="checkbox" checked={retry} onChange={(e) => choose(e.currentTarget.checked)} />
         <span>

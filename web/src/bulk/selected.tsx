@@ -4,7 +4,7 @@ import { post } from "../api";
 import { finished } from "../filter";
 import { plural } from "../format";
 import type { Task, TaskState } from "../schema";
-import { DependencyRemark, dependencyFailed, endedBlocked, useGuarded } from "../task/retry-guard";
+import { DependencyRemark, dependencyFailed, endedBlocked } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import { chunks, loadTarget, parentsFirst, type Step, type Target, unchanged } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
@@ -16,7 +16,7 @@ interface Action {
   done: string;
   text: string;
   states: TaskState[];
-  plan: (tasks: Task[], guarded: boolean) => Promise<Step[]> | Step[];
+  plan: (tasks: Task[]) => Promise<Step[]> | Step[];
 }
 
 const retryable: TaskState[] = ["scheduled", "blocked", "dead_letter", "completed", "cancelled"];
@@ -30,11 +30,11 @@ export const actions = {
     done: "Retried",
     text: "The tasks run now, with a new set of attempts.",
     states: retryable,
-    async plan(shown, guarded) {
+    async plan(shown) {
       // A dead letter that someone else has retried in the meantime must not run twice.
       const tasks = parentsFirst(unchanged(shown, await loadTarget({ tasks: shown }, { states: retryable })));
       return [true, false].flatMap((unfinished_only) => {
-        const guard = guarded && { keep_dependencies: true, unfinished_only };
+        const guard = { keep_dependencies: true, unfinished_only };
         const group = tasks.filter((t) => finished(t.state) !== unfinished_only);
         return ids(group).map(
           (ids): Step =>
@@ -72,7 +72,6 @@ export const changeSelected = (name: ActionName, target: Target) => show((close)
 function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
   const { verb, done, text, states, plan }: Action = actions[name];
   const loaded = useTarget(dialog.target, states);
-  const guarded = useGuarded();
   // A dead letter that was retried and has completed since it was selected is no longer the task that the user chose.
   const selected = "tasks" in dialog.target ? dialog.target.tasks : [];
   const data = loaded.data && name === "retry" ? unchanged(selected, loaded.data).filter(canRetry) : loaded.data;
@@ -84,20 +83,20 @@ function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
       done={done}
       danger={name !== "retry"}
       loaded={{ ...loaded, data }}
-      plan={(tasks) => plan(tasks, guarded)}
+      plan={plan}
     >
       <p>{text}</p>
-      {name === "retry" && <RetryRemarks tasks={data ?? []} guarded={guarded} />}
+      {name === "retry" && <RetryRemarks tasks={data ?? []} />}
     </TargetForm>
   );
 }
 
-function RetryRemarks({ tasks, guarded }: { tasks: Task[]; guarded: boolean }) {
-  const copied = tasks.filter((t) => finished(t.state) && !(guarded && dependencyFailed(t))).length;
+function RetryRemarks({ tasks }: { tasks: Task[] }) {
+  const copied = tasks.filter((t) => finished(t.state) && !dependencyFailed(t)).length;
   return (
     <>
       {copied > 0 && <p>{plural(copied, "finished task is", "finished tasks are")} enqueued again, which repeats any side effects.</p>}
-      {tasks.some(endedBlocked) && <DependencyRemark guarded={guarded} />}
+      {tasks.some(endedBlocked) && <DependencyRemark />}
     </>
   );
 }

@@ -5,7 +5,7 @@ import { useGet } from "../query";
 import type { BackupHealth } from "../schema";
 import { Fact, Facts, Panel, Pending, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
-import { Explanation, notReported, Verdict } from "./verdict";
+import { Explanation, Verdict } from "./verdict";
 
 /** A verdict that cannot be refreshed is dropped, because an old "OK" says nothing about the present. */
 export function useBackupHealth() {
@@ -18,7 +18,7 @@ export function BackupPanels() {
   if (!health)
     return (
       <Panel title="Backups" actions={!loading && <Verdict of={undefined} />}>
-        {loading ? <Pending rows={3} /> : <p class="wrap">{error?.status === 501 ? notReported : error?.message}</p>}
+        {loading ? <Pending rows={3} /> : <p class="wrap">{error?.message}</p>}
       </Panel>
     );
   return (
@@ -33,7 +33,7 @@ function Part({ title, last, flag, of: b }: { title: string; last: string; flag:
   return (
     <Panel title={title} actions={<Verdict of={b} />}>
       <p class={`finding wrap ${b?.unhealthy ? "error" : ""}`}>
-        <Explanation text={b?.reason ?? notReported} />
+        <Explanation text={b?.reason ?? ""} />
       </p>
       {b?.verdict === "not_configured" ? (
         <Command text={`rowlock server ${flag} PLACE …`} />

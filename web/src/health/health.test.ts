@@ -37,14 +37,14 @@ test("a backlog without a verdict is marked", () => {
 
 test("a member that lags or has a wrong clock is not healthy", () => {
   const member = (condition: object) => ({ reachable: true, healthy: true, condition: { follows: true, ...condition } }) as MemberState;
-  const conditions = [{}, { follows: false }, { clock: { wrong: true, problem: "fast" } }, { clock: { problem: "?" } }, { unfit: "slow" }];
+  const conditions = [{}, { clock: { wrong: true, problem: "fast" } }, { clock: { problem: "?" } }, { unfit: "slow" }];
   expect(conditions.map((c) => tag(h(MemberVerdict, { of: member(c) })))).toEqual([
     "Healthy (good)",
-    "Lagging (warn)",
     "Wrong clock (bad)",
     "Clock in doubt (warn)",
     "Degraded (warn)",
   ]);
+  expect(tag(h(MemberVerdict, { of: { ...member({}), healthy: false } }))).toBe("Lagging (warn)");
   expect(problemsOf(member({ unfit: "its clock is fast", clock: { problem: "clock is fast" } }))).toEqual(["its clock is fast"]);
 });
 
@@ -63,12 +63,10 @@ test("an explanation links tasks and converts valid times", () => {
   expect(box.textContent).toMatch(/10:30.* failed: task 01ARZ3NDEKTSV said <b>1234567890123<\/b> at 2030-99-99 00:00:00 UTC\.$/);
 });
 
-test("unhealthy schedules are read past short pages, and are unknown if the leader sends no health", async () => {
+test("unhealthy schedules are read past short pages", async () => {
   const pages = [{ schedules: [] }, { schedules: [{ name: "b", health: { unhealthy: true } }] }];
   stubFetch((url) => Response.json(url.includes("cursor") ? { ...pages[1], next_cursor: "" } : { ...pages[0], next_cursor: "a" }));
   expect(await readUnhealthy()).toMatchObject({ schedules: [{ name: "b" }], complete: true });
-  stubFetch(() => Response.json({ schedules: [{ name: "a" }], next_cursor: "" }));
-  expect(await readUnhealthy()).toEqual({ schedules: [], complete: false });
 });
 
 test("the overview's schedules have different causes, where there are that many", () => {

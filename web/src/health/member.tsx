@@ -8,14 +8,11 @@ export function MemberVerdict({ of: m }: { of: MemberState }) {
   if (c?.damage?.confirmed) return <Tag tone="bad">Damaged</Tag>;
   if (c?.damage) return <Tag tone="warn">May be damaged</Tag>;
   if (c?.clock?.wrong) return <Tag tone="bad">Wrong clock</Tag>;
-  if (lags(m)) return <Tag tone="warn">Lagging</Tag>;
+  if (!m.healthy) return <Tag tone="warn">Lagging</Tag>;
   if (c?.clock?.problem) return <Tag tone="warn">Clock in doubt</Tag>;
   if (c?.degraded || c?.unfit) return <Tag tone="warn">Degraded</Tag>;
   return <Tag tone="good">Healthy</Tag>;
 }
-
-/** A leader before 0.4.0 ignores a member's own report that it is still catching up. */
-export const lags = (m: MemberState) => !m.healthy || m.condition?.follows === false;
 
 /** The member's problems. One cause can be reported in several fields. */
 export function problemsOf({ problem, condition: c }: MemberState): string[] {

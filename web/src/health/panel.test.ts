@@ -18,7 +18,7 @@ const queues = [
 test("the overview names the queues with a warning, and counts paused schedules", async () => {
   stubFetch((url) => {
     if (!url.includes("paused=true")) return Response.json({ alerts: [], schedules: [], quotas: [], next_cursor: "" });
-    return Response.json({ schedules: [{ paused: true }, { paused: false }], next_cursor: url.includes("cursor=a") ? "" : "a" });
+    return Response.json({ schedules: [{ paused: true }], next_cursor: url.includes("cursor=a") ? "" : "a" });
   });
   const box = document.createElement("div");
   render(h(HealthPanel, { queues, complete: true }), box);

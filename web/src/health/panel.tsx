@@ -63,8 +63,7 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
           </a>
         )}
         <a href={href("queues")}>
-          Queues{" "}
-          {(stuck.length > 0 || warned.length === 0) && <Amount of={stuck.length} known={complete && queues.every((q) => q.health)} />}{" "}
+          Queues {(stuck.length > 0 || warned.length === 0) && <Amount of={stuck.length} known={complete} />}{" "}
           {warned.length > 0 && <Tag tone="warn">{`${count(warned.length)}${complete ? "" : "+"} with a warning`}</Tag>}
         </a>
         {!quotas.loading && (quotas.error || quotas.data?.quotas.length !== 0) && (

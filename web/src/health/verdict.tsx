@@ -41,8 +41,6 @@ export function Verdict({ of: health }: { of: Health | undefined }) {
   return <Tag tone={health?.unhealthy ? "bad" : tone}>{name}</Tag>;
 }
 
-export const notReported = "The leader runs an earlier version, which does not report health.";
-
 const references = /((?<=\btask,? )[0-9A-HJKMNP-TV-Z]{13}\b|\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC)/;
 
 /** A sentence of the server, with links to the tasks that it names and with its times in a zone. */

@@ -10,7 +10,6 @@ import { Button } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
 import { Field } from "../ui/field";
 import { isJSON } from "../viewer/json";
-import { useStepRepairs } from "./level";
 
 interface Props {
   task: Task;
@@ -18,9 +17,8 @@ interface Props {
 }
 
 export function CompleteButton({ task, name }: Props) {
-  const supported = useStepRepairs();
   // The result is input for a handler, so the user must also be a producer of the queue in which the task runs.
-  if (!supported || !may("SignalTask", task.origin_queue || task.queue)) return null;
+  if (!may("SignalTask", task.origin_queue || task.queue)) return null;
   const open = () => show((close) => <CompleteForm task={task} name={name} close={close} />);
   return (
     <Button small needs="CompleteStep" queue={task.queue} icon={Check} aria-label={`Complete step ${name}`} onClick={open}>

@@ -12,8 +12,8 @@ export const isSuspended = (t: Pick<Task, "state" | "reason">) =>
 /** What a suspended task waits for. The backoff of a step is a retry, although the API reports a sleep. */
 export const suspension = (t: Pick<Task, "reason" | "step_retry_at">) => (t.step_retry_at ? "Retrying a step" : word(t.reason));
 
-/** Whether an entry is the wait between two attempts of a step. Older servers send no mark. */
-export const isBackoff = (e: JournalEntry) => e.kind === "sleep" && e.name.endsWith(" (retry)") && e.backoff !== false;
+/** Whether an entry is the wait between two attempts of a step. */
+export const isBackoff = (e: JournalEntry) => Boolean(e.backoff);
 
 export const backoffName = (step: string) => `${step} (retry)`;
 

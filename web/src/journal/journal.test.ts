@@ -10,7 +10,7 @@ afterEach(() => vi.unstubAllGlobals());
 const at = (seconds: number) => new Date(1.8e12 + seconds * 1000).toISOString();
 const entry = (kind: string, name: string, state: string, from = 1, to?: number) =>
   ({ kind, name, state, started_at: at(from), finished_at: to === undefined ? undefined : at(to) }) as JournalEntry;
-const base = { enqueued_at: at(0), errors: [], retry_count: 0, attempt: 0, worker_id: "", reason: "" };
+const base = { interruptions: [], enqueued_at: at(0), errors: [], retry_count: 0, attempt: 0, worker_id: "", reason: "" };
 const titles = (task: object, entries: JournalEntry[], more: Partial<Sources> = {}) =>
   taskEvents({ task: { ...base, ...task } as unknown as Task, entries, ...more }, 1.8e9 + 1000)
     .slice(1)
@@ -19,7 +19,7 @@ const errors = [{ at: at(5), attempt: 1, message: "boom", cause: "failed", worke
 
 test("a step's backoff is a retry, and a sleep with such a name is a sleep", () => {
   const task = { state: "scheduled", reason: "sleeping", started_at: at(10) };
-  const backoff = entry("sleep", "charge (retry)", "pending", 11);
+  const backoff = { ...entry("sleep", "charge (retry)", "pending", 11), backoff: true };
   expect(titles({ ...task, step_retry_at: at(2000) }, [backoff])).toEqual(["Attempt 1 started", "Retrying a step"]);
   expect(titles(task, [{ ...backoff, backoff: false }])).toEqual(["Attempt 1 started", "Sleeping"]);
 });
@@ -124,7 +124,7 @@ test("a step can be completed while it waits for its retry, or while no work can
   const can = (failure: Partial<JournalEntry>, later: JournalEntry[] = [], state = "dead_letter") =>
     completableSteps({ state } as Task, numbered([{ ...entry("step", "pay", "failed"), ...failure }, ...later])).size === 1;
   const ship = entry("step", "ship", "done");
-  const backoff = entry("sleep", "pay (retry)", "pending");
+  const backoff = { ...entry("sleep", "pay (retry)", "pending"), backoff: true };
   expect(can({ confirmed: true }, [backoff, ship], "scheduled")).toBe(true);
   expect(can({ provisional: true, run: true }, [{ ...backoff, state: "cancelled" }])).toBe(false);
   expect(can({ confirmed: true }, [{ ...backoff, backoff: false }])).toBe(false);

@@ -6,23 +6,20 @@ import { finished } from "../filter";
 import { plural } from "../format";
 import { go, href } from "../route";
 import type { JournalEntry, Task } from "../schema";
-import { DependencyWarning, guardOne, useGuarded } from "../task/retry-guard";
+import { DependencyWarning, guardOne } from "../task/retry-guard";
 import { Form, show } from "../ui/dialog";
 import { listNames, planRewind } from "./entries";
-import { useStepRules } from "./level";
 
 export const retryFromStep = (task: Task, entries: JournalEntry[], name: string) =>
   show((close) => <RetryForm task={task} entries={entries} name={name} close={close} />);
 
 function RetryForm({ task, entries, name, close }: { task: Task; entries: JournalEntry[]; name: string; close: () => void }) {
   const [only, setOnly] = useState(false);
-  const stepRules = useStepRules();
   const { removed, keptSignals, unfinishedChildren, retriesChild } = planRewind(entries, name, only);
   const lost = `${plural(removed.length, "entry", "entries")}: ${listNames(removed)}`;
   const ended = finished(task.state);
-  const guarded = useGuarded();
   const run = async (request_id: string) => {
-    const { unfinished_only } = await guardOne(task, guarded);
+    const { unfinished_only } = guardOne(task);
     const { task_id } = await post("tasks/{task_id}:rewind", {
       task_id: task.id,
       name,
@@ -42,19 +39,17 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
       close={close}
     >
       <DependencyWarning task={task} />
-      {stepRules && (
-        <label class="check">
-          <input type="checkbox" checked={only} onChange={(e) => setOnly(e.currentTarget.checked)} />
-          <span>
-            Retry only this step
-            <small>Later steps keep their results and do not run again.</small>
-          </span>
-        </label>
-      )}
+      <label class="check">
+        <input type="checkbox" checked={only} onChange={(e) => setOnly(e.currentTarget.checked)} />
+        <span>
+          Retry only this step
+          <small>Later steps keep their results and do not run again.</small>
+        </span>
+      </label>
       {ended ? (
         <p class="wrap">
           A new task is enqueued, with a new ID. It gets this task's journal, except for {lost}. The task repeats this work, including its
-          side effects. {stepRules ? "A step keeps its idempotency key only if its name stays the same." : "Its idempotency keys are new."}
+          side effects. A step keeps its idempotency key only if its name stays the same.
         </p>
       ) : retriesChild ? (
         <p class="wrap">The failed child “{name}” is retried. If it has completed since, the task takes its result.</p>

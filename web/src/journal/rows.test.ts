@@ -38,7 +38,7 @@ test("a finished task no longer sleeps", () => {
 });
 
 test("a step's row has its backoff and its earlier failures, which are instants", () => {
-  const backoff = entry("sleep", "pending", 7, undefined, { name: "pay (retry)", deadline: at(200) });
+  const backoff = entry("sleep", "pending", 7, undefined, { name: "pay (retry)", backoff: true, deadline: at(200) });
   const errors = [failure(2, 1), failure(3, 1, "ship"), failure(8, 2)];
   expect(drawn([backoff, entry("step", "failed", 6, 8), entry("signal", "done", 4, 5)], errors)).toEqual([
     ["8-100 scheduled", "100-200 scheduled planned", "6-8 failed work", "2-2 failed"],
@@ -47,7 +47,7 @@ test("a step's row has its backoff and its earlier failures, which are instants"
 });
 
 test("a backoff without its step, and a sleep that is only named like one, have their own rows", () => {
-  const backoff = entry("sleep", "done", 1, 2, { name: "pay (retry)" });
+  const backoff = entry("sleep", "done", 1, 2, { name: "pay (retry)", backoff: true });
   expect(journalRows([backoff])).toHaveLength(1);
   expect(journalRows([{ ...backoff, backoff: false }, entry("step", "done", 2, 3)])).toHaveLength(2);
 });

@@ -12,7 +12,6 @@ import { Field } from "../ui/field";
 import { note } from "../ui/notes";
 import { isJSON } from "../viewer/json";
 import { isMailbox } from "./entries";
-import { useStepRules } from "./level";
 
 interface Props {
   task: Task;
@@ -34,7 +33,6 @@ function SignalForm({ task, entries, name: initialName, close }: Props & { close
   const [name, setName] = useState(initialName);
   const [text, setText] = useState("");
   const payload = text.trim();
-  const stepRules = useStepRules();
   const mailbox = isMailbox(entries, name);
   const run = async (request_id: string) => {
     if (payload && !isJSON(payload)) throw new Error("payload is not valid JSON. Check for missing double quotes and trailing commas.");
@@ -58,7 +56,7 @@ function SignalForm({ task, entries, name: initialName, close }: Props & { close
         {!payload && <strong>The payload is empty, so a handler that expects a value may fail. </strong>}
         {mailbox
           ? "The message joins the task's mailbox, and cannot be taken back."
-          : `A wait takes the first signal of its name, and a second one does not replace it${stepRules ? ": with another payload, it is queued for the next wait" : ""}.`}
+          : "A wait takes the first signal of its name, and a second one does not replace it: with another payload, it is queued for the next wait."}
       </p>
     </Form>
   );

@@ -1,16 +1,12 @@
 import { h, render } from "preact";
 import { act } from "preact/test-utils";
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, expect, test } from "vitest";
 import { know } from "../access";
 import type { JournalEntry, Task, WhoAmIResponse } from "../schema";
 import { StepsPanel } from "./steps";
 
-const status = vi.hoisted(() => ({ feature_level: 9 }));
-vi.mock("../banners", () => ({ useStatus: () => ({ data: status }) }));
-
 afterEach(() => {
   know(undefined);
-  status.feature_level = 9;
 });
 
 const waiting = { kind: "signal", name: "ok", state: "pending" } as JournalEntry;
@@ -36,7 +32,7 @@ test("actions are offered only where the server accepts them", () => {
   expect(buttons("operator", "refunds", { state: "cancelled" })).toEqual([retry]);
 });
 
-test("completing a step needs an operator of the queue in which the task runs, and feature level 9", () => {
+test("completing a step needs an operator of the queue in which the task runs", () => {
   const offered = (role: string, queue: string, more: Partial<Task> = {}) =>
     buttons(role, queue, more, failed).includes("Complete step pay");
   expect(offered("operator", "refunds")).toBe(true);
@@ -44,8 +40,6 @@ test("completing a step needs an operator of the queue in which the task runs, a
   expect(offered("operator", "mail")).toBe(false);
   expect(offered("operator", "refunds", { state: "dead_letter", origin_queue: "payments" })).toBe(false);
   expect(offered("operator", "*", { state: "dead_letter", origin_queue: "payments" })).toBe(true);
-  status.feature_level = 8;
-  expect(offered("operator", "refunds")).toBe(false);
 });
 
 test.each([
@@ -59,7 +53,7 @@ test.each([
   const finished_at = state === "scheduled" ? undefined : "2020-01-01T00:05:00Z";
   const task = { queue: "refunds", state, errors: [], enqueued_at: at, finished_at, give_up_at } as unknown as Task;
   const entries = [
-    { number: 1, kind: "sleep", name: "pay (retry)", state: "pending", started_at: at, deadline: "2100-01-01T00:00:00Z" },
+    { number: 1, kind: "sleep", name: "pay (retry)", backoff: true, state: "pending", started_at: at, deadline: "2100-01-01T00:00:00Z" },
     { ...failed, number: 2, attempt: 3, started_at: at, finished_at: at },
   ] as JournalEntry[];
   const box = document.createElement("div");

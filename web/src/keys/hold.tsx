@@ -2,7 +2,6 @@
 
 import { Play } from "lucide";
 import { post } from "../api";
-import { useStatus } from "../banners";
 import { href } from "../route";
 import type { Breaker, Hold, HoldTarget } from "../schema";
 import { ActionButton } from "../ui/action";
@@ -10,9 +9,6 @@ import { Tag, When } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
 import { Field } from "../ui/field";
-
-/** Whether the cluster supports holds and per-key limits. */
-export const useHolds = () => (useStatus().data?.feature_level ?? 0) >= 9;
 
 export function targetText({ fair_key, kind }: HoldTarget): string {
   if (fair_key !== undefined) return fair_key ? `key ${fair_key}` : "the tasks without a key";

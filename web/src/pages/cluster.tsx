@@ -1,7 +1,7 @@
 import { Crown } from "lucide";
 import { bytes, count, duration, num } from "../format";
 import { BackupPanels } from "../health/backups";
-import { lags, MemberVerdict, problemsOf } from "../health/member";
+import { MemberVerdict, problemsOf } from "../health/member";
 import { useGet } from "../query";
 import type { MemberState } from "../schema";
 import { dateTime } from "../time";
@@ -75,7 +75,7 @@ function MemberCard({ of: m, commit }: { of: MemberState; commit: number }) {
         <Fact name="Address">{m.api_address || m.member.address}</Fact>
         <Fact name="Version">{m.version}</Fact>
         <Fact name="No contact for">{m.silent_seconds > 0 && duration(m.silent_seconds)}</Fact>
-        <Fact name="Replication lag">{m.reachable && (lag || (lags(m) ? "Unknown" : "None"))}</Fact>
+        <Fact name="Replication lag">{m.reachable && (lag || (m.healthy ? "None" : "Unknown"))}</Fact>
         <Fact name="Disk">
           {size > 0 && (
             <>

@@ -3,7 +3,6 @@ import { editTasks } from "../bulk/edit";
 import { exportTasks } from "../bulk/export";
 import { CauseSchedules, schedulesOf } from "../cause-schedules";
 import { CauseVariants } from "../cause-variants";
-import { ChooseQueue } from "../choose-queue";
 import { type Filter, filterURL, needsScan, readFilter, searchParams, selection, showTasks, useRange } from "../filter";
 import { count, died, plural, quote } from "../format";
 import { operate } from "../operate";
@@ -84,9 +83,7 @@ export function DeadLetters({ route }: { route: Route }) {
           ))}
         </select>
       </div>
-      {error?.status === 403 && !queue && !narrow ? (
-        <ChooseQueue to={(name) => href("dead-letters", { queue: name })} />
-      ) : !data ? (
+      {!data ? (
         <Pending error={error} rows={5} />
       ) : data.groups.length === 0 ? (
         <Empty icon={narrow ? SearchX : PartyPopper} title={narrow ? "No dead letters match" : "No dead letters"}>
@@ -116,7 +113,6 @@ export function DeadLetters({ route }: { route: Route }) {
 /** The most frequent causes, in one queue or in all. */
 export function WhatFails({ queue = "" }: { queue?: string }) {
   const { data, error } = useGet("dead-letter-groups", { queue, limit: 3 }, { every: 5000 });
-  if (error?.status === 403) return null; // a leader of an earlier version requires a queue from scoped tokens
   if (data?.groups.length === 0) return null;
   const filter = deadLetters({ path: [], query: new URLSearchParams() });
   return (

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { del } from "../api";
 import { showTasks } from "../filter";
 import { count, duration, plural, quote } from "../format";
-import { Explanation, Finding, notReported, Verdict } from "../health/verdict";
+import { Explanation, Finding, Verdict } from "../health/verdict";
 import { matchesWords, useListing } from "../listing";
 import { useGet } from "../query";
 import { go, href, type Route } from "../route";
@@ -12,7 +12,6 @@ import { commandOf } from "../schedule/draft";
 import { editSchedule, misfires, newSchedule, overlaps } from "../schedule/form";
 import { ScheduleHistory } from "../schedule/history";
 import { AcknowledgeButton, PauseButton } from "../schedule/notes";
-import { describe } from "../schedule/preview";
 import { RetryButton, RetryDeferredButton } from "../schedule/retry";
 import { RunLegend, RunStrip, RunSummary } from "../schedule/runs";
 import { TriggerButton } from "../schedule/trigger";
@@ -56,7 +55,6 @@ function Marks({ of: s }: { of: Schedule }) {
   return (
     <>
       <Verdict of={s.health} /> {s.health?.slow && <Tag tone="warn">Slow</Tag>} {s.health?.acknowledgement && <Tag>Acknowledged</Tag>}
-      {!s.health && (s.paused ? <Tag tone="warn">Paused</Tag> : s.ended && <Tag>Ended</Tag>)}
     </>
   );
 }
@@ -76,7 +74,7 @@ function useSchedules(match: ((s: Schedule) => boolean) | undefined, only: boole
   const known = Boolean(found.data?.complete);
   const first = unhealthy?.slice(0, limit) ?? [];
   const common = { known, unhealthy: unhealthy?.length, error: error ?? found.error };
-  if (paused) return { ...common, ...footer, items: items?.filter((s) => s.paused) }; // an earlier version ignores the filter
+  if (paused) return { ...common, ...footer, items };
   if (first.length < (unhealthy?.length ?? 0)) return { ...common, items: first, showMore: () => setLimit(limit + pageSize) };
   if (only) return { ...common, items: unhealthy };
   const listed = new Set(first.map((s) => s.name));
@@ -117,7 +115,7 @@ function All({ route }: { route: Route }) {
       {!items ? (
         <Pending error={error} />
       ) : items.length === 0 && only && !match ? (
-        <p class="none">{known ? "No schedules are unhealthy." : notReported}</p>
+        <p class="none">{known ? "No schedules are unhealthy." : "There are too many schedules to check them all."}</p>
       ) : items.length === 0 && match ? (
         <p class="none">No schedules match.</p>
       ) : items.length === 0 && paused ? (
@@ -170,7 +168,7 @@ function Row({ of: s }: { of: Schedule }) {
         <Marks of={s} />
         {h?.verdict !== "ok" && (
           <p class="reason">
-            <Explanation text={h?.reason ?? notReported} zone={zoneOf(s)} />
+            <Explanation text={h?.reason ?? ""} zone={zoneOf(s)} />
           </p>
         )}
         <RetryButton of={s} small />
@@ -200,7 +198,7 @@ function Row({ of: s }: { of: Schedule }) {
             <When at={s.next_at} />
           </span>
         )}
-        <div class="faint">{describe(s)}</div>
+        <div class="faint">{s.description}</div>
       </td>
       <td>
         <div class="actions">
@@ -285,10 +283,10 @@ function One({ name }: { name: string }) {
         </>
       }
     >
-      <p class="lead">{describe(s)}</p>
+      <p class="lead">{s.description}</p>
       {(s.health?.verdict !== "ok" || s.health.task_id) && (
         <Finding bad={s.health?.unhealthy}>
-          <Explanation text={s.health?.reason ?? notReported} zone={zoneOf(s)} />
+          <Explanation text={s.health?.reason ?? ""} zone={zoneOf(s)} />
         </Finding>
       )}
       <div class="split">

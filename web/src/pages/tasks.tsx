@@ -77,7 +77,7 @@ function useCounts(f: Filter, range: Range, queues: Queue[] | undefined): Record
   if (!narrow && queues) for (const state of liveStates) counts[state] = count(queues.reduce((n, q) => n + num(q[state]), 0));
   for (const state of states) {
     const { data, counting } = finished(state) ? history : live;
-    if (!data || (data.states.length === 0 && data.matched !== "0")) continue; // an older leader does not count by state
+    if (!data) continue;
     const n = num(data.states.find((s) => s.state === state)?.tasks);
     counts[state] = data.complete ? count(n) : <AtLeast n={n} counting={counting} />;
   }

@@ -95,8 +95,7 @@ function Backfill({
 }
 
 /** Says how many ticks had already fired, and how far back that is known. */
-function describeHistory({ results, already_fired, history_since }: BackfillScheduleResponse, zone: string) {
-  if (!history_since) return "The leader runs an earlier version, which does not say which ticks had fired.";
+function describeHistory({ results, already_fired, history_since = "" }: BackfillScheduleResponse, zone: string) {
   const unknown = results.filter((r) => r.history === "unknown").length;
   return (
     `${count(already_fired)} of ${plural(results.length, "tick")} had already fired${already_fired ? ", and a backfill repeats such ticks" : ""}. ` +

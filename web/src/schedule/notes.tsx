@@ -30,8 +30,7 @@ function Reason({ value, set }: { value: string; set: (text: string) => void }) 
 function PauseForm({ name, close }: { name: string; close: () => void }) {
   const [reason, setReason] = useState("");
   const run = async (request_id: string) => {
-    // A server of an earlier version refuses the reason, even if it is empty.
-    const { warning } = await post("schedules/{name}:pause", { name, request_id, reason: reason.trim() || undefined });
+    const { warning } = await post("schedules/{name}:pause", { name, request_id, reason: reason.trim() });
     if (warning) note(`Warning: ${warning}.`, true);
   };
   return (

@@ -11,7 +11,7 @@ export async function countPaused(signal?: AbortSignal): Promise<{ paused: numbe
   let cursor = "";
   for (let pages = 0; pages < maxPages; pages++) {
     const page = await get("schedules", { paused: true, limit: 1000, cursor }, signal);
-    paused += page.schedules.filter((s) => s.paused).length; // an earlier version ignores the filter
+    paused += page.schedules.length;
     cursor = page.next_cursor;
     if (!cursor) break;
   }

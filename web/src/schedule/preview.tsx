@@ -62,9 +62,6 @@ export function usePreview(s: Schedule, newName: string): Preview {
   };
 }
 
-/** When a schedule fires, in words. A leader of an earlier version does not describe it. */
-export const describe = ({ description, spec }: Schedule) => description || `${spec.expression} (${spec.time_zone || "UTC"})`;
-
 export function SchedulePreview({ expression, read }: { expression: string; read: Preview }) {
   const { schedule } = read;
   const isAbout = (...fields: string[]) => fields.some((f) => about(read.refused, f) !== undefined);
@@ -82,7 +79,7 @@ export function SchedulePreview({ expression, read }: { expression: string; read
         schedule && (
           <>
             <p>
-              <b>{describe(schedule)}</b>
+              <b>{schedule.description}</b>
             </p>
             {read.fresh && schedule.spec.expression !== expression && (
               <p>

@@ -29,7 +29,7 @@ export function TriggerButton({ of: schedule, small = false }: { of: Schedule; s
   const trigger = async (request_id: string) => {
     const response = await post("schedules/{name}:trigger", { name, request_id });
     note(response.queued ? `Triggered ${name}. It starts when the earlier run has ended.` : `Triggered ${name}`);
-    const failed = response.failed_runs?.at(-1); // an earlier version omits the field
+    const failed = response.failed_runs.at(-1);
     if (failed?.nominal_at) {
       const time = dayTime(failed.nominal_at, zoneOf(schedule));
       const advice = "If no other run does its work, retry it from the schedule's history.";

@@ -14,7 +14,7 @@ import { ActionButton } from "../ui/action";
 import { Button } from "../ui/basics";
 import { ask, Form, show } from "../ui/dialog";
 import { cancelTask } from "./cancel";
-import { DependencyWarning, endedBlocked, guardOne, useGuarded } from "./retry-guard";
+import { DependencyWarning, endedBlocked, guardOne } from "./retry-guard";
 
 async function change(action: "retry" | "reset" | "delete", id: string, request_id: string, options = {}) {
   const [result] = (await post(`tasks:${action}`, { ids: [id], request_id, ...options })).results;
@@ -32,8 +32,7 @@ export function TaskActions({ task }: { task: Task }) {
     : [retriesStep ? "Retry the step now" : state === "scheduled" ? "Run now" : "Retry", "The task is pending"];
   const notStarted = state === "scheduled" || state === "blocked" || state === "pending";
   const target = { tasks: [task] };
-  const guarded = useGuarded();
-  const runRetry = async (request: string) => change("retry", id, request, await guardOne(task, guarded));
+  const runRetry = (request: string) => change("retry", id, request, guardOne(task));
   const asksFirst = finished(state) || endedBlocked(task);
   const confirmRetry = () =>
     show((close) => (

@@ -3,7 +3,6 @@
 import { useState } from "preact/hooks";
 import { post } from "../api";
 import { isSuspended } from "../journal/entries";
-import { useStepRules } from "../journal/level";
 import type { Task } from "../schema";
 import { Form, show } from "../ui/dialog";
 import { Field } from "../ui/field";
@@ -20,7 +19,7 @@ function effect(task: Task, graceful: boolean): string {
 
 function CancelForm({ task, close }: { task: Task; close: () => void }) {
   const [grace, setGrace] = useState("");
-  const canCompensate = useStepRules() && (task.state === "running" || (task.state !== "dead_letter" && Boolean(task.journal?.total)));
+  const canCompensate = task.state === "running" || (task.state !== "dead_letter" && Boolean(task.journal?.total));
   const seconds = Number(grace);
   const run = async (request_id: string) => {
     const [result] = (await post("tasks:cancel", { ids: [task.id], grace_seconds: seconds || undefined, request_id })).results;

@@ -10,7 +10,7 @@ const error = (seconds: number, attempt: number, message = "boom", cause = "fail
   cause,
   worker_id: "",
 });
-const base = { enqueued_at: at(0), errors: [], retry_count: 0, attempt: 0, worker_id: "", reason: "" };
+const base = { interruptions: [], enqueued_at: at(0), errors: [], retry_count: 0, attempt: 0, worker_id: "", reason: "" };
 const titles = (task: Partial<Task>, more: Partial<Sources> = {}) =>
   taskEvents({ task: { ...base, ...task } as Task, ...more }, 1.8e9 + 1000)
     .slice(1)

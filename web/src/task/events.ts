@@ -9,7 +9,7 @@ import { namedTasks } from "../audit-target";
 import { finished } from "../filter";
 import { count, duration, plural, word } from "../format";
 import { isSuspended, isWait, suspension } from "../journal/entries";
-import type { AuditRecord, Interruption, JournalEntry, Task, TaskError } from "../schema";
+import type { AuditRecord, JournalEntry, Task, TaskError } from "../schema";
 import { unix, upcoming } from "../time";
 import type { Run } from "../viewer/log";
 import { whyDead } from "./give-up";
@@ -192,11 +192,8 @@ function failure({ first, last, workers }: Streak): TaskEvent {
   };
 }
 
-/** Servers of earlier versions do not send the field. */
-const interrupted = (task: Task): Interruption[] => task.interruptions ?? [];
-
 function interruptions(task: Task): TaskEvent[] {
-  return interrupted(task).map(({ attempt, worker_id, started_at, ended_at }) => ({
+  return task.interruptions.map(({ attempt, worker_id, started_at, ended_at }) => ({
     at: started_at,
     tone: "running",
     title: `Attempt ${attempt} ran${on(worker_id)}`,
@@ -223,7 +220,7 @@ function otherRuns(task: Task, runs: OutputRun[], suspends: boolean): TaskEvent[
 /** Whether a run is already shown as an interruption, the latest lease or a failure. `next` is the run that follows it. */
 function hasOtherEvent(task: Task, run: OutputRun, next: OutputRun | undefined): boolean {
   const firstAt = unix(run.firstAt);
-  const wasInterrupted = interrupted(task).some(
+  const wasInterrupted = task.interruptions.some(
     ({ started_at, ended_at }) => firstAt >= unix(started_at) - maxClockSkew && firstAt <= unix(ended_at) + maxClockSkew,
   );
   const isLatestLease = !next && unix(run.lastAt) >= unix(task.started_at) - maxClockSkew;
@@ -295,7 +292,7 @@ const startedAfterErrors = (task: Task) => unix(task.started_at) > unix(task.err
 
 /** Whether the last lease is among the interruptions, and so has an event already. */
 function lastWasInterrupted(task: Task): boolean {
-  return task.state !== "running" && interrupted(task).some(({ started_at }) => started_at === task.started_at);
+  return task.state !== "running" && task.interruptions.some(({ started_at }) => started_at === task.started_at);
 }
 
 /** The events since the last error: a reset of the attempts, and the start of the last lease. */

@@ -1,21 +1,14 @@
 // Keeps a retry from doing more than the page showed: running a task whose dependency has failed, or copying a task that has finished
-// since. The server enforces both from feature level 12. Every retry in the dashboard takes its options from here.
+// since. The server enforces both. Every retry in the dashboard takes its options from here.
 
 import { TriangleAlert } from "lucide";
 import type { ComponentChildren } from "preact";
 import { get } from "../api";
-import { useStatus } from "../banners";
 import { finished } from "../filter";
 import type { Task } from "../schema";
 import { Icon } from "../ui/icon";
 import { listSteps } from "../workflow/steps";
 import { useParents } from "./parents";
-
-/** Whether the servers enforce the options. If the level is unknown, they are sent, so that a request fails rather than runs unguarded. */
-export const useGuarded = () => (useStatus().data?.feature_level || 12) >= 12;
-
-/** Whether `keep_dependencies` also guards a task that expired while it was blocked. */
-export const useGuardsExpiry = () => (useStatus().data?.feature_level || 13) >= 13;
 
 export const dependencyFailed = (t: Task) => t.reason === "dependency_failed";
 
@@ -26,26 +19,17 @@ const expiredBlocked = (t: Task) => t.state === "dead_letter" && t.reason === "e
 export const endedBlocked = (t: Task) => dependencyFailed(t) || expiredBlocked(t);
 
 /** Returns a task's current version. It throws if the task has finished since it was shown. */
-export async function readAgain(shown: Task, omit_payload = false): Promise<Task> {
-  const { task } = await get("tasks/{id}", { id: shown.id, omit_payload });
+export async function readAgain(shown: Task): Promise<Task> {
+  const { task } = await get("tasks/{id}", { id: shown.id });
   if (finished(task.state) && !finished(shown.state)) {
     throw new Error(`Task ${task.id} is ${task.state}: it has already finished, so it was not run again.`);
   }
   return task;
 }
 
-/**
- * Returns the options for retrying one task. If it was shown as ended while blocked, the user must have seen DependencyWarning. An older
- * server would refuse the options, so the task is read again instead.
- */
-export async function guardOne(shown: Task, guarded: boolean): Promise<{ keep_dependencies?: true; unfinished_only?: true }> {
-  if (finished(shown.state)) return {};
-  if (guarded) return { unfinished_only: true, ...(!endedBlocked(shown) && { keep_dependencies: true }) };
-  const current = await readAgain(shown, true);
-  if (endedBlocked(current) && !endedBlocked(shown)) {
-    throw new Error(`Task ${shown.id} was not retried, because a task that it depends on did not complete.`);
-  }
-  return {};
+/** Returns the options for retrying one task. If it was shown as ended while blocked, the user must have seen DependencyWarning. */
+export function guardOne(shown: Task): { keep_dependencies?: true; unfinished_only?: true } {
+  return finished(shown.state) ? {} : { unfinished_only: true, ...(!endedBlocked(shown) && { keep_dependencies: true }) };
 }
 
 export const Warning = ({ children }: { children: ComponentChildren }) => (
@@ -84,28 +68,9 @@ function CopyWarning({ task }: { task: Task }) {
 }
 
 /** For a dialog that retries many tasks. */
-export function DependencyRemark({ guarded }: { guarded: boolean }) {
-  const guardsExpiry = useGuardsExpiry();
-  if (guarded && guardsExpiry) {
-    return (
-      <p>
-        A task whose dependency failed is skipped, unless that dependency is retried too. A task that expired while it was blocked is
-        skipped in the same way, and both are if they handle the failure of a task that has completed.
-      </p>
-    );
-  }
-  if (guarded) {
-    return (
-      <Warning>
-        A task whose dependency failed is skipped, unless that dependency is retried too. But one that expired while it was blocked runs
-        anyway. Skipping such tasks requires feature level 13: finish upgrading the cluster.
-      </Warning>
-    );
-  }
-  return (
-    <Warning>
-      A task whose dependency failed runs anyway, unless that dependency is retried too. Skipping such tasks requires feature level 12:
-      finish upgrading the cluster.
-    </Warning>
-  );
-}
+export const DependencyRemark = () => (
+  <p>
+    A task whose dependency failed is skipped, unless that dependency is retried too. A task that expired while it was blocked is skipped in
+    the same way, and both are if they handle the failure of a task that has completed.
+  </p>
+);
