@@ -29,6 +29,8 @@ func TestLevel11IsFrozen(t *testing.T) { replayHistories(t, "testdata/level11.lo
 
 func TestLevel12IsFrozen(t *testing.T) { replayHistories(t, "testdata/level12.log.gz") }
 
+func TestLevel13IsFrozen(t *testing.T) { replayHistories(t, "testdata/level13.log.gz") }
+
 // replayHistories replays histories that a release recorded, and expects the same outcome of every entry. They come
 // from its own tests and from random commands, selected to cover the branches of Apply. If the test fails, the change needs a new feature
 // level. Do not record the file again: members of that release apply these entries the old way.

@@ -124,6 +124,14 @@ func TestLevel12LimitsAreFrozen(t *testing.T) {
 	})
 }
 
+// TestLevel13LimitsAreFrozen pins the further limits that Apply enforces in 0.11.0.
+func TestLevel13LimitsAreFrozen(t *testing.T) {
+	checkFrozen(t, frozenLimits{
+		"bytes of a cut error": {maxCutText, 100},
+		"overhead of an error": {errorOverhead, 12},
+	})
+}
+
 // frozenLimits holds the current and the released value of each limit.
 type frozenLimits map[string]struct{ got, want int64 }
 

@@ -85,6 +85,12 @@ var releases = []release{
 		holds: true, repaired: true, pauseReason: true, clockIDs: true, failures: true, enqueuer: true, begunFirst: true,
 		breaker: true,
 	},
+	{
+		version: "0.11.0", commit: "b84b1b46", level: 13, lastIndex: 220, directories: []string{"data", "killed"},
+		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true, replaces: true, races: true, lostLease: true,
+		holds: true, repaired: true, pauseReason: true, clockIDs: true, failures: true, enqueuer: true, begunFirst: true,
+		breaker: true,
+	},
 }
 
 // binary is built with the faultinject tag, which lets a test set its clock.
@@ -116,12 +122,20 @@ type stored struct {
 	now time.Time
 }
 
-func unpack(t *testing.T, r release) *stored {
+// extract unpacks testdata/<name>.tar.gz into a temporary directory.
+func extract(t *testing.T, name string) (dir string) {
 	t.Helper()
-	s := &stored{release: r, t: t, dir: t.TempDir()}
-	if out, err := exec.CommandContext(t.Context(), "tar", "-xzf", filepath.Join("testdata", r.commit+".tar.gz"), "-C", s.dir).CombinedOutput(); err != nil {
+	dir = t.TempDir()
+	archive := filepath.Join("testdata", name+".tar.gz")
+	if out, err := exec.CommandContext(t.Context(), "tar", "-xzf", archive, "-C", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	return dir
+}
+
+func unpack(t *testing.T, r release) *stored {
+	t.Helper()
+	s := &stored{release: r, t: t, dir: extract(t, r.commit)}
 	var backup struct {
 		Created time.Time `json:"created"`
 		Level   uint32    `json:"feature_level"`
@@ -187,8 +201,8 @@ func (s *stored) serve(data string, flags ...string) *process.Node {
 	return n
 }
 
-// checkListings compares the server's listings with those that the released version recorded.
-func (s *stored) checkListings() {
+// checkTasks compares the server's tasks with those that the released version exported.
+func (s *stored) checkTasks() {
 	s.t.Helper()
 	lines := func(text []byte) map[string]any {
 		tasks := map[string]any{}
@@ -199,11 +213,15 @@ func (s *stored) checkListings() {
 		}
 		return tasks
 	}
-	was, err := os.ReadFile(s.path("tasks.jsonl"))
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.checkSubset("task", lines(was), lines(s.command("task", "export", "--state", "scheduled,blocked,pending,running,completed,cancelled,dead_letter")))
+	was := readFile(s.t, s.path("tasks.jsonl"))
+	is := s.command("task", "export", "--state", "scheduled,blocked,pending,running,completed,cancelled,dead_letter")
+	s.checkSubset("task", lines(was), lines(is))
+}
+
+// checkListings compares the server's listings with those that the released version recorded.
+func (s *stored) checkListings() {
+	s.t.Helper()
+	s.checkTasks()
 	kinds := []string{"queue", "schedule", "workflow", "batch"}
 	if s.mailboxes {
 		kinds = append(kinds, "quota")
@@ -290,6 +308,17 @@ func (s *stored) await(what string, holds func() bool) {
 	}
 }
 
+func (s *stored) awaitSupportedLevel() {
+	s.t.Helper()
+	s.await("the cluster's feature level rises", func() bool {
+		var status struct {
+			Level uint32 `json:"feature_level"`
+		}
+		s.decode(s.command("cluster", "status", "-o", "json"), &status)
+		return status.Level == task.SupportedLevel
+	})
+}
+
 // firstAndLast returns the releases that are tested for every change, so that its checks do not grow with each release.
 func firstAndLast() []release { return []release{releases[0], releases[len(releases)-1]} }
 
@@ -329,13 +358,7 @@ func testStoredData(t *testing.T, s *stored, data string) {
 		s.checkOutput()
 	}
 	s.checkListings()
-	s.await("the cluster's feature level rises", func() bool {
-		var status struct {
-			Level uint32 `json:"feature_level"`
-		}
-		s.decode(s.command("cluster", "status", "-o", "json"), &status)
-		return status.Level == task.SupportedLevel
-	})
+	s.awaitSupportedLevel()
 	s.checkListings()
 	s.command("check")
 	if err := n.Kill(); err != nil {
