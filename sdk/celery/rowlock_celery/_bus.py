@@ -72,7 +72,6 @@ def listeners(cluster: Cluster, exchange: str) -> list[Listener]:
     """Return the bindings to an exchange of the temporary queues that have a consumer."""
     prefix = f"[{json.dumps(exchange)},"  # how `labels` starts such a binding
     found = []
-    # Servers before 0.11.0 ignore the prefix, and return all sessions.
     for worker in cluster.get("/v1/workers", query={"label_value_prefix": prefix})["workers"]:
         info = worker["info"]
         if _ADDRESS not in info["labels"] or info["queues"][0]["queue"] != cluster.bus:

@@ -16,7 +16,6 @@ class Proxy(ThreadingHTTPServer):
         self.responses = []
         self.loses_request = lambda path, body: False
         self.loses_response = lambda path, body: False
-        self.rewrite = lambda path: path
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def close(self):
@@ -40,7 +39,7 @@ class Handler(BaseHTTPRequestHandler):
             return
         connection = http.client.HTTPConnection(proxy.target)
         try:
-            connection.request(self.command, proxy.rewrite(self.path), body, {"Content-Type": "application/json"})
+            connection.request(self.command, self.path, body, {"Content-Type": "application/json"})
             response = connection.getresponse()
             data = response.read()
         finally:

@@ -10,6 +10,7 @@ from pathlib import Path
 import rowlock
 from celery.exceptions import QueueNotFound, WorkerLostError
 from kombu import Exchange
+from rowlock._level import MIN_LEVEL
 
 from tests.harness import PATIENCE, Case, sdk_server, until
 
@@ -34,7 +35,7 @@ class ThreeMembers(Case):
             self.members[f"n{i}"] = process
         self.hosts = ",".join(member["http"] for member in ports)
         self.client = rowlock.Client(self.hosts, retry_for=PATIENCE)
-        until(lambda: self.client.call("GET", "/v1/status")["feature_level"] >= 11, "the cluster")
+        until(lambda: self.client.call("GET", "/v1/status")["feature_level"] >= MIN_LEVEL, "the cluster")
 
     def leader(self):
         return self.members[until(lambda: self.client.call("GET", "/v1/status")["leader_id"], "a leader")]

@@ -110,9 +110,6 @@ class Producing(Case):
                 [response] = [json.loads(body) for path, body in self.proxy.responses if path.startswith("/v1/workers")]
                 self.assertEqual(len(response["workers"]), 1)
 
-                self.proxy.rewrite = lambda path: path.partition("?")[0]  # as a server before 0.11.0 reads it
-                self.assertEqual(_bus.listeners(cluster_of(site.url), names[0]), expected)
-
     def test_acknowledge_requeue_and_close(self):
         site = self.new_site()
         with Connection(site.url) as connection, connection.SimpleQueue("celery") as queue:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from urllib.parse import unquote, urlsplit
 
+from rowlock import _text
 from rowlock.errors import DeniedError, InvalidError
 
 DEFAULT_PORT = 7302
@@ -144,8 +145,7 @@ class Config:
         if not self.token_file:
             return self.token
         try:
-            with open(self.token_file, encoding="utf-8-sig") as f:
-                lines = [line.strip() for line in f]
+            lines = [line.strip() for line in _text.read_lines(self.token_file)]
         except (OSError, UnicodeDecodeError) as e:
             raise DeniedError(f"the token can't be read: {e}") from None
         for line in lines:
@@ -182,8 +182,7 @@ def resolve(
         tls_cert, tls_key = getenv("ROWLOCK_TLS_CERT", ""), getenv("ROWLOCK_TLS_KEY", "")
     if token is None and token_file is None:
         token_file = getenv("ROWLOCK_TOKEN_FILE", "")
-        # In a program that a worker runs, ROWLOCK_TOKEN is the lease's fencing token.
-        if not token_file and not getenv("ROWLOCK_TASK_ID", ""):
+        if not token_file:
             token = getenv("ROWLOCK_TOKEN", "")
     mounted = getenv("ROWLOCK_CREDENTIALS_DIR", "")
     if mounted and os.path.isdir(mounted):

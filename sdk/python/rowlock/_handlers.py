@@ -21,7 +21,7 @@ from rowlock.tasks import Task, defined
 AnyTask = Task[..., Any, Any]
 
 MAX_PLAIN_KINDS = 100  # that every server accepts
-MAX_KINDS = 1000  # from feature level 11
+MAX_KINDS = 1000
 
 
 class Selection(list[AnyTask]):

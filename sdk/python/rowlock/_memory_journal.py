@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
 
 from rowlock._http import Message
-from rowlock._steps.retries import SUFFIX, backoff_of, is_backoff
+from rowlock._steps.retries import SUFFIX, is_backoff
 
 MAX_MESSAGES = 1000
 
@@ -203,26 +203,6 @@ class MemoryJournal:
             e["reopened"] = True
         if sum(e["kind"] == "step" and bool(e.get("provisional")) for e in self.entries.values()) == 1:
             self.remove(e for e in reopened if e["number"] == latest)
-
-    def may_be_compensating(self, run: bool, ignored: Iterable[int] = ()) -> bool:
-        """Report whether no checkpoint, and no sleep or signal that ended well, has followed a failure that protects a step."""
-        entries, ignored = self.entries.values(), set(ignored)
-        done = [e for e in entries if e["state"] == "done" and e.get("position") and not is_backoff(e)]
-        passed = [e for e in done if e["kind"] in ("checkpoint", "sleep", "signal")]
-        reached = max((max(e["number"], e["position"]) for e in passed), default=0)
-        begun = max((e["begun"] for e in passed), default=-1)
-        return any(
-            e["number"] > reached and not backoff_of(e["name"], self.entries)
-            if e["kind"] == "step"
-            else e["ended"][1] > begun and not run
-            for e in entries
-            if e["state"] in ("failed", "timed_out") and e["number"] not in ignored and not e.get("run")
-        )
-
-    def interruptible(self) -> list[Message]:
-        """Return the watched entries to which a cancellation may be delivered."""
-        protected = [self.may_be_compensating(run) for run in (False, True)]
-        return [e for e in self.watched() if not ((step := self._retried(e)) and protected[step.get("run", False)])]
 
     def _retried(self, entry: Message) -> Message | None:
         return self.entries.get(("step", entry["name"].removesuffix(SUFFIX))) if is_backoff(entry) else None

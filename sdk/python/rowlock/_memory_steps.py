@@ -45,7 +45,7 @@ class Journals:
         entries, j = [e for e in self.page(task_id) if e["kind"] != "message"], self._journals[task_id]
         j.awaited = []
         journal = {"entries": entries, "iterations": j.iterations} if entries or j.iterations else None
-        return {"journal": journal, "feature_level": 7, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
+        return {"journal": journal, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
 
     # Writes
 
@@ -57,12 +57,8 @@ class Journals:
             if any(e["state"] in ("pending", "done") for e in confirmed):
                 return {"error": {"code": 9, "reason": "journal_changed", "message": "a repair has changed the journal"}}
             j.confirm(confirmed)
-            if (
-                w.get("interrupt")
-                and not w.get("stopped")
-                and (not j.cancel_requested or j.may_be_compensating("run" in w, w.get("forget", ())))
-            ):
-                return {"cancel_requested": j.cancel_requested}
+            if w.get("interrupt") and not w.get("stopped") and not j.cancel_requested:
+                return {"cancel_requested": False}
             result = self._apply(j, w)
             j.update()
             if entry := result.get("entry"):
@@ -127,7 +123,8 @@ class Journals:
                 key = j.key_prefix or w["task_id"], iteration, w["name"]
                 self.of(result["task_id"]).key_prefix = self._child_prefixes.setdefault(key, result["task_id"])
         elif kind in ("step", "checkpoint"):
-            fields = {field: w[field] for field in ("value", "error", "error_detail", "reopen", "revision", "run") if field in w}
+            stored = ("value", "error", "error_detail", "attempt", "reopen", "revision", "run")
+            fields = {field: w[field] for field in stored if field in w}
             j.end(entry, "failed" if "error" in w else "done", provisional=w.get("reopen", "never") != "never", **fields)
             if kind == "checkpoint":
                 j.progressed, j.repeats = True, False
@@ -199,7 +196,7 @@ class Journals:
         pending = sum(e["state"] == "pending" for e in j.awaited)
         if not pending or (j.first and pending < len(j.awaited)):
             return ""
-        if j.cancel_requested and not j.shielded and (entries := j.interruptible()):
+        if j.cancel_requested and not j.shielded and (entries := j.watched()):
             j.interrupt(entries)
             return ""
         kinds = [e["kind"] for e in j.watched()]

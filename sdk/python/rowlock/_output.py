@@ -140,7 +140,7 @@ class Output:
                 self._max_batch //= 2
                 self._put_back(batch)
                 return
-            # Servers of an earlier version, or with --task-output-size 0.
+            # For example, the servers run with --task-output-size 0.
             log.debug("the servers do not accept task output: %s", e)
             self._quiet = time.monotonic() + QUIET
 

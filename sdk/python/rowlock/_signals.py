@@ -41,12 +41,6 @@ class StopSignals:
             signal.signal(number, handler)
             _replaced.pop(number, None)
 
-    def pass_on(self) -> None:
-        """Call the program's own handlers for the signals that were received."""
-        for number in self._received:
-            if callable(handler := self._previous[number]) and handler is not signal.default_int_handler:
-                handler(number, None)
-
     def _receive(self, number: int, _: object) -> None:
         if number not in (signal.SIGTERM, signal.SIGINT):
             self.count = self.count or 1

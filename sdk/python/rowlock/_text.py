@@ -1,7 +1,8 @@
-"""Text for the servers, which accept only valid UTF-8."""
+"""Text from files, and text for the servers, which accept only valid UTF-8."""
 
 from __future__ import annotations
 
+import json
 import re
 
 LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.12.0/docs/guides/large-values.md"
@@ -27,3 +28,10 @@ def character_boundary(data: bytes | bytearray, limit: int) -> int:
 def error_type(message: str) -> str:
     """Return the class name in the message of a failure, without its module, or an empty string."""
     return match[1] if (match := _TYPESCRIPT_ERROR_TYPE.search(message) or _ERROR_TYPE.match(message)) else ""
+
+
+def read_lines(path: str) -> list[str]:
+    """Return the lines of a file in UTF-8, or in the encoding that its byte order mark names, as Windows tools write it."""
+    with open(path, "rb") as file:
+        data = file.read()
+    return data.decode(json.detect_encoding(data)).splitlines()

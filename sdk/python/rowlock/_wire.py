@@ -35,7 +35,7 @@ def new_echo() -> str:
 
 
 def check_echo(sent: str, received: str) -> None:
-    """Raise if a response belongs to another request. Proxies and older servers respond without the header."""
+    """Raise if a response belongs to another request. Proxies respond without the header."""
     if received and received != sent:
         raise http.client.HTTPException("the response belongs to another request")
 

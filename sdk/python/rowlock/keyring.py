@@ -165,8 +165,7 @@ def _check_format(data: bytes) -> None:
 
 def _read_keys(path: str) -> dict[bytes, bytes]:
     """Return the secrets in a file by key ID."""
-    with open(path, encoding="utf-8-sig") as file:  # an editor may have added a byte order mark
-        lines = [line for line in file if line.strip() and not line.startswith("#")]
+    lines = [line for line in _text.read_lines(path) if line.strip() and not line.startswith("#")]
     return dict(_parse_key(line) for line in lines)
 
 

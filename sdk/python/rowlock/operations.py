@@ -36,7 +36,7 @@ class Selection(TypedDict, total=False):
     where: str
     """A CEL filter, such as `labels.campaign == "spring"`."""
     keep_dependencies: bool
-    """Makes a retry skip the tasks whose dependency failed and is not retried. It requires feature level 12."""
+    """Makes a retry skip the tasks whose dependency failed and is not retried."""
 
 
 @dataclass(frozen=True)
@@ -169,7 +169,7 @@ def _selection(selection: Selection) -> Message:
     keep = selection.get("keep_dependencies", False)
     if not isinstance(keep, bool):
         raise errors.InvalidError(f"keep_dependencies must be True or False, not {keep!r}")
-    if keep:  # older servers refuse the field even if it is false
+    if keep:
         criteria["keep_dependencies"] = True
     return criteria
 

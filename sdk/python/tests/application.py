@@ -44,5 +44,5 @@ def throw(name: str) -> None:
     if name == "timeout":
         current_task().sleep(60)
     if name == "step":
-        steps.step("fail", throw, "listed")
+        steps.run("fail", throw, "listed")
     raise errors[name]

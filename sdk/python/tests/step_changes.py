@@ -5,6 +5,7 @@ from contextlib import suppress
 from datetime import timedelta, timezone
 
 from rowlock import Permanent, StateError, TaskFailedError, current_task, steps, task
+from tests.conformance import LONGEST
 from tests.step_rules import throw
 
 MISSED = "recorded steps were not reached"
@@ -68,11 +69,13 @@ class Changes:
         @task
         def flaky():
             try:
-                return steps.step("call", lambda: (error := outcomes.pop(0)) and throw(error))
+                return steps.run("call", lambda: (error := outcomes.pop(0)) and throw(error), max_attempts=1)
             finally:
                 steps.patched("cleanup")
 
-        self.assertIsNone(self.result(self.begin(flaky, max_attempts=2)))
+        self.assertEqual(self.client.wait(ident := self.begin(flaky), LONGEST).state, "dead_letter")
+        self.client.retry(ident)
+        self.assertIsNone(self.result(ident))
 
     def test_a_checkpoint_forgets_a_patch_with_its_prefix(self):
         def old():

@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 from unittest import mock
 
@@ -15,7 +15,6 @@ from rowlock import (
     Permanent,
     Snooze,
     StepFailed,
-    StepTimeout,
     TaskCancelled,
     TaskFailedError,
     current_task,
@@ -127,19 +126,6 @@ class RunRules:
                 ("StepTimeout", "step 'sl", "timeout", None, None),
             ],
         )
-
-    def test_run_converts_the_failure_that_step_recorded(self):
-        calls = [steps.run, steps.step]
-
-        @task
-        def migrates():
-            try:
-                calls.pop()("pay", throw, OSError(5, "broken"))
-            except Exception as e:
-                steps.sleep("deploy", 0.01)
-                return [e.error_type, e.code, e.__cause__]
-
-        self.assertEqual(self.result(self.begin(migrates)), ["OSError", "5", None])
 
     def test_a_failure_of_run_stands_once_any_branch_starts_something_new(self):
         effect = Effects()
@@ -455,22 +441,19 @@ class RunRules:
     def test_a_cancellation_lets_protected_steps_finish(self):
         effect = Effects()
 
-        async def work(how):
+        async def work():
             self.client.cancel(current_task().id, grace="1h")
             await eventually(lambda: current_task()._control.steps.journal.cancel_requested)
             await asyncio.sleep(0.02)
-            effect(how)
+            effect("work")
 
         @task
-        async def protected(how: str):
-            with suppress(ValueError):
-                await steps.astep("before", fail if how == "compensation" else int)
-            with steps.shield() if how == "shield" else nullcontext():
-                await (steps.astep if how == "astep" else steps.arun)("work", work, how)
+        async def protected():
+            with steps.shield():
+                await steps.arun("work", work)
 
-        for how in ("shield", "compensation", "astep"):
-            self.result(self.begin(protected, how))
-        self.assertEqual(effect, ["shield", "compensation", "astep"])
+        self.result(self.begin(protected))
+        self.assertEqual(effect, ["work"])
 
     def test_a_dead_letter_keeps_its_key_for_messages(self):
         @task
@@ -490,7 +473,7 @@ class RunRules:
         @task
         def charges():
             try:
-                steps.step("charge", throw, Snooze("1h"))
+                steps.run("charge", throw, Snooze("1h"))
             except TaskCancelled:
                 steps.run("refund", effect, "refund")
 
@@ -509,14 +492,12 @@ class Rules(RunRules):
         @task
         def capture():
             try:
-                steps.step("capture", effect, "capture", 1)
+                steps.run("capture", effect, "capture", 1, max_attempts=1)
             finally:
-                steps.step("release", effect, "release")
+                steps.run("release", effect, "release")
 
         ident = self.begin(capture, max_attempts=3)
-        with self.assertRaisesRegex(
-            TaskFailedError, f"(?s)step 'release' .*in effect.*steps.run.*step_as_run.*retry {ident} --only-step capture"
-        ):
+        with self.assertRaisesRegex(TaskFailedError, f"(?s)step 'release' .*in effect.*retry {ident} --only-step capture"):
             self.result(ident)
         self.assertEqual((effect, len(self.client.get(ident).errors)), (["capture", "release"], 1))
         self.client.retry_only_step(ident, "capture")
@@ -532,12 +513,12 @@ class Rules(RunRules):
 
         @task
         async def snoozes():
-            pay = asyncio.create_task(steps.astep("pay", effect, "pay", 1))
+            pay = asyncio.create_task(steps.arun("pay", effect, "pay", 1, max_attempts=1))
             await asyncio.gather(pay, return_exceptions=True)
             if effect.count("refund") == 1 and current_task().attempt == 1:
                 raise ConnectionError  # reopens the failure, unless it stands
             if pay.exception():
-                await steps.astep("refund", refund)
+                await steps.arun("refund", refund)
 
         self.assertEqual((self.result(self.begin(snoozes, max_attempts=2)), effect), (None, ["pay", "refund", "refund"]))
 
@@ -548,9 +529,9 @@ class Rules(RunRules):
         def holds():
             try:
                 steps.sleep("nap", 0.05)
-                steps.step("capture", effect, "capture")
+                steps.run("capture", effect, "capture")
             finally:
-                steps.step("release", effect, "release")
+                steps.run("release", effect, "release")
 
         self.assertEqual((self.result(self.begin(holds)), effect), (None, ["capture", "release"]))
 
@@ -560,61 +541,15 @@ class Rules(RunRules):
         @task
         async def joins(how: str):
             if how == "gather":
-                await asyncio.gather(steps.astep("pay", effect, how, 1), return_exceptions=True)
+                await asyncio.gather(steps.arun("pay", effect, how, 1, max_attempts=1), return_exceptions=True)
             elif how == "to_thread":
-                with suppress(ConnectionError):
-                    await asyncio.to_thread(steps.step, "pay", effect, how, 1)
-            await asyncio.gather(steps.astep("undo", effect, f"undo {how}", 1))
+                with suppress(StepFailed):
+                    await asyncio.to_thread(steps.run, "pay", effect, how, 1, max_attempts=1)
+            await asyncio.gather(steps.arun("undo", effect, f"undo {how}", 1))
 
         for how in ("gather", "to_thread"):
             self.result(self.begin(joins, how, max_attempts=2))
             self.assertEqual([e for e in effect if how in e], [how, f"undo {how}", f"undo {how}"])
-
-    def test_another_task_does_not_make_a_failure_stand(self):
-        effect = Effects()
-
-        @task
-        async def uploads():
-            upload = asyncio.create_task(steps.astep("upload", effect, "upload", 1))
-            while "upload" not in effect:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
-            await steps.astep("index", effect, "index")
-            await upload
-
-        self.assertEqual((self.result(self.begin(uploads, max_attempts=2)), effect), (None, ["upload", "index", "upload"]))
-
-    def test_another_job_of_a_pool_does_not_make_a_failure_stand(self):
-        effect = Effects()
-
-        @task
-        def payouts():
-            with ThreadPoolExecutor(2) as pool:
-                for future in [submit(pool, steps.step, str(i), effect, str(i), i == 0) for i in range(6)]:
-                    future.result()
-
-        self.assertEqual((self.result(self.begin(payouts, max_attempts=2)), sorted(effect)), (None, [*"0012345"]))
-
-    def test_a_retry_finds_out_that_work_depended_on_a_failure(self):
-        effect = Effects()
-
-        @task
-        async def hidden():
-            failed = asyncio.Event()
-
-            async def pay():
-                try:
-                    await steps.astep("pay", effect, "pay", 1)
-                except ConnectionError:
-                    failed.set()
-
-            async def refund():
-                await failed.wait()
-                await steps.astep("refund", effect, "refund")
-
-            await asyncio.gather(pay(), refund())
-            effect("end", 1)
-
-        self.assertEqual((self.result(self.begin(hidden, max_attempts=2)), effect), (None, ["pay", "refund", "end", "end"]))
 
     def test_an_operator_retries_one_of_many_parallel_steps(self):
         effect = Effects()
@@ -625,7 +560,7 @@ class Rules(RunRules):
 
         @task
         async def payroll():
-            await asyncio.gather(*(steps.astep(name, pay, name, max_attempts=1) for name in "012"))
+            await asyncio.gather(*(steps.arun(name, pay, name, max_attempts=1) for name in "012"))
 
         ident = self.begin(payroll)
         self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
@@ -641,13 +576,13 @@ class Rules(RunRules):
 
         @task
         async def impatient():
-            booking = asyncio.create_task(steps.astep("book", book))
+            booking = asyncio.create_task(steps.arun("book", book))
             while not effect:  # noqa: ASYNC110
                 await asyncio.sleep(0.001)
             try:
                 await asyncio.wait_for(booking, 0.2)
             except asyncio.TimeoutError:
-                await steps.astep("undo", effect, "undo")
+                await steps.arun("undo", effect, "undo")
                 await steps.asleep("settle", 0.05)
                 return "undone"
 
@@ -658,17 +593,15 @@ class Rules(RunRules):
 
         @task
         async def hasty():
-            for call in (steps.arun, steps.astep):
-                book, undo = f"{call.__name__} book", f"{call.__name__} undo"
-                booking = asyncio.create_task(call(book, effect, book))
-                await asyncio.sleep(0.05 if undo in effect else 0)  # only the replay leaves the step time to start
-                booking.cancel()
-                with suppress(asyncio.CancelledError):
-                    await booking
-                await call(undo, effect, undo)
+            booking = asyncio.create_task(steps.arun("book", effect, "book"))
+            await asyncio.sleep(0.05 if effect else 0)  # only the replay leaves the step time to start
+            booking.cancel()
+            with suppress(asyncio.CancelledError):
+                await booking
+            await steps.arun("undo", effect, "undo")
             await steps.asleep("settle", 0.05)
 
-        self.assertEqual((self.result(self.begin(hasty)), effect), (None, ["arun undo", "astep undo"]))
+        self.assertEqual((self.result(self.begin(hasty)), effect), (None, ["undo"]))
 
     if sys.version_info >= (3, 11):
 
@@ -686,21 +619,21 @@ class Rules(RunRules):
 
             async def car():
                 await asyncio.sleep(0 if caught else LONGEST)  # only the replay reaches the step
-                await steps.astep("car", effect, "car")
+                await steps.arun("car", effect, "car")
 
             async def late_flight():
                 await asyncio.sleep(0.05 if caught else 0)
-                await steps.astep("flight", flight, max_attempts=3)
+                await steps.arun("flight", flight, max_attempts=3)
 
             @task
             async def trip():
                 try:
                     async with asyncio.TaskGroup() as group:
-                        for branch in (steps.astep("hotel", hotel, max_attempts=3), car(), late_flight()):
+                        for branch in (steps.arun("hotel", hotel, max_attempts=3), car(), late_flight()):
                             group.create_task(branch)
                 except Exception as e:
                     caught.append([member.name for member in e.exceptions])
-                    await steps.astep("undo", effect, "undo")
+                    await steps.arun("undo", effect, "undo")
                     await steps.asleep("settle", 0.05)
 
             self.assertEqual((self.result(self.begin(trip)), effect, caught), (None, ["hotel", "undo"], [["flight"]] * 2))
@@ -708,7 +641,7 @@ class Rules(RunRules):
     def test_a_wait_does_not_starve_a_task_outside_steps(self):
         async def request():
             await asyncio.sleep(0.2)
-            await steps.astep("request", int)
+            await steps.arun("request", int)
 
         @task
         async def webhook():
@@ -721,7 +654,7 @@ class Rules(RunRules):
     def test_a_wait_does_not_starve_a_thread_outside_steps(self):
         def request():
             time.sleep(0.2)
-            steps.step("request", int)
+            steps.run("request", int)
 
         @task
         def webhook():
@@ -760,12 +693,12 @@ class Rules(RunRules):
 
         async def in_finally():
             try:
-                await asyncio.gather(steps.await_signal("webhook"), steps.astep("request", effect, "finally", 1))
+                await asyncio.gather(steps.await_signal("webhook"), steps.arun("request", effect, "finally", 1))
             finally:
                 await asyncio.sleep(0.1)
 
         async def unawaited():
-            request = asyncio.create_task(steps.astep("request", effect, "unawaited", 1))
+            request = asyncio.create_task(steps.arun("request", effect, "unawaited", 1))
             await steps.await_signal("webhook")
             await request
 
@@ -774,14 +707,14 @@ class Rules(RunRules):
             if how in ("finally", "unawaited"):
                 return asyncio.run(in_finally() if how == "finally" else unawaited())
             with ThreadPoolExecutor(2) as pool:
-                futures = [submit(pool, steps.wait, "webhook"), submit(pool, steps.step, "request", effect, how, 1)]
+                futures = [submit(pool, steps.wait, "webhook"), submit(pool, steps.run, "request", effect, how, 1)]
                 return [f.result() for f in futures[:: 1 if how == "wait first" else -1]]
 
         for how in ("finally", "unawaited", "wait first", "error first"):
             with self.subTest(how):
                 ident = self.begin(webhook, how, max_attempts=2)
-                self.until(ident, "waiting_for_signal")
-                self.assertEqual((self.states(ident)["request"], effect.count(how)), ("done", 2))
+                self.until(ident, "waiting_for_signal", lambda ident=ident: self.states(ident).get("request") == "done")
+                self.assertEqual(effect.count(how), 2)
 
     def test_progress_restarts_the_attempts(self):
         effect = Effects()
@@ -789,7 +722,8 @@ class Rules(RunRules):
         @task
         def agent():
             for i in range(4):
-                steps.step(str(i), effect, str(i), 1)
+                steps.run(str(i), int)
+                effect(str(i), 1)
 
         self.assertIsNone(self.result(self.begin(agent, max_attempts=2)))
 
@@ -818,7 +752,7 @@ class Rules(RunRules):
         @task
         def dated():
             first = "date" not in self.states(current_task().id)
-            steps.step("a", int, max_attempts=1 if first else 0)
+            steps.run("a", int, max_attempts=1 if first else 0)
             steps.sleep("past", -5 if first else "soon")
             steps.spawn("child", double, *[1][:first])
             steps.sleep_until("date", datetime.now(timezone.utc) + timedelta(seconds=0.1) if first else None)
@@ -832,7 +766,7 @@ class Rules(RunRules):
         def agent(keep: bool):
             stop = steps.signal("stop")
             for i in range(4):
-                steps.step(f"turn/{i}", lambda i=i: i == 1 and keep and bool(self.client.signal(current_task().id, "stop", 7)))
+                steps.run(f"turn/{i}", lambda i=i: i == 1 and keep and bool(self.client.signal(current_task().id, "stop", 7)))
                 if steps.first(f"check/{i}", [stop, steps.timer(f"now/{i}", 0)], keep=keep) is stop:
                     return [i, stop.result()]
             return steps.first("last", [stop])
@@ -849,7 +783,7 @@ class Rules(RunRules):
             n = await steps.acheckpoint("n", 0)
             while (item := await steps.areceive("turn/item", "items")) is not None:
                 await steps.asignal("turn/unread", mailbox="items")
-                await steps.astep("turn/add", items.append, item)
+                await steps.arun("turn/add", items.append, item)
                 keys.add(steps.idempotency_key("turn/add"))
                 await n.asave(n.value + 1, forget="turn/")
 
@@ -883,7 +817,7 @@ class Rules(RunRules):
     def test_a_rerun_keeps_its_keys(self):
         @task
         def pays():
-            return steps.step("pay", steps.idempotency_key, "pay")
+            return steps.run("pay", steps.idempotency_key, "pay")
 
         ident = self.begin(pays)
         self.assertEqual([self.result(ident), self.result(self.client.retry(ident)[0].new_id)], [f"{ident}/pay"] * 2)
@@ -895,26 +829,26 @@ class Rules(RunRules):
         @task
         async def slow():
             for call in (
-                lambda: steps.astep("async", asyncio.sleep, LONGEST, timeout=0.02),
-                lambda: asyncio.to_thread(steps.step, "sync", gate.wait, timeout="20ms"),
-                lambda: steps.astep("retried", asyncio.sleep, LONGEST, timeout=0.02, max_attempts=2, backoff=[0.001]),
+                lambda: steps.arun("async", asyncio.sleep, LONGEST, timeout=0.02),
+                lambda: asyncio.to_thread(steps.run, "sync", gate.wait, timeout="20ms"),
+                lambda: steps.arun("retried", asyncio.sleep, LONGEST, timeout=0.02, max_attempts=2, backoff=[0.001]),
             ):
                 try:
                     await call()
-                except StepTimeout as e:
-                    caught.append(isinstance(e, StepFailed))
+                except StepFailed as e:
+                    caught.append(e.error_type)
             return caught[-3:]
 
-        self.assertEqual(self.result(self.begin(slow)), [False, False, True])
+        self.assertEqual(self.result(self.begin(slow)), ["StepTimeout"] * 3)
 
-    def test_a_step_with_attempts_starts_with_at_least_half_of_the_timeout(self):
+    def test_a_step_starts_with_at_least_half_of_the_timeout(self):
         effect = Effects()
 
         @task
         def long():
             effect("start")
-            steps.step("slow", lambda: setattr(c := current_task()._control, "deadline", c.deadline - 2000))
-            steps.step("ship", effect, "ship", max_attempts=2)
+            steps.run("slow", lambda: setattr(c := current_task()._control, "deadline", c.deadline - 2000))
+            steps.run("ship", effect, "ship", max_attempts=2)
 
         self.assertEqual((self.result(self.begin(long, timeout=3600)), effect), (None, ["start", "start", "ship"]))
 
@@ -924,13 +858,14 @@ class Rules(RunRules):
         @task
         def order(rethrow: bool):
             try:
-                steps.step("ship", lambda: (self.client.cancel(current_task().id, grace="1h"), fail()), max_attempts=1)
+                steps.run("ship", lambda: (self.client.cancel(current_task().id, grace="1h"), fail()), max_attempts=1)
             except StepFailed:
-                steps.step("refund", effect, "refund", 1, max_attempts=2, backoff=[0.05])
+                with steps.shield():
+                    steps.run("refund", effect, "refund", 1, max_attempts=2, backoff=[0.05])
                 if rethrow:
                     raise
             steps.checkpoint("refunded", False).save(True)
-            steps.step("more", effect, "more")
+            steps.run("more", effect, "more")
 
         for rethrow, state in ((True, "dead_letter"), (False, "cancelled")):
             effect.clear()
@@ -946,12 +881,12 @@ class Rules(RunRules):
 
         @task
         def book():
-            steps.step("charge", lambda: bool(self.client.cancel(current_task().id, grace="1h")))
+            steps.run("charge", lambda: bool(self.client.cancel(current_task().id, grace="1h")))
             try:
-                steps.step("mail", effect, "mail")
+                steps.run("mail", effect, "mail")
             except TaskCancelled:
-                steps.step("refund", effect, "refund")
-                steps.step("release", release)
+                steps.run("refund", effect, "refund")
+                release()
                 raise
 
         ident = self.begin(book)
@@ -968,12 +903,12 @@ class Rules(RunRules):
         @task
         def pay():
             try:
-                steps.step("pay", lambda: bool(self.client.cancel(current_task().id, grace="1h")))
+                steps.run("pay", lambda: bool(self.client.cancel(current_task().id, grace="1h")))
             finally:
                 try:
-                    steps.step("unlock", effect, "unlock")
+                    steps.run("unlock", effect, "unlock")
                 except TaskCancelled:
-                    steps.step("unlock after cancel", effect, "unlock")
+                    steps.run("unlock after cancel", effect, "unlock")
                     raise
 
         self.assertEqual((self.client.wait(self.begin(pay), LONGEST).state, effect), ("cancelled", ["unlock"]))
@@ -983,15 +918,15 @@ class Rules(RunRules):
 
         @task
         def order(where: str):
-            steps.step("charge", lambda: where == "step" and bool(self.client.cancel(current_task().id, grace="1h")))
+            steps.run("charge", lambda: where == "step" and bool(self.client.cancel(current_task().id, grace="1h")))
             try:
                 if where == "race":
                     steps.first("race", [steps.signal("paid"), steps.timer("expired", "1d")])
-                steps.step("ship", lambda: where == "retry" and fail(), max_attempts=2, backoff=["1d"])
+                steps.run("ship", lambda: where == "retry" and fail(), max_attempts=2, backoff=["1d"])
                 steps.wait("delivered")
             except TaskCancelled as e:
                 steps.sleep("settle", 0.05)
-                steps.step("refund", effect, str(e))
+                steps.run("refund", effect, str(e))
                 raise
 
         for where, reason in (("step", ""), ("retry", "sleeping"), ("race", "waiting_for_signal"), ("wait", "waiting_for_signal")):

@@ -136,10 +136,8 @@ def timeout_of(op: Op) -> float | None:
 
 
 def step_options(op: Op) -> dict[str, Any]:
-    if op.get("run"):
-        options = {"max_attempts": op.get("attempts"), "backoff": [op["backoff"] / 1000] if "backoff" in op else None}
-        return {"timeout": timeout_of(op), "final": ProviderError if op.get("final") else (), **options}
-    return {"timeout": timeout_of(op)} | ({"max_attempts": op["attempts"], "backoff": DELAYS} if "attempts" in op else {})
+    options = {"max_attempts": op.get("attempts"), "backoff": [op["backoff"] / 1000] if "backoff" in op else None}
+    return {"timeout": timeout_of(op), "final": ProviderError if op.get("final") else (), **options}
 
 
 class Sync(Attempt):
@@ -151,7 +149,7 @@ class Sync(Attempt):
         value: Any
         with self.noting_errors(op):
             if op["op"] == "step":
-                value = (steps.run if op.get("run") else steps.step)(op["name"], self.effect, op, **step_options(op))
+                value = steps.run(op["name"], self.effect, op, **step_options(op))
             elif op["op"] == "candidate":
                 value = steps.candidate(op["name"], self.effect, op)
             else:
@@ -226,7 +224,7 @@ class Async(Attempt):
         value: Any
         with self.noting_errors(op):
             if op["op"] == "step":
-                value = await (steps.arun if op.get("run") else steps.astep)(op["name"], self.effect, op, **step_options(op))
+                value = await steps.arun(op["name"], self.effect, op, **step_options(op))
             elif op["op"] == "candidate":
                 value = await steps.acandidate(op["name"], self.effect, op)
             else:
@@ -300,14 +298,14 @@ class Async(Attempt):
             await n.asave(n.value + 1, forget=op["name"] + "/")
 
 
-def handle(ledger: str, task: str, suffix: str, started: int, do: list[Op], step_as_run: bool = False) -> str:
+def handle(ledger: str, task: str, suffix: str, started: int, do: list[Op]) -> str:
     attempt = Sync(ledger, suffix, started)
     attempt.note("begin", task)
     attempt.block(do)
     return "done"
 
 
-async def ahandle(ledger: str, task: str, suffix: str, started: int, do: list[Op], step_as_run: bool = False) -> str:
+async def ahandle(ledger: str, task: str, suffix: str, started: int, do: list[Op]) -> str:
     attempt = Async(ledger, suffix, started)
     attempt.note("begin", task)
     await attempt.block(do)

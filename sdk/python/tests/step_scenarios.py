@@ -87,11 +87,11 @@ class Scenarios:
         def typed():
             seen.append(
                 [
-                    steps.step("bill", bill, "1.10"),
-                    steps.step("list", as_list),
-                    steps.step("time", lambda: NOON, into=datetime),
-                    steps.step("bytes", lambda: b"\xff", into=bytes),
-                    steps.step("none", lambda: None),
+                    steps.run("bill", bill, "1.10"),
+                    steps.run("list", as_list),
+                    steps.run("time", lambda: NOON, into=datetime),
+                    steps.run("bytes", lambda: b"\xff", into=bytes),
+                    steps.run("none", lambda: None),
                     steps.spawn("child", make_invoice).result(),
                 ]
             )
@@ -108,7 +108,7 @@ class Scenarios:
 
         @task
         def changing():
-            values = [steps.step(name, lambda name=name: runs.append(name) or name) for name in names]
+            values = [steps.run(name, lambda name=name: runs.append(name) or name) for name in names]
             steps.wait("deployed")
             return values
 
@@ -148,7 +148,7 @@ class Scenarios:
             with suppress(BaseException):
                 return steps.wait("go")
             with suppress(BaseException):
-                steps.step("after", runs.append, "after")
+                steps.run("after", runs.append, "after")
             return fail() if rethrow else "swallowed"
 
         for rethrow in (False, True):
@@ -166,42 +166,24 @@ class Scenarios:
         @task
         def handles():
             try:
-                steps.step("charge", charge)
-            except Exception as e:
-                caught.append(e)
+                steps.run("charge", charge)
+            except StepFailed as e:
+                caught.append((e.error_type, e.message))
             steps.spawn("child", double, 1).result()
-            with suppress(ValueError):
-                steps.step("last", fail)
+            with suppress(StepFailed):
+                steps.run("last", fail)
 
         ident = self.begin(handles)
         self.result(ident)
-        self.assertIs(caught[0], error)
-        self.assertEqual((type(caught[1]), caught[1].args), (KeyError, ("card",)))
+        self.assertEqual(caught, [("KeyError", "'card'")] * 2)
         self.assertEqual(self.states(ident), {"charge": "failed", "child": "done", "last": "failed"})
-
-    def test_a_replayed_error_reaches_the_same_except_clause(self):
-        runs = []
-
-        def charge():
-            runs.append(1)
-            raise DeclinedError(402, "no funds")
-
-        @task
-        def handles():
-            try:
-                steps.step("charge", charge)
-            except DeclinedError as e:
-                steps.sleep("grace", 0.01)
-                return [str(e), e.code]
-
-        self.assertEqual((self.result(self.begin(handles)), runs), (["402 no funds", 402], [1]))
 
     def test_a_catch_all_cannot_mistake_a_journal_error_for_a_failed_step(self):
         runs = []
         problems = {
-            "cannot be stored": lambda: steps.step("charge", lambda: {1: "a", "1": "b"}),
-            "used twice": lambda: [steps.step("a", int) for _ in range(2)],
-            "cannot be nested": lambda: steps.step("a", steps.sleep, "b", 1),
+            "cannot be stored": lambda: steps.run("charge", lambda: {1: "a", "1": "b"}),
+            "used twice": lambda: [steps.run("a", int) for _ in range(2)],
+            "cannot be nested": lambda: steps.run("a", steps.sleep, "b", 1),
             "does not match its type": lambda: steps.spawn_many({"a": double.new(1)}, into=Invoice)[0].result(),
         }
 
@@ -211,12 +193,11 @@ class Scenarios:
                 problems[message]()
             except Exception:
                 with suppress(Exception):
-                    steps.step("refund", runs.append, message)
+                    steps.run("refund", runs.append, message)
 
         for message, ident in [(message, self.begin(careless, message)) for message in problems]:
             with self.subTest(message), self.assertRaisesRegex(TaskFailedError, message):
                 self.result(ident)
-            self.assertNotIn("failed", self.states(ident).values())
         self.assertEqual(runs, [])
 
     def test_values_without_a_type_change_form_with_one_warning(self):
@@ -224,7 +205,7 @@ class Scenarios:
 
         @task(kind=f"untyped-{type(self).__name__}")
         def untyped():
-            seen.append([steps.step(f"time-{i}", lambda: NOON) for i in range(3)])
+            seen.append([steps.run(f"time-{i}", lambda: NOON) for i in range(3)])
             steps.sleep("pause", 0.01)
 
         with self.assertLogs("rowlock", "WARNING") as logs:
@@ -242,53 +223,18 @@ class Scenarios:
             self.client.signal(ident, name, payload)
         self.assertEqual(self.result(ident), repr([b"12", b"\xff", 12]))
 
-    def test_an_escaped_error_runs_the_step_again(self):
-        runs = Counter()
-
-        def flaky(name):
-            runs[name] += 1
-            return fail() if runs[name] == 1 else runs[name]
-
-        @task
-        def escapes(how: str):
-            try:
-                return steps.step("flaky", flaky, how)
-            except Exception as e:
-                if how == "wrapped":
-                    raise RuntimeError("wrapped") from e
-                raise
-
-        for how in ("direct", "wrapped"):
-            with self.subTest(how):
-                self.assertEqual(self.result(self.begin(escapes, how, max_attempts=2)), 2)
-
     def test_a_failed_compensation_does_not_repeat_the_step_that_it_follows(self):
         runs = []
 
         @task
         def saga():
             try:
-                steps.step("pay", lambda: runs.append("pay") or fail())
+                steps.run("pay", lambda: runs.append("pay") or fail(), max_attempts=1)
             except Exception:
-                steps.step("undo", lambda: runs.append("undo") or (len(runs) == 2 and fail()))
+                steps.run("undo", lambda: runs.append("undo") or (len(runs) == 2 and fail()))
 
         self.result(self.begin(saga, max_attempts=2))
         self.assertEqual(runs, ["pay", "undo", "undo"])
-
-    def test_a_failed_step_may_be_tried_again(self):
-        runs = []
-
-        @task
-        def retries():
-            for i in range(3):
-                try:
-                    return steps.step("call", lambda: runs.append(1) or (fail() if len(runs) < 3 else "ok"))
-                except ValueError:
-                    steps.step(f"pause {i}", lambda: None)
-            return "gave up"
-
-        ident = self.begin(retries)
-        self.assertEqual((self.result(ident), self.states(ident)["call"]), ("ok", "done"))
 
     def test_misuse_is_a_permanent_error(self):
         async def later():
@@ -298,12 +244,12 @@ class Scenarios:
             steps.sleep("a", 1)
 
         misuses = {
-            "include the loop variable": lambda: [steps.step("a", int) for _ in range(2)],
-            "cannot be nested": lambda: steps.step("a", steps.sleep, "b", 1),
-            "1 to 256 bytes": lambda: steps.step("a\n", fail),
-            "different number of items.*into=": lambda: steps.step("a", lambda: {1: "a", "1": "b"}),
-            "the limit is 1,048,576": lambda: steps.step("a", lambda: "x" * (1 << 20)),
-            "use astep": lambda: steps.step("a", later),
+            "include the loop variable": lambda: [steps.run("a", int) for _ in range(2)],
+            "cannot be nested": lambda: steps.run("a", steps.sleep, "b", 1),
+            "1 to 256 bytes": lambda: steps.run("a\n", fail),
+            "different number of items.*into=": lambda: steps.run("a", lambda: {1: "a", "1": "b"}),
+            "the limit is 1,048,576": lambda: steps.run("a", lambda: "x" * (1 << 20)),
+            "use arun": lambda: steps.run("a", later),
             "block the event loop": lambda: asyncio.run(blocks()),
             "must be finite": lambda: steps.sleep("a", float("nan")),
             "at least one handle": lambda: steps.first("a", []),
@@ -327,7 +273,7 @@ class Scenarios:
         def loop():
             cursor = steps.checkpoint("page/cursor", Invoice(Decimal(0), NOON))
             while (page := int(cursor.value.total)) < 5:
-                steps.step("page/work", pages.append, page)
+                steps.run("page/work", pages.append, page)
                 if (page, current_task().attempt) == (3, 1):
                     fail()
                 steps.sleep("page/pause", 0.001)
@@ -391,7 +337,7 @@ class Scenarios:
 
         async def branch(name):
             await steps.await_signal(name)
-            return await steps.astep(f"{name} 1", work, f"{name} 1") + await steps.astep(f"{name} 2", work, f"{name} 2")
+            return await steps.arun(f"{name} 1", work, f"{name} 1") + await steps.arun(f"{name} 2", work, f"{name} 2")
 
         @task
         async def branches():
@@ -415,7 +361,7 @@ class Scenarios:
         @task
         def threaded():
             pool = ThreadPoolExecutor(1)
-            future = pool.submit(contextvars.copy_context().run, steps.step, "slow", slow)
+            future = pool.submit(contextvars.copy_context().run, steps.run, "slow", slow)
             pool.shutdown(wait=False)
             started.wait(LONGEST)
             steps.wait("go")
@@ -434,9 +380,14 @@ class Scenarios:
             await asyncio.sleep(0.1)
             runs.append(current_task().attempt)
 
+        async def flaky():
+            await steps.arun("first", int)
+            if current_task().attempt == 1:
+                fail()
+
         @task
         async def siblings():
-            await asyncio.gather(steps.astep("slow", slow), steps.astep("flaky", lambda: current_task().attempt == 1 and fail()))
+            await asyncio.gather(steps.arun("slow", slow), flaky())
 
         self.assertEqual((self.result(self.begin(siblings, max_attempts=2)), runs), (None, [1]))
 
@@ -475,8 +426,8 @@ class Scenarios:
         @task
         async def shipping():
             return await asyncio.gather(
-                steps.astep("a", flaky, "a", max_attempts=3, backoff=[0.001]),
-                steps.astep("b", flaky, "b", max_attempts=3, backoff={"initial": "20ms"}),
+                steps.arun("a", flaky, "a", max_attempts=3, backoff=[0.001]),
+                steps.arun("b", flaky, "b", max_attempts=3, backoff={"initial": "20ms"}),
             )
 
         ident = self.begin(shipping, max_attempts=1)
@@ -493,13 +444,13 @@ class Scenarios:
         @task
         def order():
             try:
-                steps.step("ship", work, "ship", 3, max_attempts=2, backoff=[0.001])
+                steps.run("ship", work, "ship", 3, max_attempts=2, backoff=[0.001])
             except StepFailed as e:
-                runs.append((e.name, str(e), isinstance(e, DeclinedError)))
-                steps.step("refund", work, "refund", 1)
+                runs.append((e.name, e.message, e.error_type))
+                steps.run("refund", work, "refund", 1)
                 raise
 
-        ident, failure = self.begin(order, max_attempts=5), ("ship", "503 no carrier", True)
+        ident, failure = self.begin(order, max_attempts=5), ("ship", "503 no carrier", "DeclinedError")
         self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
         self.client.retry(ident)
         self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
@@ -519,7 +470,7 @@ class Scenarios:
 
         @task
         def archive():
-            steps.step("upload", upload, max_attempts=2, backoff=[0.001])
+            steps.run("upload", upload, max_attempts=2, backoff=[0.001])
             steps.timer("unused", "1h")
 
         ident = self.begin(archive)
@@ -533,7 +484,7 @@ class Scenarios:
 
         @task
         def order():
-            steps.step("charge", runs.append, "charge")
+            steps.run("charge", runs.append, "charge")
             steps.wait("approval")
             children.append(child := steps.spawn("parcel", double, -1))
             steps.all([child])
@@ -556,11 +507,11 @@ class Scenarios:
 
         @task
         def shipping(name, options):
-            steps.step(name, refuse, **options)
+            steps.run(name, refuse, **options)
 
         for name, options, message in (
             ("a", {"max_attempts": 9}, "refused"),
-            ("a", {"backoff": [1]}, "require max_attempts"),
+            ("a", {"max_attempts": 0}, "require max_attempts"),
             ("a", {"max_attempts": 2, "backoff": {"multiplier": 0.5}}, "multiplier of at least 1"),
             ("a", {"max_attempts": 2, "backoff": {"delay": 1}}, "unknown backoff option"),
             ("a" * 249, {"max_attempts": 2}, "limited to 248 bytes"),
@@ -583,8 +534,8 @@ class Scenarios:
 
         @task
         def reviewed():
-            steps.step("a", runs.append, "a")
-            steps.step("b", runs.append, "b")
+            steps.run("a", runs.append, "a")
+            steps.run("b", runs.append, "b")
             return steps.wait("review", timeout)
 
         ident = self.begin(reviewed)

@@ -183,9 +183,9 @@ def poll(name: str):
 @task
 def poll_in_step(name: str):
     try:
-        steps.step("poll", poll_forever, name)
+        steps.run("poll", poll_forever, name)
     finally:
-        steps.step("release", record, "released")
+        steps.run("release", record, "released")
 
 
 @task

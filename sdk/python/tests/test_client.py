@@ -33,6 +33,7 @@ from rowlock import (
 )
 from rowlock._config import parse_address, resolve
 from rowlock.batches import Batches
+from rowlock.keyring import Keyring
 from rowlock.workflows import Workflows
 from tests.conformance import eventually
 from tests.server import BINARY, Server
@@ -64,14 +65,24 @@ class Settings(unittest.TestCase):
             with self.subTest(text), self.assertRaisesRegex(InvalidError, "address"):
                 parse_address(text, "http")
 
+    def test_key_and_token_files_may_have_a_byte_order_mark(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            token, keys = Path(directory, "token"), Path(directory, "keys")
+            subprocess.run([BINARY, "key", "create", keys], check=True, capture_output=True)
+            key_lines, encrypted = keys.read_text(), Keyring(str(keys)).encode("subject", b"value")
+            for encoding in ("utf-8", "utf-16-le", "utf-16-be"):
+                token.write_text("\ufeff# für CI\nsecret\n", encoding, newline="\r\n")
+                keys.write_text("\ufeff" + key_lines, encoding, newline="\r\n")
+                self.assertEqual(self.resolve(ROWLOCK_TOKEN_FILE=str(token)).read_token(), "secret")
+                self.assertEqual(Keyring(str(keys)).decode("subject", encrypted), b"value")
+
     def test_the_environment_is_that_of_the_command_line(self) -> None:
         self.assertEqual([str(e) for e in self.resolve().endpoints], ["http://127.0.0.1:7302"])
         config = self.resolve(ROWLOCK_ADDR="127.0.0.1:7300, localhost", ROWLOCK_TOKEN=" secret\n")
         self.assertEqual([str(e) for e in config.endpoints], ["http://127.0.0.1:7302", "http://localhost:7302"])
         self.assertEqual(config.read_token(), "secret")
         self.assertNotIn("secret", repr(config))
-        # A program that a worker runs finds its lease's fencing token there.
-        self.assertEqual(self.resolve(ROWLOCK_TOKEN="12", ROWLOCK_TASK_ID="0000000000001").read_token(), "")
+        self.assertEqual(self.resolve(ROWLOCK_TOKEN="secret", ROWLOCK_TASK_ID="0000000000001").read_token(), "secret")
         self.assertEqual(str(self.resolve("n1", ROWLOCK_TLS_CA="ca.pem").endpoints[0]), "https://n1:7302")
 
     def test_a_mounted_directory_has_the_credentials(self) -> None:

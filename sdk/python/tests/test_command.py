@@ -237,7 +237,13 @@ class Options(TestCase):
             self.assertRaises(argparse.ArgumentTypeError, command.size, text)
 
     def test_invalid_values(self):
-        for arguments in (["--processes", "-1"], ["--processes", "many"], ["--max-tasks-per-child", "x"], ["--log-level", "loud"]):
+        for arguments in (
+            ["--processes", "-1"],
+            ["--processes", "many"],
+            ["--max-tasks-per-child", "x"],
+            ["--log-level", "loud"],
+            ["--rel"],
+        ):
             with self.subTest(arguments), redirect_stderr(StringIO()), self.assertRaises(SystemExit):
                 self.load(*arguments)
         with self.assertRaisesRegex(_app.UsageError, "ROWLOCK_GRACE_PERIOD"):

@@ -151,7 +151,7 @@ class StepsInTransactions(unittest.TestCase):
     def test_work_that_could_roll_back_is_not_recorded(self):
         def writes():
             with transaction.atomic():
-                steps.step("create", new_order, "rolled back")
+                steps.run("create", new_order, "rolled back")
                 steps.sleep("nap", 1)
 
         def saves():
@@ -167,9 +167,9 @@ class StepsInTransactions(unittest.TestCase):
         orders = django.apps.apps.get_model("orders.Order").objects.filter(customer="safe")
 
         def safe():
-            steps.step("create", transaction.atomic(new_order), "safe")
+            steps.run("create", transaction.atomic(new_order), "safe")
             with transaction.atomic():
-                count = steps.step("count", orders.count)
+                count = steps.run("count", orders.count)
                 orders.delete()
             return count
 

@@ -12,10 +12,8 @@ from typing import Any
 from unittest import mock
 
 import rowlock
-from rowlock import Client, InvalidError, NotFoundError, Snooze, UnavailableError, Worker, _dispatcher, steps, task
-from rowlock._runner import Runner
+from rowlock import Client, InvalidError, NotFoundError, Snooze, Worker, _dispatcher, steps, task
 from rowlock.testing import Memory
-from tests import released
 from tests.command import CommandTest
 from tests.conformance import eventually
 
@@ -233,55 +231,16 @@ class OnAServer(Rules, CommandTest):
                 worker.run()
         self.assertEqual(self.states(same, other), [("pending", 0), ("completed", 1)])
 
-    def test_any_reason_reaches_the_server_by_either_route(self):
+    def test_any_reason_reaches_the_server(self):
         @task
         def verbose() -> None:
             refuse("\ud800" + "é" * 1000)
 
-        missing = api_error(404, 5, "NOT_FOUND", "no_such_path", "no route")
-        with Client(self.proxy(lambda path, _: missing if path.endswith(":exchange") else None)) as separate:
-            for key, client in (("exchange", self.client), ("snooze", separate)):
-                self.add(verbose, key)
-                self.run_all(verbose, client=client)
-        self.assertEqual([h.reason for h in self.client.queues.holds(self.queue)], ["?" + "é" * 127] * 2)
+        self.add(verbose, "key")
+        self.run_all(verbose)
+        self.assertEqual([h.reason for h in self.client.queues.holds(self.queue)], ["?" + "é" * 127])
 
     def test_lists_have_every_page(self):
         keys = [f"{n:03}" for n in range(101)]
         self.client.queues.set_key_limits(self.queue, keys, max_running=1)
         self.assertEqual([k.key for k in self.client.queues.keys(self.queue, only="limited")], keys)
-
-    def test_a_released_client_leaves_holds_and_limits_alone(self):
-        self.client.queues.hold(self.queue, whole_queue=True)
-        self.client.queues.hold(self.queue, fair_key="acme")
-        self.client.queues.set_key_limits(self.queue, "acme", max_running=3)
-
-        def both() -> Any:
-            return self.client.queues.holds(self.queue), list(self.client.queues.keys(self.queue))
-
-        before = both()
-        script = f"""import rowlock
-q, name = rowlock.Client().queues, {self.queue!r}
-q.set(name, **q.get(name).settings | {{"key_max_running": 1}}); q.pause(name); q.resume(name)"""
-        self.assert_exits(self.python("-c", script, PYTHONPATH=str(released.checkout(self, "0.6.0"))))
-        self.assertEqual((self.client.queues.get(self.queue).settings["key_max_running"], both()), (1, before))
-
-    def test_an_older_server_is_named_as_the_cause(self):
-        def respond(_: str, body: bytes) -> tuple[int, bytes]:
-            if not body:
-                return api_error(404, 5, "NOT_FOUND", "no_such_path", "no route")
-            return api_error(400, 3, "INVALID_ARGUMENT", "invalid", f'unknown field "{next(iter(json.loads(body)))}"')
-
-        with Client(self.proxy(respond)) as older:
-            for call in (
-                lambda: older.queues.hold("q", fair_key="a"),
-                lambda: older.queues.lift("q", fair_key="a"),
-                lambda: older.queues.set_key_limits("q", "a", max_running=1),
-                lambda: older.queues.holds("q"),
-            ):
-                self.assertRaisesRegex(UnavailableError, "upgrade all members", call)
-
-    def test_an_older_cluster_gets_a_plain_snooze(self):
-        snoozed, accept = self.add(in_thread, "acme"), Runner.accept
-        with mock.patch.object(Runner, "accept", lambda runner, lease: accept(runner, lease | {"feature_level": 8})):
-            self.run_all(in_thread)
-        self.assertEqual((self.states(snoozed), self.client.queues.holds(self.queue)), ([("scheduled", 0)], []))

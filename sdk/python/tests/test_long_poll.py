@@ -55,14 +55,15 @@ class FailoverTest(unittest.TestCase):
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
                 self.rfile.read(int(self.headers["Content-Length"]))
-                test.requests[name].append(self.path)
+                if self.path != "/v1/status":
+                    test.requests[name].append(self.path)
                 if name == "first" and len(test.requests[name]) == 2:
                     test.holding.set()
                     test.released.wait()
                 elif name == "first" and test.frozen and self.path == "/healthz":
                     test.released.wait()
                 with contextlib.suppress(OSError):
-                    body = '{"results":[{"task_id":"0000000000001"}]}'
+                    body = '{"feature_level":13,"results":[{"task_id":"0000000000001"}]}'
                     self.wfile.write(f"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
 
             def do_GET(self) -> None:

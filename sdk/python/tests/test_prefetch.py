@@ -59,6 +59,7 @@ class Rule(unittest.TestCase):
                     time += ms / 1000
                 case "lease", level, ms:
                     waiting = lease(time, ms / 1000 or math.inf, feature_level=level)
+                    waiting.reissued = level < 11
                     waiting.handler_time = pace.handler_time(time)
                 case ["return"]:
                     pace.reset()
@@ -90,7 +91,7 @@ class Overdue(unittest.TestCase):
         for free_slots, returned in enumerate(([True, True], [False, True], [False, False])):
             executor = mock.Mock(**{"slots.return_value": 2, "room.return_value": free_slots})
             dispatcher = Dispatcher(mock.Mock(), mock.Mock(), mock.Mock(), executor, lambda: 0)
-            leases = [lease(feature_level=11), lease(feature_level=11)]
+            leases = [lease(), lease()]
             dispatcher.on_leases(mock.Mock(seen=0), leases)
             dispatcher._return_overdue(2.0)
             self.assertEqual([each.finished for each in leases], returned)

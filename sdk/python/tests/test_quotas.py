@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import unittest
 from typing import Any
 
@@ -95,12 +94,6 @@ class FollowUps(CommandTest):
 
         self.fill_quota()
         self.run_task(sender)
-
-    def test_an_older_server_gets_no_lease(self) -> None:
-        unknown = 400, json.dumps({"code": 3, "status": "INVALID_ARGUMENT", "message": 'unknown field "added_by"'}).encode()
-        older = Client(self.proxy(lambda _, body: unknown if b"added_by" in body else None))
-        self.addCleanup(older.close)
-        self.assertEqual(self.run_all_paths(older), 6)
 
     def test_only_a_member_adds_to_a_closed_batch_in_memory(self) -> None:
         with memory() as m:

@@ -1,14 +1,16 @@
-"""Every public name and parameter of the released SDKs still exists. ROWLOCK_TEST_RELEASE=1 adds the current ones to the list."""
+"""Every name and parameter that the last release documented still exists. ROWLOCK_TEST_RELEASE=1 records the current ones."""
 
 import importlib
 import inspect
 import os
 import pkgutil
+import re
 import types
 import unittest
 from pathlib import Path
 
 import rowlock
+from tests.server import ROOT
 
 RELEASED = Path(__file__).with_name("released-names.txt")
 
@@ -53,10 +55,20 @@ def public_names(reexported):
                 yield from describe(f"{found.name}.{name}", value if documented else None)
 
 
+def documented_names():
+    """Return the public names of which every part occurs in the code of the manual or in an example."""
+    pages = [*ROOT.glob("docs/guides/*.md"), *ROOT.glob("docs/reference/*.md"), *ROOT.glob("sdk/python/docs/*.md")]
+    text = "\n".join(page.read_text() for page in [ROOT / "sdk/python/README.md", *pages])
+    code = re.findall(r"```python.*?```|`[^`\n]+`", text, re.DOTALL)
+    code += [example.read_text() for example in ROOT.glob("sdk/python/examples/**/*.py")]
+    shown = set(re.findall(r"\w+", "\n".join(code))) - {"self"} | {"__init__", "at"}
+    return {name for name in public_names(reexported=False) if shown.issuperset(re.findall(r"[A-Za-z_]\w*", name))}
+
+
 class Released(unittest.TestCase):
     def test_names_still_exist(self):
-        released = set(RELEASED.read_text().splitlines())
         if os.environ.get("ROWLOCK_TEST_RELEASE"):
-            RELEASED.write_text("\n".join(sorted(released | set(public_names(reexported=False)))) + "\n")
+            RELEASED.write_text("\n".join(sorted(documented_names())) + "\n")
+        released = set(RELEASED.read_text().splitlines())
         self.assertIn("Client.enqueue", released)
         self.assertEqual(sorted(released - set(public_names(reexported=True))), [])

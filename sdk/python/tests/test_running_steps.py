@@ -1,6 +1,5 @@
 """Heartbeats name the oldest running step of each task."""
 
-import json
 import os
 import random
 import unittest
@@ -11,7 +10,6 @@ from rowlock._step_board import SLOTS, Step, StepBoard, shared_file
 from tests import hung_steps as app
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
-from tests.server import Server
 
 TARGET = "tests.hung_steps"
 
@@ -72,23 +70,6 @@ class WithoutSharedMemory(RunningStepTest):
         receipt = self.enqueue(app.in_sequence)
         eventually("the task is completed", lambda: self.client.get(receipt.id).state == "completed")
         self.assertEqual(sum("running steps may not be shown" in line for line in self.lines("log")), 1)
-
-
-class BelowLevel12(RunningStepTest):
-    @classmethod
-    def setUpClass(cls):
-        cls.server = Server("--node-id=n1", "--bootstrap-expect=1", "--max-feature-level=11", command="server")
-        cls.addClassCleanup(cls.server.remove)
-
-    def test_no_heartbeat_has_the_field(self):
-        heartbeats = []
-        address = self.proxy(lambda path, body: heartbeats.append(json.loads(body)) if path.endswith(":heartbeat") else None)
-        self.in_process("hang_in_step", ROWLOCK_URL=address)
-        self.enqueue(app.hang_in_step)
-        self.wait_for("hanging")
-        enough = len(heartbeats) + 4  # they are a second apart, so the step is old enough for the last ones
-        eventually("more heartbeats have arrived", lambda: len(heartbeats) >= enough)
-        self.assertEqual([body for body in heartbeats if "running_steps" in body], [])
 
 
 class Selection(unittest.TestCase):

@@ -35,10 +35,9 @@ class Counting(TestCase):
 
 
 class Host(CommandTest):
-    def test_the_programs_handler_runs_only_on_request(self):
+    def test_the_programs_handler_does_not_run(self):
         events = []
         handle(self, TERM, lambda number, _: events.append(number))
         hooks = {"on_start": [lambda: signal.raise_signal(TERM)], "on_stop": [lambda: events.append("stopped")]}
-        for options in ({}, {"forward_signals": True}):
-            Worker([app.pid], self.client, queues=[self.queue], heartbeat_process=False, **hooks, **options).run()
-        self.assertEqual(events, ["stopped", "stopped", TERM])
+        Worker([app.pid], self.client, queues=[self.queue], heartbeat_process=False, **hooks).run()
+        self.assertEqual(events, ["stopped"])

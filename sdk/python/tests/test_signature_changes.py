@@ -12,7 +12,6 @@ from unittest import mock
 
 import rowlock.testing
 from rowlock import Client, NewTask, Permanent, Task, TaskFailedError, Worker, _control, task, testserver
-from rowlock._runner import Runner
 from tests import released
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
@@ -236,14 +235,6 @@ class Postponement(CommandTest):
         self.assertEqual((failed.state, failed.attempt), ("dead_letter", 1))
         self.assertEqual([e.message for e in failed.errors], ["TypeError: send has no argument language"])
         self.assertGreaterEqual((failed.errors[0].at - failed.enqueued_at).total_seconds(), 1.1, logs.output)
-
-    def test_the_task_fails_at_once_if_the_servers_cannot_measure_the_wait(self):
-        accept = Runner.accept
-        older = mock.patch.object(Runner, "accept", lambda runner, lease: accept(runner, lease | {"feature_level": 8}))
-        with older, self.assertLogs("rowlock.worker"), self.serving(send):
-            self.assertEqual(
-                self.client.wait(self.client.enqueue(newer("send"), queue=self.queue).id, LONGEST).state, "dead_letter"
-            )
 
 
 class InTests(unittest.TestCase):

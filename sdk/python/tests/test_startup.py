@@ -222,7 +222,7 @@ class Startup(CommandTest):
 
     def test_recycled_processes_import_the_application(self):
         self.write("recycled.py", "from tests.supervised import *; record('imports')")
-        for flags in ([], ["--fork=auto"]):
+        for flags in ([], ["--fork=false"]):
             receipts = [self.enqueue(app.pid) for _ in range(2)]
             self.assert_exits(self.worker("--max-tasks-per-child=1", "--max-tasks=2", *flags, target="recycled"))
             self.assertLessEqual({str(r.result(LONGEST)) for r in receipts}, set(self.lines("imports")))

@@ -16,6 +16,7 @@ from rowlock import (
     Client,
     NewBatch,
     Permanent,
+    Snooze,
     StateError,
     StepFailed,
     Stopped,
@@ -31,7 +32,7 @@ from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
 from tests.server import BINARY
 from tests.step_changes import Changes
-from tests.step_rules import ApiError, Rules, throw
+from tests.step_rules import Rules, throw
 from tests.step_scenarios import NOON, Scenarios, double, fail, make_invoice, waits_forever
 
 CRASHING_APP = """
@@ -44,10 +45,10 @@ def note(name):
 
 @task
 async def innocent():
-    upload = asyncio.create_task(steps.astep("upload", int, "not a number"))
+    upload = asyncio.create_task(steps.arun("upload", int, "not a number", max_attempts=1))
     while not upload.done():
         await asyncio.sleep(0.01)
-    await steps.astep("once", note, "innocent")
+    await steps.arun("once", note, "innocent")
     upload.exception()
     await asyncio.to_thread(wait_for_the_crash)
 
@@ -70,7 +71,7 @@ def guilty():
         os._exit(1)
 """
 
-MIGRATED_APP = """
+TRAINING_APP = """
 from rowlock import current_task, steps, task
 
 def note(name):
@@ -86,9 +87,9 @@ def train():
 @task
 def job():
     try:
-        steps.step("train", train)
+        steps.run("train", train)
     finally:
-        steps.step("release", note, "release")
+        steps.run("release", note, "release")
 """
 
 
@@ -104,9 +105,6 @@ class Reversing:
 
     def decode(self, subject, data):
         return data.removeprefix(subject.encode())[::-1] if data.startswith(subject.encode()) else data
-
-
-NO_SUCH_PATH = refusal(404, 5, "NOT_FOUND", "no_such_path")
 
 
 class Steps(Scenarios, Rules, Changes, CommandTest):
@@ -316,8 +314,8 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
 
         @task
         async def wide():
-            values = await asyncio.gather(*(steps.astep(str(i), str(i).zfill, 2000) for i in range(300)))
-            large = await steps.astep("large", "x".__mul__, 1_000_000)
+            values = await asyncio.gather(*(steps.arun(str(i), str(i).zfill, 2000) for i in range(300)))
+            large = await steps.arun("large", "x".__mul__, 1_000_000)
             children = await steps.aspawn_many({str(i): double.options(queue="nobody").new(i) for i in range(2500)})
             await steps.await_signal("go")
             return [sum(map(int, values)), len({child.id for child in children}), large]
@@ -338,7 +336,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
     def test_a_failing_step_is_logged_and_recorded(self):
         @task
         def job():
-            steps.step("charge", throw, LookupError("gateway says no"), max_attempts=5, backoff=[0.001, "1h"])
+            steps.run("charge", throw, LookupError("gateway says no"), max_attempts=5, backoff=[0.001, "1h"])
 
         with self.assertLogs("rowlock.worker", "WARNING") as logged:
             ident = self.begin(job)
@@ -352,16 +350,19 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         self.assertIn("step 'charge' failed, attempt 2 of 5:\nTraceback", self.client.output(ident))
 
     def test_a_graceful_cancellation_runs_only_a_handler_that_has_started_a_step(self):
+        runs = Counter()
+
         @task
         def job(uses_steps: bool):
-            return steps.step("charge", fail) if uses_steps else fail()
+            runs[uses_steps] += 1
+            return steps.run("charge", throw, Snooze("1h")) if uses_steps else fail()
 
         for uses_steps in (True, False):
             ident = self.begin(job, uses_steps, max_attempts=3, backoff=["1h"])
-            eventually("a failure", lambda ident=ident: self.client.get(ident).retry_count == 1)
+            eventually("a failure", lambda ident=ident: self.client.get(ident).state == "scheduled")
             self.client.cancel(ident, grace="1h")
             ended = self.client.wait(ident, LONGEST)
-            self.assertEqual((ended.state, ended.attempt), ("cancelled", 2 if uses_steps else 1))
+            self.assertEqual((ended.state, runs[uses_steps]), ("cancelled", 2 if uses_steps else 1))
 
     def test_a_caller_waits_for_a_checkpoint(self):
         @task
@@ -397,7 +398,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         @task
         def unlucky():
             cursor = steps.checkpoint("cursor", 0)
-            cursor.save(steps.step("seven", lambda: 7))
+            cursor.save(steps.run("seven", lambda: 7))
             return steps.spawn("child", double, cursor.value).result()
 
         self.start(unlucky, client=self.through(lose_each_first_response))
@@ -450,13 +451,13 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
     def test_a_write_that_a_proxy_refuses_fails_alone(self):
         @task
         async def mixed():
-            writes = [steps.astep(str(size), "x".__mul__, size) for size in (*range(20), 30_000, 20)]
+            writes = [steps.arun(str(size), "x".__mul__, size) for size in (*range(20), 30_000, 20)]
             await asyncio.gather(*writes, return_exceptions=True)
 
         self.start(mixed, client=self.through(lambda _, body: (413, b"too large") if len(body) > 20_000 else None))
         with self.assertRaisesRegex(TaskFailedError, "too large for the proxy"):
             self.result(ident := self.begin(mixed))
-        self.assertEqual(self.states(ident), {str(size): "done" for size in range(21)})
+        self.assertEqual(self.states(ident), {str(size): "done" for size in range(21)} | {"30000": "failed"})
 
     @mock.patch("rowlock._retry.LONGEST_PROXY_PAUSE", 0.01)
     def test_a_proxy_cannot_pause_a_write_for_hours(self):
@@ -464,35 +465,12 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
 
         @task
         def patient():
-            return steps.step("a", int)
+            return steps.run("a", int)
 
         self.start(patient, client=self.through(lambda path, _: replies.pop() if "journals" in path and replies else None))
         self.assertEqual((self.result(self.begin(patient)), replies), (0, []))
 
-    def test_a_write_waits_for_the_feature_level(self):
-        replies = [refusal(503, 14, "UNAVAILABLE", "feature_level")] * 2
-
-        @task
-        def early():
-            return steps.step("a", int)
-
-        self.start(early, client=self.through(lambda path, _: replies.pop() if "journals" in path and replies else None))
-        with mock.patch("rowlock._steps.store.LEVEL_WAIT", LONGEST):
-            self.assertEqual((self.result(self.begin(early)), replies), (0, []))
-
-    @mock.patch("rowlock._steps.store.LEVEL_WAIT", 0)
-    def test_older_servers(self):
-        replies = [NO_SUCH_PATH, refusal(503, 14, "UNAVAILABLE", "feature_level")]
-
-        @task
-        def early():
-            return steps.step("a", int)
-
-        self.start(early, client=self.through(lambda path, _: replies.pop() if "journals" in path and replies else None))
-        info = self.client.wait(self.begin(early, max_attempts=3), LONGEST)
-        self.assertEqual((info.state, ["require feature level 5" in e.message for e in info.errors]), ("completed", [True, True]))
-
-    def test_suspension_without_exchange_is_a_return_for_middleware(self):
+    def test_a_suspension_is_a_return_for_middleware(self):
         seen = []
 
         @contextmanager
@@ -500,8 +478,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
             yield
             seen.append("committed")
 
-        client = self.through(lambda path, _: NO_SUCH_PATH if path.endswith(":exchange") else None)
-        self.start(client=client, middleware=[middleware])
+        self.start(middleware=[middleware])
         with self.assertNoLogs("rowlock.worker", "WARNING"):
             self.until(self.begin(waits_forever), "waiting_for_signal")
         self.assertEqual(seen, ["committed"])
@@ -537,7 +514,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         def pays():
             runs.append("start")
             for name in "ab":
-                steps.step(name, runs.append, name)
+                steps.run(name, runs.append, name)
 
         self.start(pays, client=self.through(refuse_and_then_pause))
         self.assertEqual((self.result(self.begin(pays)), runs), (None, ["start", "a", "start", "b"]))
@@ -548,7 +525,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         @task
         def pays():
             runs.append("start")
-            steps.step("pay", runs.append, "pay")
+            steps.run("pay", runs.append, "pay")
 
         with mock.patch.object(Runner, "accept", lambda runner, task: accept(runner, task | {"pause_seconds": pauses.pop()})):
             self.assertEqual((self.result(self.begin(pays)), runs), (None, ["start", "start", "pay"]))
@@ -567,7 +544,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         def agent():
             history = []
             for i in range(40):
-                history.append(steps.step(f"turn/{i}", str(i).ljust, 20_000))
+                history.append(steps.run(f"turn/{i}", str(i).ljust, 20_000))
                 steps.sleep(f"pause/{i}", 0.001)
             return sum(map(int, history))
 
@@ -589,35 +566,10 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
                 steps.spawn("child", payout).result()
             except ChildFailed as e:
                 self.client.retry(e.task_id)
-                steps.step("refund", refunds.append, 1)
+                steps.run("refund", refunds.append, 1)
 
         ident = self.begin(payroll, handlers=[payout])
         self.assertEqual((self.result(ident), refunds, self.states(ident)), (None, [], {"child": "done"}))
-
-    def test_servers_at_feature_level_5(self):
-        fields, accept = set(), Runner.accept
-
-        def note_fields(path, body):
-            if path == "/v1/journals:write":
-                fields.update(*json.loads(body)["writes"])
-
-        @task
-        def older():
-            with suppress(StepFailed, ValueError):
-                steps.step("fails", fail)
-            steps.sleep_until("past", NOON.replace(year=2020))
-            steps.first("race", [steps.signal("stop"), steps.timer("timer", 0.01)])
-            steps.checkpoint("cursor", 0).save(1, forget="fails")
-            steps.receive("next", "inbox")
-
-        with mock.patch.object(Runner, "accept", lambda runner, task: accept(runner, task | {"feature_level": 0})):
-            self.start(older, client=self.through(note_fields))
-            ident = self.begin(older)
-            eventually("it says why it waits", lambda: "feature level 6" in getattr(self.client.get(ident).progress, "message", ""))
-        self.assertEqual(
-            fields - {"task_id", "token", "kind", "name", "value", "error", "seconds", "revision"}, {"forget", "cancel"}
-        )
-        self.assertEqual({s.name: s.kind for s in self.client.steps(ident)}["race"], "step")
 
     @mock.patch.multiple("rowlock._steps.execution", MARGIN=0.97, LONGEST_MARGIN=10)
     def test_a_hung_step_is_compensated_within_the_timeout_of_its_task(self):
@@ -630,17 +582,17 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         @task
         def blocks():
             try:
-                steps.step("ship", gate.wait, max_attempts=1)
+                steps.run("ship", gate.wait, max_attempts=1)
             except StepFailed as e:
-                return type(e.__cause__).__name__
+                return e.error_type
 
         @task
         async def awaits():
             runs["start"] += 1
             try:
-                await steps.astep("ship", lambda: runs.update(["ship"]) or hang(), max_attempts=2, backoff=[0.001])
+                await steps.arun("ship", lambda: runs.update(["ship"]) or hang(), max_attempts=2, backoff=[0.001])
             except StepFailed as e:
-                return type(e.__cause__).__name__
+                return e.error_type
 
         self.start(awaits)
         other = self.start(blocks, queues=["hung"], grace_period=0)
@@ -656,7 +608,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         @task
         def stale():
             try:
-                return steps.step("token", lambda: bool(causes or not self.client.reset(current_task().id)))
+                return steps.run("token", lambda: bool(causes or not self.client.reset(current_task().id)))
             except Stopped as e:
                 causes.append(e.cause)
                 raise
@@ -669,7 +621,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         @task
         def cut_off():
             try:
-                steps.step("a", int)
+                steps.run("a", int)
             except Stopped as e:
                 causes.append(e.cause)
 
@@ -711,7 +663,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
             cursor = steps.checkpoint("cursor", 0)
             for i in range(3):
                 with suppress(Exception):
-                    steps.step(f"mail/{i}", send)
+                    steps.run(f"mail/{i}", send)
                 with suppress(Exception):
                     cursor.save(i + 1)
 
@@ -719,7 +671,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         async def amails():
             for i in range(3):
                 with suppress(BaseException):
-                    await steps.astep(f"mail/{i}", asend)
+                    await steps.arun(f"mail/{i}", asend)
 
         worker, idents = self.start(mails, amails), [self.begin(mails), self.begin(amails)]
         for _ in idents:
@@ -729,13 +681,10 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         self.assertEqual([(self.client.get(ident).state, self.states(ident)) for ident in idents], [("pending", {})] * 2)
 
     def test_a_member_adds_to_its_closed_batch(self):
-        unknown = refusal(400, 3, "INVALID_ARGUMENT", "", 'unknown field "added_by"')
-        older = self.through(lambda _, body: unknown if b"added_by" in body else None)
-
         @task
         def member():
             new = double.options(queue=self.queue, in_batch=current_task().batch_id).new(1)
-            older.enqueue(new)
+            self.client.enqueue(new)
             self.client.batches.close(current_task().batch_id)
             self.client.enqueue_many([new])
 
@@ -797,7 +746,7 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
         @task
         async def secret():
             cursor = await steps.acheckpoint("cursor", 0)
-            await cursor.asave(await steps.astep("step", lambda: 1))
+            await cursor.asave(await steps.arun("step", lambda: 1))
             return [cursor.value, await (await steps.aspawn("child", double, 1)).aresult(), await steps.await_signal("signal")]
 
         self.start(secret, refuse_plain=True)
@@ -820,35 +769,13 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
 
         self.assertEqual(self.result(self.begin(fetches)), 42)
 
-    def test_step_as_run_and_cancellations_reach_worker_processes(self):
-        (self.directory / "app.py").write_text(MIGRATED_APP)
+    def test_cancellations_reach_worker_processes(self):
+        (self.directory / "app.py").write_text(TRAINING_APP)
         receipt = self.client.enqueue("job", queue=self.queue, backoff=[0.01])
-        self.worker("--step-as-run", target="app")
+        self.worker(target="app")
         eventually("the step is retried", lambda: self.lines("runs") == ["train"] * 2)
         self.client.cancel(receipt.id, grace="1h")
         self.assertEqual((receipt.wait(LONGEST).state, self.lines("runs")), ("cancelled", ["train", "train", "release"]))
-
-    def test_run_below_feature_level_7(self):
-        fields, accept, seen = set(), Runner.accept, []
-
-        def note_fields(path, body):
-            if path == "/v1/journals:write":
-                fields.update(*json.loads(body)["writes"])
-
-        @task
-        def oldest():
-            try:
-                steps.run("pay", throw, ApiError("no funds"))
-            except StepFailed as e:
-                seen.append((e.error_type, e.message, e.code))
-            steps.sleep("nap", 0.01)
-
-        self.start(oldest, client=self.through(note_fields))
-        for level, code in ((5, ""), (6, "402")):
-            seen.clear()
-            with mock.patch.object(Runner, "accept", lambda r, task, level=level: accept(r, task | {"feature_level": level})):
-                self.result(self.begin(oldest, max_attempts=2))
-            self.assertEqual((seen, "run" in fields), ([("ApiError", "no funds", code)] * 2, False))
 
     def test_a_step_is_not_repeated_when_another_task_crashes_its_process(self):
         (self.directory / "app.py").write_text(CRASHING_APP)

@@ -1,24 +1,19 @@
 """Durable steps in the test mode, and their values."""
 
-import http
-import json
 import random
-import subprocess
-import sys
 import unittest
-import urllib.error
 from datetime import timedelta
 from decimal import Decimal
 from functools import partial
 from unittest import mock
 
 import rowlock.testing
-from rowlock import Permanent, RetryAfter, SignalTimeout, StepFailed, steps, task
-from rowlock._steps import cache, details, failures
+from rowlock import SignalTimeout, steps, task
+from rowlock._steps import cache
 from rowlock._values import stored
 from tests.step_changes import Changes
-from tests.step_rules import Effects, Rules
-from tests.step_scenarios import NOON, DeclinedError, Invoice, Scenarios, double, waits_forever
+from tests.step_rules import Rules
+from tests.step_scenarios import NOON, Invoice, Scenarios, double, waits_forever
 
 
 @task
@@ -102,21 +97,6 @@ class InMemory(Scenarios, Rules, Changes, unittest.TestCase):
         self.assertEqual(rowlock.testing.run(review.new(), id="0000000000002", attempt=3).result, b'"expired"')
         self.assertEqual(rowlock.testing.run(waits_forever.new()).state, "suspended")
 
-    def test_step_as_run(self):
-        effect = Effects()
-
-        @task
-        def unchanged():
-            try:
-                steps.step("capture", effect, "capture", 1)
-            finally:
-                steps.step("release", effect, "release")
-
-        self.assertEqual(rowlock.testing.run(unchanged.new(), step_as_run=True).state, "completed")
-        effect.clear()
-        with rowlock.testing.memory(step_as_run=True):
-            self.assertEqual((unchanged.enqueue().result(), effect), (None, ["capture", "capture", "release"]))
-
     def test_a_span_for_each_executed_step(self):
         from opentelemetry import trace
         from opentelemetry.sdk.trace import TracerProvider
@@ -129,7 +109,7 @@ class InMemory(Scenarios, Rules, Changes, unittest.TestCase):
 
         @task
         def traced():
-            steps.spawn("child", rowlock.NewTask("double", {"n": steps.step("count", int)})).result()
+            steps.spawn("child", rowlock.NewTask("double", {"n": steps.run("count", int)})).result()
 
         traced.enqueue().result()
         step, parent, child, _ = spans = exporter.get_finished_spans()
@@ -164,10 +144,6 @@ class JournalCache(unittest.TestCase):
         self.assertGreater(hits, 100)
 
 
-def replayed(error):
-    return details.replay("pay", failures.summary(error), detail=details.encode(error))
-
-
 class Values(unittest.TestCase):
     def test_round_trip(self):
         r = random.Random(31)
@@ -189,98 +165,6 @@ class Values(unittest.TestCase):
         for _ in range(200):
             value, hint = sample(r.randrange(3))
             self.assertEqual(repr(stored.decode(stored.encode(value, hint), hint)), repr(value))
-
-    def test_errors_round_trip(self):
-        r = random.Random(31)
-        makers = [
-            ValueError,
-            KeyError,
-            Permanent,
-            lambda text: FileNotFoundError(2, text),
-            lambda text: UnicodeDecodeError("utf-8", b"x", 0, 1, text),
-            lambda text: json.JSONDecodeError(text, "", 0),
-            lambda text: urllib.error.HTTPError("", 402, text, None, None),
-            lambda text: DeclinedError(402, text),
-        ]
-        for _ in range(200):
-            error = r.choice(makers)("".join(r.choices(["a", ": ", ".", "\n", "é"], k=r.randrange(5))))
-            replayed = details.replay("pay", failures.summary(error))
-            self.assertIsInstance(replayed, type(error))
-            self.assertEqual(
-                (str(replayed), replayed.name, failures.summary(replayed)), (str(error), "pay", failures.summary(error))
-            )
-
-    def test_error_details_round_trip(self):
-        r = random.Random(44)
-
-        def value(depth=2):
-            leaves = [
-                None,
-                True,
-                r.random(),
-                r.randrange(99),
-                "é\ud800$",
-                r.randbytes(3),
-                Decimal("1.10"),
-                NOON,
-                http.HTTPStatus.GONE,
-            ]
-            if not depth:
-                return r.choice(leaves)
-            item = value(depth - 1)
-            return r.choice([item, [item], (item, 1), {"k": item}, {"$k": item, 1: 2}])
-
-        makers = [
-            lambda: KeyError(value()),
-            lambda: ValueError(value(), value()),
-            lambda: FileNotFoundError(2, "gone", "a.txt"),
-            lambda: UnicodeDecodeError("utf-8", b"x", 0, 1, "bad"),
-            lambda: json.JSONDecodeError("bad", "{", 1),
-            lambda: subprocess.CalledProcessError(3, ["ls"], b"out"),
-            lambda: urllib.error.URLError(ConnectionRefusedError(111, "refused")),
-            lambda: DeclinedError(value(), "why"),
-            lambda: RetryAfter(5),
-        ]
-        if sys.version_info >= (3, 11):
-            makers.append(lambda: ExceptionGroup("both", [r.choice(makers[:9])() for _ in range(2)]))  # noqa: F821
-
-        def shape(e):
-            return e and (type(e), str(e), repr(e.args), repr(vars(e)), getattr(e, "errno", None), shape(e.__cause__))
-
-        for _ in range(300):
-            error = r.choice(makers)()
-            error.__cause__ = r.choice([None, r.choice(makers)()])
-            self.assertEqual(shape(replayed(error)), shape(error))
-
-    def test_error_details_that_are_incomplete(self):
-        class LocalError(LookupError):
-            def __init__(self):
-                self.code, self.response, self.body = 402, object(), "x" * 100_000
-
-            def __str__(self):
-                return type(self.response).__name__
-
-        self.assertLessEqual(len(details.encode(ValueError("\U0001f600" * 100_000))), details.MAX_DETAIL)
-        error = replayed(LocalError())
-        self.assertEqual((isinstance(error, LocalError), error.code, str(error)), (True, 402, "object"))
-        with self.assertRaisesRegex(AttributeError, "catch the error inside the step"):
-            _ = error.response
-        for name in ("this.Error", "os.system", "SystemExit"):
-            detail = json.dumps({"type": name, "message": "x", "bases": ["LookupError"], "fields": {"code": 7}}).encode()
-            error = details.replay("pay", "", detail=detail)
-            self.assertEqual((isinstance(error, StepFailed), isinstance(error, LookupError), error.code), (True, True, 7))
-        self.assertNotIn("this", sys.modules)
-
-    def test_errors_that_cannot_be_restored(self):
-        class LocalError(Exception):
-            pass
-
-        texts = [failures.summary(e) for e in (LocalError("x"), RetryAfter(1))]
-        for text in (*texts, "", "exit status 1", "os.system: x", "SystemExit: 1", "ExceptionGroup: x", "gone.Error: x"):
-            replayed = details.replay("pay", text)
-            self.assertEqual((type(replayed), str(replayed)), (StepFailed, text))
-        with self.assertRaisesRegex(AttributeError, "catch the error inside the step"):
-            _ = details.replay("pay", failures.summary(DeclinedError(402, "x"))).code
 
     def test_return_types(self):
         class Biller:

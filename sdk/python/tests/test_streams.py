@@ -8,7 +8,6 @@ from pathlib import Path
 from unittest import mock
 
 from rowlock import Client, NotFoundError, StateError, Worker, _aio, _stream_sender, steps, task, testing
-from rowlock._runner import Runner
 from tests import streaming
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
@@ -114,11 +113,6 @@ class Streams(StreamTest):
     def test_a_worker_that_sends_no_output_sends_no_text(self):
         self.assert_only_the_result_arrives(send_output=False)
 
-    def test_a_worker_sends_no_text_below_level_10(self):
-        accept = Runner.accept
-        with mock.patch.object(Runner, "accept", lambda runner, lease: accept(runner, lease | {"feature_level": 9})):
-            self.assert_only_the_result_arrives()
-
     def test_an_abandoned_function_sends_nothing(self):
         writes = []
         self.start(self.connect(lambda path, body: writes.extend(json.loads(body)["writes"]) if "/streams/" in path else None))
@@ -150,16 +144,11 @@ class Streams(StreamTest):
 
     def test_a_read_without_a_result(self):
         self.start()
-        body = json.dumps({"code": 5, "status": "NOT_FOUND", "reason": "no_such_path"}).encode()
-        without_streams = self.connect(lambda path, _: (404, body) if "/stream?" in path else None)
-        for client in (self.client, without_streams):
-            for reason in ("step_failed", "task_ended", "value_omitted"):
-                with self.subTest(reason, has_streams=client is self.client), self.assertRaises(StateError) as raised:
-                    list(client.stream(self.enqueue(streaming.ends, reason).wait(LONGEST).id, "answer"))
-                self.assertEqual(raised.exception.reason, reason)
-            self.assertRaises(NotFoundError, list, client.stream("00000000ZZZZZ", "answer"))
-        self.open("1", "2")
-        self.assert_result(without_streams.stream(self.enqueue(streaming.blocking, self.gate()).id, "answer"))
+        for reason in ("step_failed", "task_ended", "value_omitted"):
+            with self.subTest(reason), self.assertRaises(StateError) as raised:
+                list(self.client.stream(self.enqueue(streaming.ends, reason).wait(LONGEST).id, "answer"))
+            self.assertEqual(raised.exception.reason, reason)
+        self.assertRaises(NotFoundError, list, self.client.stream("00000000ZZZZZ", "answer"))
 
 
 class Outage(StreamTest):

@@ -1,6 +1,5 @@
 """The worker command when handlers hang or crash."""
 
-import json
 import os
 import signal
 import sys
@@ -229,11 +228,6 @@ class Crashes(CommandTest):
 
     def test_only_the_task_that_crashes_is_quarantined(self):
         self.assert_quarantined_alone(2)
-
-    def test_quarantine_on_servers_without_exchange(self):
-        missing = json.dumps({"code": 12, "status": "UNIMPLEMENTED", "reason": "no_such_method", "message": "no"}).encode()
-        address = self.proxy(lambda path, _: (405, missing) if path.endswith(":exchange") else None)
-        self.assert_quarantined_alone(1, ROWLOCK_URL=address)
 
     def test_an_immediate_crash_of_an_in_process_worker_counts(self):
         receipts = []

@@ -122,8 +122,8 @@ class OpenTelemetry(Case):
 
         for handler, want in [
             (snooze, ["UNSET"]),
-            (lambda: steps.step("poll", snooze), ["UNSET", "UNSET"]),
-            (lambda: steps.step("fail", throw, "other"), ["ERROR", "ERROR"]),
+            (lambda: steps.run("poll", snooze), ["UNSET", "UNSET"]),
+            (lambda: steps.run("fail", throw, "other"), ["ERROR", "ERROR"]),
         ]:
             spans.clear()
             rowlock.testing.run(task(kind=uuid.uuid4().hex)(handler).new())

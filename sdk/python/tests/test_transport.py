@@ -65,6 +65,9 @@ class Probes(unittest.TestCase):
                 self.assertEqual((member.heard_at, member.urgent_timeout()), (took, timeout))
 
 
+STATUS = [b'HTTP/1.1 200 OK\r\n\r\n{"feature_level":13}']
+
+
 @contextlib.contextmanager
 def responding(*responses):
     """Serve one connection for each response, which is a list of fragments, and yield the address."""
@@ -101,14 +104,14 @@ class Responses(unittest.TestCase):
             cuts = sorted(rng.sample(range(len(raw)), 5))
             fragments = [raw[a:b] for a, b in zip([0, *cuts], [*cuts, None], strict=True)]
             with mock.patch.object(_wire, "httptools", self.parsers[n % 2]), responding(fragments) as address, Client(address) as c:
-                self.assertEqual(c.call("GET", "/v1/x", retry_for=0), {"text": text})
+                self.assertEqual(c.call("GET", "/v1/status", retry_for=0), {"text": text})
 
     def test_a_truncated_response_leaves_the_outcome_unknown(self):
         for parser in self.parsers:
             truncated = [b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{}"]
             with (
                 mock.patch.object(_wire, "httptools", parser),
-                responding(truncated) as address,
+                responding(STATUS, truncated) as address,
                 self.assertRaises(UnknownOutcomeError),
             ):
                 Client(address, retry_for=0).enqueue("x")

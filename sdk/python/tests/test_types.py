@@ -41,11 +41,8 @@ if TYPE_CHECKING:
         task(queue=3)  # type: ignore[call-overload]
 
     async def check_steps() -> None:
-        assert_type(steps.step("a", greet, "Ada"), str)
-        assert_type(steps.step("a", lambda: 1), int)
-        assert_type(await steps.astep("a", add, 1, 2), int)
-        assert_type(await steps.astep("a", lambda: add(1)), int)
-        assert_type(await steps.astep("a", greet, "Ada"), str)
+        assert_type(steps.run("a", lambda: 1), int)
+        assert_type(await steps.arun("a", lambda: add(1)), int)
         assert_type(steps.run("a", greet, name="Ada", final=(KeyError, OSError)), str)
         assert_type(await steps.arun("a", add, 1, b=2, max_attempts=2), int)
         assert_type(await steps.arun("a", greet, "Ada"), str)
@@ -57,7 +54,6 @@ if TYPE_CHECKING:
         assert_type(steps.first("a", [steps.timer("b", 1), steps.signal("c", into=int)]).name, str)
         assert_type(await steps.aall(await steps.aspawn_many({"a": add.new(1)}, into=int)), list[int])
 
-        steps.step("a", greet, 1)  # type: ignore[arg-type]
         steps.checkpoint("a", 0).save("1")  # type: ignore[arg-type]
         steps.spawn("a", greet, nam="Ada")  # type: ignore[call-overload]
 

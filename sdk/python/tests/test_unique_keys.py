@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import unittest
 from typing import Any
 
-from rowlock import Client, InvalidError, NotFoundError, StateError, UnavailableError, Worker, task
+from rowlock import Client, InvalidError, NotFoundError, StateError, Worker, task
 from rowlock.testing import Memory
 from tests.command import CommandTest
 
@@ -117,13 +116,3 @@ class OnAServer(Rules, CommandTest):
         with Client(self.proxy(lose_the_response)) as client:
             self.assertEqual([change.id for change in client.cancel(**self.key)], [first])
         self.assertEqual(self.client.get(later[0]).state, "pending")
-
-    def test_an_older_server_does_not_report_the_task_as_missing(self):
-        def respond(path: str, _: bytes) -> tuple[int, bytes]:
-            if path.endswith(":cancel"):
-                return 400, json.dumps({"code": 3, "status": "INVALID_ARGUMENT", "message": 'unknown field "queue"'}).encode()
-            return 404, json.dumps({"code": 5, "status": "NOT_FOUND", "reason": "no_such_path"}).encode()
-
-        with Client(self.proxy(respond)) as older:
-            for call in (older.get, older.wait, older.result, older.reschedule, older.cancel):
-                self.assertRaisesRegex(UnavailableError, "upgrade all members", call, **self.key)

@@ -7,11 +7,10 @@ import unittest
 from datetime import datetime, timedelta, timezone
 
 import rowlock.testing
-from rowlock import Client, Graph, InvalidError, NewTask, RetryAfter, RowlockError, Worker, errors, outbox, steps, task
+from rowlock import Graph, InvalidError, NewTask, RetryAfter, errors, outbox, steps, task
 from rowlock.records import TaskError, TaskInfo
 from tests.application import Case
 from tests.conformance import eventually
-from tests.server import Server
 
 WAIT = 60
 
@@ -134,51 +133,9 @@ class Breakers(Case):
         self.assertRaisesRegex(InvalidError, "kind.*key", self.client.queues.set, self.queue, breaker="on")
 
 
-def changes(client):
-    return [
-        lambda: client.enqueue("x", cost=2),
-        lambda: client.enqueue("x", give_up_after=60),
-        lambda: client.schedules.put("codes", "@yearly", send_code.new()),
-        lambda: client.queues.set("default", breaker="kind"),
-        lambda: client.retry("0000000000001", keep_dependencies=True),
-        lambda: client.operations.start("retry", queue="default", keep_dependencies=True),
-    ]
-
-
 class Refusals(unittest.TestCase):
     def test_the_double_names_the_test_server(self):
         client = rowlock.testing.Memory().client
         client.enqueue("x")
         for call in (lambda: client.queues.set("default", breaker="kind"), lambda: client.queues.breakers("default")):
             self.assertRaisesRegex(NotImplementedError, "rowlock_server", call)
-
-    def test_a_cluster_below_level_12_refuses_them(self):
-        server = Server("--node-id=n1", "--bootstrap-expect=1", "--max-feature-level=11", command="server")
-        self.addCleanup(server.remove)
-        client = Client(server.address)
-        self.addCleanup(client.close)
-        parent = client.enqueue(log_in.new())
-        Worker([log_in], client=client, max_tasks=1, heartbeat_process=False).run()
-        [error] = client.get(parent.id).errors
-        self.assertIn("requires feature level 12", error.summary)
-
-        impatient = Client(server.address, retry_for=0)  # by default, it would wait for the upgrade
-        self.addCleanup(impatient.close)
-        for call in changes(impatient):
-            with self.assertRaises(RowlockError) as refusal:
-                call()
-            self.assertEqual(refusal.exception.reason, "feature_level")
-
-    def test_the_refusals_of_0_9_0_get_advice(self):
-        for message, has_advice in {
-            'invalid request body: tasks[0]: unknown field "cost"': True,
-            'invalid request body: task: unknown field "give_up_after_seconds"': True,
-            'invalid request body: settings: unknown field "breaker"': True,
-            'invalid request body: unknown field "keep_dependencies"': True,
-            'invalid request body: selection: unknown field "keep_dependencies"': True,
-            'fields has "breaker", which is not a field of settings': True,
-            'only must be held or limited, not "breaker"': True,
-            'invalid request body: settings: unknown field "cost"': False,
-        }.items():
-            error = errors.from_status({"code": 3, "message": message})
-            self.assertEqual("upgrade all members" in str(error), has_advice, message)

@@ -94,17 +94,6 @@ class Processes(unittest.TestCase):
             _, log = supervisor.communicate(timeout=LONGEST)
         self.assertEqual(supervisor.returncode, 0, log)
 
-    def test_abbreviated_option_starts_one_generation(self) -> None:
-        with tempfile.TemporaryDirectory() as directory:
-            source = "import os\nfrom rowlock import task\n@task\ndef parent():\n    return os.getppid()\n"
-            Path(directory, "app.py").write_text(source)
-            receipt = self.client.enqueue("parent", queue=self.queue)
-            # --reload has one child per supervisor, so a regression forms a chain instead of multiplying.
-            supervisor = self.worker("--rel", cwd=directory, target="app")
-            self.assertEqual(receipt.result(LONGEST), supervisor.pid)
-            supervisor.terminate()
-            supervisor.communicate(timeout=LONGEST)
-
     def test_reload(self) -> None:
         with tempfile.TemporaryDirectory() as directory:
             file = Path(directory, "app.py")

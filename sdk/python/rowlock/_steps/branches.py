@@ -34,7 +34,7 @@ class Branches:
     """The branches of one attempt. Entering it makes the caller the first."""
 
     def __init__(self, task: asyncio.Task[Any] | None = None) -> None:
-        self.root, self.owner = Branch(), task or threading.get_ident()
+        self.root = Branch()
         self._tasks: dict[int, Branch] = {}
         self._used: list[Branch] = []  # the branches other than the root that have used the journal
         self._waiting_threads: list[int] = []

@@ -55,10 +55,8 @@ class Waits:
         self._continues_until: float | None = None  # see `_poll_if_due`
         self._changes, self._quiet = -1, False
 
-    def wait(
-        self, entries: Sequence[Message], first: bool = False, candidates: Sequence[Message] = (), timed: bool = True
-    ) -> Operation[None]:
-        """Raise `Suspended` once no branch can make progress. Return if a signal, or a `timed` deadline, ends the wait first.
+    def wait(self, entries: Sequence[Message], first: bool = False, candidates: Sequence[Message] = ()) -> Operation[None]:
+        """Raise `Suspended` once no branch can make progress. Return if a signal or a deadline ends the wait first.
 
         A wait for a withdrawn receive returns instead, because the handler has not cancelled the receive again.
         """
@@ -66,8 +64,7 @@ class Waits:
         with journal.lock:
             self.all[me], me.in_shield = None, journal.shields > 0
             self.stop_expecting()
-            if timed:
-                self._arm(me)
+            self._arm(me)
         try:
             with journal.branches.waiting():
                 while True:

@@ -1,6 +1,6 @@
 """Writes values as JSON.
 
-The format is frozen, because older workers and other languages read it. Pydantic's own differs for bytes, durations and times, so
+The format is frozen, because tasks are stored in it. Pydantic's own differs for bytes, durations and times, so
 Pydantic encodes only its models and the types that are not listed here.
 """
 

@@ -1,7 +1,7 @@
 """Tells the two layouts of a payload apart: a model as a whole, and arguments by name.
 
 A function whose only parameter is a model uses the first. A second parameter switches it to the other, so during a deploy, workers
-get both. Payloads have no marker, because other languages and released workers read them.
+get both. Payloads have no marker, because other languages read them.
 """
 
 from __future__ import annotations

@@ -73,7 +73,7 @@ def flaky(context):
 
 @task
 def approved_order(customer):
-    order = steps.step("create", lambda: Order.objects.create(customer=customer).pk)
+    order = steps.run("create", lambda: Order.objects.create(customer=customer).pk)
     with suppress(BaseException):
         return [Order.objects.filter(customer=customer).count(), Order.objects.get(pk=order).customer, steps.wait("approval")]
 
@@ -81,7 +81,7 @@ def approved_order(customer):
 @task
 def hides_a_journal_error():
     with suppress(Exception):
-        steps.step("unstorable", object)
+        steps.run("unstorable", object)
 
 
 @receiver([signals.task_started, signals.task_finished])
