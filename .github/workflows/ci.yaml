@@ -33,7 +33,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [slow, kubernetes, peers, services, conformance, behavior, clients, browser, docs, hosts, packaging, systemd, platforms, go, mutants, long]
+        part: [slow, kubernetes, peers, services, conformance, clients, browser, docs, hosts, packaging, systemd, platforms, go, mutants, long]
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:

@@ -1,7 +1,7 @@
-"""Runs the programs of the corpus, and compares their results with those that results.jsonl has for each release.
+"""Runs the programs of the corpus, and stores in results.jsonl the results that the last release had.
 
-A result is a set of facts, such as the exit code or the value of a JSON field. Each fact of a release must still hold, so an added
-field or a column at the end of a table is not a difference.
+A result is a set of facts, such as the exit code or the value of a JSON field. Each fact of the release must still hold, so an
+added field or a column at the end of a table is not a difference.
 """
 
 import contextlib
@@ -10,25 +10,25 @@ import json
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
-
-from jobs import HERE, PARALLEL, RELEASES, ROOT, Difference, Job, execute, extract
 
 Facts = dict[str, Any]
 Results = dict[str, Facts]
 """The facts of each step of a program."""
 
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
 PROGRAMS = HERE / "programs"
 RESULTS = HERE / "results.jsonl"
 PORTS = itertools.cycle(range(12000 + os.getpid() % 16 * 400, 20000, 4))
+TIMEOUT = 900
 
 VARYING_TEXT = {
     "TIME": r"\b(?!2020-)\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)",  # programs use 2020 for fixed times
@@ -121,10 +121,25 @@ def reserved_ports() -> Iterator[int]:
             return
 
 
-class Product(NamedTuple):
-    """The source tree and the binary of a release, or the current ones, whose version is empty."""
+def execute(command: list[str], directory: Path, **variables: str) -> tuple[int, str]:
+    """Run a command, kill what remains of its process group, and return its exit code and output."""
+    with tempfile.TemporaryFile("w+", errors="replace") as log:
+        environment = os.environ | variables
+        process = subprocess.Popen(
+            command, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+        )
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(TIMEOUT)
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        code = process.wait()
+        log.seek(0)
+        return code, log.read()
 
-    version: str
+
+class Product(NamedTuple):
+    """The source tree and the binary of the last release, or the current ones."""
+
     source: Path
     binary: Path
 
@@ -134,7 +149,7 @@ class Product(NamedTuple):
         with tempfile.TemporaryDirectory(prefix="rowlock-", ignore_cleanup_errors=True) as directory, reserved_ports() as port:
             Path(directory, "rowlock").symlink_to(self.binary)
             path = os.pathsep.join([directory, f"{sys.prefix}/bin", os.environ["PATH"]])
-            variables = {"RELEASE": self.version, "SOURCE": str(self.source), "PORT": str(port), "PATH": path}
+            variables = {"SOURCE": str(self.source), "PORT": str(port), "PATH": path}
             code, log = execute(["bash", str(PROGRAMS / "harness.sh"), *program.split(":")], Path(directory), **variables)
             words = iter(Path(directory, "steps").read_text(errors="replace").split("\0"))
         for verb, command, status, output in zip(words, words, words, words, strict=False):
@@ -151,69 +166,32 @@ def programs() -> list[str]:
     return [f"{file.name}:{name}" for file in files for name in re.findall(r"(?m)^program_(\w+)\(", file.read_text())]
 
 
-def load() -> dict[str, dict[str, Results]]:
-    """Return the recorded results by program and version."""
-    recorded: dict[str, dict[str, Results]] = {}
-    for program, step, versions, known in map(json.loads, RESULTS.read_text().splitlines()):
-        for version in versions.split(","):
-            recorded.setdefault(program, {}).setdefault(version, {}).setdefault(step, {}).update(known)
+def load() -> dict[str, Results]:
+    """Return the recorded results of each program."""
+    recorded: dict[str, Results] = {}
+    for program, step, known in map(json.loads, RESULTS.read_text().splitlines()):
+        recorded.setdefault(program, {})[step] = known
     return recorded
 
 
-def save(recorded: dict[str, dict[str, Results]]) -> None:
-    """Write each fact once, on the line of the versions that share it."""
-    holders: dict[tuple[str, str, str, str], list[str]] = {}
-    for program, version in itertools.product(programs(), RELEASES):
-        for step, known in recorded.get(program, {}).get(version, {}).items():
-            for name, value in known.items():
-                holders.setdefault((program, step, name, json.dumps(value)), []).append(version)
-    lines: dict[tuple[str, ...], Facts] = {}
-    for (program, step, name, value), versions in sorted(holders.items()):
-        lines.setdefault((program, step, ",".join(versions)), {})[name] = json.loads(value)
-    RESULTS.write_text("".join(json.dumps([*key, known]) + "\n" for key, known in sorted(lines.items())))
+def save(recorded: dict[str, Results]) -> None:
+    """Write a line for each step of the programs that still exist."""
+    with RESULTS.open("w") as file:
+        for program in programs():
+            for step, known in recorded.get(program, {}).items():
+                file.write(json.dumps([program, step, known], sort_keys=True) + "\n")
 
 
-def compare(program: str, recorded: dict[str, Results]) -> tuple[list[Difference], str]:
-    """Run a program with the current code and return its differences from each release."""
-    results, log = Product("", ROOT, Path(os.environ["ROWLOCK_BINARY"])).run(program)
-    found = [Difference(version, program, text) for version, old in recorded.items() for text in changes(old, results)]
-    latest = list(RELEASES)[-1]
-    found += [Difference(latest, program, f"{step}: not recorded") for step in results if step not in recorded.get(latest, {})]
-    return found, log
-
-
-def jobs(selection: str) -> Iterator[Job]:
-    """Yield a job for each selected program."""
-    recorded = load()
-    for program in sorted({*programs(), *recorded}, reverse=True):
-        if versions := [version for version in RELEASES if re.search(selection, f"{version} {program}")]:
-            yield Job(versions, program, partial(compare, program, {v: recorded.get(program, {}).get(v, {}) for v in versions}))
-
-
-def build(version: str) -> Product:
-    """Build the binary and the TypeScript SDK of a release, unless an earlier recording has."""
-    source = Path(sys.prefix).resolve().with_name(f"released-{RELEASES[version]}")
+def build_release() -> Product:
+    """Build the binary and the TypeScript SDK of the last release, unless an earlier recording has."""
+    commit = (ROOT / ".ci/released").read_text().split()[-1]
+    source = Path(sys.prefix).resolve().with_name(f"released-{commit}")
     if not (binary := source / "rowlock").exists():
         shutil.rmtree(source, ignore_errors=True)
-        extract(version, source)
-        if (sdk := source / "sdk/typescript").exists():
-            subprocess.run("npm ci --ignore-scripts --no-audit --silent && npm run --silent build", shell=True, cwd=sdk, check=True)
+        source.mkdir()
+        archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
+        subprocess.run(["tar", "-x", "-C", source], input=archive, check=True)
+        build_sdk = "npm ci --ignore-scripts --no-audit --silent && npm run --silent build"
+        subprocess.run(build_sdk, shell=True, cwd=source / "sdk/typescript", check=True)
         subprocess.run(["go", "build", "-buildvcs=false", "-ldflags=-s -w", "./cmd/rowlock"], cwd=source, check=True)
-    return Product(version, source, binary)
-
-
-def record(selection: str) -> list[str]:
-    """Record the selected programs and return what failed. Each runs twice, and must have the same results."""
-    recorded, failed = load(), []
-    for version in RELEASES:
-        if not (selected := [program for program in programs() if re.search(selection, f"{version} {program}")]):
-            continue
-        with ThreadPoolExecutor(PARALLEL) as threads:
-            runs = list(threads.map(build(version).run, selected * 2))
-        for program, (first, log), (second, _) in zip(selected, runs, runs[len(selected) :], strict=False):
-            recorded.setdefault(program, {})[version] = first
-            failed += [f"{version} {program} varies: {text}" for text in list(changes(first, second)) or changes(second, first)]
-            if first["the program"]["exit"]:
-                failed.append(f"{version} {program}\n{log}")
-    save(recorded)
-    return failed
+    return Product(source, binary)

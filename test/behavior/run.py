@@ -1,50 +1,73 @@
-"""Checks that the current code behaves as the releases in .ci/released did. See "Compatibility" in CONTRIBUTING.md."""
+"""Checks that the current code behaves as the last release in .ci/released did. See "Compatibility" in CONTRIBUTING.md."""
 # ruff: noqa: T201
 
 import argparse
 import os
 import re
 import sys
-import tempfile
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import corpus
-import suites
-from jobs import PARALLEL, RELEASES, ROOT, Job, problems, read_entries
+from differences import Difference, problems, read_entries
 
-SUITES = {"all": list(RELEASES), "none": []}
-"""The versions whose SDK tests run, for each value of --suites."""
+PARALLEL = 6
 
 
-def check(scratch: Path, selection: str, versions: list[str]) -> list[str]:
-    """Run the selected programs and the selected SDK tests of the versions, and return what failed."""
-    programs = corpus.programs()
-    entries = [entry for entry in read_entries() if entry.version in versions or entry.subject in programs]
-    expected = [entry for entry in entries if entry.verb == "differs" and re.search(selection, f"{entry.version} {entry.subject}")]
-    jobs: list[Job] = [*suites.jobs(scratch, versions, entries, selection), *corpus.jobs(selection)]
-    if not jobs:
-        return [f"no job matches {selection!r}"]
+def check(current: corpus.Product, selection: str) -> list[str]:
+    """Run the selected programs, and return those whose differences are not exactly the listed ones."""
+    recorded = corpus.load()
+    entries = read_entries()
+
+    def passes(program: str) -> bool:
+        start = time.monotonic()
+        results, log = current.run(program)
+        known = recorded.get(program, {})
+        texts = [*corpus.changes(known, results), *(f"{step}: not recorded" for step in results if step not in known)]
+        wrong = problems([Difference(program, text) for text in texts], [entry for entry in entries if entry.program == program])
+        lines = [f"== {program}", log, *wrong] if wrong else []
+        lines.append(f"{'FAIL' if wrong else 'ok'} {program}: {time.monotonic() - start:.0f} s\n")
+        print("\n".join(lines), end="", flush=True)
+        return not wrong
+
+    names = {*corpus.programs(), *recorded, *(entry.program for entry in entries)}
+    selected = sorted((name for name in names if re.search(selection, name)), reverse=True)
     with ThreadPoolExecutor(PARALLEL) as threads:
-        passed = list(threads.map(lambda job: job.check(expected), jobs))
-    failed = [job for job, ok in zip(jobs, passed, strict=True) if not ok]
-    return [*map(str, failed), *problems([], [entry for entry in expected if not any(job.covers(entry) for job in jobs)])]
+        return [program for program, ok in zip(selected, threads.map(passes, selected), strict=True) if not ok]
+
+
+def record(release: corpus.Product, selection: str) -> list[str]:
+    """Record the selected programs and return what failed. Each runs twice, and must have the same results."""
+    selected = [program for program in corpus.programs() if re.search(selection, program)]
+    with ThreadPoolExecutor(PARALLEL) as threads:
+        runs = list(threads.map(release.run, selected * 2))
+
+    recorded = corpus.load()
+    failed = []
+    for program, (first, log), (second, _) in zip(selected, runs, runs[len(selected) :], strict=False):
+        recorded[program] = first
+        failed += [f"{program} varies: {text}" for text in list(corpus.changes(first, second)) or corpus.changes(second, first)]
+        if first["the program"]["exit"]:
+            failed.append(f"{program}\n{log}")
+    corpus.save(recorded)
+    return failed
 
 
 def main() -> int:
-    """Check the current code, or record the releases."""
+    """Check the current code, or record the last release."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("-k", default="", help="a regular expression that selects jobs, such as '0.3.0 worker' or 'cli.sh'")
-    parser.add_argument("--suites", choices=SUITES, default="all", help="the releases whose SDK tests run besides the programs")
-    parser.add_argument("--record", action="store_true", help="build the releases and record the results of the selected programs")
+    parser.add_argument("-k", default="", help="a regular expression that selects programs, such as 'cli.sh' or ':python'")
+    parser.add_argument("--record", action="store_true", help="build the last release and record the selected programs")
     arguments = parser.parse_args()
-    binary = Path(os.environ.get("ROWLOCK_BINARY") or ROOT / "bin/rowlock").resolve()
-    for name in [name for name in os.environ if re.match("ROWLOCK_(?!TEST_STRICT)|PYTHON|OTEL_", name)]:
+    if not any(re.search(arguments.k, program) for program in corpus.programs()):
+        parser.error(f"no program matches {arguments.k!r}")
+
+    current = corpus.Product(corpus.ROOT, Path(os.environ.get("ROWLOCK_BINARY") or corpus.ROOT / "bin/rowlock").resolve())
+    for name in [name for name in os.environ if re.match("ROWLOCK_|PYTHON|OTEL_", name)]:
         del os.environ[name]
-    os.environ.update(ROWLOCK_BINARY=str(binary), PIP_DISABLE_PIP_VERSION_CHECK="1", PYTHONNOUSERSITE="1")
-    with tempfile.TemporaryDirectory(prefix="rowlock-") as directory:
-        scratch, versions = Path(directory).resolve(), SUITES[arguments.suites]
-        failed = corpus.record(arguments.k) if arguments.record else check(scratch, arguments.k, versions)
+    os.environ["PYTHONNOUSERSITE"] = "1"
+    failed = record(corpus.build_release(), arguments.k) if arguments.record else check(current, arguments.k)
     for line in failed:
         print(f"== FAILED: {line}")
     return 1 if failed else 0

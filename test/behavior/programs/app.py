@@ -1,4 +1,4 @@
-"""A Python application. `app.py NAME` prints what the function of that name observed, and `app.py worker app` is a start script."""
+"""A Python application. `app.py NAME` prints what the function of that name observed."""
 # ruff: noqa: D103, T201
 
 from __future__ import annotations
@@ -19,8 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NewType
 
 import rowlock
-from rowlock import current_task, task
-from rowlock.__main__ import main
+from rowlock import current_task, steps, task
 
 if TYPE_CHECKING:
     from fractions import Fraction
@@ -60,10 +59,8 @@ def outcomes() -> object:
 
 @task(max_attempts=2, backoff=[0.01])
 def refund() -> None:
-    from rowlock import steps
-
-    steps.step("ask", note, "refund", "ask")
-    steps.step("pay", note, "refund", f"pay {steps.wait('approval')}")
+    steps.run("ask", note, "refund", "ask")
+    steps.run("pay", note, "refund", f"pay {steps.wait('approval')}")
     raise ValueError("failed after the steps")
 
 
@@ -140,7 +137,4 @@ def baggage() -> object:
 
 
 if __name__ == "__main__":
-    if sys.argv[1] == "worker":
-        note("pids", os.getpid())
-        sys.exit(main())
     print(json.dumps(globals()[sys.argv[1]]()))

@@ -52,7 +52,6 @@ program_enqueue() {
   values rowlock queue purge lines --yes -o json
   exits 'rowlock queue list --addr $SPARE --call-timeout 500ms'
 
-  since 0.2.0
   debounce() { rowlock enqueue index --delay 1h --unique-key page --unique-mode debounce -o json "$@"; }
   values debounce --kind a --payload 1 --label customer=42
   values debounce --kind a --payload 2
@@ -61,7 +60,6 @@ program_enqueue() {
   values "rowlock task list --queue index -o json | jq 'map({kind, payload})'"
   exits rowlock queue delete lines --yes
 
-  since 0.3.0
   printf 'to,n\na,1\nb,2\n' >in.csv
   values rowlock enqueue csv --from-file in.csv -o json
   values rowlock task list --queue csv -o json; ROW=$(pick '.[0].id')
@@ -99,10 +97,8 @@ program_exec() {
   exits rowlock dlq purge --queue mail
   values rowlock dlq purge --queue mail --yes -o json
 
-  since 0.2.0
   exits 'rowlock task logs $good'
 
-  since 0.3.0
   columns rowlock task search ada
   values "rowlock task search ada -o json | jq 'map(.kind)'"
   values "rowlock task list --where 'labels.kind == \"quiet\"' -o json | jq 'map(.kind)'"
@@ -144,7 +140,6 @@ program_schedules() {
   values rowlock schedule backfill leap --from 2020-01-01T00:00:00Z --to 2020-12-01T00:00:00Z -o json
   for action in pause resume; do fields rowlock schedule $action leap -o json; done
 
-  since 0.2.0
   fields "rowlock schedule put weekly reports --cron '0 9 * * mon' --dry-run -o json"
   fields rowlock schedule set leap --jitter 1m -o json
   values 'rowlock schedule export | tee schedules.json'
@@ -152,18 +147,15 @@ program_schedules() {
   exits rowlock schedule delete leap
   exits rowlock schedule delete leap --yes
 
-  since 0.3.0
   printf 'HOME=/srv\nA=b\n0 3 * * * /usr/bin/backup --all\n*/5 * * * * cd /x && ./poll 50%%x\n' >crontab
   values 'rowlock schedule import crontab | tee imported.json'
   exits rowlock schedule apply -f imported.json
 
-  since 0.6.0
   exits "rowlock schedule put latest builds --cron '0 4 29 2 *' --overlap replace-waiting --ttl 1h"
   for _ in 1 2; do values rowlock schedule trigger latest -o json; done
   for state in cancelled pending; do values "rowlock task list --queue builds --state $state -o json | jq 'map({reason})'"; done
   values "rowlock schedule set latest --ttl 0 -o json | jq '{overlap, ttl: .task.ttl_seconds}'"
 
-  since 0.7.0
   exits "rowlock schedule pause latest --reason 'until the review'"
   values "rowlock schedule list --paused -o json | jq 'map({name, pause: .health.pause})'"
   exits "rowlock schedule put failing payroll --cron '0 5 29 2 *' --max-attempts 1"
@@ -192,7 +184,6 @@ program_workflows() {
   columns rowlock batch list
   values 'rowlock workflow cancel $WORKFLOW -o json'
 
-  since 0.2.0
   values 'rowlock batch wait $BATCH -o json'
 }
 
@@ -206,14 +197,13 @@ program_operate() {
     columns rowlock "$list"
     fields rowlock "$list" -o json
   done
-  exits 'rowlock task wait $SLOW --timeout 300ms'
+  exits 'rowlock task wait $SLOW --wait-timeout 300ms'
   kill $WORKER; wait $WORKER; STATUS=$?
   values 'echo the worker exited with $STATUS'
   values 'rowlock task get $SLOW -o json | jq "{state, attempt}"'
   exits rowlock cluster transfer-leader
   fields rowlock vacuum -o json
 
-  since 0.2.0
   rowlock worker --queues slow --exec true --metrics-addr "$SPARE" &
   exits 'rowlock task wait $SLOW'
   values 'metrics $URL queue'
@@ -237,7 +227,6 @@ permissions() {
 }
 
 program_access() {
-  since 0.2.0
   exits rowlock token new --out admin
   export ROWLOCK_TOKEN_FILE=admin
   server --bootstrap-token-file admin
@@ -255,17 +244,14 @@ program_access() {
   exits rowlock token revoke team --yes
   exits rowlock token whoami --token-file team
 
-  since 0.3.0
   exits rowlock token create viewer --role viewer --out viewer
   permissions viewer
 
-  since 0.8.0
   exits rowlock token create enqueuer --role enqueuer --out enqueuer
   permissions enqueuer
 }
 
 program_backups() {
-  since 0.2.0
   mkdir backups
   server --backup-to "$PWD/backups" --archive-to "$PWD/backups" --archive-every 1s
   archived() { rowlock enqueue "$1" --payload 1 && await "rowlock backup extract --from backups --queue $1 | grep $1"; }

@@ -11,7 +11,7 @@ invites() {
   exits "$* configure"
   values "rowlock queue get invites -o json | jq '.settings | {dead_letter_retention_seconds, keep_step_values}'"
   SENT=$("$@" invite ada)
-  values "rowlock task wait \$SENT --timeout 2m -o json | jq '{state, on_failure}'"
+  values "rowlock task wait \$SENT --wait-timeout 2m -o json | jq '{state, on_failure}'"
   values "$* read \$SENT"
   FAILED=$("$@" invite bob)
   handled() { rowlock task list --kind sorry --state completed -o json; }
@@ -22,7 +22,6 @@ invites() {
 }
 
 program_go() {
-  since 0.8.0
   server
   build_go inviting/main.go
   ./app &
@@ -30,7 +29,6 @@ program_go() {
 }
 
 program_python() {
-  since 0.8.0
   server
   cp "$PROGRAMS/inviting.py" .
   export ROWLOCK_URL=$URL PYTHONPATH=$SOURCE/sdk/python
@@ -39,7 +37,6 @@ program_python() {
 }
 
 program_typescript() {
-  since 0.8.0
   server
   build_typescript inviting.mts
   export ROWLOCK_URL=$URL
@@ -49,7 +46,6 @@ program_typescript() {
 
 # A failure task waits for room in its handler's queue, and outlives its dead letter.
 program_shell() {
-  since 0.8.0
   server
   failures() { rowlock task list --kind sorry --state "$1" -o json | jq 'map({queue, priority, payload, result, failure})'; }
   exits rowlock queue set invites --dead-letter-retention 1s --keep-step-values

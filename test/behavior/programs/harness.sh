@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
-# Runs the function program_NAME of a file in an empty directory. corpus.py sets RELEASE (empty for the current code), SOURCE and PORT,
-# reads the file "steps", and kills the processes that remain.
+# Runs the function program_NAME of a file in an empty directory. corpus.py sets SOURCE and PORT, reads the file "steps", and
+# kills the processes that remain.
 # Usage: harness.sh FILE NAME
 set -uo pipefail
 PROGRAMS=$(dirname "$0")
 URL=http://127.0.0.1:$((PORT + 2)) SPARE=127.0.0.1:$((PORT + 3))
 export ROWLOCK_ADDR=127.0.0.1:$PORT TZ=UTC LC_ALL=C no_proxy=127.0.0.1
-unset ROWLOCK_BINARY ROWLOCK_TEST_STRICT
 : >steps
 
 # A step is a verb and a command, which is also its name. Quote variables, so that the name is constant. The output is left in OUT.
@@ -19,9 +18,6 @@ exits() { step exits "$@"; }     # records only the exit code
 values() { step values "$@"; }   # also the JSON values or the lines of the output
 fields() { step fields "$@"; }   # also the names and types of JSON fields
 columns() { step columns "$@"; } # also the columns of a table
-
-# since VERSION ends the program in earlier releases, which lack what follows.
-since() { printf '%s\n' "$1" "${RELEASE:-$1}" | sort -CV || exit 0; }
 
 # await COMMAND repeats a command until it succeeds.
 await() {

@@ -20,12 +20,11 @@ refunds() {
   await 'rowlock task get $TASK -o json | jq -e .step_retry_at'
   values "rowlock task get \$TASK -o json | jq '{state, step: .failing_step.step, step_retry_at}'"
   exits "$* complete"
-  values "rowlock task wait \$TASK --timeout 2m -o json | jq '{state, attempt, result}'"
+  values "rowlock task wait \$TASK --wait-timeout 2m -o json | jq '{state, attempt, result}'"
   values "rowlock task steps \$TASK -o json | jq 'map({kind, name, state, value, supplied})'"
 }
 
 program_go() {
-  since 0.7.0
   server
   build_go refunding/main.go
   ./app &
@@ -33,7 +32,6 @@ program_go() {
 }
 
 program_python() {
-  since 0.7.0
   server
   cp "$PROGRAMS/refunding.py" .
   export ROWLOCK_URL=$URL PYTHONPATH=$SOURCE/sdk/python
@@ -42,7 +40,6 @@ program_python() {
 }
 
 program_typescript() {
-  since 0.7.0
   server
   build_typescript refunding.mts
   export ROWLOCK_URL=$URL
@@ -51,7 +48,6 @@ program_typescript() {
 }
 
 program_shell() {
-  since 0.7.0
   server
   rowlock worker --queues refunds --exec "sh '$PROGRAMS/refunding.sh'" &
   app() {

@@ -31,7 +31,6 @@ program_producer() {
   post /v1/operations:count '{"action":"cancel","selection":{"queue":"s"}}'
   fields "http POST /v1/operations '{\"action\":\"cancel\",\"selection\":{\"queue\":\"s\"}}'"
 
-  since 0.2.0
   for _ in 1 2; do post /v1/tasks '{"tasks":[{"queue":"once"}],"request_id":"r1"}'; done
   values "http GET /v1/tasks?queue=once | jq '{tasks: .body.tasks | length}'"
 }
@@ -56,7 +55,6 @@ program_worker() {
 }
 
 program_steps() {
-  since 0.3.0
   server
   exits rowlock queue set h --max-bytes 16KiB
   for key in a b c d; do TASK=$(rowlock enqueue h --unique-key $key); done
@@ -77,7 +75,6 @@ program_steps() {
 
 # A worker without threads chooses its session's time to live, retries a step, and saves a checkpoint. Another one loses its lease.
 program_own_worker() {
-  since 0.6.0
   server
   TASK=$(rowlock enqueue h) LOST=$(rowlock enqueue lost)
   post /v1/sessions '{"worker":{"worker_id":"gone","queues":[{"queue":"lost"}]},"ttl_seconds":5}'; SESSION=$(pick .body.session_id)
@@ -98,7 +95,6 @@ program_own_worker() {
 
 # An operator holds tasks and limits a fair key, and a producer finds its task by its unique key.
 program_holds() {
-  since 0.7.0
   server
   post /v1/tasks '{"tasks":[{"queue":"h","kind":"export","fair_key":"acme","unique_key":"u"}]}'
   for target in '{"fair_key":"acme"}' '{"kind":"export"}' '{}'; do post /v1/queues/h:hold '{"target":'$target',"for_seconds":3600}'; done

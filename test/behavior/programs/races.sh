@@ -9,7 +9,7 @@ quotes() {
   values "$* \$TASK"
   await 'rowlock task get $TASK -o json | jq -e ".state == \"blocked\""'
   exits 'rowlock task signal $TASK go'
-  values "rowlock task wait \$TASK --timeout 2m -o json | jq '{state, result}'"
+  values "rowlock task wait \$TASK --wait-timeout 2m -o json | jq '{state, result}'"
   values "rowlock task steps \$TASK -o json | jq 'map({kind, name, state, value}) | sort_by(.name, .kind)'"
   values 'ls -d near.* | wc -l'
   values "$* \$TASK # after the end"
@@ -17,7 +17,6 @@ quotes() {
 }
 
 program_go() {
-  since 0.6.0
   server
   build_go quoting/main.go
   ./app &
@@ -25,7 +24,6 @@ program_go() {
 }
 
 program_python() {
-  since 0.6.0
   server
   cp "$PROGRAMS/quoting.py" .
   export ROWLOCK_URL=$URL PYTHONPATH=$SOURCE/sdk/python
@@ -34,7 +32,6 @@ program_python() {
 }
 
 program_typescript() {
-  since 0.6.0
   server
   build_typescript quoting.mts
   export ROWLOCK_URL=$URL
@@ -43,7 +40,6 @@ program_typescript() {
 }
 
 program_shell() {
-  since 0.6.0
   server
   rowlock worker --queues quotes --exec "sh '$PROGRAMS/quoting.sh'" &
   quotes rowlock task wait -o json --checkpoint status

@@ -7,7 +7,6 @@ program_go() {
 }
 
 program_go_embedded() {
-  since 0.5.0
   build_go embedded/main.go
   values ./app
   server # the command opens the application's directory
@@ -15,13 +14,11 @@ program_go_embedded() {
 }
 
 program_go_declared() {
-  since 0.6.0
   build_go declared/main.go
   values "./app | jq '{pruned, listed: .listed | map({name, expression, task})}'"
 }
 
 program_go_joined() {
-  since 0.7.0
   build_go joined/main.go
   values ./app
 }
@@ -35,43 +32,29 @@ http_sdk() {
 python_worker() { python -m rowlock worker app "$@" & }
 
 program_python() {
-  since 0.2.0
   http_sdk
   values python app.py own_signal_handler
   rowlock key create keys
   values ROWLOCK_PAYLOAD_KEYS=keys python app.py baggage
-  ROWLOCK_STRICT_VALUES=1 python_worker
+  python_worker
   values python app.py outcomes
-  since 0.3.0
-  values ROWLOCK_STRICT_VALUES=1 python app.py invalid_arguments
+  values python app.py invalid_arguments
   values python app.py durable_steps
 }
 
 program_python_recycling() {
-  since 0.3.0
   http_sdk
   python_worker --max-tasks-per-child 1 --concurrency 1
   values python app.py recycling
 }
 
-program_python_start_script() {
-  since 0.2.0
-  http_sdk
-  python app.py worker app --processes 2 >worker.log 2>&1 &
-  STARTED=$!
-  await '(($(grep -c " serves " worker.log) == 2))'
-  values 'jq -s "{starts: length, pid_is_right: (last == $STARTED)}" pids'
-}
-
 program_python_timeout() {
-  since 0.3.0
   http_sdk
   python_worker --concurrency 1
   values python app.py timeout
 }
 
 program_typescript() {
-  since 0.2.0
   http_sdk
   build_typescript app.mts
   app() { node app.mjs "$1" | sed '/^rowlock: /d'; }

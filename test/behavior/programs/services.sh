@@ -12,7 +12,6 @@ texting() {
 }
 
 program_go() {
-  since 0.10.0
   server
   build_go texting/main.go
   ./app &
@@ -20,7 +19,6 @@ program_go() {
 }
 
 program_python() {
-  since 0.10.0
   server
   cp "$PROGRAMS/texting.py" .
   export ROWLOCK_URL=$URL PYTHONPATH=$SOURCE/sdk/python
@@ -29,7 +27,6 @@ program_python() {
 }
 
 program_typescript() {
-  since 0.10.0
   server
   build_typescript texting.mts
   export ROWLOCK_URL=$URL
@@ -40,7 +37,6 @@ program_typescript() {
 work() { rowlock worker --queues texts --concurrency 1 --max-tasks "$1" --exec "$2"; }
 
 program_breaker() {
-  since 0.10.0
   server
   breakers() { rowlock queue get texts -o json | jq .open_breakers; }
   exits rowlock queue set texts --breaker key
@@ -54,7 +50,6 @@ program_breaker() {
 
 # A task that no worker takes expires when its period ends.
 program_give_up() {
-  since 0.10.0
   server
   ID=$(rowlock enqueue texts --give-up-after 1s)
   await "rowlock task get $ID -o json | jq -e '.state == \"dead_letter\"'"
@@ -62,7 +57,6 @@ program_give_up() {
 }
 
 program_guarded_retries() {
-  since 0.10.0
   server
   states() { rowlock task list -o json | jq 'map({kind, state}) | sort'; }
   CHARGE=$(rowlock enqueue texts --kind charge)

@@ -12,7 +12,6 @@ editing() {
 }
 
 program_python() {
-  since 0.9.0
   server
   cp "$PROGRAMS/editing.py" .
   export ROWLOCK_URL=$URL PYTHONPATH=$SOURCE/sdk/python
@@ -20,7 +19,6 @@ program_python() {
 }
 
 program_typescript() {
-  since 0.9.0
   server
   build_typescript editing.mts
   export ROWLOCK_URL=$URL
@@ -28,7 +26,6 @@ program_typescript() {
 }
 
 program_shell() {
-  since 0.9.0
   server
   work() { rowlock worker --queues reports --concurrency 1 --max-tasks "$1" --exec "$2"; }
   exits rowlock queue set reports --fairness time --begun-first
@@ -50,7 +47,6 @@ program_shell() {
 
 # An unstarted release keeps the task's place, and uses no attempt.
 program_unstarted() {
-  since 0.9.0
   server
   for kind in first second; do exits rowlock enqueue reports --kind $kind; done
   SESSION=$(http POST /v1/sessions '{"worker": {"worker_id": "w", "queues": [{"queue": "reports"}]}}' | jq -er .body.session_id) || exit

@@ -14,7 +14,7 @@ bookings() {
     rowlock enqueue bookings --kind book --payload "{\"outcome\":\"$outcome\"}" --max-attempts 3 --retry-delays 10ms >"$outcome.id"
   done
   for outcome in success flaky exhausted permanent replay; do
-    values "rowlock task wait \$(<$outcome.id) --timeout 2m -o json | jq '{state, reason, result}'"
+    values "rowlock task wait \$(<$outcome.id) --wait-timeout 2m -o json | jq '{state, reason, result}'"
     values "rowlock task steps \$(<$outcome.id) -o json | jq 'map({kind, name, state, value, error})'"
     values "jq -Rn '[inputs] | {calls: length, keys: unique | length}' $outcome.charge"
     values cat "$outcome.reserve" "$outcome.seen"
@@ -22,7 +22,6 @@ bookings() {
 }
 
 program_go() {
-  since 0.5.0
   server
   build_go booking/main.go
   ./app &
@@ -30,7 +29,6 @@ program_go() {
 }
 
 program_python() {
-  since 0.5.0
   server
   cp "$PROGRAMS/booking.py" .
   ROWLOCK_URL=$URL PYTHONPATH=$SOURCE/sdk/python python -m rowlock worker booking --processes 1 &
@@ -38,7 +36,6 @@ program_python() {
 }
 
 program_typescript() {
-  since 0.5.0
   server
   build_typescript booking.mts
   ROWLOCK_URL=$URL node booking.mjs &
@@ -46,7 +43,6 @@ program_typescript() {
 }
 
 program_shell() {
-  since 0.5.0
   server
   rowlock worker --queues bookings --exec "sh '$PROGRAMS/booking.sh'" &
   bookings

@@ -27,7 +27,7 @@ func deploy(ctx context.Context, old, next *rowlock.Server) error {
 	if err != nil {
 		return err
 	}
-	return json.NewEncoder(os.Stdout).Encode(map[string]any{"kind": info.Kind, "state": info.State, "level": status.FeatureLevel})
+	return json.NewEncoder(os.Stdout).Encode(map[string]any{"kind": info.Kind, "state": info.State, "feature_level": status.FeatureLevel})
 }
 
 func run(ctx context.Context) error {
