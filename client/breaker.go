@@ -9,7 +9,7 @@ import (
 // BreakerMode says which tasks of a queue share a circuit breaker.
 type BreakerMode string
 
-// The modes. All but BreakerOff require feature level 12.
+// The modes.
 const (
 	// BreakerOff closes a queue's breakers, and opens no more.
 	BreakerOff BreakerMode = "off"

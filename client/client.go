@@ -2,7 +2,6 @@ package client
 
 import (
 	"log/slog"
-	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -27,8 +26,6 @@ type Client struct {
 	watch     rowlockv1.WatchServiceClient
 	output    rowlockv1.OutputServiceClient
 	journals  rowlockv1.StepServiceClient
-
-	level atomic.Uint32 // see RequireFeatureLevel
 }
 
 // New validates the configuration and returns a Client. The Client connects on first use.
@@ -45,10 +42,9 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := new(Client)
-	own := levelConn{p.withCodec(false), c}
-	full := levelConn{p.withCodec(true), c}
-	*c = Client{
+	own := p.withCodec(false)
+	full := p.withCodec(true)
+	c := &Client{
 		config:   config,
 		warnings: firstLogger,
 		pool:     p,
@@ -83,4 +79,4 @@ func (c *Client) Close() error {
 //
 // Config.Codec applies to unary RPCs, and data that it cannot decode is returned as stored. Streams
 // always carry data as stored.
-func (c *Client) Conn() grpc.ClientConnInterface { return levelConn{c.pool.withCodec(true), c} }
+func (c *Client) Conn() grpc.ClientConnInterface { return c.pool.withCodec(true) }

@@ -70,11 +70,8 @@ func (c *Client) encodeAll(ctx context.Context, tasks []NewTask) (_ []encoded, d
 	return list, digest, nil
 }
 
-// prepare completes a task for sending, and checks that the servers support it.
+// prepare completes a task for sending.
 func (c *Client) prepare(ctx context.Context, t *rowlockv1.NewTask) error {
-	if err := c.requireLevelOf(ctx, t); err != nil {
-		return err
-	}
 	setAddedBy(ctx, t)
 	return encodePayload(ctx, c.config.Codec, t)
 }

@@ -235,7 +235,7 @@ func TestEnqueueConnClosesWhenIdle(t *testing.T) {
 
 func TestEnqueueConnUnsupported(t *testing.T) {
 	for name, hello := range map[string]func(net.Conn) bool{
-		"older server": func(net.Conn) bool { return false },
+		"no support":   func(net.Conn) bool { return false },
 		"silent proxy": func(conn net.Conn) bool { t.Cleanup(func() { conn.Close() }); return true },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -22,8 +22,8 @@ import (
 //     it with put.
 //  3. The connection is closed when it fails or is idle, or when the server or the token changes.
 //
-// No request waits for the connection: if take returns nil, the request uses gRPC. Older servers
-// and HTTP/2 proxies, which decline the connection, therefore delay no request.
+// No request waits for the connection: if take returns nil, the request uses gRPC. HTTP/2
+// proxies, which decline the connection, therefore delay no request.
 
 const (
 	// frequentRequests is how many small requests, each within enqueuewire.ClientIdle of the

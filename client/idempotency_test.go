@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -60,6 +61,9 @@ func serveForgetful(t *testing.T, l net.Listener) *forgetful {
 // take records the request ID of each call.
 func (f *forgetful) take(_ any, stream grpc.ServerStream) error {
 	path, _ := grpc.MethodFromServerStream(stream)
+	if path == rowlockv1.ClusterService_GetStatus_FullMethodName {
+		return stream.SendMsg(&rowlockv1.GetStatusResponse{FeatureLevel: protocol.MinLevel})
+	}
 	path = path[1:]
 	d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.Replace(path, "/", ".", 1)))
 	if err != nil {

@@ -52,7 +52,7 @@ type Selection struct {
 	Where string `json:"where,omitempty"`
 	// KeepDependencies makes a retry skip a dead letter with the reason dependency_failed if a
 	// parent that had to succeed is still a dead letter, or was cancelled or deleted. Without it,
-	// such a task runs. Start then requires feature level 12. From level 13, it also guards a task
+	// such a task runs. It also guards a task
 	// that expired while it was blocked, and skips either if a parent that had to fail has completed.
 	KeepDependencies bool `json:"keep_dependencies,omitempty"`
 }
@@ -150,7 +150,7 @@ type Operations struct {
 
 // Operations returns the bulk operation API.
 func (c *Client) Operations() Operations {
-	return Operations{rowlockv1.NewOperationServiceClient(levelConn{namedConn{c.pool, c.pool}, c})}
+	return Operations{rowlockv1.NewOperationServiceClient(namedConn{c.pool, c.pool})}
 }
 
 // Start starts an operation, which runs on the servers until it has visited every task that exists

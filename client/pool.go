@@ -58,7 +58,8 @@ type pool struct {
 	options   []grpc.DialOption
 	current   atomic.Pointer[endpoint]
 	reach     reachability
-	served    atomic.Bool // a server has responded
+	served    atomic.Bool   // a server has responded
+	level     atomic.Uint32 // a feature level that the cluster is known to have
 
 	ctx        context.Context // for background goroutines
 	cancel     context.CancelFunc
@@ -194,9 +195,8 @@ func (e *endpoint) connect(ctx context.Context) bool {
 	}
 }
 
-// once makes one attempt of a unary call, and chooses the endpoint for the next. It reports whether
-// the request may have been sent.
-func (p *pool) once(ctx context.Context, ep *endpoint, method string, args, reply any, opts ...grpc.CallOption) (sent bool, _ *Error) {
+// send is once without the check of the feature level.
+func (p *pool) send(ctx context.Context, ep *endpoint, method string, args, reply any, opts ...grpc.CallOption) (sent bool, _ *Error) {
 	w := ep.liveness.newCall(ctx)
 	w.urgent = isShortWrite(args) && p.hasAlternative(ep)
 	w.begin()
@@ -360,6 +360,9 @@ func (p *pool) known(addr string) *endpoint {
 // NewStream opens a stream at the current endpoint. It implements grpc.ClientConnInterface.
 func (p *pool) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	ep := p.current.Load()
+	if e := p.checkLevel(ctx, ep, requirementOf(method, nil)); e != nil {
+		return nil, p.final(ctx, e)
+	}
 	w := ep.liveness.wait(ctx)
 	s, err := ep.conn.NewStream(w.ctx, desc, method, opts...)
 	if err != nil {

@@ -129,8 +129,7 @@ type QueueSettings struct {
 	Fairness Fairness
 
 	// BegunFirst puts work that has begun before the other tasks of its priority and fair key: tasks
-	// that a signal or a child has woken, new children, and tasks whose parents have finished. It
-	// requires feature level 11.
+	// that a signal or a child has woken, new children, and tasks whose parents have finished.
 	BegunFirst bool
 
 	// Breaker says which tasks share a circuit breaker. The default is BreakerOff, which QueueInfo
@@ -146,7 +145,7 @@ const (
 	// FairnessTurns shares the starts: the keys take turns.
 	FairnessTurns Fairness = "turns"
 	// FairnessTime shares the workers' time, so a key with slow tasks starts fewer of them. In a
-	// queue with a Rate, the keys still take turns. It requires feature level 11.
+	// queue with a Rate, the keys still take turns.
 	FairnessTime Fairness = "time"
 )
 

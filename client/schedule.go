@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -31,7 +30,7 @@ type ScheduleInfo struct {
 	// Expression says when the schedule fires. Multiple expressions are separated by newlines.
 	Expression string `json:"expression" api:"spec.expression"`
 	TimeZone   string `json:"time_zone,omitempty" api:"spec.time_zone"` // empty means UTC
-	// Description says in English when the schedule fires. Older servers omit it.
+	// Description says in English when the schedule fires.
 	Description string `json:"description,omitempty"`
 
 	// Warnings, set only by a put, describe input that is valid but probably unintended, such as a
@@ -397,11 +396,7 @@ func (s Schedules) PauseWithReason(ctx context.Context, name, reason string) err
 func (s Schedules) Paused(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
 	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
 		req := &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Paused: true}
-		page, next, err := s.fetchPage(ctx, req)
-
-		// Older servers ignore the request's Paused field and return all schedules.
-		page = slices.DeleteFunc(page, func(info *ScheduleInfo) bool { return !info.Paused })
-		return page, next, err
+		return s.fetchPage(ctx, req)
 	})
 }
 
@@ -439,7 +434,7 @@ type Backfilled struct {
 	BatchID    string `json:"batch_id,omitempty"`
 	Err        error  `json:"-" api:"error"`
 	// History is what the schedule's history said of the tick before the call: fired, not_fired, or
-	// unknown if it does not reach back that far. Servers before 0.8.0 leave it empty.
+	// unknown if it does not reach back that far.
 	History string `json:"history,omitempty"`
 }
 

@@ -61,7 +61,7 @@ func MaxWorkerDeaths(n int) Option {
 // the servers create one failure task of the given kind, with the task's payload and labels; see
 // worker.HandleFailure. An empty queue means the queue in which the task fails.
 //
-// It requires feature level 10. The kind must differ from the task's own.
+// The kind must differ from the task's own.
 func OnFinalFailure(kind, queue string) Option {
 	return func(t *rowlockv1.NewTask) {
 		t.OnFailure = &rowlockv1.FailureHandler{Kind: kind, Queue: queue}
@@ -91,7 +91,7 @@ func TTL(d time.Duration) Option {
 // has started. Once d has passed since the task's run time, no attempt starts or resumes, and a
 // waiting task is dead-lettered as expired. A running attempt may finish.
 //
-// d must be more than 0 and at most 100 years. It requires feature level 12.
+// d must be more than 0 and at most 100 years.
 func GiveUpAfter(d time.Duration) Option {
 	return func(t *rowlockv1.NewTask) { t.GiveUpAfterSeconds = new(d.Seconds()) }
 }
@@ -100,7 +100,7 @@ func GiveUpAfter(d time.Duration) Option {
 // key. The task itself starts as soon as a task of cost 1 could, and the tasks after it wait longer
 // to make up for the rest of its cost.
 //
-// n must be 1 to 1,000,000. The default is 1. It requires feature level 12.
+// n must be 1 to 1,000,000. The default is 1.
 func Cost(n int) Option {
 	return func(t *rowlockv1.NewTask) { t.Cost = new(bounded(n)) }
 }

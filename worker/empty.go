@@ -40,9 +40,6 @@ func (w *Worker) finishWhenEmpty(ctx context.Context) {
 	}
 }
 
-// errNoBacklog means that the server is too old to report whether the worker has a backlog.
-var errNoBacklog = errors.New("the server runs an older version that does not report it")
-
 // isEmpty asks the servers whether the worker has no pending or running tasks. A task that is in
 // transit to the worker counts as running.
 func (w *Worker) isEmpty(ctx context.Context) (bool, error) {
@@ -59,8 +56,6 @@ func (w *Worker) isEmpty(ctx context.Context) (bool, error) {
 		return false, err
 	case w.table.awaitsPostponed(): // a task was postponed during the request
 		return false, nil
-	case resp.HasBacklog == nil:
-		return false, errNoBacklog
 	}
 	return !resp.GetHasBacklog() && resp.GetWorker().GetRunning() == 0, nil
 }

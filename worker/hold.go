@@ -17,7 +17,7 @@ const maxHoldReason = 256
 // shortens an earlier one. Everyone who may observe the queue can read the reason, which is
 // truncated to 256 bytes.
 //
-// If d is not positive, or the cluster is below feature level 9, it is a plain snooze.
+// If d is not positive, it is a plain snooze.
 func HoldKey(d time.Duration, reason string) error {
 	if d <= 0 {
 		return Snooze(0)

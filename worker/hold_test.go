@@ -16,13 +16,13 @@ import (
 )
 
 // giveKeys leases a task for each token, from first on. A key has the form queue/key.
-func (s *fakeStream) giveKeys(level uint32, first uint64, keys ...string) {
+func (s *fakeStream) giveKeys(first uint64, keys ...string) {
 	s.t.Helper()
 	m := &rowlockv1.WorkResponse{}
 	for i, name := range keys {
 		queue, key, _ := strings.Cut(name, "/")
 		token := first + uint64(i)
-		m.Tasks = append(m.Tasks, &rowlockv1.LeasedTask{Id: fmt.Sprint("task-", token), Token: token, Queue: queue, FairKey: key, FeatureLevel: level})
+		m.Tasks = append(m.Tasks, &rowlockv1.LeasedTask{Id: fmt.Sprint("task-", token), Token: token, Queue: queue, FairKey: key})
 	}
 	s.send(m)
 }
@@ -51,35 +51,21 @@ func (s *fakeStream) released(tokens ...uint64) []uint64 {
 func TestHoldReleasesTheKeysPrefetchedTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startHolder(t)
-		s.giveKeys(9, 1, "q/acme", "q/acme", "q/globex", "other/acme", "q/", "q/acme")
+		s.giveKeys(1, "q/acme", "q/acme", "q/globex", "other/acme", "q/", "q/acme")
 		if o := s.outcome(1); o.GetSnoozedSeconds() != 60 || o.GetHoldKey().GetReason() != "429" {
 			t.Errorf("got %v, want a snooze for 60 s that holds the key", o)
 		}
-		s.giveKeys(9, 7, "q/acme", "q/globex") // they were leased before the outcome arrived
+		s.giveKeys(7, "q/acme", "q/globex") // they were leased before the outcome arrived
 		if got, want := s.released(2, 3, 4, 5, 6, 7, 8), []uint64{2, 6, 7}; !slices.Equal(got, want) {
 			t.Errorf("got the releases %v, want %v", got, want)
 		}
 		s.await("the hold precedes the releases", func(seen *seen) bool { return seen.order[0] == 1 })
 		s.ack(1, 2, 3, 4, 5, 6, 7, 8)
-		s.giveKeys(9, 9, "q/acme") // an operator has lifted the hold
+		s.giveKeys(9, "q/acme") // an operator has lifted the hold
 		if got := s.released(9); len(got) > 0 {
 			t.Errorf("got the releases %v after the acknowledgement, want none", got)
 		}
 		s.ack(9)
-	})
-}
-
-func TestHoldIsAPlainSnoozeOnAnOlderCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := startHolder(t)
-		s.giveKeys(8, 1, "q/acme", "q/acme")
-		if o := s.outcome(1); o.GetSnoozedSeconds() != 60 || o.GetHoldKey() != nil {
-			t.Errorf("got %v, want a plain snooze for 60 s", o)
-		}
-		if got := s.released(2); len(got) > 0 {
-			t.Errorf("got the releases %v, want none", got)
-		}
-		s.ack(1, 2)
 	})
 }
 

@@ -359,7 +359,7 @@ func (lt *leaseTable) queueOutcome(lease *lease, outcome Outcome) {
 // caller holds mu.
 func (lt *leaseTable) releaseUnstarted(lease *lease) {
 	lt.queueOutcome(lease, Outcome{Kind: Released})
-	lease.outcome.Unstarted = lease.canReleaseUnstarted()
+	lease.outcome.Unstarted = true
 	lt.wakeSender()
 }
 
@@ -435,24 +435,18 @@ func (lt *leaseTable) handleRefusals(refusals []*rowlockv1.Refusal) {
 }
 
 // replaceOutcome queues another outcome in place of one that the servers rejected as invalid, and
-// reports whether it did. An oversized result is replaced by lease.shortResult if there is one.
-// Otherwise the task fails permanently with the servers' message, unless lease.mustNotReplace is
-// set. The caller holds mu, and releases it with unlock.
+// reports whether it did. The task fails permanently with the servers' message, unless
+// lease.mustNotReplace is set. The caller holds mu, and releases it with unlock.
 func (lt *leaseTable) replaceOutcome(lease *lease, message string) bool {
-	switch {
-	case len(lease.outcome.GetCompleted()) > MaxResultBytes && lease.shortResult != nil:
-		lt.queueOutcome(lease, Outcome{Kind: Completed, Result: lease.shortResult})
-		lease.shortResult = nil
-	case !lease.mustNotReplace:
-		lease.mustNotReplace = true
-		lt.logLater(func() {
-			lt.taskLogger(lease, message).Warn("an outcome was refused: the task fails permanently")
-		})
-		lt.queueOutcome(lease, Outcome{Kind: FailedForGood, Err: statusError(message)})
-	default:
+	if lease.mustNotReplace {
 		return false
 	}
 
+	lease.mustNotReplace = true
+	lt.logLater(func() {
+		lt.taskLogger(lease, message).Warn("an outcome was refused: the task fails permanently")
+	})
+	lt.queueOutcome(lease, Outcome{Kind: FailedForGood, Err: statusError(message)})
 	lt.wakeSender()
 	return true
 }

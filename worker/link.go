@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -118,6 +119,9 @@ func (k *link) leaving() bool {
 
 // isPermanentRejection reports whether err means that the servers will never accept this worker.
 func isPermanentRejection(err error) bool {
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason == protocol.ReasonOldCluster {
+		return true
+	}
 	return errors.Is(err, client.ErrInvalid) || errors.Is(err, client.ErrDenied)
 }
 

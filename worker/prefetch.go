@@ -88,7 +88,7 @@ func (p *pace) patience(l *lease, now time.Time) time.Duration {
 		limit = min(limit, l.task.Timeout/10)
 	}
 	left := limit - now.Sub(l.received)
-	if p.fixed != nil || !l.canReleaseUnstarted() { // the task would come straight back, or use another rate token
+	if p.fixed != nil { // the task would come straight back
 		return left
 	}
 	behind := (p.handlerTime(now) - l.handlerTime) / time.Duration(p.slots)
@@ -142,7 +142,7 @@ func (lt *leaseTable) returnOverdue(now time.Time) {
 			continue
 		}
 		overdue := !lt.hasFreeSlot() && lt.pace.patience(l, now) <= 0
-		if overdue || (returned && l.canReleaseUnstarted()) {
+		if overdue || returned {
 			returned = true
 			lt.pace.reset()
 			lt.countOutcome(Released)

@@ -11,10 +11,10 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// giveAt leases one task at a feature level.
-func (s *fakeStream) giveAt(level uint32, kind string, token uint64, timeout time.Duration) {
+// giveTimed leases one task with a timeout.
+func (s *fakeStream) giveTimed(kind string, token uint64, timeout time.Duration) {
 	s.send(&rowlockv1.WorkResponse{Tasks: []*rowlockv1.LeasedTask{
-		{Id: fmt.Sprintf("task-%d", token), Token: token, Kind: kind, FeatureLevel: level, TimeoutSeconds: timeout.Seconds()},
+		{Id: fmt.Sprintf("task-%d", token), Token: token, Kind: kind, TimeoutSeconds: timeout.Seconds()},
 	}})
 }
 
@@ -42,27 +42,24 @@ func prefetching(t *testing.T, config worker.Config) (*running, *fakeStream) {
 
 func TestTaskBehindASlowOneIsReturned(t *testing.T) {
 	for name, c := range map[string]struct {
-		level    uint32
 		prefetch *int
 		timeout  time.Duration
 		wait     time.Duration
 		capacity int
 	}{
-		"automatic":         {level: 11, wait: 50 * time.Millisecond, capacity: 1},
-		"short timeout":     {level: 11, timeout: 200 * time.Millisecond, wait: 20 * time.Millisecond, capacity: 1},
-		"level 10":          {level: 10, wait: time.Second, capacity: 1},
-		"level 10, timeout": {level: 10, timeout: 3 * time.Second, wait: 300 * time.Millisecond, capacity: 1},
-		"explicit":          {level: 11, prefetch: new(3), wait: time.Second, capacity: 4},
+		"automatic":     {wait: 50 * time.Millisecond, capacity: 1},
+		"short timeout": {timeout: 200 * time.Millisecond, wait: 20 * time.Millisecond, capacity: 1},
+		"explicit":      {prefetch: new(3), wait: time.Second, capacity: 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w, s := prefetching(t, worker.Config{Concurrency: 1, Prefetch: c.prefetch})
-				s.giveAt(c.level, "slow", 1, 0)
+				s.giveTimed("slow", 1, 0)
 				w.awaitBegun(s, 1)
 				leased := time.Now()
-				s.giveAt(c.level, "quick", 2, c.timeout)
-				if o := s.outcome(2); !o.GetReleased() || o.GetUnstarted() != (c.level >= 11) {
-					t.Errorf("got %v, want released, and unstarted from level 11", o)
+				s.giveTimed("quick", 2, c.timeout)
+				if o := s.outcome(2); !o.GetReleased() || !o.GetUnstarted() {
+					t.Errorf("got %v, want released as unstarted", o)
 				}
 				s.await("the capacity", func(seen *seen) bool { return seen.capacity == c.capacity })
 				if got := time.Since(leased).Round(10 * time.Millisecond); got != c.wait {
@@ -76,10 +73,10 @@ func TestTaskBehindASlowOneIsReturned(t *testing.T) {
 func TestLaterTasksDoNotOvertakeAReturnedOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, s := prefetching(t, worker.Config{Concurrency: 1})
-		s.giveAt(11, "slow", 1, 0)
-		s.giveAt(11, "quick", 2, 0)
+		s.giveTimed("slow", 1, 0)
+		s.giveTimed("quick", 2, 0)
 		time.Sleep(30 * time.Millisecond)
-		s.giveAt(11, "quick", 3, 0)
+		s.giveTimed("quick", 3, 0)
 		s.outcome(2)
 		if got := w.Stats().Waiting; got != 0 {
 			t.Errorf("%d tasks are still waiting", got)
@@ -91,8 +88,8 @@ func TestWaitForAConfirmationIsNotHandlerTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, s := prefetching(t, worker.Config{Concurrency: 1})
 		s.silence()
-		s.giveAt(11, "slow", 1, 0)
-		s.giveAt(11, "quick", 2, 0)
+		s.giveTimed("slow", 1, 0)
+		s.giveTimed("quick", 2, 0)
 		time.Sleep(900 * time.Millisecond)
 		if got := w.Stats().Waiting; got != 1 {
 			t.Errorf("%d tasks are waiting, want 1", got)
@@ -104,15 +101,15 @@ func TestShutdownUndoesOnlyLeasesWhoseHandlerWasNotCalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const called, unconfirmed, prefetched, late = 1, 2, 3, 4
 		w, s := prefetching(t, worker.Config{Concurrency: 2})
-		s.giveAt(11, "slow", called, 0)
+		s.giveTimed("slow", called, 0)
 		w.awaitBegun(s, called)
 		s.silence()
-		s.giveAt(11, "slow", unconfirmed, 0)
-		s.giveAt(11, "slow", prefetched, 0)
+		s.giveTimed("slow", unconfirmed, 0)
+		s.giveTimed("slow", prefetched, 0)
 		time.Sleep(10 * time.Millisecond)
 		w.stop()
 		s.outcome(called)
-		s.giveAt(11, "slow", late, 0)
+		s.giveTimed("slow", late, 0)
 		for _, token := range []uint64{called, unconfirmed, prefetched, late} {
 			if o := s.outcome(token); !o.GetReleased() || o.GetUnstarted() != (token != called) {
 				t.Errorf("got %v", o)

@@ -15,7 +15,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
@@ -49,14 +48,14 @@ func (f *fakeLeader) WriteStream(_ context.Context, req *rowlockv1.WriteStreamRe
 	return out, nil
 }
 
-// startStreams runs a sender until the test ends, and returns a function that opens a step's stream at a feature level.
-func startStreams(t *testing.T, config Config) (*fakeLeader, func(step string, level uint32) io.WriteCloser) {
+// startStreams runs a sender until the test ends, and returns a function that opens a step's stream.
+func startStreams(t *testing.T, config Config) (*fakeLeader, func(step string) io.WriteCloser) {
 	config.Logger = slog.New(slog.DiscardHandler)
 	leader := &fakeLeader{chunks: map[string][]string{}}
 	sender := newStreamSender(config, leader)
 	go sender.run(t.Context())
-	return leader, func(step string, level uint32) io.WriteCloser {
-		return sender.OpenStream(&rowlockv1.LeasedTask{FeatureLevel: level}, journal.StepRun{Step: step, Number: 1})
+	return leader, func(step string) io.WriteCloser {
+		return sender.OpenStream(&rowlockv1.LeasedTask{}, journal.StepRun{Step: step, Number: 1})
 	}
 }
 
@@ -72,7 +71,7 @@ func TestStreamArrivesWhole(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			leader, open := startStreams(t, Config{})
 			leader.lose = func() bool { return leader.requests%3 == 0 }
-			text, w := strings.Repeat("aé€😀", 40_000), open("s", protocol.LevelStreams)
+			text, w := strings.Repeat("aé€😀", 40_000), open("s")
 			var before []string
 			for rest := text[:len(text)-1]; rest != ""; {
 				n := min(1+random.IntN(1<<random.IntN(19)), len(rest))
@@ -102,7 +101,7 @@ func TestStreamLimits(t *testing.T) {
 		large := make([]byte, streamBytes+1)
 		var all []io.WriteCloser
 		for i := range allStreamBytes/streamBytes + 1 {
-			all = append(all, open(fmt.Sprint(i), protocol.LevelStreams))
+			all = append(all, open(fmt.Sprint(i)))
 			if n, err := all[i].Write(large); n != len(large) || err != nil {
 				t.Fatalf("wrote %d bytes: %v", n, err)
 			}
@@ -110,7 +109,7 @@ func TestStreamLimits(t *testing.T) {
 		settleStreams()
 		all[0].Close()
 		io.WriteString(all[len(all)-1], "after a gap")
-		io.WriteString(open("later", protocol.LevelStreams), "fits")
+		io.WriteString(open("later"), "fits")
 		settleStreams()
 		for step, want := range map[string]int{"0": streamBytes, fmt.Sprint(len(all) - 1): 0, "later": 4} {
 			if got := len(strings.Join(leader.chunks[step], "")); got != want {
@@ -123,10 +122,9 @@ func TestStreamLimits(t *testing.T) {
 func TestStreamSendsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disabled, open := startStreams(t, Config{NoOutput: true})
-		io.WriteString(open("s", protocol.LevelStreams), "without output")
+		io.WriteString(open("s"), "without output")
 		leader, open := startStreams(t, Config{})
-		io.WriteString(open("s", protocol.LevelStreams-1), "below the level")
-		ended, refused := open("s", protocol.LevelStreams), open("refused", protocol.LevelStreams)
+		ended, refused := open("s"), open("refused")
 		ended.Close()
 		io.WriteString(ended, "after the run")
 		for range 2 {

@@ -18,10 +18,7 @@ import (
 // Size limits for what a handler reports. The servers store no more than this.
 const (
 	// ResultLimit is the size limit of an encoded result.
-	ResultLimit = 1 << 20
-	// MaxResultBytes is the size that servers of every version accept. If an older server refuses a
-	// larger result, the task fails permanently.
-	MaxResultBytes   = 64 << 10
+	ResultLimit      = 1 << 20
 	maxErrorBytes    = 4 << 10
 	maxProgressBytes = 1 << 10
 )
@@ -52,9 +49,6 @@ type RawTask struct {
 	Related
 
 	journal *journal.Journal // nil if the handler cannot use steps
-	// shortResult is the encoded result cut to MaxResultBytes, for servers that refuse the whole.
-	// It is nil if the result must not be cut.
-	shortResult []byte
 
 	result    []byte
 	encode    func(result []byte) ([]byte, error) // encodes the result; nil if it is stored unchanged
@@ -128,7 +122,6 @@ func (t *RawTask) keep(result []byte) (err error) {
 		return unstorable(fmt.Errorf("%w: %d bytes: store it elsewhere; see %s", ErrResultTooLarge, len(result), largevalue.Guide))
 	}
 	t.result = result
-	t.shortResult = nil
 	return nil
 }
 

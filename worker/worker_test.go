@@ -427,28 +427,6 @@ func TestRefusedOutcomeIsReplacedOrResent(t *testing.T) {
 	})
 }
 
-// TestResultIsCutForOlderServers checks that a result too large for an older server is truncated instead of
-// failing the task.
-func TestResultIsCutForOlderServers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := startFake(t)
-		run(t, f, worker.Config{}, func(w *worker.Worker) {
-			w.HandleFunc("large", func(_ context.Context, t *worker.RawTask) error { t.SetResultOrCut(make([]byte, 100_000)); return nil })
-		})
-		s := f.accept(t)
-		s.welcome(session, time.Minute, false)
-		s.give("large", 1)
-		if n := len(s.outcome(1).GetCompleted()); n != 100_000 {
-			t.Fatalf("the result has %d bytes", n)
-		}
-		s.send(&rowlockv1.WorkResponse{Refused: []*rowlockv1.Refusal{{Token: 1, Status: &rowlockv1.Status{Code: int32(codes.InvalidArgument)}}}})
-		s.await("a truncated result", func(seen *seen) bool {
-			result := seen.outcomes[1].GetCompleted()
-			return len(result) <= worker.MaxResultBytes && strings.HasSuffix(string(result), " of 100000 bytes]")
-		})
-	})
-}
-
 // TestHeartbeatsCarryLeaseDigest checks that heartbeats carry the digest of the held leases, and the full list when the servers request it.
 func TestHeartbeatsCarryLeaseDigest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

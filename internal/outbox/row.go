@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/internal/taskfile"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -217,6 +218,8 @@ func affectsAllRows(failure *client.Error) bool {
 		return failure.Reason != "feature_level"
 	case codes.DeadlineExceeded, codes.Canceled, codes.Aborted, codes.Unauthenticated:
 		return true
+	case codes.FailedPrecondition:
+		return failure.Reason == protocol.ReasonOldCluster
 	case codes.ResourceExhausted:
 		return failure.RetryAfter > 0
 	}

@@ -16,7 +16,7 @@ func stamp(ts *timestamppb.Timestamp) *time.Time {
 	if ts == nil || (ts.GetSeconds() == 0 && ts.GetNanos() == 0) {
 		return nil
 	}
-	t := message.ClampTime(ts.AsTime()) // older servers do not clamp
+	t := message.ClampTime(ts.AsTime())
 	return &t
 }
 

@@ -220,7 +220,7 @@ func TestRequestIsBounded(t *testing.T) {
 	}
 }
 
-// TestControlCharactersInKindAreEscaped covers kinds that older servers accepted.
+// TestControlCharactersInKindAreEscaped covers the kinds of stored tasks.
 func TestControlCharactersInKindAreEscaped(t *testing.T) {
 	var kind string
 	h := serve(t, webhook.Config{}, func(_ http.ResponseWriter, r *http.Request) { kind = r.Header.Get("X-Rowlock-Kind") })

@@ -137,9 +137,6 @@ func vacuumMember(ctx context.Context, p *cli.Program, v *vacuumFlags, id string
 			return err
 		}
 		if m.GetDone() {
-			if v.erase && !m.GetErased() {
-				return errors.New("the member's version does not support --erase: upgrade it, and run the command again")
-			}
 			if id == "" { // No member was named, so use the ID of the member that responded.
 				id = m.GetMember()
 			}

@@ -7,64 +7,52 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// unreleasedLevel is task.SupportedLevel, which this package may not import.
-const unreleasedLevel = 13
+type fieldPath []protoreflect.FieldDescriptor
 
-// fieldLevels lists the released fields of a message under the level that Required returns for
-// each. The rows are frozen: released programs send the fields of row 0 to any server. A field that
-// is not listed is new, and must require the unreleased level. Add its row when that level is
-// released.
-type fieldLevels map[uint32]string
+// These lists have the fields that every cluster at protocol.MinLevel knows. A field that is not
+// listed is new, and must require the next level.
 
-var settingLevels = fieldLevels{
-	0: `max_attempts max_worker_deaths timeout_seconds ttl_seconds
+const releasedSettings = `max_attempts max_worker_deaths timeout_seconds ttl_seconds
 		backoff.initial_seconds backoff.maximum_seconds backoff.multiplier backoff.delays_seconds
 		retention_seconds retention_bytes retention_tasks max_running key_max_running
 		rate.tasks rate.per_seconds rate.burst key_rate.tasks key_rate.per_seconds key_rate.burst
 		fair_weights priority_aging_seconds sticky_wait_seconds max_tasks max_bytes
-		dead_letter_queue dead_letter_retention_seconds keep_step_values`,
-	11: "fairness begun_first",
-	12: "breaker",
-}
+		dead_letter_queue dead_letter_retention_seconds keep_step_values fairness begun_first breaker`
 
-var newTaskLevels = fieldLevels{
-	0: `queue kind payload payload_json priority delay_seconds run_at max_attempts max_worker_deaths
+const releasedOptions = `queue kind payload payload_json priority delay_seconds run_at max_attempts max_worker_deaths
 		timeout_seconds ttl_seconds unique_key unique_mode unique_window_seconds fair_key labels
 		backoff.initial_seconds backoff.maximum_seconds backoff.multiplier backoff.delays_seconds
 		trace_context depends_on singleton_key require sticky_key debounce_max_seconds dependencies
-		on_parent_failure ref batch_id ordered added_by.task_id added_by.token`,
-	10: "on_failure.kind on_failure.queue",
-	12: "give_up_after_seconds cost",
-}
+		on_parent_failure ref batch_id ordered added_by.task_id added_by.token
+		on_failure.kind on_failure.queue give_up_after_seconds cost`
 
 func TestEveryQueueSettingHasAGate(t *testing.T) {
 	request := &rowlockv1.SetQueueRequest{Settings: &rowlockv1.QueueSettings{}}
-	checkFields(t, request, request.Settings.ProtoReflect(), settingLevels)
+	checkFields(t, request, request.Settings.ProtoReflect(), releasedSettings)
 }
 
 func TestEveryTaskOptionHasAGate(t *testing.T) {
 	request := &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{{}}}
-	checkFields(t, request, request.Tasks[0].ProtoReflect(), newTaskLevels)
+	checkFields(t, request, request.Tasks[0].ProtoReflect(), releasedOptions)
 }
 
 // checkFields sets each field of m in turn, and checks the level of the request that contains m.
-func checkFields(t *testing.T, request any, m protoreflect.Message, released fieldLevels) {
+func checkFields(t *testing.T, request any, m protoreflect.Message, released string) {
 	t.Helper()
 	levels := map[string]uint32{}
-	for level, names := range released {
-		for name := range strings.FieldsSeq(names) {
-			levels[name] = level
-		}
+	for name := range strings.FieldsSeq(released) {
+		levels[name] = 0
 	}
 
 	for _, path := range fieldPaths(m.Descriptor(), nil) {
 		name := path.String()
 		want, ok := levels[name]
 		if !ok {
-			want = unreleasedLevel
+			want = protocol.MinLevel + 1
 		}
 		delete(levels, name)
 
