@@ -16,7 +16,7 @@ func supporting(level uint32) func(*Config) {
 
 // TestSingleMemberStartsAtSupportedLevel checks that a single-member cluster has its highest feature level from the first command.
 func TestSingleMemberStartsAtSupportedLevel(t *testing.T) {
-	for _, supported := range []uint32{1, 2} {
+	for _, supported := range []uint32{task.MinLevel, task.SupportedLevel} {
 		c := testConfig(t, t.TempDir())
 		c.SupportedLevel = supported
 		m := startReady(t, c)
@@ -31,8 +31,8 @@ func TestSingleMemberStartsAtSupportedLevel(t *testing.T) {
 // TestLevelRisesWhenAllMembersSupportIt checks that the feature level rises only after every member, including standbys, has reported
 // support for it.
 func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
-	simulateCluster(t, 2, supporting(1), func(t *testing.T, g *testCluster) {
-		g.join(g.add(false, supporting(1)), false) // a standby
+	simulateCluster(t, 2, supporting(task.MinLevel), func(t *testing.T, g *testCluster) {
+		g.join(g.add(false, supporting(task.MinLevel)), false) // a standby
 		rest := func(why string) {
 			t.Helper()
 			l := g.leader()
@@ -40,7 +40,7 @@ func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
 				l.leadership.leveler.raise()
 				g.mustApply(&task.Tick{})
 			}
-			if level := l.replica.level(); level != 1 {
+			if level := l.replica.level(); level != task.MinLevel {
 				t.Fatalf("the level is %d, but %s", level, why)
 			}
 		}
@@ -51,21 +51,23 @@ func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
 				l := g.leader()
 				eventually.True(t, "the leader sees that only the member that is down is old", func() bool {
 					status := func(m *member) peerStatus { return l.peerMonitor.status(m.id) }
-					outdated := func(m *member) bool { return m != l && (status(m).err != nil || status(m).FeatureLevel < 2) }
+					outdated := func(m *member) bool {
+						return m != l && (status(m).err != nil || status(m).FeatureLevel < task.SupportedLevel)
+					}
 					return status(g.members[2]).err != nil && !slices.ContainsFunc(g.members[:2], outdated)
 				})
 				rest("one of the members is down")
 			}
-			g.restart(m, supporting(2))
+			g.restart(m, supporting(task.SupportedLevel))
 			for _, m := range g.running() {
 				wait(t, m.Ready())
 			}
 		}
 		for _, m := range g.members {
-			eventually.True(t, "the level rises", func() bool { return m.replica.level() == 2 })
+			eventually.True(t, "the level rises", func() bool { return m.replica.level() == task.SupportedLevel })
 		}
 		g.converge()
-		if st := g.leader().Status(); st.FeatureLevel != 2 || st.SupportedLevel != 2 {
+		if st := g.leader().Status(); st.FeatureLevel != task.SupportedLevel || st.SupportedLevel != task.SupportedLevel {
 			t.Errorf("status %+v", st)
 		}
 	})
@@ -74,7 +76,8 @@ func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
 // TestMaxFeatureLevel checks that the setting holds the level, and that it has no effect once the level has risen.
 func TestMaxFeatureLevel(t *testing.T) {
 	dir := t.TempDir()
-	for _, row := range []struct{ held, want uint32 }{{5, 5}, {6, 6}, {5, 6}, {99, task.SupportedLevel}} {
+	const low, high = task.MinLevel, task.SupportedLevel
+	for _, row := range []struct{ held, want uint32 }{{low, low}, {99, high}, {low, high}} {
 		c := testConfig(t, dir)
 		c.MaxFeatureLevel = row.held
 		m := startReady(t, c)
@@ -91,8 +94,8 @@ func TestMaxFeatureLevel(t *testing.T) {
 func TestOldMemberIsRefused(t *testing.T) {
 	simulateCluster(t, 1, nil, func(t *testing.T, g *testCluster) {
 		g.mustApply(enqueue("q", 1))
-		old := g.add(false, supporting(1))
-		if err := g.leader().Join(t.Context(), string(old.id), string(old.addr), 1); !errors.Is(err, ErrTooOld) {
+		old := g.add(false, supporting(task.MinLevel))
+		if err := g.leader().Join(t.Context(), string(old.id), string(old.addr), task.MinLevel); !errors.Is(err, ErrTooOld) {
 			t.Errorf("Join: got %v, want ErrTooOld", err)
 		}
 		g.join(old, false) // bypasses the check
@@ -105,7 +108,7 @@ func TestOldMemberIsRefused(t *testing.T) {
 		}
 		g.members[0].close(t)
 		c := g.members[0].config
-		c.SupportedLevel = 1
+		c.SupportedLevel = task.MinLevel
 		if _, err := Open(c); !errors.Is(err, task.ErrNewerLevel) {
 			t.Errorf("opening the state of a newer version: got %v, want task.ErrNewerLevel", err)
 		}
@@ -114,7 +117,7 @@ func TestOldMemberIsRefused(t *testing.T) {
 
 // TestNewerCommandIsRefused checks that a command above the cluster's feature level is not proposed.
 func TestNewerCommandIsRefused(t *testing.T) {
-	g := newCluster(t, 1, supporting(1))
+	g := newCluster(t, 1, supporting(task.MinLevel))
 	g.mustApply(enqueue("q", 1))
 	nested := &task.Request{ID: "x", Command: &task.MarkSilent{}}
 	for _, c := range []task.Command{&task.MarkSilent{}, nested} {

@@ -18,7 +18,7 @@ import (
 // scriptedFollower starts a server that responds to each AppendEntries request with the result of respond.
 func scriptedFollower(t *testing.T, respond func() raft.AppendEntriesResponse) raft.ServerAddress {
 	t.Helper()
-	tr := legacyTransport(t, "test")
+	tr := libraryTransport(t, "test")
 	go func() {
 		for {
 			select {
@@ -72,7 +72,7 @@ func TestPipelineAfterRejection(t *testing.T) {
 			}
 			return result
 		}
-		library := flood(legacyTransport(t, "test"))
+		library := flood(libraryTransport(t, "test"))
 		if take(t, flood(sender(t, "test"))) == nil {
 			t.Error("sending succeeded after a rejection")
 		}

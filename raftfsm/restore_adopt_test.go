@@ -1,13 +1,15 @@
 package raftfsm
 
 import (
+	"path/filepath"
 	"slices"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/stored"
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestRestoreAdoptsTokens restores one backup into clusters with different histories.
+// TestRestoreAdoptsTokens restores one backup of an earlier release into clusters with different histories.
 func TestRestoreAdoptsTokens(t *testing.T) {
 	t.Parallel()
 	create := func(g *testCluster, who, name string) {
@@ -38,10 +40,7 @@ func TestRestoreAdoptsTokens(t *testing.T) {
 			})
 		}
 	}
-	old := newCluster(t, 1, supporting(task.LevelCorrected))
-	create(old, "old", "mail")
-	create(old, "old", "shared")
-	b := save(t, old.leader())
+	b := backup{path: filepath.Join(stored.Unpack(t, "testdata/level4-backup.zip"), "backup.db")}
 
 	t.Run("new cluster", simulated(func(t *testing.T) {
 		g := newCluster(t, 3, nil)
@@ -69,10 +68,5 @@ func TestRestoreAdoptsTokens(t *testing.T) {
 		revoke(g, "leaked")
 		g.restore(own, OnlineRestore{})
 		expect(t, g, 1, nil, []string{"new: leaked"})
-	})
-	t.Run("level 4", func(t *testing.T) {
-		g := newCluster(t, 1, supporting(task.LevelCorrected))
-		g.restore(b, OnlineRestore{})
-		expect(t, g, 1, nil, nil)
 	})
 }

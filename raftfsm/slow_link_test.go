@@ -115,7 +115,7 @@ func TestFollowerVotesDuringSnapshot(t *testing.T) {
 		}
 		rest, _ := io.Pipe()
 		defer rest.Close()
-		old := legacyTransport(t, "test") // a released version
+		old := sender(t, "test")
 		go func() {
 			q := &raft.InstallSnapshotRequest{
 				RPCHeader: headerOf("n8~old", old), Term: 5, SnapshotVersion: 1, LastLogIndex: 9, LastLogTerm: 5, Size: 1 << 30,

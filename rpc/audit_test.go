@@ -99,7 +99,7 @@ func TestAuditRecordsActions(t *testing.T) {
 // running.
 func TestAuditOfRequestWithoutCommands(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, rpctest.WithSupportedLevel(task.LevelCorrected))
+		m := start(t)
 		const none = "000000000000Z"
 		out, err := m.Tasks.CorrectTasks(m.Ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: none, Payload: []byte("1")}}})
 		if err != nil || out.GetResults()[0].GetError().GetReason() != "not_found" {
@@ -115,7 +115,7 @@ func TestAuditOfRequestWithoutCommands(t *testing.T) {
 // TestAuditOfFinishedTasks checks that retrying or deleting a finished task has one record, also if the request is repeated.
 func TestAuditOfFinishedTasks(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, rpctest.WithSupportedLevel(task.LevelCorrected))
+		m := start(t)
 		ids := m.Enqueue(&pb.NewTask{Queue: "mail"})
 		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: ids}))
 		for range 2 {

@@ -11,7 +11,6 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 )
 
 const missingID = "0ZZZZZZZZZZZZ"
@@ -318,31 +317,24 @@ func TestBatchMetrics(t *testing.T) {
 
 // TestCopyOfCallbackNamesItsBatch repeats a finished callback by a retry, a correction and a retry from a step.
 func TestCopyOfCallbackNamesItsBatch(t *testing.T) {
-	for _, level := range []uint32{9, task.SupportedLevel} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			rpctest.Simulate(t, func(t *testing.T) {
-				m := start(t, rpctest.WithSupportedLevel(level))
-				b := m.createBatch(&pb.CreateBatchRequest{OnComplete: &pb.NewTask{Queue: "ops"}})
-				m.Must(m.Batches.CloseBatch(m.Ctx(), &pb.CloseBatchRequest{Id: b.GetId()}))
-				session, want := m.Session("ops"), b.GetId()+"on_complete"
-				run := func(how string) string {
-					l := m.LeaseNext(session)
-					if got := l.GetRelated().GetCallbackOf() + l.GetRelated().GetCallback(); got != want {
-						t.Errorf("%s: got %q, want %q", how, got, want)
-					}
-					m.Record(l, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "sum"})
-					m.CompleteWith(l, nil)
-					return l.GetId()
-				}
-				id := run("the callback")
-				if level == 9 { // older members could not decode the command
-					want = ""
-				}
-				m.retryOne(id)
-				m.correctPayload("", run("a retry"))
-				m.Must(m.Steps().RetryFromStep(m.Ctx(), &pb.RetryFromStepRequest{TaskId: run("a correction"), Name: "sum"}))
-				run("a retry from a step")
-			})
-		})
-	}
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t)
+		b := m.createBatch(&pb.CreateBatchRequest{OnComplete: &pb.NewTask{Queue: "ops"}})
+		m.Must(m.Batches.CloseBatch(m.Ctx(), &pb.CloseBatchRequest{Id: b.GetId()}))
+		session, want := m.Session("ops"), b.GetId()+"on_complete"
+		run := func(how string) string {
+			l := m.LeaseNext(session)
+			if got := l.GetRelated().GetCallbackOf() + l.GetRelated().GetCallback(); got != want {
+				t.Errorf("%s: got %q, want %q", how, got, want)
+			}
+			m.Record(l, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "sum"})
+			m.CompleteWith(l, nil)
+			return l.GetId()
+		}
+		id := run("the callback")
+		m.retryOne(id)
+		m.correctPayload("", run("a retry"))
+		m.Must(m.Steps().RetryFromStep(m.Ctx(), &pb.RetryFromStepRequest{TaskId: run("a correction"), Name: "sum"}))
+		run("a retry from a step")
+	})
 }

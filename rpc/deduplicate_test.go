@@ -2,6 +2,10 @@ package rpc
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -10,11 +14,11 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/test/stored"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 )
 
 // queueOwner is a caller whose token grants access to one queue.
@@ -106,20 +110,26 @@ func TestRequestIDsAreScopedToTheCaller(t *testing.T) {
 	})
 }
 
+// The data was written by 0.11.0, in simulated time and held at feature level 4, where responses have no owner. With its token, mail has
+// enqueued under a request ID and as a producer, and has leased the first task.
 func TestRequestIDsSurviveTheUpgrade(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		dir := t.TempDir()
+		dir := stored.Unpack(t, "testdata/level4-requests.zip")
+		var before struct {
+			MailToken, BillingToken, Letter, Produced string
+			MailSession, BillingSession, Producer     uint64
+		}
+		text, err := os.ReadFile(filepath.Join(dir, "responses.json"))
+		if err := errors.Join(err, json.Unmarshal(text, &before)); err != nil {
+			t.Fatal(err)
+		}
 		root, _ := access.NewToken()
-		guarded := rpctest.WithBootstrapToken(root)
-		m := startIn(t, dir, guarded, rpctest.WithSupportedLevel(task.LevelCorrected))
-		mail, billing := newQueueOwner(m, root, "mail"), newQueueOwner(m, root, "billing")
-		order, producer := &pb.EnqueueRequest{RequestId: "order-7"}, mail.openProducer()
-		letter, produced := mail.enqueue(order, ""), mail.enqueue(producer, "")
-		mail.lease(letter, false)
-		m.Stop()
+		m := startIn(t, filepath.Join(dir, "data"), rpctest.WithBootstrapToken(root))
+		mail := &queueOwner{m: m, queue: "mail", token: before.MailToken, session: before.MailSession}
+		billing := &queueOwner{m: m, queue: "billing", token: before.BillingToken, session: before.BillingSession}
+		order, producer := &pb.EnqueueRequest{RequestId: "order-7"}, &pb.EnqueueRequest{ProducerId: before.Producer, Sequence: 1}
+		letter, produced := before.Letter, before.Produced
 
-		m = startIn(t, dir, guarded)
-		mail.m, billing.m = m, m
 		invoice := billing.enqueue(order, "")
 		billing.enqueue(order, invoice)
 		billing.lease(invoice, false)

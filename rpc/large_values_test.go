@@ -71,32 +71,27 @@ func (m *member) listIDs(req *pb.ListTasksRequest) (ids []string) {
 	}
 }
 
-// TestStreamReceivesAllLargeTasks checks that a lease that stops at its byte limit is followed by another at once, and that the tasks that
-// a lower feature level grants beyond the limit are leased again without losing an attempt.
+// TestStreamReceivesAllLargeTasks checks that a lease that stops at its byte limit is followed by another at once.
 func TestStreamReceivesAllLargeTasks(t *testing.T) {
-	for _, level := range []uint32{5, task.SupportedLevel} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			rpctest.Simulate(t, func(t *testing.T) {
-				const n = 24
-				m := start(t, rpctest.WithSupportedLevel(level))
-				m.enqueueLarge(n, 1, 1<<20)
-				w := m.Work(rpctest.Hello("q0"), n)
-				w.Until(func() bool { return len(w.Tasks) == n })
-				again := 0
-				for _, leased := range w.Tasks {
-					if leased.GetAttempt() != 1 {
-						t.Errorf("task %s has attempt %d, want 1", leased.GetId(), leased.GetAttempt())
-					}
-					if leased.GetRedelivered() {
-						again++
-					}
-				}
-				if (again > 0) != (level == 5) || m.LateWakeups() > 0 {
-					t.Errorf("%d tasks were leased twice, with %v late wake-ups; want some only at level 5, and none", again, m.LateWakeups())
-				}
-			})
-		})
-	}
+	rpctest.Simulate(t, func(t *testing.T) {
+		const n = 24
+		m := start(t)
+		m.enqueueLarge(n, 1, 1<<20)
+		w := m.Work(rpctest.Hello("q0"), n)
+		w.Until(func() bool { return len(w.Tasks) == n })
+		again := 0
+		for _, leased := range w.Tasks {
+			if leased.GetAttempt() != 1 {
+				t.Errorf("task %s has attempt %d, want 1", leased.GetId(), leased.GetAttempt())
+			}
+			if leased.GetRedelivered() {
+				again++
+			}
+		}
+		if again > 0 || m.LateWakeups() > 0 {
+			t.Errorf("%d tasks were leased twice, with %v late wake-ups; want none", again, m.LateWakeups())
+		}
+	})
 }
 
 func TestOperationStepsAreBoundedByBytes(t *testing.T) {

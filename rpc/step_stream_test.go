@@ -267,19 +267,12 @@ func TestStreamsHaveTheirOwnStore(t *testing.T) {
 }
 
 func TestStreamWithoutStorageHasOnlyTheResult(t *testing.T) {
-	for reason, option := range map[string]rpctest.Option{
-		"no_output":     func(c *rpctest.Config) { c.Node.Output.Bytes = -1 },
-		"feature_level": rpctest.WithSupportedLevel(9),
-	} {
-		t.Run(reason, func(t *testing.T) {
-			rpctest.Simulate(t, func(t *testing.T) {
-				m := start(t, option)
-				id, l := m.Enqueue(rpctest.Some(1, "q")...)[0], m.LeaseNext(m.Session("q"))
-				m.stream(streamOf(l, 1, 0, "a"), reason)
-				m.readStream(id, "").wokenBy(m, func() { m.Record(l, rpctest.StepOf("answer", []byte("!"))) }, "[result!]")
-			})
-		})
-	}
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, func(c *rpctest.Config) { c.Node.Output.Bytes = -1 })
+		id, l := m.Enqueue(rpctest.Some(1, "q")...)[0], m.LeaseNext(m.Session("q"))
+		m.stream(streamOf(l, 1, 0, "a"), "no_output")
+		m.readStream(id, "").wokenBy(m, func() { m.Record(l, rpctest.StepOf("answer", []byte("!"))) }, "[result!]")
+	})
 }
 
 func TestStreamOverHTTP(t *testing.T) {

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -20,24 +19,22 @@ func TestImportKeepsTheHolderOfAnOrderedKey(t *testing.T) {
 			m.suspendAll(l)
 		},
 	} {
-		for level, first := range map[uint32]int{10: 0, 11: 1} {
-			t.Run(fmt.Sprint(name, " at level ", level), func(t *testing.T) {
-				rpctest.Simulate(t, func(t *testing.T) {
-					from := start(t)
-					to := start(t, rpctest.WithSupportedLevel(level))
-					ordered := &pb.NewTask{Queue: "q", SingletonKey: "k", Ordered: true}
-					ids := from.Enqueue(ordered, ordered)
-					session := from.Session("q")
-					from.Kill(from.LeaseNext(session), "no")
-					interrupt(from, from.LeaseNext(session))
-					from.retryOne(ids[0])
+		t.Run(name, func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
+				from := start(t)
+				to := start(t)
+				ordered := &pb.NewTask{Queue: "q", SingletonKey: "k", Ordered: true}
+				ids := from.Enqueue(ordered, ordered)
+				session := from.Session("q")
+				from.Kill(from.LeaseNext(session), "no")
+				interrupt(from, from.LeaseNext(session))
+				from.retryOne(ids[0])
 
-					imported := to.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{from.Get(ids[0]), from.Get(ids[1])}})
-					if got := to.LeaseNext(to.Session("q")).GetId(); got != imported[first].GetId() {
-						t.Errorf("task %s ran first, want element %d of %v", got, first, imported)
-					}
-				})
+				imported := to.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{from.Get(ids[0]), from.Get(ids[1])}})
+				if got := to.LeaseNext(to.Session("q")).GetId(); got != imported[1].GetId() {
+					t.Errorf("task %s ran first, want the second of %v", got, imported)
+				}
 			})
-		}
+		})
 	}
 }

@@ -103,10 +103,10 @@ func (c settings) memberConfig(ctx context.Context) (config server.Config, err e
 		return config, errors.New("no data directory given: set Config.Dir")
 	case limit < raftfsm.MinMemoryLimit:
 		return config, fmt.Errorf("the MemoryLimit is %d bytes, want at least 64 MiB", limit)
-	case c.MaxFeatureLevel < 0:
+	case c.MaxFeatureLevel != 0 && c.MaxFeatureLevel < int(server.MinLevel):
 		return config, fmt.Errorf(
-			"the MaxFeatureLevel is %d, want a feature level, or 0 for no limit",
-			c.MaxFeatureLevel)
+			"the MaxFeatureLevel is %d, want at least %d, or 0 for no limit: to stay at a lower level, run %s",
+			c.MaxFeatureLevel, server.MinLevel, server.MinLevelRelease)
 	case c.BackupDir != "" && (c.BackupTo != nil || strings.Contains(c.BackupDir, "://")):
 		return config, errors.New("set either BackupDir to a path, or BackupTo to a bucket")
 	case c.BackupDir != "":

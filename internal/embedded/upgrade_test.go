@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/embedded"
+	"github.com/rowlock/rowlock/internal/server"
 	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/internal/test/process"
 	"github.com/rowlock/rowlock/internal/test/suite"
@@ -19,11 +20,11 @@ import (
 )
 
 func TestMaxFeatureLevelAllowsARollback(t *testing.T) {
-	const oldLevel = 8
+	const oldLevel = server.MinLevel
 	dir := t.TempDir()
 	wantOldLevel := func(c *client.Client) {
 		t.Helper()
-		if got := must(c.Status(t.Context())).FeatureLevel; got != oldLevel {
+		if got := must(c.Status(t.Context())).FeatureLevel; got != int(oldLevel) {
 			t.Errorf("got the level %d, want %d", got, oldLevel)
 		}
 	}
@@ -36,12 +37,21 @@ func TestMaxFeatureLevelAllowsARollback(t *testing.T) {
 		return s.Close()
 	}
 	check(t, runOld())
-	s := open(t, rowlock.Config{Dir: dir, MaxFeatureLevel: oldLevel})
+	s := open(t, rowlock.Config{Dir: dir, MaxFeatureLevel: int(oldLevel)})
 	wantOldLevel(s.Client())
 	check(t, s.Close())
 	check(t, runOld())
 	check(t, open(t, rowlock.Config{Dir: dir}).Close())
 	wantError(t, runOld(), "level")
+}
+
+func TestMaxFeatureLevelBelowMinimumIsRefused(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "jobs")
+	_, err := rowlock.Open(t.Context(), rowlock.Config{Dir: dir, MaxFeatureLevel: int(server.MinLevel) - 1})
+	wantError(t, err, "run "+server.MinLevelRelease)
+	if _, err := os.Stat(dir); err == nil {
+		t.Error("the data directory was created")
+	}
 }
 
 // TestUpgradeAndRollbackWithTheReleasedProgram follows the upgrade guide, with the example application of the last release.

@@ -20,8 +20,12 @@ import (
 	"github.com/rowlock/rowlock/web"
 )
 
-// SupportedLevel is the highest feature level of this version.
-const SupportedLevel = task.SupportedLevel
+// The feature levels at which this version serves; see package task.
+const (
+	SupportedLevel  = task.SupportedLevel
+	MinLevel        = task.MinLevel
+	MinLevelRelease = task.MinLevelRelease
+)
 
 // InProcessClient returns a client that reaches this member without a port, and authenticates with
 // the bootstrap token.

@@ -458,15 +458,3 @@ func TestSilentWorkerCanReachNewLeader(t *testing.T) {
 		}
 	})
 }
-
-// TestSilenceMarkRequiresFeatureLevel checks that no MarkSilent is proposed below its feature level.
-func TestSilenceMarkRequiresFeatureLevel(t *testing.T) {
-	inBubble(t, func(x *keeperTest) {
-		x.set(func() { x.machine = task.NewMachine() })
-		x.openSession()
-		time.Sleep(20 * time.Second)
-		if n := len(x.marks()); n != 0 {
-			t.Errorf("got %d marks, want 0", n)
-		}
-	})
-}

@@ -12,25 +12,20 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 )
 
 func TestLimitOnTheKindsOfAWorker(t *testing.T) {
 	for _, c := range []struct {
-		level uint32
 		kinds int
 		code  codes.Code
 		text  string
 	}{
-		{task.BaseLevel, 101, codes.Unavailable, ""},
-		{10, 100, codes.OK, ""},
-		{10, 101, codes.InvalidArgument, "requires feature level 11"},
-		{11, 1000, codes.OK, ""},
-		{11, 1001, codes.InvalidArgument, "at most 1000"},
+		{1000, codes.OK, ""},
+		{1001, codes.InvalidArgument, "at most 1000"},
 	} {
-		t.Run(fmt.Sprintf("%d kinds at level %d", c.kinds, c.level), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%d kinds", c.kinds), func(t *testing.T) {
 			rpctest.Simulate(t, func(t *testing.T) {
-				m := servertest.Start(t, rpctest.WithSupportedLevel(c.level))
+				m := servertest.Start(t)
 				h := rpctest.Hello("q")
 				for i := range c.kinds {
 					h.Worker.Kinds = append(h.Worker.Kinds, fmt.Sprintf("%0*d", message.MaxKind, i))

@@ -1,13 +1,11 @@
 package work_test
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 )
 
 // unstartedReleases are the requests that return a task as unstarted.
@@ -26,25 +24,23 @@ var unstartedReleases = map[string]func(m *rpctest.Member, session uint64, l *pb
 }
 
 func TestUnstartedReleaseUndoesTheLeaseAndCanBeRetried(t *testing.T) {
-	for level, undone := range map[uint32]bool{task.LevelUnstarted: true, task.LevelUnstarted - 1: false} {
-		for name, release := range unstartedReleases {
-			t.Run(fmt.Sprint(name, " at level ", level), func(t *testing.T) {
-				rpctest.Simulate(t, func(t *testing.T) {
-					m := servertest.Start(t, rpctest.WithSupportedLevel(level))
-					session := m.Session("q")
-					id := m.Enqueue(&pb.NewTask{Queue: "q", TtlSeconds: 600})[0]
-					l := m.LeaseNext(session)
-					release(m, session, l)
-					release(m, session, l)
+	for name, release := range unstartedReleases {
+		t.Run(name, func(t *testing.T) {
+			rpctest.Simulate(t, func(t *testing.T) {
+				m := servertest.Start(t)
+				session := m.Session("q")
+				id := m.Enqueue(&pb.NewTask{Queue: "q", TtlSeconds: 600})[0]
+				l := m.LeaseNext(session)
+				release(m, session, l)
+				release(m, session, l)
 
-					if expires := m.Get(id).GetExpiresAt() != nil; expires != undone {
-						t.Errorf("has an expiry: %v, want %v", expires, undone)
-					}
-					if again := m.LeaseNext(session); again.GetRedelivered() == undone {
-						t.Errorf("redelivered: %v, want %v", undone, !undone)
-					}
-				})
+				if m.Get(id).GetExpiresAt() == nil {
+					t.Error("the task has not regained its expiry")
+				}
+				if m.LeaseNext(session).GetRedelivered() {
+					t.Error("the next lease is marked as redelivered")
+				}
 			})
-		}
+		})
 	}
 }

@@ -49,6 +49,7 @@ var testTools = []string{
 	"internal/test/memnet",
 	"internal/test/process",
 	"internal/test/randomyaml",
+	"internal/test/stored",
 	"internal/test/suite",
 }
 

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/internal/server"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/sim"
@@ -39,7 +38,7 @@ func runsAfter(t *testing.T, c *sim.Cluster, lost string, fault func()) {
 	finished(t, p, id)
 }
 
-// TestPartitionQuarantinesNoTask cuts off idle workers whose sessions expire one after another. The feature level does not matter.
+// TestPartitionQuarantinesNoTask cuts off idle workers whose sessions expire one after another.
 func TestPartitionQuarantinesNoTask(t *testing.T) {
 	stream := func(_ *testing.T, p *sim.Program, _ int) { p.Work(worker.Config{}, "job", succeed) }
 	poll := func(t *testing.T, p *sim.Program, i int) {
@@ -47,19 +46,16 @@ func TestPartitionQuarantinesNoTask(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		start    func(*testing.T, *sim.Program, int)
-		level    uint32
 		failover bool
 		lost     string
 	}{
 		"streams":            {start: stream, lost: "1 lease"},
 		"polls":              {start: poll, lost: "1 lease"},
-		"polls at level 8":   {start: poll, level: task.LevelLostLeases, lost: "1 lease"},
 		"polls and failover": {start: poll, failover: true, lost: "2 leases"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			config := sim.Config{Configure: func(_ *sim.Member, c *server.Config) { c.Node.MaxFeatureLevel = test.level }}
-			sim.Run(t, config, func(t *testing.T, c *sim.Cluster) {
+			sim.Run(t, sim.Config{}, func(t *testing.T, c *sim.Cluster) {
 				zone := c.Program("zone")
 				for i := range zoneSize {
 					test.start(t, zone, i)

@@ -83,7 +83,6 @@ func TestServerOutage(t *testing.T) {
 			handler: func(ctx context.Context) error { time.Sleep(2 * time.Minute); return ctx.Err() },
 		},
 		"the task allows two deaths": {maxDeaths: 2, want: completed, repeats: true},
-		"below level 10":             {want: completed, repeats: true, configure: func(c *server.Config) { c.Node.MaxFeatureLevel = 9 }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

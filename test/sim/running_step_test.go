@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/internal/server"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/sim"
 	"github.com/rowlock/rowlock/worker"
@@ -137,18 +136,15 @@ func TestRunningStepsAreSentOnlyWhenNeeded(t *testing.T) {
 	noStep := func(ctx context.Context, _ *worker.RawTask) error { return lasting(20 * time.Second)(ctx) }
 
 	for name, test := range map[string]struct {
-		level   uint32
 		handler worker.HandlerFunc
 		want    int32
 	}{
-		"the start and the end of a step": {12, slowStep, 2},
-		"below level 12":                  {11, slowStep, 0},
-		"without steps":                   {12, noStep, 0},
+		"the start and the end of a step": {slowStep, 2},
+		"without steps":                   {noStep, 0},
 	} {
 		reports := stepReports{count: new(atomic.Int32)}
 		config := sim.Config{
-			Members:   1,
-			Configure: func(_ *sim.Member, c *server.Config) { c.Node.MaxFeatureLevel = test.level },
+			Members: 1,
 			ConfigureClient: func(_ *sim.Program, c *client.Config) {
 				c.DialOptions = append(c.DialOptions, grpc.WithStreamInterceptor(reports.intercept))
 			},

@@ -50,7 +50,7 @@ func settingsOf(seed uint64) settings {
 		logKind:      []store.LogKind{store.LogBolt, store.DefaultLogKind, store.DefaultLogKind}[random.IntN(3)],
 	}
 	if random.IntN(3) == 0 {
-		s.heldLevel = task.LevelFeatures + random.Uint32N(task.SupportedLevel-task.LevelFeatures)
+		s.heldLevel = task.MinLevel
 	}
 	return s
 }

@@ -56,7 +56,7 @@ func settingsOf(seed uint64) settings {
 	}
 	s.profiles[random.IntN(s.voters)] = slower
 	if random.IntN(5) == 0 {
-		s.heldLevel = task.LevelFeatures + random.Uint32N(task.SupportedLevel-task.LevelFeatures)
+		s.heldLevel = task.MinLevel
 	}
 	all, wanted := commonFaults(), 2+random.IntN(3)
 	for _, i := range random.Perm(len(all)) {
