@@ -4,11 +4,13 @@ package e2e
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker"
 )
@@ -72,6 +74,16 @@ func startLoad(t *testing.T, c *client.Client, l *ledger, producers, workers int
 func (l *load) end() {
 	l.stop()
 	l.wait.Wait()
+}
+
+// awaitProgress waits until some more tasks have been accepted and completed.
+func (l *load) awaitProgress(t *testing.T) {
+	t.Helper()
+	accepted, completed := l.counts()
+	cluster.Eventually(t, "progress", func(context.Context) (bool, error) {
+		a, b := l.counts()
+		return a > accepted+20 && b > completed+20, fmt.Errorf("%d accepted, %d completed", a-accepted, b-completed)
+	})
 }
 
 // produce enqueues numbered tasks. A call that gets no response is not acknowledged, and its task may or may not exist.

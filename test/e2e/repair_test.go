@@ -49,11 +49,7 @@ func awaitText(t *testing.T, n *process.Node, want string, args ...string) (code
 // upgraded yet.
 func TestDamagedMemberHealsFromTheLastRelease(t *testing.T) {
 	t.Parallel()
-	_, last := splitReleases(t)
-	released, err := process.BuildReleased(t.Context(), t.TempDir(), last.Commit)
-	if err != nil {
-		t.Fatal(err)
-	}
+	released, _ := buildRelease(t, 0)
 	c := newCluster(t, 3)
 	c.Customize = func(i int, cmd *cluster.Command) {
 		if i > 0 {
@@ -82,7 +78,7 @@ func TestDamagedMemberHealsFromTheLastRelease(t *testing.T) {
 	if code := awaitText(t, c.Node(0), "its files are damaged", "doctor"); code == 0 {
 		t.Error("doctor exits with 0")
 	}
-	awaitText(t, c.Node(0), "ok, but its files are damaged", "cluster", "members") // an older leader passes on only the text
+	awaitText(t, c.Node(0), "ok, but its files are damaged", "cluster", "members")
 
 	stop(t, c.Node(0).Process)
 	c.Members[0].Flags = []string{"--self-repair"}
