@@ -117,12 +117,11 @@ func TestOldMemberIsRefused(t *testing.T) {
 
 // TestNewerCommandIsRefused checks that a command above the cluster's feature level is not proposed.
 func TestNewerCommandIsRefused(t *testing.T) {
-	g := newCluster(t, 1, supporting(task.MinLevel))
-	g.mustApply(enqueue("q", 1))
-	nested := &task.Request{ID: "x", Command: &task.MarkSilent{}}
-	for _, c := range []task.Command{&task.MarkSilent{}, nested} {
-		if _, err := g.leader().Propose(t.Context(), c); !errors.Is(err, ErrLevel) {
-			t.Errorf("%T: got %v, want ErrLevel", c, err)
+	newer := &task.SetQueue{Queue: "q", Settings: task.QueueSettings{Breaker: task.BreakerKey}}
+	p, _ := testProposer(t, func(p *proposer) { p.level = func() uint32 { return task.LevelOf(newer) - 1 } })
+	for _, c := range []task.Command{newer, &task.Request{ID: "x", Command: newer}, &task.Audited{Command: newer}} {
+		if got := take(t, submit(p, []task.Command{c}, false)); !errors.Is(got.err, ErrLevel) {
+			t.Errorf("%T: got %v, want ErrLevel", c, got.err)
 		}
 	}
 }

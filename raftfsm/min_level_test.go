@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/internal/test/stored"
 	"github.com/rowlock/rowlock/task"
@@ -39,14 +41,14 @@ func stoppedOnStoredData(t *testing.T, name string, size int) *testCluster {
 // withOldPeer is a Discoverer for which one member runs a version before task.MinLevelRelease.
 type withOldPeer struct {
 	*testCluster
-	old *member
+	old raft.Server
 }
 
 func (d withOldPeer) Describe(ctx context.Context, address string) (Description, error) {
-	if address != string(d.old.addr) {
+	if address != string(d.old.Address) {
 		return d.testCluster.Describe(ctx, address)
 	}
-	return Description{NodeID: "n3", ServerID: string(d.old.id), Version: "0.6.0", FeatureLevel: 8}, nil
+	return Description{NodeID: "n3", ServerID: string(d.old.ID), Version: "0.6.0", FeatureLevel: 8}, nil
 }
 
 func TestLevelBelowMinimumIsRefusedBeforeTheDirectoryOpens(t *testing.T) {
@@ -107,13 +109,12 @@ func TestLeaderRaisesNothingUntilAMajorityHasReported(t *testing.T) {
 	})
 }
 
-// One of the two new members may become the leader, and the other is then a follower.
 func TestMembersStopIfAPeerIsTooOld(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		g := stoppedOnStoredData(t, "level8.zip", 3)
-		discoverer := withOldPeer{g, g.members[2]}
 		for _, m := range g.members[:2] {
-			g.restart(m).SetDiscoverer(discoverer)
+			m = g.restart(m)
+			m.SetDiscoverer(withOldPeer{g, m.servers()[2]})
 		}
 		for _, m := range g.members[:2] {
 			wait(t, m.done)
@@ -131,7 +132,7 @@ func TestMembersStopIfAPeerIsTooOld(t *testing.T) {
 func TestOldPeerStopsNoMemberAtMinLevel(t *testing.T) {
 	simulateCluster(t, 3, supporting(task.MinLevel), func(t *testing.T, g *testCluster) {
 		for _, m := range g.members[:2] {
-			m.SetDiscoverer(withOldPeer{g, g.members[2]})
+			m.SetDiscoverer(withOldPeer{g, m.servers()[2]})
 		}
 		pass(time.Minute)
 		if n := len(g.running()); n != 3 {

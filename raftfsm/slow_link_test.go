@@ -115,13 +115,14 @@ func TestFollowerVotesDuringSnapshot(t *testing.T) {
 		}
 		rest, _ := io.Pipe()
 		defer rest.Close()
-		old := sender(t, "test")
+		leader := libraryTransport(t, "test") // it sends no heartbeat, after which the follower would refuse to vote
 		go func() {
 			q := &raft.InstallSnapshotRequest{
-				RPCHeader: headerOf("n8~old", old), Term: 5, SnapshotVersion: 1, LastLogIndex: 9, LastLogTerm: 5, Size: 1 << 30,
+				RPCHeader: headerOf("n8~leader", leader), Term: 5, SnapshotVersion: 1, LastLogIndex: 9, LastLogTerm: 5, Size: 1 << 30,
 				Configuration: raft.EncodeConfiguration(raft.Configuration{}),
 			}
-			_ = old.InstallSnapshot(f.id, f.addr, q, &raft.InstallSnapshotResponse{}, io.MultiReader(bytes.NewReader(make([]byte, 1<<20)), rest))
+			*targetField(q) = encodeTarget(f.id)
+			_ = leader.InstallSnapshot(f.id, f.addr, q, &raft.InstallSnapshotResponse{}, io.MultiReader(bytes.NewReader(make([]byte, 1<<20)), rest))
 		}()
 		eventually.True(t, "the snapshot is being received", partial)
 		if granted, err := vote(sender(t, "test"), "n9~sender", f, f.id, 6); err != nil || !granted {

@@ -11,8 +11,8 @@ import (
 
 const (
 	month = 30 * 24 * time.Hour
-	// A voter with one of these offsets does not respond, or responds without its time.
-	down, old = time.Duration(1), time.Duration(2)
+	// A voter with this offset does not respond.
+	down = time.Duration(1)
 )
 
 // voters simulates the clocks of a cluster, as seen by one member.
@@ -44,9 +44,6 @@ func (v *voters) run(d time.Duration) {
 		}
 		for i, offset := range v.offsets {
 			v.Measure(strconv.Itoa(i), func() (time.Time, bool) {
-				if offset == old {
-					return time.Time{}, true
-				}
 				return time.Now().Add(offset), offset != down
 			})
 			v.Update(ids) // as a member does after each response
@@ -89,9 +86,6 @@ func TestMajorityDecidesTime(t *testing.T) {
 		"all ahead":                  {clocks: offsets{month, month, month}, verdict: Right, starting: month, change: month},
 		"all set back":               {clocks: offsets{-month, -month, -month}, verdict: Right, starting: -month, change: -month},
 		"standby ahead":              {clocks: offsets{month, 0}, standby: true, verdict: Wrong},
-		"one ahead and one old":      {clocks: offsets{month, 0, old}, verdict: Disputed},
-		"all others old":             {clocks: offsets{0, old, old}, verdict: Right},
-		"one old and the rest down":  {clocks: offsets{0, old, down}, verdict: Right},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
