@@ -100,7 +100,6 @@ linters:
       # Backup keys are X25519 keys. Existing ones must keep working, and earlier versions must be able to use new ones.
       - {linters: [staticcheck], text: 'SA1019: filippo\.io/age\..*X25519'}
       # The deprecated handlers are the reference for the server's routes.
-      - {linters: [staticcheck], path: 'httpapi/routes_test\.go$', text: 'SA1019: .*gateway\.Register'}
       # The T of rapid has no TempDir: each round cleans up after itself.
       - {linters: [usetesting], source: 'os\.MkdirTemp', path: 'store/model_test\.go$'}
 
