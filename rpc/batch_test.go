@@ -332,9 +332,10 @@ func TestCopyOfCallbackNamesItsBatch(t *testing.T) {
 			return l.GetId()
 		}
 		id := run("the callback")
-		m.retryOne(id)
-		m.correctPayload("", run("a retry"))
-		m.Must(m.Steps().RetryFromStep(m.Ctx(), &pb.RetryFromStepRequest{TaskId: run("a correction"), Name: "sum"}))
+		again := retryOptions{unfinishedOnly: new(false)}
+		m.retryWith(again, id)
+		m.correctWith(again, run("a retry"))
+		m.Must(m.Steps().RetryFromStep(m.Ctx(), &pb.RetryFromStepRequest{TaskId: run("a correction"), Name: "sum", UnfinishedOnly: new(false)}))
 		run("a retry from a step")
 	})
 }

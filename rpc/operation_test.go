@@ -11,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task/filter"
 )
 
 // ended waits until an operation has ended, and returns it.
@@ -57,7 +58,7 @@ func TestOperationLifecycle(t *testing.T) {
 		}
 		op := m.ended(id)
 		if op.GetState() != pb.Operation_done || op.GetChanged() != 2 || op.GetVisited() != 3 || op.GetStage() != 3 ||
-			op.GetCanary().GetMaxFailedPercent() != 10 || op.GetSelection().GetWhere() != sel.GetWhere() || op.GetName() != "ada" {
+			op.GetCanary().GetMaxFailedPercent() != 10 || op.GetSelection().GetWhere() != filter.FailedOnly(sel.GetWhere()) || op.GetName() != "ada" {
 			t.Errorf("got %v", op)
 		}
 		if got := m.Get(ids[1]); got.GetState() != pb.Task_dead_letter || len(got.GetFingerprint()) != 16 {

@@ -195,7 +195,8 @@ func TestCountByState(t *testing.T) {
 			}
 			return strings.Join(states, ", "), out
 		}
-		got, out := count(&pb.CountOperationRequest{})
+		both := &pb.Selection{States: []pb.Task_State{pb.Task_scheduled, pb.Task_dead_letter}}
+		got, out := count(&pb.CountOperationRequest{Selection: both})
 		if got != "2 dead_letter, 7 scheduled" || out.GetMatched() != 9 || out.GetExamples()[4].GetState() != pb.Task_scheduled {
 			t.Errorf("all: %v", out)
 		}

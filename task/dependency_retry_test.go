@@ -1,6 +1,7 @@
 package task_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
@@ -13,6 +14,7 @@ import (
 const (
 	keepDependenciesLevel = 12
 	guardedExpiryLevel    = 13
+	retryGuardLevel       = 14
 )
 
 // lacksParent reports whether KeepDependencies leaves a task a dead letter.
@@ -21,8 +23,17 @@ func (m *model) lacksParent(id task.ID) bool {
 	if !live || t.State != task.DeadLetter {
 		return false
 	}
+	if m.level >= retryGuardLevel {
+		original, isLive := m.live[cmp.Or(t.Failure, &task.FailedTask{}).ID]
+		if t.Failure != nil && (!isLive || original.State != task.DeadLetter) {
+			return true
+		}
+		if len(t.Parents) == 0 {
+			return t.Reason == task.ReasonDependency
+		}
+	}
 	expiredBlocked := m.level >= guardedExpiryLevel && t.Reason == task.ReasonExpired && len(t.DependsOn) > 0
-	if t.Reason != task.ReasonDependency && !expiredBlocked {
+	if m.level < retryGuardLevel && t.Reason != task.ReasonDependency && !expiredBlocked {
 		return false
 	}
 	return slices.ContainsFunc(m.outcomes(t.Task), func(p task.ParentOutcome) bool {
@@ -32,17 +43,73 @@ func (m *model) lacksParent(id task.ID) bool {
 	})
 }
 
+// modelOrder is what checkOrder remembers about a task.
+type modelOrder struct {
+	seen, dead bool      // at the last check
+	exempt     bool      // it was imported, or was enqueued or retried without the guard
+	met        []task.ID // parents that have ended as it requires, since it was enqueued or last was a dead letter
+}
+
+// checkOrder runs after each command. It panics if a task runs with an unmet dependency, and the guard was not overridden. It does not use
+// lacksParent, so that it also finds a path that does not ask the guard.
+func (m *model) checkOrder(c task.Command) {
+	for _, t := range m.live {
+		o := &t.order
+		dead := t.State == task.DeadLetter
+		switch _, imported := task.Inner(c).(*task.ImportTasks); {
+		case !o.seen:
+			o.exempt = imported || m.level < retryGuardLevel
+		case dead:
+			o.met = nil
+		case o.dead:
+			o.exempt = !m.isGuarded(c)
+		}
+		o.seen, o.dead = true, dead
+
+		for _, p := range m.outcomes(t.Task) {
+			failed := p.State == task.DeadLetter || p.State == task.Cancelled || p.State == task.None
+			when := t.when(p.ID)
+			isMet := (failed && when != task.OnSuccess) || (p.State == task.Completed && when != task.OnFailure)
+			switch {
+			case slices.Contains(o.met, p.ID):
+			case isMet:
+				o.met = append(slices.Clip(o.met), p.ID)
+			case t.State == task.Running && !o.exempt:
+				panic(fmt.Sprintf("task %d runs although it requires the outcome %q of task %d, which is %v", t.ID, when, p.ID, p.State))
+			}
+		}
+	}
+}
+
+// isGuarded reports whether a command that has retried a dead letter was subject to the whole guard.
+func (m *model) isGuarded(c task.Command) bool {
+	if m.level < retryGuardLevel {
+		return false
+	}
+	switch c := task.Inner(c).(type) {
+	case *task.Retry:
+		return c.KeepDependencies
+	case *task.Correct:
+		return c.KeepDependencies
+	case *task.StepOperation:
+		return slices.ContainsFunc(m.operations, func(o *task.Operation) bool { return o.ID == c.ID && o.KeepDependencies })
+	}
+	_, replaces := task.Inner(c).(*task.Replace) // no server proposes it any more
+	return !replaces
+}
+
 // TestKeptDependenciesMatchTheModel retries parts of failing graphs in every way, with expiries, cancellations, deletions and restarts.
 func TestKeptDependenciesMatchTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		g := newGroup(2)
 		r := random{t, g.model}
-		level := some(r, "level", task.SupportedLevel, task.SupportedLevel, keepDependenciesLevel)
-		worker := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}
+		level := some(r, "level", task.SupportedLevel, task.SupportedLevel, guardedExpiryLevel, keepDependenciesLevel)
+		worker := &task.OpenSession{Worker: "w", Kinds: []string{"a"}, Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}
 		g.apply(t, 1, &task.RaiseFeatureLevel{Level: level}, worker)
 		graph := func() task.Command {
 			c := r.plainGraph().(*task.EnqueueGraph)
 			for i := range c.Tasks {
+				c.Tasks[i].OnFailure.Kind = some(r, "failure handler", "", "", "a")
 				if len(c.Tasks[i].Edges) > 0 {
 					c.Tasks[i].TTL = some(r, "ttl", 1, 0, 2*second)
 					c.Tasks[i].GiveUpAfter = some(r, "give up after", 0, 1, 2*second)
@@ -58,7 +125,7 @@ func TestKeptDependenciesMatchTheModel(t *testing.T) {
 		guarded := func() task.Command {
 			return &task.Retry{IDs: r.ids("retry", task.DeadLetter), KeepDependencies: true}
 		}
-		draws := []func() task.Command{guarded, r.stepOperation, r.stepOperation, r.retry, r.correct, r.cancel, r.delete, graph, start}
+		draws := []func() task.Command{guarded, r.stepOperation, r.stepOperation, r.retry, r.correct, r.cancel, r.delete, r.cancelWorkflow, graph, start}
 		g.apply(t, 1, graph(), start())
 		for range r.number("entries", 5, 20) {
 			g.clock += second
@@ -156,7 +223,7 @@ func TestBulkRetryKeepsDependencies(t *testing.T) {
 	}
 }
 
-// A task that was forced to run has since failed for a reason of its own.
+// Below level 14, a task that was forced to run, and has since failed for a reason of its own, is not guarded.
 func TestKeepDependenciesRetriesForcedTask(t *testing.T) {
 	d := failedOrder(t)
 	ship := []task.ID{orderShip}
@@ -254,13 +321,16 @@ func TestKeepDependenciesAfterForcedRun(t *testing.T) {
 	same(t, "after it was blocked again", d.retryChildGuarded(), task.DependencyFailed)
 }
 
-func TestKeepDependenciesRetriesRefundThatHasFailed(t *testing.T) {
-	d := blockChild(t, guardedExpiryLevel, task.NewTask{}, task.OnFailure)
-	d.endNext("parents", task.OutcomeFailPermanent)
-	d.endNext("children", task.OutcomeFailPermanent)
-	d.do(&task.Retry{IDs: []task.ID{lateParent}})
-	d.endNext("parents", task.OutcomeComplete)
-	same(t, "result", d.retryChildGuarded(), task.OK)
+func TestGuardRefusesFailedRefundOfShippedOrder(t *testing.T) {
+	for level, want := range map[uint32]task.Code{guardedExpiryLevel: task.OK, retryGuardLevel: task.DependencyFailed} {
+		d := blockChild(t, level, task.NewTask{}, task.OnFailure)
+		d.endNext("parents", task.OutcomeFailPermanent)
+		d.endNext("children", task.OutcomeFailPermanent)
+		d.do(&task.Retry{IDs: []task.ID{lateParent}})
+		d.endNext("parents", task.OutcomeComplete)
+		same(t, "the proposer must omit it", new(task.RetryForecast).MustOmit(d.machine(), lateChild), want == task.OK)
+		same(t, "result", d.retryChildGuarded(), want)
+	}
 }
 
 // The refund needs the charge, and died with it. The order has since been paid and shipped.
@@ -293,7 +363,10 @@ func TestKeepDependenciesEncoding(t *testing.T) {
 		start.Team = some(r, "team", task.Team(""), "a.*")
 		start.Plan.KeepDependencies = keep
 
-		commands := []task.Command{retry, correct, start, &task.Request{ID: "r", Command: start}}
+		rewind := &task.Rewind{ID: 1, Name: "step", Only: rapid.Bool().Draw(t, "only"), KeepDependencies: keep}
+		same(t, "the rewind requires level 14", task.LevelOf(rewind) == retryGuardLevel, keep)
+
+		commands := []task.Command{retry, correct, rewind, start, &task.Request{ID: "r", Command: start}}
 		_, entry := (&group{}).encode(commands)
 		_, decoded, err := task.ReadEntry(entry)
 		if err != nil {

@@ -91,6 +91,8 @@ type modelTask struct {
 	keys    modelDispatchKeys
 	holds   bool // it has started, and holds its singleton key until it ends
 
+	order modelOrder
+
 	backfilled bool
 	streak     modelStreakRef
 
@@ -175,6 +177,7 @@ func (m *model) apply(
 		m.enqueueCallbacks()
 		m.admitFailureTasks()
 		m.settleKeys()
+		m.checkOrder(c)
 	}
 	m.reportReady()
 	return results, m.effects

@@ -184,10 +184,11 @@ func (m *model) sweep(t *modelTask) bool {
 
 // beingCancelled reports whether an unfinished cancellation of a task's batch or workflow covers the task.
 func (m *model) beingCancelled(t *modelTask) bool {
-	if t.State == task.DeadLetter || m.level < task.LevelCorrected {
+	dead := t.State == task.DeadLetter
+	if m.level < task.LevelCorrected || (dead && m.level < retryGuardLevel) {
 		return false
 	}
-	if b, ok := m.batches[t.Batch]; ok && b.cancelling && t.ID < b.below {
+	if b, ok := m.batches[t.Batch]; ok && !dead && b.cancelling && t.ID < b.below {
 		return true
 	}
 	w := m.workflow(t.Workflow)

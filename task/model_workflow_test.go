@@ -363,13 +363,16 @@ func (m *model) cancelWorkflow(c *task.CancelWorkflow) task.Result {
 	}
 	counts := m.workflowView(w).Counts
 	open := counts.Waiting + counts.Running
+	if m.level >= retryGuardLevel {
+		open += counts.DeadLetter
+	}
 	if open > 0 {
 		w.cancelled, w.cancelling = true, true
 	}
 	return task.Result{Items: []task.Item{{ID: w.id, Other: open}}}
 }
 
-// cancelWorkflows cancels the unfinished tasks of the cancelled workflows, last task first.
+// cancelWorkflows cancels the live tasks of the cancelled workflows, last task first.
 func (m *model) cancelWorkflows() {
 	for _, w := range m.workflows {
 		if !w.cancelling {
@@ -377,7 +380,7 @@ func (m *model) cancelWorkflows() {
 		}
 		w.cancelling = false
 		for id := w.last; id >= w.id; id-- {
-			if t, live := m.live[id]; live && t.State != task.DeadLetter && t.Workflow == w.id {
+			if t, live := m.live[id]; live && t.Workflow == w.id && (t.State != task.DeadLetter || m.level >= retryGuardLevel) {
 				m.cancelOne(id)
 			}
 		}

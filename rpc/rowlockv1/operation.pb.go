@@ -146,16 +146,14 @@ type Selection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Kind  string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// Either live states or finished states. Empty means all live states that the action covers. cancel covers scheduled, blocked, pending,
-	// running and dead_letter. retry covers scheduled and dead_letter and, from feature level 9, blocked tasks that are retrying a step.
-	// delete covers scheduled, blocked, pending and dead_letter, as well as completed and cancelled.
+	// Either live states or finished states. Empty means all live states that the action covers, but a retry then takes only tasks that
+	// have failed. cancel covers scheduled, blocked, pending, running and dead_letter. retry covers scheduled, dead_letter, and blocked
+	// tasks that are retrying a step. delete covers scheduled, blocked, pending and dead_letter, as well as completed and cancelled.
 	States []Task_State `protobuf:"varint,3,rep,packed,name=states,proto3,enum=rowlock.v1.Task_State" json:"states,omitempty"`
 	// A boolean CEL filter of up to 4 KiB.
 	Where string `protobuf:"bytes,4,opt,name=where,proto3" json:"where,omitempty"`
-	// Applies only to retry. Skip a dead letter with the reason dependency_failed if a parent that had to succeed is still a dead letter, or
-	// was cancelled or deleted. A parent that the operation has retried does not count: the task waits for it. Starting such an operation
-	// requires feature level 12. Servers before 0.10.0 ignore this field in gRPC. From level 13, it also guards a dead letter that expired
-	// while it was blocked, and skips either kind if a parent that had to fail has completed.
+	// A retry always skips the dead letters that RetryTasks would refuse for an unmet dependency, so it accepts only true. To override
+	// that, retry the tasks by ID.
 	KeepDependencies *bool `protobuf:"varint,5,opt,name=keep_dependencies,json=keepDependencies,proto3,oneof" json:"keep_dependencies,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -264,7 +262,7 @@ type Operation struct {
 	// and is a dead letter or has failed an attempt or lost a worker since the retry.
 	CanaryTasks  uint32 `protobuf:"varint,21,opt,name=canary_tasks,json=canaryTasks,proto3" json:"canary_tasks,omitempty"`
 	CanaryFailed uint32 `protobuf:"varint,22,opt,name=canary_failed,json=canaryFailed,proto3" json:"canary_failed,omitempty"`
-	// Set for keep_dependencies: the tasks that it skipped.
+	// Set for a retry: the tasks that it skipped for an unmet dependency.
 	DependencyFailed *uint64 `protobuf:"varint,23,opt,name=dependency_failed,json=dependencyFailed,proto3,oneof" json:"dependency_failed,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -727,8 +725,7 @@ type CountOperationRequest struct {
 	Selection *Selection             `protobuf:"bytes,2,opt,name=selection,proto3" json:"selection,omitempty"`
 	// Return a partial count after about this long. 0 means 30 s, or the time until the request's deadline.
 	WithinSeconds float64 `protobuf:"fixed64,3,opt,name=within_seconds,json=withinSeconds,proto3" json:"within_seconds,omitempty"`
-	// For a retry that names no states, leave out delayed tasks that have never failed, as the CLI and the dashboard do. Pass the selection
-	// in the response to StartOperation.
+	// Return the selection that was counted. It does not affect the count.
 	FailedOnly    bool `protobuf:"varint,4,opt,name=failed_only,json=failedOnly,proto3" json:"failed_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -806,7 +803,8 @@ type CountOperationResponse struct {
 	States []*StateCount `protobuf:"bytes,6,rep,name=states,proto3" json:"states,omitempty"`
 	// Set for failed_only: the selection that was counted.
 	Selection *Selection `protobuf:"bytes,7,opt,name=selection,proto3" json:"selection,omitempty"`
-	// Set for keep_dependencies: how many of the matching tasks it would skip. They are included in matched, states and examples.
+	// Set for a retry: how many of the matching tasks it would skip for an unmet dependency. They are included in matched, states and
+	// examples.
 	DependencyFailed *uint64 `protobuf:"varint,8,opt,name=dependency_failed,json=dependencyFailed,proto3,oneof" json:"dependency_failed,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

@@ -1194,11 +1194,12 @@ type RetryFromStepRequest struct {
 	// Repeat only the named entry, and keep all others. A failed child is retried, or its result is taken if it has completed since. It
 	// requires feature level 6.
 	Only bool `protobuf:"varint,4,opt,name=only,proto3" json:"only,omitempty"`
-	// Refuse a completed or cancelled task instead of enqueuing a copy. It requires feature level 12. Servers before 0.10.0 ignore this
-	// field in gRPC.
+	// As in RetryTasksRequest.
 	UnfinishedOnly *bool `protobuf:"varint,5,opt,name=unfinished_only,json=unfinishedOnly,proto3,oneof" json:"unfinished_only,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// As in RetryTasksRequest.
+	KeepDependencies *bool `protobuf:"varint,6,opt,name=keep_dependencies,json=keepDependencies,proto3,oneof" json:"keep_dependencies,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RetryFromStepRequest) Reset() {
@@ -1262,6 +1263,13 @@ func (x *RetryFromStepRequest) GetOnly() bool {
 func (x *RetryFromStepRequest) GetUnfinishedOnly() bool {
 	if x != nil && x.UnfinishedOnly != nil {
 		return *x.UnfinishedOnly
+	}
+	return false
+}
+
+func (x *RetryFromStepRequest) GetKeepDependencies() bool {
+	if x != nil && x.KeepDependencies != nil {
+		return *x.KeepDependencies
 	}
 	return false
 }
@@ -2034,15 +2042,17 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\x11ListStepsResponse\x12-\n" +
 	"\ajournal\x18\x01 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\x12\x1f\n" +
 	"\bredacted\x18\x02 \x01(\bH\x00R\bredacted\x88\x01\x01B\v\n" +
-	"\t_redacted\"\xb8\x01\n" +
+	"\t_redacted\"\x80\x02\n" +
 	"\x14RetryFromStepRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04only\x18\x04 \x01(\bR\x04only\x12,\n" +
-	"\x0funfinished_only\x18\x05 \x01(\bH\x00R\x0eunfinishedOnly\x88\x01\x01B\x12\n" +
-	"\x10_unfinished_only\"\xb7\x01\n" +
+	"\x0funfinished_only\x18\x05 \x01(\bH\x00R\x0eunfinishedOnly\x88\x01\x01\x120\n" +
+	"\x11keep_dependencies\x18\x06 \x01(\bH\x01R\x10keepDependencies\x88\x01\x01B\x12\n" +
+	"\x10_unfinished_onlyB\x14\n" +
+	"\x12_keep_dependencies\"\xb7\x01\n" +
 	"\x15RetryFromStepResponse\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x122\n" +
 	"\aremoved\x18\x03 \x03(\v2\x18.rowlock.v1.JournalEntryR\aremoved\x12#\n" +

@@ -48,12 +48,12 @@ type StepServiceClient interface {
 	// ListSteps returns a page of the journal of a live or finished task.
 	ListSteps(ctx context.Context, in *ListStepsRequest, opts ...grpc.CallOption) (*ListStepsResponse, error)
 	// RetryFromStep removes an entry and those that the handler reached later, and retries the task. Received signals other than the
-	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A finished task is enqueued again
-	// under a new ID. With only, it removes no other entry.
+	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A cancelled task is enqueued again
+	// under a new ID. It refuses the same tasks as RetryTasks. With only, it removes no other entry.
 	RetryFromStep(ctx context.Context, in *RetryFromStepRequest, opts ...grpc.CallOption) (*RetryFromStepResponse, error)
 	// CompleteStep records a result for a step that waits for its retry or whose failure is provisional, and the task continues without
-	// running the step. A dead letter is retried, unless another of its steps could be completed too. A running or finished task is
-	// refused. It requires feature level 9.
+	// running the step. A dead letter is retried, unless it has an unmet dependency or another of its steps could be completed too. A
+	// running or finished task is refused. It requires feature level 9.
 	CompleteStep(ctx context.Context, in *CompleteStepRequest, opts ...grpc.CallOption) (*CompleteStepResponse, error)
 	// WriteStream stores the text that running steps stream. The leader keeps it outside the log, apart from the task's output. It is safe
 	// to retry, and each write has its own result. It requires feature level 10.
@@ -180,12 +180,12 @@ type StepServiceServer interface {
 	// ListSteps returns a page of the journal of a live or finished task.
 	ListSteps(context.Context, *ListStepsRequest) (*ListStepsResponse, error)
 	// RetryFromStep removes an entry and those that the handler reached later, and retries the task. Received signals other than the
-	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A finished task is enqueued again
-	// under a new ID. With only, it removes no other entry.
+	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A cancelled task is enqueued again
+	// under a new ID. It refuses the same tasks as RetryTasks. With only, it removes no other entry.
 	RetryFromStep(context.Context, *RetryFromStepRequest) (*RetryFromStepResponse, error)
 	// CompleteStep records a result for a step that waits for its retry or whose failure is provisional, and the task continues without
-	// running the step. A dead letter is retried, unless another of its steps could be completed too. A running or finished task is
-	// refused. It requires feature level 9.
+	// running the step. A dead letter is retried, unless it has an unmet dependency or another of its steps could be completed too. A
+	// running or finished task is refused. It requires feature level 9.
 	CompleteStep(context.Context, *CompleteStepRequest) (*CompleteStepResponse, error)
 	// WriteStream stores the text that running steps stream. The leader keeps it outside the log, apart from the task's output. It is safe
 	// to retry, and each write has its own result. It requires feature level 10.

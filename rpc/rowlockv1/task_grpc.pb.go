@@ -64,11 +64,12 @@ type TaskServiceClient interface {
 	// CancelTasks cancels unfinished tasks, and notifies the workers of running ones.
 	CancelTasks(ctx context.Context, in *CancelTasksRequest, opts ...grpc.CallOption) (*CancelTasksResponse, error)
 	// RetryTasks makes dead letters and scheduled tasks pending immediately. In a suspended task, it ends the backoffs of steps, and no
-	// other wait. For a finished task, it enqueues a new task that refers to the old one.
+	// other wait. For a cancelled task, it enqueues a new task that refers to the old one. Unless the request overrides that, it refuses a
+	// completed task and a task with an unmet dependency.
 	RetryTasks(ctx context.Context, in *RetryTasksRequest, opts ...grpc.CallOption) (*RetryTasksResponse, error)
 	// CorrectTasks changes the payload, queue, priority or timeout of tasks and retries them. A live task is changed in place: it keeps its
-	// ID, dependencies, workflow, batch, keys and schedule. A blocked task stays blocked, and a running task is refused. A finished task is
-	// enqueued again under a new ID.
+	// ID, dependencies, workflow, batch, keys and schedule. A blocked task stays blocked, and a running task is refused. A cancelled task
+	// is enqueued again under a new ID. It refuses the same tasks as RetryTasks.
 	CorrectTasks(ctx context.Context, in *CorrectTasksRequest, opts ...grpc.CallOption) (*CorrectTasksResponse, error)
 	// EditTasks changes live tasks as CorrectTasks does, but does not retry them: each keeps its state and its run time. Running and
 	// finished tasks are refused. It requires feature level 5.
@@ -268,11 +269,12 @@ type TaskServiceServer interface {
 	// CancelTasks cancels unfinished tasks, and notifies the workers of running ones.
 	CancelTasks(context.Context, *CancelTasksRequest) (*CancelTasksResponse, error)
 	// RetryTasks makes dead letters and scheduled tasks pending immediately. In a suspended task, it ends the backoffs of steps, and no
-	// other wait. For a finished task, it enqueues a new task that refers to the old one.
+	// other wait. For a cancelled task, it enqueues a new task that refers to the old one. Unless the request overrides that, it refuses a
+	// completed task and a task with an unmet dependency.
 	RetryTasks(context.Context, *RetryTasksRequest) (*RetryTasksResponse, error)
 	// CorrectTasks changes the payload, queue, priority or timeout of tasks and retries them. A live task is changed in place: it keeps its
-	// ID, dependencies, workflow, batch, keys and schedule. A blocked task stays blocked, and a running task is refused. A finished task is
-	// enqueued again under a new ID.
+	// ID, dependencies, workflow, batch, keys and schedule. A blocked task stays blocked, and a running task is refused. A cancelled task
+	// is enqueued again under a new ID. It refuses the same tasks as RetryTasks.
 	CorrectTasks(context.Context, *CorrectTasksRequest) (*CorrectTasksResponse, error)
 	// EditTasks changes live tasks as CorrectTasks does, but does not retry them: each keeps its state and its run time. Running and
 	// finished tasks are refused. It requires feature level 5.

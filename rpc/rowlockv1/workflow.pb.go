@@ -700,7 +700,7 @@ func (x *CancelWorkflowRequest) GetRequestId() string {
 
 type CancelWorkflowResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of unfinished tasks.
+	// The number of tasks that are being cancelled.
 	Tasks uint32 `protobuf:"varint,1,opt,name=tasks,proto3" json:"tasks,omitempty"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
 	Replayed      *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`

@@ -37,8 +37,8 @@ type WorkflowServiceClient interface {
 	GetWorkflow(ctx context.Context, in *GetWorkflowRequest, opts ...grpc.CallOption) (*GetWorkflowResponse, error)
 	// ListWorkflows returns a page of workflows, newest first.
 	ListWorkflows(ctx context.Context, in *ListWorkflowsRequest, opts ...grpc.CallOption) (*ListWorkflowsResponse, error)
-	// CancelWorkflow asynchronously cancels a workflow's unfinished tasks. It cancels children before parents, so that no task starts or is
-	// dead-lettered because its parent was cancelled. Dead letters are kept.
+	// CancelWorkflow asynchronously cancels a workflow's unfinished tasks and dead letters. It cancels children before parents, so that no
+	// task starts or is dead-lettered because its parent was cancelled.
 	CancelWorkflow(ctx context.Context, in *CancelWorkflowRequest, opts ...grpc.CallOption) (*CancelWorkflowResponse, error)
 }
 
@@ -102,8 +102,8 @@ type WorkflowServiceServer interface {
 	GetWorkflow(context.Context, *GetWorkflowRequest) (*GetWorkflowResponse, error)
 	// ListWorkflows returns a page of workflows, newest first.
 	ListWorkflows(context.Context, *ListWorkflowsRequest) (*ListWorkflowsResponse, error)
-	// CancelWorkflow asynchronously cancels a workflow's unfinished tasks. It cancels children before parents, so that no task starts or is
-	// dead-lettered because its parent was cancelled. Dead letters are kept.
+	// CancelWorkflow asynchronously cancels a workflow's unfinished tasks and dead letters. It cancels children before parents, so that no
+	// task starts or is dead-lettered because its parent was cancelled.
 	CancelWorkflow(context.Context, *CancelWorkflowRequest) (*CancelWorkflowResponse, error)
 	mustEmbedUnimplementedWorkflowServiceServer()
 }

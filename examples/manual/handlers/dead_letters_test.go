@@ -55,7 +55,7 @@ func retryDeadLetters(ctx context.Context, c *client.Client) error {
 		}
 		fmt.Println(task.ID, task.Reason, task.Errors)
 	}
-	dead := client.Selection{Queue: query.Queue, States: query.States, KeepDependencies: true}
+	dead := client.Selection{Queue: query.Queue, States: query.States}
 	op, err := c.Operations().Start(ctx, client.RetryAction, dead)
 	if err != nil {
 		return err

@@ -58,7 +58,7 @@ func (r *run) audit() {
 }
 
 func hasOwnChecks(queue string) bool {
-	return queue == scheduleQueue || strings.HasPrefix(queue, mixedPrefix) || strings.HasPrefix(queue, contestPrefix)
+	return queue == scheduleQueue || queue == orderQueue || strings.HasPrefix(queue, mixedPrefix) || strings.HasPrefix(queue, contestPrefix)
 }
 
 // compare checks the tasks, by ID, that a read has found. The read began at the given moment.

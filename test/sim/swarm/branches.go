@@ -22,6 +22,8 @@ const (
 	finishedContest     = "fair keys compete until the end of a contest"
 	generatedBreaker    = "a breaker is open among generated settings"
 	gaveUpAfterStart    = "a task gives up after it has started"
+	guardedRetry        = "a retry is refused for an unmet dependency"
+	needlessRefund      = "a refund is a dead letter after its shipment has completed"
 )
 
 // loggedBranches returns the beginnings of the messages that the members and the SDK log in their rare branches.
@@ -51,7 +53,7 @@ func Branches() []string {
 	all := []string{
 		refusedEnqueue, unknownOutcome, expiredSession, refusedOutcome, foreignOutcome, overlappingHandlers,
 		reportedDeath, reportedSecondDeath, expiredDeadLetter, keptStepValue, unstartedRelease, finishedContest,
-		generatedBreaker, gaveUpAfterStart,
+		generatedBreaker, gaveUpAfterStart, guardedRetry, needlessRefund,
 	}
 	for _, f := range allFaults() {
 		all = append(all, f.name)

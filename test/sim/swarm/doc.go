@@ -21,11 +21,13 @@
 //   - Schedules (schedules.go). The seed's last faults are an outage of the schedules' database, and a deploy that outdates their runs.
 //     Within 20 seconds, or ten ticks, of their end, every schedule starts a new run without an operator.
 //
-// Some seeds add one of these loads:
+// Each seed adds one of these loads:
 //
 //   - Mixed (mixed.go). Tasks and queues get every option and setting of the API (generator.go). Every task ends, each death has exactly
 //     one failure task, and finished tasks, dead letters and step values are kept as their queue says (mixed_audit.go).
 //     No attempt starts after its task's give-up time. A breaker opens in an outage, and every breaker closes once one of its tasks
 //     has succeeded (mixed_breaker.go).
 //   - Contests (fairness.go). No eligible fair key starves, by turns or by time, and an unstarted release is no redelivery.
+//   - Orders (orders.go). Whatever an operator retries or cancels, no task starts with an unmet dependency, and no completed task runs
+//     again, unless a request has overridden the retry guard.
 package swarm

@@ -132,7 +132,7 @@ func (r *run) startExtraLoad() (finish func()) {
 	case contests:
 		return r.startContests()
 	}
-	return func() {}
+	return r.startOrders()
 }
 
 // await polls until cond returns nil. It is a violation if that takes longer than recoveryTime.

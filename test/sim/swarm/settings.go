@@ -26,7 +26,7 @@ type settings struct {
 }
 
 // The values of settings.extraLoad.
-const noExtraLoad, mixedTasks, contests = "none", "mixed", "contests"
+const orders, mixedTasks, contests = "orders", "mixed", "contests"
 
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
@@ -68,7 +68,7 @@ func settingsOf(seed uint64) settings {
 			s.workers = oneOf(random, 4, 12, 24, 24)
 		}
 	}
-	s.extraLoad = oneOf(random, noExtraLoad, contests, mixedTasks, mixedTasks, noExtraLoad)
+	s.extraLoad = oneOf(random, orders, contests, mixedTasks, mixedTasks, orders)
 	s.selfRepair = s.voters > 1 && random.IntN(5) == 0
 	if s.selfRepair {
 		s.faults = append(s.faults, damageDisk)

@@ -23,7 +23,7 @@ client = default_client()
 queue = client.queues.get("mail")  # with an empty name, list would cover all queues
 for dead in client.list(queue=queue.name, states="dead_letter"):
     print(dead.id, dead.reason, dead.errors)
-operation = client.operations.start("retry", queue=queue.name, states=["dead_letter"], keep_dependencies=True)
+operation = client.operations.start("retry", queue=queue.name, states=["dead_letter"])
 client.operations.wait(operation.id)
 # endregion
 assert (receipt.state(), confirmation.state()) == ("pending", "dead_letter")

@@ -23,7 +23,7 @@ const deadLetters = { queue: queue.name, states: ["dead_letter"] } as const;
 for await (const dead of client.list(deadLetters)) {
   console.log(dead.id, dead.reason, dead.errors);
 }
-const operation = await client.operations.start("retry", { ...deadLetters, keepDependencies: true });
+const operation = await client.operations.start("retry", deadLetters);
 await client.operations.wait(operation.id);
 // #endregion
 assert.deepEqual([await receipt.state(), await confirmation.state()], ["pending", "dead_letter"]);
