@@ -118,7 +118,10 @@ func testReadRewrittenEntry(t *testing.T, kind LogKind) {
 func TestImageIsAConsistentCopy(t *testing.T) {
 	from, to := openTest(t, t.TempDir()), openTest(t, t.TempDir())
 	want := fill(t, from, 3)
-	image, err := from.Image()
+	view, err := from.View()
+	must(t, err)
+	image, err := from.ImageOf(t.Context(), view, nil)
+	view.Close()
 	must(t, err)
 	defer image.Close()
 	cp, pos := want.clone().sampleCheckpoint(3)

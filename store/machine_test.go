@@ -149,8 +149,8 @@ func checkCallbackPanics(t *testing.T, v *View, queue uint32) {
 		"PassEncoded": func() error {
 			return v.PassEncoded(queue, 0, math.MaxInt64, false, func(uint64, task.EncodedTask) bool { panic("bug") })
 		},
-		"SiftFinished": func() error {
-			_, err := v.SiftFinished(queue, 0, math.MaxInt64, func(_, _ []byte) bool { panic("bug") })
+		"Sift": func() error {
+			_, err := v.Sift(queue, 0, math.MaxInt64, Prefilter{Payload: func(_, _ []byte) bool { panic("bug") }})
 			return err
 		},
 	} {
@@ -177,7 +177,8 @@ func checkFinished(t *testing.T, v *View, m *task.Machine, finished []task.ID, p
 	checkCallbackPanics(t, v, queue.Number)
 	for _, backwards := range []bool{false, true} {
 		var passed []task.ID
-		must(t, v.PassFinished(queue.Number, queue.History.First+1, queue.History.Next, backwards, func(_ uint64, h task.Headline) bool {
+		must(t, v.PassEncoded(queue.Number, queue.History.First+1, queue.History.Next, backwards, func(_ uint64, encoded task.EncodedTask) bool {
+			h := encoded.Headline
 			if h.State != task.Completed || h.Kind != from[slices.Index(finished, h.ID)].Kind {
 				t.Errorf("task %v begins with %+v", h.ID, h)
 			}

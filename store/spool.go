@@ -38,17 +38,6 @@ const (
 	spoolSpeed = 8
 )
 
-// Image copies the state file at the last commit. The copy needs up to the state file's size in
-// disk space until it is closed. Image returns ErrNoSpace if that is not available.
-func (s *Store) Image() (*Image, error) {
-	v, err := s.View()
-	if err != nil {
-		return nil, err
-	}
-	defer v.Close()
-	return s.ImageOf(context.Background(), v, nil)
-}
-
 // ImageOf is like Image, but copies the state of v, which the caller must still close. p throttles
 // the copy and may be nil. The copy stops when ctx is done.
 func (s *Store) ImageOf(ctx context.Context, v *View, p *disk.Pacer) (*Image, error) {

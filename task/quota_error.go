@@ -59,7 +59,6 @@ func (q *Quota) Describe(limit QuotaLimit) QuotaError {
 // QuotaError refuses work that would exceed a limit of a quota.
 type QuotaError struct {
 	Pattern string
-	OfQueue bool // see Quota
 	Limit   QuotaLimit
 	// Used and Max are the use and the limit; Max is 0 if it is unlimited. For LimitRate, Used is
 	// how many tasks the quota is ahead of Rate.

@@ -24,7 +24,6 @@ type limitAdvice struct {
 }
 
 const (
-	fixUpgrade   = "upgrade all members to feature level 5, which evicts finished work instead: rowlock cluster members"
 	fixSchedules = "delete unused schedules (rowlock schedule delete), or make their templates smaller"
 	fixDocuments = "revoke unused tokens (rowlock token revoke) and delete unused alerts (rowlock alert delete)"
 	fixAudit     = "keep the full log with --audit-file on the servers, and find the busiest caller with 'rowlock audit list'"
@@ -42,9 +41,6 @@ var limitAdvices = map[string]limitAdvice{
 	"operations":              {"unfinished bulk operations", "wait for some to finish, or abort them: rowlock operation list", 0},
 	"documents":               {"tokens, alerts and settings", fixDocuments, 0},
 	"document_bytes":          {"bytes of tokens, alerts and settings", fixDocuments, 0},
-	"workflows":               {"live and finished workflows", fixUpgrade, 0},
-	"batches":                 {"live and finished batches", fixUpgrade, 0},
-	"callback_bytes":          {"bytes of batch callbacks", fixUpgrade, 0},
 	"producers":               {"producers", "reuse one client per process instead of creating one per request", minRetryWindow},
 	"request_ids":             {"request IDs", "retry within that time, send more tasks per request, or use unique keys", time.Hour},
 	"audit_records":           {"audit records", fixAudit, minAuditWindow},

@@ -12,15 +12,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestEveryLimitIsReported covers the limits that the state machine reports at each feature level.
+// TestEveryLimitIsReported covers the limits that the state machine reports.
 func TestEveryLimitIsReported(t *testing.T) {
-	m := task.NewMachine()
-	all := m.Usage()
-	raise := task.AppendCommand(task.AppendHeader(nil, task.Header{Time: 1}), &task.RaiseFeatureLevel{Level: task.SupportedLevel})
-	if _, _, err := m.Apply(1, raise, false); err != nil {
-		t.Fatal(err)
-	}
-	for _, u := range append(all, m.Usage()...) {
+	for _, u := range task.NewMachine().Usage() {
 		if got := limitFindings(t, u, u.Max/2, time.Second); len(got) != 0 {
 			t.Errorf("%s, half used: %+v", u.Name, got)
 		}

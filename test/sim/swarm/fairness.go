@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/rowlock/rowlock/internal/base/protocol"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -146,7 +145,7 @@ func (c *contest) start(given *pb.LeasedTask, requested time.Time) {
 	}
 	c.served[given.GetFairKey()] = time.Now()
 	o := &pb.Outcome{TaskId: given.GetId(), Token: given.GetToken(), Result: &pb.Outcome_Completed{}}
-	if rand.IntN(8) == 0 && given.GetFeatureLevel() >= protocol.LevelUnstarted {
+	if rand.IntN(8) == 0 {
 		o.Result = &pb.Outcome_Released{Released: true}
 		o.Unstarted = true
 		c.count(unstartedRelease)
