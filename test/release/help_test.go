@@ -12,7 +12,7 @@ import (
 
 var (
 	listedTarget    = regexp.MustCompile(`(?m)^  make (\S+) +\S`)
-	describedTarget = regexp.MustCompile(`(?m)^([a-z0-9-]+):.*## `)
+	describedTarget = regexp.MustCompile(`(?m)^([a-z0-9%-]+):.*## `)
 )
 
 func runMake(t *testing.T, targets ...string) string {
