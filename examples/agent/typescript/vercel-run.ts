@@ -33,14 +33,11 @@ export class DurableRun {
   readonly middleware: LanguageModelMiddleware = {
     specificationVersion: "v3",
     wrapGenerate: async ({ model, params }) => {
-      const recorded = await this.#request(params.abortSignal, async (abortSignal) => {
+      return this.#request(params.abortSignal, async (abortSignal) => {
         const answer = await model.doGenerate({ ...params, abortSignal });
         // The HTTP bodies would repeat the whole conversation in each step.
         return { ...answer, request: undefined, response: { ...answer.response, body: undefined } };
       });
-      // With `strictValues: false`, a date is recorded as a string.
-      if (recorded.response?.timestamp) recorded.response.timestamp = new Date(recorded.response.timestamp);
-      return recorded;
     },
     wrapStream: async ({ model, params }) => {
       const recorded = await this.#request(params.abortSignal, async (abortSignal) =>

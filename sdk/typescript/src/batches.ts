@@ -4,7 +4,7 @@ import type { CallOptions } from "./call.js";
 import { type Duration, seconds, sleep } from "./duration.js";
 import { type Encoding, encodeTask } from "./encode.js";
 import type { ApiError } from "./errors.js";
-import { sendWithLease } from "./lease.js";
+import { withLease } from "./lease.js";
 import type { NewTask } from "./task.js";
 import { checkNone, checkRequest, noDryRun, optionCheck, wantsDryRun } from "./unknown-options.js";
 
@@ -79,7 +79,7 @@ export class Batches {
       ...(await encodeBatch(this.client.encoding, batch)),
       idle_timeout_seconds: seconds(batch.idleTimeout, "idleTimeout"),
     };
-    return batchInfo(await sendWithLease((mark) => this.client.change("POST", "/batches", mark(body), options)));
+    return batchInfo(await this.client.change("POST", "/batches", withLease(body), options));
   }
 
   async get(id: string, ...unused: []): Promise<BatchInfo> {

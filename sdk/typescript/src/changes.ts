@@ -14,11 +14,11 @@ export interface Change {
 
 /** The options of `retry` and `correct`. */
 export interface RetryOptions extends CallOptions {
-  /** Refuses a task whose dependency failed and is not retried. It requires feature level 12. */
+  /** Refuses a task whose dependency failed and is not retried. */
   keepDependencies?: boolean | undefined;
 }
 
-/** Returns the fields that limit what a retry runs. Older servers refuse them even if they are false. */
+/** Returns the fields that limit what a retry runs. */
 export function retryGuard(options: RetryOptions): object {
   return options?.keepDependencies ? { keep_dependencies: true } : {};
 }

@@ -24,7 +24,7 @@ export interface ClientConfig extends ConnectionConfig {
   middleware?: readonly EnqueueMiddleware[] | undefined;
   /**
    * By default, a value that would arrive in another form, such as a URL as a string, is logged once, and one that would lose data,
-   * such as a Map, is refused. If true, both are refused. If false, all values are converted as by `JSON.stringify`, without checks.
+   * such as a Map, is refused. If true, both are refused.
    */
   strictValues?: boolean | undefined;
 }

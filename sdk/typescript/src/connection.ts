@@ -1,8 +1,9 @@
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { isIPv6 } from "node:net";
 import { join } from "node:path";
 import { RowlockError } from "./errors.js";
 import { isLoopback } from "./proxy.js";
+import { readText } from "./text-file.js";
 
 /** The default address of a server. */
 const DEFAULT_ADDR = "127.0.0.1";
@@ -51,8 +52,7 @@ export function connectionOf(config: ConnectionConfig, env: Environment = proces
   let { token, tokenFile } = config;
   if (token === undefined && tokenFile === undefined) {
     tokenFile = text(env.ROWLOCK_TOKEN_FILE);
-    // In a program that a worker runs, ROWLOCK_TOKEN is the lease's fencing token.
-    if (!tokenFile && !env.ROWLOCK_TASK_ID) token = text(env.ROWLOCK_TOKEN);
+    if (!tokenFile) token = text(env.ROWLOCK_TOKEN);
   }
   const dir = text(env.ROWLOCK_CREDENTIALS_DIR);
   if (dir) {
@@ -124,11 +124,11 @@ function urlOf(addr: string, encrypted: boolean): string {
 export function firstToken(path: string): string {
   let file: string;
   try {
-    file = readFileSync(path, "utf8");
+    file = readText(path);
   } catch (cause) {
     throw new RowlockError("invalid", `the token file ${path} can't be read: ${(cause as Error).message}`, { cause });
   }
-  for (const line of file.replace(/^\uFEFF/, "").split("\n")) {
+  for (const line of file.split("\n")) {
     const token = line.trim();
     if (token && !token.startsWith("#") && !token.startsWith("sha256:")) return token;
   }
@@ -137,7 +137,7 @@ export function firstToken(path: string): string {
 
 /** Reads a PEM file, unless the argument is already PEM text. */
 export function pem(file: string): string {
-  return file.includes("-----BEGIN") ? file : readFileSync(file, "utf8");
+  return file.includes("-----BEGIN") ? file : readText(file);
 }
 
 function text(value: string | undefined): string | undefined {

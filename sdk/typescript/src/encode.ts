@@ -42,9 +42,9 @@ export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Re
   task.kind = kind;
   if (!encoding.template) task.trace_context ??= currentTrace(); // a new trace would change the schedule
   let { bytes, hints, change } = snapshot(encoding, t.payload, what);
-  let isExact = encoding.strictValues !== false && !change;
+  let isExact = !change;
   if (hints) {
-    // Below feature level 6, debouncing replaces a payload but not its labels, so only a schema can restore its types.
+    // Hints are labels, and any label of a debounced task replaces all those of the waiting one. Only a schema can restore its types.
     const isDebounced = task.unique_mode === "debounce";
     const labels = isDebounced ? undefined : hintLabels(hints, task.labels as object | undefined);
     if (labels) task.labels = { ...(task.labels as object), ...labels };
@@ -68,7 +68,7 @@ export function encodeReplacement(
   next: Encoded,
 ): Promise<string> {
   const value = decodePayload(next);
-  if (encoding.strictValues === false || isDeepStrictEqual(value, decodePayload({ bytes: next.bytes, hints }))) {
+  if (isDeepStrictEqual(value, decodePayload({ bytes: next.bytes, hints }))) {
     return seal(encoding, kind, next.bytes);
   }
   const what = `a corrected payload of kind ${JSON.stringify(kind)}`;

@@ -8,7 +8,7 @@ import { inspect, types } from "node:util";
  * | `invalid` | the request is invalid, so a retry cannot succeed |
  * | `not_found` | the task, queue or other resource does not exist |
  * | `conflict` | a unique key is taken; `existingId` is the task that has it |
- * | `state` | the task's or the queue's state doesn't allow the change |
+ * | `state` | the task's or the queue's state doesn't allow the change, or the servers need an upgrade (`reason` is `feature_level`) |
  * | `stale_lease` (`state`) | the lease of a task is no longer held |
  * | `draining` (`state`) | the queue takes no new tasks |
  * | `batch_closed` (`state`) | the batch takes no more tasks |
@@ -187,65 +187,26 @@ const CODES: Record<number, ErrorCode> = {
   16: "denied",
 };
 
-const UNIMPLEMENTED = 12;
-/** The errors with that status, whose public code does not tell them from other invalid requests. */
-const unimplemented = new WeakSet<RowlockError>();
-
-/** Reports whether a server lacks the method, as when a member forwards a request to a leader of an earlier version. */
-export function isUnimplemented(e: RowlockError): boolean {
-  return unimplemented.has(e);
-}
-
 /** The URL of the guide to large values. Size errors end with it. `make version` keeps it current. */
 export const LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.12.0/docs/guides/large-values.md";
 
 /** How the servers refuse large values. The remedy is a codec, of which they know nothing. */
 const TOO_LARGE = /: store (the data|large inputs) elsewhere|^the request (body )?is too large \(/;
 
-/** How servers before 0.10.0 refuse what feature level 12 has added. */
-const BEFORE_LEVEL_12 = [
-  /(tasks\[\d+\]|task|child|start|on_success|on_death|on_complete): unknown field "(cost|give_up_after_seconds)"/,
-  /unknown field "keep_dependencies"/,
-  /(settings: unknown field|fields has|held or limited, not) "breaker"/,
-];
-
 /** Returns the text of a server's error, with advice that the server cannot give. */
 function serverMessage(e: ApiError): string {
   const message = e.message || e.status || "the server gave no reason";
-  if (TOO_LARGE.test(message)) return `${message}; see ${LARGE_VALUES}`;
-  if (!BEFORE_LEVEL_12.some((refusal) => refusal.test(message))) return message;
-  return `${message} (it requires feature level 12: upgrade all members to Rowlock 0.10.0 or later)`;
+  return TOO_LARGE.test(message) ? `${message}; see ${LARGE_VALUES}` : message;
 }
 
 /** Converts a server's error, of a whole request or of one task. */
 export function errorOf(e: ApiError, extra: ErrorDetails = {}): RowlockError {
   const code = REASONS[e.reason ?? ""] ?? CODES[e.code ?? 13] ?? "internal";
-  const error = new RowlockError(code, serverMessage(e), {
+  return new RowlockError(code, serverMessage(e), {
     reason: e.reason || undefined,
     existingId: code === "conflict" ? (extra.existingId ?? e.details?.task_id) : undefined,
     retryAfter: extra.retryAfter,
   });
-  if (e.code === UNIMPLEMENTED) unimplemented.add(error);
-  return error;
-}
-
-/** An older server reads an unknown verb as part of a queue's name, and then refuses the first field of the request. */
-const NEW_FIELD = /unknown field "(queue|target|keys)"/;
-
-/**
- * Awaits a request with a route or field that older servers lack, and names that cause. Their `not_found` must not be mistaken for a
- * missing task or queue.
- */
-export async function requireSupport<T>(feature: string, request: Promise<T>): Promise<T> {
-  try {
-    return await request;
-  } catch (cause) {
-    if (!RowlockError.is(cause)) throw cause;
-    const lacksRoute = cause.reason === "no_such_path" || cause.reason === "no_such_method";
-    if (!lacksRoute && !NEW_FIELD.test(cause.message)) throw cause;
-    const message = `the servers do not support ${feature}: upgrade all members to Rowlock 0.7.0 or later`;
-    throw new RowlockError("unavailable", message, { reason: "feature_level", cause });
-  }
 }
 
 /** Reports whether a request was refused because the cluster lacks memory, space or time. */

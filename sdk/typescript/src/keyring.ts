@@ -1,9 +1,9 @@
 import { createHmac, randomBytes } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { xchacha20poly1305 } from "@noble/ciphers/chacha";
 import { performance } from "./clock.js";
 import type { Codec } from "./codec.js";
 import { LARGE_VALUES, RowlockError } from "./errors.js";
+import { readText } from "./text-file.js";
 
 // The format, which docs/INTERNALS.md specifies:
 // mark (8) | version (1) | key ID (8) | nonce (24) | XChaCha20-Poly1305 of the data, with its tag (16)
@@ -53,7 +53,7 @@ export interface Keyring extends Codec {
 export function openKeyring(path: string): Keyring {
   let text: string;
   try {
-    text = readFileSync(path, "utf8");
+    text = readText(path);
   } catch (cause) {
     throw new RowlockError("invalid", `the payload keys can't be read: ${(cause as Error).message}`, { cause });
   }
@@ -129,7 +129,7 @@ class Ring implements Keyring {
     if (!this.path || performance.now() - this.#read < age) return;
     this.#read = performance.now();
     try {
-      this.keys = parseKeys(readFileSync(this.path, "utf8"), this.path);
+      this.keys = parseKeys(readText(this.path), this.path);
     } catch {}
   }
 }
@@ -143,7 +143,7 @@ function altered(): RowlockError {
 function parseKeys(text: string, name: string): Key[] {
   const keys: Key[] = [];
   text.split(/\r?\n/).forEach((line, i) => {
-    if (line.trim() === "" || line.startsWith("#")) return;
+    if (line.trim() === "" || line.trim().startsWith("#")) return;
     const [id, , secret, more] = line.trim().split(/\s+/);
     const wrong = (why: string): RowlockError => new RowlockError("invalid", `${name}, line ${i + 1}: ${why}`);
     if (!id || !secret?.startsWith(SECRET) || more !== undefined) {

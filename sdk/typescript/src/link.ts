@@ -5,6 +5,7 @@ import { sleep } from "./duration.js";
 import { LARGE_VALUES, messageOf, RowlockError } from "./errors.js";
 import { decode, Failure, isFinal, isRetryable, ofNetwork, ofProxy } from "./failures.js";
 import { NoResponse } from "./http.js";
+import { type ApiStatus, BASELINE, checkLevel, type Requirement } from "./level.js";
 import { Member } from "./member.js";
 import { proxyFor } from "./proxy.js";
 import { onAbort } from "./signals.js";
@@ -34,6 +35,8 @@ export interface Call {
   retryFor?: number | undefined;
   /** When `retryFor` began to count, by `performance.now`, if the call had to wait for its turn. */
   since?: number | undefined;
+  /** The feature level that an option of the call needs. Default: `BASELINE`. */
+  requires?: Requirement | undefined;
 }
 
 /** Handles a client's calls: a Link, or a test double. */
@@ -46,6 +49,9 @@ export interface Caller {
   next(): void;
   close(): void;
 }
+
+/** What the request for the feature level shares with the attempt that follows it. */
+type Settings = Pick<Parameters<Member["send"]>[0], "token" | "timeout" | "signal" | "urgent">;
 
 const FIRST_PAUSE = 20;
 const LONGEST_PAUSE = 250;
@@ -74,6 +80,8 @@ export class Link implements Caller {
     readonly connection: Connection,
     readonly patience: Patience,
     readonly logger: Logger,
+    /** The cluster is known to have this feature level, which never falls. */
+    private level = 0,
   ) {
     const proxy = (url: string) => proxyFor(new URL(url), process.env, (message) => logger.warn(message));
     this.#members = connection.urls.map((url) => new Member(url, proxy(url), connection.tls));
@@ -82,7 +90,7 @@ export class Link implements Caller {
 
   /** Returns the response, or throws a RowlockError. */
   async call<T>(call: Call): Promise<T> {
-    const { method, signal, wait = 0, retryFor = this.patience.retryFor } = call;
+    const { method, signal, wait = 0, retryFor = this.patience.retryFor, requires = BASELINE } = call;
     const path = target(call.path);
     const body = encode(call);
     const urgent = method !== "GET" && !!call.once && retryFor > 0 && this.#members.length > 1;
@@ -100,15 +108,18 @@ export class Link implements Caller {
         token = given instanceof Promise ? await given : given;
         this.#checkOpen(signal);
         const left = retryFor > 0 ? start + Math.max(retryFor, SHORTEST_CALL) - sentAt : Number.POSITIVE_INFINITY;
-        const timeout = Math.min(this.patience.attemptTimeout, Math.max(left, SHORTEST_ATTEMPT)) + wait;
-        const request = { method, path, token, body, timeout, signal, urgent, longPoll: wait > 0 };
-        result = decode(member, await member.send(request));
+        const timeout = Math.min(this.patience.attemptTimeout, Math.max(left, SHORTEST_ATTEMPT));
+        const request = { method, path, token, body, timeout: timeout + wait, signal, urgent, longPoll: wait > 0 };
+        const refusal =
+          this.level < requires.level && (await this.#checkLevel(member, requires, { token, timeout, signal, urgent }));
+        result = refusal || decode(member, await member.send(request));
       } catch (e) {
         if (!(e instanceof NoResponse)) throw ended(e as RowlockError, doubts);
         result = ofNetwork(member, e);
       }
       if (!(result instanceof Failure)) {
         this.#reached(member);
+        this.level = Math.max(this.level, requires.level);
         return result as T;
       }
 
@@ -148,9 +159,13 @@ export class Link implements Caller {
     const member = this.#current;
     const token = await this.#token();
     this.#checkOpen(signal);
+    const timeout = this.patience.attemptTimeout;
+    const refusal =
+      this.level < BASELINE.level && (await this.#checkLevel(member, BASELINE, { token, timeout, signal }));
+    if (refusal) throw this.#judge(member, refusal);
+
     let failure: Failure;
     try {
-      const timeout = this.patience.attemptTimeout;
       const response = await member.send({
         method: "GET",
         path: target(path),
@@ -188,6 +203,26 @@ export class Link implements Caller {
     this.#closed = true;
     this.#closing.abort();
     for (const member of this.#members) member.close();
+  }
+
+  /**
+   * Asks a member for the cluster's feature level, and returns the reason not to send a call. If the status is refused, as by a
+   * token's roles or a proxy's routes, the call is sent, and the servers decide.
+   */
+  async #checkLevel(member: Member, requires: Requirement, settings: Settings): Promise<Failure | undefined> {
+    const status = await member.send({ ...settings, method: "GET", path: target("/status"), body: "" }).then(
+      (response) => decode(member, response),
+      (e) => (e instanceof NoResponse ? ofNetwork(member, e) : Promise.reject(e)),
+    );
+    this.#checkOpen(settings.signal);
+    if (status instanceof Failure) {
+      // The call has not been sent, so its outcome is not in doubt.
+      return isRetryable(status.error) ? new Failure(status.error, status.source, false, status.stay) : undefined;
+    }
+    const level = checkLevel(status as ApiStatus, requires);
+    if (level instanceof Failure) return level;
+    this.level = Math.max(this.level, level);
+    return undefined;
   }
 
   #checkOpen(signal: AbortSignal | undefined): void {

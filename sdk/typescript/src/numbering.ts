@@ -2,7 +2,6 @@ import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { RowlockError } from "./errors.js";
 import { isForgotten } from "./failures.js";
-import { rejectsLease, withoutLeases } from "./lease.js";
 import type { Call, Caller } from "./link.js";
 
 /** How many requests use request IDs before a session is opened. */
@@ -53,16 +52,10 @@ export class Numbering {
     return this.#send(`"request_id":"${randomUUID()}"`, tasks, bounds);
   }
 
-  async #send<T>(head: string, tasks: string, bounds: Bounds): Promise<T> {
+  #send<T>(head: string, tasks: string, bounds: Bounds): Promise<T> {
     const { signal, since } = bounds;
     const text = `{${head},"tasks":${tasks}}`;
-    try {
-      return await this.link.call<T>({ method: "POST", path: "/tasks", text, once: true, signal, since });
-    } catch (e) {
-      const without = rejectsLease(e) ? withoutLeases(tasks) : tasks;
-      if (without === tasks) throw e;
-      return this.#send(head, without, bounds);
-    }
+    return this.link.call<T>({ method: "POST", path: "/tasks", text, once: true, signal, since });
   }
 
   async #open(bounds: Bounds): Promise<void> {

@@ -20,7 +20,7 @@ export type Selection = ({ queue: string; allQueues?: false } | { allQueues: tru
   states?: readonly State[];
   /** A CEL filter, such as `labels.campaign == "spring"`. */
   where?: string;
-  /** Makes a retry skip the tasks whose dependency failed and is not retried. It requires feature level 12. */
+  /** Makes a retry skip the tasks whose dependency failed and is not retried. */
   keepDependencies?: boolean;
 };
 
@@ -195,7 +195,6 @@ function apiSelection(selection: Selection): object {
   }
   if ("keepDependencies" in selection && typeof keepDependencies !== "boolean")
     throw new RowlockError("invalid", `keepDependencies must be true or false, not ${inspect(keepDependencies)}`);
-  // Older servers refuse the field even if it is false.
   return { queue, kind, states, where, keep_dependencies: keepDependencies || undefined };
 }
 

@@ -3,7 +3,7 @@ import type { ApiClient } from "./api-client.js";
 import { type ApiBreaker, type Breaker, breakerOf, type OpenBreakers } from "./breakers.js";
 import type { CallOptions } from "./call.js";
 import { type Duration, seconds } from "./duration.js";
-import { RowlockError, requireSupport } from "./errors.js";
+import { RowlockError } from "./errors.js";
 import {
   type ApiHold,
   apiTarget,
@@ -172,8 +172,6 @@ interface KeyPage {
   next_cursor: string;
 }
 
-const KEYS = "holds or limits for single fair keys";
-
 /** Inspects and configures queues, and holds or limits their fair keys. */
 export class Queues {
   constructor(private readonly client: ApiClient) {}
@@ -337,7 +335,7 @@ export class Queues {
     let cursor: string | undefined;
     do {
       const path = `/queues/${part(requireName("the queue", name))}/keys${query({ only: q.only, fair_key, cursor })}`;
-      const page: KeyPage = await requireSupport(KEYS, this.client.call<KeyPage>("GET", path));
+      const page: KeyPage = await this.client.call<KeyPage>("GET", path);
       yield page;
       cursor = page.next_cursor || undefined;
     } while (cursor);
@@ -345,7 +343,7 @@ export class Queues {
 
   #changeKeys<T>(name: string, verb: string, body: object, options: CallOptions): Promise<T> {
     const path = `/queues/${part(requireName("the queue", name))}:${verb}`;
-    return requireSupport(KEYS, this.client.change<T>("POST", path, body, options));
+    return this.client.change<T>("POST", path, body, options);
   }
 }
 

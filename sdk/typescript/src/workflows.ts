@@ -3,7 +3,7 @@ import type { ApiClient } from "./api-client.js";
 import type { CallOptions } from "./call.js";
 import { type Encoding, encodeTask } from "./encode.js";
 import { type ApiTask, type TaskInfo, taskInfo } from "./info.js";
-import { sendWithLease } from "./lease.js";
+import { withLease } from "./lease.js";
 import type { NewTask } from "./task.js";
 import { callOptions, checkNone, checkRequest, noDryRun, severalTasksCheck, wantsDryRun } from "./unknown-options.js";
 
@@ -51,9 +51,9 @@ export class Workflows {
   ): Promise<GraphReceipt<keyof G & string>> {
     checkEnqueue(options, this.client.link.logger);
     const tasks = await encodeGraph(this.client.encoding, graph);
-    const answer = await sendWithLease<{ workflow_id: string; task_ids: Record<keyof G & string, string> }>((mark) =>
-      this.client.change("POST", "/workflows", { name, tasks: tasks.map(mark) }, callOptions(options)),
-    );
+    type Answer = { workflow_id: string; task_ids: Record<keyof G & string, string> };
+    const body = { name, tasks: tasks.map(withLease) };
+    const answer = await this.client.change<Answer>("POST", "/workflows", body, callOptions(options));
     return { workflowId: answer.workflow_id, taskIds: answer.task_ids };
   }
 

@@ -144,7 +144,7 @@ function methods(): Map<string, { owner: object; method: (...args: unknown[]) =>
 it("has cases for every call whose name or code deletes, cancels or prunes", () => {
   const destructive = /(delete|cancel|purge|prune|remove|backfill|abort)(?!l?ed|d\b)|apiSelection/i;
   const found = [...methods()].filter(([, { method }]) => destructive.test(String(method))).map(([name]) => name);
-  const raw = ["call", "change"]; // they send any request
+  const raw = ["change"]; // it sends any request
   assert.deepEqual(found.sort(), [...Object.keys(CALLS), ...raw].sort());
 });
 

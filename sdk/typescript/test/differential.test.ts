@@ -1,4 +1,4 @@
-// Sends a corpus of values through the released SDKs and through this one, and compares what handlers receive.
+// Sends a corpus of values through the last release and through this one, and compares what handlers receive.
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -11,7 +11,7 @@ import * as current from "@rowlock/sdk";
 import * as currentTesting from "@rowlock/sdk/testing";
 import { buildSync } from "esbuild";
 import { z } from "zod";
-import { checkout, commits } from "./releases.js";
+import { checkout } from "./release.js";
 
 type Sdk = Pick<typeof current, "task"> & Pick<typeof currentTesting, "TestClient">;
 
@@ -103,9 +103,8 @@ const USES = {
   result: {},
 } satisfies Record<string, { schema?: unknown; options?: current.TaskOptions }>;
 
-function load(version: string, directory: string): Sdk {
-  const sources = mkdtempSync(join(directory, version));
-  checkout(version, sources);
+function load(sources: string): Sdk {
+  checkout(sources);
   const [entry, outfile] = [join(sources, "all.ts"), join(sources, "all.cjs")];
   writeFileSync(entry, 'export { task } from "./index.js"; export { TestClient } from "./testing/index.js";');
   buildSync({
@@ -152,40 +151,31 @@ async function deliver(
   }
 }
 
-describe("a call that ran on a released SDK", () => {
+describe("a call that ran on the last release", () => {
   const directory = mkdtempSync(join(tmpdir(), "rowlock-released-"));
-  let released: Sdk[];
+  let released: Sdk;
   before(() => {
-    released = [...commits.keys()].map((version) => load(version, directory));
+    released = load(directory);
   });
   after(() => rmSync(directory, { recursive: true }));
 
   for (const use of Object.keys(USES) as (keyof typeof USES)[]) {
-    it(`delivers the same ${use} as the latest release that ran it, unless that lost data`, async (t) => {
+    it(`delivers the same ${use}`, async () => {
       const problems: string[] = [];
-      const counts = { ran: 0, refusedByLatest: 0, refused: 0 };
+      let delivered = 0;
       for (const [place, wrap] of Object.entries(PLACES)) {
         for (const value of [...VALUES, ...LOSSY]) {
-          const outcomes = await Promise.all(released.map((sdk) => deliver(use, wrap(value), sdk)));
-          const ran = outcomes.findLast(Boolean);
-          if (!ran) continue;
-          for (const [i, sdk] of released.entries()) {
-            if (outcomes[i] && !isDeepStrictEqual(await deliver(use, wrap(value), sdk, CURRENT), outcomes[i])) {
-              problems.push(`${inspect(value)} as ${place}: the worker misreads what ${[...commits.keys()][i]} wrote`);
-            }
+          const want = await deliver(use, wrap(value), released);
+          for (const producer of [released, CURRENT]) {
+            const got = await deliver(use, wrap(value), producer, CURRENT);
+            if (!isDeepStrictEqual(got, want))
+              problems.push(`${inspect(value)} as ${place}: got ${inspect(got)}, want ${inspect(want)}`);
           }
-          const got = await deliver(use, wrap(value), CURRENT);
-          const want = LOSSY.includes(value) && !outcomes.at(-1) ? undefined : ran;
-          if (!isDeepStrictEqual(got, want))
-            problems.push(`${inspect(value)} as ${place}: got ${inspect(got)}, want ${inspect(want)}`);
-          counts.ran++;
-          counts.refusedByLatest += Number(!outcomes.at(-1));
-          counts.refused += Number(!got);
+          if (want) delivered++;
         }
       }
-      t.diagnostic(JSON.stringify(counts));
       assert.deepEqual(problems, []);
-      assert.ok(counts.ran > 100);
+      assert.ok(delivered > 100);
     });
   }
 });

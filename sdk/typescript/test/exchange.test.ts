@@ -1,10 +1,9 @@
-// How a worker batches its requests, on current servers and on those without the exchange route.
+// How a worker batches its requests.
 import assert from "node:assert/strict";
 import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { describe, it, type TestContext } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
-import { Permanent, Snooze, task } from "@rowlock/sdk";
+import { task } from "@rowlock/sdk";
 import { startProgram, until } from "./programs.js";
 import { type Rule, throughProxy } from "./proxy.js";
 import { serverForFile } from "./server.js";
@@ -90,31 +89,16 @@ describe("a worker's requests", { timeout: 600_000 }, () => {
     assert.deepEqual(await read(id), [lines.join(""), 20_000]);
   });
 
-  for (const [status, code, reason] of [
-    [405, 12, "no_such_method"],
-    [404, 5, "no_such_path"],
-    [501, 12, ""],
-  ] as const) {
-    it(`use the separate routes after a ${status} for the exchange route`, async (t) => {
-      let [exchanges, startReported] = [0, false];
-      const own = await proxied(t, (path, body) => {
-        startReported ||= path.endsWith(":heartbeat") && body.includes('"started":true');
-        return path.endsWith(":exchange") && ++exchanges > 0
-          ? { status, body: { code, status: "", reason, message: "no such route" } }
-          : undefined;
-      });
-      const act = task("act", { queue: `old-${status}` }, async (how: string) => {
-        assert.ok(startReported);
-        await pause(1);
-        if (how === "fail") throw new Permanent("no");
-        return how === "snooze" ? new Snooze("1h") : how;
-      });
-      const receipts = await client.enqueueMany(["complete", "fail", "snooze"].map((how) => act.of(how)));
-      await own.work(act, { maxTasks: 3, stopOn: [] });
-      const states = await Promise.all(receipts.map(async (r) => (await client.get(r)).state));
-      assert.deepEqual([states, exchanges], [["completed", "dead_letter", "scheduled"], 1]);
-    });
-  }
+  it("are divided until only a malformed outcome is refused", async (t) => {
+    const malformed = Buffer.from('"malformed"').toString("base64");
+    const refusal = { status: 400, body: { code: 3, status: "INVALID_ARGUMENT", message: "cannot read an outcome" } };
+    const own = await proxied(t, (_, body) => (body.includes(`"completed":"${malformed}"`) ? refusal : undefined));
+    const echo = task("echo", { queue: "divided" }, (text: string) => text);
+    const receipts = await client.enqueueMany(["a", "b", "malformed", "c", "d"].map((text) => echo.of(text)));
+    await own.work(echo, { concurrency: 5, maxTasks: 5, stopOn: [] });
+    const states = await Promise.all(receipts.map(async (r) => (await client.get(r)).state));
+    assert.deepEqual(states, ["completed", "completed", "dead_letter", "completed", "completed"]);
+  });
 
   it("leave nothing on the heap", async () => {
     const bytesPerTask = await text(startProgram("memory", server.url, "memory", ["--expose-gc"]).stdout as Readable);

@@ -14,10 +14,9 @@ import {
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
-import { throughProxy } from "./proxy.js";
-import { Server, serverForFile } from "./server.js";
+import { serverForFile } from "./server.js";
 
-const { server, client: real } = await serverForFile();
+const { client: real } = await serverForFile();
 
 const HOUR = 3_600_000;
 const limited = (reason = "429"): Snooze => new Snooze(HOUR, { holdKey: true, reason });
@@ -225,26 +224,12 @@ describe("a worker whose handler holds a key", { timeout: 120_000 }, () => {
     assert.ok(calls < count / 2, `${calls} of ${count} tasks started`);
   });
 
-  it("sends any reason by either route", async (t) => {
+  it("sends any reason", async () => {
     const verbose = task("verbose", () => limited(`\ud800${"é".repeat(1000)}`));
-    const missing = { status: 404, body: { code: 5, status: "NOT_FOUND", reason: "no_such_path" } };
-    const separate = await throughProxy(t, server, (path) => (path.endsWith(":exchange") ? missing : undefined));
-    for (const [key, client] of Object.entries({ real, separate })) {
-      await add(real, "reasons", "verbose", key);
-      await runAll(client, "reasons", verbose);
-    }
+    await add(real, "reasons", "verbose", "acme");
+    await runAll(real, "reasons", verbose);
     const reasons = (await real.queues.holds("reasons")).map((h) => h.reason);
-    assert.deepEqual(reasons, Array(2).fill(`\ufffd${"é".repeat(126)}`));
-  });
-
-  it("sends a plain snooze to an older cluster", async (t) => {
-    const [older] = (await Server.cluster(1, "--max-feature-level", "8")) as [Server];
-    t.after(() => older.stop());
-    const unknown = { status: 400, body: { code: 3, status: "INVALID_ARGUMENT", message: 'unknown field "hold_key"' } };
-    const client = await throughProxy(t, older, (_, body) => (body.includes("hold_key") ? unknown : undefined));
-    const id = await add(client, "older", "throws", "acme");
-    await runAll(client, "older", throws);
-    assert.deepEqual(await states(client, [id]), ["scheduled 0"]);
+    assert.deepEqual(reasons, [`\ufffd${"é".repeat(126)}`]);
   });
 });
 
@@ -259,21 +244,5 @@ describe("the calls for queues", { timeout: 120_000 }, () => {
     await real.queues.pause("kept");
     await real.queues.resume("kept");
     assert.deepEqual(await both(), before);
-  });
-
-  it("name an older server as the cause", async (t) => {
-    const firstField = (body: Buffer) => Object.keys(JSON.parse(String(body)))[0];
-    const { queues } = await throughProxy(t, server, (_, body) =>
-      body.length > 0
-        ? { status: 400, body: { code: 3, status: "INVALID_ARGUMENT", message: `unknown field "${firstField(body)}"` } }
-        : { status: 404, body: { code: 5, status: "NOT_FOUND", reason: "no_such_path" } },
-    );
-    const calls = [
-      () => queues.hold("q", { fairKey: "a" }),
-      () => queues.lift("q", { fairKey: "a" }),
-      () => queues.setKeyLimits("q", "a", { maxRunning: 1 }),
-      () => queues.holds("q"),
-    ];
-    for (const call of calls) await assert.rejects(call, { reason: "feature_level", message: /upgrade all members/ });
   });
 });

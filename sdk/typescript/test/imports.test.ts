@@ -6,7 +6,7 @@ import { it } from "node:test";
 
 /** The imports that close a cycle, between types that refer to each other. Each imports only types, so it is absent at run time. */
 const BACKWARD = [
-  "steps/deprecated.ts > steps/flow.ts", // a flow owns its failures
+  "steps/unmarked.ts > steps/flow.ts", // a flow owns its reopened failures
   "steps/store.ts > task.ts", // a task has a handler, whose steps spawn tasks
   "worker/executor.ts > client.ts", // a client creates workers, which call it
   "worker/session.ts > client.ts",

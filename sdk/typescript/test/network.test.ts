@@ -25,6 +25,7 @@ describe("a call", { timeout: 60_000 }, () => {
   ): Promise<{ url: string; seen: Seen[] }> {
     const seen: Seen[] = [];
     const server = createServer(async (req, res) => {
+      if (req.url?.endsWith("/v1/status")) return void res.end('{"feature_level":13}');
       let text = "";
       for await (const piece of req) text += piece;
       seen.push({ path: req.url ?? "", body: JSON.parse(text || "{}") });
@@ -224,7 +225,8 @@ describe("a call", { timeout: 60_000 }, () => {
     let fragments: Buffer[] = [];
     const server = createTcpServer({ noDelay: true }, (socket) => {
       socket.on("error", () => {});
-      socket.once("data", async () => {
+      socket.on("data", async (request) => {
+        if (request.includes("/v1/status")) return void socket.write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}");
         for (const fragment of fragments)
           await new Promise((written) => socket.write(fragment, () => setImmediate(written)));
         socket.end();

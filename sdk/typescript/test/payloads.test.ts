@@ -145,8 +145,8 @@ describe("a payload", () => {
     const client = new TestClient({ logger: console });
     const url = new URL("file:///a");
     const type = task("t", async () => [
-      await steps.step("a", () => url),
-      await steps.step("b", () => url),
+      await steps.run("a", () => url),
+      await steps.run("b", () => url),
       await steps.wait("go"),
     ]);
     const receipt = await client.enqueue(type);
@@ -159,16 +159,6 @@ describe("a payload", () => {
       ),
       ["signal", "step", "payload of kind"],
     );
-  });
-
-  it("is converted like JSON without strictValues", async () => {
-    const client = new TestClient({ strictValues: false });
-    await client.enqueue("x", { at: new Date(0), url: new URL("file:///a"), n: NaN });
-    assert.deepEqual((await client.enqueued())[0]?.payload, {
-      at: "1970-01-01T00:00:00.000Z",
-      url: "file:///a",
-      n: null,
-    });
   });
 
   it("is copied at the call, with its options", async () => {

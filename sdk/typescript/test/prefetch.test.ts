@@ -48,7 +48,7 @@ function runSteps({ slots, fixed, steps }: Case): void {
         now += first;
         break;
       case "lease":
-        lease.given = { feature_level: first, timeout_seconds: second / 1000 };
+        lease.given = { timeout_seconds: second / 1000 };
         lease.receivedAt = now;
         lease.handlerTime = pace.handlerTime(now);
         break;

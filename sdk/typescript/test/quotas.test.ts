@@ -3,7 +3,6 @@ import { AsyncResource } from "node:async_hooks";
 import { after, before, describe, it } from "node:test";
 import { type Client, RowlockError, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { throughProxy } from "./proxy.js";
 import { Server } from "./server.js";
 
 describe("quotas", { timeout: 180_000, concurrency: true }, () => {
@@ -75,13 +74,6 @@ describe("quotas", { timeout: 180_000, concurrency: true }, () => {
       await addWork(client, "chain.next");
       await client.send(next.of(null, { unique: "k" }), "inbox");
     });
-  });
-
-  it("an older server gets no lease", async (t) => {
-    const message = 'unknown field "added_by"';
-    const unknown = { status: 400, body: { code: 3, status: "INVALID_ARGUMENT", reason: "invalid", message } };
-    const older = await throughProxy(t, server, (_, body) => (body.includes("added_by") ? unknown : undefined));
-    await inHandler("older", () => addWork(older, "older.next"));
   });
 
   it("a call with a request ID is applied once, with or without a lease", async () => {

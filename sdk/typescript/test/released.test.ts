@@ -1,5 +1,6 @@
-// Every export of the released SDKs still exists, with its members. ROWLOCK_TEST_RELEASE=1 adds the current ones to the list.
+// Every name that the manual of the last release shows still exists. ROWLOCK_TEST_RELEASE=1 rewrites the list.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { it } from "node:test";
@@ -9,6 +10,8 @@ const DECLARATION =
   /^export (?:declare )?(?:abstract )?(?:class|interface|type|function|const) (\w+).*\n((?: .*\n)*)/gm;
 const MEMBER = /^ {4}(?:static |readonly |get )*(\w+)\??[(<:]/gm;
 const REEXPORT = /^export (?:type )?\{(.*)\} from "(.*)\.js"/gm;
+const CODE = /```[^`]*(?:`(?!``)[^`]*)*```|`[^`\n]+`/g;
+const OTHER_LANGUAGE = /^```(?!(ts|typescript|js)\n)/;
 
 // Reads a declaration file in the layout that tsc emits.
 function* exportsOf(file: string): Generator<string> {
@@ -26,12 +29,22 @@ function* exportsOf(file: string): Generator<string> {
   }
 }
 
+/** Returns the names whose last part is a word in the manual's code. */
+function documented(names: Set<string>): string[] {
+  const pages = ["README.md", "../../docs/*.md", ":!../../docs/adr"];
+  const files = execFileSync("git", ["ls-files", ...pages], { encoding: "utf8" })
+    .trim()
+    .split("\n");
+  const code = files.flatMap((file) => readFileSync(file, "utf8").match(CODE) ?? []);
+  const words = new Set(code.filter((text) => !OTHER_LANGUAGE.test(text)).flatMap((text) => text.split(/\W+/)));
+  return [...names].filter((name) => words.has(name.split(/[ .]/).at(-1) ?? ""));
+}
+
 it("exports every released name", () => {
   const testing = [...exportsOf("dist/esm/testing/index")].map((name) => `testing ${name}`);
   const current = new Set([...exportsOf("dist/esm/index"), ...testing]);
+  if (process.env.ROWLOCK_TEST_RELEASE) writeFileSync(RELEASED, `${documented(current).sort().join("\n")}\n`);
   const released = readFileSync(RELEASED, "utf8").trim().split("\n");
-  const all = [...new Set([...released, ...current])].sort();
-  if (process.env.ROWLOCK_TEST_RELEASE) writeFileSync(RELEASED, `${all.join("\n")}\n`);
   assert.ok(released.includes("Client.enqueue"));
   const missing = released.filter((name) => !current.has(name));
   assert.deepEqual(missing, []);

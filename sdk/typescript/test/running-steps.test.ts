@@ -1,17 +1,13 @@
 // Heartbeats name the oldest running step of each task.
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { mkdtempSync, writeFileSync } from "node:fs";
-import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
 import { join } from "node:path";
-import { text } from "node:stream/consumers";
 import { describe, it, type TestContext } from "node:test";
 import { Worker as Thread } from "node:worker_threads";
 import { type Client, sandboxed } from "@rowlock/sdk";
 import { startProgram, until } from "./programs.js";
 import order, { type } from "./running-steps-handler.js";
-import { Server, serverForFile } from "./server.js";
+import { serverForFile } from "./server.js";
 
 const internal = (file: string) => import(new URL(`../../dist/esm/${file}.js`, import.meta.url).href);
 const { MAX_NAME } = await internal("steps/journal");
@@ -83,41 +79,13 @@ describe("a running step", { timeout: 120_000, concurrency: true }, () => {
     assert.doesNotMatch(JSON.stringify(posted.mock.calls.map((call) => call.arguments)), /"ship"/);
   });
 
-  it("is not reported below feature level 12", async (t) => {
-    const [old] = (await Server.cluster(1, "--max-feature-level", "11", "--session-ttl", "12s")) as [Server];
-    const heartbeats: string[] = [];
-    const proxy = createServer(async (request, response) => {
-      const body = await text(request);
-      if (request.url?.endsWith(":heartbeat") && body.includes('"started":true')) heartbeats.push(body);
-      try {
-        const headers = { "content-type": "application/json" };
-        const reply = await fetch(old.url + request.url, { method: request.method ?? "", headers, body: body || null });
-        const content = await reply.text();
-        response.writeHead(reply.status, headers).end(content);
-      } catch {
-        response.destroy(); // the server has stopped
-      }
-    });
-    await once(proxy.listen(0, "127.0.0.1"), "listening");
-    const proxied = old.client({ addrs: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` });
-    await start(t, proxied, "old", order);
-    t.after(() => {
-      proxied.close();
-      proxy.close();
-      return old.stop();
-    });
-
-    await until(() => heartbeats.length >= 4); // they are a second apart, so the step is old enough for the last ones
-    assert.doesNotMatch(heartbeats.join(), /running_steps/);
-  });
-
   it("is listed if it is among the oldest, and not quick", () => {
     const board = new StepBoard();
     const lease = (ticket: number, age: number) => {
       board.set(ticket, { name: "é".repeat(128), began: -age });
       return { taskId: "task", token: `${age}`, ticket };
     };
-    assert.equal(oldestSteps(board, [lease(1, 999)], 0), undefined);
+    assert.deepEqual(oldestSteps(board, [lease(1, 999)], 0), []);
     const leases = Array.from({ length: 4096 }, (_, i) => lease(i + 1, 1000 * (i + 1)));
     const listed = oldestSteps(board, leases, 0);
     assert.deepEqual([listed.length, listed[0].age_seconds, listed.at(-1).age_seconds], [390, 4096, 4096 - 389]);

@@ -67,7 +67,7 @@ describe("a suspension", { concurrency: true }, () => {
       const got = await suspend(async () => {
         const branch = async (): Promise<void> => {
           await activity();
-          await steps.step("request", () => {});
+          await steps.run("request", () => {});
         };
         branch().catch(() => {});
         await steps.wait("webhook");
@@ -79,7 +79,7 @@ describe("a suspension", { concurrency: true }, () => {
   it("waits for a promise that is shared between tasks", async () => {
     const token = pause(100);
     const got = await suspend(() =>
-      Promise.all([steps.wait("webhook"), token.then(() => steps.step("request", () => {}))]),
+      Promise.all([steps.wait("webhook"), token.then(() => steps.run("request", () => {}))]),
     );
     assert.deepEqual(got.names, ["request", "webhook"]);
   });
@@ -105,7 +105,7 @@ describe("a suspension", { concurrency: true }, () => {
   it("warns of a branch that it has cut off", async () => {
     let late: (() => void) | undefined;
     const { warnings } = await suspend(() => {
-      late = AsyncResource.bind(() => void steps.step("late", () => assert.fail()));
+      late = AsyncResource.bind(() => void steps.run("late", () => assert.fail()));
       return steps.wait("webhook");
     });
     late?.();
@@ -114,7 +114,7 @@ describe("a suspension", { concurrency: true }, () => {
 
   it("leaves branches a moment in a handler that is no longer watched, as on Bun", async () => {
     const type = task("rare", async (waits: boolean) => {
-      if (waits) await Promise.all([steps.wait("webhook"), pause(1).then(() => steps.step("request", () => {}))]);
+      if (waits) await Promise.all([steps.wait("webhook"), pause(1).then(() => steps.run("request", () => {}))]);
     });
     const client = new TestClient();
     await client.enqueueMany(Array.from({ length: 20 }, () => type.of(false)));

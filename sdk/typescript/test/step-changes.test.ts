@@ -19,8 +19,7 @@ import {
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
-import { throughProxy } from "./proxy.js";
-import { buildRelease } from "./release-build.js";
+import { buildRelease } from "./release.js";
 import { serverForFile } from "./server.js";
 import listed, { type } from "./step-changes-handler.js";
 
@@ -200,16 +199,6 @@ describe("missed steps", { timeout: 60_000 }, () => {
     });
   }
 
-  it("are reported without the exchange route", async (t) => {
-    const noRoute = { status: 404, body: { code: 5, status: "NOT_FOUND", message: "no route" } };
-    const own = await throughProxy(t, server, (path) => (path.endsWith(":exchange") ? noRoute : undefined));
-    const { id } = await client.enqueue(type, ["a", "b", "wait"], { queue: "separate" });
-    await workUntil(own, listed, id, "waiting_for_signal");
-    await client.correct([{ id, payload: ["a", "wait"] }]);
-    await client.signal(id, "go");
-    assert.deepEqual((await workUntil(own, listed, id, "completed")).missedSteps, ["b"]);
-  });
-
   it("are reported at a suspension, and by a handler that no longer uses steps", async () => {
     const { deploy, warnings } = await begin();
     await deploy(() => steps.run("old", nothing).then(() => steps.sleep("one", "1h")));
@@ -352,7 +341,7 @@ describe("a step in its backoff", { timeout: 120_000 }, () => {
   function released(t: TestContext) {
     const directory = mkdtempSync(join(tmpdir(), "rowlock-release-"));
     t.after(() => rmSync(directory, { recursive: true }));
-    const sdk = buildRelease("0.6.0", directory);
+    const sdk = buildRelease(directory);
     const old = new sdk.Client({ addrs: server.url, logger: null });
     t.after(() => old.close());
     return { sdk, old };
@@ -382,7 +371,7 @@ describe("a step in its backoff", { timeout: 120_000 }, () => {
     }
   });
 
-  it("passes between workers of this version and of 0.6.0", async (t) => {
+  it("passes between workers of this version and of the last release", async (t) => {
     const { sdk, old } = released(t);
     const { job, state } = paying("mixed");
     const oldJob = paying("mixed", sdk, state).job;

@@ -6,11 +6,11 @@ import { join } from "node:path";
 import { after, before, describe, it, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { type Client, type Codec, keyringOf, sandboxed, steps, task } from "@rowlock/sdk";
-import { runTask, TestClient } from "@rowlock/sdk/testing";
+import { TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
 import { Server } from "./server.js";
-import handler, { AS_RUN, scenarios, type } from "./step-scenarios.js";
+import handler, { scenarios, type } from "./step-scenarios.js";
 
 const codec = keyringOf(
   "74bf8169c007be9c 2026-12-18T17:00:00Z rowlock-payload-key-C5eVmikdX1hLFConM2btB9onjucoM1Z-Ci1X_bDM86c",
@@ -199,32 +199,13 @@ describe("steps in a worker", { timeout: 240_000 }, () => {
   it("in a sandbox, with encryption", (t) =>
     runAll(t, server.client({ codec }), "sandbox", sandboxed(type, new URL("./step-scenarios.js", import.meta.url))));
 
-  it("treats every step as run with stepAsRun, also in a sandbox and in the test doubles", async (t) => {
-    const results: unknown[] = [];
-    for (const tasks of [handler, sandboxed(type, new URL("./step-scenarios.js", import.meta.url))]) {
-      const client = server.client();
-      const worker = client.worker(tasks, { queues: "as-run", stopOn: [], stepAsRun: true });
-      const working = worker.run();
-      t.after(() => client.close());
-      results.push(await client.result((await begin(client, AS_RUN, "as-run")).id));
-      await Promise.all([worker.stop(), working]);
-    }
-    const double = new TestClient();
-    const { log } = await begin(double, AS_RUN, "q");
-    results.push((await double.run(handler, { scheduled: true, stepAsRun: true }))[0]?.result);
-    results.push((await runTask(handler, { scenario: AS_RUN, log }, { stepAsRun: true })).result);
-    assert.deepEqual(results, Array(4).fill("RangeError"));
-  });
-
-  it("without the exchange route, when responses are lost", async (t) => {
+  it("when responses are lost", async (t) => {
     const seen = new Set<string>();
     const client = await throughProxy(t, server, (path, body) => {
-      if (path.endsWith(":exchange"))
-        return { status: 404, body: { code: 5, status: "NOT_FOUND", message: "no route" } };
       const key = path + body.subarray(0, 200);
       const lose = path.includes("/journals") && !seen.has(key) && seen.add(key).size % 3 === 0;
       return lose ? "lose the response" : undefined;
     });
-    await runAll(t, client, "separate");
+    await runAll(t, client, "lossy");
   });
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { type Duration, Permanent, Suspended, steps, TaskCancelled, task } from "@rowlock/sdk";
+import { type Duration, Permanent, steps, TaskCancelled, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import pLimit from "p-limit";
 import { until } from "./programs.js";
@@ -27,13 +27,13 @@ function resolvingLimiter(slots: number): <T>(call: () => Promise<T>) => Promise
     });
 }
 
-async function begin(handler: () => Promise<unknown>, timeout: Duration = "1m", throwSuspended = false) {
+async function begin(handler: () => Promise<unknown>, timeout: Duration = "1m") {
   const warnings: string[] = [];
   const client = new TestClient({ logger: { info: () => {}, warn: (message) => void warnings.push(message) } });
   const type = task("job", { backoff: { delays: ["1h"] }, timeout }, handler);
   const { id } = await client.enqueue(type);
   const run = async (scheduled = false) => {
-    await client.run(type, { scheduled, throwSuspended });
+    await client.run(type, { scheduled });
     await turns();
     return client.get(id);
   };
@@ -93,57 +93,6 @@ describe("the promises of steps", { timeout: 60_000 }, () => {
       const expected = /"new" waits behind "old", which gets the next message in mailbox "inbox"/;
       assert.equal(warnings.filter((w) => expected.test(w)).length, name === "native" ? 1 : 0, name);
     }
-  });
-});
-
-describe("the option throwSuspended", { timeout: 60_000 }, () => {
-  it("frees a shared limiter when an attempt ends, even if nothing awaits the steps", async () => {
-    const limit = limiter(1);
-    const calls: string[] = [];
-    const caught: unknown[] = [];
-    const call = async (name: string): Promise<void> => {
-      try {
-        await limit(() => steps.run(name, () => assert.ok(calls.push(name) > 1)));
-      } catch (e) {
-        caught.push(e);
-        await nextTurn();
-        throw new Error("wrapped", { cause: e });
-      }
-    };
-    const { run, warnings } = await begin(
-      async () => {
-        const [a, b] = [call("a"), call("b")];
-        await a;
-        await b;
-      },
-      "6s",
-      true,
-    ); // b, which waits for the limiter, delays the suspension by a third of that
-    assert.equal((await run()).reason, "sleeping");
-    assert.match(warnings.join(), /call the limiter inside the step/);
-    await until(() => caught.length === 2);
-    assert.ok(caught.every((e) => e instanceof Suspended));
-    assert.deepEqual([(await run(true)).state, calls], ["completed", ["a", "a", "b"]]);
-  });
-
-  it("frees a shared limiter when a race of steps is suspended", async () => {
-    const limit = limiter(1);
-    let calls = 0;
-    const flaky = () => steps.candidate("flaky", () => assert.ok(++calls > 1));
-    const { run } = await begin(() => limit(async () => (await steps.first("race", [flaky()])).name), "1m", true);
-    assert.equal((await run(true)).result, "flaky");
-  });
-
-  it("does not keep a loop running that ignores errors", async () => {
-    let tries = 0;
-    const { run } = await begin(
-      async () => {
-        for (;;) await steps.run("busy", () => assert.fail()).catch(() => tries++);
-      },
-      "1m",
-      true,
-    );
-    assert.deepEqual([(await run()).reason, tries], ["sleeping", 1]);
   });
 });
 

@@ -2,17 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, it, type TestContext } from "node:test";
 import { setTimeout as pause, setImmediate } from "node:timers/promises";
-import {
-  type Client,
-  Permanent,
-  Snooze,
-  StepFailed,
-  StepTimeout,
-  steps,
-  TaskCancelled,
-  type TaskInfo,
-  task,
-} from "@rowlock/sdk";
+import { type Client, Permanent, StepFailed, steps, TaskCancelled, type TaskInfo, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
@@ -66,7 +56,7 @@ for (const [place, connect] of Object.entries({
       const paid: number[] = [];
       const pay = (i: number) => (paid.push(i) === 1 ? Promise.reject(new Permanent("wrong account")) : pause(200));
       const type = task("payroll", { queue }, () =>
-        Promise.all([0, 1, 2].map((i) => steps.step(`pay/${i}`, () => pay(i), { maxAttempts: 3 }))),
+        Promise.all([0, 1, 2].map((i) => steps.run(`pay/${i}`, () => pay(i), { maxAttempts: 3 }))),
       );
       const run = work(t, client, type, queue);
       const { id } = await client.enqueue(type);
@@ -95,33 +85,15 @@ for (const [place, connect] of Object.entries({
       }
     });
 
-    for (const [call, limit] of [
-      ["run", 2],
-      ["step", 2],
-      ["step", 1],
-    ] as const) {
-      test(`a failure of ${call} is retried under a limit of ${limit}`, async (t, client, queue) => {
-        const calls: number[] = [];
-        const upload = (n: number) => assert.ok(calls.push(n) !== 2);
-        const type = task("upload", { queue, backoff: { delays: [1] } }, () => {
-          const limited = limiter(limit);
-          return Promise.all([1, 2, 3, 4].map((n) => limited(() => steps[call](`upload/${n}`, () => upload(n)))));
-        });
-        await work(t, client, type, queue)((await client.enqueue(type)).id, "completed");
-        assert.deepEqual(calls.sort(), [1, 2, 2, 3, 4]);
-      });
-    }
-
-    test("a failure of step stands once its compensation has snoozed", async (t, client, queue) => {
-      const effects: string[] = [];
-      let runs = 0;
-      const type = task("snooze", { queue, backoff: { delays: [1] } }, async () => {
-        if (++runs === 2) assert.fail();
-        const refund = () => (effects.push("refund") === 2 ? Promise.reject(new Snooze(1)) : undefined);
-        await steps.step("ship", () => assert.ok(effects.push("ship") > 1)).catch(() => steps.step("refund", refund));
+    test("a failure is retried under a limiter", async (t, client, queue) => {
+      const calls: number[] = [];
+      const upload = (n: number) => assert.ok(calls.push(n) !== 2);
+      const type = task("upload", { queue, backoff: { delays: [1] } }, () => {
+        const limited = limiter(2);
+        return Promise.all([1, 2, 3, 4].map((n) => limited(() => steps.run(`upload/${n}`, () => upload(n)))));
       });
       await work(t, client, type, queue)((await client.enqueue(type)).id, "completed");
-      assert.deepEqual(effects, ["ship", "refund", "refund"]);
+      assert.deepEqual(calls.sort(), [1, 2, 2, 3, 4]);
     });
 
     test("a shield delays the signal to a running step until it closes", async (t, client, queue) => {
@@ -195,14 +167,14 @@ for (const [place, connect] of Object.entries({
       const effects: string[] = [];
       const type = task("first", { queue, backoff: { delays: ["1h"] } }, () =>
         steps
-          .step("charge", () => assert.fail())
+          .run("charge", () => assert.fail())
           .catch((e) =>
             e instanceof TaskCancelled ? steps.run("refund", () => effects.push("refund")) : assert.fail(),
           ),
       );
       const run = work(t, client, type, queue);
       const { id } = await client.enqueue(type);
-      await run(id, "scheduled");
+      await run(id, "sleeping");
       await client.cancel(id, { grace: "1h" });
       await run(id, "cancelled");
       assert.deepEqual(effects, ["refund"]);
@@ -211,7 +183,7 @@ for (const [place, connect] of Object.entries({
     test("a repair repeats only the named step, with the same key", async (t, client, queue) => {
       const keys: string[] = [];
       const type = task("only", { queue }, async () => {
-        for (const name of ["a", "b"]) await steps.step(name, (key) => keys.push(key));
+        for (const name of ["a", "b"]) await steps.run(name, (key) => keys.push(key));
       });
       const run = work(t, client, type, queue);
       const { id } = await client.enqueue(type);
@@ -243,11 +215,11 @@ for (const [place, connect] of Object.entries({
         // Only the replay reaches the hotel before the abort.
         const delay = ++runs === 1 ? 60_000 : 0;
         const hotel = pause(delay, undefined, stop).then(() =>
-          steps.step("hotel", () => effects.push("hotel"), { signal: stop.signal }),
+          steps.run("hotel", () => effects.push("hotel"), { signal: stop.signal }),
         );
-        const flight = pause(50).then(() => steps.step("flight", () => assert.fail()));
+        const flight = pause(50).then(() => steps.run("flight", () => assert.fail(), { maxAttempts: 1 }));
         await Promise.all([hotel, flight]).catch(() => stop.abort());
-        await steps.step("refund", () => effects.push("refund"));
+        await steps.run("refund", () => effects.push("refund"));
         await steps.wait("settled");
         await hotel.catch(() => {});
       });
@@ -262,7 +234,7 @@ for (const [place, connect] of Object.entries({
     test("first sees a signal that arrives during the attempt", async (t, client, queue) => {
       const type = task("agent", { queue }, async (_, { id }) => {
         const stop = await steps.signal("stop");
-        await steps.step("turn", () => client.signal(id, "stop", "enough"));
+        await steps.run("turn", () => client.signal(id, "stop", "enough"));
         return (await steps.first("check", [stop, steps.timer("now", 0)], { keep: true })).result();
       });
       const done = await work(t, client, type, queue)((await client.enqueue(type)).id, "completed");
@@ -296,12 +268,12 @@ for (const [place, connect] of Object.entries({
       test(`a graceful cancellation arrives at a ${where}, and lets the handler compensate`, async (t, client, queue) => {
         const effects: string[] = [];
         const type = task("trip", { queue }, async (_, { id }) => {
-          await steps.step("book", () => (where === "step" ? client.cancel(id, { grace: "1h" }) : undefined));
+          await steps.run("book", () => (where === "step" ? client.cancel(id, { grace: "1h" }) : undefined));
           try {
-            await (where === "step" ? steps.step("ship", () => effects.push("ship")) : steps.wait("approval"));
+            await (where === "step" ? steps.run("ship", () => effects.push("ship")) : steps.wait("approval"));
           } catch (e) {
             await steps.sleep("resume", 20);
-            if (e instanceof TaskCancelled) await steps.step("refund", () => effects.push("refund"));
+            if (e instanceof TaskCancelled) await steps.run("refund", () => effects.push("refund"));
             throw e;
           }
         });
@@ -313,15 +285,15 @@ for (const [place, connect] of Object.entries({
       });
     }
 
-    test("a retry finishes a compensation that was stopped", async (t, client, queue) => {
+    test("a retry finishes a compensation that has failed", async (t, client, queue) => {
       const effects: string[] = [];
       const type = task("booking", { queue }, async (_, { id }) => {
-        await steps.step("charge", () => client.cancel(id, { grace: "1h" }));
+        await steps.run("charge", () => client.cancel(id, { grace: "1h" }));
         try {
-          await steps.step("mail", () => effects.push("mail"));
+          await steps.run("mail", () => effects.push("mail"));
         } catch (e) {
-          await steps.step("refund", () => effects.push("refund"));
-          await steps.step("release", () => {
+          await steps.run("refund", () => effects.push("refund"));
+          await steps.run("release", () => {
             if (effects.push("release") === 2) throw new Permanent("the airline is down");
           });
           throw e;
@@ -332,24 +304,23 @@ for (const [place, connect] of Object.entries({
       await run(id, "dead_letter");
       await client.cancel(id, { grace: "1h" });
       assert.equal((await client.get(id)).state, "dead_letter");
-      await client.cancel(id);
-      const [again] = await client.retry(id);
-      await run(again?.newId ?? "", "cancelled");
+      await client.retry(id);
+      await run(id, "cancelled");
       assert.deepEqual(effects, ["refund", "release", "release"]);
     });
 
-    test("a graceful cancellation does not replace a compensation", async (t, client, queue) => {
+    test("a graceful cancellation does not replace a shielded compensation", async (t, client, queue) => {
       const effects: string[] = [];
       const type = task("order", { queue }, async (_, { id }) => {
         const refund = () => assert.ok(effects.push("refund") > 1);
         await steps
-          .step("ship", () => assert.fail(), { maxAttempts: 1 })
+          .run("ship", () => assert.fail(), { maxAttempts: 1 })
           .catch(async () => {
             await client.cancel(id, { grace: "1h" });
-            await steps.step("refund", refund, { maxAttempts: 2, backoff: { delays: [50] } });
+            await steps.shield(() => steps.run("refund", refund, { maxAttempts: 2, backoff: { delays: [50] } }));
           });
         await (await steps.checkpoint("refunded", false)).save(true);
-        await steps.step("more", () => effects.push("more"));
+        await steps.run("more", () => effects.push("more"));
       });
       await work(t, client, type, queue)((await client.enqueue(type)).id, "cancelled");
       assert.deepEqual(effects, ["refund", "refund"]);
@@ -357,9 +328,9 @@ for (const [place, connect] of Object.entries({
 
     test("a step that hangs fails before its task times out", async (t, client, queue) => {
       const type = task("hung", { queue, timeout: "3s" }, async () => {
-        const e = await steps.step("ship", () => new Promise(() => {}), { maxAttempts: 1 }).catch((e) => e);
+        const e = await steps.run("ship", () => new Promise(() => {}), { maxAttempts: 1 }).catch((e) => e);
         // fixed wait: the compensation needs more than the rest of the first attempt
-        return steps.step("refund", () => pause(400, e instanceof StepFailed && e.cause instanceof StepTimeout));
+        return steps.run("refund", () => pause(400, e instanceof StepFailed && e.code === "timeout"));
       });
       const done = await work(t, client, type, queue)((await client.enqueue(type)).id, "completed");
       assert.equal(done.result, true);
@@ -378,7 +349,7 @@ describe("a worker", { timeout: 240_000, concurrency: true }, () => {
     const client = await throughProxy(t, server, (path) =>
       path.endsWith(":write") && ++writes < 3 ? refused(8, "no_memory") : undefined,
     );
-    const type = task("full", { queue: "full" }, () => steps.step("pay", () => ++calls));
+    const type = task("full", { queue: "full" }, () => steps.run("pay", () => ++calls));
     const { result, errors } = await work(t, client, type, "full")((await client.enqueue(type)).id, "completed");
     assert.deepEqual([result, errors, writes], [1, [], 3]);
   });
@@ -389,7 +360,7 @@ describe("a worker", { timeout: 240_000, concurrency: true }, () => {
     const client = await throughProxy(t, server, (path) => (path.endsWith(":write") ? paused : undefined));
     const ran: string[] = [];
     const type = task("paused", { queue: "paused" }, async () => {
-      for (const name of ["a", "b"]) await steps.step(name, () => ran.push(name));
+      for (const name of ["a", "b"]) await steps.run(name, () => ran.push(name));
     });
     const { id } = await client.enqueue(type);
     await client.work(type, { maxTasks: 1, stopOn: [] });
@@ -406,7 +377,7 @@ describe("a worker", { timeout: 240_000, concurrency: true }, () => {
       return handle.result().catch(async () => {
         isBroken = false;
         await client.retry(handle.id);
-        return steps.step("refund", () => "refunded");
+        return steps.run("refund", () => "refunded");
       });
     });
     const { result, errors } = await work(
@@ -418,55 +389,13 @@ describe("a worker", { timeout: 240_000, concurrency: true }, () => {
     assert.deepEqual([result, errors], ["paid", []]);
   });
 
-  it("uses only the features of level 5 until the cluster is upgraded", async (t) => {
-    const writes: string[] = [];
-    const client = await throughProxy(
-      t,
-      server,
-      (path, body) => void (path.endsWith(":write") && writes.push(String(body))),
-    );
-    const { link } = client as unknown as {
-      link: { call(request: object): Promise<{ tasks?: { feature_level?: number }[] }> };
-    };
-    const call = link.call.bind(link);
-    t.mock.method(link, "call", async (request: object) => {
-      const response = await call(request);
-      for (const leased of response.tasks ?? []) leased.feature_level = 0;
-      return response;
-    });
-    const seen: unknown[] = [];
-    const failures: string[] = [];
-    const type = task("old", { queue: "old" }, async () => {
-      const final = await steps.run("final", () => assert.fail("no"), { maxAttempts: 1 }).catch((e) => e);
-      failures.push([final.message, final.errorType, final.code].join());
-      const e = await steps.step("card", () => assert.fail()).catch((e) => e);
-      const winner = await steps.first("race", [steps.signal("no"), steps.timer("past", new Date(0))]);
-      await (await steps.checkpoint("n", 0)).save(1, { forget: "other/" });
-      await steps.sleep("resume", 50);
-      seen.push(e instanceof StepFailed && failures.every((text) => text === "no,,"), winner.name);
-      await steps.receive("item", "items");
-    });
-    const run = work(t, client, type, "old");
-    const { id } = await client.enqueue(type);
-    await until(() => seen.length > 0);
-    const { errors } = await run(id, "scheduled");
-    assert.deepEqual([seen.slice(0, 2), errors], [[true, "past"], []]);
-    assert.doesNotMatch(writes.join(), /"run"|confirm|reopen|error_detail|forget_prefix|candidates|until|mailbox/);
-
-    const saga = task("old-saga", { queue: "old-saga" }, () =>
-      steps.step("ship", () => assert.fail()).finally(() => steps.step("refund", () => 1)),
-    );
-    const dead = await work(t, client, saga, "old-saga")((await client.enqueue(saga)).id, "dead_letter");
-    assert.match(JSON.stringify(dead.errors), /--from-step ship/);
-  });
-
-  it("gives a step with its own attempts most of the task's timeout", async (t) => {
+  it("gives a step most of the task's timeout", async (t) => {
     const client = server.client();
     let attempts = 0;
     const type = task("fresh", { queue: "fresh", timeout: "4s" }, async () => {
       attempts++;
-      await steps.step("slow", () => pause(2_100)); // fixed wait: more than half of the timeout
-      return steps.step("ship", () => attempts > 1, { maxAttempts: 1 });
+      await steps.run("slow", () => pause(2_100)); // fixed wait: more than half of the timeout
+      return steps.run("ship", () => attempts > 1, { maxAttempts: 1 });
     });
     assert.equal((await work(t, client, type, "fresh")((await client.enqueue(type)).id, "completed")).result, true);
   });
@@ -477,7 +406,7 @@ describe("a worker", { timeout: 240_000, concurrency: true }, () => {
     const type = task("long", { queue: "long" }, async () => {
       let total = 0;
       for (let i = 0; i < 6; i++) {
-        const { list } = await steps.step(`llm/${i}`, () => ({ list: ["x".repeat(400_000)] }));
+        const { list } = await steps.run(`llm/${i}`, () => ({ list: ["x".repeat(400_000)] }));
         total += list.pop()?.length ?? 0; // must not change the worker's copy
         await steps.sleep(`pause/${i}`, 20);
       }

@@ -26,7 +26,6 @@ interface Op {
   attempts?: number;
   backoff?: number;
   key_name?: string;
-  run?: boolean;
   final?: boolean;
   limit?: number;
   value?: unknown;
@@ -113,8 +112,7 @@ async function durable(s: Scope, op: Op, label: string): Promise<unknown> {
       const fn = (key: string) => effect(s, op, label, key);
       const options = { timeout, signal: s.signal, maxAttempts: op.attempts };
       const own = { keyName: op.key_name, backoff: op.backoff ? { delays: [op.backoff] } : undefined };
-      if (op.run) return steps.run(name, fn, { ...options, ...own, final: op.final ? [ProviderError] : [] });
-      return steps.step(name, fn, { ...options, ...(op.attempts && { backoff }) });
+      return steps.run(name, fn, { ...options, ...own, final: op.final ? [ProviderError] : [] });
     }
     case "candidate":
       return keep(await steps.candidate(name, (key) => effect(s, op, label, key), { keyName: op.key_name }));

@@ -1,6 +1,6 @@
 // Handlers that must behave the same in every execution mode. This is also the module of their sandbox.
 import assert from "node:assert/strict";
-import { appendFileSync } from "node:fs";
+import { appendFileSync, readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
 import {
@@ -10,7 +10,6 @@ import {
   type RunningTask,
   SignalTimeout,
   StepFailed,
-  StepTimeout,
   steps,
   TaskCancelled,
   task,
@@ -55,21 +54,21 @@ function gate(): [Promise<void>, () => void] {
   });
   return [opened, open];
 }
+/** Returns how often a scenario has noted a side effect. A sandbox does not keep its memory, so the log decides. */
+function timesOf(t: RunningTask, tag: string): number {
+  const { log } = JSON.parse(Buffer.from(t.bytes).toString());
+  return readFileSync(log, "utf8").split(`${tag}\n`).length - 1;
+}
 const dataOf = (e: StepFailed): string =>
   JSON.stringify([e instanceof StepFailed, e.step, e.message, e.errorType, e.code, e.details, "cause" in e]);
-const SHARED = new Error("timed out");
 
-class PaymentError extends Error {
-  describe(): string {
-    return `payment ${this.message}`;
-  }
-}
+class PaymentError extends Error {}
 
 class Declined extends PaymentError {
   readonly code = "card_declined";
-  readonly at = new Date(7);
 }
 
+const ONCE = { maxAttempts: 1 };
 const VALUES = [
   undefined,
   null,
@@ -139,7 +138,7 @@ export const scenarios: Record<string, Scenario> = {
   },
   "run retries an abort that is not its own, and stops at its signal": {
     async handler(ran) {
-      await steps.step("other", () => fail("no")).catch(() => {});
+      await steps.run("other", () => fail("no"), ONCE).catch(() => {});
       const stop = new AbortController();
       const work = (_?: unknown): void => {
         ran("work");
@@ -275,52 +274,47 @@ export const scenarios: Record<string, Scenario> = {
     failures: 3,
   },
   "a problem with the journal overrides the handler's error": {
-    handler: () => steps.step("", () => {}).catch(() => fail("a retryable error")),
+    handler: () => steps.run("", () => {}).catch(() => fail("a retryable error")),
     error: /the step name "" is invalid/,
   },
   "a step's retries use no attempts of the task": {
-    async handler(ran) {
-      const resumes = await steps.checkpoint("resumes", 0);
-      await resumes.save(resumes.value + 1);
-      const ship = () => (ran("ship", resumes.value) < 4 ? fail("no carrier") : "shipped");
-      return steps.step("ship", ship, { maxAttempts: 4, backoff: { initial: 2 } });
+    async handler(ran, t) {
+      const ship = () => (ran("ship", timesOf(t, "ship")) < 3 ? fail("no carrier") : "shipped");
+      return steps.run("ship", ship, { maxAttempts: 4, backoff: { initial: 2 } });
     },
     result: "shipped",
     ran: ["ship", "ship", "ship", "ship"],
-    journal: ["checkpoint resumes done", "step ship done"],
+    journal: ["step ship done"],
   },
   "a final failure is the same in every attempt": {
     async handler(ran, t) {
       try {
-        await steps.step("ship", () => fail(ran("ship", "no carrier")), { maxAttempts: 2, backoff: { delays: [1] } });
+        await steps.run("ship", () => fail(ran("ship", "no carrier")), { maxAttempts: 2, backoff: { delays: [1] } });
       } catch (e) {
         if (e instanceof StepFailed) ran(`${e.step}: ${e.message}`);
-        await steps.step("refund", () => (ran("refund", t.attempt) === 1 ? fail("no bank") : undefined));
+        await steps.run("refund", () => ran("refund"));
+        if (t.attempt === 1) fail("once");
         throw e;
       }
     },
-    error: /no carrier: step "ship" is not retried/,
-    ran: ["ship", "ship", "ship: no carrier", "refund", "ship: no carrier", "refund"],
+    error: /no carrier: step "ship" failed/,
+    ran: ["ship", "ship", "ship: no carrier", "refund", "ship: no carrier"],
     failures: 2,
     journal: ["step refund done", "step ship failed"],
   },
   "a permanent error ends a step's retries": {
     handler: (ran) =>
-      steps.step("ship", () => Promise.reject(new Permanent(ran("ship", "refused"))), { maxAttempts: 9 }),
+      steps.run("ship", () => Promise.reject(new Permanent(ran("ship", "refused"))), { maxAttempts: 9 }),
     error: /refused/,
     ran: ["ship"],
     journal: ["step ship failed"],
   },
-  "a backoff without maxAttempts is refused": {
-    handler: () => steps.step("ship", () => {}, { backoff: { initial: 1 } }).catch(() => {}),
-    error: /retries require maxAttempts/,
-  },
   "a recorded step does not run again": {
     async handler(ran, t) {
-      const key = await steps.step("a", (key) => ran("a", key));
+      const key = await steps.run("a", (key) => ran("a", key));
       assert.deepEqual([key, steps.idempotencyKey("a")], [`${t.id}/a`, key]);
       await resume();
-      await steps.step("b", () => ran("b"));
+      await steps.run("b", () => ran("b"));
       if (t.attempt === 1) fail("once");
       return t.attempt;
     },
@@ -332,7 +326,7 @@ export const scenarios: Record<string, Scenario> = {
     async handler(ran, t) {
       const values: string[] = [];
       for (const name of t.attempt === 1 ? ["a", "removed", "b"] : ["b", "added", "a"]) {
-        values.push(await steps.step(name, () => ran(name, name)));
+        values.push(await steps.run(name, () => ran(name, name)));
       }
       return t.attempt === 1 ? fail("deploy") : values;
     },
@@ -342,18 +336,18 @@ export const scenarios: Record<string, Scenario> = {
   },
   "the first run and the replay return the same values": {
     async handler() {
-      assert.deepEqual(await Promise.all(VALUES.map((v, i) => steps.step(`v${i}`, () => v))), VALUES);
+      assert.deepEqual(await Promise.all(VALUES.map((v, i) => steps.run(`v${i}`, () => v))), VALUES);
       await resume();
     },
   },
   "a value that would change is refused": {
-    handler: () => steps.step("map", () => ({ m: new Map() })),
+    handler: () => steps.run("map", () => ({ m: new Map() })),
     error: /m in the value of step "map" is an instance of Map/,
   },
   "values that do not fit in the lease are read": {
     async handler(ran) {
       const sizes: number[] = [];
-      for (const name of ["a", "b", "c"]) sizes.push((await steps.step(name, () => ran(name, "x".repeat(1e6)))).length);
+      for (const name of ["a", "b", "c"]) sizes.push((await steps.run(name, () => ran(name, "x".repeat(1e6)))).length);
       await resume();
       return sizes;
     },
@@ -361,22 +355,22 @@ export const scenarios: Record<string, Scenario> = {
     ran: ["a", "b", "c"],
   },
   "a value above the limit is refused": {
-    handler: () => steps.step("large", () => "x".repeat(1 << 20)),
+    handler: () => steps.run("large", () => "x".repeat(1 << 20)),
     error: /step "large" has \d+ bytes, but the limit is 1048576/,
   },
   "a name cannot be used twice": {
     async handler() {
       await steps.timer("row", 1);
-      for (const _ of [1, 2]) await steps.step("row", () => {});
+      for (const _ of [1, 2]) await steps.run("row", () => {});
     },
     error: /step name "row" is used twice.*loop variable/,
   },
   "an invalid name is refused before the step runs": {
-    handler: (ran) => steps.step("a\nb", () => ran("a")),
+    handler: (ran) => steps.run("a\nb", () => ran("a")),
     error: /name "a\\nb" is invalid/,
   },
   "steps cannot be nested": {
-    handler: () => steps.step("outer", () => pause(1).then(() => steps.sleep("inner", 1))),
+    handler: () => steps.run("outer", () => pause(1).then(() => steps.sleep("inner", 1))),
     error: /step "outer" uses the journal/,
   },
   "an early signal is kept, and an empty one is not a timeout": {
@@ -416,7 +410,7 @@ export const scenarios: Record<string, Scenario> = {
   "running steps are recorded before the suspension": {
     async handler(ran) {
       const slow = async (): Promise<void> => {
-        for (const name of ["a", "b"]) await steps.step(name, () => pause(30).then(() => ran(name)));
+        for (const name of ["a", "b"]) await steps.run(name, () => pause(30).then(() => ran(name)));
       };
       return (await Promise.all([steps.wait("go"), slow()]))[0];
     },
@@ -480,8 +474,8 @@ export const scenarios: Record<string, Scenario> = {
   },
   "a caught error is recorded and replayed": {
     async handler(ran) {
-      const e = await steps.step("charge", () => fail("declined")).catch((e) => e);
-      ran(`${e instanceof RangeError && e.name} ${e.message}`);
+      const e = await steps.run("charge", () => fail("declined"), ONCE).catch((e) => e);
+      ran(`${e instanceof StepFailed && e.errorType} ${e.message}`);
       await steps.wait("go");
     },
     late: { go: 1 },
@@ -490,101 +484,26 @@ export const scenarios: Record<string, Scenario> = {
   },
   "a value that cannot be stored fails the attempt even if it is caught": {
     async handler(ran) {
-      for (const name of ["a", "b"]) await steps.step(name, () => ran(name, new Map())).catch(() => {});
+      for (const name of ["a", "b"]) await steps.run(name, () => ran(name, new Map())).catch(() => {});
     },
     error: /the value of step "a"/,
     ran: ["a"],
-    journal: [],
-  },
-  "a caught error is recorded when the handler completes": {
-    handler: () => steps.step("a", () => fail("no")).catch(() => {}),
     journal: ["step a failed"],
   },
-  "a failure stands after a cleanup, and the task says how to repair it": {
-    async handler(ran) {
-      try {
-        return await steps.step("a b", () => fail(ran("a", "no")));
-      } catch (cause) {
-        await resume("cleanup");
-        throw new Error("wrapped", { cause: new AggregateError([cause]) });
-      }
-    },
-    error:
-      /step "a b" is not retried, because sleep "cleanup" followed .* in effect .*steps.run.*stepAsRun.* --only-step 'a b'\): wrapped/,
-    ran: ["a"],
-    failures: 2,
-  },
-  "a failure stands after a cleanup that follows it later": {
-    async handler(ran) {
-      try {
-        await steps.step("capture", () => fail(ran("capture", "no")));
-      } finally {
-        await pause(20);
-        await steps.step("release", () => ran("release"));
-      }
-    },
-    error: /step "capture" is not retried, because step "release" followed/,
-    ran: ["capture", "release"],
-    failures: 2,
-  },
-  "a failure is retried although another branch has continued": {
-    async handler(ran, t) {
-      const upload = steps.step("upload", () => (ran("upload", t.attempt) === 1 ? fail("no") : "uploaded"));
-      await Promise.allSettled([upload, pause(100).then(() => steps.step("index", () => ran("index")))]);
-      return upload;
-    },
-    result: "uploaded",
-    ran: ["upload", "index", "upload"],
-    failures: 1,
-  },
-  "a handled failure stands when a later step fails with the same error": {
-    async handler(ran, t) {
-      await steps
-        .step("pay-a", () => Promise.reject(ran("a", SHARED)))
-        .catch(() => steps.step("pay-b", () => ran("b")));
-      await steps.step("receipt", () => (ran("receipt", t.attempt) === 1 ? Promise.reject(SHARED) : undefined));
-    },
-    ran: ["a", "b", "receipt", "receipt"],
-    failures: 1,
-  },
-  "a replayed error has its class, code, fields and causes": {
-    async handler(ran) {
-      const cause = new AggregateError([new TypeError("t"), "text"], "all");
-      const e = await steps.step("card", () => Promise.reject(new Declined("declined", { cause }))).catch((e) => e);
-      assert.ok(e instanceof PaymentError && e instanceof Declined && !(e instanceof RangeError));
-      const [typeError, text] = (e.cause as AggregateError).errors;
-      ran(`${e.code} ${e.at.getTime()} ${e.describe()} ${e.cause instanceof AggregateError} ${typeError} ${text}`);
-      await steps.wait("go");
-    },
-    late: { go: 1 },
-    ran: Array(2).fill("card_declined 7 payment declined true TypeError: t text"),
-  },
-  "a final failure has the original error as its cause": {
-    async handler(ran) {
-      const e = await steps.step("card", () => Promise.reject(new Declined()), { maxAttempts: 1 }).catch((e) => e);
-      ran(`${e instanceof StepFailed && e.cause instanceof Declined}`);
-      await steps.wait("go");
-    },
-    late: { go: 1 },
-    ran: ["true", "true"],
-  },
-  "a retry loop replays all of its failures": {
-    async handler(ran) {
-      for (let i = 0; i < 3; i++) await steps.step("card", () => fail(ran("card", "no"))).catch(() => {});
-      await resume();
-    },
-    ran: ["card", "card", "card"],
+  "a caught error is recorded when the handler completes": {
+    handler: () => steps.run("a", () => fail("no"), ONCE).catch(() => {}),
+    journal: ["step a failed"],
   },
   "branches see failures in their original order, and an aborted step does not run again": {
     async handler(ran) {
       const stop = new AbortController();
       const book = () => pause(60_000, ran("hotel"), { signal: steps.abortSignal() });
-      const hotel = steps.step("hotel", book, { signal: stop.signal, maxAttempts: 3 });
-      const flight = steps.step("flight", () => pause(20).then(() => fail("sold out")));
+      const hotel = steps.run("hotel", book, { signal: stop.signal, maxAttempts: 3 });
+      const flight = steps.run("flight", () => pause(20).then(() => fail("sold out")), ONCE);
       const e = await Promise.all([hotel, flight]).catch((e) => e);
       stop.abort();
       await hotel.catch(() => {});
-      await steps.step("refund", () => ran("refund"));
+      await steps.run("refund", () => ran("refund"));
       await resume();
       return e.message;
     },
@@ -595,18 +514,18 @@ export const scenarios: Record<string, Scenario> = {
     async handler(ran) {
       let hasFailed = false;
       const hotel = async (): Promise<void> => {
-        await steps.step("quote", async () => {
+        await steps.run("quote", async () => {
           do await pause(100);
           while (!hasFailed); // the quote ends after the failure, however slowly that is recorded
         });
-        if (!hasFailed) await steps.step("hotel", () => ran("hotel"));
+        if (!hasFailed) await steps.run("hotel", () => ran("hotel"));
       };
-      const branches = [hotel(), steps.step("flight", () => fail("sold out"))];
+      const branches = [hotel(), steps.run("flight", () => fail("sold out"), ONCE)];
       await Promise.all(branches).catch(() => {
         hasFailed = true;
       });
       await Promise.allSettled(branches);
-      await steps.step("refund", () => ran("refund"));
+      await steps.run("refund", () => ran("refund"));
       await resume();
     },
     ran: ["refund"],
@@ -616,8 +535,8 @@ export const scenarios: Record<string, Scenario> = {
       const stop = new AbortController();
       const book = () => pause(t.attempt === 1 ? 60_000 : 0, ran("hotel"), { signal: steps.abortSignal() });
       const branches = [
-        steps.step("hotel", book, { signal: stop.signal, maxAttempts: 3 }),
-        steps.step("flight", () => (t.attempt === 1 ? fail("503") : undefined)),
+        steps.run("hotel", book, { signal: stop.signal, maxAttempts: 3 }),
+        pause(50).then(() => (t.attempt === 1 ? fail("503") : undefined)),
       ];
       try {
         await Promise.all(branches);
@@ -635,7 +554,7 @@ export const scenarios: Record<string, Scenario> = {
         await pause(30);
         await readFile(new URL(import.meta.url));
         await new Promise((resolve) => setTimeout(resolve, 300));
-        await steps.step("request", () => ran("request"));
+        await steps.run("request", () => ran("request"));
       };
       const background = request();
       await steps.wait("webhook");
@@ -647,15 +566,15 @@ export const scenarios: Record<string, Scenario> = {
   },
   "an uncaught error is not lost to a suspension": {
     async handler(ran, t) {
-      const request = () => (ran("request", t.attempt) === 1 ? fail("503") : undefined);
+      const request = () => steps.run("request", () => ran("request")).then(() => t.attempt > 1 || fail("503"));
       try {
-        await Promise.all([steps.wait("webhook"), steps.step("request", request)]);
+        await Promise.all([steps.wait("webhook"), request()]);
       } finally {
         await pause(30);
       }
     },
     late: { webhook: 1 },
-    ran: ["request", "request"],
+    ran: ["request"],
     failures: 1,
   },
   "a sleep can end in the past, and a recorded one ignores its argument": {
@@ -673,9 +592,9 @@ export const scenarios: Record<string, Scenario> = {
   "a step is abandoned at its timeout": {
     async handler(ran) {
       const hang = () => new Promise(() => steps.abortSignal().addEventListener("abort", () => ran("aborted")));
-      const e = await steps.step("hang", hang, { timeout: 20 }).catch((e) => e);
+      const e = await steps.run("hang", hang, { timeout: 20, ...ONCE }).catch((e) => e);
       await resume();
-      return e instanceof StepTimeout && e.step;
+      return e instanceof StepFailed && e.code === "timeout" && e.step;
     },
     result: "hang",
     ran: ["aborted"],
@@ -696,7 +615,7 @@ export const scenarios: Record<string, Scenario> = {
       while (n.value < 2) {
         const item = await steps.receive("turn/item", "items");
         await steps.message("turn/unread", "items");
-        await steps.step("turn/add", (key) => ran(`${item} ${key.replace(t.id, "ID")}`));
+        await steps.run("turn/add", (key) => ran(`${item} ${key.replace(t.id, "ID")}`));
         await resume("turn/pause");
         await n.save(n.value + 1, { forget: "turn/" });
       }
@@ -708,26 +627,15 @@ export const scenarios: Record<string, Scenario> = {
   },
   "progress restarts the count of attempts": {
     async handler(_ran, t) {
-      for (let i = 1; i <= 5; i++) await steps.step(`call/${i}`, () => (t.attempt === i ? fail("429") : undefined));
+      for (let i = 1; i <= 5; i++) await steps.run(`call/${i}`, () => {}).then(() => t.attempt !== i || fail("429"));
     },
     failures: 5,
-  },
-  "a failed step can be tried again in the same attempt": {
-    async handler(ran) {
-      await steps.step("a", () => fail("first")).catch(() => {});
-      await steps.step("a", () => fail("second")).catch(() => {});
-      await steps.step("between", () => {});
-      return steps.step("a", () => ran("a", "third"));
-    },
-    result: "third",
-    ran: ["a"],
-    journal: ["step a done", "step between done"],
   },
   "a failure lets concurrent steps finish": {
     handler: (ran, t) =>
       Promise.all([
-        steps.step("slow", () => pause(30).then(() => ran("slow", 1))),
-        steps.step("flaky", () => (t.attempt === 1 ? fail("no") : 2)),
+        steps.run("slow", () => pause(30).then(() => ran("slow", 1))),
+        pause(10).then(() => (t.attempt === 1 ? fail("no") : 2)),
       ]),
     result: [1, 2],
     ran: ["slow"],
@@ -737,7 +645,7 @@ export const scenarios: Record<string, Scenario> = {
     async handler(ran, t) {
       const cursor = await steps.checkpoint("loop/cursor", 0);
       while (cursor.value < 4) {
-        await steps.step("loop/work", () => ran(`row ${cursor.value}`));
+        await steps.run("loop/work", () => ran(`row ${cursor.value}`));
         if (cursor.value === 2 && t.attempt === 1) fail("once");
         await resume("loop/pause");
         await cursor.save(cursor.value + 1, { forget: "loop/" });
@@ -752,11 +660,6 @@ export const scenarios: Record<string, Scenario> = {
   },
 };
 
-/** The scenario that needs the worker option `stepAsRun`. */
-export const AS_RUN = "a step before a cleanup is retried";
-const asRun: Scenario["handler"] = (ran) =>
-  steps.step("capture", () => fail(ran("capture", "no"))).catch((e) => e.errorType);
-
 function sizeOf(value: unknown): unknown {
   return typeof value === "string" ? value.length : value;
 }
@@ -767,7 +670,7 @@ export default handle(type, (payload, t) => {
       appendFileSync(payload.log, `${tag}\n`);
       return value as T;
     };
-    return (payload.scenario === AS_RUN ? asRun : scenarios[payload.scenario]?.handler)?.(ran, t);
+    return scenarios[payload.scenario]?.handler(ran, t);
   }
   if (payload.child === "fail") throw new Permanent("no such page");
   if (payload.child === "hang") return steps.wait("never");

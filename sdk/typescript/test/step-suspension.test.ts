@@ -6,7 +6,7 @@ import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { sandboxed, steps, task, type WorkerConfig } from "@rowlock/sdk";
+import { sandboxed, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
 import { serverForFile } from "./server.js";
@@ -15,26 +15,24 @@ import handler, { calls, type } from "./step-suspension-handler.js";
 const { client } = await serverForFile();
 
 const sandbox = sandboxed(type, new URL("./step-suspension-handler.js", import.meta.url));
-type Modes = Pick<WorkerConfig, "throwSuspended">;
 
-async function onServer(tasks: typeof handler, name: string, modes: Modes): Promise<unknown> {
+async function onServer(tasks: typeof handler, name: string): Promise<unknown> {
   const { id } = await client.enqueue(type, { name, run: randomUUID() });
-  const worker = client.worker(tasks, { concurrency: 1, stopOn: [], ...modes });
+  const worker = client.worker(tasks, { concurrency: 1, stopOn: [] });
   void worker.run();
   await until(() => worker.stats.suspended === 1);
   await (name === "sleep" ? client.reschedule(id, { delay: 0 }) : client.retry(id));
   return client.result(id).finally(() => worker.stop());
 }
 
-const runners: Record<string, (name: string, modes: Modes) => Promise<unknown>> = {
-  "a worker": (name, modes) => onServer(handler, name, modes),
-  "a sandbox": (name, modes) => onServer(sandbox, name, modes),
-  runTask: async (name, { throwSuspended = false }) =>
-    (await runTask(handler, { name, run: randomUUID() }, { throwSuspended })).result,
-  TestClient: async (name, modes) => {
+const runners: Record<string, (name: string) => Promise<unknown>> = {
+  "a worker": (name) => onServer(handler, name),
+  "a sandbox": (name) => onServer(sandbox, name),
+  runTask: async (name) => (await runTask(handler, { name, run: randomUUID() })).result,
+  TestClient: async (name) => {
     const double = new TestClient();
     await double.enqueue(type, { name, run: randomUUID() });
-    return (await double.run(handler, { scheduled: true, ...modes }))[0]?.result;
+    return (await double.run(handler, { scheduled: true }))[0]?.result;
   },
 };
 
@@ -42,7 +40,7 @@ describe("a call that waits", { timeout: 120_000 }, () => {
   for (const [where, run] of Object.entries(runners)) {
     it(`is seen by no catch, finally or allSettled in ${where}`, async () => {
       for (const name of Object.keys(calls))
-        assert.deepEqual(await run(name, {}), ["finally", "fulfilled,fulfilled"], name);
+        assert.deepEqual(await run(name), ["finally", "fulfilled,fulfilled"], name);
     });
   }
 
@@ -80,13 +78,4 @@ describe("a call that waits", { timeout: 120_000 }, () => {
       return locals.filter((local) => local.deref()).length < 10;
     });
   });
-});
-
-describe("the option throwSuspended", { timeout: 120_000 }, () => {
-  for (const [where, run] of Object.entries(runners)) {
-    it(`rejects a step in its backoff in ${where}`, async () => {
-      const events = (await run("run", { throwSuspended: true })) as string[];
-      assert.deepEqual(events.slice(0, 3), ["catch Suspended", "finally", "rejected,fulfilled"]);
-    });
-  }
 });

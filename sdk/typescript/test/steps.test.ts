@@ -51,7 +51,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
     let writes = 0;
     const own = await throughProxy(t, server, (path) => void (path.includes("/journals") && writes++));
     const type = task("shared", { queue: "shared" }, async (count: number) => {
-      for (let i = 0; i < count; i++) await steps.step(`s${i}`, () => i);
+      for (let i = 0; i < count; i++) await steps.run(`s${i}`, () => i);
     });
     await client.enqueue(type, 0);
     await own.work(type, { maxTasks: 1, stopOn: [] });
@@ -105,8 +105,8 @@ describe("durable steps", { timeout: 240_000 }, () => {
   it("are retried from a step", async (t) => {
     let calls = 0;
     const type = task("rewind", { queue: "rewind" }, async () => [
-      await steps.step("a", () => ++calls),
-      await steps.step("b", () => ++calls),
+      await steps.run("a", () => ++calls),
+      await steps.run("b", () => ++calls),
     ]);
     start(t, client, type);
     const receipt = await client.enqueue(type);
@@ -122,7 +122,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
       async (_: undefined, { attempt }) => {
         const cursor = await steps.checkpoint("cursor", 0);
         if (cursor.value === 1) return;
-        await steps.step("it/poll", () => {});
+        await steps.run("it/poll", () => {});
         if (attempt === 2) await cursor.save(1, { forget: "it/" });
         throw new Error("no response");
       },
@@ -177,8 +177,8 @@ describe("durable steps", { timeout: 240_000 }, () => {
     it(`stop the handler when a write is refused after a ${how}`, async () => {
       let seen: unknown[] = [];
       const type = task(how, { queue: how }, async (_, t) => {
-        const e = await steps.step("a", () => client[how](t.id).then(() => {})).catch((e) => e);
-        const next = await steps.step("b", () => "ran").catch((e) => e);
+        const e = await steps.run("a", () => client[how](t.id).then(() => {})).catch((e) => e);
+        const next = await steps.run("b", () => "ran").catch((e) => e);
         seen = [e instanceof Stopped && e.why, t.signal.aborted, next instanceof Stopped];
       });
       const { id } = await client.enqueue(type);
@@ -199,7 +199,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
           await once(t.signal, "abort");
           throw new Error("aborted");
         };
-        await (queue === "inside" ? steps.step("a", interrupted) : interrupted()).catch(() => {});
+        await (queue === "inside" ? steps.run("a", interrupted) : interrupted()).catch(() => {});
         for (;;) await cursor.save(cursor.value + 1);
       });
       const { id } = await client.enqueue(type);
@@ -212,28 +212,10 @@ describe("durable steps", { timeout: 240_000 }, () => {
     });
   }
 
-  for (const response of [
-    refusal(404, 5, "no_such_path"),
-    refusal(501, 12, "", "any text"),
-    refusal(503, 14, "feature_level"),
-  ]) {
-    it(`fail with a retryable error if the server responds with ${response.status}`, async (t) => {
-      const own = await throughProxy(t, server, (path) => (path.includes("/journals") ? response : undefined));
-      const type = task("old", { queue: `old${response.status}`, backoff: { delays: ["1h"] } }, () =>
-        steps.sleep("a", 1),
-      );
-      const { id } = await client.enqueue(type);
-      await own.work(type, { maxTasks: 1, stopOn: [] });
-      const { state, errors } = await client.get(id);
-      assert.equal(state, "scheduled");
-      assert.match(errors[0]?.message ?? "", /does not support durable steps/);
-    });
-  }
-
-  it("wait for the feature level after a leader change", async (t) => {
-    const replies = [refusal(503, 14, "feature_level"), ...Array(5).fill(refusal(503, 14, "stopping"))];
+  it("wait for a new leader", async (t) => {
+    const replies = Array(5).fill(refusal(503, 14, "stopping"));
     const own = await throughProxy(t, server, (path) => (path.includes("/journals") ? replies.pop() : undefined));
-    const type = task("level", { queue: "level", maxAttempts: 1 }, () => steps.step("a", () => 7));
+    const type = task("leader", { queue: "leader", maxAttempts: 1 }, () => steps.run("a", () => 7));
     const receipt = await client.enqueue(type);
     await own.work(type, { maxTasks: 1, stopOn: [] });
     assert.deepEqual([await client.result(receipt), replies], [7, []]);
@@ -245,7 +227,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
     const own = await throughProxy(t, server, (path) =>
       path.includes("/journals") && ++writes < 3 ? busy : undefined,
     );
-    const type = task("repeat", { queue: "repeat", maxAttempts: 1 }, () => steps.step("a", () => writes));
+    const type = task("repeat", { queue: "repeat", maxAttempts: 1 }, () => steps.run("a", () => writes));
     const receipt = await client.enqueue(type);
     await own.work(type, { maxTasks: 1, stopOn: [] });
     assert.deepEqual([await client.result(receipt), writes], [0, 3]);
@@ -268,7 +250,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
     );
     const keyed = server.client({ codec });
     const type = task("secret", { queue: "secret" }, async () => {
-      await steps.step("a", () => "secret").catch(() => assert.fail("the handler saw the missing key"));
+      await steps.run("a", () => "secret").catch(() => assert.fail("the handler saw the missing key"));
       await (await steps.checkpoint("b", "")).save("secret");
       await steps.wait("c");
     });
@@ -298,7 +280,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
       let charges = 0;
       const child = task("parcel", { maxAttempts: 1 }, () => assert.fail());
       const order = task("order", { queue: "order" }, async () => {
-        await steps.step("charge", () => assert.ok(++charges > 1), { maxAttempts: 1 });
+        await steps.run("charge", () => assert.ok(++charges > 1), { maxAttempts: 1 });
         await steps.wait("approval");
         await steps.timer("unused", "1h");
         await (await steps.spawn("parcel", child)).result();
@@ -359,16 +341,6 @@ describe("durable steps", { timeout: 240_000 }, () => {
     });
     start(t, client, member);
     assert.equal((await client.batches.wait(batch.id)).completed, 3);
-  });
-
-  it("let a member add tasks to an open batch on a server that lacks added_by", async (t) => {
-    const unknown = refusal(400, 3, "invalid", 'proto: (line 1:9): unknown field "added_by"');
-    const own = await throughProxy(t, server, (_, body) => (body.includes("added_by") ? unknown : undefined));
-    const batch = await client.batches.create();
-    const type = task("open", { queue: "open", maxAttempts: 1 }, () => own.enqueue("more", 1, { inBatch: batch.id }));
-    const receipt = await client.enqueue(type, undefined, { inBatch: batch.id });
-    await own.work(type, { maxTasks: 1, stopOn: [] });
-    assert.equal((await client.get(await client.result(receipt))).batchId, batch.id);
   });
 });
 
@@ -466,7 +438,7 @@ describe("steps in tests", () => {
     const client = new TestClient();
     const errors = [new Error("busy"), new RetryAfter("busy", "1d"), new Snooze("1h"), new Error("busy")];
     const work = () => Promise.reject(errors.shift());
-    const type = task("backoff", () => steps.step("a", work, { maxAttempts: 4, backoff: { delays: ["1m", "1h"] } }));
+    const type = task("backoff", () => steps.run("a", work, { maxAttempts: 4, backoff: { delays: ["1m", "1h"] } }));
     const { id } = await client.enqueue(type);
     const seen: unknown[] = [];
     for (let i = 0; i < 4; i++) {
@@ -490,7 +462,7 @@ describe("steps in tests", () => {
   it("do not complete a handler that swallows a shutdown", async () => {
     const careless = task("careless", async () => {
       const cursor = await steps.checkpoint("cursor", 0);
-      await steps.step("a", () => {}).catch(() => {});
+      await steps.run("a", () => {}).catch(() => {});
       await cursor.save(1).catch(() => {});
     });
     const { outcome, steps: journal } = await runTask(careless, undefined, { stop: "shutdown" });
@@ -498,7 +470,7 @@ describe("steps in tests", () => {
   });
 
   it("do not record a snooze as a failure", async () => {
-    const busy = task("busy", () => steps.step("a", () => Promise.reject(new Snooze("1m"))).catch(() => {}));
+    const busy = task("busy", () => steps.run("a", () => Promise.reject(new Snooze("1m"))).catch(() => {}));
     assert.equal((await runTask(busy)).steps, undefined);
   });
 
@@ -514,7 +486,7 @@ describe("steps in tests", () => {
 
   it("are refused outside a handler", () =>
     assert.rejects(
-      steps.step("a", () => 1),
+      steps.run("a", () => 1),
       /only be used in a task's handler/,
     ));
 
@@ -536,7 +508,7 @@ describe("steps in tests", () => {
     const roundTrip = async (v: unknown): Promise<void> => {
       const seen: unknown[] = [];
       const type = task("value", async () => {
-        seen.push(await steps.step("v", () => v));
+        seen.push(await steps.run("v", () => v));
         await steps.sleep("replay", "1h");
       });
       await runTask(type);

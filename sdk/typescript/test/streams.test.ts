@@ -8,7 +8,7 @@ import { type Client, type StreamEvent, sandboxed, steps, task } from "@rowlock/
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
-import { Server, serverForFile } from "./server.js";
+import { serverForFile } from "./server.js";
 import handler, { type } from "./streams-handler.js";
 
 const { client, server } = await serverForFile();
@@ -104,26 +104,6 @@ describe("a step's stream", { timeout: 120_000 }, () => {
     await working;
   });
 
-  it("is not sent below level 10, where only the result arrives", async (t) => {
-    const [older] = (await Server.cluster(1, "--max-feature-level", "9")) as [Server];
-    t.after(() => older.stop());
-    const paths: string[] = [];
-    const proxied = await throughProxy(t, older, (path) => void paths.push(path));
-    const chat = task("chat", (_: object, { id }) =>
-      steps.run("answer", async () => {
-        steps.stream("text");
-        for (let i = 0; i < 3; i++) await proxied.get(id); // a write would overtake these requests
-        return "done";
-      }),
-    );
-    const { id } = await proxied.enqueue(chat, {});
-    await Promise.all([
-      expectResult(proxied.stream(id, "answer"), "done"),
-      proxied.work(chat, { maxTasks: 1, stopOn: [] }),
-    ]);
-    assert.ok(!paths.includes("/v1/streams/write"));
-  });
-
   it("takes no text from an abandoned function", async (t) => {
     const written = new Set<string>();
     const proxied = await throughProxy(t, server, (path, body) => {
@@ -144,25 +124,13 @@ describe("a step's stream", { timeout: 120_000 }, () => {
     assert.ok((await proxied.stream(id, "answer", { signal: stop.signal }).next()).done);
   });
 
-  it("says why it has no result, also on servers without streams", async (t) => {
+  it("says why it has no result", async (t) => {
     work(t);
-    const body = { code: 5, status: "NOT_FOUND", reason: "no_such_path" };
-    const old = await throughProxy(t, server, (path) =>
-      path.includes("/stream?") ? { status: 404, body } : undefined,
-    );
-    const oldLeader = await throughProxy(t, server, (path) =>
-      path.includes("/stream?") ? { status: 501, body: { code: 12, status: "UNIMPLEMENTED" } } : undefined,
-    );
-    for (const reader of [client, old, oldLeader]) {
-      for (const reason of ["step_failed", "task_ended", "value_omitted"] as const) {
-        const { id } = await client.wait((await start(reason)).id);
-        await assert.rejects(reader.stream(id, "answer").next(), { code: "state", reason });
-      }
-      await assert.rejects(reader.stream("00000000ZZZZZ", "answer").next(), { code: "not_found" });
+    for (const reason of ["step_failed", "task_ended", "value_omitted"] as const) {
+      const { id } = await client.wait((await start(reason)).id);
+      await assert.rejects(client.stream(id, "answer").next(), { code: "state", reason });
     }
-    const { id, open } = await start("plain");
-    for (const gate of [1, 2]) open(gate);
-    await expectResult(old.stream(id, "answer"), new Date(0));
+    await assert.rejects(client.stream("00000000ZZZZZ", "answer").next(), { code: "not_found" });
   });
 
   it("continues after the server has lost it", async (t) => {

@@ -262,11 +262,11 @@ describe("a handler by itself", () => {
           hasStarted = true;
           setTimeout(() => resolve("done"), minutes * 60_000);
         });
-      const running = runTask(task("slow", () => steps.step("work", work, { timeout: "30m" })));
+      const running = runTask(task("slow", () => steps.run("work", work, { timeout: "30m", maxAttempts: 1 })));
       while (!hasStarted) await turn();
       t.mock.timers.tick(tick * 60_000);
       const { result, error } = await running;
-      return result ?? (error as Error).name;
+      return result ?? (error as { errorType: string }).errorType;
     };
     assert.deepEqual([await run(60, 31), await run(10, 60)], ["StepTimeout", "done"]);
   });

@@ -55,8 +55,8 @@ describe("OpenTelemetry", () => {
       trace.setGlobalTracerProvider({ getTracer: () => ({ startActiveSpan }) as unknown as Tracer });
       t.after(() => trace.disable());
       const parent = task("parent", async () => {
-        await steps.step("a", () => 1);
-        await steps.step("b", () => Promise.reject(new Error("no"))).catch(() => {});
+        await steps.run("a", () => 1);
+        await steps.run("b", () => Promise.reject(new Error("no")), { maxAttempts: 1 }).catch(() => {});
         return (await steps.spawn("child", where)).result();
       });
       const client = new TestClient();

@@ -78,13 +78,3 @@ describe("a key that passes to another task", { timeout: 120_000 }, () => {
     assert.equal((await real.get(next)).state, "pending");
   });
 });
-
-it("does not report a task as missing because the server is older", async (t) => {
-  const older = await throughProxy(t, server, (path) =>
-    path.endsWith(":cancel")
-      ? { status: 400, body: { code: 3, status: "INVALID_ARGUMENT", message: 'unknown field "queue"' } }
-      : { status: 404, body: { code: 5, status: "NOT_FOUND", reason: "no_such_path" } },
-  );
-  for (const call of callsOf(older, keyIn("older")))
-    await assert.rejects(call, { code: "unavailable", message: /upgrade all members/ });
-});

@@ -1,10 +1,10 @@
 // Circuit breakers, giveUpAfter and cost.
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { type Client, Outbox, RetryAfter, steps, type TaskOptions, task } from "@rowlock/sdk";
+import { Outbox, RetryAfter, steps, type TaskOptions, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import { throughProxy } from "./proxy.js";
-import { Server, serverForFile } from "./server.js";
+import { serverForFile } from "./server.js";
 
 const { server, client } = await serverForFile();
 
@@ -99,52 +99,11 @@ describe("an open breaker", () => {
   }
 });
 
-const changes = (client: Client): (() => Promise<unknown>)[] => [
-  () => client.enqueue("x", undefined, { cost: 2 }),
-  () => client.enqueue("x", undefined, { giveUpAfter: HOUR }),
-  () => client.schedules.put("codes", "@yearly", sendCode.of()),
-  () => client.queues.set("default", { breaker: "kind" }),
-  () => client.retry("0000000000001", { keepDependencies: true }),
-  () => client.operations.start("retry", { queue: "default", keepDependencies: true }),
-];
-
 describe("a refusal", () => {
   it("of the test client names the test server", async () => {
     const double = new TestClient();
     await double.enqueue("x");
     await assert.rejects(double.queues.set("default", { breaker: "kind" }), /useServer/);
     await assert.rejects(double.queues.breakers("default"), /useServer/);
-  });
-
-  it("of a cluster below level 12 is about the feature level", async (t) => {
-    const [older] = (await Server.cluster(1, "--max-feature-level", "11")) as [Server];
-    t.after(() => older.stop());
-    const own = older.client();
-    t.after(() => own.close());
-    const parent = await own.enqueue(logIn);
-    await own.work(logIn, { maxTasks: 1, stopOn: [] });
-    const message = (await own.get(parent.id)).errors[0]?.message ?? "";
-    assert.match(message, /requires feature level 12/);
-
-    const impatient = older.client({ retryFor: 0 }); // by default, it would wait for the upgrade
-    t.after(() => impatient.close());
-    for (const call of changes(impatient)) await assert.rejects(call, { reason: "feature_level" });
-  });
-
-  it("of 0.9.0 gets advice", async (t) => {
-    for (const [message, hasAdvice] of Object.entries({
-      'invalid request body: tasks[0]: unknown field "cost"': true,
-      'invalid request body: task: unknown field "give_up_after_seconds"': true,
-      'invalid request body: settings: unknown field "breaker"': true,
-      'invalid request body: unknown field "keep_dependencies"': true,
-      'invalid request body: selection: unknown field "keep_dependencies"': true,
-      'fields has "breaker", which is not a field of settings': true,
-      'only must be held or limited, not "breaker"': true,
-      'invalid request body: settings: unknown field "cost"': false,
-    })) {
-      const body = { code: 3, status: "INVALID_ARGUMENT", message };
-      const own = await throughProxy(t, server, () => ({ status: 400, body }));
-      await assert.rejects(own.enqueue("x"), (e) => String(e).includes("upgrade all members") === hasAdvice);
-    }
   });
 });

@@ -78,13 +78,13 @@ describe("an in-process handler", { timeout: 240_000, concurrency: true }, () =>
     assert.equal((await client.queues.get("crashes")).deadLetter, 1);
   });
 
-  it("that ignores SIGTERM ends with the process, without counting an attempt", async () => {
+  it("that ignores SIGTERM ends with the process, and is released without counting an attempt", async () => {
     const receipt = await client.enqueue("ignore", undefined, { queue: "ignores" });
     const program = startProgram("unruly", server.url, "ignores");
     await progressOf(client, receipt.id);
     program.kill("SIGTERM");
     assert.deepEqual(await once(program, "exit"), [0, null]);
     const t = await client.get(receipt);
-    assert.deepEqual([t.state === "running", t.attempt, t.workerDeaths], [false, 0, 0]);
+    assert.deepEqual([t.state, t.attempt, t.workerDeaths], ["pending", 0, 0]);
   });
 });

@@ -1,7 +1,10 @@
 // Tests that need no server: payloads, options, settings, keys and schemas.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
@@ -164,8 +167,31 @@ describe("settings", () => {
     assert.equal(connection({ addrs: "localhost", token }).token, token);
     process.env.ROWLOCK_TOKEN = token;
     assert.equal(connection().token, token);
-    process.env.ROWLOCK_TASK_ID = "0000000000001"; // then it is the lease's token
-    assert.equal(connection().token, undefined);
+    process.env.ROWLOCK_TASK_ID = "0000000000001"; // as in a program that a worker runs
+    assert.equal(connection().token, token);
+  });
+
+  it("include token and key files with a byte order mark", async (t) => {
+    clear();
+    const keys = readFileSync(new URL("../../../../client/keyring/testdata/keys", import.meta.url), "utf8");
+    const sealed = keyringOf(`\ufeff${keys}`).encode("subject", Buffer.from("text"));
+    const server = createServer((request, response) => response.end(JSON.stringify(request.headers)));
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    t.after(() => server.close().closeAllConnections());
+    const addrs = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const encodings = {
+      utf8: (text: string) => Buffer.from(text),
+      utf16le: (text: string) => Buffer.from(text, "utf16le"),
+      utf16be: (text: string) => Buffer.from(text, "utf16le").swap16(),
+    };
+    for (const [name, encode] of Object.entries(encodings)) {
+      const file = join(dir, name);
+      writeFileSync(file, encode("\ufeff# a comment\r\nsecret\r\n"));
+      const { authorization } = await new Client({ addrs, tokenFile: file }).call("GET", "/whoami");
+      assert.equal(authorization, "Bearer secret", name);
+      writeFileSync(file, encode(`\ufeff${keys}`));
+      assert.equal(String(openKeyring(file).decode("subject", sealed)), "text", name);
+    }
   });
 
   it("say what is wrong", () => {

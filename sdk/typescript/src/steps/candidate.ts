@@ -4,7 +4,6 @@ import { clearTimeout, setTimeout } from "../clock.js";
 import { contentOf } from "../values/json.js";
 import { Permanent } from "../worker/outcome.js";
 import type { Flow } from "./flow.js";
-import { Postponed } from "./journal.js";
 import { parseTime } from "./order.js";
 import { entriesOf, retrySleep } from "./retries.js";
 import { POLL } from "./signal-poll.js";
@@ -79,7 +78,6 @@ export class Candidate {
   /** Runs a race within an operation, and records its winner. `others` returns the entries of the handles that are not steps. */
   static async race(flow: Flow, name: string, all: Candidate[], others: () => Entry[], keep: boolean): Promise<void> {
     const { journal } = flow;
-    if (!journal.hasRules) throw new Postponed("waiting for an upgrade: a race of steps requires feature level 6");
     const steps = all.filter((c) => !c.#isLost);
     const inner = (): Entry | undefined => journal.get("race", name);
     const candidates = [...new Set(others().flatMap((e) => (e.state === "cancelled" ? [] : e.number)))];

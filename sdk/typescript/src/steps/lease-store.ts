@@ -16,18 +16,7 @@ import { checkSize } from "../values/size.js";
 import { decodeStored, type LeasedTask } from "../worker/leased-task.js";
 import type { StopCause } from "../worker/outcome.js";
 import type { JournalCache } from "./cache.js";
-import {
-  DEPLOYS_LEVEL,
-  type Entry,
-  type JournalStore,
-  MAX_DETAIL,
-  type Page,
-  RULES_LEVEL,
-  RUN_LEVEL,
-  type Terms,
-  type Write,
-  type Written,
-} from "./store.js";
+import { type Entry, type JournalStore, MAX_DETAIL, type Page, type Terms, type Write, type Written } from "./store.js";
 import { type Holder, type JournalWriter, leaseLost, pause } from "./writer.js";
 
 /** What the journals of a worker's tasks share. */
@@ -44,8 +33,6 @@ export interface JournalLease extends Holder {
   readonly stopped: StopCause | undefined;
   /** When the attempt times out, by `performance.now`, or Infinity. */
   readonly deadline: number;
-  /** Whether the attempt has restarted the count of the task's attempts. */
-  hasProgressed: boolean;
   /** `attempts_left` as the results of writes have changed it. */
   attemptsLeft?: number | undefined;
   /** Whether the attempt has called the function of a step. */
@@ -54,15 +41,9 @@ export interface JournalLease extends Holder {
   revoke(): Promise<void>;
 }
 
-/** Reports whether a failure makes the task a dead letter. Below feature level 10, it is an estimate. */
+/** Reports whether a failure makes the task a dead letter. */
 export function isLastAttempt(lease: JournalLease): boolean {
-  const left = lease.attemptsLeft ?? lease.given.attempts_left;
-  if (left) return left === 1;
-
-  const { attempt = 0, max_attempts = 0, worker_deaths = 0, journal } = lease.given;
-  // Worker deaths do not count. If the task has a journal, the server may already have added them to the limit.
-  const counted = journal ? attempt : attempt - worker_deaths;
-  return (lease.hasProgressed ? 1 : counted) >= max_attempts;
+  return (lease.attemptsLeft ?? lease.given.attempts_left) === 1;
 }
 
 /** The journal of one lease. `JournalStore` documents its public members. */
@@ -152,9 +133,6 @@ export class LeaseStore implements JournalStore {
   /** Records in the lease how a write has changed the count of the task's attempts. */
   #countAttempts(write: Write, result: Written): void {
     const { lease } = this;
-    if (write.isProgress && !result.existing) lease.hasProgressed = true;
-    else if (write.undoesProgress) lease.hasProgressed = false;
-
     // Responses arrive in any order, but only `forget` can lower the count.
     const least = write.forget?.length ? 0 : (lease.attemptsLeft ?? 0);
     if (result.attempts_left) lease.attemptsLeft = Math.max(result.attempts_left, least);
@@ -187,31 +165,21 @@ export class LeaseStore implements JournalStore {
   }
 }
 
-/**
- * Converts a write to the API's form, without the fields that the cluster's feature level lacks. `encoded` is the
- * write's value or error detail after the codec.
- */
+/** Converts a write to the API's form. `encoded` is the write's value or error detail after the codec. */
 function apiWrite(task: LeasedTask, write: Write, encoded: Uint8Array | undefined): object {
-  const { id: task_id, token, feature_level = 0 } = task;
-  const { kind, name = "", error, seconds, revision, child, forget, cancel, ...others } = write;
-  const { run, stopped, backoff, save_number, ...rest } = others;
-  // These four are not sent as they are. The remaining fields are sent from RULES_LEVEL on.
-  const { value: plainValue, error_detail: _detail, isProgress: _progress, undoesProgress: _undoes, ...rules } = rest;
+  const { id: task_id, token } = task;
+  const { kind, name = "" } = write;
 
   let value: string | undefined;
   let error_detail: string | undefined;
-  if (encoded && plainValue) {
+  if (encoded && write.value) {
     checkSize(encoded, `the value of ${kind} "${name}"`);
     value = base64(encoded);
   } else if (encoded && encoded.length <= MAX_DETAIL) {
     error_detail = base64(encoded);
   }
 
-  const message = { task_id, token, kind, name, value, error, seconds, revision, child, forget, cancel };
-  if (feature_level >= RULES_LEVEL) Object.assign(message, rules, { confirms_failures: true, error_detail });
-  if (feature_level >= DEPLOYS_LEVEL) Object.assign(message, { backoff, save_number });
-  if (feature_level >= RUN_LEVEL) Object.assign(message, run && { run }, stopped && { stopped });
-  return message;
+  return { ...write, task_id, token, name, value, error_detail, confirms_failures: true };
 }
 
 function base64(bytes: Uint8Array): string {

@@ -1,10 +1,9 @@
 // While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep, marked as a backoff,
 // whose name ends in RETRY_SUFFIX. The write that records the value or the final failure removes the sleep. All SDKs use this form.
-// Below ATTEMPTS_LEVEL, the number is not a field, and the error starts with "attempt N failed: " instead.
+// A stored entry may lack the number. Its error then starts with "attempt N failed: ".
 import { type ApiBackoff, exponentialDelay } from "../options.js";
-import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Journal } from "./journal.js";
-import { ATTEMPTS_LEVEL, DELAY_REQUESTED_LEVEL, type Entry, isBackoff, RETRY_SUFFIX, type Write } from "./store.js";
+import { type Entry, isBackoff, RETRY_SUFFIX, type Write } from "./store.js";
 
 /** In seconds. */
 const SHORTEST_DELAY = 0.001;
@@ -44,13 +43,8 @@ export async function scheduleRetry(
     { kind: "sleep", name: name + RETRY_SUFFIX, seconds: delay, backoff: true },
     old && [old],
   );
-  const level = journal.store.terms.feature_level ?? 0;
-  const numbered =
-    level >= ATTEMPTS_LEVEL
-      ? { attempt }
-      : { error: truncate(`attempt ${attempt} failed: ${failure.error}`, MAX_MESSAGE) };
-  const requested = retryAfter > 0 && level >= DELAY_REQUESTED_LEVEL && { delay_requested: true };
-  await journal.write({ ...failure, ...numbered, ...requested }, previous && [previous]);
+  const requested = retryAfter > 0 && { delay_requested: true };
+  await journal.write({ ...failure, attempt, ...requested }, previous && [previous]);
   return sleep;
 }
 

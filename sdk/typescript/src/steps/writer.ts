@@ -1,7 +1,7 @@
 import { part } from "../api.js";
-import { performance, setImmediate } from "../clock.js";
+import { setImmediate } from "../clock.js";
 import { sleep } from "../duration.js";
-import { type ApiError, errorOf, isUnimplemented, RowlockError } from "../errors.js";
+import { type ApiError, errorOf, RowlockError } from "../errors.js";
 import { type ApiTask, storedResult } from "../info.js";
 import { backoff, type Caller } from "../link.js";
 import type { Page, Written } from "./store.js";
@@ -31,8 +31,6 @@ const MAX_BYTES = 512 << 10;
 const MAX_IN_FLIGHT = 2;
 /** A maintenance page may ask for hours. */
 const LONGEST_REQUESTED_PAUSE = 5_000;
-/** How long a cluster that has just formed or been upgraded may need to raise its feature level. */
-const FEATURE_LEVEL_WAIT = 3_000;
 
 /** Sends the journal requests of a worker's tasks. Concurrent writes share a request; no timer delays them. */
 export class JournalWriter {
@@ -62,7 +60,6 @@ export class JournalWriter {
   }
 
   async #get<T>(path: string, holder: Holder): Promise<T> {
-    const isTransient = retryPolicy();
     for (let failures = 1; ; failures++) {
       try {
         return await this.link.call<T>({ method: "GET", path, retryFor: 0 });
@@ -104,7 +101,6 @@ export class JournalWriter {
 
   /** Settles every write of a batch. */
   async #deliver(all: Queued[]): Promise<void> {
-    const isTransient = retryPolicy();
     for (let batch = all, failures = 1; batch.length > 0; failures++) {
       try {
         const { repeat, error } = await this.#send(batch);
@@ -117,12 +113,12 @@ export class JournalWriter {
           // Writes that are still queued wait for the same servers.
           this.#queue.push(...held(this.#queue.splice(0)));
           batch = held(batch);
-        } else if (batch.length > 1 && RowlockError.is(e, "invalid") && !isUnsupported(e)) {
+        } else if (batch.length > 1 && RowlockError.is(e, "invalid")) {
           // The request is too large for a proxy, or one write is malformed.
           await this.#deliver(batch.slice(0, batch.length >> 1));
           return this.#deliver(batch.slice(batch.length >> 1));
         } else {
-          for (const w of batch) w.reject(isUnsupported(e) ? unsupported(e) : e);
+          for (const w of batch) w.reject(e);
           return;
         }
       }
@@ -163,26 +159,9 @@ export function leaseLost(): RowlockError {
   return new RowlockError("stale_lease", "the lease is lost");
 }
 
-/** Returns a function that decides whether to repeat one request. */
-function retryPolicy(): (e: RowlockError) => boolean {
-  let levelDeadline: number | undefined;
-  return (e) => {
-    if (e.reason === "feature_level") {
-      levelDeadline ??= performance.now() + FEATURE_LEVEL_WAIT;
-      return performance.now() < levelDeadline;
-    }
-    return e.code === "unavailable" || e.code === "unknown_outcome" || e.code === "overloaded";
-  };
-}
-
-function isUnsupported(e: unknown): e is RowlockError {
-  if (!RowlockError.is(e)) return false;
-  return e.code === "not_found" || e.reason === "feature_level" || isUnimplemented(e);
-}
-
-function unsupported(cause: RowlockError): RowlockError {
-  const message = `the cluster does not support durable steps: upgrade all of its members (${cause.message})`;
-  return new RowlockError("unavailable", message, { reason: "feature_level" });
+/** Reports whether a request is repeated after an error. */
+function isTransient(e: RowlockError): boolean {
+  return e.code === "unavailable" || e.code === "unknown_outcome" || e.code === "overloaded";
 }
 
 /** Waits before a request is repeated. */

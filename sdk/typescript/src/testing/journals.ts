@@ -1,7 +1,6 @@
 import { errorOf, RowlockError } from "../errors.js";
 import { hasEnded } from "../info.js";
 import {
-  DEPLOYS_LEVEL,
   isBackoff,
   type Page,
   RETRY_SUFFIX,
@@ -45,6 +44,8 @@ interface State {
   childPrefixes?: Map<string, string>;
   /** The failed attempts that progress has cancelled out. */
   baseline: number;
+  /** Progress has restarted the count of the task's attempts. */
+  hasProgressed?: boolean;
   /** A checkpoint has forgotten entries without a new value, so only a signal is progress. */
   repeats?: boolean;
   suspension?: { entries: Item[]; first: boolean; shielded: boolean } | undefined;
@@ -88,7 +89,6 @@ export class Journals {
     state.isLeasedToCancel = state.cancellation?.isDelivered === false;
     return {
       journal: { entries, iterations: Object.fromEntries(state.journal.iterations) },
-      feature_level: DEPLOYS_LEVEL,
       key_prefix: state.keyPrefix,
       cancel_requested: state.isLeasedToCancel,
       max_attempts: t.max_attempts + state.baseline,
@@ -100,6 +100,11 @@ export class Journals {
   /** Reports whether a task is running or has recorded work. */
   hasWork(t: Stored): boolean {
     return t.state === "running" || (this.#states.get(t.id)?.journal.items.some((e) => e.position) ?? false);
+  }
+
+  /** Reports whether progress has restarted the count of a task's attempts. */
+  hasProgressed(id: string): boolean {
+    return this.#states.get(id)?.hasProgressed === true;
   }
 
   isSuspended(id: string): boolean {
@@ -289,6 +294,7 @@ export class Journals {
       now: () => this.host.now(),
       progress: (kind) => {
         if (state.repeats && kind !== "signal") return;
+        state.hasProgressed = true;
         state.baseline += t.retry_count;
         t.retry_count = 0;
       },
@@ -333,9 +339,13 @@ export class Journals {
     else for (const e of journal.numbered(w.cancel)) e.state === "pending" ? journal.cancel(e) : journal.takeBack(e);
     journal.remove(isNewValue && previous ? [...forgotten, previous] : forgotten);
     const iteration = w.forget_prefix !== undefined && forgotten.length > 0 ? journal.iterate(w.forget_prefix) : 0;
-    if (isNewValue && forgotten.length > 0) [t.attempt, t.retry_count, state.baseline] = [1, 0, 0];
+    if (isNewValue && forgotten.length > 0) {
+      state.hasProgressed = true;
+      [t.attempt, t.retry_count, state.baseline] = [1, 0, 0];
+    }
     if (isNewValue) state.repeats = false;
     else if (w.kind === "checkpoint" && forgotten.length > 0 && !state.repeats) {
+      state.hasProgressed = false;
       [state.repeats, state.baseline, t.retry_count] = [true, 0, t.retry_count + state.baseline];
     }
     if (!w.kind) return {};

@@ -176,9 +176,6 @@ async function relay(address: string, dsn: string, table: string): Promise<Deliv
     return { enqueued, rejected: refused };
   } catch (e) {
     const { stderr = "", code } = e as { stderr?: string; code?: unknown };
-    // Tests that were written for 0.7.0, which ignored the schema, may have their table elsewhere or use that version's binary.
-    const plain = dsn.replace(/(?<=[?&])schema=[^&]*&?/, "");
-    if (plain !== dsn && /has no table|parameter "schema"/.test(stderr)) return relay(address, plain, table);
     throw new Error(`cannot deliver the outbox: ${stderr || code}`); // its message would show the password
   }
 }

@@ -2,7 +2,6 @@
 
 import type { Logger } from "../call.js";
 import { RowlockError } from "../errors.js";
-import { bytesOf } from "./json.js";
 import { type Encoded, encodePayload } from "./payload.js";
 
 /** Bounds the memory for warnings that were already given. */
@@ -39,7 +38,6 @@ export function acceptChange(policy: ValuePolicy, key: string, message: string):
  * generate, pass a `group`: a change is then logged once for each group and type.
  */
 export function snapshot(policy: ValuePolicy, value: unknown, what: string, group?: string): Encoded {
-  if (policy.strictValues === false) return { bytes: bytesOf(value, what) };
   const encoded = encodePayload(value, what);
   const { change } = encoded;
   if (change) acceptChange(policy, group ? `${group} ${change.found}` : what, change.message);

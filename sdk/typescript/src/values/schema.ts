@@ -33,7 +33,7 @@ export async function validate(schema: StandardSchema | undefined, value: unknow
 }
 
 /**
- * Like `validate`, for freshly decoded JSON, which it may modify. Results, and payloads from other languages or earlier versions, have no
+ * Like `validate`, for freshly decoded JSON, which it may modify. Results, and payloads from other languages, have no
  * type hints. So where the schema rejects the JSON form of a Date, a bigint or bytes, it is offered that type instead. The last resort is
  * `raw`, the bytes from which the JSON was parsed.
  */

@@ -2,7 +2,6 @@
 
 import { MAX_NAME } from "../steps/journal.js";
 import { MAX_MISSED } from "../steps/replay.js";
-import { ATTEMPTS_LEVEL, DEPLOYS_LEVEL } from "../steps/store.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Settled } from "./attempt.js";
 import type { ApiOutcome } from "./exchange.js";
@@ -18,16 +17,14 @@ export function sizeOf(outcome: Settled): number {
   return outcome.kind === "failed" ? MAX_MESSAGE : 0;
 }
 
-/** Returns a lease's outcome, with the details that the cluster's feature level allows. */
+/** Returns a lease's outcome, with its details. */
 export function apiOutcome(lease: Lease): ApiOutcome {
   const outcome = apiResult(lease);
-  const isReported = lease.outcome?.kind !== "completed" && (lease.given.feature_level ?? 0) >= ATTEMPTS_LEVEL;
-  if (lease.hasStartedStep && isReported) outcome.used_steps = true;
+  if (lease.hasStartedStep && lease.outcome?.kind !== "completed") outcome.used_steps = true;
   if (outcome.released && lease.canUndo) outcome.unstarted = true;
   if (lease.keyHold) outcome.hold_key = { reason: truncate(lease.keyHold.reason, MAX_HOLD_REASON) };
   const missed = lease.outcome?.missed;
-  if (missed?.length && (lease.given.feature_level ?? 0) >= DEPLOYS_LEVEL)
-    outcome.missed_steps = missed.slice(0, MAX_MISSED);
+  if (missed?.length) outcome.missed_steps = missed.slice(0, MAX_MISSED);
   return outcome;
 }
 

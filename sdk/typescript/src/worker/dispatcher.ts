@@ -125,8 +125,7 @@ export class Dispatcher {
     if (this.#closed) return 0;
 
     const { concurrency } = this.settings;
-    const prefetch = session.isPipelined ? this.#pace.prefetch : 0;
-    const capacity = concurrency + prefetch;
+    const capacity = concurrency + this.#pace.prefetch;
 
     // The automatic prefetch can drop to 0 while a long poll waits. The poll would still ask for the old
     // number, and lease the very tasks that were just released. So it asks only for the free slots.
@@ -311,7 +310,7 @@ export class Dispatcher {
     // process, it comes back marked as redelivered, and its start is confirmed then. A task that allows
     // only one worker death must not run again, so it never skips the confirmation.
     const mayRepeat = !given.redelivered && given.max_worker_deaths !== 1;
-    const skipsConfirmation = session.isPipelined && mayRepeat && this.#pace.isQuick(given.kind);
+    const skipsConfirmation = mayRepeat && this.#pace.isQuick(given.kind);
     if (skipsConfirmation) {
       this.#run(lease, false);
     } else {

@@ -3,6 +3,7 @@ import { writeSync } from "node:fs";
 import { parentPort, workerData } from "node:worker_threads";
 import { clearInterval, clearTimeout, performance, setInterval, setTimeout } from "../clock.js";
 import { RowlockError } from "../errors.js";
+import { BASELINE } from "../level.js";
 import { Link } from "../link.js";
 import { Exchange } from "./exchange.js";
 import { LeaseBoard, RETURNED, STARTED } from "./lease-board.js";
@@ -37,7 +38,8 @@ interface HeartbeatResponse {
 }
 
 const silent = { info: () => {}, warn: () => {} };
-const link = new Link(connection, { retryFor: ttl / 4, attemptTimeout: ttl / 4 }, silent);
+// The worker has checked the feature level.
+const link = new Link(connection, { retryFor: ttl / 4, attemptTimeout: ttl / 4 }, silent, BASELINE.level);
 const board = new LeaseBoard(memory);
 const stepBoard = new StepBoard(steps);
 /** How far the main thread's `performance.now` is ahead of this thread's. */
@@ -47,7 +49,7 @@ const leases = new Map<string, Entry>();
 const progress = new Map<string, object>();
 const confirmations: number[] = [];
 const ending = new AbortController();
-const exchange = new Exchange(link, session, ending.signal, async () => {});
+const exchange = new Exchange(link, session, ending.signal);
 let lastBeat = 0;
 let beating = false;
 let again = false;

@@ -6,11 +6,6 @@ import { type StopCause, Stopped } from "./outcome.js";
 import type { RunningTask } from "./running.js";
 import type { Session } from "./session.js";
 
-/** Below this feature level, a server may refuse an outcome with `hold_key`. */
-const HOLDS_LEVEL = 9;
-/** The same for `unstarted`. */
-const UNSTARTED_LEVEL = 11;
-
 /** A task that the worker holds, from its receipt until the server has acknowledged or refused its outcome. */
 export class Lease {
   readonly receivedAt = performance.now();
@@ -29,8 +24,6 @@ export class Lease {
   outcome: Settled | undefined;
   /** Whether the server has refused an earlier outcome as invalid. */
   rejected = false;
-  /** Whether the attempt has restarted the count of the task's attempts. */
-  hasProgressed = false;
   /** `attempts_left` as the results of journal writes have changed it. */
   attemptsLeft: number | undefined;
   /** Whether the attempt has called the function of a step. */
@@ -53,7 +46,7 @@ export class Lease {
 
   /** Whether it may be released as unstarted. */
   get canUndo(): boolean {
-    return (this.given.feature_level ?? 0) >= UNSTARTED_LEVEL && !this.ran && !this.isReissued;
+    return !this.ran && !this.isReissued;
   }
 
   /** The attempt's timeout in milliseconds, counted from the lease; 0 is none. */
@@ -70,11 +63,10 @@ export class Lease {
     return isLastAttempt(this);
   }
 
-  /** The hold that its outcome puts on its fair key, if the servers support that. */
+  /** The hold that its outcome puts on its fair key. */
   get keyHold(): { reason: string } | undefined {
-    const { outcome, given } = this;
-    const isSupported = (given.feature_level ?? 0) >= HOLDS_LEVEL;
-    return isSupported && outcome?.kind === "snoozed" && outcome.delay > 0 ? outcome.keyHold : undefined;
+    const { outcome } = this;
+    return outcome?.kind === "snoozed" && outcome.delay > 0 ? outcome.keyHold : undefined;
   }
 
   /** Created on first use: a signal costs more than a short handler. */

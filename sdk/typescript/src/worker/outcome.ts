@@ -35,7 +35,7 @@ export class Permanent extends Error {
 export interface SnoozeOptions {
   /**
    * No task with the same fair key starts in the queue until the delay has passed. For a task without a key, it holds the queue's tasks
-   * without a key. Servers that do not support holds only snooze the task.
+   * without a key.
    */
   holdKey?: boolean | undefined;
   /** Shown with the hold. */

@@ -25,7 +25,7 @@ const MAX_CHUNKS = 1_000;
 /** Roughly the size of a chunk's other fields in JSON. */
 const CHUNK_OVERHEAD = 160;
 const TRANSIENT = ["unavailable", "unknown_outcome", "overloaded"] as const;
-/** How long output is dropped after a server has refused it, as old versions do. */
+/** How long output is dropped after a server has refused it. */
 const QUIET = 60_000;
 
 interface Attempt {

@@ -2,8 +2,6 @@
 import type { HeldLease } from "./messages.js";
 import type { StepBoard } from "./step-board.js";
 
-/** Below this feature level, a server may refuse a heartbeat with `running_steps`. */
-export const RUNNING_STEPS_LEVEL = 12;
 /** A quicker step would end before anyone could read its name. */
 const MIN_AGE = 1_000;
 /** The limit of the list, in which a step counts as its name plus OVERHEAD. All SDKs use the same numbers. */
@@ -17,8 +15,8 @@ interface LeaseStep {
   age_seconds: number;
 }
 
-/** Returns the oldest step of each lease. Without any it returns undefined, because older servers refuse even an empty list. */
-export function oldestSteps(board: StepBoard, leases: HeldLease[], now: number): LeaseStep[] | undefined {
+/** Returns the oldest step of each lease. */
+export function oldestSteps(board: StepBoard, leases: HeldLease[], now: number): LeaseStep[] {
   const steps: LeaseStep[] = [];
   for (const lease of leases) {
     const oldest = board.get(lease.ticket);
@@ -27,7 +25,6 @@ export function oldestSteps(board: StepBoard, leases: HeldLease[], now: number):
     const age = Math.round(now - began);
     if (age >= MIN_AGE) steps.push({ task_id: lease.taskId, token: lease.token, name, age_seconds: age / 1000 });
   }
-  if (steps.length === 0) return undefined;
 
   steps.sort((a, b) => b.age_seconds - a.age_seconds);
   let bytes = 0;

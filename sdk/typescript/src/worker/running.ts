@@ -49,7 +49,7 @@ export interface RunningTask {
    * Whether the task has no attempt left after this one. A durable step that succeeds restarts the count, so read it after the
    * failure. A `Permanent` error or an uncaught `StepFailed` is final in any attempt; the event `failed` covers those too.
    *
-   * Below feature level 10, it is an estimate. The SDK always sets it; a task object that a test builds may omit it.
+   * The SDK always sets it; a task object that a test builds may omit it.
    */
   readonly isLastAttempt?: boolean;
   readonly priority: number;

@@ -67,9 +67,7 @@ export class Session {
     this.ended = new Promise((resolve) => {
       this.#resolveEnded = resolve;
     });
-    this.#exchange = new Exchange(client.link, id, this.#gone.signal, async () => {
-      if (!(await this.heartbeats.confirm())) throw new RowlockError("unavailable", "a heartbeat failed");
-    });
+    this.#exchange = new Exchange(client.link, id, this.#gone.signal);
   }
 
   /** Registers a worker, and waits for the cluster until the signal is aborted. */
@@ -120,11 +118,6 @@ export class Session {
 
   get isOpen(): boolean {
     return !this.#gone.signal.aborted;
-  }
-
-  /** Whether the server batches outcomes and marks redelivered tasks. Prefetching and unconfirmed starts depend on both. */
-  get isPipelined(): boolean {
-    return this.#exchange.supported;
   }
 
   /** Whether closing the session would release a task that has had its one worker death. The session must then expire instead. */

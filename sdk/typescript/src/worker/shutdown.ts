@@ -12,8 +12,8 @@ export interface Stoppable {
   /** Called synchronously if the process exits after a signal, before the worker has stopped. */
   exiting(): void;
   /** Called when it has stopped. Resolves when the application's time to clean up is over, which may be never. */
-  allowCleanup?(): Promise<void>;
-  warn?(message: string): void;
+  allowCleanup(): Promise<void>;
+  warn(message: string): void;
 }
 
 /** The signals that ask a process to end. */
@@ -137,8 +137,8 @@ class Shutdown {
   async #allowCleanup(): Promise<void> {
     this.#cleanup = "running";
     const workers = [...this.#signalled];
-    await Promise.all(workers.map((w) => w.allowCleanup?.()));
-    if (this.#fatal) workers[0]?.warn?.(`ending the process after ${this.#fatal}: raise exitTimeout for more time`);
+    await Promise.all(workers.map((w) => w.allowCleanup()));
+    if (this.#fatal) workers[0]?.warn(`ending the process after ${this.#fatal}: raise exitTimeout for more time`);
     this.#cleanup = "over";
     this.#update();
   }

@@ -330,11 +330,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     }
     for (const lease of [...running.keys()]) {
       this.#warn(`the handler of ${lease} has not returned; releasing the task anyway`);
-      // If the process is about to exit, the next attempt waits for that.
-      this.#dispatcher.abandon(
-        lease,
-        this.#signalled ? { kind: "snoozed", delay: 2 * EXIT_DELAY } : { kind: "released" },
-      );
+      this.#dispatcher.abandon(lease, { kind: "released" });
     }
     await this.#until(() => !this.#session?.leases.size, STOP_TIMEOUT);
   }
@@ -428,7 +424,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     } else if (outcome.kind === "failed") this.#notify("failed", task, outcome.error, outcome.permanent || last);
   }
 
-  /** Reports the crash of a sandbox. A lease may lack the limit on worker deaths, so the server is asked whether it was the last. */
+  /** Reports the crash of a sandbox. The server decides whether it was the last, so it is asked. */
   async #crashed(task: RunningTask, attempt: number | undefined, error: unknown): Promise<void> {
     const options = { omitPayload: true, signal: AbortSignal.timeout(STOP_TIMEOUT) };
     const now = await this.client.get(task.id, options).catch(() => undefined);

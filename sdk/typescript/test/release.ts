@@ -1,13 +1,23 @@
-import { writeFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import type * as sdk from "@rowlock/sdk";
 import { buildSync } from "esbuild";
-import { checkout } from "./releases.js";
 
-/** Builds a released version in a directory, with the heartbeat thread that its workers need, and loads it. */
-export function buildRelease(version: string, directory: string): typeof sdk {
-  checkout(version, directory);
+const root = fileURLToPath(new URL("../../../../", import.meta.url));
+const commit = readFileSync(`${root}.ci/released`, "utf8").trim().split(/\s/).at(-1);
+
+/** Extracts the sources of the last release into a directory. */
+export function checkout(directory: string): void {
+  const archive = execFileSync("git", ["archive", `${commit}:sdk/typescript/src`], { cwd: root, maxBuffer: 1 << 26 });
+  execFileSync("tar", ["-x", "-C", directory], { input: archive });
+}
+
+/** Builds the last release in a directory, with the heartbeat thread that its workers need, and loads it. */
+export function buildRelease(directory: string): typeof sdk {
+  checkout(directory);
   const bundle = (entry: string): string => {
     const options = { bundle: true, platform: "node", write: false, logLevel: "error" } as const;
     const { outputFiles } = buildSync({
