@@ -45,15 +45,14 @@ type Selection struct {
 	Queue string `json:"queue,omitempty"`
 	Kind  string `json:"kind,omitempty"`
 	// States are either live or finished states. Empty means all live states that the action
-	// covers. Cancel covers all live states. Retry covers scheduled and dead_letter. Delete covers
-	// all live states except running, as well as completed and cancelled.
+	// covers, but a retry then takes only tasks that have failed. Cancel covers all live states.
+	// Retry covers scheduled and dead_letter. Delete covers all live states except running, as well
+	// as completed and cancelled.
 	States []State `json:"states,omitempty"`
 	// Where is a boolean CEL filter of up to 4 KiB, such as error.contains("timeout").
 	Where string `json:"where,omitempty"`
-	// KeepDependencies makes a retry skip a dead letter with the reason dependency_failed if a
-	// parent that had to succeed is still a dead letter, or was cancelled or deleted. Without it,
-	// such a task runs. It also guards a task
-	// that expired while it was blocked, and skips either if a parent that had to fail has completed.
+	// KeepDependencies has no effect: a retry always skips the tasks with an unmet dependency. To run
+	// one anyway, use Client.RetryWith.
 	KeepDependencies bool `json:"keep_dependencies,omitempty"`
 }
 
@@ -96,7 +95,7 @@ type OperationInfo struct {
 	Skipped uint64           `json:"skipped"`
 	Failed  uint64           `json:"failed"`
 	Errors  []OperationError `json:"errors,omitempty"`
-	// DependencyFailed counts the tasks that were skipped because of Selection.KeepDependencies.
+	// DependencyFailed counts the tasks that a retry skipped for an unmet dependency.
 	DependencyFailed uint64 `json:"dependency_failed,omitempty"`
 
 	StartedAt time.Time `json:"started_at,omitzero"`
@@ -177,8 +176,7 @@ type OperationCount struct {
 	Complete bool `json:"complete"`
 	// States counts the matching tasks by state. It is empty if the server is too old to report it.
 	States map[State]uint64 `json:"states,omitempty" api:"-"`
-	// DependencyFailed is how many of the Matched tasks would be skipped because of
-	// Selection.KeepDependencies.
+	// DependencyFailed is how many of the Matched tasks a retry would skip for an unmet dependency.
 	DependencyFailed uint64 `json:"dependency_failed,omitempty"`
 }
 

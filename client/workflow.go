@@ -179,8 +179,8 @@ func (w Workflows) List(ctx context.Context) iter.Seq2[*WorkflowInfo, error] {
 	return pages("", func(cursor string) ([]*WorkflowInfo, string, error) { return w.Page(ctx, cursor, 0) })
 }
 
-// Cancel asynchronously cancels a workflow's unfinished tasks, and returns their number. Dead
-// letters are kept.
+// Cancel asynchronously cancels a workflow's unfinished tasks and dead letters, and returns their
+// number.
 func (w Workflows) Cancel(ctx context.Context, id string) (int, error) {
 	resp, err := w.service.CancelWorkflow(ctx, &rowlockv1.CancelWorkflowRequest{Id: id, RequestId: requestID(ctx)})
 	return int(resp.GetTasks()), err

@@ -30,7 +30,7 @@ var commonFlags = map[string]string{
 	"rowlock task cancel": "all dry-run grace kind output queue state where yes",
 	"rowlock task delete": "all dry-run kind output queue state where yes",
 	"rowlock task retry": "all dry-run from-step keep-dependencies kind only-step output payload " +
-		"queue state where yes",
+		"queue state unfinished-only where yes",
 
 	"rowlock dlq purge": "all dry-run group kind output queue where yes",
 	"rowlock dlq retry": "all canary dry-run group keep-dependencies kind output queue rate " +

@@ -65,7 +65,7 @@ func TestNowIsTheSameAfterARerun(t *testing.T) {
 	})
 	id := r.add("job")
 	r.until(id, "completed")
-	id, err := r.RetryFromStep(t.Context(), id, "rest")
+	id, err := r.RetryFromStep(t.Context(), id, "rest", client.UnfinishedOnly(false))
 	r.check(err)
 	r.until(id, "completed")
 	first := <-times

@@ -22,7 +22,7 @@ func DLQCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "dlq",
 		Short:   "Inspect, retry and purge dead letters",
-		Example: "  rowlock dlq groups --queue mail\n  rowlock dlq retry --queue mail --keep-dependencies",
+		Example: "  rowlock dlq groups --queue mail\n  rowlock dlq retry --queue mail",
 	}
 	cmd.AddCommand(dlqListCommand(p), dlqGroupsCommand(p), dlqGetCommand(p), dlqRetryCommand(p), dlqPurgeCommand(p), dlqExportCommand(p))
 	addSearchFlags(p, cmd.Commands())
@@ -144,7 +144,6 @@ func (d *deadLetterChange) direct(ctx context.Context, c *cli.Connection, out *c
 			return err
 		}
 	}
-	d.WarnOfFailedDependencies(ctx, c, operation.DeadLetters(ids)...)
 	// A retry of explicitly named tasks needs no confirmation.
 	if d.Destroys {
 		if err := d.Confirm.Ask(true, "%s %s", d.Verb, render.Count(len(ids), "dead letter")); err != nil {
@@ -278,7 +277,11 @@ func getDeadLetter(ctx context.Context, c *cli.Connection, id string, omitPayloa
 		return nil, cli.AboutTask(id, err)
 	}
 	if state := resp.GetTask().GetState(); state != rowlockv1.Task_dead_letter {
-		return nil, cli.Exitf(cli.ExitRefused, "task %s is %s, not in the dead letter queue; see 'rowlock task get %s'", id, state, id)
+		advice := fmt.Sprintf("see 'rowlock task get %s'", id)
+		if state == rowlockv1.Task_completed {
+			advice += fmt.Sprintf(", or run it again with 'rowlock task retry %s --unfinished-only=false'", id)
+		}
+		return nil, cli.Exitf(cli.ExitRefused, "task %s is %s, not in the dead letter queue; %s", id, state, advice)
 	}
 	return resp.GetTask(), nil
 }
@@ -294,11 +297,11 @@ command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.
 
 --canary retries one task, then 1%, then the rest, and stops if too many fail.
 
-A task whose dependency failed runs even if that dependency is not retried. --keep-dependencies skips it.`,
+A task with an unmet dependency is skipped. With IDs, --keep-dependencies=false runs it anyway.`,
 		Example: `  rowlock dlq retry 000000000001A
-  rowlock dlq retry --queue mail --keep-dependencies --yes
-  rowlock dlq retry --group 0123456789abcdef --keep-dependencies --canary
-  rowlock dlq retry --where 'error.contains("timeout") && age < duration("24h")' --keep-dependencies --rate 100`,
+  rowlock dlq retry --queue mail --yes
+  rowlock dlq retry --group 0123456789abcdef --canary
+  rowlock dlq retry --where 'error.contains("timeout") && age < duration("24h")' --rate 100`,
 		Args: cli.Args(0, -1),
 	}
 	connect := p.ClientFlags(cmd.Flags())
@@ -311,7 +314,7 @@ A task whose dependency failed runs even if that dependency is not retried. --ke
 	change.Add(cmd)
 	fix := &edit{change: change}
 	cmd.Flags().StringVar(&fix.text, "edit", "", "jq expression that transforms each payload, such as '.to |= ascii_downcase'")
-	plain := change.runE(connect, out, func(c *cli.Connection) bulk { return retryTasks(c, change.KeepDependencies) })
+	plain := change.runE(connect, out, func(c *cli.Connection) bulk { return retryTasks(c, deadLetterGuard(cmd)) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !cmd.Flags().Changed("edit") {
 			return plain(cmd, args)
@@ -319,6 +322,14 @@ A task whose dependency failed runs even if that dependency is not retried. --ke
 		return fix.runE(cmd, connect, out, args)
 	}
 	return cmd
+}
+
+// deadLetterGuard returns the options of 'dlq retry', which copies no task that has finished since
+// it was read as a dead letter.
+func deadLetterGuard(cmd *cobra.Command) operation.RetryGuard {
+	guard := operation.RetryGuardOf(cmd)
+	guard.UnfinishedOnly = new(true)
+	return guard
 }
 
 func dlqPurgeCommand(p *cli.Program) *cobra.Command {

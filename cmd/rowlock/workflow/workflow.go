@@ -94,7 +94,7 @@ func listCommand(p *cli.Program) *cobra.Command {
 func cancelCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "cancel ID",
-		Short:   "Cancel a workflow's unfinished tasks; keep its dead letters",
+		Short:   "Cancel a workflow's unfinished tasks and dead letters",
 		Example: "  rowlock workflow cancel 000000000001A",
 		Args:    cli.Args(1, 1),
 	}

@@ -71,7 +71,7 @@ func TestCallbackReadsResults(t *testing.T) {
 	fixture.Check(t, err)
 	_, err = c.Wait(ctx, batch.OnSuccess.TaskID)
 	fixture.Check(t, err)
-	_, err = c.Retry(ctx, batch.OnSuccess.TaskID)
+	_, err = c.RetryWith(ctx, []string{batch.OnSuccess.TaskID}, client.UnfinishedOnly(false))
 	fixture.Check(t, err)
 	fixture.Equal(t, "batch and results of the copy", <-results, batch.ID+" [100 100]")
 
@@ -81,7 +81,7 @@ func TestCallbackReadsResults(t *testing.T) {
 		fixture.Check(t, err)
 		break
 	}
-	copies, err := c.Retry(ctx, batch.OnSuccess.TaskID)
+	copies, err := c.RetryWith(ctx, []string{batch.OnSuccess.TaskID}, client.UnfinishedOnly(false))
 	fixture.Check(t, err)
 	ended, err := c.Wait(ctx, copies[0].NewID)
 	fixture.Check(t, err)

@@ -36,7 +36,7 @@ class Selection(TypedDict, total=False):
     where: str
     """A CEL filter, such as `labels.campaign == "spring"`."""
     keep_dependencies: bool
-    """Makes a retry skip the tasks whose dependency failed and is not retried."""
+    """A retry always skips the tasks with an unmet dependency, so False is refused. Only `Client.retry` can run them."""
 
 
 @dataclass(frozen=True)
@@ -63,7 +63,7 @@ class OperationCount:
     examples: list[TaskInfo] = field(default_factory=list)
     """Up to five matching tasks, without payloads and results."""
     dependency_failed: int = 0
-    """How many of the matching tasks `keep_dependencies` would skip."""
+    """How many of the matching tasks a retry would skip for an unmet dependency."""
 
 
 @dataclass(frozen=True)
@@ -97,7 +97,7 @@ class OperationInfo:
     started_at: datetime | None = None
     ended_at: datetime | None = None
     dependency_failed: int = 0
-    """The tasks that `keep_dependencies` skipped."""
+    """The tasks that a retry skipped for an unmet dependency."""
 
 
 class Operations(Resource):
@@ -107,13 +107,11 @@ class Operations(Resource):
 
     def count(self, action: Action, **selection: Unpack[Selection]) -> OperationCount:
         """Count the tasks that `start` would change now, and change nothing."""
-        response = self._count({"action": action, "selection": _selection(selection)})
+        body = {"action": action, "selection": _selection(selection)}
+        response = self._client.call("POST", "/v1/operations:count", body, wait=_LONGEST_COUNT)
         response["states"] = {count["state"]: int(count["tasks"]) for count in response["states"]}
         response["examples"] = [task | {"values_omitted": True} for task in response["examples"]]
         return records.read(OperationCount, response)
-
-    def _count(self, body: Message) -> Any:
-        return self._client.call("POST", "/v1/operations:count", body | {"failed_only": True}, wait=_LONGEST_COUNT)
 
     def start(
         self, action: Action, *, name: str = "", rate: int = 0, canary: bool | Canary = False, request_id: str | None = None,
@@ -124,8 +122,6 @@ class Operations(Resource):
         `name` describes it, and `rate` limits the tasks that it changes per second.
         """
         body: Message = {"action": action, "selection": _selection(selection)}
-        if action == "retry":  # a count returns the selection without the tasks that have not failed
-            body["selection"] = self._count(body | {"within_seconds": 0.001})["selection"]
         body |= {"name": name, "rate": rate, "request_id": request_id or uuid.uuid4().hex}
         if canary:
             trial = Canary() if canary is True else canary
@@ -166,11 +162,10 @@ def _selection(selection: Selection) -> Message:
             raise errors.InvalidError(f"{name} is {value!r} in a bulk operation: give it a value, or leave it out")
         criteria[name] = parts if name == "states" else value
 
-    keep = selection.get("keep_dependencies", False)
-    if not isinstance(keep, bool):
-        raise errors.InvalidError(f"keep_dependencies must be True or False, not {keep!r}")
-    if keep:
-        criteria["keep_dependencies"] = True
+    if "keep_dependencies" in selection:
+        if not isinstance(keep := selection["keep_dependencies"], bool):
+            raise errors.InvalidError(f"keep_dependencies must be True or False, not {keep!r}")
+        criteria["keep_dependencies"] = keep
     return criteria
 
 

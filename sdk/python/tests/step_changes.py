@@ -257,7 +257,7 @@ class Changes:
             return (await steps.anow("end") - start).total_seconds()
 
         self.assertGreaterEqual(self.result(ident := self.begin(timed)), 0.05)
-        self.result(self.client.retry_from_step(ident, "end").new_id)
+        self.result(self.client.retry_from_step(ident, "end", unfinished_only=False).new_id)
         self.assertEqual((set(seen), seen[0].tzinfo, seen[0].microsecond % 1000), ({seen[0]}, timezone.utc, 0))
 
     # What a handler sees

@@ -820,7 +820,8 @@ class Rules(RunRules):
             return steps.run("pay", steps.idempotency_key, "pay")
 
         ident = self.begin(pays)
-        self.assertEqual([self.result(ident), self.result(self.client.retry(ident)[0].new_id)], [f"{ident}/pay"] * 2)
+        self.assertEqual(self.result(ident), f"{ident}/pay")
+        self.assertEqual(self.result(self.client.retry(ident, unfinished_only=False)[0].new_id), f"{ident}/pay")
 
     def test_step_timeouts(self):
         gate, caught = threading.Event(), []

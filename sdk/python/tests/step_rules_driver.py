@@ -53,9 +53,9 @@ class Run:
             "send": lambda: client.send(ident, name, payload, message_id=action.get("id", payload)),
             "send_or_start": lambda: client.send(None, name, payload, start=self.task.with_options({"unique": "key"})),
             "cancel": lambda: client.cancel(ident, grace=action["ms"] / 1000 if "ms" in action else None),
-            "retry": lambda: client.retry(ident)[0],
-            "only_step": lambda: client.retry_only_step(ident, name),
-            "from_step": lambda: client.retry_from_step(ident, name),
+            "retry": lambda: client.retry(ident, unfinished_only=False)[0],
+            "only_step": lambda: client.retry_only_step(ident, name, unfinished_only=False),
+            "from_step": lambda: client.retry_from_step(ident, name, unfinished_only=False),
         }
         result = actions[action["do"]]()
         if "child" not in action:

@@ -527,7 +527,7 @@ class Scenarios:
 
         ident = self.begin(race)
         self.assertEqual(self.result(ident), "early")
-        self.assertEqual(self.result(self.client.retry_from_step(ident, "early").new_id), "early")
+        self.assertEqual(self.result(self.client.retry_from_step(ident, "early", unfinished_only=False).new_id), "early")
 
     def test_operators_retry_a_timeout_and_from_a_step(self):
         runs, timeout = [], 0.01
@@ -544,5 +544,5 @@ class Scenarios:
         self.client.retry(ident)
         self.client.signal(ident, "review", "fine")
         self.assertEqual(self.result(ident), "fine")
-        self.assertEqual(self.result(self.client.retry_from_step(ident, "b").new_id), "fine")
+        self.assertEqual(self.result(self.client.retry_from_step(ident, "b", unfinished_only=False).new_id), "fine")
         self.assertEqual(runs, ["a", "b", "b"])

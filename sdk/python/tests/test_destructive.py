@@ -176,13 +176,13 @@ class Operations(CommandTest):
         ship = self.client.workflows.enqueue(graph).task_ids["ship"]
         self.assertEqual(self.client.wait(ship, 60).reason, "dependency_failed")
 
-        operations, selection = self.client.operations, {"queue": self.queue, "kind": "ship", "keep_dependencies": True}
+        operations, selection = self.client.operations, {"queue": self.queue, "kind": "ship"}
         self.assertEqual(operations.count("retry", **selection).dependency_failed, 1)
         done = operations.wait(operations.start("retry", **selection).id, 60)
         self.assertEqual((done.matched, done.changed, done.dependency_failed), (1, 0, 1))
-        self.assertRaisesRegex(RowlockError, "not retried", self.client.retry, ship, keep_dependencies=True)
-        self.assertRaises(InvalidError, operations.start, "retry", **selection | {"keep_dependencies": None})
-        self.assertEqual(self.changed("retry", **selection | {"keep_dependencies": False}), 1)
+        self.assertEqual(self.changed("retry", **selection, keep_dependencies=True), 0)
+        self.assertRaises(InvalidError, operations.start, "retry", **selection, keep_dependencies=None)
+        self.assertRaisesRegex(InvalidError, "by ID", operations.start, "retry", **selection, keep_dependencies=False)
 
     def test_all_queues_are_covered_only_on_request(self):
         self.client.enqueue_many([NewTask(kind, None, {"queue": queue}) for queue in "abc" for kind in ("old", "new")])
@@ -216,5 +216,5 @@ class Callbacks(unittest.TestCase):
         with rowlock.testing.memory() as tasks:
             batch_id = tasks.client.batches.enqueue(NewBatch(on_complete=callback.new()), []).batch_id
             tasks.run()
-            [copy] = tasks.client.retry(tasks.client.batches.get(batch_id).on_complete.task_id)
+            [copy] = tasks.client.retry(tasks.client.batches.get(batch_id).on_complete.task_id, unfinished_only=False)
             self.assertEqual(tasks.client.result(copy.new_id), batch_id)

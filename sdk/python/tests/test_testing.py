@@ -391,8 +391,6 @@ class Fields(unittest.TestCase):
             "POST /v1/tasks:reschedule": "id",
             "POST /v1/tasks/x:suspend": "missed_steps",
             "POST /v1/tasks:delete": "only_state",
-            "POST /v1/tasks:retry": "keep_dependencies unfinished_only",
-            "POST /v1/tasks/x:rewind": "unfinished_only",
             "POST /v1/tasks:signal": "payload_json",
             "NewTask": "depends_on payload_json",
             "JournalWrite": "attempt value_json",

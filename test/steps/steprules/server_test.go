@@ -69,10 +69,13 @@ func (s *onServer) act(ctx context.Context, id string, a action) (reply, error) 
 	case "cancel":
 		return s.changed(a)(s.CancelGracefully(ctx, ms(a.MS), id))
 	case "retry":
-		return s.changed(a)(s.Retry(ctx, id))
+		return s.changed(a)(s.RetryWith(ctx, []string{id}, client.UnfinishedOnly(false)))
 	case "only_step", "from_step":
-		rewind := map[string]func(context.Context, string, string) (string, error){"only_step": s.RetryOnlyStep, "from_step": s.RetryFromStep}
-		newID, err := rewind[a.Do](ctx, id, a.Name)
+		rewind := s.RetryFromStep
+		if a.Do == "only_step" {
+			rewind = s.RetryOnlyStep
+		}
+		newID, err := rewind(ctx, id, a.Name, client.UnfinishedOnly(false))
 		return s.changed(a)([]client.Change{{NewID: newID}}, err)
 	case "complete_step":
 		return reply{}, s.CompleteStep(ctx, id, a.Name, a.Payload)

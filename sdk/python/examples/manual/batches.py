@@ -34,11 +34,11 @@ if __name__ == "__main__":
 
     # Run again, it adds up the same batch. Without a batch, it fails.
     load.enqueue("other.csv").result()
-    [copy] = default_client().retry(callback.task_id)
+    [copy] = default_client().retry(callback.task_id, unfinished_only=False)
     assert default_client().result(copy.new_id) == 200
     assert summarize.options(max_attempts=1).enqueue().wait().state == "dead_letter"
 
     # It also fails if a result is gone.
     default_client().delete(next(default_client().list(batch_id=batch.id, states="completed")).id)
-    [copy] = default_client().retry(callback.task_id)
+    [copy] = default_client().retry(callback.task_id, unfinished_only=False)
     assert "found 1 of 2 results" in str(default_client().wait(copy.new_id).errors)
