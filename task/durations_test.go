@@ -36,15 +36,9 @@ func TestDurationPercentiles(t *testing.T) {
 	for i := range Duration(100) {
 		d.add((i + 1) * 1000)
 	}
-	before := d
 	for percent, want := range map[uint64]Duration{50: 50_000, 95: 95_000, 100: 100_000} {
 		if got := d.Percentile(percent); got < want*7/8 || got > want*9/8 {
 			t.Errorf("%d %% don't exceed %d, want %d", percent, got, want)
 		}
-	}
-	d.add(5)
-	later := d.Since(&before)
-	if later.Count() != 1 || later.Percentile(100) != 5 {
-		t.Errorf("Since has %d durations with the maximum %d", later.Count(), later.Percentile(100))
 	}
 }

@@ -169,7 +169,7 @@ func (m *model) recordStarts(c *task.RecordStarts) task.Result {
 
 func (m *model) unrecordedLeases(s *modelSession) (leases []task.LeaseRef) {
 	for _, t := range m.leases(s.ID) {
-		if m.level >= oneDeathLevel && t.MaxWorkerDeaths == 1 && !slices.Contains(s.started, t.Token) {
+		if t.MaxWorkerDeaths == 1 && !slices.Contains(s.started, t.Token) {
 			leases = append(leases, task.LeaseRef{ID: t.ID, Token: t.Token})
 		}
 	}

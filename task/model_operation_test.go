@@ -20,7 +20,7 @@ func (m *model) startOperation(c *task.StartOperation) task.Result {
 	p := c.Plan
 	for _, s := range p.States {
 		blocked := s == task.Blocked && p.Action == task.OperationRetry && m.level >= 9
-		if !slices.Contains(p.Action.Covers(), s) && !blocked || s.Finished() != p.States[0].Finished() {
+		if !slices.Contains(p.Action.CoversAt(task.BaseLevel), s) && !blocked || s.Finished() != p.States[0].Finished() {
 			return task.Result{Code: task.Invalid}
 		}
 	}
