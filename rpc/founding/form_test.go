@@ -20,6 +20,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // testServer is a server without state.
@@ -35,7 +36,7 @@ func newTestServer(host *memnet.Host, name string, expect int) *testServer {
 	s := &testServer{Former: Former{Expect: expect, Logger: slog.New(slog.DiscardHandler), Network: host}}
 	s.APIAddr, s.HTTPAddr = host.Addr(7300), host.Addr(7302)
 	s.self = raftfsm.Forming{
-		NodeID: name, Self: raftfsm.Founder{ServerID: name + "~1", Address: name + ":7301"},
+		NodeID: name, Self: raftfsm.Founder{ServerID: name + "~1", Address: name + ":7301"}, SupportedLevel: task.SupportedLevel,
 		Promise: func(clusterID string) error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -146,6 +147,25 @@ func TestDuplicateNodeIDsAreRejected(t *testing.T) {
 		wg.Wait()
 		if err == nil || !strings.Contains(err.Error(), `two servers are named "n1"`) {
 			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestNoClusterIsFormedWithAnOldServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memnet.New(0)
+		s, old := newTestServer(network.Host(), "n1", 2), newTestServer(network.Host(), "n2", 2)
+		old.self.SupportedLevel = task.MinLevel - 1
+		s.Join = []string{s.APIAddr, old.APIAddr}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var wg sync.WaitGroup
+		wg.Go(func() { _, _ = old.Form(ctx, old.self) })
+		_, err := s.Form(ctx, s.self)
+		cancel()
+		wg.Wait()
+		if err == nil || !strings.Contains(err.Error(), "first run "+task.MinLevelRelease) || s.promised() != "" {
+			t.Errorf("got %v and the promise %q, want advice and no promise", err, s.promised())
 		}
 	})
 }
