@@ -35,8 +35,7 @@ const clip = (name: string) => name.slice(0, new TextEncoder().encodeInto(name, 
 
 export const operate = (change: Change) => show((close) => <Operate {...change} close={close} />);
 
-function Operate({ action, selection: chosen, what, about, close }: Change & { close: () => void }) {
-  const selection = action === "retry" ? { ...chosen, keep_dependencies: true } : chosen;
+function Operate({ action, selection, what, about, close }: Change & { close: () => void }) {
   const [rate, setRate] = useState("");
   const [canary, setCanary] = useState(true);
   const who = useGet("whoami", {}, { every: 60_000 }).data;
@@ -46,17 +45,11 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
   const changed = matched - skipped;
   const blocked = n?.complete ? changed === 0 : matched === 0;
   // A partial count is not a lower bound for a retry, because any of its tasks may yet turn out to be skipped.
-  const amount = n?.complete
-    ? plural(changed, "task")
-    : selection.keep_dependencies
-      ? "the matching tasks"
-      : `at least ${plural(matched, "task")}`;
-  // The server narrows a retry without states to failed tasks.
-  const narrowed = action === "retry" && !selection.states?.length;
+  const amount = n?.complete ? plural(changed, "task") : action === "retry" ? "the matching tasks" : `at least ${plural(matched, "task")}`;
   const run = async (request_id: string) => {
     const { operation } = await post("operations", {
       action,
-      selection: narrowed ? n?.selection : selection,
+      selection,
       name: who?.access_control && who.name ? clip(who.name) + startedHere : "dashboard",
       rate: Number(rate) || 0,
       expected: n?.complete ? n.matched : "0",
@@ -103,7 +96,7 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
           had to fail has completed. Retry a failed dependency first, or run a task from its own page.
         </p>
       )}
-      {narrowed && <p>Delayed tasks that have never failed are left out.</p>}
+      {action === "retry" && !selection.states?.length && <p>Delayed tasks that have never failed are left out.</p>}
       {action === "retry" && selection.states?.includes("scheduled") && <p>Delayed tasks run now, even if they have never failed.</p>}
       {action === "delete" && <p>The tasks and their payloads are deleted permanently.</p>}
       {action === "delete" && !selection.states?.length && <p>Running, completed and cancelled tasks are left out.</p>}

@@ -7,7 +7,8 @@ import { aboutPayload, editedPayload, payloadText } from "./payload-text";
 import { go, href } from "./route";
 import type { Task } from "./schema";
 import { GiveUpAndCostFields } from "./task/option-fields";
-import { DependencyWarning, endedBlocked, guardOne } from "./task/retry-guard";
+import { onlyResult } from "./task/result";
+import { DependencyWarning, useRetryGuard } from "./task/retry-guard";
 import { taskOptions } from "./task-options";
 import { Form, show } from "./ui/dialog";
 import { nameInput, optionalNumber } from "./ui/draft";
@@ -54,16 +55,16 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
     settingsOf,
   });
   const [title, action] = titles[use];
-  const forces = use === "correct" && task !== undefined && endedBlocked(task);
+  const { anyway, guarded } = useRetryGuard();
   const stays = Boolean(task && !finished(task.state)); // a live task is changed in place
   const unedited = use === "correct" && !edited;
 
   const run = async (request: string) => {
     if (use === "correct" && task) {
       await merge();
-      const guard = guardOne(task);
-      const { results } = await post("tasks:correct", { corrections: [{ id: task.id, ...changes }], request_id: request, ...guard });
-      open(results[0]?.error, results[0]?.new_id);
+      const corrections = [{ id: task.id, ...changes }];
+      const result = await guarded(task, (guard) => post("tasks:correct", { corrections, request_id: request, ...guard }).then(onlyResult));
+      open(result?.new_id);
       return;
     }
     const made = {
@@ -76,25 +77,23 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
       unique_key: values.uniqueKey,
       ...(!values.uniqueKey && { unique_window_seconds: 0 }),
     };
-    const { results } = await post("tasks", { tasks: [made], request_id: request });
-    open(results[0]?.error, results[0]?.task_id);
+    open(onlyResult(await post("tasks", { tasks: [made], request_id: request }))?.task_id);
   };
-  const open = (error: { message: string } | undefined, id: string | undefined) => {
-    if (error) throw new Error(error.message);
+  const open = (id: string | undefined) => {
     if (id) go(href(["tasks", id]));
   };
 
   return (
     <Form
       title={title}
-      action={forces ? "Run anyway" : action}
-      danger={forces}
+      action={anyway ? "Run anyway" : action}
+      danger={anyway}
       blocked={unedited}
       close={close}
       run={run}
       done={use !== "correct" ? "Enqueued" : stays ? "Saved and retried" : "Enqueued a new task"}
     >
-      {use === "correct" && task && <DependencyWarning task={task} />}
+      {anyway && task && <DependencyWarning task={task} />}
       <div class="columns">
         <Field label="Queue" name="queue">
           <input {...nameInput} maxLength={128} {...bind("queue")} />

@@ -5,7 +5,6 @@ import { useMemo, useState } from "preact/hooks";
 import { post } from "../api";
 import { count, decodeExactly, encode, plural } from "../format";
 import type { Task } from "../schema";
-import { DependencyRemark, dependencyFailed, endedBlocked } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import { conflict, overwrites } from "../ui/edit";
 import { Field } from "../ui/field";
@@ -72,16 +71,14 @@ function Edit(dialog: DialogProps) {
   const [fieldFilter, setFieldFilter] = useState("");
   const [choice, choose] = useState<boolean>();
   const retry = choice ?? (parsed.length > 0 && parsed.every((p) => p.task.state === "dead_letter"));
-  // As in the CLI, a filter does not run a task whose dependency has failed.
-  const runnable = (p: { task: Task }) => !retry || "tasks" in target || !dependencyFailed(p.task);
-  const changed = useMemo(() => changes(parsed.filter(runnable), edit), [parsed, edit, retry]);
+  const changed = useMemo(() => changes(parsed, edit), [parsed, edit]);
 
   const plan = async (shown: Task[]): Promise<Step[]> => {
     // The tasks are read again, so that the edit keeps what others have changed since the dialog opened.
     const current = parentsFirst(unchanged(shown, await loadTarget(target, { states: editable, payloads: true }))).map(parse);
     checkConflicts(parsed, current, edit);
     const all = changes(current, edit).map((p) => ({ id: p.task.id, payload: encode(replace(p.text, p.replacements)) }));
-    const guard = retry && { keep_dependencies: true, unfinished_only: true };
+    const guard = retry && { unfinished_only: true };
     return chunks(all, (c) => c.payload.length).map(
       (corrections) => (request_id) => post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id, ...guard }),
     );
@@ -93,8 +90,7 @@ function Edit(dialog: DialogProps) {
     setTyped(next);
   };
   const [example] = changed;
-  const skipped = parsed.filter((p) => !runnable(p)).length;
-  const unaffected = parsed.length - skipped - changed.length;
+  const unaffected = parsed.length - changed.length;
   const unreadable = parsed.filter((p) => p.leaves.length === 0).length;
   return (
     <TargetForm
@@ -142,14 +138,7 @@ function Edit(dialog: DialogProps) {
       ) : (
         fields.length > 0 && <p class="faint">Change a field to set it in every payload that has it.</p>
       )}
-      {skipped > 0 && (
-        <p>
-          <b>{plural(skipped, "task is", "tasks are")} left out</b> because a dependency failed. To edit such tasks, clear “Run the tasks
-          now”, and retry them afterwards.
-        </p>
-      )}
       {example && unaffected > 0 && <p>{plural(unaffected, "task is", "tasks are")} left out because the edit changes nothing.</p>}
-      {retry && changed.some((p) => endedBlocked(p.task)) && <DependencyRemark />}
       <label class="check">
         <input type="checkbox" checked={retry} onChange={(e) => choose(e.currentTarget.checked)} />
         <span>

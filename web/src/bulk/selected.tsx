@@ -1,10 +1,10 @@
 // Retry, cancel and delete for selected tasks. For all tasks that match a filter, see operate.tsx.
 
+import { useState } from "preact/hooks";
 import { post } from "../api";
 import { finished } from "../filter";
 import { plural } from "../format";
 import type { Task, TaskState } from "../schema";
-import { DependencyRemark, dependencyFailed, endedBlocked } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import { chunks, loadTarget, parentsFirst, type Step, type Target, unchanged } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
@@ -34,12 +34,11 @@ export const actions = {
       // A dead letter that someone else has retried in the meantime must not run twice.
       const tasks = parentsFirst(unchanged(shown, await loadTarget({ tasks: shown }, { states: retryable })));
       return [true, false].flatMap((unfinished_only) => {
-        const guard = { keep_dependencies: true, unfinished_only };
         const group = tasks.filter((t) => finished(t.state) !== unfinished_only);
         return ids(group).map(
           (ids): Step =>
             (request_id) =>
-              post("tasks:retry", { ids, request_id, ...guard }),
+              post("tasks:retry", { ids, request_id, unfinished_only }),
         );
       });
     },
@@ -75,6 +74,9 @@ function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
   // A dead letter that was retried and has completed since it was selected is no longer the task that the user chose.
   const selected = "tasks" in dialog.target ? dialog.target.tasks : [];
   const data = loaded.data && name === "retry" ? unchanged(selected, loaded.data).filter(canRetry) : loaded.data;
+  const [again, setAgain] = useState(false);
+  const inState = (state: TaskState) => (name === "retry" ? (data ?? []).filter((t) => t.state === state).length : 0);
+  const [completed, cancelled] = [inState("completed"), inState("cancelled")];
   return (
     <TargetForm
       {...dialog}
@@ -83,20 +85,20 @@ function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
       done={done}
       danger={name !== "retry"}
       loaded={{ ...loaded, data }}
+      tasks={completed > 0 && !again ? data?.filter((t) => t.state !== "completed") : data}
       plan={plan}
     >
       <p>{text}</p>
-      {name === "retry" && <RetryRemarks tasks={data ?? []} />}
+      {cancelled > 0 && <p>{plural(cancelled, "cancelled task is", "cancelled tasks are")} enqueued again.</p>}
+      {completed > 0 && (
+        <label class="check">
+          <input type="checkbox" checked={again} onChange={(e) => setAgain(e.currentTarget.checked)} />
+          <span>
+            Run again: {plural(completed, "completed task")}
+            <small>A new task repeats the work, including its side effects.</small>
+          </span>
+        </label>
+      )}
     </TargetForm>
-  );
-}
-
-function RetryRemarks({ tasks }: { tasks: Task[] }) {
-  const copied = tasks.filter((t) => finished(t.state) && !dependencyFailed(t)).length;
-  return (
-    <>
-      {copied > 0 && <p>{plural(copied, "finished task is", "finished tasks are")} enqueued again, which repeats any side effects.</p>}
-      {tasks.some(endedBlocked) && <DependencyRemark />}
-    </>
   );
 }

@@ -5,6 +5,7 @@ import type { SearchParams } from "../filter";
 import { count, plural } from "../format";
 import { Failure } from "../http";
 import type { Task, TaskResult, TaskState } from "../schema";
+import { isUnmetDependency, unmetDependency } from "../task/retry-guard";
 import { searchPage } from "../task-search";
 import { note } from "../ui/notes";
 
@@ -100,7 +101,7 @@ export function planRunner() {
 
 /** Reports what happened to the tasks that were shown. It throws if none of them was changed. */
 export function report(done: string, shown: number, results: Pick<TaskResult, "error">[]) {
-  const errors = results.flatMap((r) => (r.error?.code ? [r.error.message] : []));
+  const errors = results.flatMap((r) => (r.error?.code ? [isUnmetDependency(r.error) ? unmetDependency : r.error.message] : []));
   const changed = results.length - errors.length;
   const reason = errors[0] ?? "the state has changed since the list was loaded";
   if (changed === 0) throw new Error(`No task was changed: ${reason}.`);

@@ -6,7 +6,7 @@ import { finished } from "../filter";
 import { plural } from "../format";
 import { go, href } from "../route";
 import type { JournalEntry, Task } from "../schema";
-import { DependencyWarning, guardOne } from "../task/retry-guard";
+import { DependencyWarning, useRetryGuard } from "../task/retry-guard";
 import { Form, show } from "../ui/dialog";
 import { listNames, planRewind } from "./entries";
 
@@ -18,27 +18,22 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
   const { removed, keptSignals, unfinishedChildren, retriesChild } = planRewind(entries, name, only);
   const lost = `${plural(removed.length, "entry", "entries")}: ${listNames(removed)}`;
   const ended = finished(task.state);
+  const { anyway, guarded } = useRetryGuard();
   const run = async (request_id: string) => {
-    const { unfinished_only } = guardOne(task);
-    const { task_id } = await post("tasks/{task_id}:rewind", {
-      task_id: task.id,
-      name,
-      only: only || undefined,
-      unfinished_only,
-      request_id,
-    });
+    const request = { task_id: task.id, name, only, request_id };
+    const { task_id } = await guarded(task, (guard) => post("tasks/{task_id}:rewind", { ...request, ...guard }));
     if (task_id !== task.id) go(href(["tasks", task_id]));
   };
   return (
     <Form
       title={only ? "Retry only this step?" : "Retry from this step?"}
-      action="Retry"
+      action={anyway ? "Run anyway" : "Retry"}
       danger
       done={ended ? "Enqueued a new task" : "Retried the task"}
       run={run}
       close={close}
     >
-      <DependencyWarning task={task} />
+      {anyway && <DependencyWarning task={task} />}
       <label class="check">
         <input type="checkbox" checked={only} onChange={(e) => setOnly(e.currentTarget.checked)} />
         <span>

@@ -1,17 +1,17 @@
 import { Ban, Pencil, RotateCcw } from "lucide";
 import { isScoped } from "../access";
-import { post } from "../api";
+import { get, post } from "../api";
+import { finished } from "../filter";
 import { duration, plural, quote, word } from "../format";
 import { operate } from "../operate";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
 import type { Task, Workflow } from "../schema";
 import { lastError, whyDead } from "../task/give-up";
-import { readAgain, Warning } from "../task/retry-guard";
 import { Message } from "../task/timeline";
 import { correctTask } from "../task-form";
 import { unix } from "../time";
-import { Button, Page, Panel, State, When } from "../ui/basics";
+import { Button, Page, Panel, State, Warning, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
 import { SearchField, setParams } from "../ui/listing";
 import { note } from "../ui/notes";
@@ -95,7 +95,7 @@ function Actions({ workflow: w, steps }: { workflow: Workflow; steps: Task[] }) 
   const cancel = () =>
     ask({
       title: "Cancel this workflow?",
-      text: "All its unfinished tasks will be cancelled. Dead letters are kept.",
+      text: "All its unfinished tasks and dead letters will be cancelled.",
       action: "Cancel the workflow",
       danger: true,
       run: (request_id) => post("workflows/{id}:cancel", { id: w.id, request_id }),
@@ -108,7 +108,7 @@ function Actions({ workflow: w, steps }: { workflow: Workflow; steps: Task[] }) 
           Retry
         </Button>
       )}
-      {w.state === "running" && (
+      {(w.state === "running" || Boolean(w.counts?.dead_letter)) && (
         <Button needs="CancelWorkflow" icon={Ban} onClick={cancel} disabled={w.cancelling}>
           {w.cancelling ? "Cancelling" : "Cancel"}
         </Button>
@@ -129,14 +129,19 @@ function ReadySteps({ steps }: { steps: Task[] }) {
   return <p class="why">The dependencies of these steps have since completed, so a retry would run them: {listSteps(ready)}.</p>;
 }
 
+/** A workflow lists its steps without payloads. The form would repeat a step that has finished since it was shown. */
+async function editStep({ id }: Task) {
+  const { task } = await get("tasks/{id}", { id });
+  if (finished(task.state)) throw new Error(`Task ${id} is ${task.state}: it has already finished, so it was not run again.`);
+  correctTask(task);
+}
+
 const maxFailures = 5;
 
 function FailedSteps({ steps }: { steps: Task[] }) {
   const failed = steps.filter(isRootFailure);
   const notRun = steps.filter((t) => t.reason === "dependency_failed").length;
   if (failed.length === 0) return null;
-  // A workflow lists its steps without payloads.
-  const edit = (step: Task) => readAgain(step).then(correctTask, (e: Error) => note(e.message, true));
   return (
     <section class="problem failed-steps" aria-label="Failed steps">
       {failed.slice(0, maxFailures).map((t) => {
@@ -149,7 +154,13 @@ function FailedSteps({ steps }: { steps: Task[] }) {
               </strong>
               <Message summary={error?.summary ?? (error?.message || whyDead(t))} text={error?.message || undefined} />
             </div>
-            <Button needs="CorrectTasks" queue={t.queue} small icon={Pencil} onClick={() => edit(t)}>
+            <Button
+              needs="CorrectTasks"
+              queue={t.queue}
+              small
+              icon={Pencil}
+              onClick={() => editStep(t).catch((e: Error) => note(e.message, true))}
+            >
               Edit and run
             </Button>
           </div>

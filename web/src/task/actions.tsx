@@ -6,6 +6,7 @@ import { editTasks } from "../bulk/edit";
 import { moveTasks } from "../bulk/move";
 import { rescheduleTasks } from "../bulk/reschedule";
 import { finished } from "../filter";
+import { toFailure } from "../http";
 import { isSuspended } from "../journal/entries";
 import { go, href } from "../route";
 import type { Task } from "../schema";
@@ -13,42 +14,50 @@ import { correctTask, taskLike } from "../task-form";
 import { ActionButton } from "../ui/action";
 import { Button } from "../ui/basics";
 import { ask, Form, show } from "../ui/dialog";
+import { note } from "../ui/notes";
 import { cancelTask } from "./cancel";
-import { DependencyWarning, endedBlocked, guardOne } from "./retry-guard";
+import { onlyResult } from "./result";
+import { DependencyWarning, guardOf, isUnmetDependency, useRetryGuard } from "./retry-guard";
 
 async function change(action: "retry" | "reset" | "delete", id: string, request_id: string, options = {}) {
-  const [result] = (await post(`tasks:${action}`, { ids: [id], request_id, ...options })).results;
-  if (result?.error) throw new Error(result.error.message);
+  const result = onlyResult(await post(`tasks:${action}`, { ids: [id], request_id, ...options }));
   if (action === "delete") go(href("tasks"));
   else if (result?.new_id) go(href(["tasks", result.new_id]));
+}
+
+/** Confirms the retry of a finished task, or of one that the server has refused for an unmet dependency. */
+function RetryForm({ task, close }: { task: Task; close: () => void }) {
+  const copies = finished(task.state);
+  const { anyway, guarded } = useRetryGuard(!copies);
+  return (
+    <Form
+      title={anyway ? "Run this task without its dependency?" : "Run this task again?"}
+      action={anyway ? "Run anyway" : "Run again"}
+      danger
+      run={(request) => guarded(task, (guard) => change("retry", task.id, request, guard))}
+      done={copies ? "Enqueued a new task" : "Retried the task"}
+      close={close}
+    >
+      {anyway && <DependencyWarning task={task} />}
+      {task.state === "completed" && <p>This task has completed. A new task repeats its work, including its side effects.</p>}
+      {task.state === "cancelled" && <p>This task was cancelled. A new task is enqueued to do its work.</p>}
+    </Form>
+  );
 }
 
 export function TaskActions({ task }: { task: Task }) {
   const { id, state, queue } = task;
   const suspended = isSuspended(task); // the server refuses to run it before its wait ends, unless it is retrying a step
   const retriesStep = suspended && Boolean(task.failing_step);
-  const [retry, retried] = finished(state)
-    ? ["Run again", "Enqueued a new task"]
-    : [retriesStep ? "Retry the step now" : state === "scheduled" ? "Run now" : "Retry", "The task is pending"];
+  const retry = retriesStep ? "Retry the step now" : state === "scheduled" ? "Run now" : "Retry";
   const notStarted = state === "scheduled" || state === "blocked" || state === "pending";
   const target = { tasks: [task] };
-  const runRetry = (request: string) => change("retry", id, request, guardOne(task));
-  const asksFirst = finished(state) || endedBlocked(task);
-  const confirmRetry = () =>
-    show((close) => (
-      <Form
-        title={finished(state) ? "Run this task again?" : "Run this task without its dependency?"}
-        action={endedBlocked(task) ? "Run anyway" : "Run again"}
-        danger
-        run={runRetry}
-        done={retried}
-        close={close}
-      >
-        <DependencyWarning task={task} />
-        {state === "completed" && <p>This task has completed. A new task repeats its work, including its side effects.</p>}
-        {state === "cancelled" && <p>This task was cancelled. A new task is enqueued to do its work.</p>}
-      </Form>
-    ));
+  const confirmRetry = () => show((close) => <RetryForm task={task} close={close} />);
+  const runRetry = (request: string) =>
+    change("retry", id, request, guardOf(task)).then(
+      () => note("Retried the task"),
+      (e) => (isUnmetDependency(toFailure(e)) ? confirmRetry() : Promise.reject(e)),
+    );
   const requeue = () =>
     ask({
       title: "Requeue this task?",
@@ -68,12 +77,12 @@ export function TaskActions({ task }: { task: Task }) {
     });
   return (
     <>
-      {asksFirst && (
+      {finished(state) && (
         <Button needs="RetryTasks" queue={queue} icon={RotateCcw} onClick={confirmRetry}>
-          {retry}
+          Run again
         </Button>
       )}
-      {!asksFirst && ((state === "scheduled" && !suspended) || retriesStep || state === "dead_letter") && (
+      {((state === "scheduled" && !suspended) || retriesStep || state === "dead_letter") && (
         <ActionButton
           key={retry}
           needs="RetryTasks"
@@ -81,7 +90,6 @@ export function TaskActions({ task }: { task: Task }) {
           icon={state === "scheduled" ? Play : RotateCcw}
           look="main"
           run={runRetry}
-          done={retried}
         >
           {retry}
         </ActionButton>

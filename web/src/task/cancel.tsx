@@ -6,6 +6,7 @@ import { isSuspended } from "../journal/entries";
 import type { Task } from "../schema";
 import { Form, show } from "../ui/dialog";
 import { Field } from "../ui/field";
+import { onlyResult } from "./result";
 
 export const cancelTask = (task: Task) => show((close) => <CancelForm task={task} close={close} />);
 
@@ -22,8 +23,7 @@ function CancelForm({ task, close }: { task: Task; close: () => void }) {
   const canCompensate = task.state === "running" || (task.state !== "dead_letter" && Boolean(task.journal?.total));
   const seconds = Number(grace);
   const run = async (request_id: string) => {
-    const [result] = (await post("tasks:cancel", { ids: [task.id], grace_seconds: seconds || undefined, request_id })).results;
-    if (result?.error) throw new Error(result.error.message);
+    onlyResult(await post("tasks:cancel", { ids: [task.id], grace_seconds: seconds || undefined, request_id }));
   };
   const done = seconds > 0 ? "Requested the cancellation" : "Cancelled the task";
   return (

@@ -194,3 +194,10 @@ export function Fact({ name, children }: { name: string; children?: ComponentChi
     </div>
   );
 }
+
+export const Warning = ({ children }: { children: ComponentChildren }) => (
+  <div class="problem">
+    <Icon of={TriangleAlert} />
+    <div>{children}</div>
+  </div>
+);
