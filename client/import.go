@@ -97,6 +97,9 @@ func referencedIDs(t *rowlockv1.Task) []string {
 	if t.GetRetryOf() != "" {
 		ids = append(ids, t.GetRetryOf())
 	}
+	if t.GetPredecessor() != "" {
+		ids = append(ids, t.GetPredecessor())
+	}
 	if t.GetSpawnedBy() != "" {
 		ids = append(ids, t.GetSpawnedBy())
 	}
@@ -117,7 +120,7 @@ func (c *Client) Import(ctx context.Context, tasks []*TaskInfo, options ...Impor
 	warned := map[string]bool{}
 	var families Families
 	for _, t := range tasks {
-		related := &rowlockv1.Task{DependsOn: t.DependsOn, RetryOf: t.RetryOf, SpawnedBy: t.SpawnedBy}
+		related := &rowlockv1.Task{DependsOn: t.DependsOn, RetryOf: t.RetryOf, SpawnedBy: t.SpawnedBy, Predecessor: &t.Predecessor}
 		view.Copy(rules, &related.Dependencies, t.Dependencies)
 		families.Expect(related)
 	}

@@ -106,6 +106,9 @@ type TaskInfo struct {
 	Token     uint64        `json:"token,omitempty"`    // the fencing token of the lease
 	Backoff   BackoffPolicy `json:"backoff,omitzero"`
 	DependsOn []string      `json:"depends_on,omitempty"`
+	// Predecessor is the task that was running when this one took its key by a [Debounce]. This one
+	// is blocked until that task has ended.
+	Predecessor string `json:"predecessor,omitempty"`
 
 	// Schedule is the schedule that enqueued the task, and NominalAt is the nominal time of the tick.
 	Schedule  string    `json:"schedule,omitempty"`

@@ -118,10 +118,11 @@ type Mode = rowlockv1.UniqueMode
 const (
 	// Reject refuses the new task with ErrConflict.
 	Reject = rowlockv1.UniqueMode_reject
-	// Return returns the existing task, with Receipt.Existing set.
+	// Return returns the existing task, with Receipt.Existing set. If that is of another kind, the
+	// new task is refused.
 	Return = rowlockv1.UniqueMode_return
 	// Replace cancels the existing task and accepts the new one, unless the existing task is running,
-	// is suspended or has recorded steps.
+	// is suspended, has recorded steps or is of another kind.
 	Replace = rowlockv1.UniqueMode_replace
 	// Debounced merges the new task into the existing one. The option Debounce sets this mode.
 	Debounced = rowlockv1.UniqueMode_debounce
@@ -136,7 +137,8 @@ func UniqueMode(mode Mode) Option {
 // arguments once there has been no call for delay, and at most limit after the first call (0 is
 // unlimited). Later calls replace only the arguments, the labels and the run time, and their
 // Receipts have Existing set. A task that is running, is suspended, has recorded steps or is of
-// another kind is not changed: the call creates a new task, which takes over the key.
+// another kind is not changed: the call creates a new task, which takes over the key. That task
+// waits for the end of a running one of its kind that has recorded no steps.
 func Debounce(key string, delay, limit time.Duration) Option {
 	return func(t *rowlockv1.NewTask) {
 		t.UniqueKey = key

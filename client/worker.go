@@ -28,6 +28,9 @@ type WorkerInfo struct {
 	// MaxRunning is the number of tasks that the worker runs at once, for the queues that it limits.
 	MaxRunning map[string]int `json:"max_running,omitempty" api:"-"`
 	Outcomes   WorkerOutcomes `json:"outcomes,omitzero"`
+	// DeadLetters is set only by EvictWorker. It has the IDs of the tasks that became dead letters,
+	// because they allow one worker death and had started.
+	DeadLetters []string `json:"dead_letters,omitempty" api:"-"`
 }
 
 // WorkerOutcomes counts the attempts that a worker has ended since its session opened, or since the
@@ -84,10 +87,15 @@ func (c *Client) DrainWorker(ctx context.Context, worker string) (*WorkerInfo, e
 }
 
 // EvictWorker closes the session of a worker that is known to be dead, and returns the session's
-// last state. Its tasks are requeued immediately without counting an attempt, and later outcomes
-// are rejected. A worker that is still alive opens a new session. See Worker for the argument and
-// errors.
+// last state. Its tasks are requeued immediately without counting an attempt, except those in
+// DeadLetters. Later outcomes are rejected, and a worker that is still alive opens a new session.
+// See Worker for the argument and errors.
 func (c *Client) EvictWorker(ctx context.Context, worker string) (*WorkerInfo, error) {
 	resp, err := c.workers.EvictWorker(ctx, &rowlockv1.EvictWorkerRequest{Worker: worker})
-	return one[WorkerInfo](resp.GetWorker(), err)
+	info, err := one[WorkerInfo](resp.GetWorker(), err)
+	if err != nil {
+		return nil, err
+	}
+	info.DeadLetters = resp.GetDeadLetterIds()
+	return info, nil
 }

@@ -28,7 +28,11 @@ func windowEnd(n node.Inspector, queue, key string, holder task.ID) (end task.Ti
 
 // keyTaken refuses a new task because holder has its unique key.
 func keyTaken(n node.Inspector, t *task.NewTask, holder task.ID) error {
-	return &fault.Task{ID: holder, Code: task.UniqueTaken, Until: windowEnd(n, t.Queue, t.UniqueKey, holder)}
+	refusal := &fault.Task{ID: holder, Code: task.UniqueTaken, Until: windowEnd(n, t.Queue, t.UniqueKey, holder)}
+	if t.UniqueMode != task.UniqueReject { // for which the kind makes no difference
+		n.Machine(func(m *task.Machine) { refusal.OtherKind = m.HeldByOtherKind(t, holder) })
+	}
+	return refusal
 }
 
 // hideHolders removes the ID and the window of each task that holds a unique key in a queue that

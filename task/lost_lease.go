@@ -32,6 +32,10 @@ func (m *Machine) loseLease(slot slot, rec *record) {
 	// Read the worker's name while the task still belongs to the session. The attempt may have acted
 	// on failed steps without recording that work, so those failures become final.
 	worker := m.sessions.all[rec.owner].worker
+	if m.mustNotRepeat(rec) {
+		m.countWorkerDeath(slot, rec, worker, deathByLostLease)
+		return
+	}
 	m.leave(slot, rec)
 	m.confirmStepFailures(slot, rec)
 

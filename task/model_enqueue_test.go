@@ -99,7 +99,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 		return m.join(n.Batch, m.debounce(q, holder, n))
 	}
 	if again := !owned && n.RetryOf == h.holder && m.level >= task.LevelCorrected; taken && !again {
-		if code := m.resolveUnique(h.holder, owned, n.UniqueMode, waits); code != task.OK {
+		if code := m.resolveUnique(h.holder, owned, m.modeAgainst(h, n), waits); code != task.OK {
 			return m.join(n.Batch, task.Item{ID: h.holder, Code: code})
 		}
 	}
@@ -112,13 +112,15 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 		return task.Item{Code: task.QueueFull}
 	case instead != nil:
 		m.toHistory(instead, task.Cancelled, task.ReasonReplaced)
-	case owned: // it is running or of another kind, and continues without its key
-		holder.keyless = true
 	}
 	t := m.newTask(q, n)
 	never := m.enterDependencies(t, n, workflow)
+	if owned && m.follows(holder, n) {
+		t.follow(holder.ID)
+	}
 	if n.UniqueKey != "" {
-		m.keys[key] = modelHold{t.ID, m.now + n.UniqueWindow}
+		m.yieldKey(key)
+		m.keys[key] = modelHold{holder: t.ID, until: m.now + n.UniqueWindow}
 	}
 	runAt := n.RunAt
 	if n.Delay > 0 {
@@ -138,7 +140,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 		waits = append(waits, never)
 		m.cascades = append(m.cascades, modelCascade{never, true, m.lastID + 1})
 	}
-	if len(waits) > 0 {
+	if len(waits) > 0 || t.Predecessor != 0 {
 		t.State, t.RunAt, t.DependsOn = task.Blocked, runAt, waits
 		m.changed(t, task.None)
 	} else {

@@ -53,7 +53,7 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 		}
 		m.putBack(t)
 	case task.OutcomeRelease:
-		m.requeue(t)
+		m.interrupt(t, "the worker gave up the task after it had started")
 	case task.OutcomeUnstarted:
 		m.undoLease(t)
 	case task.OutcomeLost:
@@ -78,6 +78,10 @@ func (m *model) fail(t *modelTask, cause task.Cause, text string, atLeast task.D
 	m.addError(t, cause, text)
 	if atLeast == 0 {
 		m.noteFailure(t)
+	}
+	if m.overtaken(t) {
+		m.toHistory(t, task.Cancelled, task.ReasonReplaced)
+		return
 	}
 	m.endLease(t)
 	switch {

@@ -66,7 +66,7 @@ func (m *model) importOne(t task.ImportedTask, replace bool, keys keysInUse) tas
 	}
 	q := m.queue(t.Queue)
 	if q != nil && t.UniqueKey != "" && t.State != task.DeadLetter {
-		if h, taken := m.hold(modelKey{q.Number, t.UniqueKey}); taken && h.holder != t.ID {
+		if h, taken := m.hold(modelKey{q.Number, t.UniqueKey}); taken && h.holder != t.ID && !m.importFollows(t) {
 			item.Other, item.Code = uint64(h.holder), task.UniqueTaken
 			return item
 		}
@@ -168,7 +168,12 @@ func (m *model) createImported(t task.ImportedTask, waits []task.ID, keys keysIn
 		l.OriginQueue = m.ensureQueue(t.Origin).Name
 	}
 	if t.UniqueKey != "" && t.State != task.DeadLetter {
-		m.keys[modelKey{q.Number, t.UniqueKey}] = modelHold{l.ID, l.EnqueuedAt + t.UniqueWindow}
+		key := modelKey{q.Number, t.UniqueKey}
+		if m.importFollows(t) {
+			l.follow(t.Predecessor)
+		}
+		m.yieldKey(key)
+		m.keys[key] = modelHold{holder: l.ID, until: l.EnqueuedAt + t.UniqueWindow}
 	}
 	started := (t.Attempt > 0 || t.Started) && (t.State == task.Pending || t.State == task.Scheduled)
 	l.holds = l.Ordered && started && m.mayKeepHolding(l, keys)
@@ -195,7 +200,7 @@ func (m *model) createImported(t task.ImportedTask, waits []task.ID, keys keysIn
 			l.FinishedAt = t.DiedAt
 		}
 		m.changed(l, task.None)
-	case len(waits) > 0:
+	case len(waits) > 0 || l.Predecessor != 0:
 		l.State, l.RunAt, l.DependsOn = task.Blocked, runAt, waits
 		m.changed(l, task.None)
 	default:
@@ -243,6 +248,7 @@ func (r random) imported() task.ImportedTask {
 	if r.number("a deleted one", 0, 2) == 0 {
 		t.ID = task.ID(r.number("deleted", 1, int(r.m.lastID)+2))
 	}
+	r.follow(&t)
 	t.Batch, t.DependsOn, t.ParentsDone, t.Edges, t.Ended, t.Ref = 0, nil, nil, nil, nil, ""
 	for range rarely(r, 2, "edges", func() int { return r.number("edges", 1, 2) }) {
 		id := r.id("edge", task.Pending, task.Running, task.Blocked, task.DeadLetter)

@@ -58,13 +58,33 @@ func (m *model) closeSession(id uint64) task.Result {
 	m.forgetSticky(id)
 	m.announceReserved(id)
 	m.forgetUnreached(id)
+	var result task.Result
 	for _, t := range m.leases(id) {
 		if !m.cancelIfStopping(t) {
-			m.requeue(t)
+			m.interrupt(t, "the worker's session was closed after the task had started")
+		}
+		if t.State == task.DeadLetter {
+			result.Items = append(result.Items, task.Item{ID: t.ID, State: t.State})
 		}
 	}
 	m.dropSession(id)
-	return task.Result{}
+	return result
+}
+
+// startsOnceLevel is the feature level from which a task that allows one death starts once.
+const startsOnceLevel = 14
+
+func (m *model) mustNotRepeat(t *modelTask) bool {
+	return m.level >= startsOnceLevel && t.MaxWorkerDeaths == 1 && slices.Contains(m.session(t.Session).started, t.Token)
+}
+
+// interrupt ends a lease that the handler has not ended.
+func (m *model) interrupt(t *modelTask, text string) {
+	if m.mustNotRepeat(t) {
+		m.workerDied(t, text)
+		return
+	}
+	m.requeue(t)
 }
 
 // forgetSticky drops the sticky keys of a session that ends.
@@ -220,6 +240,10 @@ func (m *model) workerDied(t *modelTask, text string) {
 }
 
 func (m *model) loseLease(t *modelTask) {
+	if m.mustNotRepeat(t) {
+		m.workerDied(t, "the worker lost the task after it had started")
+		return
+	}
 	if m.level >= task.LevelLostLeases {
 		t.LostLeases++
 	}

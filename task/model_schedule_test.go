@@ -319,7 +319,7 @@ func (m *model) wouldAccept(s *modelSchedule, t modelTick) bool {
 	}
 	if h, taken := m.hold(modelKey{q.Number, n.UniqueKey}); taken && n.UniqueKey != "" {
 		owned := m.owns(h.holder, modelKey{q.Number, n.UniqueKey}) && !slices.Contains(gone, h.holder)
-		switch inWindow, runs := m.now < h.until, owned && m.live[h.holder].inProgress(); n.UniqueMode {
+		switch inWindow, runs := m.now < h.until, owned && m.live[h.holder].inProgress(); m.modeAgainst(h, n) {
 		case task.UniqueReject, task.UniqueReturn:
 			if owned || inWindow {
 				return false

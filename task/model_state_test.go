@@ -132,6 +132,7 @@ func (m *model) revoke(t *modelTask, why task.RevokeReason) {
 // toDeadLetter makes a task a dead letter, and schedules the notification of its dependents.
 func (m *model) toDeadLetter(t *modelTask, why task.Reason) {
 	from, q := t.State, m.queueOf(t)
+	m.releaseKey(t)
 	m.unready(t)
 	m.releaseSingleton(t, from, task.DeadLetter)
 	t.State, t.Reason, t.FinishedAt, t.RunAt = task.DeadLetter, why, m.now, 0
@@ -153,6 +154,7 @@ func (m *model) toHistory(t *modelTask, s task.State, why task.Reason) {
 		worker = t.Worker
 	}
 	q, from := m.queueOf(t), t.State
+	m.releaseKey(t)
 	m.endLease(t)
 	m.unready(t)
 	m.releaseSingleton(t, from, s)
@@ -180,6 +182,7 @@ func (m *model) toHistory(t *modelTask, s task.State, why task.Reason) {
 // remove deletes a task without adding it to the history.
 func (m *model) remove(t *modelTask) {
 	from := t.State
+	m.releaseKey(t)
 	m.unready(t)
 	m.releaseSingleton(t, from, task.None)
 	m.retainOutcome(t, task.None)
@@ -212,7 +215,7 @@ func (c modelCascade) fails(t *modelTask) bool {
 
 // waitsFor reports whether a task is blocked by another.
 func (t *modelTask) waitsFor(id task.ID) bool {
-	return t.State == task.Blocked && slices.Contains(t.DependsOn, id)
+	return t.State == task.Blocked && (slices.Contains(t.DependsOn, id) || id == t.Predecessor && id != 0)
 }
 
 // parentEnded schedules the notification of an ended task's children.
@@ -231,6 +234,8 @@ func (m *model) notifyChildren() {
 		for _, t := range m.liveWhere(func(t *modelTask) bool { return max(t.ID, t.again) < c.below && t.waitsFor(c.parent) }) {
 			switch {
 			case m.sweep(t):
+			case c.parent == t.Predecessor:
+				m.predecessorEnded(t)
 			case c.fails(t) && t.when(c.parent) == task.OnFailure:
 				m.toHistory(t, task.Cancelled, task.ReasonNotNeeded)
 			case c.fails(t) && t.OnParentFailure == task.ParentFailureCancel:
@@ -239,7 +244,7 @@ func (m *model) notifyChildren() {
 				m.toDeadLetter(t, task.ReasonDependency)
 			default:
 				t.DependsOn = slices.DeleteFunc(t.DependsOn, func(id task.ID) bool { return id == c.parent })
-				if len(t.DependsOn) == 0 {
+				if len(t.DependsOn) == 0 && t.Predecessor == 0 {
 					m.toWaiting(t, t.RunAt)
 					m.markBegun(t)
 				}

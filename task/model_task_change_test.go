@@ -97,7 +97,7 @@ func (m *model) revive(t *modelTask) {
 		h, taken := m.hold(key)
 		t.keyless = taken && h.holder != t.ID
 		if !t.keyless {
-			m.keys[key] = modelHold{t.ID, t.EnqueuedAt + t.window}
+			m.keys[key] = modelHold{holder: t.ID, until: t.EnqueuedAt + t.window}
 		}
 	}
 	if m.gaveUp(t) {
@@ -111,7 +111,10 @@ func (m *model) revive(t *modelTask) {
 			t.DependsOn = append(t.DependsOn, e.Parent)
 		}
 	}
-	if len(t.DependsOn) > 0 {
+	if p, live := m.live[t.Predecessor]; !live || p.State == task.DeadLetter {
+		t.Predecessor = 0
+	}
+	if len(t.DependsOn) > 0 || t.Predecessor != 0 {
 		t.State = task.Blocked
 		m.changed(t, task.DeadLetter)
 		return
@@ -159,7 +162,7 @@ func (m *model) resetOne(id task.ID) task.Item {
 	if m.cancelIfStopping(t) {
 		return task.Item{ID: id}
 	}
-	m.requeue(t)
+	m.interrupt(t, "the task was reset after it had started")
 	return task.Item{ID: id, State: t.State}
 }
 
@@ -232,6 +235,8 @@ func (m *model) moveAmong(id task.ID, to *modelQueue, before keysInUse) task.Ite
 		}
 		if h.until <= m.now || !right {
 			delete(m.keys, from)
+		} else {
+			m.rememberKind(from, t)
 		}
 		m.keys[there] = h
 	}

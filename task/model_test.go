@@ -141,6 +141,7 @@ type modelKey struct {
 type modelHold struct {
 	holder task.ID
 	until  task.Time
+	kind   *string // of a holder that has left the key; nil if that was below LevelKeysHaveKinds
 }
 
 func newModel() *model {

@@ -16,11 +16,15 @@ type modelRequest struct {
 	code   task.Code
 	items  []task.Item
 	leases []task.LeaseRef
+	kinds  task.KindDigest
 }
 
 // request applies a command or replays its recorded response. A replayed Lease returns the tasks that are still leased under it.
 func (m *model) request(c *task.Request) task.Result {
 	if r := m.recorded(c); r != nil {
+		if r.kinds != 0 && c.Kinds != 0 && r.kinds != c.Kinds {
+			return task.Result{Code: task.RequestIDUsed}
+		}
 		return m.answerAgain(r)
 	}
 	result := m.execute(c.Command)
@@ -31,7 +35,7 @@ func (m *model) request(c *task.Request) task.Result {
 		(result.Code.Err() != nil || len(result.Items) > 0 && !slices.ContainsFunc(result.Items, done)) {
 		return result // not recorded, because a refused request may be retried
 	}
-	r := &modelRequest{id: c.ID, owner: c.Owner, at: m.now, code: result.Code, items: result.Items}
+	r := &modelRequest{id: c.ID, owner: c.Owner, at: m.now, code: result.Code, items: result.Items, kinds: c.Kinds}
 	for _, l := range result.Leased {
 		r.leases = append(r.leases, task.LeaseRef{ID: l.ID, Token: l.Token})
 	}

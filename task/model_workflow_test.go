@@ -261,7 +261,7 @@ func (m *model) refusesKey(tasks []task.NewTask, i int) task.Item {
 				return task.Item{}
 			}
 		}
-		if n.UniqueMode != task.UniqueReplace || live != nil && live.inProgress() && m.owns(h.holder, modelKey{q.Number, n.UniqueKey}) {
+		if m.modeAgainst(h, n) != task.UniqueReplace || live != nil && live.inProgress() && m.owns(h.holder, modelKey{q.Number, n.UniqueKey}) {
 			return task.Item{ID: h.holder, Code: task.UniqueTaken}
 		}
 	}

@@ -117,6 +117,8 @@ const (
 	FailureHandled
 	// TooManyHolds means that the limit on the held kinds of a queue is reached.
 	TooManyHolds
+	// RequestIDUsed refuses a request whose ID was used for tasks of other kinds.
+	RequestIDUsed
 
 	codeCount
 )
@@ -153,6 +155,7 @@ var codeTexts = [codeCount]string{
 	TimeRewinding:     "the cluster's time is being set back",
 	TickRanEarly:      "the tick already ran while the cluster's time was ahead",
 	ScheduleEnded:     "the schedule had ended before the tick fired",
+	RequestIDUsed:     "the request ID was already used for tasks of other kinds: put the kind in the ID",
 	DocumentChanged:   "it was modified concurrently: read it again and retry",
 	QueueInUse: "the queue has unfinished tasks or is another queue's dead letter queue: " +
 		"purge it, cancel its tasks and delete its dead letters; if a purge is in progress, wait for it to finish",
@@ -178,7 +181,7 @@ var codeTexts = [codeCount]string{
 		"including those that finished in the last 24 h): upgrade all members",
 	JournalFull: "the journal is full (limit 20,000 entries, 1.75 MiB of names and metadata, and 64 MiB of values): " +
 		"forget old entries when you save a checkpoint, or move work into children",
-	JournalChanged: "a repair has undone the failure that the write confirms: release the task, so that its handler starts again",
+	JournalChanged: "a repair has undone the failure that the write confirms: snooze the task, so that its handler starts again",
 	MailboxFull: "the task's mailboxes are full (limit 1,000 unreceived messages, 32 MiB, and 15/16 of the journal's limits): " +
 		"send the message again after the task has received some",
 	SignalTooLate:  "the signal is too late: the task's wait for it has timed out or was cancelled",

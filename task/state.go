@@ -126,14 +126,14 @@ type UniqueMode uint8
 const (
 	// UniqueReject refuses the new task and identifies the existing one.
 	UniqueReject UniqueMode = iota
-	// UniqueReturn returns the existing task.
+	// UniqueReturn returns the existing task. If that is of another kind, the new one is refused.
 	UniqueReturn
 	// UniqueReplace cancels the existing task and accepts the new one. If the existing task is in
-	// progress, the new one is refused.
+	// progress or of another kind, the new one is refused.
 	UniqueReplace
 	// UniqueDebounce gives the existing task the new payload and labels, and postpones it. If the
 	// existing task is in progress or of another kind, the new task is accepted and takes over the
-	// key.
+	// key. It waits for a running one; see unique_predecessor.go.
 	UniqueDebounce
 
 	uniqueModeCount

@@ -58,14 +58,17 @@ func (lt *leaseTable) needsBeat() bool {
 }
 
 // confirmWith records the sequence number of the heartbeat that is sent with the message that was
-// just filled.
-func (lt *leaseTable) confirmWith(sequence uint64) {
+// just filled. It reports whether the heartbeat must list the leases: the response then revokes one
+// that has ended before its start was saved, whose task could otherwise start twice.
+func (lt *leaseTable) confirmWith(sequence uint64) (needsList bool) {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
 	for _, l := range lt.confirm.unsent {
 		lt.confirm.pending = append(lt.confirm.pending, confirmation{sequence, l})
+		needsList = needsList || l.allowsOneDeath()
 	}
 	lt.confirm.unsent = emptied(lt.confirm.unsent)
+	return needsList
 }
 
 // confirmed starts the handlers that were waiting for a heartbeat up to sequence.

@@ -339,7 +339,8 @@ func (k *link) nextHeartbeat(steps *stepReporter) *rowlockv1.Beat {
 			sequence = k.deadline.extra(k.deadline.now())
 			due = true
 		}
-		k.table.confirmWith(sequence)
+		needsList := k.table.confirmWith(sequence)
+		withList = withList || needsList
 	}
 	if !due {
 		return nil

@@ -57,3 +57,22 @@ func TestLostContactIsADeathOnlyAfterTheStart(t *testing.T) {
 		s.await("no goodbye, which would release the task", func(seen *seen) bool { return !seen.goodbye })
 	})
 }
+
+// TestOneDeathStartIsConfirmedWithTheList checks that the servers can revoke the lease instead of confirming its start.
+func TestOneDeathStartIsConfirmedWithTheList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := startFake(t)
+		run(t, f, worker.Config{Concurrency: 1}, func(w *worker.Worker) {
+			w.HandleFunc("pay", func(context.Context, *worker.RawTask) error { return nil })
+		})
+		s := f.accept(t)
+		s.welcome(session, time.Hour, false)
+		s.giveOneDeath("pay", 1)
+		s.outcome(1)
+		s.await("a heartbeat that lists the start", func(seen *seen) bool {
+			return slices.ContainsFunc(seen.beats, func(b *rowlockv1.Beat) bool {
+				return slices.ContainsFunc(b.GetHeld(), (*rowlockv1.HeldLease).GetStarted)
+			})
+		})
+	})
+}

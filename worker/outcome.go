@@ -24,7 +24,8 @@ var (
 	// completes if it returns nil, and is cancelled otherwise.
 	ErrSuperseded = errors.New("worker: the next tick of the schedule waits")
 	// ErrShutdown means that the worker is stopping and the grace period has expired. Unless the
-	// handler completes the task, it is released without counting an attempt.
+	// handler completes the task, it is released without counting an attempt, or becomes a dead
+	// letter if it allows only one worker death.
 	ErrShutdown = errors.New("worker: the worker is stopping")
 )
 
@@ -93,7 +94,8 @@ const (
 	FailedForGood
 	// Snoozed means that the task runs again after Delay, without counting an attempt.
 	Snoozed
-	// Released means that the task is requeued immediately, without counting an attempt.
+	// Released means that the task is requeued immediately, without counting an attempt. A started
+	// task that allows only one worker death becomes a dead letter instead.
 	Released
 	// Suspended means that the task waits for a sleep, signal or child, without counting an
 	// attempt. See package steps.
@@ -125,8 +127,6 @@ func OutcomeOf(ctx context.Context, t *RawTask, err error) Outcome {
 		return Outcome{Kind: Suspended}
 	case v.Ending == journal.Snoozed:
 		return Outcome{Kind: Snoozed, Delay: v.Delay}
-	case v.Ending == journal.Released:
-		return Outcome{Kind: Released}
 	case v.Ending == journal.Cancelled: // the servers record the task as cancelled
 		return Outcome{Kind: Completed}
 	case v.Err == nil:

@@ -60,7 +60,11 @@ func (s *store) admit(t *rowlockv1.NewTask) (holder *storedTask, refusal *rowloc
 	}
 	holder = s.holder(t)
 	debounced := t.GetUniqueMode() == rowlockv1.UniqueMode_debounce
-	if holder == nil || t.GetUniqueMode() == rowlockv1.UniqueMode_replace || (debounced && (holder.ended() || holder.task.GetKind() != t.GetKind())) {
+	otherKind := holder != nil && holder.task.GetKind() != t.GetKind()
+	if otherKind && !debounced {
+		return nil, holder.taken()
+	}
+	if holder == nil || t.GetUniqueMode() == rowlockv1.UniqueMode_replace || (debounced && (holder.ended() || otherKind)) {
 		return nil, nil
 	}
 	return holder, nil

@@ -118,6 +118,15 @@ func TestMemoryBehavesLikeAServer(t *testing.T) {
 	if old, err := c.Get(ctx, first.ID); err != nil || old.State != client.Cancelled {
 		t.Errorf("the replaced task: %+v, %v", old, err)
 	}
+	other := client.Raw("other", nil)
+	for _, mode := range []client.Mode{client.Return, client.Replace} {
+		if _, err := c.Enqueue(ctx, other, client.Unique("k"), client.UniqueMode(mode)); !errors.Is(err, client.ErrConflict) {
+			t.Errorf("another kind with the mode %v: %v", mode, err)
+		}
+	}
+	if _, err := client.ResultOf[string](ctx, c, other, first.ID); !errors.Is(err, client.ErrConflict) {
+		t.Errorf("the result as that of another kind: %v", err)
+	}
 	if _, err := c.Enqueue(ctx, mail, client.Priority(10)); !errors.Is(err, client.ErrInvalid) || !strings.HasPrefix(err.Error(), "Priority must be") {
 		t.Error(err)
 	}
@@ -128,6 +137,9 @@ func TestMemoryBehavesLikeAServer(t *testing.T) {
 	}
 	if again, err := c.Enqueue(named, mail); err != nil || again.ID != one.ID {
 		t.Errorf("the same call again: %+v, %v", again, err)
+	}
+	if _, err := c.Enqueue(client.WithRequestID(ctx, "order-7"), other); !errors.Is(err, client.ErrConflict) {
+		t.Errorf("another kind with the request ID: %v", err)
 	}
 	batch, err := c.Batches().Create(ctx, client.NewBatch{Name: "b", OnSuccess: &client.NewTask{Args: mail}})
 	if err != nil {

@@ -73,7 +73,7 @@ type stepService struct {
 }
 
 func (s stepService) SignalTask(_ context.Context, req *rowlockv1.SignalTaskRequest) (*rowlockv1.SignalTaskResponse, error) {
-	return once(s.store, req.GetRequestId(), func() (*rowlockv1.SignalTaskResponse, error) {
+	return once(s.store, req.GetRequestId(), []*rowlockv1.NewTask{req.GetStart()}, func() (*rowlockv1.SignalTaskResponse, error) {
 		k, started, err := s.store.recipient(req)
 		if err != nil {
 			return nil, err

@@ -27,6 +27,7 @@ type store struct {
 	keys      map[[2]string]*storedTask // the last task that took each unique key of each queue
 	batches   map[string]*rowlockv1.Batch
 	responses map[string]proto.Message // keyed by request ID, or by producer and sequence number
+	kinds     map[string][]string      // of the tasks of each such request, sorted
 }
 
 // storedTask holds a task's enqueue request and its current state.
@@ -50,6 +51,7 @@ func (s *store) reset() {
 	s.tasks = nil
 	s.batches = map[string]*rowlockv1.Batch{}
 	s.responses = map[string]proto.Message{}
+	s.kinds = map[string][]string{}
 	s.keys = map[[2]string]*storedTask{}
 }
 
@@ -104,16 +106,27 @@ func (s *store) lock() {
 }
 
 // once calls answer, or returns the stored response if a request with the same name has already
-// succeeded.
-func once[A proto.Message](s *store, name string, answer func() (A, error)) (A, error) {
+// succeeded. That request must have had tasks of the same kinds.
+func once[A proto.Message](s *store, name string, tasks []*rowlockv1.NewTask, answer func() (A, error)) (none A, _ error) {
 	s.lock()
 	defer s.mu.Unlock()
+	var kinds []string
+	for _, t := range tasks {
+		if t != nil {
+			kinds = append(kinds, t.GetKind())
+		}
+	}
+	slices.Sort(kinds)
+	if first := s.kinds[name]; first != nil && kinds != nil && !slices.Equal(first, kinds) {
+		return none, fault.Status(fault.ErrMixedUp).Err()
+	}
 	if there, ok := s.responses[name].(A); ok && name != "" {
 		return there, nil
 	}
 	made, err := answer()
 	if err == nil && name != "" {
 		s.responses[name] = made
+		s.kinds[name] = kinds
 	}
 	return made, err
 }
@@ -136,7 +149,7 @@ func (t taskService) Enqueue(_ context.Context, req *rowlockv1.EnqueueRequest) (
 	if name == "" && req.GetProducerId() != 0 {
 		name = fmt.Sprintf("%d/%d", req.GetProducerId(), req.GetSequence())
 	}
-	return once(t.store, name, func() (*rowlockv1.EnqueueResponse, error) {
+	return once(t.store, name, req.GetTasks(), func() (*rowlockv1.EnqueueResponse, error) {
 		out := &rowlockv1.EnqueueResponse{}
 		for _, n := range req.GetTasks() {
 			out.Results = append(out.Results, t.store.enqueue(n))
@@ -195,7 +208,7 @@ func withReason(code codes.Code, reason, message, holder string) error {
 }
 
 func (t taskService) CancelTasks(_ context.Context, req *rowlockv1.CancelTasksRequest) (*rowlockv1.CancelTasksResponse, error) {
-	return once(t.store, req.GetRequestId(), func() (*rowlockv1.CancelTasksResponse, error) {
+	return once(t.store, req.GetRequestId(), nil, func() (*rowlockv1.CancelTasksResponse, error) {
 		if message.NamesKey(req) {
 			k, err := t.store.named(strings.Join(req.GetIds(), ","), req)
 			if err != nil {
@@ -229,7 +242,7 @@ type workflowService struct {
 }
 
 func (w workflowService) EnqueueGraph(_ context.Context, req *rowlockv1.EnqueueGraphRequest) (*rowlockv1.EnqueueGraphResponse, error) {
-	return once(w.store, req.GetRequestId(), func() (*rowlockv1.EnqueueGraphResponse, error) {
+	return once(w.store, req.GetRequestId(), req.GetTasks(), func() (*rowlockv1.EnqueueGraphResponse, error) {
 		if err := w.store.admitGraph(req.GetTasks()); err != nil {
 			return nil, err
 		}
@@ -265,7 +278,8 @@ type batchService struct {
 }
 
 func (b batchService) CreateBatch(_ context.Context, req *rowlockv1.CreateBatchRequest) (*rowlockv1.CreateBatchResponse, error) {
-	return once(b.store, req.GetRequestId(), func() (*rowlockv1.CreateBatchResponse, error) {
+	callbacks := []*rowlockv1.NewTask{req.GetOnSuccess(), req.GetOnDeath(), req.GetOnComplete()}
+	return once(b.store, req.GetRequestId(), callbacks, func() (*rowlockv1.CreateBatchResponse, error) {
 		batch := &rowlockv1.Batch{Id: b.store.id(), Name: req.GetName(), State: rowlockv1.Batch_open, CreatedAt: timestamppb.Now()}
 		for _, c := range []struct {
 			from *rowlockv1.NewTask

@@ -63,7 +63,7 @@ func TestCrashingTaskIsQuarantined(t *testing.T) {
 func TestCloseWithARunningTaskCountsNoDeath(t *testing.T) {
 	dir, running := t.TempDir(), make(chan struct{})
 	s := must(rowlock.Open(t.Context(), rowlock.Config{Dir: dir}))
-	id := must(s.Client().Enqueue(t.Context(), nap{}, client.MaxWorkerDeaths(1))).ID
+	id := must(s.Client().Enqueue(t.Context(), nap{}, client.MaxWorkerDeaths(2))).ID
 	work(t, s, func(context.Context, *worker.Task[nap]) error {
 		close(running)
 		<-t.Context().Done()

@@ -10,9 +10,10 @@ import (
 
 // Result is the result for one task of a request that names several.
 type Result struct {
-	ID    string  `json:"id"`
-	NewID string  `json:"new_id,omitempty"`
-	Error *Status `json:"error,omitempty"`
+	ID         string  `json:"id"`
+	NewID      string  `json:"new_id,omitempty"`
+	DeadLetter bool    `json:"dead_letter,omitempty"`
+	Error      *Status `json:"error,omitempty"`
 }
 
 // Status is the error for one item of a request.
@@ -41,6 +42,8 @@ func Results(done string) func(*Table, []Result) {
 			switch {
 			case r.Error != nil:
 				t.Row(r.ID, strings.TrimPrefix(r.Error.Message, "task "+r.ID+" "))
+			case r.DeadLetter:
+				t.Row(r.ID, done+", and is "+oneDeath)
 			case r.NewID != "" && r.NewID != r.ID:
 				t.Row(r.ID, done+" as "+r.NewID)
 			default:
@@ -55,4 +58,14 @@ type Enqueued struct {
 	TaskID string `json:"task_id"`
 	// Existing is set if the unique key was taken. TaskID is then the task that holds the key.
 	Existing bool `json:"existing"`
+}
+
+// oneDeath says what became of a task that must not start again.
+const oneDeath = "now a dead letter, because it had started and allows only one worker death"
+
+// OneDeathRows adds a row for each task that an eviction or a reset has made a dead letter.
+func OneDeathRows(t *Table, ids []string) {
+	for _, id := range ids {
+		t.Row("task " + id + " is " + oneDeath)
+	}
 }

@@ -102,11 +102,15 @@ type Task struct {
 	State task.State // the task's state, or None if unknown
 	Until task.Time  // for UniqueTaken, the end of the key's window, or 0
 	Text  string     // if set, replaces the text of Code, which cannot depend on the request
+
+	OtherKind bool // for UniqueTaken, the key's holder is of another kind than the refused task
 }
 
 func (e *Task) Error() string {
 	text := cmp.Or(e.Text, e.Code.Error())
 	switch {
+	case e.Code == task.UniqueTaken && e.OtherKind:
+		return fmt.Sprintf("the unique key is taken by task %s%s, which is of another kind: put the kind in the key", e.ID, Window(e.Until))
 	case e.Code == task.UniqueTaken:
 		return fmt.Sprintf("the unique key is taken by task %s%s", e.ID, Window(e.Until))
 	case e.Code == task.DependencyFailed && e.ID == 0:

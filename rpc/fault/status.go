@@ -53,6 +53,7 @@ type codeReason struct {
 // statusByCode maps each state machine error to its status code and reason.
 var statusByCode = map[task.Code]codeReason{
 	task.UniqueTaken:       {codes.AlreadyExists, "unique_taken"},
+	task.RequestIDUsed:     {codes.AlreadyExists, "request_id_used"},
 	task.NotLive:           {codes.NotFound, "not_found"},
 	task.StaleToken:        {codes.FailedPrecondition, "stale_token"},
 	task.WrongState:        {codes.FailedPrecondition, "wrong_state"},
@@ -412,7 +413,7 @@ func IsRefusal(err error) bool {
 	case codes.Canceled, codes.DeadlineExceeded, codes.Aborted, codes.Internal:
 		return false
 	}
-	return Reason(s) != "unknown_outcome" && !errors.Is(err, ErrMixedUp)
+	return Reason(s) != "unknown_outcome" && Reason(s) != "request_id_used"
 }
 
 // Log logs a failed request if its status indicates an internal error.

@@ -168,7 +168,7 @@ type JournalWrite struct {
 	// With error: which retries may run the step again. By default, the failure stands.
 	Reopen JournalWrite_Reopen `protobuf:"varint,14,opt,name=reopen,proto3,enum=rowlock.v1.JournalWrite_Reopen" json:"reopen,omitempty"`
 	// Numbers of failed or timed-out entries whose failures stand from now on. Confirm a failure before starting work that may depend on it.
-	// If a repair has undone one of them, the write fails with journal_changed, and the worker releases the task.
+	// If a repair has undone one of them, the write fails with journal_changed, and the worker snoozes the task for 0 seconds.
 	Confirm []uint32 `protobuf:"varint,15,rep,packed,name=confirm,proto3" json:"confirm,omitempty"`
 	// The worker confirms failures itself. Without this, a write confirms every failure that ended before the lease was granted.
 	ConfirmsFailures bool `protobuf:"varint,16,opt,name=confirms_failures,json=confirmsFailures,proto3" json:"confirms_failures,omitempty"`

@@ -80,7 +80,8 @@ type TaskServiceClient interface {
 	MoveTasks(ctx context.Context, in *MoveTasksRequest, opts ...grpc.CallOption) (*MoveTasksResponse, error)
 	// DeleteTasks permanently deletes tasks that are not running, including finished tasks.
 	DeleteTasks(ctx context.Context, in *DeleteTasksRequest, opts ...grpc.CallOption) (*DeleteTasksResponse, error)
-	// ResetTasks revokes the leases of running tasks and requeues them without counting an attempt.
+	// ResetTasks revokes the leases of running tasks and requeues them without counting an attempt. A started task that allows one
+	// worker death becomes a dead letter instead.
 	ResetTasks(ctx context.Context, in *ResetTasksRequest, opts ...grpc.CallOption) (*ResetTasksResponse, error)
 	// ImportTasks restores up to 1,000 tasks or 4 MiB under their original IDs, from the output of GetTask, ListTasks or a backup. A task
 	// that is live or in the history is refused, so an import is safe to repeat. A task from another cluster whose ID belongs to a different
@@ -285,7 +286,8 @@ type TaskServiceServer interface {
 	MoveTasks(context.Context, *MoveTasksRequest) (*MoveTasksResponse, error)
 	// DeleteTasks permanently deletes tasks that are not running, including finished tasks.
 	DeleteTasks(context.Context, *DeleteTasksRequest) (*DeleteTasksResponse, error)
-	// ResetTasks revokes the leases of running tasks and requeues them without counting an attempt.
+	// ResetTasks revokes the leases of running tasks and requeues them without counting an attempt. A started task that allows one
+	// worker death becomes a dead letter instead.
 	ResetTasks(context.Context, *ResetTasksRequest) (*ResetTasksResponse, error)
 	// ImportTasks restores up to 1,000 tasks or 4 MiB under their original IDs, from the output of GetTask, ListTasks or a backup. A task
 	// that is live or in the history is refused, so an import is safe to repeat. A task from another cluster whose ID belongs to a different

@@ -49,7 +49,7 @@ type WorkerServiceClient interface {
 	Work(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WorkRequest, WorkResponse], error)
 	// OpenSession registers a worker that uses the unary methods.
 	OpenSession(ctx context.Context, in *OpenSessionRequest, opts ...grpc.CallOption) (*OpenSessionResponse, error)
-	// CloseSession ends a session and releases its leases without counting an attempt.
+	// CloseSession ends a session and releases its leases; see Release.
 	CloseSession(ctx context.Context, in *CloseSessionRequest, opts ...grpc.CallOption) (*CloseSessionResponse, error)
 	// Exchange reports started tasks, records outcomes and leases more tasks in one request. It is safe to retry, and a session may have
 	// several in flight. Unlike Heartbeat, it does not reveal leases whose response was lost.
@@ -64,7 +64,8 @@ type WorkerServiceClient interface {
 	Fail(ctx context.Context, in *FailRequest, opts ...grpc.CallOption) (*FailResponse, error)
 	// Snooze postpones a task without counting the attempt.
 	Snooze(ctx context.Context, in *SnoozeRequest, opts ...grpc.CallOption) (*SnoozeResponse, error)
-	// Release requeues a task immediately without counting the attempt.
+	// Release requeues a task immediately without counting the attempt. A task that allows one worker death becomes a dead letter instead
+	// if its start was reported, unless the request has unstarted.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
 	// ListWorkers lists the open sessions.
 	ListWorkers(ctx context.Context, in *ListWorkersRequest, opts ...grpc.CallOption) (*ListWorkersResponse, error)
@@ -74,8 +75,8 @@ type WorkerServiceClient interface {
 	// a stream is told immediately, Exchange responds with drain, and Lease fails with FAILED_PRECONDITION and the reason session_draining.
 	// It is idempotent.
 	DrainWorker(ctx context.Context, in *DrainWorkerRequest, opts ...grpc.CallOption) (*DrainWorkerResponse, error)
-	// EvictWorker immediately ends the session of a worker that is known to be dead. Its tasks are requeued without counting an attempt,
-	// and its later outcomes are refused. If the worker is alive, it stops its handlers and opens a new session.
+	// EvictWorker immediately ends the session of a worker that is known to be dead. Its tasks are released, and its later outcomes are
+	// refused. If the worker is alive, it stops its handlers and opens a new session.
 	EvictWorker(ctx context.Context, in *EvictWorkerRequest, opts ...grpc.CallOption) (*EvictWorkerResponse, error)
 }
 
@@ -244,7 +245,7 @@ type WorkerServiceServer interface {
 	Work(grpc.BidiStreamingServer[WorkRequest, WorkResponse]) error
 	// OpenSession registers a worker that uses the unary methods.
 	OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error)
-	// CloseSession ends a session and releases its leases without counting an attempt.
+	// CloseSession ends a session and releases its leases; see Release.
 	CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error)
 	// Exchange reports started tasks, records outcomes and leases more tasks in one request. It is safe to retry, and a session may have
 	// several in flight. Unlike Heartbeat, it does not reveal leases whose response was lost.
@@ -259,7 +260,8 @@ type WorkerServiceServer interface {
 	Fail(context.Context, *FailRequest) (*FailResponse, error)
 	// Snooze postpones a task without counting the attempt.
 	Snooze(context.Context, *SnoozeRequest) (*SnoozeResponse, error)
-	// Release requeues a task immediately without counting the attempt.
+	// Release requeues a task immediately without counting the attempt. A task that allows one worker death becomes a dead letter instead
+	// if its start was reported, unless the request has unstarted.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
 	// ListWorkers lists the open sessions.
 	ListWorkers(context.Context, *ListWorkersRequest) (*ListWorkersResponse, error)
@@ -269,8 +271,8 @@ type WorkerServiceServer interface {
 	// a stream is told immediately, Exchange responds with drain, and Lease fails with FAILED_PRECONDITION and the reason session_draining.
 	// It is idempotent.
 	DrainWorker(context.Context, *DrainWorkerRequest) (*DrainWorkerResponse, error)
-	// EvictWorker immediately ends the session of a worker that is known to be dead. Its tasks are requeued without counting an attempt,
-	// and its later outcomes are refused. If the worker is alive, it stops its handlers and opens a new session.
+	// EvictWorker immediately ends the session of a worker that is known to be dead. Its tasks are released, and its later outcomes are
+	// refused. If the worker is alive, it stops its handlers and opens a new session.
 	EvictWorker(context.Context, *EvictWorkerRequest) (*EvictWorkerResponse, error)
 	mustEmbedUnimplementedWorkerServiceServer()
 }

@@ -41,21 +41,23 @@ func (s *Service) Exchange(
 	}
 
 	// The response tells the worker that the started attempts are recorded, so save them first.
-	if len(req.GetStarted()) > 0 {
-		s.node.Sessions().MarkStarted(session.ID, req.GetStarted())
-		if err := s.node.Sessions().SaveStarts(ctx, session.ID); err != nil {
-			return nil, err
-		}
+	ended, err := s.saveExchangeStarts(ctx, req)
+	if err != nil {
+		return nil, err
 	}
 
-	maxTasks := int(req.GetMaxTasks())
-	if req.GetRequestId() != "" && maxTasks > 0 {
-		return s.exchangeWithReplay(ctx, req)
+	var resp *pb.ExchangeResponse
+	if maxTasks := int(req.GetMaxTasks()); req.GetRequestId() != "" && maxTasks > 0 {
+		resp, err = s.exchangeWithReplay(ctx, req)
+	} else {
+		arrivedAt := s.dispatch.losses.now()
+		resp, _, err = s.exchange(ctx, &session, req, arrivedAt, maxTasks, message.ExchangeWait(req))
 	}
-	arrivedAt := s.dispatch.losses.now()
-	wait := message.ExchangeWait(req)
-	resp, _, err := s.exchange(ctx, &session, req, arrivedAt, maxTasks, wait)
-	return resp, err
+	if err != nil {
+		return nil, err
+	}
+	resp.Refused = append(resp.Refused, ended...)
+	return resp, nil
 }
 
 // exchange records the outcomes of a request and leases up to maxTasks. It returns the response

@@ -165,10 +165,16 @@ func (s *Service) EvictWorker(
 	if err != nil {
 		return nil, err
 	}
-	if err := s.close(ctx, session.ID); err != nil {
+	result, err := node.Propose(ctx, s.node, &task.CloseSession{Session: session.ID}, true /* urgent */)
+	if err != nil {
 		return nil, err
 	}
-	return &pb.EvictWorkerResponse{Worker: s.viewWorker(&session)}, nil
+
+	response := &pb.EvictWorkerResponse{Worker: s.viewWorker(&session)}
+	for _, dead := range result.Items {
+		response.DeadLetterIds = append(response.DeadLetterIds, dead.ID.String())
+	}
+	return response, nil
 }
 
 // worker finds a session by its ID or worker_id.

@@ -78,7 +78,5 @@ func TestWorkerFromTheManual(t *testing.T) {
 	if code, err := worker.Wait(limited(t)); code != 0 || err != nil {
 		t.Errorf("got the exit code %d and %v after a signal, want 0", code, err)
 	}
-	if task, err := c.Get(limited(t), stopped); err != nil || task.State != client.Pending || task.Attempt != 0 {
-		t.Errorf("got %+v and %v, want a pending task that has used no attempt", task, err)
-	}
+	want(stopped, client.DeadLetter, "poison") // the worker has closed its session, long before the TTL
 }

@@ -33,10 +33,10 @@ for stdin. The whole file is validated before anything is sent. To import direct
 and a selection.
 
 Tasks keep their IDs, attempts, errors and timestamps. Dead letters remain dead letters, and running tasks
-become pending. A blocked task is imported only if its parents exist or precede it in the file. If a task
-appears more than once, the last line is used. Completed and cancelled tasks are skipped unless you pass
---rerun. Imported tasks are detached from their workflow, batch or schedule, which has already counted them as
-finished; --label-origin records the origin in labels.
+become pending, or dead letters if they allow one worker death. A blocked task is imported only if its parents
+exist or precede it in the file. If a task appears more than once, the last line is used. Completed and
+cancelled tasks are skipped unless you pass --rerun. Imported tasks are detached from their workflow, batch or
+schedule, which has already counted them as finished; --label-origin records the origin in labels.
 
 IDs are not unique across clusters. If an ID belongs to a task with a different enqueue time, the imported
 task gets a new ID, and its imported dependents refer to that ID. Import parents and children together.

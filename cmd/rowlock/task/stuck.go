@@ -3,6 +3,7 @@ package task
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -79,7 +80,8 @@ func stuckResetCommand(p *cli.Program) *cobra.Command {
 		Long: `Revoke the leases of running tasks and requeue them.
 
 Without IDs, this selects all running tasks with no progress for --older-than. The reset does not count as an
-attempt. The worker is told to stop the task, and its outcome is rejected.`,
+attempt. The worker is told to stop the task, and its outcome is rejected. A started task that allows one
+worker death becomes a dead letter instead.`,
 		Example: "  rowlock stuck reset --older-than 30m --yes\n  rowlock stuck reset 000000000001A --yes",
 		Args:    cli.Args(0, -1),
 	}
@@ -111,7 +113,11 @@ attempt. The worker is told to stop the task, and its outcome is rejected.`,
 			if err != nil {
 				return err
 			}
-			return p.PrintCount(out, "reset", done)
+			return out.Print(done, func(t *render.Table) {
+				_, noun, _ := strings.Cut(render.Count(done.Tasks, "task"), " ")
+				t.Row(done.Tasks, noun+" reset")
+				render.OneDeathRows(t, done.DeadLetterIDs)
+			})
 		})
 	}
 	return cmd
@@ -126,20 +132,26 @@ func resetTasks(c *cli.Connection, olderThan time.Duration) bulk {
 	}}
 }
 
-// sweep applies a change to all listed tasks, page by page, and returns the number changed. Tasks
+// swept is the result of a sweep.
+type swept struct {
+	Tasks         int      `json:"tasks"` // how many were changed
+	DeadLetterIDs []string `json:"dead_letter_ids,omitempty"`
+}
+
+// sweep applies a change to all listed tasks, page by page, and returns what it changed. Tasks
 // are listed in ascending ID order, so each is visited once, even if it matches the request again
 // after the change. total is used only for the progress bar.
 //
 // A rejected task is not an error. It means that another request changed the task, which therefore
 // no longer matches.
-func sweep(ctx context.Context, p *cli.Program, c *cli.Connection, request *rowlockv1.ListTasksRequest, change bulk, total int64) (done int, err error) {
+func sweep(ctx context.Context, p *cli.Program, c *cli.Connection, request *rowlockv1.ListTasksRequest, change bulk, total int64) (done swept, err error) {
 	bar := p.Progress(total, change.done, "tasks")
 	defer bar.Stop()
 	request.Limit = cli.PageSize
 	for {
 		page, err := c.TaskAPI.ListTasks(ctx, request)
 		if err != nil {
-			return done, withProgress(change.done, done, err)
+			return done, withProgress(change.done, done.Tasks, err)
 		}
 		ids := make([]string, len(page.GetTasks()))
 		for i, t := range page.GetTasks() {
@@ -148,11 +160,14 @@ func sweep(ctx context.Context, p *cli.Program, c *cli.Connection, request *rowl
 		if len(ids) > 0 {
 			results, err := change.call(ctx, ids, cli.NewRequestID())
 			if err != nil {
-				return done, withProgress(change.done, done, err)
+				return done, withProgress(change.done, done.Tasks, err)
 			}
 			for _, result := range results {
 				if result.GetError().GetCode() == 0 {
-					done++
+					done.Tasks++
+				}
+				if result.GetDeadLetter() {
+					done.DeadLetterIDs = append(done.DeadLetterIDs, result.GetId())
 				}
 			}
 			bar.Add(len(ids))

@@ -106,9 +106,10 @@ func evictCommand(p *cli.Program) *cobra.Command {
 		Long: `Close a dead worker's session and requeue its tasks.
 
 Use this to avoid waiting for the session to expire, by default 30 seconds after the last heartbeat. Eviction
-does not count as an attempt, and later outcomes from the session are rejected.
+does not count as an attempt, and later outcomes from the session are rejected. A started task that allows one
+worker death becomes a dead letter instead.
 
-If the worker is still alive, it stops its tasks and opens a new session, and those tasks may run twice. To
+If the worker is still alive, it stops its tasks and opens a new session, and requeued tasks may run twice. To
 stop a healthy worker, use 'rowlock workers drain'.`,
 		Example: "  rowlock workers evict 12 --yes\n  rowlock workers evict mail-7",
 		Args:    cli.Args(1, 1),
@@ -122,7 +123,7 @@ stop a healthy worker, use 'rowlock workers drain'.`,
 			return err
 		}
 		w := resp.GetWorker()
-		if err := confirm.Ask(true, "close session %d of worker %s (%s), and requeue its %s",
+		if err := confirm.Ask(true, "close session %d of worker %s (%s), and release its %s",
 			w.GetSessionId(), w.GetInfo().GetWorkerId(), heartbeatAge(p, w), render.Count(int(w.GetRunning()), "task")); err != nil {
 			return err
 		}
@@ -137,6 +138,20 @@ stop a healthy worker, use 'rowlock workers drain'.`,
 		case !errors.Is(err, client.ErrNotFound):
 			return err
 		}
-		return printWorker(p, out, w, fmt.Sprintf("evicted, %s requeued", render.Count(int(w.GetRunning()), "task")))
+		return printEviction(out, w, gone.GetDeadLetterIds())
+	})
+}
+
+// printEviction prints an evicted worker, and what became of its tasks.
+func printEviction(out *cli.Output, w *rowlockv1.Worker, deadLetters []string) error {
+	eviction := struct {
+		render.Worker
+		DeadLetterIDs []string `json:"dead_letter_ids,omitempty"`
+	}{render.NewWorker(w), deadLetters}
+
+	requeued := max(int(w.GetRunning())-len(deadLetters), 0)
+	return out.Print(eviction, func(t *render.Table) {
+		t.Row(eviction.Title() + ": evicted, " + render.Count(requeued, "task") + " requeued")
+		render.OneDeathRows(t, deadLetters)
 	})
 }

@@ -1,0 +1,120 @@
+package task_test
+
+import (
+	"slices"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+// This file has the model's rules for unique keys of other kinds, and for predecessors.
+
+// modeAgainst returns the mode with which a new task meets the holder of its key.
+func (m *model) modeAgainst(h modelHold, n task.NewTask) task.UniqueMode {
+	kind := h.kind
+	if holder, live := m.live[h.holder]; live {
+		kind = &holder.Kind
+	}
+	if m.level >= task.LevelKeysHaveKinds && n.UniqueMode != task.UniqueDebounce && kind != nil && *kind != n.Kind {
+		return task.UniqueReject
+	}
+	return n.UniqueMode
+}
+
+// rememberKind records the kind of a task that leaves its key.
+func (m *model) rememberKind(key modelKey, t *modelTask) {
+	if m.level >= task.LevelKeysHaveKinds {
+		h := m.keys[key]
+		h.kind = new(t.Kind)
+		m.keys[key] = h
+	}
+}
+
+// yieldKey lets the live holder of a key continue without it.
+func (m *model) yieldKey(key modelKey) {
+	if h := m.keys[key]; m.owns(h.holder, key) {
+		m.live[h.holder].keyless = true
+	}
+}
+
+// releaseKey is called for a task that is about to end. Its key returns to its predecessor.
+func (m *model) releaseKey(t *modelTask) {
+	key := modelKey{t.QueueNumber, t.UniqueKey}
+	h := m.keys[key]
+	if h.holder != t.ID || !m.owns(t.ID, key) {
+		return
+	}
+	m.rememberKind(key, t)
+	p, live := m.live[t.Predecessor]
+	if live && p.State != task.DeadLetter && h.until <= m.now && key == (modelKey{p.QueueNumber, p.UniqueKey}) {
+		p.keyless = false
+		m.keys[key] = modelHold{holder: p.ID, until: p.EnqueuedAt + p.window}
+	}
+}
+
+// follows reports whether a new task waits for the holder whose key it takes.
+func (m *model) follows(holder *modelTask, n task.NewTask) bool {
+	return m.level >= task.LevelPredecessors && n.UniqueMode == task.UniqueDebounce &&
+		holder.State == task.Running && holder.Kind == n.Kind && len(holder.Journal.Entries) == 0
+}
+
+func (m *model) importFollows(t task.ImportedTask) bool {
+	q := m.queue(t.Queue)
+	if q == nil || t.State != task.Blocked || t.Predecessor == t.ID {
+		return false
+	}
+	key := modelKey{q.Number, t.UniqueKey}
+	return m.keys[key].holder == t.Predecessor && m.owns(t.Predecessor, key) && m.live[t.Predecessor].Kind == t.Kind
+}
+
+// follow makes a task wait for a predecessor that is not one of its parents.
+func (t *modelTask) follow(predecessor task.ID) {
+	if !slices.ContainsFunc(t.Parents, func(e task.Edge) bool { return e.Parent == predecessor }) {
+		t.Predecessor = predecessor
+	}
+}
+
+func (m *model) predecessorEnded(t *modelTask) {
+	t.Predecessor = 0
+	if len(t.DependsOn) > 0 {
+		return
+	}
+	m.toWaiting(t, t.RunAt)
+	if len(t.Parents) > 0 {
+		m.markBegun(t)
+	}
+}
+
+// overtaken reports whether a task that fails is cancelled, because only its successor waits for it.
+func (m *model) overtaken(t *modelTask) bool {
+	if t.Workflow != 0 || t.Batch != 0 || t.joined || t.SpawnedBy != 0 || len(t.Journal.Entries) > 0 {
+		return false
+	}
+	waiting := m.liveWhere(func(other *modelTask) bool { return other.waitsFor(t.ID) })
+	return len(waiting) == 1 && waiting[0].Predecessor == t.ID && m.owns(waiting[0].ID, modelKey{t.QueueNumber, t.UniqueKey})
+}
+
+// debounceRunning draws a debounce that meets a running task, which few other enqueues do.
+func (r random) debounceRunning() task.Command {
+	n := r.newTask()
+	holder, live := r.m.live[r.id("debounced", task.Running)]
+	if live && holder.UniqueKey != "" && r.m.level >= task.LevelPredecessors {
+		n.Queue = holder.Queue
+		n.Kind = holder.Kind
+		n.UniqueKey = holder.UniqueKey
+		n.UniqueMode = task.UniqueDebounce
+	}
+	return &task.Enqueue{Tasks: []task.NewTask{n}}
+}
+
+// follow sometimes gives an imported task a predecessor.
+func (r random) follow(t *task.ImportedTask) {
+	if r.m.level < task.LevelPredecessors || r.number("follows", 0, 3) > 0 {
+		return
+	}
+	t.Predecessor = r.id("predecessor", task.Pending, task.Running)
+	if p, live := r.m.live[t.Predecessor]; live && p.UniqueKey != "" {
+		t.State = task.Blocked
+		t.Queue = p.Queue
+		t.UniqueKey = p.UniqueKey
+	}
+}
