@@ -24,6 +24,7 @@ const (
 	gaveUpAfterStart    = "a task gives up after it has started"
 	guardedRetry        = "a retry is refused for an unmet dependency"
 	needlessRefund      = "a refund is a dead letter after its shipment has completed"
+	oneDeathStart       = "a task that allows one death starts"
 )
 
 // loggedBranches returns the beginnings of the messages that the members and the SDK log in their rare branches.
@@ -53,7 +54,7 @@ func Branches() []string {
 	all := []string{
 		refusedEnqueue, unknownOutcome, expiredSession, refusedOutcome, foreignOutcome, overlappingHandlers,
 		reportedDeath, reportedSecondDeath, expiredDeadLetter, keptStepValue, unstartedRelease, finishedContest,
-		generatedBreaker, gaveUpAfterStart, guardedRetry, needlessRefund,
+		generatedBreaker, gaveUpAfterStart, guardedRetry, needlessRefund, oneDeathStart,
 	}
 	for _, f := range allFaults() {
 		all = append(all, f.name)

@@ -26,7 +26,7 @@
 //   - Mixed (mixed.go). Tasks and queues get every option and setting of the API (generator.go). Every task ends, each death has exactly
 //     one failure task, and finished tasks, dead letters and step values are kept as their queue says (mixed_audit.go).
 //     No attempt starts after its task's give-up time. A breaker opens in an outage, and every breaker closes once one of its tasks
-//     has succeeded (mixed_breaker.go).
+//     has succeeded (mixed_breaker.go). A task that allows one worker death starts once, however its lease ends (mixed_once.go).
 //   - Contests (fairness.go). No eligible fair key starves, by turns or by time, and an unstarted release is no redelivery.
 //   - Orders (orders.go). Whatever an operator retries or cancels, no task starts with an unmet dependency, and no completed task runs
 //     again, unless a request has overridden the retry guard.

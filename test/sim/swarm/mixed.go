@@ -35,14 +35,16 @@ type mixedLoad struct {
 	outageEnded atomic.Bool
 
 	// The ledger's mutex guards the fields below.
-	tasks      map[string]*mixedTask // by ID
-	configured map[string]moment     // by queue, when its settings were first acknowledged in an era
-	known      relatives
+	tasks       map[string]*mixedTask // by ID
+	configured  map[string]moment     // by queue, when its settings were first acknowledged in an era
+	known       relatives
+	startedOnce map[string]moment // by ID, when the handler of a task in onceQueue was called
 }
 
 // startMixedLoad returns the function that checks and ends the load, once the faults have ended.
 func (r *run) startMixedLoad() (finish func()) {
 	x := &mixedLoad{run: r, storage: map[string]*pb.QueueSettings{}, tasks: map[string]*mixedTask{}, configured: map[string]moment{}}
+	x.startedOnce = map[string]moment{}
 	g := generator{rand.New(rand.NewPCG(0, r.seed))}
 	queues := mixedQueues()
 	for i, queue := range queues {
@@ -63,6 +65,12 @@ func (r *run) startMixedLoad() (finish func()) {
 			}
 		})
 	}
+	r.repeat(time.Second, r.ttl, x.enqueueOnce)
+	r.load.Go(func() {
+		for sleep(ctx, 300*time.Millisecond) {
+			x.workOnce(ctx)
+		}
+	})
 	return func() {
 		x.endOutage()
 		r.await("the generated tasks to finish", x.auditIfDrained)
