@@ -249,7 +249,7 @@ class Session:
         if self.is_closed:
             return False
 
-        # The response to an exchange does not say whether a started lease is still held. A heartbeat's response does.
+        # An exchange checks only the leases whose starts it reports. A heartbeat checks all of them.
         if not all(lease.is_verified for lease in starts):
             self._heartbeat()
             return True
@@ -374,8 +374,11 @@ class Session:
             return []
         is_prompt = time.monotonic() - sent_at < SLOW_RESPONSE
 
+        refused = {refusal["token"] for refusal in response["refused"]}
         with self._lock:
             for lease in starts:
+                if lease.token in refused:
+                    self._lose(lease, "unknown")
                 self._settle_start(lease)
             for lease in ended:
                 self._forget(lease)

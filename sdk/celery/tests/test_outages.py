@@ -48,6 +48,18 @@ class Outages(Case):
             site.send("wait", name)
         site.wait_for_leases(3)
 
+    def test_evicted_task_without_acks_late_does_not_run_again(self):
+        site = self.new_site()
+        result = site.send("wait", "evicted")
+        worker = site.worker()
+        site.wait_for_run("evicted")
+        self.assertIn("now a dead letter", self.rowlock("workers", "evict", worker.name, "--yes"))
+        site.wait_for_state(result, "dead_letter")
+
+        site.open_gate("evicted")
+        self.assertEqual(worker.stop(), 0)
+        self.assertEqual(site.ledger(), ["evicted"])
+
     def test_lost_session_stops_a_task_without_announcing_a_retry(self):
         site = self.new_site()
         result = site.send("wait_late", "lost")

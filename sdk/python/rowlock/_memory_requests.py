@@ -119,3 +119,9 @@ def _is_cron_item(item: str, low: int, high: int, names: Sequence[str], special:
     first, last, step = int(parts[1] or low), int(parts[2] or high), int(parts[3] or 1)
     count = last - first + 1 + (first > last) * (len(names) or high - low + 1)  # a range may wrap around
     return low <= min(first, last) and max(first, last) <= high and step >= 1 and (step <= max(count, 1) or low == 1970)
+
+
+def kinds_of(body: dict[str, Any]) -> list[str]:
+    """Return the sorted kinds of the tasks that a request enqueues, now or as callbacks."""
+    single = (body.get(field) for field in ("start", *CALLBACKS))
+    return sorted(task.get("kind", "") for task in (*body.get("tasks", ()), *single) if isinstance(task, dict))

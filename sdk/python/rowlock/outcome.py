@@ -272,8 +272,8 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
         return Outcome("suspended", suspension=journal.suspension)
     no_retry = why_no_retry(running, e)
     e = _failed_wait(e) or e
-    if isinstance(e, JournalChanged):
-        return Outcome("released", exception=e)
+    if isinstance(e, JournalChanged):  # a release would be the death of a task that allows only one
+        return Outcome("snoozed", exception=e)
     if isinstance(e, Snooze):
         return Outcome("snoozed", delay=e.delay, hold_key=e.hold_key, hold_reason=e.hold_reason)
     cause = running.stopped

@@ -81,7 +81,7 @@ class OneDeath(CommandTest):
         os.kill(pid, signal.SIGKILL)
         self.assert_paid_once(payments)
 
-    def test_a_shutdown_is_not_a_death(self):
+    def test_a_shutdown_that_kills_its_process_is_its_death(self):
         worker = self.worker("--grace-period", "0s")
         payments = [self.pay() for _ in range(2)]
         self.wait_for("payments", 2)
@@ -90,18 +90,38 @@ class OneDeath(CommandTest):
         worker.terminate()
         self.assert_exits(worker)
 
-        for task in (self.client.get(p.id) for p in payments):
-            self.assertEqual((task.state, task.attempt, task.worker_deaths), ("pending", 0, 0))
+        for payment in payments:
+            self.assert_quarantined(payment, "after it had started")
+        self.assertEqual(frozen.state(), "pending")
 
-        self.client.cancel(frozen.id)
-        self.worker()
-        self.assertEqual(len(set(self.wait_for("payments", 4)[2:])), 1)  # a redelivery needs no process of its own
+    def test_a_shutdown_spares_a_prefetched_task(self):
+        payment, prefetched = self.pay(), self.pay()
+        worker = self.worker("--grace-period", "0s", "--concurrency", "1", "--prefetch", "1")
+        self.wait_for("payments")
+        eventually("the second payment is prefetched", lambda: prefetched.state() == "running")
+        worker.terminate()
+        self.assert_exits(worker)
+
+        self.assert_quarantined(payment, "after it had started")
+        self.assertEqual(prefetched.state(), "pending")
+        self.assertRegex("\n".join(self.lines("log")), f"task {payment.id} .* becomes a dead letter")
+
+    def test_it_does_not_start_under_a_lease_that_was_reset(self):
+        first, payment = self.enqueue(app.gated, "first"), self.pay()
+        self.worker("--concurrency", "1", "--prefetch", "1")
+        self.wait_for("first")
+        eventually("the payment is prefetched", lambda: payment.state() == "running")
+        self.client.call("POST", f"/v1/tasks/{payment.id}:reset", {})
+        self.open_gate()
+
+        self.assertEqual([receipt.wait(LONGEST).state for receipt in (first, payment)], ["completed"] * 2)
+        self.assertEqual(len(self.lines("payments")), 1)
 
     def test_a_shutdown_logs_the_task_that_it_gives_back(self):
         worker = self.worker("--grace-period", "0s")
-        payment = self.pay()
+        task = self.enqueue(app.gated, "payments")
         self.wait_for("payments")
         worker.terminate()
         self.assert_exits(worker)
 
-        self.assertRegex("\n".join(self.lines("log")), f"task {payment.id} .* returns to its queue")
+        self.assertRegex("\n".join(self.lines("log")), f"task {task.id} .* returns to its queue")

@@ -56,7 +56,7 @@ export interface ExchangeRequest {
 /** The result of `Exchange.send`. */
 export interface ExchangeResponse {
   tasks: LeasedTask[];
-  /** Why outcomes were refused, by lease token. All other outcomes of the request are recorded. */
+  /** Why outcomes and starts were refused, by lease token. All other outcomes of the request are recorded. */
   refused: Map<string, RowlockError>;
   /** An operator has asked the worker to drain. */
   drain: boolean;

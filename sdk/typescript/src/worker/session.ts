@@ -216,6 +216,11 @@ export class Session {
     // The new leases come first, because a stopping worker closes the session as soon as it holds none.
     const leases = this.isOpen ? this.#hold(response?.tasks ?? []) : [];
     this.#settle(finished, response?.refused);
+    // A lease can end before its start is stored. Its task is then requeued, so the handler must not be called.
+    for (const token of request.started ?? []) {
+      const ended = response?.refused.has(token) && this.leases.get(token);
+      if (ended) this.owner.stop(ended, "lease_lost");
+    }
     if (response?.drain) this.owner.drain();
     // While the event loop was blocked, no heartbeat listed these leases, so the server may have given them to another worker.
     if (leases.length > 0 && this.owner.stalledSince(sentAt)) {
