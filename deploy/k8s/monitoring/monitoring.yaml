@@ -157,11 +157,8 @@ spec:
             runbook_url: https://github.com/rowlock/rowlock/blob/v0.12.0/docs/runbook/alerts.md
     - name: rowlock-tasks
       rules:
-        # A leader before 0.7.0 reports only the age, which includes a task's delay.
         - record: queue:rowlock_queue_due_seconds:max
-          expr: >-
-            max by (cluster, namespace, queue) (rowlock_queue_due_seconds)
-            or max by (cluster, namespace, queue) (rowlock_queue_oldest_pending_seconds)
+          expr: max by (cluster, namespace, queue) (rowlock_queue_due_seconds)
         # The second condition finds slow growth, and growth behind a limit, which may hold back a burst on purpose.
         - alert: RowlockQueueGrowing
           expr: >-
@@ -177,16 +174,12 @@ spec:
           annotations:
             summary: "Queue {{ $labels.queue }} has {{ $value }} tasks and is growing"
             runbook_url: https://github.com/rowlock/rowlock/blob/v0.12.0/docs/runbook/capacity.md
-        # A wait for workers that run other queues' tasks, or for an ordered key, usually ends by itself, so it gets an hour. A leader before
-        # 0.7.0 exports no verdict; the last condition then finds a queue whose tasks keep being leased but neither complete nor fail.
+        # A wait for workers that run other queues' tasks, or for an ordered key, usually ends by itself, so it gets an hour.
         - alert: RowlockQueueStuck
           expr: >-
             group by (cluster, namespace, queue) (
             max_over_time(rowlock_queue_verdict{verdict="stuck", code!~"workers_busy|isolated|singleton"}[2m])
-            or (rowlock_queue_verdict{verdict="stuck"} and ignoring (verdict, code) rowlock_queue_due_seconds > 3600)
-            or (rowlock_queue_oldest_pending_seconds > 300 and increase(rowlock_queue_attempt_seconds_count[5m]) > 0
-            and increase(rowlock_queue_completed_total[10m]) + increase(rowlock_queue_failed_attempts_total[10m]) == 0
-            unless ignoring (verdict, code) rowlock_queue_verdict))
+            or (rowlock_queue_verdict{verdict="stuck"} and ignoring (verdict, code) rowlock_queue_due_seconds > 3600))
           for: 5m
           labels: {severity: warning}
           annotations:
@@ -265,14 +258,12 @@ spec:
           annotations:
             summary: "Queue {{ $labels.queue }} has {{ $value }} dead letters"
             runbook_url: https://github.com/rowlock/rowlock/blob/v0.12.0/docs/runbook/dead-letters.md
-        # Schedules without their own label fire once for each queue. A leader before 0.7.0 counts them only together.
+        # Schedules without their own label fire once for each queue.
         - alert: RowlockScheduleUnhealthy
           expr: >-
             max by (cluster, namespace, schedule, queue) (
             max_over_time(rowlock_schedule_alerting{schedule!="_other"}[2m])
-            or label_replace(max_over_time(rowlock_schedules_alerting[2m]), "schedule", "_other", "", "")
-            or (max_over_time(rowlock_schedule_alerting{schedule="_other"}[2m])
-            unless ignoring (schedule, queue) max_over_time(rowlock_schedules_alerting[2m]))) > 0
+            or label_replace(max_over_time(rowlock_schedules_alerting[2m]), "schedule", "_other", "", "")) > 0
           labels: {severity: warning}
           annotations:
             summary: "{{ if $labels.queue }}Schedules of queue {{ $labels.queue }} are{{ else }}Schedule {{ $labels.schedule }} is{{ end }} failing or not running"

@@ -34,10 +34,9 @@ func when[N int | float64](cond bool, n N) N {
 
 // workloads each run in one queue, for three hours unless they say otherwise.
 var workloads = map[string]struct {
-	at      func(m int) minute
-	hours   int
-	earlier bool   // the leader is from before 0.7.0
-	fires   string // empty for healthy work
+	at    func(m int) minute
+	hours int
+	fires string // empty for healthy work
 }{
 	"rare: one task every five minutes, with a retry and a hiccup each time": {at: func(m int) minute {
 		return minute{due: when(m%5 == 0, 1), failures: when(m%5 == 0, 1), hiccup: m%5 == 0}
@@ -66,10 +65,8 @@ var workloads = map[string]struct {
 		return minute{due: 100, capacity: 150}
 	}},
 	"held, with the workers scaled to zero": {at: func(int) minute { return minute{due: 100, stopped: true, noWorkers: true, verdict: "limited held"} }},
-	"an earlier leader with a burst":        {earlier: true, at: func(m int) minute { return minute{due: when(m == 20, 50_000), capacity: 300} }},
 
-	"too few workers":                    {fires: "RowlockQueueGrowing", at: func(int) minute { return minute{due: 200, capacity: 100} }},
-	"too few workers, an earlier leader": {fires: "RowlockQueueGrowing", earlier: true, at: func(int) minute { return minute{due: 200, capacity: 100} }},
+	"too few workers": {fires: "RowlockQueueGrowing", at: func(int) minute { return minute{due: 200, capacity: 100} }},
 	"hourly batches that pile up": {fires: "RowlockQueueGrowing", hours: 6, at: func(m int) minute {
 		return minute{due: when(m%60 == 0, 12_000), capacity: 100}
 	}},
@@ -78,9 +75,6 @@ var workloads = map[string]struct {
 	}},
 	"a dead application": {fires: "RowlockQueueStuck", at: func(m int) minute {
 		return minute{due: when(m == 0, 8), stopped: true, postponed: 6, verdict: "stuck workers_paused"}
-	}},
-	"a dead application, an earlier leader": {fires: "RowlockQueueStuck", earlier: true, at: func(m int) minute {
-		return minute{due: when(m == 0, 8), stopped: true, postponed: 6}
 	}},
 	"starved by another queue": {fires: "RowlockQueueStuck", at: func(m int) minute {
 		return minute{due: when(m == 0, 8), stopped: true, verdict: "stuck workers_busy"}
@@ -99,7 +93,7 @@ func TestWorkloads(t *testing.T) {
 			t.Parallel()
 			minutes, s := 60*cmp.Or(w.hours, 3), scrapes{values: map[string]map[int]float64{}}
 			for ; s.now <= minutes; s.now++ {
-				s.play(w.at(s.now), w.earlier)
+				s.play(w.at(s.now))
 			}
 			promtool(t, s.String(), time.Minute, time.Duration(minutes)*time.Minute, strings.Fields(w.fires)...)
 		})
@@ -122,7 +116,7 @@ func (s *scrapes) set(series string, value float64) {
 
 func (s *scrapes) add(series string, n float64) { s.set(series, s.values[series][s.now-1]+n) }
 
-func (s *scrapes) play(m minute, earlier bool) {
+func (s *scrapes) play(m minute) {
 	s.pending = append(s.pending, slices.Repeat([]int{s.now}, m.due)...)
 	done := when(!m.stopped, min(len(s.pending), cmp.Or(m.capacity, len(s.pending))))
 	s.pending = s.pending[done:]
@@ -132,10 +126,8 @@ func (s *scrapes) play(m minute, earlier bool) {
 		due = float64(s.now-s.pending[0]) * 60
 		age = due + m.delay
 	}
-	if !earlier {
-		s.set(`rowlock_queue_due_seconds queue="q"`, when(verdict != "paused" && code != "held", due))
-		s.set(fmt.Sprintf(`rowlock_queue_verdict queue="q", verdict=%q, code=%q`, verdict, code), 1)
-	}
+	s.set(`rowlock_queue_due_seconds queue="q"`, when(verdict != "paused" && code != "held", due))
+	s.set(fmt.Sprintf(`rowlock_queue_verdict queue="q", verdict=%q, code=%q`, verdict, code), 1)
 	leases, hiccups := float64(done+m.failures+m.postponed), when(m.hiccup, 1.0)
 	s.set(`up`, 1)
 	s.set(`rowlock_raft_leader`, 1)
@@ -173,16 +165,15 @@ func (s *scrapes) String() string {
 	return b.String()
 }
 
-// TestSchedulesWithoutALabel checks that they fire once for each queue, or together if the leader is from before 0.7.0.
+// TestSchedulesWithoutALabel checks that they fire once for each queue.
 func TestSchedulesWithoutALabel(t *testing.T) {
 	t.Parallel()
-	const earlier = `
+	const schedules = `
 		up{job="rowlock", instance="n1"} 1x20
 		rowlock_schedule_alerting{instance="n1", schedule="customer-1"} 1x20
 		rowlock_schedule_alerting{instance="n1", schedule="_other"} 103x9 104x10`
 	const alert = "RowlockScheduleUnhealthy/"
-	promtool(t, earlier, time.Minute, 20*time.Minute, alert+"customer-1", alert+"_other")
-	promtool(t, earlier+`
+	promtool(t, schedules+`
 		rowlock_schedules_alerting{instance="n1", queue="_other"} 0x20
 		rowlock_schedules_alerting{instance="n1", queue="sync"} 103x20
 		rowlock_schedules_alerting{instance="n1", queue="pay"} _x10 1x10`,
