@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"slices"
 	"time"
 
 	"github.com/rowlock/rowlock/internal/manual"
@@ -28,12 +27,12 @@ func (d *Doctor) maxGauge(name string) (value float64, known bool) {
 // archived log has been verified.
 func (d *Doctor) checkVerification() {
 	verified, known := d.maxGauge("rowlock_backup_last_verified_timestamp_seconds")
-	restores, reported := d.maxGauge("rowlock_backup_trial_restores")
+	restores, _ := d.maxGauge("rowlock_backup_trial_restores")
 	switch {
 	case !known:
 	case !d.verificationOverdue(verified):
 		d.good("backup", "proof", "a test restore of the backup from %s ago succeeded", formatSpan(d.since(verified)))
-	case reported && restores == 0:
+	case restores == 0:
 		d.add(Warning, "backup", "proof", "set --backup-identity on the servers, "+
 			"or run 'rowlock backup verify --from DESTINATION --identity FILE' daily on a host that has the key",
 			"the servers cannot decrypt the backups, and no external test restore has been recorded in two days")
@@ -66,13 +65,9 @@ func (d *Doctor) since(unix float64) time.Duration {
 	return max(0, d.Now().Sub(time.Unix(int64(unix), 0)))
 }
 
-// backups reports the leader's verdict. Without one, because the leader runs an earlier version, it
-// uses the members' metrics to check the age of the last valid backup and the lag of the log
-// archive.
+// backups reports the leader's verdicts, and what its metrics say about verification. If the leader
+// gave no verdicts, checkWorkload has reported them as unknown.
 func (d *Doctor) backups() {
-	last, known := d.maxGauge("rowlock_backup_last_success_timestamp_seconds")
-	lag, _ := d.maxGauge("rowlock_archive_lag_seconds")
-	failing, _ := d.maxGauge("rowlock_archive_failing")
 	foreignLog, _ := d.maxGauge("rowlock_archive_other_history")
 	foreignBackup, _ := d.maxGauge("rowlock_backup_other_history")
 	if foreignLog+foreignBackup > 0 {
@@ -83,49 +78,13 @@ func (d *Doctor) backups() {
 	}
 	if d.backupHealth != nil {
 		d.reportBackupHealth()
-	} else {
-		d.backupAge(known, last)
 	}
-	if last > 0 {
+	if last, _ := d.maxGauge("rowlock_backup_last_success_timestamp_seconds"); last > 0 {
 		d.checkVerification()
 	}
 	d.checkUnverifiable()
-	behind := time.Duration(lag * float64(time.Second))
-	const fix = "check the leader's log: the destination may be full, missing or rejecting the credentials"
-	switch {
-	case d.backupHealth != nil:
-	case failing > 0:
-		d.add(Bad, "archive", "log", fix, "the last attempt failed; the oldest unarchived change is %s old", formatSpan(behind))
-	case behind > maxArchiveLag:
-		d.add(Bad, "archive", "log", fix, "the oldest unarchived change is %s old", formatSpan(behind))
-	}
 }
 
 func (d *Doctor) noBackups() {
 	d.add(Warning, "backup", "group", "enable scheduled backups and test them: see "+manual.Backups, "scheduled backups are not enabled")
-}
-
-func (d *Doctor) backupAge(known bool, last float64) {
-	// Only the leader's metrics describe the backups. Without a leader, checkWorkload has
-	// reported them as unknown.
-	if !slices.ContainsFunc(d.members, func(m *member) bool { return m.status.GetRole() == "leader" && m.metrics != nil }) {
-		return
-	}
-	if last == 0 {
-		// The leader has no backup metrics until it has listed the destination.
-		if configured, _ := d.maxGauge("rowlock_backup_configured"); known || configured > 0 {
-			d.add(Warning, "backup", "group", "check the leader's log: the destination may be missing or rejecting the credentials; "+
-				"a new cluster saves its first backup once it is in use", "scheduled backups are enabled, but no valid backup was found")
-		} else {
-			d.noBackups()
-		}
-		return
-	}
-	age := d.since(last)
-	if age > maxBackupAge {
-		d.add(Bad, "backup", "group", "check the leader's log for backup failures, and create a backup now: "+
-			"rowlock backup save", "the last valid backup is %s old", formatSpan(age))
-		return
-	}
-	d.good("backup", "group", "the last valid backup is %s old", formatSpan(age))
 }

@@ -36,7 +36,6 @@ func TestBackupVerificationFindings(t *testing.T) {
 		"verified externally":      {map[string]float64{verified: ago(time.Hour), restores: 0}, []Grade{Good}, ""},
 		"log verification overdue": {map[string]float64{verified: ago(time.Hour), restores: 1, log: ago(60 * time.Hour)}, []Grade{Good, Warning}, "verify --log"},
 		"log never verified":       {map[string]float64{verified: ago(time.Hour), restores: 1, log: 0}, []Grade{Good, Warning}, "verify --log"},
-		"older server version":     {map[string]float64{verified: ago(60 * time.Hour)}, []Grade{Warning}, "check the leader's log"},
 		"no metrics":               {nil, nil, ""},
 	} {
 		d := newDoctor()
@@ -63,26 +62,6 @@ func TestForeignHistoryIsReported(t *testing.T) {
 		d.members = []*member{gauges(nil), gauges(map[string]float64{name: 1, "rowlock_archive_failing": 1})}
 		d.backups()
 		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, "rowlock cluster new-id") {
-			t.Errorf("%s: %+v", name, f)
-		}
-	}
-}
-
-// TestMissingBackupAdvice checks that the doctor advises enabling backups only if they are not configured.
-func TestMissingBackupAdvice(t *testing.T) {
-	const configured, success = "rowlock_backup_configured", "rowlock_backup_last_success_timestamp_seconds"
-	for name, c := range map[string]struct {
-		leader map[string]float64
-		fix    string
-	}{
-		"disabled":      {map[string]float64{configured: 0}, "enable scheduled backups"},
-		"never listed":  {map[string]float64{configured: 1}, "leader's log"},
-		"nothing saved": {map[string]float64{configured: 1, success: 0}, "leader's log"},
-	} {
-		d := newDoctor()
-		d.members = []*member{gauges(nil), gauges(c.leader)}
-		d.backups()
-		if f := d.only(t); f.Grade != Warning || !strings.Contains(f.Mend, c.fix) {
 			t.Errorf("%s: %+v", name, f)
 		}
 	}

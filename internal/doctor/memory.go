@@ -39,7 +39,7 @@ func (d *Doctor) memory(m *member) {
 			return
 		}
 	}
-	if budget == 0 { // an older version
+	if budget == 0 {
 		return
 	}
 	found := fmt.Sprintf("the backlog needs %s of %s", mebibytes(used), mebibytes(budget))

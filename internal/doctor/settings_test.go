@@ -15,7 +15,7 @@ func TestComparisonAsksForATokenOnlyAfterARefusal(t *testing.T) {
 		wantToken bool
 	}{
 		{"n2 is down", func(*Doctor) {}, false},
-		{"n2 is older", func(d *Doctor) { d.settings["n2:7300"] = memberSettings{why: "it runs an older version"} }, false},
+		{"n2 does not respond", func(d *Doctor) { d.settings["n2:7300"] = memberSettings{why: "it does not respond"} }, false},
 		{"n2 requires an admin", func(d *Doctor) { d.settings["n2:7300"] = settingsDenied() }, true},
 		{"n2 rejects the token", func(d *Doctor) { d.tokenRefusedAt = []string{"n2:7300"} }, true},
 	} {

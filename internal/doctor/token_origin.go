@@ -22,7 +22,7 @@ func (d *Doctor) checkTokenOrigin(token *rowlockv1.Token) {
 	name := token.GetName()
 	isAnonymousAndValid := func(creator string, end *timestamppb.Timestamp) bool {
 		// A secret without a creator of its own has that of the name. If the name has none either, it
-		// counts as anonymous: before 0.8.0, a server without access control recorded no creator.
+		// counts as anonymous: a stored token that was created without access control can lack one.
 		anonymous := cmp.Or(creator, token.GetCreatedBy(), anonymousName) == anonymousName
 		return anonymous && (end == nil || end.AsTime().After(d.Now()))
 	}
