@@ -15,7 +15,7 @@ import (
 // is the task, workflow or batch that a tick or a manual trigger has enqueued.
 type ScheduleHealth struct {
 	// Verdict is ok, new, unknown, paused or finished, or one of the unhealthy verdicts failing,
-	// overdue, blocked, no_worker and stopped. It is unknown if the server is too old to report it.
+	// overdue, blocked, no_worker and stopped.
 	Verdict   string `json:"verdict"`
 	Reason    string `json:"reason,omitempty"` // one sentence that explains the verdict
 	Unhealthy bool   `json:"unhealthy"`
@@ -111,8 +111,7 @@ func SucceedWithin(d time.Duration) ScheduleOption {
 	}
 }
 
-// Unhealthy is like List, but yields only the schedules that need attention. Servers that are too
-// old to report health return all schedules, with the verdict unknown.
+// Unhealthy is like List, but yields only the schedules that need attention.
 func (s Schedules) Unhealthy(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
 	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
 		req := &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Unhealthy: true}
@@ -147,7 +146,6 @@ func (s Schedules) Acknowledge(
 // QueueHealth reports whether a queue's tasks start.
 type QueueHealth struct {
 	// Verdict is ok, paused, limited or busy, or one of the unhealthy verdicts no_worker and stuck.
-	// It is unknown if the server is too old to report it.
 	Verdict   string `json:"verdict"`
 	Reason    string `json:"reason,omitempty"` // one sentence that explains the verdict
 	Unhealthy bool   `json:"unhealthy"`

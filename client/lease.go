@@ -5,15 +5,9 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/rowlock/rowlock/internal/base/leasecontext"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
-
-type leaseKey struct{}
-
-type lease struct {
-	batchID, taskID string
-	token           uint64
-}
 
 // WithLease returns a context whose new tasks, workflows and batches are follow-ups of a running
 // task. A full quota delays them instead of failing that task, and they can join its batch after
@@ -22,18 +16,13 @@ type lease struct {
 // A worker's handlers get such a context automatically. An HTTP handler passes the headers
 // X-Rowlock-Task-Id and X-Rowlock-Token.
 func WithLease(ctx context.Context, taskID string, token uint64) context.Context {
-	return AsBatchMember(ctx, "", taskID, token)
-}
-
-// AsBatchMember is WithLease for a task in the given batch.
-func AsBatchMember(ctx context.Context, batchID, taskID string, token uint64) context.Context {
-	return context.WithValue(ctx, leaseKey{}, lease{batchID, taskID, token})
+	return leasecontext.With(ctx, leasecontext.Lease{TaskID: taskID, Token: token})
 }
 
 // leaseOf returns the context's lease, or nil.
 func leaseOf(ctx context.Context) *rowlockv1.BatchMember {
-	if l, ok := ctx.Value(leaseKey{}).(lease); ok {
-		return &rowlockv1.BatchMember{TaskId: l.taskID, Token: l.token}
+	if l, ok := leasecontext.From(ctx); ok {
+		return &rowlockv1.BatchMember{TaskId: l.TaskID, Token: l.Token}
 	}
 	return nil
 }
@@ -51,16 +40,16 @@ const batchField, addedByField protowire.Number = 27, 29
 
 // dividingSize returns the size by which a call with a request ID is divided into requests. A retry
 // must be divided in the same way, with or without a lease, and in every version. So the lease
-// counts only in a task for its own batch, as it always has.
+// counts only in a task for its own batch.
 func dividingSize(ctx context.Context, t encoded) int {
-	l, _ := ctx.Value(leaseKey{}).(lease)
+	l, _ := leasecontext.From(ctx)
 	fields, _ := protowire.ConsumeBytes(t[protowire.SizeTag(tasksField):])
 	size := len(fields)
 	for len(fields) > 0 {
 		number, _, n := protowire.ConsumeField(fields)
 		switch number {
 		case batchField:
-			if id, _ := protowire.ConsumeString(fields[protowire.SizeTag(number):]); id == l.batchID {
+			if id, _ := protowire.ConsumeString(fields[protowire.SizeTag(number):]); id == l.BatchID {
 				return len(t)
 			}
 		case addedByField:

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/leasecontext"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -54,7 +55,7 @@ func TestLeaseDoesNotChangeHowANamedCallIsDivided(t *testing.T) {
 	if got, want := firstRequest(client.WithLease(t.Context(), id, 1)), firstRequest(t.Context()); got != want {
 		t.Errorf("got %d tasks in the first request, want %d as without a lease", got, want)
 	}
-	if got := firstRequest(client.AsBatchMember(t.Context(), "b", id, 1)); got != 1<<20/1049 {
-		t.Errorf("got %d tasks in the first request of a member, want %d as in released versions", got, 1<<20/1049)
+	if got := firstRequest(leasecontext.With(t.Context(), leasecontext.Lease{TaskID: id, Token: 1, BatchID: "b"})); got != 1<<20/1049 {
+		t.Errorf("got %d tasks in the first request of a member, want %d", got, 1<<20/1049)
 	}
 }

@@ -174,7 +174,7 @@ type OperationCount struct {
 	// Complete reports whether all tasks were visited. If false, the count timed out after 30 s or
 	// at the context's deadline.
 	Complete bool `json:"complete"`
-	// States counts the matching tasks by state. It is empty if the server is too old to report it.
+	// States counts the matching tasks by state.
 	States map[State]uint64 `json:"states,omitempty" api:"-"`
 	// DependencyFailed is how many of the Matched tasks a retry would skip for an unmet dependency.
 	DependencyFailed uint64 `json:"dependency_failed,omitempty"`

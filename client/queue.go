@@ -63,8 +63,8 @@ type QueueInfo struct {
 	OpenBreakers *OpenBreakers `json:"open_breakers,omitempty"`
 }
 
-// complete finishes the conversion from the API's message. It sets the health verdict to unknown if
-// the server is too old to report one.
+// complete finishes the conversion from the API's message. A message without health gets the
+// verdict unknown.
 func (q *QueueInfo) complete(*rowlockv1.Queue) {
 	q.Health.Verdict = cmp.Or(q.Health.Verdict, "unknown")
 }

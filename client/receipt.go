@@ -15,31 +15,28 @@ type Receipt struct {
 	Err error
 }
 
-// MarshalJSON uses the API's field names: id, existing and error. It also writes the Go field
-// names, for compatibility.
+// receiptJSON is the JSON form of a Receipt. A step's result can have it, so it is stored data.
+type receiptJSON struct {
+	ID       string `json:"id,omitempty"`
+	Existing bool   `json:"existing"`
+	Error    string `json:"error,omitempty"`
+	Err      *Error `json:"Err,omitempty"`
+}
+
+// MarshalJSON uses the API's field names: id, existing and error. Err has the fields of an [Error].
 func (r Receipt) MarshalJSON() ([]byte, error) {
-	text := ""
+	written := receiptJSON{ID: r.ID, Existing: r.Existing}
 	if r.Err != nil {
-		text = r.Err.Error()
+		written.Error = r.Err.Error()
+		written.Err, _ = errors.AsType[*Error](r.Err)
 	}
-	type plain Receipt
-	return json.Marshal(struct {
-		SnakeID       string `json:"id,omitempty"`
-		SnakeExisting bool   `json:"existing"`
-		SnakeError    string `json:"error,omitempty"`
-		plain
-	}{r.ID, r.Existing, text, plain(r)})
+	return json.Marshal(written)
 }
 
 // UnmarshalJSON reads the output of MarshalJSON. For an error that is not an [Error], only the
 // message is preserved.
 func (r *Receipt) UnmarshalJSON(text []byte) error {
-	var read struct {
-		ID       string
-		Existing bool
-		Error    string
-		Err      *Error
-	}
+	var read receiptJSON
 	if err := json.Unmarshal(text, &read); err != nil {
 		return err
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/rowlock/rowlock/client"
 )
 
-// TestReceiptJSON checks that a receipt is written with both the API's and the Go field names, and that either form can be read.
+// TestReceiptJSON checks that a receipt is written with the API's field names, and that the Go names of a stored step result can be read.
 func TestReceiptJSON(t *testing.T) {
 	taken := &client.Error{Code: codes.AlreadyExists, Reason: "unique_taken", Message: "taken", ExistingID: "0000000000001"}
 	text, err := json.Marshal([]client.Receipt{{ID: "0000000000002", Existing: true}, {Err: taken}, {Err: errors.New("odd")}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{`"id":"0000000000002","existing":true`, `"ID":"0000000000002","Existing":true,"Err":null`, `"error":"taken"`, `"error":"odd"`} {
+	for _, want := range []string{`{"id":"0000000000002","existing":true}`, `"error":"taken"`, `"error":"odd"`} {
 		if !strings.Contains(string(text), want) {
 			t.Errorf("%s lacks %s", text, want)
 		}

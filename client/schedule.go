@@ -127,7 +127,7 @@ type ScheduleInfo struct {
 }
 
 // complete finishes the conversion from the API's message. It derives GroupTasks, and sets the
-// health verdict to unknown if the server is too old to report one.
+// health verdict to unknown if the message has none.
 func (s *ScheduleInfo) complete(schedule *rowlockv1.Schedule) {
 	s.GroupTasks = len(s.Workflow.GetTasks()) + len(s.Batch.GetTasks())
 	if schedule.GetHealth() == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/internal/base/aligned"
 	"github.com/rowlock/rowlock/internal/base/longlock"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
@@ -37,7 +38,7 @@ var _ autopilot.ApplicationIntegration = pilot{}
 
 // run runs autopilot until ctx is done.
 func (p pilot) run(ctx context.Context) {
-	if !sleep(ctx, aligned.Next(leaderHealthInterval)) { // so that autopilot's tickers share the wake-ups of the health check
+	if sleep.For(ctx, aligned.Next(leaderHealthInterval)) != nil { // so that autopilot's tickers share the wake-ups of the health check
 		return
 	}
 	a := autopilot.New(p.raft(), p,

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/internal/base/aligned"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/raftfsm/clock"
 )
 
@@ -57,7 +58,7 @@ func (c *clockMonitor) run(ctx context.Context) {
 
 	logged := clock.Right
 	var pause time.Duration
-	for sleep(ctx, pause) {
+	for sleep.For(ctx, pause) == nil {
 		voters := c.update()
 		c.node.voterPolls.keep(voters)
 		for _, voter := range voters {
@@ -185,7 +186,7 @@ func (c *clockMonitor) await(ctx context.Context) {
 		if !canPoll || c.node.raft.State() != raft.Leader {
 			return
 		}
-		if !sleep(ctx, readyPoll) {
+		if sleep.For(ctx, readyPoll) != nil {
 			return
 		}
 	}

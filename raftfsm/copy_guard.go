@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
@@ -89,7 +90,7 @@ func (n *Node) watchOwnAddress(ctx context.Context) {
 		if first {
 			close(n.transport.receiver.addressChecked)
 		}
-		if settled || !sleep(ctx, peerPollInterval) {
+		if settled || sleep.For(ctx, peerPollInterval) != nil {
 			return
 		}
 	}

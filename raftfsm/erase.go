@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
 )
@@ -144,7 +145,7 @@ func (n *Node) awaitUnneeded(ctx context.Context, last uint64) error {
 				ErrRefused, last, need.Error())
 		}
 
-		if !sleep(ctx, pause) {
+		if sleep.For(ctx, pause) != nil {
 			return ctx.Err()
 		}
 	}

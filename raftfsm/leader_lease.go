@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/internal/base/aligned"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 )
 
 // leaderLease bounds how long a deposed leader can keep renewing worker sessions. The lease holds
@@ -130,7 +131,7 @@ func (l *leaderLease) takeNextRound() *round {
 func (l *leaderLease) keep(ctx context.Context, lastIndex func() uint64) {
 	var renewedIndex uint64 // the end of the log at the last renewal
 	var pause time.Duration
-	for sleep(ctx, pause) {
+	for sleep.For(ctx, pause) == nil {
 		last := lastIndex()
 		idle := last == renewedIndex
 		if l.alone() || (idle && l.ackedWithin(l.length/2)) {

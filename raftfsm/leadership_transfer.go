@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
@@ -239,7 +240,7 @@ func (p *proposer) resume() {
 // pollUntil checks a condition every millisecond, and reports whether it held before ctx was done.
 func pollUntil(ctx context.Context, holds func() bool) bool {
 	for !holds() {
-		if !sleep(ctx, time.Millisecond) {
+		if sleep.For(ctx, time.Millisecond) != nil {
 			return holds()
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
@@ -85,7 +86,7 @@ func (n *Node) awaitHealthy(ctx context.Context, servers []raft.Server) error {
 		if n.raft.State() != raft.Leader {
 			return raft.ErrNotLeader
 		}
-		if time.Now().After(deadline) || !sleep(ctx, preconditionPoll) {
+		if time.Now().After(deadline) || sleep.For(ctx, preconditionPoll) != nil {
 			return errors.New(strings.Join(problems, "; "))
 		}
 		n.peerMonitor.refresh(ctx, servers)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -78,7 +79,7 @@ func (l *leveler) awaitReports(ctx context.Context, limit time.Duration) {
 
 	for {
 		l.peerMonitor.refresh(ctx, l.servers())
-		if l.commonLevel() > 0 || !sleep(ctx, readyPoll) {
+		if l.commonLevel() > 0 || sleep.For(ctx, readyPoll) != nil {
 			return
 		}
 	}

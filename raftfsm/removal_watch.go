@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/internal/base/aligned"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 )
 
 // removedProblem is what a removed member reports about itself.
@@ -50,7 +51,7 @@ func (n *Node) watchRemoval(ctx context.Context) {
 		if was := n.removed.Swap(removed); removed && !was {
 			n.config.Logger.Warn("this member was removed from the cluster: stop it, or restart it to rejoin")
 		}
-		if !sleep(ctx, aligned.Next(peerPollInterval)) {
+		if sleep.For(ctx, aligned.Next(peerPollInterval)) != nil {
 			return
 		}
 	}

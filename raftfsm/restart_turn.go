@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/task"
 )
@@ -25,7 +26,7 @@ func (n *Node) ClaimRestart(ctx context.Context) (err error) {
 	deadline := time.Now().Add(preconditionTimeout)
 	for rival := n.otherClaim(ctx); rival != ""; rival = n.otherClaim(ctx) {
 		yields := rival < identity.ServerID(n.identity) || time.Now().After(deadline)
-		if yields || !sleep(ctx, preconditionPoll) {
+		if yields || sleep.For(ctx, preconditionPoll) != nil {
 			return fmt.Errorf("%s restarts first", identity.NodeOf(rival))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rowlock/rowlock/internal/base/longlock"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/store"
 )
@@ -86,7 +87,7 @@ func (s *scrubber) run(ctx context.Context) {
 		if err := n.Scrub(ctx); err != nil && ctx.Err() == nil {
 			n.config.Logger.Warn("the scrub did not finish; retrying later", "error", err)
 		}
-		sleep(ctx, max(time.Since(began), minScrubPause))
+		_ = sleep.For(ctx, max(time.Since(began), minScrubPause))
 	}
 }
 

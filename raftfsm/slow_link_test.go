@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/task"
 )
@@ -164,7 +165,7 @@ func TestImageTransferEndsOnlyWithoutProgress(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			send := func(ctx context.Context, from io.Reader) error {
-				for sleep(ctx, x.pause) {
+				for sleep.For(ctx, x.pause) == nil {
 					if n, _ := from.Read(make([]byte, 1)); n == 0 {
 						return nil
 					}

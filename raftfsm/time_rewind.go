@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/raftfsm/calendar"
 	"github.com/rowlock/rowlock/raftfsm/clock"
 	"github.com/rowlock/rowlock/task"
@@ -97,7 +98,7 @@ func (r *rewinder) complete(ctx context.Context) bool {
 		case <-ctx.Done():
 		case err := <-done:
 			if err != nil {
-				sleep(ctx, rewindRetry)
+				_ = sleep.For(ctx, rewindRetry)
 			}
 		}
 	}

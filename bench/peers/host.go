@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/loadgen"
 	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/internal/test/faultproxy"
@@ -266,7 +267,7 @@ func (h *host) awaitIdle(ctx context.Context) error {
 			break
 		}
 		before = max(used, 1)
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := sleep.For(ctx, time.Second); err != nil {
 			return err
 		}
 	}

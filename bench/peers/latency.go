@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/rowlock/rowlock/bench/internal/page"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 )
 
 const (
@@ -266,7 +267,7 @@ func (t *latencyTrial) load(ctx context.Context, call func(context.Context, int)
 	group.Go(func() error { return s.probeDisk(t.host.dir, &t.synced) })
 	group.Go(func() (err error) {
 		defer stop()
-		if err := sleep(ctx, t.each/10); err != nil { // the warm-up
+		if err := sleep.For(ctx, t.each/10); err != nil { // the warm-up
 			return err
 		}
 		if r, ok := t.system.(*rowlock); ok && t.latency.traces != "" {

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/test/process"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -41,7 +42,7 @@ func phases() []phase {
 
 func (p phase) start(ctx context.Context, s system, dir string) (advance, error) {
 	if p.begin == nil {
-		return func(ctx context.Context) (bool, error) { return true, sleep(ctx, pollPause) }, nil
+		return func(ctx context.Context) (bool, error) { return true, sleep.For(ctx, pollPause) }, nil
 	}
 	return p.begin(s.(*rowlock), ctx, dir)
 }
@@ -114,7 +115,7 @@ func (s *rowlock) restartScrubbingEvery(ctx context.Context, every time.Duration
 func (s *rowlock) beginScrub(ctx context.Context, _ string) (advance, error) {
 	server := s.cluster.Node(0)
 	return func(ctx context.Context) (bool, error) {
-		if err := sleep(ctx, 4*pollPause); err != nil { // each check is a scrape
+		if err := sleep.For(ctx, 4*pollPause); err != nil { // each check is a scrape
 			return false, err
 		}
 		running, _, err := server.Scrubs(ctx)
@@ -126,7 +127,7 @@ func (s *rowlock) beginScrub(ctx context.Context, _ string) (advance, error) {
 func (s *rowlock) beginPurge(ctx context.Context, _ string) (advance, error) {
 	_, err := s.client.Queues().Purge(ctx, backlogQueue)
 	return func(ctx context.Context) (bool, error) {
-		if err := sleep(ctx, pollPause); err != nil {
+		if err := sleep.For(ctx, pollPause); err != nil {
 			return false, err
 		}
 		q, err := s.client.Queues().Get(ctx, backlogQueue)
@@ -154,13 +155,4 @@ func (s *rowlock) saveTrace(ctx context.Context, file string, length time.Durati
 		return fmt.Errorf("GET %s: %s: %s", url, response.Status, trace)
 	}
 	return errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, trace, 0o644))
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

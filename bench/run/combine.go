@@ -15,6 +15,7 @@ import (
 
 	"github.com/rowlock/rowlock/bench/internal/page"
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/test/process"
 )
 
@@ -178,7 +179,7 @@ func measureBacklog(ctx context.Context, w *workspace, command, env []string, ta
 	if err != nil {
 		return 0, err
 	}
-	if err := sleep(ctx, workerWarmUp); err != nil {
+	if err := sleep.For(ctx, workerWarmUp); err != nil {
 		return 0, err
 	}
 

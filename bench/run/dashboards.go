@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/rowlock/rowlock/internal/base/sleep"
 )
 
 // overviewCalls is the request with which the dashboard's first page subscribes to updates.
@@ -73,7 +75,7 @@ func (d *dashboards) cpuPercent(ctx context.Context, n int) (_ float64, err erro
 	if err != nil {
 		return 0, err
 	}
-	if err := sleep(ctx, d.turn); err != nil {
+	if err := sleep.For(ctx, d.turn); err != nil {
 		return 0, err
 	}
 	after, err := d.cpuSeconds(ctx)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/loadgen"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/internal/test/cluster"
@@ -180,7 +181,7 @@ type trial struct {
 
 // runTrial kills or freezes the leader, measures the gaps, and waits until the cluster is healthy again.
 func (f *failover) runTrial(ctx context.Context, traffic *failoverTraffic) (t trial, err error) {
-	if err := sleep(ctx, rand.N(maxTrialDelay)); err != nil {
+	if err := sleep.For(ctx, rand.N(maxTrialDelay)); err != nil {
 		return t, err
 	}
 	leader, err := f.cluster.Leader(ctx, f.cluster.AddrList())
@@ -195,7 +196,7 @@ func (f *failover) runTrial(ctx context.Context, traffic *failoverTraffic) (t tr
 	if err != nil {
 		return t, err
 	}
-	if err := sleep(ctx, time.Until(t.At.Add(f.window))); err != nil {
+	if err := sleep.For(ctx, time.Until(t.At.Add(f.window))); err != nil {
 		return t, err
 	}
 	if err := traffic.awaitProgress(ctx); err != nil {

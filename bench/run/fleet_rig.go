@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -95,7 +96,7 @@ func (r *fleetRig) addBare(n int, f bareFleet) ([]*bareWorker, error) {
 		}
 
 		r.running.Go(func() {
-			for sleep(r.ctx, bareHeartbeat/2+rand.N(bareHeartbeat)) == nil {
+			for sleep.For(r.ctx, bareHeartbeat/2+rand.N(bareHeartbeat)) == nil {
 				w.send(&pb.WorkRequest{}) // any message renews the session
 			}
 		})

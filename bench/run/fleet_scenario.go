@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/loadgen"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -63,7 +64,7 @@ func inOwnQueue(i int) []client.Option { return []client.Option{client.Queue(que
 // manyQueues is about two queues per worker, which stays below the server's limit.
 func (r *fleetRig) manyQueues() int { return r.workers * 999 / 500 }
 
-func (r *fleetRig) rest() error { return sleep(r.ctx, fleetRest) }
+func (r *fleetRig) rest() error { return sleep.For(r.ctx, fleetRest) }
 
 // waitingQueues measures monitoring while every queue has a task that lacks a worker.
 func (r *fleetRig) waitingQueues() ([]float64, error) {
@@ -73,7 +74,7 @@ func (r *fleetRig) waitingQueues() ([]float64, error) {
 	if _, err := r.addBare(r.workers, bareFleet{queues: []string{"a", "b", "c", "d", "e"}, slots: 4}); err != nil {
 		return nil, err
 	}
-	if err := sleep(r.ctx, fleetSettling); err != nil {
+	if err := sleep.For(r.ctx, fleetSettling); err != nil {
 		return nil, err
 	}
 
@@ -98,7 +99,7 @@ func (r *fleetRig) waitingRuns() ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := sleep(r.ctx, fleetSettling); err != nil {
+	if err := sleep.For(r.ctx, fleetSettling); err != nil {
 		return nil, err
 	}
 	resting, err := r.cores(r.rest)
@@ -157,7 +158,7 @@ func (r *fleetRig) heapGrowth(add func(*population, int) error) (heap, each floa
 	if err != nil {
 		return 0, 0, err
 	}
-	if err := errors.Join(r.addEach(add, r.workers), sleep(r.ctx, fleetSettling)); err != nil {
+	if err := errors.Join(r.addEach(add, r.workers), sleep.For(r.ctx, fleetSettling)); err != nil {
 		return 0, 0, err
 	}
 	heap, err = r.heap()
@@ -224,7 +225,7 @@ func (r *fleetRig) strayTasks() (figures []float64, err error) {
 		return nil, err
 	}
 	for strays := range 2 {
-		if err := errors.Join(r.backlog(strays, strayKind, inOwnQueue), sleep(r.ctx, fleetSettling/2)); err != nil {
+		if err := errors.Join(r.backlog(strays, strayKind, inOwnQueue), sleep.For(r.ctx, fleetSettling/2)); err != nil {
 			return nil, err
 		}
 		c, err := r.load(immediate, 500, 3*time.Second)
@@ -234,7 +235,7 @@ func (r *fleetRig) strayTasks() (figures []float64, err error) {
 		figures = append(figures, c.micros/1000)
 	}
 
-	if err := errors.Join(r.backlog(r.manyQueues(), strayKind, inOwnQueue), sleep(r.ctx, fleetSettling)); err != nil {
+	if err := errors.Join(r.backlog(r.manyQueues(), strayKind, inOwnQueue), sleep.For(r.ctx, fleetSettling)); err != nil {
 		return nil, err
 	}
 	cores, err := r.cores(r.rest)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/loadgen"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/internal/test/cluster"
@@ -74,7 +75,7 @@ func (b *idle) measure(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := sleep(ctx, idleSettleTime); err != nil {
+	if err := sleep.For(ctx, idleSettleTime); err != nil {
 		return err
 	}
 	costs, err := b.costs(ctx, single.node.PID(), c.Node(leader).PID(), c.Node((leader+1)%3).PID(), c.Node((leader+2)%3).PID())
@@ -96,7 +97,7 @@ func (b *idle) costs(ctx context.Context, pids ...int) ([]idleCost, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := sleep(ctx, b.length); err != nil {
+	if err := sleep.For(ctx, b.length); err != nil {
 		return nil, err
 	}
 	length := time.Since(start).Seconds()

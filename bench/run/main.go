@@ -15,7 +15,6 @@ import (
 	"os/signal"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/rowlock/rowlock/internal/loadgen"
 )
@@ -96,15 +95,6 @@ func (w *workspace) inTempDir(ctx context.Context, measure func(context.Context)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(w.dir)) }()
 	return measure(ctx)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // median sorts values and returns the middle one, or the higher of the two in the middle.

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/loadgen"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/internal/test/process"
@@ -103,7 +104,7 @@ func (c *recovery) measureLoad(ctx context.Context, s *server, r *recoveryReport
 		return err
 	}
 	r.PeakPerS = float64(g.acked.Load()) / time.Since(start).Seconds()
-	wait := func(ctx context.Context) error { return sleep(ctx, c.window) }
+	wait := func(ctx context.Context) error { return sleep.For(ctx, c.window) }
 	saveRepeatedly := func(ctx context.Context) error {
 		for start := time.Now(); time.Since(start) < c.window; {
 			took, err := timeCommand(ctx, "nice", "-n", strconv.Itoa(c.Nice), c.binary,

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/worker"
 )
@@ -179,7 +180,7 @@ func (p *population) settledCommands() (count float64, err error) {
 	for i, last := 0, -1.0; i < maxReads && count != last && err == nil; i++ {
 		if i > 0 {
 			last = count
-			if err := sleep(p.ctx, quietTime); err != nil {
+			if err := sleep.For(p.ctx, quietTime); err != nil {
 				return 0, err
 			}
 		}

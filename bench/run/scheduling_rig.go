@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/test/process"
 )
 
@@ -65,7 +66,7 @@ func (r *rig) check(err error) {
 	}
 }
 
-func (r *rig) pause(d time.Duration) { r.check(sleep(r.ctx, d)) }
+func (r *rig) pause(d time.Duration) { r.check(sleep.For(r.ctx, d)) }
 
 // until polls a condition. It fails if a worker exits.
 func (r *rig) until(condition func() bool) {

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/internal/loadgen"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -54,7 +55,7 @@ func (c *sleeping) measure(ctx context.Context) (err error) {
 		return err
 	}
 	fmt.Println("sleeping tasks:", q.Scheduled)
-	return errors.Join(printMemory("right after the load", s.node.PID()), sleep(ctx, restTime), printMemory("at rest", s.node.PID()))
+	return errors.Join(printMemory("right after the load", s.node.PID()), sleep.For(ctx, restTime), printMemory("at rest", s.node.PID()))
 }
 
 // putToSleep enqueues n tasks, and records steps and a sleep for each.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/rowlock/rowlock/internal/base/sleep"
 )
 
 // pollsPerSample is how often resource use is read in each interval. It rises and falls with the backups, so a sample reports the peaks.
@@ -97,7 +99,7 @@ func (r *steadyReport) watch(ctx context.Context, s *server, t *steadyTraffic, s
 // poll returns the peak use of resources from now until end.
 func (r *steadyReport) poll(ctx context.Context, s *server, t *steadyTraffic, end time.Time) (peaks usage, err error) {
 	for more := true; more; more = time.Now().Before(end) {
-		if err := sleep(ctx, min(r.interval/pollsPerSample, time.Until(end))); err != nil {
+		if err := sleep.For(ctx, min(r.interval/pollsPerSample, time.Until(end))); err != nil {
 			return peaks, err
 		}
 		u, err := s.usage()

@@ -97,8 +97,8 @@ func printFixes(w io.Writer, findings []doctor.Finding) {
 	}
 }
 
-// displayName returns the name to show for a check or subject. JSON and YAML output keep "group"
-// instead of "cluster", for compatibility.
+// displayName returns the name to show for a check or subject. JSON and YAML output call the
+// cluster "group".
 func displayName(word string) string {
 	if word == "group" {
 		return "cluster"

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"regexp"
 	"strings"
+
+	"github.com/rowlock/rowlock/internal/base/advice"
 )
 
 // cutStdin applies cron's rule for percent signs: the first ends the command, and later ones are
@@ -21,33 +23,25 @@ func cutStdin(text string) (command, stdin string) {
 func (t *crontab) script(command, stdin string) string {
 	shell := cmp.Or(t.shell, "/bin/sh")
 	if shell != "/bin/sh" || stdin != "" {
-		command = quote(shell) + " -c " + quote(command)
+		command = advice.Quote(shell) + " -c " + advice.Quote(command)
 	}
 	if stdin != "" {
-		command = "printf %s " + quote(stdin) + " | " + command
+		command = "printf %s " + advice.Quote(stdin) + " | " + command
 	}
 	exports := ""
 	for _, v := range t.environment {
-		exports += "export " + v.name + "=" + quote(v.value) + "; "
+		exports += "export " + v.name + "=" + advice.Quote(v.value) + "; "
 	}
 	return exports + command
 }
 
-// quoted matches a result of quote.
+// quoted matches a result of advice.Quote.
 const quoted = `([\w/.:,@+-]+|'[^']*'(?:\\''[^']*')*)`
 
 var (
-	plainWord = regexp.MustCompile(`^[\w/.:,@+-]+$`)
-	exported  = regexp.MustCompile(`^(?:export \w+=` + quoted + `; )+`)
-	wrapped   = regexp.MustCompile(`^(?:printf %s ` + quoted + ` \| )?[\w/.-]*sh -c ` + quoted + `$`)
+	exported = regexp.MustCompile(`^(?:export \w+=` + quoted + `; )+`)
+	wrapped  = regexp.MustCompile(`^(?:printf %s ` + quoted + ` \| )?[\w/.-]*sh -c ` + quoted + `$`)
 )
-
-func quote(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
 
 // unwrap reverses script. It also removes variables and a shell with which the entry itself begins.
 func unwrap(script string) (command, stdin string) {

@@ -100,15 +100,6 @@ func TestThresholdGrades(t *testing.T) {
 		{"fast writes", func(d *Doctor) { d.fsync("x", "%s", time.Millisecond) }, Good},
 		{"slow writes", func(d *Doctor) { d.fsync("x", "%s", 30*time.Millisecond) }, Warning},
 		{"very slow writes", func(d *Doctor) { d.fsync("x", "%s", time.Second) }, Bad},
-		{"a fresh backup", func(d *Doctor) {
-			d.members = []*member{gauges(nil)}
-			d.backupAge(true, float64(noon.Add(-time.Hour).Unix()))
-		}, Good},
-		{"an old backup", func(d *Doctor) {
-			d.members = []*member{gauges(nil)}
-			d.backupAge(true, float64(noon.Add(-27*time.Hour).Unix()))
-		}, Bad},
-		{"no backup", func(d *Doctor) { d.members = []*member{gauges(nil)}; d.backupAge(true, 0) }, Warning},
 		{"no spare voter", func(d *Doctor) { d.listedMembers = voters(true, true, false); d.checkQuorum() }, Bad},
 		{"a spare voter", func(d *Doctor) { d.listedMembers = voters(true, true, true); d.checkQuorum() }, Good},
 		{"one voter", func(d *Doctor) { d.listedMembers = voters(true); d.checkQuorum() }, Warning},

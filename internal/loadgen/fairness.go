@@ -30,18 +30,6 @@ const largeFirst = 1 << 40
 // largeTakes is the duration of each of the large tenant's tasks.
 const largeTakes = 2 * time.Millisecond
 
-// pause waits for d, or until ctx is done.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 // fairness measures how much a tenant with many tasks delays a tenant with few tasks and a
 // different fair key.
 func (b *bench) fairness(ctx context.Context) error {

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -63,7 +64,7 @@ func (b *bench) runTrips(ctx context.Context, trips []trip, options ...client.Op
 			now := time.Now()
 			at := sequenceOf(t.Payload)
 			if at >= largeFirst {
-				return pause(ctx, largeTakes)
+				return sleep.For(ctx, largeTakes)
 			}
 			mu.Lock()
 			defer mu.Unlock()

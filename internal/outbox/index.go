@@ -256,7 +256,7 @@ func (x *index) add(row record, sleep time.Duration) {
 	queue, keys := row.route(x.seed)
 
 	// A row that was refused for lack of capacity needs no backoff, because its lane limits the
-	// retries. A relay of version 0.7.0 may nevertheless have stored a long one, which is cut short.
+	// retries. A long one that is stored nevertheless is cut short.
 	lackedCapacity := row.state == noRoom || row.state == oversized
 	if lackedCapacity && !x.once {
 		row.dueIn = min(row.dueIn, probeInterval)

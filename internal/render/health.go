@@ -18,7 +18,7 @@ type Health struct {
 	TaskID    string `json:"task_id,omitempty"`
 }
 
-// completeHealth makes the verdict unknown if the server is too old to send one.
+// completeHealth makes the verdict unknown if the message has none.
 func completeHealth[M any](h *Health, _ *M) { h.Verdict = cmp.Or(h.Verdict, "unknown") }
 
 func (h Health) table(t *Table) {

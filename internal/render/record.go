@@ -20,8 +20,8 @@ import (
 
 // NewRecord converts a task for an export file. It is like NewTask, but uses base64 for any
 // payload, result or journal value that would not be read back byte for byte as embedded JSON. It
-// omits what an import ignores or derives, because earlier versions refuse a file with those
-// fields: interruptions, the running and failing steps, missed steps, summaries of errors, and the
+// omits what an import ignores or derives:
+// interruptions, the running and failing steps, missed steps, summaries of errors, and the
 // marks of backoffs.
 func NewRecord(t *rowlockv1.Task) Task {
 	r := NewTask(t)

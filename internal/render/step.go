@@ -156,8 +156,8 @@ func Steps(now time.Time) func(*Table, []Step) {
 
 // delayedStep reports whether the entry is the backoff between two attempts of a step, and returns
 // that step's name. A backoff is a sleep that is named after the step, with protocol.RetrySuffix.
-// The Backoff field tells it from a handler's own sleep with such a name. Older servers do not send
-// that field, and the name alone then decides.
+// The Backoff field tells it from a handler's own sleep with such a name. Without that field, the
+// name alone decides.
 func (s Step) delayedStep() (name string, ok bool) {
 	name, ok = strings.CutSuffix(s.Name, protocol.RetrySuffix)
 	isSleep := s.Kind == rowlockv1.JournalEntry_sleep.String()

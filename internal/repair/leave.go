@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -70,7 +71,7 @@ func waitUntilStopped(
 		case time.Since(start) > stopTimeout:
 			return nil, RefusedError(fmt.Sprintf(
 				"member %s is running: stop it first, or check that this is its data directory", nodeID))
-		case !sleep(ctx, stopTimeout/10):
+		case sleep.For(ctx, stopTimeout/10) != nil:
 			return nil, ctx.Err()
 		}
 	}

@@ -114,13 +114,3 @@ type dialer stream.Config
 func (d dialer) DialPeer(ctx context.Context, address string) (net.Conn, error) {
 	return stream.DialPeer(ctx, stream.Config(d), address)
 }
-
-// sleep waits for d, and reports false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/rowlock/rowlock/internal/base/aligned"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/store"
 )
@@ -19,7 +20,7 @@ type restart struct {
 // Watch repairs the damage that a running node finds, until ctx is done. It returns true if the
 // repair needs a restart. The caller must then stop the node and call Resume.
 func (r *Repairer) Watch(ctx context.Context, node *raftfsm.Node) (restart bool) {
-	for sleep(ctx, aligned.Next(pollInterval)) {
+	for sleep.For(ctx, aligned.Next(pollInterval)) == nil {
 		switch damage := node.Damage(); {
 		case damage == nil:
 			r.finish(ctx, node)
@@ -57,7 +58,7 @@ func (h *healing) run(ctx context.Context) (restart bool) {
 		}
 		if err != nil && ctx.Err() == nil {
 			h.node.ReportRepair(h.waiting(err))
-			sleep(ctx, pollInterval)
+			_ = sleep.For(ctx, pollInterval)
 		}
 	}
 	h.discardCopy()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store"
@@ -233,7 +234,7 @@ func (r *Repairer) retry(ctx context.Context, report Report, attempt func() erro
 		if ctx.Err() == nil {
 			report("its files are damaged, and " + r.waiting(err))
 		}
-		if !sleep(ctx, pollInterval) {
+		if sleep.For(ctx, pollInterval) != nil {
 			return ctx.Err()
 		}
 	}

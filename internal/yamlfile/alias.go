@@ -9,10 +9,6 @@ const maxDepth = 10_000
 // Expander follows the aliases and merges of one file. Each document must pass CheckAliases before
 // any of its nodes is expanded.
 type Expander struct {
-	// Lenient selects the rules of configuration files. A mapping may have several "<<" keys, which
-	// may name any value, and an alias that is used as a key stands for the name of its anchor.
-	Lenient bool
-
 	depths map[*yaml.Node]int // of the anchors whose end has been reached
 	spent  int                // in bytes
 }

@@ -41,15 +41,13 @@ func (x *Expander) split(mapping *yaml.Node) (own []Entry, sources []*yaml.Node,
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
 		key := mapping.Content[i]
 		value := mapping.Content[i+1]
-		name, merges := x.readKey(key)
-		if !merges || !x.Lenient {
-			written := spelling{key.Value, key.Kind == yaml.AliasNode && !x.Lenient}
-			if first, seen := lines[written]; seen {
-				return nil, nil, ErrorAt(key, "%.100s is already set on line %d", name, first)
-			}
-			lines[written] = key.Line
+		name := Resolve(key).Value
+		written := spelling{key.Value, key.Kind == yaml.AliasNode}
+		if first, seen := lines[written]; seen {
+			return nil, nil, ErrorAt(key, "%.100s is already set on line %d", name, first)
 		}
-		if !merges {
+		lines[written] = key.Line
+		if key.Tag != "!!merge" || key.Value != "<<" {
 			own = append(own, Entry{Key: name, Line: key.Line, Value: value})
 			continue
 		}
@@ -62,25 +60,14 @@ func (x *Expander) split(mapping *yaml.Node) (own []Entry, sources []*yaml.Node,
 	return own, sources, nil
 }
 
-// readKey returns the text of a key, and whether it is the merge key.
-func (x *Expander) readKey(key *yaml.Node) (name string, merges bool) {
-	if x.Lenient {
-		return key.Value, key.ShortTag() == "!!merge"
-	}
-	return Resolve(key).Value, key.Tag == "!!merge" && key.Value == "<<"
-}
-
 // sources returns the mappings that the value of a merge key names. They may be aliases.
 func (x *Expander) sources(value *yaml.Node) ([]*yaml.Node, error) {
-	if x.Lenient {
-		value = Resolve(value)
-	}
 	sources := []*yaml.Node{value}
 	if value.Kind == yaml.SequenceNode {
 		sources = value.Content
 	}
 	for _, source := range sources {
-		if Resolve(source).Kind != yaml.MappingNode && !x.Lenient {
+		if Resolve(source).Kind != yaml.MappingNode {
 			return nil, ErrorAt(source, "<< can merge only a mapping or a list of mappings")
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/rpc/fault"
 )
 
@@ -54,7 +55,7 @@ func (f *Forwarder) Stream(
 		endCall()
 
 		// No message has been sent, so a retry is safe.
-		if expired := pause(patience, LeaderPoll); expired != nil {
+		if expired := sleep.For(patience, LeaderPoll); expired != nil {
 			return explainTransportError(err)
 		}
 	}

@@ -30,7 +30,7 @@ var allowedImports = map[string][]string{
 	"web":       {"rowlockv1"},
 	"client":    {"rowlockv1", "cert", "input", "longlock", "socket", "protocol", "level"},
 	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock", "protocol", "level"},
-	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "nodeerror", "socket", "protocol"},
+	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "nodeerror", "socket", "protocol", "level"},
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket", "protocol"},
 	"embedded":  {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess", "nodeerror", "socket", "."}, // its tests use the root
 	".":         {"embedded", "store", "client", "worker", "nodeerror", "socket"},
@@ -82,7 +82,7 @@ func component(rel string) string {
 	if rel == "internal/base/featurelevel" { // shared by the SDK and the forwarder
 		return "level"
 	}
-	if rel == "internal/base/advice" { // a leaf that the server and the command line share
+	if rel == "internal/base/advice" { // a leaf that the server, the worker and the command line share
 		return "input"
 	}
 	if rel == "internal/base/largevalue" { // a leaf that the SDK and the command line share
@@ -91,7 +91,7 @@ func component(rel string) string {
 	if rel == "internal/base/outbound" { // a leaf that store, rpc and worker share
 		return "outbound"
 	}
-	if rel == "internal/base/aligned" || rel == "internal/base/cpuquota" { // leaves that the server's packages share
+	if rel == "internal/base/aligned" || rel == "internal/base/cpuquota" || rel == "internal/base/sleep" { // leaves that the server's packages share
 		return "timing"
 	}
 	if rel == "internal/base/protocol" { // a leaf that the state machine and the SDK share
@@ -111,6 +111,9 @@ func component(rel string) string {
 	}
 	if rel == "internal/base/inprocess" || rel == "internal/base/network" {
 		return "inprocess"
+	}
+	if rel == "internal/base/leasecontext" { // shared by the client and the worker
+		return "client"
 	}
 	if rel == "internal/base/stepsocket" { // the protocol between worker/exec and the command line
 		return "worker"

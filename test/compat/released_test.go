@@ -3,8 +3,8 @@
 package compat
 
 import (
+	"encoding/json"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,51 +22,100 @@ func readFile(t *testing.T, path string) []byte {
 	return text
 }
 
-// checkReleased fails for each name in a list in testdata that no longer exists. ROWLOCK_TEST_RELEASE=1 rewrites the list.
-func checkReleased(t *testing.T, list string, current []string) {
-	t.Helper()
+// TestReleasedNames checks that the commands, flags, variables, metrics, routes and chart values
+// that the last release documented are still documented. Other tests generate those pages from the
+// program. ROWLOCK_TEST_RELEASE=1 rewrites the list.
+func TestReleasedNames(t *testing.T) {
+	const list = "testdata/released-names.txt"
+	current := slices.Concat(
+		commandNames(t),
+		namesInPage(t, "variable", "configuration.md", `(?m)^\|.*?(ROWLOCK_\w+)`),
+		namesInPage(t, "metric", "METRICS.md", "(?m)^\\| `(\\w+_\\w+)"),
+		routeNames(t),
+		chartNames(t),
+	)
 	slices.Sort(current)
-	path := filepath.Join("testdata", list)
+	current = slices.Compact(current)
 	if os.Getenv("ROWLOCK_TEST_RELEASE") != "" {
-		if err := os.WriteFile(path, []byte(strings.Join(slices.Compact(slices.Clone(current)), "\n")+"\n"), 0o600); err != nil {
+		if err := os.WriteFile(list, []byte(strings.Join(current, "\n")+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	released := strings.Split(strings.TrimSpace(string(readFile(t, path))), "\n")
-	if len(released) < 50 {
+
+	released := strings.Split(strings.TrimSpace(string(readFile(t, list))), "\n")
+	if len(released) < 1000 {
 		t.Fatalf("%s lists only %d names", list, len(released))
 	}
 	for _, name := range released {
 		if _, found := slices.BinarySearch(current, name); !found {
-			t.Errorf("released, but no longer exists: %s", name)
+			t.Errorf("%s is gone: restore it, or write an upgrade step and delete it from %s", name, list)
 		}
 	}
 }
 
-func TestReleasedChartValues(t *testing.T) {
+// commandNames returns each command, and each flag after its command. Common flags follow "rowlock".
+func commandNames(t *testing.T) (names []string) {
+	heading := regexp.MustCompile(`^#+ (rowlock .*)`)
+	flag := regexp.MustCompile(`-[\w-]+`)
+	command := "rowlock"
+	for line := range strings.Lines(string(readFile(t, "../../docs/reference/commands.md"))) {
+		if match := heading.FindStringSubmatch(line); match != nil {
+			command = match[1]
+			names = append(names, "command "+command)
+		}
+		if strings.HasPrefix(line, "| `-") {
+			for _, name := range flag.FindAllString(strings.Split(line, "|")[1], -1) {
+				names = append(names, "command "+command+" "+name)
+			}
+		}
+	}
+	return names
+}
+
+func namesInPage(t *testing.T, kind, page, pattern string) (names []string) {
+	for _, match := range regexp.MustCompile(pattern).FindAllSubmatch(readFile(t, "../../docs/"+page), -1) {
+		names = append(names, kind+" "+string(match[1]))
+	}
+	return names
+}
+
+// routeNames returns each HTTP route, and each query parameter after its route.
+func routeNames(t *testing.T) (names []string) {
+	var api struct {
+		Paths map[string]map[string]struct {
+			Parameters []struct{ Name, In string }
+		}
+	}
+	if err := json.Unmarshal(readFile(t, "../../rpc/gateway/rowlock.swagger.json"), &api); err != nil {
+		t.Fatal(err)
+	}
+	for path, methods := range api.Paths {
+		for method, route := range methods {
+			name := "route " + strings.ToUpper(method) + " " + path
+			names = append(names, name)
+			for _, parameter := range route.Parameters {
+				if parameter.In == "query" {
+					names = append(names, name+" "+parameter.Name)
+				}
+			}
+		}
+	}
+	return names
+}
+
+func chartNames(t *testing.T) []string {
 	var values map[string]any
 	if err := yaml.Unmarshal(readFile(t, "../../deploy/helm/values.yaml"), &values); err != nil {
 		t.Fatal(err)
 	}
-	checkReleased(t, "released-chart-values.txt", keyPaths("", values))
+	return keyPaths("chart ", values)
 }
 
 func keyPaths(prefix string, values map[string]any) (paths []string) {
 	for key, value := range values {
 		nested, _ := value.(map[string]any)
-		paths = append(append(paths, prefix+key), keyPaths(prefix+key+".", nested)...)
+		paths = append(paths, prefix+key)
+		paths = append(paths, keyPaths(prefix+key+".", nested)...)
 	}
 	return paths
-}
-
-// TestReleasedMetricsAndVariables reads the reference pages, which other tests generate from the program.
-func TestReleasedMetricsAndVariables(t *testing.T) {
-	find := func(page, pattern string) (names []string) {
-		for _, match := range regexp.MustCompile(pattern).FindAllSubmatch(readFile(t, "../../docs/"+page), -1) {
-			names = append(names, string(match[1]))
-		}
-		return names
-	}
-	checkReleased(t, "released-metrics.txt", find("METRICS.md", "(?m)^\\| `(\\w+_\\w+)"))
-	checkReleased(t, "released-variables.txt", find("configuration.md", `(?m)^\|.*?(ROWLOCK_\w+)`))
 }

@@ -194,10 +194,8 @@ func TestManualNavigationHasEveryPage(t *testing.T) {
 			t.Fatalf("%s: got %d pages and error %v", pattern, len(pages), err)
 		}
 		for _, page := range pages {
-			text, err := os.ReadFile(page)
-			must(t, err)
 			dir := filepath.Base(filepath.Dir(page))
-			if strings.HasPrefix(string(text), "# Moved\n") || dir == "site" || dir == "adr" { // the landing page, and the design decisions
+			if dir == "site" || dir == "adr" { // the landing page, and the design decisions
 				continue
 			}
 			if want := strings.NewReplacer(root, "", "README.md", "", ".md", ".html").Replace(page); !slices.Contains(links, want) {

@@ -34,7 +34,6 @@ func (w *backupSelector) addDestination(flags *pflag.FlagSet) {
 	flags.StringVar(&w.from, "from", "", "directory or bucket containing the backups")
 	refuseDash(flags, "from")
 	flags.StringVar(&w.cluster, "cluster-id", "", "filter by cluster ID")
-	flags.StringVar(&w.cluster, "cluster", "", "alias for --cluster-id")
 	w.read.add(flags, "")
 }
 

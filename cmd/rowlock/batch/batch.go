@@ -133,7 +133,8 @@ func waitCommand(p *cli.Program) *cobra.Command {
 	}
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
-	timeout := cli.WaitOnlyTimeout(cmd.Flags(), "the batch continues")
+	timeout := new(time.Duration)
+	cli.WaitTimeoutVar(cmd.Flags(), timeout, "the batch continues")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.CheckWaitTimeout(*timeout, true); err != nil {
 			return err

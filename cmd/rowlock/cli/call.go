@@ -50,16 +50,6 @@ func WaitTimeoutVar(flags *pflag.FlagSet, timeout *time.Duration, after string) 
 	flags.DurationVar(timeout, "wait-timeout", 0, "maximum time to wait; "+after+" (default: no limit)")
 }
 
-// WaitOnlyTimeout registers --wait-timeout with the hidden alias --timeout, for commands that were
-// released with that name. In other commands, --timeout is the timeout of an attempt.
-func WaitOnlyTimeout(flags *pflag.FlagSet, after string) *time.Duration {
-	timeout := new(time.Duration)
-	WaitTimeoutVar(flags, timeout, after)
-	flags.DurationVar(timeout, "timeout", 0, "alias for --wait-timeout")
-	flags.Lookup("timeout").Hidden = true
-	return timeout
-}
-
 // CheckWaitTimeout rejects a negative timeout, and a timeout without --wait.
 func CheckWaitTimeout(timeout time.Duration, wait bool) error {
 	switch {

@@ -44,7 +44,7 @@ func ReadConfigFile(path string, known []string) (map[string]Setting, error) {
 	if err != nil {
 		return nil, wrong("%s", err)
 	}
-	expander := &yamlfile.Expander{Lenient: true}
+	expander := new(yamlfile.Expander)
 	entries, err := parseDocument(expander, raw)
 	if err != nil {
 		return nil, wrong("%s", err)

@@ -63,7 +63,7 @@ func Explain(ctx context.Context, err error) (code int, text string) {
 		errors.Is(err, offline.ErrUnfinished), errors.Is(err, client.ErrNoMemory):
 		return ExitRefused, text
 	case errors.As(err, &refusal) && refusal.Code == codes.Unimplemented:
-		return ExitFailed, "the server does not support this request: it runs an older version than this program (" + text + ")"
+		return ExitFailed, "the server does not support this request: upgrade it to this program's version (" + text + ")"
 	case errors.Is(err, client.ErrUnavailable), errors.Is(err, client.ErrUnknownOutcome), errors.Is(err, context.DeadlineExceeded):
 		return ExitUnavailable, text
 	}

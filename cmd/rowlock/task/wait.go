@@ -33,7 +33,8 @@ changes, pass the number that was shown as --after. The exit code is 1 if the ta
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
-	timeout := cli.WaitOnlyTimeout(cmd.Flags(), "the tasks continue")
+	timeout := new(time.Duration)
+	cli.WaitTimeoutVar(cmd.Flags(), timeout, "the tasks continue")
 	checkpoint := cmd.Flags().String("checkpoint", "", "wait until the task has saved the checkpoint with this `name`")
 	after := cmd.Flags().Uint32("after", 0, "with --checkpoint, wait until its `number` is higher than this")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -39,7 +39,8 @@ reset ID' or 'rowlock workers evict'.`,
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	wait := cmd.Flags().Bool("wait", false, "wait until the worker has finished its tasks and disconnected")
-	timeout := cli.WaitOnlyTimeout(cmd.Flags(), "the worker continues to drain")
+	timeout := new(time.Duration)
+	cli.WaitTimeoutVar(cmd.Flags(), timeout, "the worker continues to drain")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.CheckWaitTimeout(*timeout, *wait); err != nil {
 			return err

@@ -23,10 +23,10 @@ function processTerm(word) {
 /** The options that decide which terms a section or a query has. */
 export const terms = { tokenize, processTerm };
 
-/** Renders a page for the index, unless it is for contributors or has moved. */
+/** Renders a page for the index, unless it is for contributors. */
 export function renderForSearch(text, env, md) {
   const internal = /^(CONTRIBUTING|docs\/(adr|ARCHITECTURE|INTERNALS)|sdk\/(conformance|hosts))\b/.test(env.relativePath);
-  return internal || text.startsWith("# Moved\n") ? "" : md.render(text, env);
+  return internal ? "" : md.render(text, env);
 }
 
 /** Returns the factor for a section's score. Guides come first, led by their first sections. The changes of other versions come last. */

@@ -15,7 +15,7 @@ func LiftKind(queue, kind string) string { return lift(queue, "--kind", "--no-ki
 func LiftKey(queue, key string) string { return lift(queue, "--fair-key", "--no-fair-key", key) }
 
 func lift(queue, flag, ifEmpty, name string) string {
-	target := flag + " " + shellWord(name)
+	target := flag + " " + ShellWord(name)
 	if name == "" {
 		target = ifEmpty
 	}
@@ -29,19 +29,25 @@ func ListScheduled(queue, key string) string {
 	if key == "" {
 		return command
 	}
-	return command + " --where " + shellWord("fair_key == "+strconv.Quote(key))
+	return command + " --where " + ShellWord("fair_key == "+strconv.Quote(key))
 }
 
-var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)
+var plainWord = regexp.MustCompile(`^[\w/.:,@+-]+$`)
 
-// shellWord quotes text as one word. Unprintable characters would not survive a terminal, so text
-// that has any takes the form $'…' of bash, zsh and POSIX.1-2024.
-func shellWord(text string) string {
+// Quote quotes text as one word of a script for any POSIX shell. Stored schedules have its output,
+// which package cronfile reads back.
+func Quote(text string) string {
 	if plainWord.MatchString(text) {
 		return text
 	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// ShellWord is Quote for a command that a user copies. Unprintable characters would not survive a
+// terminal, so text that has any takes the form $'…' of bash, zsh and POSIX.1-2024.
+func ShellWord(text string) string {
 	if !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+		return Quote(text)
 	}
 
 	var escaped strings.Builder

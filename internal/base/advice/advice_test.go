@@ -22,7 +22,7 @@ func TestShellReadsWordsBack(t *testing.T) {
 			word[i] = alphabet[random.IntN(len(alphabet))]
 		}
 		want = append(want, string(word))
-		script += " " + shellWord(string(word))
+		script += " " + ShellWord(string(word))
 	}
 	if strings.ContainsAny(script, "\n\t\x1b\u202e") {
 		t.Error("the words have unprintable characters")

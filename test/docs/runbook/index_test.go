@@ -44,7 +44,7 @@ func TestRunbookIndex(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, file := range files {
-		if name := filepath.Base(file); name != "README.md" && !strings.HasPrefix(read(t, file), "# Moved\n") && !strings.Contains(index, "("+name+")") {
+		if name := filepath.Base(file); name != "README.md" && !strings.Contains(index, "("+name+")") {
 			t.Errorf("README.md doesn't name %s", name)
 		}
 	}

@@ -77,13 +77,3 @@ func TestLinks(t *testing.T) {
 		t.Errorf("%d links, %v", links, err)
 	}
 }
-
-// TestReleasedLinks checks the pages and headings that released help texts, messages, alerts and charts link to. If such a page is
-// replaced, it remains with the title "Moved" and a link.
-func TestReleasedLinks(t *testing.T) {
-	for target := range strings.FieldsSeq(read(t, filepath.Join("testdata", "released-links.txt"))) {
-		if err := resolve(t, filepath.Join("..", "..", "..", target)); err != nil {
-			t.Error(err)
-		}
-	}
-}

@@ -15,8 +15,8 @@ import (
 	"github.com/rowlock/rowlock/internal/test/randomyaml"
 )
 
-// TestYAMLIsReadAsReleased compares the reader with that of 0.9.0, which let the library's decoder check each document.
-func TestYAMLIsReadAsReleased(t *testing.T) {
+// TestYAMLMatchesTheModel compares the reader with a naive one, which lets the library's decoder check each document.
+func TestYAMLMatchesTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := yamlSchedule + "  payload: " + randomyaml.Value(t)
 		var document yaml.Node
@@ -33,7 +33,7 @@ func TestYAMLIsReadAsReleased(t *testing.T) {
 		var want struct {
 			Task struct{ Payload json.RawMessage }
 		}
-		if err := json.Unmarshal([]byte(releasedJSON(document.Content[0])), &want); err != nil {
+		if err := json.Unmarshal([]byte(modelJSON(document.Content[0])), &want); err != nil {
 			t.Fatal(err)
 		}
 		if err != nil || !bytes.Equal(entries[0].GetTask().GetPayload(), want.Task.Payload) {
@@ -42,18 +42,18 @@ func TestYAMLIsReadAsReleased(t *testing.T) {
 	})
 }
 
-func releasedJSON(node *yaml.Node) string {
+func modelJSON(node *yaml.Node) string {
 	var items []string
-	node = releasedTarget(node)
+	node = modelTarget(node)
 	switch {
 	case node.Kind == yaml.MappingNode:
-		for _, pair := range releasedPairs(node) {
-			items = append(items, strconv.Quote(pair[0].Value)+":"+releasedJSON(pair[1]))
+		for _, pair := range modelPairs(node) {
+			items = append(items, strconv.Quote(pair[0].Value)+":"+modelJSON(pair[1]))
 		}
 		return "{" + strings.Join(items, ",") + "}"
 	case node.Kind == yaml.SequenceNode:
 		for _, item := range node.Content {
-			items = append(items, releasedJSON(item))
+			items = append(items, modelJSON(item))
 		}
 		return "[" + strings.Join(items, ",") + "]"
 	case node.ShortTag() == "!!null":
@@ -64,11 +64,11 @@ func releasedJSON(node *yaml.Node) string {
 	return strconv.Quote(node.Value)
 }
 
-func releasedPairs(mapping *yaml.Node) (pairs [][2]*yaml.Node) {
+func modelPairs(mapping *yaml.Node) (pairs [][2]*yaml.Node) {
 	var merged []*yaml.Node
 	seen := map[string]bool{}
 	for pair := range slices.Chunk(mapping.Content, 2) {
-		key, value := releasedTarget(pair[0]), pair[1]
+		key, value := modelTarget(pair[0]), pair[1]
 		switch {
 		case pair[0].Tag != "!!merge" || key.Value != "<<":
 			seen[key.Value] = true
@@ -80,7 +80,7 @@ func releasedPairs(mapping *yaml.Node) (pairs [][2]*yaml.Node) {
 		}
 	}
 	for _, source := range merged {
-		for _, pair := range releasedPairs(releasedTarget(source)) {
+		for _, pair := range modelPairs(modelTarget(source)) {
 			if !seen[pair[0].Value] {
 				seen[pair[0].Value] = true
 				pairs = append(pairs, pair)
@@ -90,4 +90,4 @@ func releasedPairs(mapping *yaml.Node) (pairs [][2]*yaml.Node) {
 	return pairs
 }
 
-func releasedTarget(node *yaml.Node) *yaml.Node { return cmp.Or(node.Alias, node) }
+func modelTarget(node *yaml.Node) *yaml.Node { return cmp.Or(node.Alias, node) }
