@@ -13,14 +13,7 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Byte order marks, which identify a text's encoding.
-var (
-	markUTF8     = []byte("\xef\xbb\xbf")
-	markUTF16LE  = []byte("\xff\xfe")
-	markUTF16BE  = []byte("\xfe\xff")
-	longestMark  = len(markUTF8)
-	errZeroBytes = errors.New("it contains NUL bytes and may be UTF-16 without a byte order mark: save it as UTF-8")
-)
+var errZeroBytes = errors.New("it contains NUL bytes and may be UTF-16 without a byte order mark: save it as UTF-8")
 
 // LineError is an error in one line of a text.
 type LineError struct {
@@ -36,15 +29,7 @@ func (e *LineError) Unwrap() error { return e.Err }
 // NewReader returns a reader that removes a leading byte order mark and, if the mark indicates
 // UTF-16, converts the text to UTF-8. Input without a mark is passed through unchanged.
 func NewReader(r io.Reader) io.Reader {
-	in := bufio.NewReaderSize(r, longestMark) // larger reads bypass the buffer
-	mark, _ := in.Peek(longestMark)           // The next read reports any error.
-	switch {
-	case bytes.HasPrefix(mark, markUTF8):
-		_, _ = in.Discard(longestMark) // The mark is already buffered.
-	case bytes.HasPrefix(mark, markUTF16LE), bytes.HasPrefix(mark, markUTF16BE):
-		return transform.NewReader(in, unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder())
-	}
-	return in
+	return transform.NewReader(r, unicode.BOMOverride(transform.Nop))
 }
 
 // Text converts b to UTF-8 without a byte order mark. If b is not valid text, it returns a LineError.

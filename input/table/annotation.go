@@ -10,7 +10,14 @@ import (
 
 // This file recognizes rows that describe a table rather than belong to it.
 
+// unitsSampleRecords is the number of records from which the columns of numbers are determined.
+const unitsSampleRecords = 200
+
 var (
+	// dataValue matches numbers, dates, email addresses and URLs.
+	dataValue = regexp.MustCompile(`^([-+(]?\d[\d\s.,:/()TZ+-]*|\S+@\S+\.\S+|\w+://\S+)$`)
+	// markup matches a comment, and the start of a code block in Markdown.
+	markup = regexp.MustCompile("^(#|```)")
 	// totalsLabel matches the labels that spreadsheets give to a row of totals.
 	totalsLabel = regexp.MustCompile(`^(?i)((grand |sub)?total[es]?|sum|summe|gesamt(ergebnis)?|ergebnis|totaal):?$`)
 	// noUnit matches the cells that a row of units typically has above a text column.
@@ -32,12 +39,13 @@ func (r record) isTotals() bool {
 // isNote reports whether a record has only a first cell, which contains a comment or several words.
 func (r record) isNote() bool { return r.extent() == 1 && note.MatchString(input.Trim(r.cells[0])) }
 
-// startsWithUnits reports whether the first row has text above columns of numbers, and no other
-// values.
-func startsWithUnits(rows []record) bool {
-	if len(rows) < 2 {
+// startsWithUnits reports whether the first row of a table has text above columns of numbers, and no
+// other values. The records start with the header.
+func startsWithUnits(records []record) bool {
+	if len(records) < 3 {
 		return false
 	}
+	rows := records[1:]
 	found := false
 	for column, cell := range rows[0].cells {
 		cell = input.Trim(cell)

@@ -11,12 +11,12 @@ import (
 )
 
 // This file splits CSV or TSV text into records and cells, and knows nothing about headers.
-// detect.go scans a sample with each candidate delimiter, and Reader (table.go) scans the file with
-// the one that fits best.
+// header.go scans the first lines with all possible delimiters, and Reader (table.go) scans the file
+// with the one that the header has.
 //
 // The syntax is that of RFC 4180, with these additions:
 //
-//   - A line ends with LF, CRLF or CR.
+//   - A line ends with LF, CRLF or CR, or with CRCRLF, as when Windows has converted a CRLF again.
 //   - A quote opens a quoted value only at the start of a cell. Elsewhere it is text, as in 5" disk.
 //   - Spaces around a quoted value are dropped.
 //   - If scanner.dropsPadding is set, the spaces after a delimiter are dropped too.
@@ -65,8 +65,8 @@ func (r record) checkText() error {
 // unquoted text, as in 5" disk, only in a mode that lets an unclosed quote consume the following
 // rows.
 type scanner struct {
-	in        *bufio.Reader
-	delimiter byte
+	in          *bufio.Reader
+	isDelimiter [256]bool
 
 	// dropsPadding drops the spaces after each delimiter. Reader sets it if the header has a space
 	// after every delimiter, as in "name, email".
@@ -75,10 +75,15 @@ type scanner struct {
 	line        int    // the line of the next byte, from 1
 	recordBytes int    // the bytes read for the current record, which MaxRowBytes limits
 	cell        []byte // the value of the current cell; the buffer is reused
+	found       []byte // the delimiters of the current record; the buffer is reused
 }
 
-func newScanner(in *bufio.Reader, delimiter byte) *scanner {
-	return &scanner{in: in, delimiter: delimiter, line: 1}
+func newScanner(in *bufio.Reader, delimiters string) *scanner {
+	s := &scanner{in: in, line: 1}
+	for _, c := range []byte(delimiters) {
+		s.isDelimiter[c] = true
+	}
+	return s
 }
 
 // skipTo discards all text before the line with the given number. Quotes in that text have no
@@ -117,6 +122,7 @@ func (s *scanner) readRecord() (record, error) {
 
 	row := record{line: s.line}
 	s.recordBytes = 0
+	s.found = s.found[:0]
 	allPadded := true // a space has followed every delimiter so far
 	for {
 		afterDelimiter := len(row.cells) > 0
@@ -157,10 +163,11 @@ func (s *scanner) readCell(afterDelimiter bool) (more bool, err error) {
 		}
 
 		switch {
-		case c == s.delimiter:
+		case s.isDelimiter[c]:
+			s.found = append(s.found, c)
 			return true, nil
 
-		case c == '\n', c == '\r' && !s.nextIs('\n'):
+		case c == '\n', c == '\r' && !s.lineEndContinues():
 			return false, nil
 
 		case c == '\r':
@@ -218,7 +225,7 @@ func (s *scanner) readByte() (byte, error) {
 	}
 
 	// A CRLF counts once, at its LF.
-	if c == '\n' || (c == '\r' && !s.nextIs('\n')) {
+	if c == '\n' || (c == '\r' && !s.lineEndContinues()) {
 		s.line++
 	}
 
@@ -229,6 +236,15 @@ func (s *scanner) readByte() (byte, error) {
 			MaxRowBytes)
 	}
 	return c, nil
+}
+
+// lineEndContinues reports whether the CR that was just read belongs to a line end with an LF.
+func (s *scanner) lineEndContinues() bool {
+	if s.nextIs('\n') {
+		return true
+	}
+	next, _ := s.in.Peek(2) // the next read reports the error
+	return string(next) == "\r\n"
 }
 
 // nextIs reports whether the next byte is c, without consuming it.

@@ -1,16 +1,19 @@
-// Package table reads CSV and TSV files as spreadsheets save them. It detects the delimiter and the
-// header, skips titles and empty rows, and returns every value as text, so leading zeros and long
-// numbers survive.
+// Package table reads CSV and TSV files as spreadsheets save them. It skips empty rows, and returns
+// every value as text, so leading zeros and long numbers survive.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 //
-// A file whose layout is ambiguous is rejected with an error that names the line; Options resolve
-// the ambiguity.
+// The header is the first line after any "sep=" and "#TYPE" lines, and after a title: up to ten rows
+// that an empty row separates from a wider table. The header decides the delimiter.
+//
+// A file whose rows do not fit the header, or whose layout is ambiguous, is rejected with an error
+// that names the line; Options resolve that.
 package table
 
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -30,6 +33,7 @@ const MaxRowBytes = 1 << 20
 var (
 	ErrDelimiter = errors.New("cannot determine the delimiter")
 	ErrHeader    = errors.New("cannot use the header")
+	ErrTitle     = errors.New("cannot determine the header")
 	ErrWidth     = errors.New("the row does not match the header")
 	ErrTotals    = errors.New("the last row looks like a row of totals")
 	ErrUnits     = errors.New("the first row looks like a row of units")
@@ -37,10 +41,10 @@ var (
 	ErrEncoding  = errors.New("cannot decode the text")
 )
 
-// Options override detection. The zero value detects everything.
+// Options override the defaults.
 type Options struct {
 	// Delimiter is an ASCII character. The default is that of a "sep=" line, or whichever of tab,
-	// semicolon, comma and '|' fits the file.
+	// semicolon, comma and '|' the header has most often.
 	Delimiter byte
 	// HeaderLine is the line with the column names, from 1. Earlier lines are skipped. Setting it
 	// also accepts a header that looks like data, and rows that look like units, totals or notes.
@@ -60,7 +64,8 @@ type Reader struct {
 	records *scanner
 	header  record // includes unnamed columns
 	width   int    // number of header cells, up to the last named column
-	guessed bool   // the header was detected, so the file may have none
+	strict  bool   // Options.HeaderLine is not set, so rows that look misplaced are rejected
+	unsplit bool   // the header has no delimiter, so a row must have none
 	units   bool   // the next row looks like units
 	note    int    // the line on which the notes after the last row of data start, or 0
 	last    record // the last row that Read returned
@@ -69,23 +74,26 @@ type Reader struct {
 // NewReader reads up to the end of the header. It returns io.EOF if the file has no content.
 // Problems with the file's content are *input.LineError.
 func NewReader(r io.Reader, options Options) (*Reader, error) {
-	if options.Encoding != nil {
-		r = transform.NewReader(r, unicode.BOMOverride(options.Encoding.NewDecoder()))
-	}
-	in := bufio.NewReaderSize(input.NewReader(r), 2*MaxRowBytes)
-	sample, err := in.Peek(in.Size())
+	text := transform.NewReader(r, unicode.BOMOverride(cmp.Or(options.Encoding, encoding.Nop).NewDecoder()))
+	in := bufio.NewReaderSize(text, 2*MaxRowBytes)
+	start, err := in.Peek(in.Size())
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	if bytes.HasPrefix(sample, []byte("PK\x03\x04")) || bytes.HasPrefix(sample, []byte("\xd0\xcf\x11\xe0")) {
+	if bytes.HasPrefix(start, []byte("PK\x03\x04")) || bytes.HasPrefix(start, []byte("\xd0\xcf\x11\xe0")) {
 		return nil, errors.New("the file is a workbook or an archive: save the sheet as CSV")
 	}
-	found, err := detect(sample, options)
+	found, err := sample(start).layout(options)
 	if err != nil {
 		return nil, err
 	}
-	t := &Reader{Delimiter: found.delimiter, records: newScanner(in, found.delimiter), guessed: options.HeaderLine == 0}
-	t.units = t.guessed && found.units
+	t := &Reader{
+		Delimiter: found.delimiters[0],
+		records:   newScanner(in, found.delimiters),
+		strict:    options.HeaderLine == 0,
+		unsplit:   len(found.delimiters) > 1,
+	}
+	t.units = t.strict && startsWithUnits(sample(start).records(found, unitsSampleRecords))
 	t.records.skipTo(found.headerLine)
 	if t.header, err = t.records.next(); err != nil {
 		return nil, err
@@ -113,8 +121,10 @@ func (t *Reader) readNames() error {
 			continue
 		case seen[name] > 0:
 			return fmt.Errorf("%w: columns %d and %d are both named %.40q", ErrHeader, seen[name], i+1, name)
-		case t.guessed && dataValue.MatchString(name):
+		case t.strict && dataValue.MatchString(name):
 			return fmt.Errorf("%w: %.40q looks like a value, not a column name", ErrHeader, name)
+		case t.strict && t.unsplit && markup.MatchString(name):
+			return fmt.Errorf("%w: %.40q looks like a comment, not a column name", ErrHeader, name)
 		}
 		seen[name] = i + 1
 		t.Columns = append(t.Columns, name)
@@ -128,7 +138,7 @@ func (t *Reader) readNames() error {
 func (t *Reader) Read() (line int, values []string, err error) {
 	for {
 		row, err := t.records.next()
-		switch end := errors.Is(err, io.EOF) && t.guessed; {
+		switch end := errors.Is(err, io.EOF) && t.strict; {
 		case end && t.last.isTotals():
 			err = &input.LineError{Line: t.last.line, Err: ErrTotals}
 		case end && t.note > 0:
@@ -166,6 +176,9 @@ func (t *Reader) repeatsHeader(row record) bool {
 }
 
 func (t *Reader) values(row record) ([]string, error) {
+	if t.unsplit && len(row.cells) > 1 {
+		return nil, fmt.Errorf("%w: it has the delimiter %q, but line %d has none", ErrWidth, t.records.found[0], t.HeaderLine)
+	}
 	if len(row.cells) < t.width || row.extent() > len(t.header.cells) {
 		return nil, fmt.Errorf("%w: with the delimiter %q, its number of values is %d, but line %d has %d",
 			ErrWidth, t.Delimiter, len(row.cells), t.HeaderLine, t.width)

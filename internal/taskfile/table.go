@@ -57,7 +57,13 @@ func (f *File) LooksLikeTable() (bool, error) {
 	if err != nil {
 		return bytes.ContainsAny(start, ",;\t"), nil // reading the table reports the error
 	}
-	return len(rows.Columns) > 1, nil
+	if len(rows.Columns) > 1 {
+		return true, nil
+	}
+	for err == nil {
+		_, _, err = rows.Read()
+	}
+	return errors.Is(err, table.ErrWidth), nil // a later line has a delimiter
 }
 
 var (

@@ -25,8 +25,8 @@ type tableFlags struct {
 }
 
 func (t *tableFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&t.delimiter, "csv-delimiter", "", "delimiter of a CSV file: one character, or tab (default: detected)")
-	flags.IntVar(&t.headerLine, "csv-header-line", 0, "line of a CSV file that has the column names (default: detected)")
+	flags.StringVar(&t.delimiter, "csv-delimiter", "", "delimiter of a CSV file: one character, or tab (default: that of the header)")
+	flags.IntVar(&t.headerLine, "csv-header-line", 0, "line of a CSV file that has the column names (default: the first below any title)")
 	flags.StringVar(&t.encoding, "csv-encoding", "", "encoding of a CSV file, such as windows-1252 (default: UTF-8 or UTF-16)")
 	cli.PairsVar(flags, &t.fields, "csv-field", "set a task field from a CSV column, as field=column, such as unique_key=email")
 }
@@ -100,6 +100,8 @@ func tableAdvice(err error) string {
 	switch {
 	case errors.Is(err, table.ErrDelimiter):
 		return " (set --csv-delimiter)"
+	case errors.Is(err, table.ErrTitle):
+		return " (set --csv-header-line)"
 	case errors.Is(err, table.ErrHeader):
 		return " (give each CSV column a unique name, or set --csv-header-line)"
 	case errors.Is(err, table.ErrWidth):
