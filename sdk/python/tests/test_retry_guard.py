@@ -78,4 +78,4 @@ class OnServer(Memory):
     @contextmanager
     def cluster(self) -> Iterator[tuple[Client, Callable[[], object]]]:
         with testserver.Server() as server:
-            yield server.client, lambda: server.run("shop")
+            yield server.client, lambda: server.run(act)

@@ -1,4 +1,5 @@
 // Calls that change a list of tasks.
+import { inspect } from "node:util";
 import type { ApiClient } from "./api-client.js";
 import type { CallOptions } from "./call.js";
 import { type ApiError, errorOf, messageOf, RowlockError } from "./errors.js";
@@ -12,15 +13,22 @@ export interface Change {
   error?: RowlockError;
 }
 
-/** The options of `retry` and `correct`. */
+/** The options of `retry`, `correct`, `retryFromStep` and `retryOnlyStep`. */
 export interface RetryOptions extends CallOptions {
-  /** Refuses a task whose dependency failed and is not retried. */
+  /** False retries a task that has an unmet dependency, or a failure task whose original is not a dead letter. */
   keepDependencies?: boolean | undefined;
+  /** False runs a completed task again, which is otherwise refused. True also refuses a cancelled task. */
+  unfinishedOnly?: boolean | undefined;
 }
 
-/** Returns the fields that limit what a retry runs. */
+/** Returns the fields that override the retry guard. Only false does, and not any value that is falsy. */
 export function retryGuard(options: RetryOptions): object {
-  return options?.keepDependencies ? { keep_dependencies: true } : {};
+  const { keepDependencies, unfinishedOnly } = options ?? {};
+  for (const [name, value] of Object.entries({ keepDependencies, unfinishedOnly })) {
+    if (value !== undefined && typeof value !== "boolean")
+      throw new RowlockError("invalid", `${name} must be true or false, not ${inspect(value)}`);
+  }
+  return { keep_dependencies: keepDependencies, unfinished_only: unfinishedOnly };
 }
 
 /**

@@ -20,7 +20,7 @@ export type Selection = ({ queue: string; allQueues?: false } | { allQueues: tru
   states?: readonly State[];
   /** A CEL filter, such as `labels.campaign == "spring"`. */
   where?: string;
-  /** Makes a retry skip the tasks whose dependency failed and is not retried. */
+  /** A retry always skips the tasks with an unmet dependency, so false is refused. Only `Client.retry` can run them. */
   keepDependencies?: boolean;
 };
 
@@ -53,7 +53,7 @@ export interface OperationCount {
   states: Partial<Record<State, number>>;
   /** Up to five matching tasks, without payloads and results. */
   examples: TaskInfo[];
-  /** With `keepDependencies`, how many of the matching tasks it would skip. */
+  /** For a retry, how many of the matching tasks it would skip for an unmet dependency. */
   dependencyFailed?: number;
 }
 
@@ -73,7 +73,7 @@ export interface OperationInfo {
   /** The tasks that another request changed first. */
   skipped: number;
   failed: number;
-  /** With `keepDependencies`, the tasks that it skipped. */
+  /** For a retry, the tasks that it skipped for an unmet dependency. */
   dependencyFailed?: number;
   /** The first ten failures. */
   errors: { taskId: string; error: ApiError }[];
@@ -120,7 +120,9 @@ export class Operations {
     options: { signal?: AbortSignal | undefined } = {},
   ): Promise<OperationCount> {
     checkCount(options);
-    const answer = await this.#count({ action, selection: apiSelection(selection) }, options.signal);
+    const body = { action, selection: apiSelection(selection) };
+    const request = { method: "POST", path: "/operations:count", body, wait: LONGEST_COUNT } as const;
+    const answer: CountAnswer = await this.client.link.call({ ...request, signal: options.signal });
     const { examples, states, selection: _, ...numbers } = answer;
     return {
       ...fromApi(numbers),
@@ -129,21 +131,12 @@ export class Operations {
     } as OperationCount;
   }
 
-  #count(request: object, signal: AbortSignal | undefined): Promise<CountAnswer> {
-    const body = { ...request, failed_only: true };
-    return this.client.link.call({ method: "POST", path: "/operations:count", body, wait: LONGEST_COUNT, signal });
-  }
-
   /** Starts an operation on the tasks that exist now, and returns without waiting: `start("cancel", { queue: "mail" })`. */
   async start(action: Action, selection: Selection, options: OperationOptions = {}): Promise<OperationInfo> {
     checkStart(options);
     const { name, rate, signal, requestId = randomUUID() } = options;
     const canary = apiCanary(options.canary);
-    const tasks: { action: Action; selection: object } = { action, selection: apiSelection(selection) };
-    // A count returns the selection without the tasks that have not failed.
-    if (action === "retry")
-      tasks.selection = (await this.#count({ ...tasks, within_seconds: 0.001 }, signal)).selection;
-    const body = { ...tasks, name, rate, canary, request_id: requestId };
+    const body = { action, selection: apiSelection(selection), name, rate, canary, request_id: requestId };
     const wait = canary && LONGEST_COUNT; // the servers count first
     return infoOf(await this.client.link.call({ method: "POST", path: "/operations", body, once: true, wait, signal }));
   }
@@ -195,7 +188,7 @@ function apiSelection(selection: Selection): object {
   }
   if ("keepDependencies" in selection && typeof keepDependencies !== "boolean")
     throw new RowlockError("invalid", `keepDependencies must be true or false, not ${inspect(keepDependencies)}`);
-  return { queue, kind, states, where, keep_dependencies: keepDependencies || undefined };
+  return { queue, kind, states, where, keep_dependencies: keepDependencies };
 }
 
 function apiCanary(canary: OperationOptions["canary"]): object | undefined {

@@ -82,7 +82,7 @@ export class Workflows {
     }
   }
 
-  /** Cancels the unfinished tasks, dependents first, and returns their number. */
+  /** Cancels the unfinished tasks and dead letters, dependents first, and returns their number. */
   async cancel(id: string, options: CallOptions = {}): Promise<number> {
     if (wantsDryRun(options)) throw noDryRun("workflows.cancel");
     checkRequest("workflows.cancel", options, this.client.link.logger);

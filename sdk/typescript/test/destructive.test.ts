@@ -234,7 +234,7 @@ it("gives the copy of a callback its batch in the test client too", async () => 
   const { id: batchId } = await c.batches.create({ onComplete: callback.of() });
   const first = (await c.batches.close(batchId)).onComplete?.taskId ?? "";
   await c.run(callback);
-  const [copy] = await c.retry(first);
+  const [copy] = await c.retry(first, { unfinishedOnly: false });
   await c.run(callback);
   assert.equal(await c.result(copy?.newId ?? ""), batchId);
 });

@@ -38,7 +38,7 @@ it("retries a delayed task only if its state is named", { timeout }, async () =>
   assert.equal(await delayed.state(), "pending");
 });
 
-it("skips a task whose dependency failed, on request", { timeout }, async () => {
+it("skips a task whose dependency failed", { timeout }, async () => {
   const queue = "guarded";
   const { taskIds } = await client.workflows.enqueue("order", {
     charge: task("charge", { queue, ttl: 1 }).of(),
@@ -46,22 +46,23 @@ it("skips a task whose dependency failed, on request", { timeout }, async () => 
   });
   assert.equal((await client.wait(taskIds.ship)).reason, "dependency_failed");
 
-  const keepDependencies = true;
-  const selection = { queue, kind: "ship", keepDependencies };
+  const selection = { queue, kind: "ship" };
   assert.equal((await operations.count("retry", selection)).dependencyFailed, 1);
   const done = await operations.wait((await operations.start("retry", selection)).id);
   assert.deepEqual([done.matched, done.changed, done.dependencyFailed], [1, 0, 1]);
   for (const [change] of [
-    await client.retry(taskIds.ship, { keepDependencies }),
-    await client.correct([{ id: taskIds.ship, priority: 9 }], { keepDependencies }),
+    await client.retry(taskIds.ship, { keepDependencies: true }),
+    await client.correct([{ id: taskIds.ship, priority: 9 }]),
   ]) {
     assert.equal(change?.error?.reason, "dependency_failed");
   }
   const unset = { ...selection, keepDependencies: undefined as never };
   await assert.rejects(operations.start("retry", unset), { code: "invalid" });
 
-  const forced = await operations.start("retry", { ...selection, keepDependencies: false });
-  assert.equal((await operations.wait(forced.id)).changed, 1);
+  await assert.rejects(operations.start("retry", { ...selection, keepDependencies: false }), /by ID/);
+
+  await client.correct([{ id: taskIds.ship, priority: 9 }], { keepDependencies: false });
+  assert.equal((await client.get(taskIds.ship)).state, "pending");
 });
 
 it("covers all queues only on request", { timeout }, async () => {

@@ -188,7 +188,7 @@ for (const [place, connect] of Object.entries({
       const run = work(t, client, type, queue);
       const { id } = await client.enqueue(type);
       await run(id, "completed");
-      await run((await client.retryOnlyStep(id, "a")).newId ?? "", "completed");
+      await run((await client.retryOnlyStep(id, "a", { unfinishedOnly: false })).newId ?? "", "completed");
       assert.deepEqual(keys, [`${id}/a`, `${id}/b`, `${id}/a`]);
     });
 

@@ -45,11 +45,11 @@ async function change(client: TestClient, id: string, request: Request): Promise
     case "cancel":
       return (await client.cancel(id, { grace: request.ms }))[0];
     case "retry":
-      return (await client.retry(id))[0];
+      return (await client.retry(id, { unfinishedOnly: false }))[0];
     case "only_step":
-      return client.retryOnlyStep(id, name);
+      return client.retryOnlyStep(id, name, { unfinishedOnly: false });
     case "from_step":
-      return client.retryFromStep(id, name);
+      return client.retryFromStep(id, name, { unfinishedOnly: false });
     default:
       throw new Error(`unknown action ${request.do}`);
   }

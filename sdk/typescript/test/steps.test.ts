@@ -111,7 +111,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
     start(t, client, type);
     const receipt = await client.enqueue(type);
     assert.deepEqual(await client.result(receipt), [1, 2]);
-    const { newId = "" } = await client.retryFromStep(receipt, "b");
+    const { newId = "" } = await client.retryFromStep(receipt, "b", { unfinishedOnly: false });
     assert.deepEqual(await client.result(newId), [1, 3]);
   });
 
@@ -376,7 +376,7 @@ describe("steps in tests", () => {
     await assert.rejects(client.signal(id, "approval"), { code: "signal_too_late" });
     await run();
     assert.deepEqual(await client.result(id), ["nobody", 4]);
-    const { newId = "" } = await client.retryFromStep(id, "approval");
+    const { newId = "" } = await client.retryFromStep(id, "approval", { unfinishedOnly: false });
     await client.signal(newId, "approval", "ada");
     await client.run(order);
     await client.cancel(newId);
@@ -411,7 +411,7 @@ describe("steps in tests", () => {
     await client.run(race);
     await client.signal(id, "approval");
     await client.run(race);
-    const { newId = "" } = await client.retryFromStep(id, "approval");
+    const { newId = "" } = await client.retryFromStep(id, "approval", { unfinishedOnly: false });
     await client.run(race);
     assert.equal((await client.get(newId)).reason, "waiting_for_signal");
   });

@@ -208,8 +208,6 @@ describe("the fields of the API", () => {
       "POST /sessions": "ttl_seconds",
       "POST /tasks": "digest",
       "POST /tasks:delete": "only_state",
-      "POST /tasks:retry": "keep_dependencies unfinished_only",
-      "POST /tasks/x:rewind": "unfinished_only",
       "POST /tasks:signal": "payload_json",
       NewTask: "payload_json",
       JournalWrite: "value_json",

@@ -30,7 +30,7 @@ assert.equal(await client.result(onSuccess?.taskId ?? ""), 200);
 // Run again, it adds up the same batch. Without a batch, it fails.
 await client.enqueue(load, { file: "other.csv" });
 await client.work(load, { maxTasks: 1 });
-const [copy] = await client.retry(onSuccess?.taskId ?? "");
+const [copy] = await client.retry(onSuccess?.taskId ?? "", { unfinishedOnly: false });
 const stray = await client.enqueue(summarize);
 await client.work(summarizer, { maxTasks: 2 });
 assert.equal(await client.result(copy?.newId ?? ""), 200);
@@ -39,6 +39,6 @@ await assert.rejects(client.result(stray), /not the callback of a batch/);
 // It also fails if a result is gone.
 const { value: member } = await client.list({ batchId: batch.id, states: ["completed"] }).next();
 await client.delete(member?.id ?? "");
-const [incomplete] = await client.retry(onSuccess?.taskId ?? "");
+const [incomplete] = await client.retry(onSuccess?.taskId ?? "", { unfinishedOnly: false });
 await client.work(summarizer, { maxTasks: 1 });
 await assert.rejects(client.result(incomplete?.newId ?? ""), /found 1 of 2 results/);
