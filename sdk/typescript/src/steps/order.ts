@@ -43,6 +43,8 @@ export class Order {
   /** `#expected` has the entries from the first failure on, and `#failures` has its failed steps in reverse order. */
   #expected: Entry[] = [];
   #failures: Entry[] = [];
+  /** Like `#failures`, but also has those before the last checkpoint. */
+  #allFailures: Entry[] = [];
   #hasGivenUp = false;
 
   /** `onChange` must arrange a call of `advance`, after the microtasks. */
@@ -63,7 +65,9 @@ export class Order {
       e.interrupted || e.state === "timed_out" || (e.state === "failed" && !sleeps.has(e.name));
     const from = Math.max(this.#recorded.find(isFailure)?.number ?? Infinity, this.lastCheckpoint);
     this.#expected = entries.filter((e) => e.position && Math.max(e.number, e.position) >= from && !isMarker(e));
-    this.#failures = this.#expected.filter((e) => e.kind === "step" && isFailure(e) && !e.reopened).reverse();
+    const isFailedStep = (e: Entry): unknown => e.kind === "step" && isFailure(e) && !e.reopened;
+    this.#failures = this.#expected.filter(isFailedStep).reverse();
+    this.#allFailures = entries.filter(isFailedStep).reverse();
     // An attempt learns of a signal or child only at the wait's deadline, so a step that was running comes first.
     const begin = (e: Entry): number => (e.kind === "step" ? spanOf(e).start : spanOf(e).end - INSTANT);
     let busy = 0;
@@ -120,6 +124,11 @@ export class Order {
     if (this.#alarms.length > 0 && !this.#isFirst(this.timeOf(entry))) return false;
     this.#next = this.#recorded.length;
     return this.#reads === 0;
+  }
+
+  /** Makes results also wait for the failures before the last checkpoint, which the handler may otherwise skip. */
+  expectAllFailures(): void {
+    this.#failures = this.#allFailures;
   }
 
   /** Queues a result. A result that is not recorded has an infinite time, and follows all writes. */
@@ -187,6 +196,7 @@ export class Order {
   giveUp(): void {
     this.#hasGivenUp ||= this.#turns[0]?.gate === undefined;
     this.#failures = [];
+    this.#allFailures = [];
   }
 
   dropAlarm(go: () => void): void {
