@@ -30,7 +30,7 @@ def permanent_responses_are_not_retried(run):
         run.connect(nginx.address)
         with nginx.failing(status):
             assert errors(result := run.enqueue([10]))[0] in expected, result
-        assert nginx.count(status) <= 1
+        assert nginx.count(status) <= 2  # the request for the feature level, and the call
 
 
 def errors_say_whether_the_request_may_have_been_applied(run):
