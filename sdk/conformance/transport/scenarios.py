@@ -112,6 +112,7 @@ def a_413_splits_calls_that_share_a_request(run):
 def a_request_that_may_have_been_applied_is_not_split(run):
     broken, small = run.nginx(), run.nginx(max_body="100k")
     run.connect(broken.address, small.address)
+    run.enqueue([10])  # otherwise the request for the feature level would fail over first
     with broken.failing(502):
         result = run.enqueue_many([8 * KB] * 20, request_id=run.queue)
     assert (set(errors(result)) if result.get("error") == "partial" else {result.get("error")}) == {"unknown_outcome"}, result
