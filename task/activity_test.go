@@ -46,7 +46,7 @@ func TestMeterQueues(t *testing.T) {
 	if b.Ran.Count() != 1 || b.Ran.Buckets[bucket(2*second)] != 1 || b.Ran.Sum != 2*second {
 		t.Errorf("its tasks ran %+v", b.Ran)
 	}
-	if a := all[0]; a.Waited.Count() != 0 || a.Live[task.Pending] != 2 || a.Enqueued != 2 || a.OldestAt != d.clock-9*second {
+	if a := all[0]; a.Waited.Count() != 0 || a.Live[task.Pending] != 2 || a.Enqueued != 2 || a.OldestAt != d.clock-hour-9*second {
 		t.Errorf("a queue without leases has %+v", a)
 	}
 }

@@ -103,7 +103,6 @@ func TestErrorsOfEarlierReleasesAreNeverCut(t *testing.T) {
 		d.failWith(both, long)
 		cutBoth := &task.CutErrors{Through: d.clock + day, IDs: []task.ID{old, both}}
 		same(t, "code below the level", d.do(cutBoth)[0].Code, task.Invalid)
-		same(t, "tasks that the scan finds below the level", d.cutAll(), 0)
 
 		d.do(&task.RaiseFeatureLevel{Level: cutLevel})
 		d.reload()

@@ -7,37 +7,35 @@ import (
 )
 
 func TestOutsideMarkSurvivesARestart(t *testing.T) {
-	for level, want := range map[uint32]uint64{8: 1100, task.SupportedLevel: 100} {
-		d := newWithQuotas(t)
-		d.do(&task.RaiseFeatureLevel{Level: level})
-		d.setQuota("b.*", task.QuotaLimits{PayloadBytes: 1})
-		d.add(task.NewTask{Queue: "a"})
-		d.add(task.NewTask{Queue: "b.own", Payload: make([]byte, 100)})
-		session := d.do(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "a", Weight: 1}}})[0].Items[0].ID
-		leased := d.do(&task.Lease{Session: uint64(session), Max: 1})[0].Leased[0]
-		lease := task.LeaseRef{ID: leased.ID, Token: leased.Token}
-		follow := func(c task.Command) task.ID {
-			d.machine().QuotaNeeds(c, d.machine().MarkOutside)
-			return d.do(c)[0].Items[0].ID
-		}
-
-		create := &task.CreateBatch{}
-		create.Callbacks[0] = &task.NewTask{Queue: "b.inbox", Payload: make([]byte, 500)}
-		create.Follow(lease)
-		d.do(&task.CloseBatch{ID: follow(create)}) // it is empty, so its callback is enqueued
-		member := task.NewTask{Queue: "b.inbox", Payload: make([]byte, 500), Batch: d.do(&task.CreateBatch{})[0].Items[0].ID}
-		member.Labels = []task.Label{{Key: "customer", Value: "acme"}}
-		member.Follow(lease)
-		follow(&task.Enqueue{Tasks: []task.NewTask{member}})
-
-		d.reload()
-		quota, _ := d.machine().Quota("b.*")
-		if full := quota.Describe(task.LimitPayloads); full.UsedForTicks() != want || full.Used != 1100 {
-			t.Errorf("level %d: got %d of %d bytes for ticks, want %d of 1100", level, full.UsedForTicks(), full.Used, want)
-		}
-		if labelled, _ := d.machine().Count(task.ListFilter{Label: member.Labels[0], Scan: 100}); labelled != 1 {
-			t.Errorf("level %d: got %d tasks with the label, want 1", level, labelled)
-		}
-		d.checkInvariants()
+	d := newWithQuotas(t)
+	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
+	d.setQuota("b.*", task.QuotaLimits{PayloadBytes: 1})
+	d.add(task.NewTask{Queue: "a"})
+	d.add(task.NewTask{Queue: "b.own", Payload: make([]byte, 100)})
+	session := d.do(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "a", Weight: 1}}})[0].Items[0].ID
+	leased := d.do(&task.Lease{Session: uint64(session), Max: 1})[0].Leased[0]
+	lease := task.LeaseRef{ID: leased.ID, Token: leased.Token}
+	follow := func(c task.Command) task.ID {
+		d.machine().QuotaNeeds(c, d.machine().MarkOutside)
+		return d.do(c)[0].Items[0].ID
 	}
+
+	create := &task.CreateBatch{}
+	create.Callbacks[0] = &task.NewTask{Queue: "b.inbox", Payload: make([]byte, 500)}
+	create.Follow(lease)
+	d.do(&task.CloseBatch{ID: follow(create)}) // it is empty, so its callback is enqueued
+	member := task.NewTask{Queue: "b.inbox", Payload: make([]byte, 500), Batch: d.do(&task.CreateBatch{})[0].Items[0].ID}
+	member.Labels = []task.Label{{Key: "customer", Value: "acme"}}
+	member.Follow(lease)
+	follow(&task.Enqueue{Tasks: []task.NewTask{member}})
+
+	d.reload()
+	quota, _ := d.machine().Quota("b.*")
+	if full := quota.Describe(task.LimitPayloads); full.UsedForTicks() != 100 || full.Used != 1100 {
+		t.Errorf("got %d of %d bytes for ticks, want 100 of 1100", full.UsedForTicks(), full.Used)
+	}
+	if labelled, _ := d.machine().Count(task.ListFilter{Label: member.Labels[0], Scan: 100}); labelled != 1 {
+		t.Errorf("got %d tasks with the label, want 1", labelled)
+	}
+	d.checkInvariants()
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -82,7 +83,12 @@ func (a *releasedApp) start(c *testCluster) {
 	c.t.Cleanup(func() { kill(c.t, a.process) })
 }
 
-func (a *releasedApp) results() []string { return strings.Fields(a.process.Stdout.String()) }
+// resultLine tells the results from the lines that an SDK logs.
+var resultLine = regexp.MustCompile(`(?m)^\d+$`)
+
+func (a *releasedApp) results() []string {
+	return resultLine.FindAllString(a.process.Stdout.String(), -1)
+}
 
 // awaitProgress waits for three more results, so that at least one task has been enqueued, run and awaited from now on.
 func (a *releasedApp) awaitProgress(t *testing.T) {
