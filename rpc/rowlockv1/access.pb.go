@@ -213,7 +213,7 @@ type TokenSecret struct {
 	Session bool `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"`
 	// The user of a session that relies on group grants.
 	User string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
-	// Who issued the token, by creating or rotating its name. Empty for sessions, and for tokens from 0.6.0 or earlier.
+	// Who issued the token, by creating or rotating its name. Empty for sessions, and if it was not recorded.
 	CreatedBy     string `protobuf:"bytes,7,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1154,9 +1154,8 @@ func (x *RevokeTokenRequest) GetId() string {
 }
 
 type RevokeTokenResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unset if the leader runs 0.6.0 or earlier.
-	StillValid    *IssuedTokens `protobuf:"bytes,1,opt,name=still_valid,json=stillValid,proto3" json:"still_valid,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StillValid    *IssuedTokens          `protobuf:"bytes,1,opt,name=still_valid,json=stillValid,proto3" json:"still_valid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1326,7 +1325,7 @@ type AuditRecord struct {
 	From string `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
 	// For example, "purge queue".
 	Action string `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
-	// The request's resources in words. From feature level 5, ", ids:" and a packed list of all its task IDs may follow.
+	// The request's resources in words. ", ids:" and a packed list of all its task IDs may follow.
 	Target string `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
 	// The reason that the caller provided.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`

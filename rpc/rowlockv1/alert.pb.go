@@ -310,11 +310,11 @@ type PutAlertRequest struct {
 	Format string `protobuf:"bytes,6,opt,name=format,proto3" json:"format,omitempty"`
 	// The webhook URL. If empty, an existing alert keeps its URL.
 	Url string `protobuf:"bytes,7,opt,name=url,proto3" json:"url,omitempty"`
-	// Fire when a schedule that matches one of these names or patterns is unhealthy; * matches all. It requires feature level 6.
+	// Fire when a schedule that matches one of these names or patterns is unhealthy; * matches all.
 	Schedules []string `protobuf:"bytes,20,rep,name=schedules,proto3" json:"schedules,omitempty"`
 	// By default, a notification about a schedule or a queue warning includes a task's last error and output. This omits them.
 	OmitOutput bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
-	// Fire when a queue's health has a failing_warning, hung_warning or breaker_warning. It requires feature level 11.
+	// Fire when a queue's health has a failing_warning, hung_warning or breaker_warning.
 	QueueWarnings bool `protobuf:"varint,22,opt,name=queue_warnings,json=queueWarnings,proto3" json:"queue_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

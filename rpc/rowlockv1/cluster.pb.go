@@ -634,11 +634,11 @@ type Condition struct {
 	DiskSizeBytes    uint64        `protobuf:"varint,7,opt,name=disk_size_bytes,json=diskSizeBytes,proto3" json:"disk_size_bytes,omitempty"`
 	DiskReserveBytes uint64        `protobuf:"varint,8,opt,name=disk_reserve_bytes,json=diskReserveBytes,proto3" json:"disk_reserve_bytes,omitempty"`
 	Memory           *MemoryStatus `protobuf:"bytes,9,opt,name=memory,proto3" json:"memory,omitempty"`
-	// Unset if the member runs an older version, or has no recent response from a majority of the voters.
+	// Unset if the member has no recent response from a majority of the voters.
 	Clock *ClockStatus `protobuf:"bytes,20,opt,name=clock,proto3" json:"clock,omitempty"`
 	// Unset unless the member has found damage in its files.
 	Damage *Damage `protobuf:"bytes,21,opt,name=damage,proto3" json:"damage,omitempty"`
-	// When the member last completed a scrub of its files. Unset if it never has, or runs an older version.
+	// When the member last completed a scrub of its files. Unset if it never has.
 	ScrubbedAt *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=scrubbed_at,json=scrubbedAt,proto3" json:"scrubbed_at,omitempty"`
 	// Whether the member is about to restart in order to repair itself. Other members then wait with their repairs.
 	Restarting    bool `protobuf:"varint,23,opt,name=restarting,proto3" json:"restarting,omitempty"`
@@ -1352,7 +1352,7 @@ type MemberState struct {
 	LastContactSeconds float64 `protobuf:"fixed64,10,opt,name=last_contact_seconds,json=lastContactSeconds,proto3" json:"last_contact_seconds,omitempty"`
 	// Whether the member asked to remain a standby.
 	Held bool `protobuf:"varint,11,opt,name=held,proto3" json:"held,omitempty"`
-	// Unset if the member has not responded yet or runs an older version.
+	// Unset if the member has not responded yet.
 	Condition *Condition `protobuf:"bytes,12,opt,name=condition,proto3" json:"condition,omitempty"`
 	// How long the member has not responded to the leader; 0 if it responds.
 	SilentSeconds float64 `protobuf:"fixed64,13,opt,name=silent_seconds,json=silentSeconds,proto3" json:"silent_seconds,omitempty"`
@@ -2174,11 +2174,11 @@ type DescribeResponse struct {
 	Held               bool        `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
 	Checksums          []*Checksum `protobuf:"bytes,11,rep,name=checksums,proto3" json:"checksums,omitempty"`
 	Condition          *Condition  `protobuf:"bytes,12,opt,name=condition,proto3" json:"condition,omitempty"`
-	// Whether each other voter, by server ID, responded to this member's last request. Empty before version 0.6.0.
+	// Whether each other voter, by server ID, responded to this member's last request.
 	Reaches map[string]bool `protobuf:"bytes,13,rep,name=reaches,proto3" json:"reaches,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// The server IDs in this member's latest configuration. Empty before version 0.6.0.
+	// The server IDs in this member's latest configuration.
 	Members []string `protobuf:"bytes,14,rep,name=members,proto3" json:"members,omitempty"`
-	// A random ID that changes at each start, and so distinguishes a member from a copy of it. Empty before version 0.7.0.
+	// A random ID that changes at each start, and so distinguishes a member from a copy of it.
 	ProcessId string `protobuf:"bytes,15,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	// The member's own clock.
 	WallTime      *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`

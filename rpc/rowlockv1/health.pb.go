@@ -67,7 +67,7 @@ type ScheduleHealth struct {
 	LatestProblemAt *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=latest_problem_at,json=latestProblemAt,proto3" json:"latest_problem_at,omitempty"`
 	// Set while an operator has acknowledged all problems of an unhealthy schedule.
 	Acknowledgement *OperatorNote `protobuf:"bytes,13,opt,name=acknowledgement,proto3" json:"acknowledgement,omitempty"`
-	// Who paused the schedule, and why. Unset if it is not paused, if neither is known, or if it was paused below feature level 9.
+	// Who paused the schedule, and why. Unset if it is not paused, or if neither is known.
 	Pause         *OperatorNote `protobuf:"bytes,14,opt,name=pause,proto3" json:"pause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -413,7 +413,7 @@ type QueueHealth struct {
 	// It is handler_unreached if the task cannot reach its handler.
 	Code string `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
 	// Set if three or more attempts have failed since the last success, and the first is over 15 minutes old. Like hung_warning,
-	// it does not affect the verdict, and its wording may change. It requires feature level 10.
+	// it does not affect the verdict, and its wording may change.
 	FailingWarning string `protobuf:"bytes,6,opt,name=failing_warning,json=failingWarning,proto3" json:"failing_warning,omitempty"`
 	// Set if tasks are due, and every running task has no timeout and has run for 30 minutes without a step or progress.
 	HungWarning string `protobuf:"bytes,7,opt,name=hung_warning,json=hungWarning,proto3" json:"hung_warning,omitempty"`

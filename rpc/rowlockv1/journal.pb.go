@@ -362,8 +362,8 @@ type JournalEntry struct {
 	Starts *bool `protobuf:"varint,26,opt,name=starts,proto3,oneof" json:"starts,omitempty"`
 	// The failure was written with JournalWrite.run.
 	Run *bool `protobuf:"varint,27,opt,name=run,proto3,oneof" json:"run,omitempty"`
-	// For a step that waits for its retry, the number of the attempt that failed; see JournalWrite.attempt. In a worker's copy of the
-	// entry, error then starts with "attempt N failed: ", from which workers before 0.6.0 read the number.
+	// For a step that waits for its retry, the number of the attempt that failed; see JournalWrite.attempt. If it is unset, error may start
+	// with "attempt N failed: " instead.
 	Attempt *uint32 `protobuf:"varint,28,opt,name=attempt,proto3,oneof" json:"attempt,omitempty"`
 	// Whether the sleep is the backoff of a step; see JournalWrite.backoff. It is set for sleeps whose names end in " (retry)".
 	Backoff *bool `protobuf:"varint,29,opt,name=backoff,proto3,oneof" json:"backoff,omitempty"`
@@ -630,7 +630,7 @@ type Suspension struct {
 	Entries []uint32 `protobuf:"varint,1,rep,packed,name=entries,proto3" json:"entries,omitempty"`
 	// Resume when the first of the entries is ready, instead of all.
 	First bool `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
-	// A graceful cancellation does not interrupt this wait. It requires feature level 6.
+	// A graceful cancellation does not interrupt this wait.
 	Shielded      bool `protobuf:"varint,3,opt,name=shielded,proto3" json:"shielded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -110,7 +110,7 @@ type VacuumMemberResponse struct {
 	HeldSeconds float64 `protobuf:"fixed64,7,opt,name=held_seconds,json=heldSeconds,proto3" json:"held_seconds,omitempty"`
 	// The node ID of the member that owns the file.
 	Member string `protobuf:"bytes,8,opt,name=member,proto3" json:"member,omitempty"`
-	// Confirms the request's erase, which versions up to 0.6.0 ignore.
+	// Confirms the request's erase.
 	Erased        bool `protobuf:"varint,9,opt,name=erased,proto3" json:"erased,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -460,8 +460,8 @@ func (x *Operation) GetDependencyFailed() uint64 {
 }
 
 // Canary retries one task, then one percent of the expected tasks (at most 1,000), then the rest. After each of the first two stages, the
-// operation waits until every task in the stage has finished or failed again, through a failed attempt, a timeout or a worker death. From
-// feature level 9, a failed attempt of a step counts too. It stops if too many fail. Canary applies only to retries.
+// operation waits until every task in the stage has finished or failed again, through a failed attempt, a timeout or a worker death. A
+// failed attempt of a step counts too. It stops if too many fail. Canary applies only to retries.
 type Canary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The maximum time to wait, 1 s to 24 h. The default is 300.

@@ -29,7 +29,7 @@ const (
 	// The keys take turns, so they share the starts.
 	QueueSettings_turns QueueSettings_Fairness = 0
 	// The key with the fewest running tasks for its weight, and then the one that has used the least slot time. A queue with a rate
-	// keeps turns. It requires feature level 11.
+	// keeps turns.
 	QueueSettings_time QueueSettings_Fairness = 1
 )
 
@@ -166,18 +166,17 @@ type QueueSettings struct {
 	MaxBytes uint64 `protobuf:"varint,17,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// The queue that receives this queue's dead letters. By default, they stay in this queue.
 	DeadLetterQueue string `protobuf:"bytes,18,opt,name=dead_letter_queue,json=deadLetterQueue,proto3" json:"dead_letter_queue,omitempty"`
-	// How long the dead letters in this queue are kept. By default, they stay. Members of workflows and batches never expire. It requires
-	// feature level 10.
+	// How long the dead letters in this queue are kept. By default, they stay. Members of workflows and batches never expire.
 	DeadLetterRetentionSeconds float64 `protobuf:"fixed64,19,opt,name=dead_letter_retention_seconds,json=deadLetterRetentionSeconds,proto3" json:"dead_letter_retention_seconds,omitempty"`
 	// Tasks that finish in this queue keep the values in their journals, up to 1 MiB for each task. Otherwise they keep only checkpoints
-	// and values of up to 256 bytes. It requires feature level 10.
+	// and values of up to 256 bytes.
 	KeepStepValues bool `protobuf:"varint,20,opt,name=keep_step_values,json=keepStepValues,proto3" json:"keep_step_values,omitempty"`
 	// What the fair keys share. The default is turns, which a response omits.
 	Fairness *QueueSettings_Fairness `protobuf:"varint,21,opt,name=fairness,proto3,enum=rowlock.v1.QueueSettings_Fairness,oneof" json:"fairness,omitempty"`
 	// Work that has begun goes before the other tasks of its priority and fair key: tasks that a signal or a child has woken, new children,
-	// and tasks whose parents have finished. It requires feature level 11. A response omits false.
+	// and tasks whose parents have finished. A response omits false.
 	BegunFirst *bool `protobuf:"varint,22,opt,name=begun_first,json=begunFirst,proto3,oneof" json:"begun_first,omitempty"`
-	// Which tasks share a circuit breaker. The default is off, which a response omits. The other values require feature level 12.
+	// Which tasks share a circuit breaker. The default is off, which a response omits.
 	Breaker       *QueueSettings_BreakerMode `protobuf:"varint,23,opt,name=breaker,proto3,enum=rowlock.v1.QueueSettings_BreakerMode,oneof" json:"breaker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -54,13 +54,11 @@ type QueueServiceClient interface {
 	// is another queue's dead-letter queue. Enqueueing to the same name creates the queue again.
 	DeleteQueue(ctx context.Context, in *DeleteQueueRequest, opts ...grpc.CallOption) (*DeleteQueueResponse, error)
 	// HoldTasks keeps the tasks of a fair key, a kind or the whole queue from starting. They are still accepted, keep their order and use
-	// no attempt. Running tasks continue. A hold never shortens an earlier one on the same target. It requires feature level 9.
+	// no attempt. Running tasks continue. A hold never shortens an earlier one on the same target.
 	HoldTasks(ctx context.Context, in *HoldTasksRequest, opts ...grpc.CallOption) (*HoldTasksResponse, error)
 	// LiftHold ends the hold on one target, regardless of who set it, and closes the target's circuit breaker. ResumeQueue does neither.
-	// It requires feature level 9.
 	LiftHold(ctx context.Context, in *LiftHoldRequest, opts ...grpc.CallOption) (*LiftHoldResponse, error)
 	// SetKeyLimits gives fair keys their own limits, instead of the queue's key_max_running and key_rate. It leaves other keys unchanged.
-	// It requires feature level 9.
 	SetKeyLimits(ctx context.Context, in *SetKeyLimitsRequest, opts ...grpc.CallOption) (*SetKeyLimitsResponse, error)
 	// ListKeys lists a queue's fair keys with their limits and holds, and the holds on its kinds and on the whole queue.
 	ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*ListKeysResponse, error)
@@ -215,13 +213,11 @@ type QueueServiceServer interface {
 	// is another queue's dead-letter queue. Enqueueing to the same name creates the queue again.
 	DeleteQueue(context.Context, *DeleteQueueRequest) (*DeleteQueueResponse, error)
 	// HoldTasks keeps the tasks of a fair key, a kind or the whole queue from starting. They are still accepted, keep their order and use
-	// no attempt. Running tasks continue. A hold never shortens an earlier one on the same target. It requires feature level 9.
+	// no attempt. Running tasks continue. A hold never shortens an earlier one on the same target.
 	HoldTasks(context.Context, *HoldTasksRequest) (*HoldTasksResponse, error)
 	// LiftHold ends the hold on one target, regardless of who set it, and closes the target's circuit breaker. ResumeQueue does neither.
-	// It requires feature level 9.
 	LiftHold(context.Context, *LiftHoldRequest) (*LiftHoldResponse, error)
 	// SetKeyLimits gives fair keys their own limits, instead of the queue's key_max_running and key_rate. It leaves other keys unchanged.
-	// It requires feature level 9.
 	SetKeyLimits(context.Context, *SetKeyLimitsRequest) (*SetKeyLimitsResponse, error)
 	// ListKeys lists a queue's fair keys with their limits and holds, and the holds on its kinds and on the whole queue.
 	ListKeys(context.Context, *ListKeysRequest) (*ListKeysResponse, error)

@@ -88,7 +88,7 @@ const (
 	// Cancel the earlier tasks that are waiting, ask the workers of running ones to stop, and hold the tick until they have stopped or
 	// their leases have expired. A later tick replaces a held tick, which is then skipped.
 	Overlap_cancel Overlap_Policy = 4
-	// Enqueue another task, and cancel the earlier tasks that have not started. Not for workflows or batches. It requires feature level 8.
+	// Enqueue another task, and cancel the earlier tasks that have not started. Not for workflows or batches.
 	Overlap_replace_waiting Overlap_Policy = 5
 )
 
@@ -925,10 +925,10 @@ type PutScheduleRequest struct {
 	Batch    *ScheduledBatch    `protobuf:"bytes,14,opt,name=batch,proto3" json:"batch,omitempty"`
 	// Report the schedule as overdue if a run has not succeeded this long after its tick's nominal time. At least 1; 0 means the schedule's
 	// interval, up to a day, plus a minute. It does not stop a run. If it is set, it also delays the reports that a run has no worker or has
-	// a failed attempt. It requires feature level 6.
+	// a failed attempt.
 	DeadlineSeconds float64 `protobuf:"fixed64,40,opt,name=deadline_seconds,json=deadlineSeconds,proto3" json:"deadline_seconds,omitempty"`
 	// If the schedule does not exist and all its ticks are in the past, store nothing and return a warning instead of an error. Over HTTP,
-	// pass it in the query, where servers before 0.8.0 ignore it.
+	// pass it in the query.
 	SkipIfEnded bool `protobuf:"varint,15,opt,name=skip_if_ended,json=skipIfEnded,proto3" json:"skip_if_ended,omitempty"`
 	// The remaining Schedule fields are accepted and ignored, so that a schedule can be read and put back unchanged.
 	Revision                 uint64                   `protobuf:"varint,20,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -1400,7 +1400,7 @@ type ListSchedulesRequest struct {
 	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Return only schedules whose health is unhealthy.
 	Unhealthy bool `protobuf:"varint,5,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
-	// Return only paused schedules. Servers before 0.7.0 ignore it.
+	// Return only paused schedules.
 	Paused        bool `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1544,8 +1544,8 @@ type PauseScheduleRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Up to 256 bytes, for the audit log and, from feature level 9, the schedule's health. It replaces the reason of a paused schedule. The
-	// default is the request's Rowlock-Reason header.
+	// Up to 256 bytes, for the audit log and the schedule's health. It replaces the reason of a paused schedule. The default is the request's
+	// Rowlock-Reason header.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2177,7 +2177,7 @@ type BackfillScheduleResponse struct {
 	Replayed *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
 	// The number of results whose history is fired.
 	AlreadyFired uint32 `protobuf:"varint,3,opt,name=already_fired,json=alreadyFired,proto3" json:"already_fired,omitempty"`
-	// The schedule's history covers the ticks from this time on. Earlier ticks may have fired too. Servers before 0.8.0 do not set it.
+	// The schedule's history covers the ticks from this time on. Earlier ticks may have fired too.
 	HistorySince  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2252,7 +2252,7 @@ type BackfillResult struct {
 	WorkflowId string `protobuf:"bytes,4,opt,name=workflow_id,json=workflowId,proto3" json:"workflow_id,omitempty"`
 	BatchId    string `protobuf:"bytes,5,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
 	// What the schedule's history said of the tick before this request: fired, whether or not its task succeeded; not_fired; or unknown, if
-	// the tick is before history_since. Servers before 0.8.0 leave it empty.
+	// the tick is before history_since.
 	History       string `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -48,8 +48,8 @@ type ScheduleServiceClient interface {
 	PauseSchedule(ctx context.Context, in *PauseScheduleRequest, opts ...grpc.CallOption) (*PauseScheduleResponse, error)
 	ResumeSchedule(ctx context.Context, in *ResumeScheduleRequest, opts ...grpc.CallOption) (*ResumeScheduleResponse, error)
 	// AcknowledgeSchedule stops the alerts of an unhealthy schedule until its next problem. The verdict does not change. It does nothing if
-	// the schedule is healthy or already acknowledged. It requires feature level 9. From level 10, it also covers the further attempts of
-	// a run that is being retried, but not its dead letter.
+	// the schedule is healthy or already acknowledged. It also covers the further attempts of a run that is being retried, but not its dead
+	// letter.
 	AcknowledgeSchedule(ctx context.Context, in *AcknowledgeScheduleRequest, opts ...grpc.CallOption) (*AcknowledgeScheduleResponse, error)
 	// TriggerSchedule fires a schedule now, even if it is paused. The overlap policy applies.
 	TriggerSchedule(ctx context.Context, in *TriggerScheduleRequest, opts ...grpc.CallOption) (*TriggerScheduleResponse, error)
@@ -186,8 +186,8 @@ type ScheduleServiceServer interface {
 	PauseSchedule(context.Context, *PauseScheduleRequest) (*PauseScheduleResponse, error)
 	ResumeSchedule(context.Context, *ResumeScheduleRequest) (*ResumeScheduleResponse, error)
 	// AcknowledgeSchedule stops the alerts of an unhealthy schedule until its next problem. The verdict does not change. It does nothing if
-	// the schedule is healthy or already acknowledged. It requires feature level 9. From level 10, it also covers the further attempts of
-	// a run that is being retried, but not its dead letter.
+	// the schedule is healthy or already acknowledged. It also covers the further attempts of a run that is being retried, but not its dead
+	// letter.
 	AcknowledgeSchedule(context.Context, *AcknowledgeScheduleRequest) (*AcknowledgeScheduleResponse, error)
 	// TriggerSchedule fires a schedule now, even if it is paused. The overlap policy applies.
 	TriggerSchedule(context.Context, *TriggerScheduleRequest) (*TriggerScheduleResponse, error)

@@ -33,7 +33,7 @@ const (
 	// Only an operator's retry. The step has used its own attempts.
 	JournalWrite_by_operator JournalWrite_Reopen = 2
 	// Any later attempt: the entry is reopened at once. It is for a step whose value cannot be stored, and lets CompleteStep supply one.
-	// The handler must not get this failure. It requires run and feature level 10.
+	// The handler must not get this failure. It requires run.
 	JournalWrite_always JournalWrite_Reopen = 3
 )
 
@@ -193,16 +193,15 @@ type JournalWrite struct {
 	Stopped bool `protobuf:"varint,24,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	// With error: the number of the step's attempt that failed, if the step will be retried. First write the sleep "NAME (retry)". The
 	// failure is added to the task's step_errors and counts as a failed attempt of its queue and worker, but uses no attempt of the task.
-	// It requires feature level 8. Below that level, start the error with "attempt N failed: " instead.
 	Attempt uint32 `protobuf:"varint,25,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// For a sleep named "NAME (retry)": true if it is the backoff of the step NAME, and false if it is an ordinary sleep. If it is unset,
-	// and below feature level 9, every sleep with such a name is a backoff.
+	// every sleep with such a name is a backoff.
 	Backoff *bool `protobuf:"varint,26,opt,name=backoff,proto3,oneof" json:"backoff,omitempty"`
 	// For a checkpoint, the number of this save among those that the handler has made since it last started from the top. A replay compares
-	// its own count with it. A write that is ignored because of its revision does not change it. It is ignored below feature level 9.
+	// its own count with it. A write that is ignored because of its revision does not change it.
 	SaveNumber uint64 `protobuf:"varint,27,opt,name=save_number,json=saveNumber,proto3" json:"save_number,omitempty"`
 	// With attempt: the step has asked for the delay before its retry, as for a rate limit. The failure then does not count towards the
-	// queue's failing_warning. Send it only if LeasedTask.feature_level is at least 10. Below that level, it is ignored or refused.
+	// queue's failing_warning.
 	DelayRequested *bool `protobuf:"varint,28,opt,name=delay_requested,json=delayRequested,proto3,oneof" json:"delay_requested,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -542,7 +541,7 @@ type JournalWriteResult struct {
 	// Memory is nearly full. The write succeeded, but the worker must start no further step: it snoozes the task for this long instead.
 	PauseSeconds float64 `protobuf:"fixed64,7,opt,name=pause_seconds,json=pauseSeconds,proto3" json:"pause_seconds,omitempty"`
 	// LeasedTask.attempts_left after this write. Only a write with forget can lower it, so ignore a lower number from any other write: its
-	// response arrived out of order. Set from feature level 10.
+	// response arrived out of order.
 	AttemptsLeft  *uint32 `protobuf:"varint,8,opt,name=attempts_left,json=attemptsLeft,proto3,oneof" json:"attempts_left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -877,10 +876,10 @@ type SignalTaskRequest struct {
 	PayloadJson *structpb.Value `protobuf:"bytes,6,opt,name=payload_json,json=payloadJson,proto3" json:"payload_json,omitempty"`
 	RequestId   string          `protobuf:"bytes,7,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Sends a message: it joins the mailbox that name gives, whatever became of earlier waits, unless the task has recently accepted a
-	// message with this ID. Up to 256 bytes. It requires feature level 6.
+	// message with this ID. Up to 256 bytes.
 	MessageId string `protobuf:"bytes,8,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
 	// The task to enqueue, in the same command, if no task holds unique_key in queue. Those two fields override its own. If a task of
-	// another kind holds the key, the request fails with unique_taken. It requires feature level 6.
+	// another kind holds the key, the request fails with unique_taken.
 	Start         *NewTask `protobuf:"bytes,9,opt,name=start,proto3" json:"start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1191,8 +1190,7 @@ type RetryFromStepRequest struct {
 	// The name of an entry of any kind. If several have it, the first is used.
 	Name      string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Repeat only the named entry, and keep all others. A failed child is retried, or its result is taken if it has completed since. It
-	// requires feature level 6.
+	// Repeat only the named entry, and keep all others. A failed child is retried, or its result is taken if it has completed since.
 	Only bool `protobuf:"varint,4,opt,name=only,proto3" json:"only,omitempty"`
 	// As in RetryTasksRequest.
 	UnfinishedOnly *bool `protobuf:"varint,5,opt,name=unfinished_only,json=unfinishedOnly,proto3,oneof" json:"unfinished_only,omitempty"`
@@ -1672,8 +1670,7 @@ type StreamWriteResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of the run's chunks that the leader has. Continue after them. A new leader has none, so keep them until the run ends.
 	Stored uint32 `protobuf:"varint,1,opt,name=stored,proto3" json:"stored,omitempty"`
-	// Send no more text of this run. The reasons are stale_token, not_found, invalid, feature_level, no_output, stream_full and
-	// too_many_streams.
+	// Send no more text of this run. The reasons are stale_token, not_found, invalid, no_output, stream_full and too_many_streams.
 	Error         *Status `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

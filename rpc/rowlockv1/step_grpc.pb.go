@@ -35,7 +35,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // StepService provides durable steps. A task has a journal of named entries, which its worker writes under the lease token and receives
-// with the next lease. Writes require feature level 5.
+// with the next lease.
 type StepServiceClient interface {
 	// WriteJournal adds entries to the journals of running tasks. It is safe to retry. It is not atomic: each write has its own result.
 	WriteJournal(ctx context.Context, in *WriteJournalRequest, opts ...grpc.CallOption) (*WriteJournalResponse, error)
@@ -53,10 +53,10 @@ type StepServiceClient interface {
 	RetryFromStep(ctx context.Context, in *RetryFromStepRequest, opts ...grpc.CallOption) (*RetryFromStepResponse, error)
 	// CompleteStep records a result for a step that waits for its retry or whose failure is provisional, and the task continues without
 	// running the step. A dead letter is retried, unless it has an unmet dependency or another of its steps could be completed too. A
-	// running or finished task is refused. It requires feature level 9.
+	// running or finished task is refused.
 	CompleteStep(ctx context.Context, in *CompleteStepRequest, opts ...grpc.CallOption) (*CompleteStepResponse, error)
 	// WriteStream stores the text that running steps stream. The leader keeps it outside the log, apart from the task's output. It is safe
-	// to retry, and each write has its own result. It requires feature level 10.
+	// to retry, and each write has its own result.
 	WriteStream(ctx context.Context, in *WriteStreamRequest, opts ...grpc.CallOption) (*WriteStreamResponse, error)
 	// ReadStream waits for the text that a step streams, and finally for its result. Repeat it with the position from the response.
 	// If no result will come, it fails with FAILED_PRECONDITION and the reason step_failed, step_cancelled, step_forgotten, task_ended or
@@ -167,7 +167,7 @@ func (c *stepServiceClient) ReadStream(ctx context.Context, in *ReadStreamReques
 // for forward compatibility.
 //
 // StepService provides durable steps. A task has a journal of named entries, which its worker writes under the lease token and receives
-// with the next lease. Writes require feature level 5.
+// with the next lease.
 type StepServiceServer interface {
 	// WriteJournal adds entries to the journals of running tasks. It is safe to retry. It is not atomic: each write has its own result.
 	WriteJournal(context.Context, *WriteJournalRequest) (*WriteJournalResponse, error)
@@ -185,10 +185,10 @@ type StepServiceServer interface {
 	RetryFromStep(context.Context, *RetryFromStepRequest) (*RetryFromStepResponse, error)
 	// CompleteStep records a result for a step that waits for its retry or whose failure is provisional, and the task continues without
 	// running the step. A dead letter is retried, unless it has an unmet dependency or another of its steps could be completed too. A
-	// running or finished task is refused. It requires feature level 9.
+	// running or finished task is refused.
 	CompleteStep(context.Context, *CompleteStepRequest) (*CompleteStepResponse, error)
 	// WriteStream stores the text that running steps stream. The leader keeps it outside the log, apart from the task's output. It is safe
-	// to retry, and each write has its own result. It requires feature level 10.
+	// to retry, and each write has its own result.
 	WriteStream(context.Context, *WriteStreamRequest) (*WriteStreamResponse, error)
 	// ReadStream waits for the text that a step streams, and finally for its result. Repeat it with the position from the response.
 	// If no result will come, it fails with FAILED_PRECONDITION and the reason step_failed, step_cancelled, step_forgotten, task_ended or

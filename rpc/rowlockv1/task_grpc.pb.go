@@ -72,7 +72,7 @@ type TaskServiceClient interface {
 	// is enqueued again under a new ID. It refuses the same tasks as RetryTasks.
 	CorrectTasks(ctx context.Context, in *CorrectTasksRequest, opts ...grpc.CallOption) (*CorrectTasksResponse, error)
 	// EditTasks changes live tasks as CorrectTasks does, but does not retry them: each keeps its state and its run time. Running and
-	// finished tasks are refused. It requires feature level 5.
+	// finished tasks are refused.
 	EditTasks(ctx context.Context, in *EditTasksRequest, opts ...grpc.CallOption) (*EditTasksResponse, error)
 	// RescheduleTask changes when a waiting task runs.
 	RescheduleTask(ctx context.Context, in *RescheduleTaskRequest, opts ...grpc.CallOption) (*RescheduleTaskResponse, error)
@@ -278,7 +278,7 @@ type TaskServiceServer interface {
 	// is enqueued again under a new ID. It refuses the same tasks as RetryTasks.
 	CorrectTasks(context.Context, *CorrectTasksRequest) (*CorrectTasksResponse, error)
 	// EditTasks changes live tasks as CorrectTasks does, but does not retry them: each keeps its state and its run time. Running and
-	// finished tasks are refused. It requires feature level 5.
+	// finished tasks are refused.
 	EditTasks(context.Context, *EditTasksRequest) (*EditTasksResponse, error)
 	// RescheduleTask changes when a waiting task runs.
 	RescheduleTask(context.Context, *RescheduleTaskRequest) (*RescheduleTaskResponse, error)

@@ -389,8 +389,7 @@ type WaitTaskRequest struct {
 	LeavesState Task_State `protobuf:"varint,3,opt,name=leaves_state,json=leavesState,proto3,enum=rowlock.v1.Task_State" json:"leaves_state,omitempty"`
 	// Omit the payload and result.
 	OmitPayload bool `protobuf:"varint,4,opt,name=omit_payload,json=omitPayload,proto3" json:"omit_payload,omitempty"`
-	// Also return as soon as the task has the checkpoint with this name. It cannot be combined with leaves_state, and requires feature
-	// level 8.
+	// Also return as soon as the task has the checkpoint with this name. It cannot be combined with leaves_state.
 	Checkpoint string `protobuf:"bytes,5,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	// With checkpoint, wait until its entry has a higher number than this. Pass the number from the previous response to wait for a change.
 	After uint32 `protobuf:"varint,6,opt,name=after,proto3" json:"after,omitempty"`
