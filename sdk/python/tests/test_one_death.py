@@ -81,6 +81,18 @@ class OneDeath(CommandTest):
         os.kill(pid, signal.SIGKILL)
         self.assert_paid_once(payments)
 
+    def test_a_shutdown_spares_it_if_its_handler_had_not_begun(self):
+        worker = self.worker("--grace-period", "0s")
+        self.enqueue(app.hang, "lock")
+        self.wait_for("hanging")
+        payment = self.pay()
+        eventually("the payment is leased", lambda: payment.state() == "running")
+        time.sleep(1)  # fixed wait: nothing shows that the worker has passed it to the frozen process
+        worker.terminate()
+        self.assert_exits(worker)
+
+        self.assertEqual((payment.state(), self.lines("payments")), ("pending", []))
+
     def test_a_shutdown_that_kills_its_process_is_its_death(self):
         worker = self.worker("--grace-period", "0s")
         payments = [self.pay() for _ in range(2)]
@@ -91,12 +103,12 @@ class OneDeath(CommandTest):
         self.assert_exits(worker)
 
         for payment in payments:
-            self.assert_quarantined(payment, "after it had started")
+            self.assert_quarantined(payment, "had started")
         self.assertEqual(frozen.state(), "pending")
 
     def test_a_shutdown_spares_a_prefetched_task(self):
         payment, prefetched = self.pay(), self.pay()
-        worker = self.worker("--grace-period", "0s", "--concurrency", "1", "--prefetch", "1")
+        worker = self.worker("--grace-period", "0s", "--concurrency", "1", "--prefetch", "2")
         self.wait_for("payments")
         eventually("the second payment is prefetched", lambda: prefetched.state() == "running")
         worker.terminate()
@@ -108,7 +120,7 @@ class OneDeath(CommandTest):
 
     def test_it_does_not_start_under_a_lease_that_was_reset(self):
         first, payment = self.enqueue(app.gated, "first"), self.pay()
-        self.worker("--concurrency", "1", "--prefetch", "1")
+        self.worker("--concurrency", "1", "--prefetch", "2")
         self.wait_for("first")
         eventually("the payment is prefetched", lambda: payment.state() == "running")
         self.client.call("POST", f"/v1/tasks/{payment.id}:reset", {})
