@@ -148,6 +148,7 @@ function Status({ task: t, held }: { task: Task; held?: string }) {
         </>,
       );
     case "blocked":
+      if (t.predecessor && t.depends_on.length === 0) return after("Waiting for its previous run");
       return after(`Waiting for ${plural(t.depends_on.length || t.dependencies.length, "task")}`);
     case "pending":
       return after(held);

@@ -15,7 +15,7 @@ import { type DialogProps, useTarget } from "./target-form";
 /** The fields of a record, apart from the options, errors, payload and result. An import rejects unknown fields. */
 const recordFields = `id queue kind state reason attempt retry_count worker_deaths worker_id enqueued_at run_at started_at finished_at
   expires_at payload_bytes backoff depends_on workflow_id ref retry_of schedule nominal_at fingerprint origin_queue batch_id
-  spawned_by give_up_at`.split(/\s+/);
+  spawned_by give_up_at predecessor`.split(/\s+/);
 
 /** Embeds bytes as JSON if that preserves them exactly, and otherwise as base64. */
 function bytesMember(name: string, base64: string): string {

@@ -15,6 +15,7 @@ import { Button, Empty, Fact, Facts, Page, Panel, Pending, Tag, When } from "../
 import { Command } from "../ui/command";
 import { ask } from "../ui/dialog";
 import { ListFooter } from "../ui/listing";
+import { note } from "../ui/notes";
 import { Unavailable } from "../ui/unavailable";
 import { Labels } from "../worker-facts";
 
@@ -169,11 +170,13 @@ function One({ id }: { id: string }) {
             onClick={() =>
               ask({
                 title: `Evict ${name}?`,
-                text: "Use this only for a worker that is dead. Its tasks are requeued immediately, so they may run twice if it is still alive.",
+                text: "Use this only for a worker that is dead. Its tasks are requeued immediately, so they may run twice if it is still alive. Started tasks that allow one worker death become dead letters instead.",
                 action: "Evict",
                 danger: true,
-                run: () => post("workers/{worker}:evict", { worker: w.session_id }),
-                done: `Evicted ${name}`,
+                run: async () => {
+                  const dead = (await post("workers/{worker}:evict", { worker: w.session_id })).dead_letter_ids.length;
+                  note(dead ? `Evicted ${name}, which left ${plural(dead, "dead letter")}` : `Evicted ${name}`);
+                },
               })
             }
           >

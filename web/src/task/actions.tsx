@@ -19,7 +19,7 @@ import { cancelTask } from "./cancel";
 import { onlyResult } from "./result";
 import { DependencyWarning, guardOf, isUnmetDependency, useRetryGuard } from "./retry-guard";
 
-async function change(action: "retry" | "reset" | "delete", id: string, request_id: string, options = {}) {
+async function change(action: "retry" | "delete", id: string, request_id: string, options = {}) {
   const result = onlyResult(await post(`tasks:${action}`, { ids: [id], request_id, ...options }));
   if (action === "delete") go(href("tasks"));
   else if (result?.new_id) go(href(["tasks", result.new_id]));
@@ -61,10 +61,15 @@ export function TaskActions({ task }: { task: Task }) {
   const requeue = () =>
     ask({
       title: "Requeue this task?",
-      text: "Its worker loses the lease, and the task runs again. This does not count as an attempt.",
+      text:
+        task.max_worker_deaths === 1
+          ? "Its worker loses the lease. The task allows only one worker death, so it becomes a dead letter if it has started."
+          : "Its worker loses the lease, and the task runs again. This does not count as an attempt.",
       action: "Requeue",
-      run: (request) => change("reset", id, request),
-      done: "Requeued the task",
+      run: async (request_id) => {
+        const result = onlyResult(await post("tasks:reset", { ids: [id], request_id }));
+        note(result?.dead_letter ? "The task is now a dead letter" : "Requeued the task");
+      },
     });
   const remove = () =>
     ask({
