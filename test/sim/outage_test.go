@@ -126,7 +126,7 @@ func TestServerOutage(t *testing.T) {
 	}
 }
 
-// TestServerOutageWithUnaryRequests reports starts without a stream. One worker returns and releases its task, as those before 0.8.0 do.
+// TestServerOutageWithUnaryRequests reports starts without a stream. One worker returns and releases its task.
 func TestServerOutageWithUnaryRequests(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, sim.Config{Members: 1}, func(t *testing.T, c *sim.Cluster) {
@@ -149,7 +149,7 @@ func TestServerOutageWithUnaryRequests(t *testing.T) {
 		}
 		_, exchanged := start(lease(1))
 		_, other := start(lease(2))
-		old, released := start(lease(1))
+		returning, released := start(lease(1))
 		_, unstarted := lease(1)
 		u, listed := lease(1)
 		must(u.Heartbeat(t.Context(), &pb.HeartbeatRequest{
@@ -157,10 +157,10 @@ func TestServerOutageWithUnaryRequests(t *testing.T) {
 		}))
 		outage(c)
 		c.Leader()
-		must(old.Release(t.Context(), &pb.ReleaseRequest{TaskId: released.GetId(), Token: released.GetToken()}))
+		must(returning.Release(t.Context(), &pb.ReleaseRequest{TaskId: released.GetId(), Token: released.GetToken()}))
 		time.Sleep(time.Minute)
 		const dead, pending = "dead_letter with 1 deaths", "pending with 0 deaths"
-		for task, want := range map[*pb.LeasedTask]string{exchanged: dead, listed: dead, other: pending, released: pending, unstarted: pending} {
+		for task, want := range map[*pb.LeasedTask]string{exchanged: dead, listed: dead, other: pending, released: dead, unstarted: pending} {
 			if got, _ := describe(t, p, task.GetId()); got != want {
 				t.Errorf("task %s: got %s, want %s", task.GetId(), got, want)
 			}
