@@ -56,7 +56,7 @@ func (m *ruleModel) checkEntries(id task.ID, before []task.JournalEntry, may fun
 		now := entryNumbered(m.journals[id], old.Number)
 		final := old.Confirmed || old.State == task.EntryDone && (old.Kind == task.EntryStep || old.Kind == task.EntryRace)
 		if may(old) {
-			if now == nil && old.Kind == task.EntrySignal && !holdsPayload(m.journals[id], old.Value) {
+			if now == nil && (old.Kind == task.EntrySignal || old.Kind == task.EntryMessage) && !holdsPayload(m.journals[id], old.Value) {
 				delete(m.messages[id], string(old.Value))
 			}
 		} else if final && (now == nil || now.State != old.State || !bytes.Equal(now.Value, old.Value) || now.Provisional) {
@@ -247,14 +247,57 @@ func (m *ruleModel) repair() {
 	case 0:
 		m.step(&task.Cancel{IDs: []task.ID{id}, Grace: task.Duration(m.random.IntN(20)) * second}, m.interrupting)
 	case 1:
-		c := &task.Rewind{ID: id, Name: m.name(), Only: m.oneIn(2)}
-		c.Child.ID = m.group.replicas[0].machine.FailedChild(c)
-		m.step(c, func(of task.ID, e *task.JournalEntry) bool {
-			return of == id && (e.Name == c.Name || !c.Only && (e.Kind != task.EntrySignal || e.State != task.EntryDone))
-		})
+		m.rewind(id)
 	default:
 		m.step(&task.Retry{IDs: []task.ID{id}}, func(_ task.ID, e *task.JournalEntry) bool { return e.Provisional })
 	}
+}
+
+func (m *ruleModel) rewind(id task.ID) {
+	machine := m.group.replicas[0].machine
+	c := &task.Rewind{ID: id, Name: m.name(), Only: m.oneIn(2)}
+	c.Child.ID = machine.FailedChild(c)
+	if machine.FeatureLevel() >= task.LevelLaterSignals {
+		c.Signals = task.SignalRule(m.random.IntN(3))
+	}
+
+	later := laterSignals(m.journals[id], c.Name)
+	var discarded []uint32
+	if c.Signals == task.DiscardSignals {
+		discarded = later
+	}
+	isDiscarded := func(number uint32) bool { return slices.Contains(discarded, number) }
+	code := m.step(c, func(of task.ID, e *task.JournalEntry) bool {
+		repeated := e.Kind != task.EntryMessage && (e.Name == c.Name || !c.Only && (e.Kind != task.EntrySignal || e.State != task.EntryDone))
+		return of == id && (repeated || isDiscarded(e.Number) || slices.ContainsFunc(e.Candidates, isDiscarded))
+	}).Items[0].Code
+	if code != task.OK && code != task.SignalReceived {
+		return
+	}
+
+	same(m.t, "refused for its signals", code == task.SignalReceived, c.Signals == task.RefuseSignals && len(later) > 0)
+	m.observed["rewind: refused"] += btoi(code == task.SignalReceived)
+	m.observed["rewind: discarded"] += len(discarded)
+	for _, number := range discarded {
+		if e := entryNumbered(m.journals[id], number); e != nil {
+			m.t.Fatalf("task %v: %+v was not discarded", id, *e)
+		}
+	}
+}
+
+// laterSignals returns the numbers of the signals and messages that the handler had not received before it reached a name.
+func laterSignals(entries []task.JournalEntry, name string) (numbers []uint32) {
+	isNamed := func(e task.JournalEntry) bool { return e.Name == name && e.Kind != task.EntryMessage }
+	for _, e := range entries {
+		arrived := (e.Kind == task.EntrySignal || e.Kind == task.EntryMessage) && e.State == task.EntryDone
+		follows := func(step task.JournalEntry) bool {
+			return isNamed(step) && step.Position != 0 && (e.Position == 0 || e.Position > step.Position || e.FinishedAt > step.StartedAt)
+		}
+		if arrived && !isNamed(e) && slices.ContainsFunc(entries, follows) {
+			numbers = append(numbers, e.Number)
+		}
+	}
+	return numbers
 }
 
 // completeStep supplies a result for some failed step. That may replace a confirmed failure only while the step has a backoff.
@@ -314,7 +357,11 @@ func TestStepRulesModel(t *testing.T) {
 					r.tighten()
 				}
 			}
-			m.apply(&task.RaiseFeatureLevel{Level: task.LevelStepRules + uint32(seed/2%4)})
+			level := task.LevelStepRules + uint32(seed/2%4)
+			if seed%3 == 0 {
+				level = task.LevelLaterSignals
+			}
+			m.apply(&task.RaiseFeatureLevel{Level: level})
 			m.worker = uint64(m.apply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q"}}}).Items[0].ID)
 			m.lease()
 			actions := []func(){m.lease, m.lease, m.finish, m.send, m.send, m.settle, m.repair, m.completeStep}
@@ -327,7 +374,7 @@ func TestStepRulesModel(t *testing.T) {
 	for _, want := range []string{
 		"provisional", "reopened", "interrupted", "race", "write: " + task.JournalChanged.Error(), "write: " + task.JournalFull.Error(),
 		"send: existing", "send: " + task.MailboxFull.Error(), "send: " + task.SignalTooLate.Error(), "complete: ok",
-		"complete: " + task.FailureHandled.Error(),
+		"complete: " + task.FailureHandled.Error(), "rewind: refused", "rewind: discarded",
 	} {
 		if observed[want] == 0 {
 			t.Errorf("no history reached %q", want)
@@ -362,6 +409,7 @@ func TestStepRuleCommandsRoundTrip(t *testing.T) {
 			&task.Signal{Name: m.name(), Start: &start},
 			&task.Rewind{Name: m.name(), Only: true, Child: task.EndedChild{ID: task.ID(r.Uint64()), State: task.Completed, Result: m.name()}},
 			&task.Cancel{IDs: []task.ID{1}, Grace: 1 + r.Int64N(hour)},
+			&task.Rewind{Name: m.name(), Only: m.oneIn(2), KeepDependencies: m.oneIn(2), Signals: task.SignalRule(r.IntN(3))},
 		}
 		commands = append(commands,
 			&task.WriteJournal{Writes: []task.JournalWrite{{Run: true, Stopped: m.oneIn(2)}}},

@@ -119,6 +119,8 @@ const (
 	TooManyHolds
 	// RequestIDUsed refuses a request whose ID was used for tasks of other kinds.
 	RequestIDUsed
+	// SignalReceived refuses to repeat a step after which the task has received a signal.
+	SignalReceived
 
 	codeCount
 )
@@ -153,6 +155,7 @@ var codeTexts = [codeCount]string{
 	BeingPurged:       "the queue is being purged",
 	SchedulePaused:    "the schedule was paused before the tick fired",
 	TimeRewinding:     "the cluster's time is being set back",
+	SignalReceived:    "the task received a signal after that step",
 	TickRanEarly:      "the tick already ran while the cluster's time was ahead",
 	ScheduleEnded:     "the schedule had ended before the tick fired",
 	RequestIDUsed:     "the request ID was already used for tasks of other kinds: put the kind in the ID",

@@ -89,7 +89,7 @@ func (x *interference) sharedDeadLetters(mail string, all map[string]protoreflec
 
 	id = x.deadLetter(mail, "mail.linked", `, "unique_key":"k", "unique_window_seconds":3600`)
 	x.expect(codes.OK, mail, "SignalTask", `{"queue":"mail.linked", "unique_key":"k", "name":"n"}`)
-	x.expect(codes.OK, x.grant("both", "operator:billing.dead", "producer:mail.*"), "RetryFromStep", `{"task_id":%q, "name":"s"}`, id)
+	x.expect(codes.OK, x.grant("both", "operator:billing.dead", "producer:mail.*"), "RetryFromStep", `{"task_id":%q, "name":"s", "signals":"keep"}`, id)
 }
 
 // movedTasks uses the unique key of a task that was moved to the mail team, and whose window continues in the billing team's queue.

@@ -92,6 +92,7 @@ var statusByCode = map[task.Code]codeReason{
 	task.DocumentsFull:     {codes.ResourceExhausted, "documents_full"},
 	task.JournalFull:       {codes.ResourceExhausted, "journal_full"},
 	task.SignalTooLate:     {codes.FailedPrecondition, "signal_too_late"},
+	task.SignalReceived:    {codes.FailedPrecondition, "signal_received"},
 	task.JournalChanged:    {codes.FailedPrecondition, "journal_changed"},
 	task.MailboxFull:       {codes.ResourceExhausted, "mailbox_full"},
 	task.NoSuchStep:        {codes.NotFound, "no_such_step"},

@@ -80,6 +80,58 @@ func (JournalWrite_Reopen) EnumDescriptor() ([]byte, []int) {
 	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{0, 0}
 }
 
+type RetryFromStepRequest_Signals int32
+
+const (
+	// If there are any, the request fails with the reason signal_received.
+	RetryFromStepRequest_refuse RetryFromStepRequest_Signals = 0
+	// The handler receives them again, even if a repeated step has a new result.
+	RetryFromStepRequest_keep RetryFromStepRequest_Signals = 1
+	// They are removed, and the task waits for new ones. It requires feature level 14.
+	RetryFromStepRequest_discard RetryFromStepRequest_Signals = 2
+)
+
+// Enum value maps for RetryFromStepRequest_Signals.
+var (
+	RetryFromStepRequest_Signals_name = map[int32]string{
+		0: "refuse",
+		1: "keep",
+		2: "discard",
+	}
+	RetryFromStepRequest_Signals_value = map[string]int32{
+		"refuse":  0,
+		"keep":    1,
+		"discard": 2,
+	}
+)
+
+func (x RetryFromStepRequest_Signals) Enum() *RetryFromStepRequest_Signals {
+	p := new(RetryFromStepRequest_Signals)
+	*p = x
+	return p
+}
+
+func (x RetryFromStepRequest_Signals) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RetryFromStepRequest_Signals) Descriptor() protoreflect.EnumDescriptor {
+	return file_rpc_rowlockv1_step_proto_enumTypes[1].Descriptor()
+}
+
+func (RetryFromStepRequest_Signals) Type() protoreflect.EnumType {
+	return &file_rpc_rowlockv1_step_proto_enumTypes[1]
+}
+
+func (x RetryFromStepRequest_Signals) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RetryFromStepRequest_Signals.Descriptor instead.
+func (RetryFromStepRequest_Signals) EnumDescriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{12, 0}
+}
+
 type StreamEvent_Type int32
 
 const (
@@ -119,11 +171,11 @@ func (x StreamEvent_Type) String() string {
 }
 
 func (StreamEvent_Type) Descriptor() protoreflect.EnumDescriptor {
-	return file_rpc_rowlockv1_step_proto_enumTypes[1].Descriptor()
+	return file_rpc_rowlockv1_step_proto_enumTypes[2].Descriptor()
 }
 
 func (StreamEvent_Type) Type() protoreflect.EnumType {
-	return &file_rpc_rowlockv1_step_proto_enumTypes[1]
+	return &file_rpc_rowlockv1_step_proto_enumTypes[2]
 }
 
 func (x StreamEvent_Type) Number() protoreflect.EnumNumber {
@@ -1196,8 +1248,10 @@ type RetryFromStepRequest struct {
 	UnfinishedOnly *bool `protobuf:"varint,5,opt,name=unfinished_only,json=unfinishedOnly,proto3,oneof" json:"unfinished_only,omitempty"`
 	// As in RetryTasksRequest.
 	KeepDependencies *bool `protobuf:"varint,6,opt,name=keep_dependencies,json=keepDependencies,proto3,oneof" json:"keep_dependencies,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// What to do with the signals and messages that the handler had not received before the named entry.
+	Signals       RetryFromStepRequest_Signals `protobuf:"varint,7,opt,name=signals,proto3,enum=rowlock.v1.RetryFromStepRequest_Signals" json:"signals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RetryFromStepRequest) Reset() {
@@ -1270,6 +1324,13 @@ func (x *RetryFromStepRequest) GetKeepDependencies() bool {
 		return *x.KeepDependencies
 	}
 	return false
+}
+
+func (x *RetryFromStepRequest) GetSignals() RetryFromStepRequest_Signals {
+	if x != nil {
+		return x.Signals
+	}
+	return RetryFromStepRequest_refuse
 }
 
 type RetryFromStepResponse struct {
@@ -2039,7 +2100,7 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\x11ListStepsResponse\x12-\n" +
 	"\ajournal\x18\x01 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\x12\x1f\n" +
 	"\bredacted\x18\x02 \x01(\bH\x00R\bredacted\x88\x01\x01B\v\n" +
-	"\t_redacted\"\x80\x02\n" +
+	"\t_redacted\"\xf2\x02\n" +
 	"\x14RetryFromStepRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -2047,7 +2108,13 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04only\x18\x04 \x01(\bR\x04only\x12,\n" +
 	"\x0funfinished_only\x18\x05 \x01(\bH\x00R\x0eunfinishedOnly\x88\x01\x01\x120\n" +
-	"\x11keep_dependencies\x18\x06 \x01(\bH\x01R\x10keepDependencies\x88\x01\x01B\x12\n" +
+	"\x11keep_dependencies\x18\x06 \x01(\bH\x01R\x10keepDependencies\x88\x01\x01\x12B\n" +
+	"\asignals\x18\a \x01(\x0e2(.rowlock.v1.RetryFromStepRequest.SignalsR\asignals\",\n" +
+	"\aSignals\x12\n" +
+	"\n" +
+	"\x06refuse\x10\x00\x12\b\n" +
+	"\x04keep\x10\x01\x12\v\n" +
+	"\adiscard\x10\x02B\x12\n" +
 	"\x10_unfinished_onlyB\x14\n" +
 	"\x12_keep_dependencies\"\xb7\x01\n" +
 	"\x15RetryFromStepResponse\x12\x17\n" +
@@ -2128,93 +2195,95 @@ func file_rpc_rowlockv1_step_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_step_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_step_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_rpc_rowlockv1_step_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_rpc_rowlockv1_step_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_rpc_rowlockv1_step_proto_goTypes = []any{
-	(JournalWrite_Reopen)(0),      // 0: rowlock.v1.JournalWrite.Reopen
-	(StreamEvent_Type)(0),         // 1: rowlock.v1.StreamEvent.Type
-	(*JournalWrite)(nil),          // 2: rowlock.v1.JournalWrite
-	(*WriteJournalRequest)(nil),   // 3: rowlock.v1.WriteJournalRequest
-	(*WriteJournalResponse)(nil),  // 4: rowlock.v1.WriteJournalResponse
-	(*JournalWriteResult)(nil),    // 5: rowlock.v1.JournalWriteResult
-	(*ReadJournalRequest)(nil),    // 6: rowlock.v1.ReadJournalRequest
-	(*ReadJournalResponse)(nil),   // 7: rowlock.v1.ReadJournalResponse
-	(*SuspendRequest)(nil),        // 8: rowlock.v1.SuspendRequest
-	(*SuspendResponse)(nil),       // 9: rowlock.v1.SuspendResponse
-	(*SignalTaskRequest)(nil),     // 10: rowlock.v1.SignalTaskRequest
-	(*SignalTaskResponse)(nil),    // 11: rowlock.v1.SignalTaskResponse
-	(*ListStepsRequest)(nil),      // 12: rowlock.v1.ListStepsRequest
-	(*ListStepsResponse)(nil),     // 13: rowlock.v1.ListStepsResponse
-	(*RetryFromStepRequest)(nil),  // 14: rowlock.v1.RetryFromStepRequest
-	(*RetryFromStepResponse)(nil), // 15: rowlock.v1.RetryFromStepResponse
-	(*CompleteStepRequest)(nil),   // 16: rowlock.v1.CompleteStepRequest
-	(*CompleteStepResponse)(nil),  // 17: rowlock.v1.CompleteStepResponse
-	(*StreamWrite)(nil),           // 18: rowlock.v1.StreamWrite
-	(*WriteStreamRequest)(nil),    // 19: rowlock.v1.WriteStreamRequest
-	(*WriteStreamResponse)(nil),   // 20: rowlock.v1.WriteStreamResponse
-	(*StreamWriteResult)(nil),     // 21: rowlock.v1.StreamWriteResult
-	(*ReadStreamRequest)(nil),     // 22: rowlock.v1.ReadStreamRequest
-	(*ReadStreamResponse)(nil),    // 23: rowlock.v1.ReadStreamResponse
-	(*StreamEvent)(nil),           // 24: rowlock.v1.StreamEvent
-	(JournalEntry_Kind)(0),        // 25: rowlock.v1.JournalEntry.Kind
-	(*structpb.Value)(nil),        // 26: google.protobuf.Value
-	(*NewTask)(nil),               // 27: rowlock.v1.NewTask
-	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
-	(*JournalEntry)(nil),          // 29: rowlock.v1.JournalEntry
-	(*Status)(nil),                // 30: rowlock.v1.Status
-	(*Journal)(nil),               // 31: rowlock.v1.Journal
-	(*Suspension)(nil),            // 32: rowlock.v1.Suspension
-	(Task_State)(0),               // 33: rowlock.v1.Task.State
+	(JournalWrite_Reopen)(0),          // 0: rowlock.v1.JournalWrite.Reopen
+	(RetryFromStepRequest_Signals)(0), // 1: rowlock.v1.RetryFromStepRequest.Signals
+	(StreamEvent_Type)(0),             // 2: rowlock.v1.StreamEvent.Type
+	(*JournalWrite)(nil),              // 3: rowlock.v1.JournalWrite
+	(*WriteJournalRequest)(nil),       // 4: rowlock.v1.WriteJournalRequest
+	(*WriteJournalResponse)(nil),      // 5: rowlock.v1.WriteJournalResponse
+	(*JournalWriteResult)(nil),        // 6: rowlock.v1.JournalWriteResult
+	(*ReadJournalRequest)(nil),        // 7: rowlock.v1.ReadJournalRequest
+	(*ReadJournalResponse)(nil),       // 8: rowlock.v1.ReadJournalResponse
+	(*SuspendRequest)(nil),            // 9: rowlock.v1.SuspendRequest
+	(*SuspendResponse)(nil),           // 10: rowlock.v1.SuspendResponse
+	(*SignalTaskRequest)(nil),         // 11: rowlock.v1.SignalTaskRequest
+	(*SignalTaskResponse)(nil),        // 12: rowlock.v1.SignalTaskResponse
+	(*ListStepsRequest)(nil),          // 13: rowlock.v1.ListStepsRequest
+	(*ListStepsResponse)(nil),         // 14: rowlock.v1.ListStepsResponse
+	(*RetryFromStepRequest)(nil),      // 15: rowlock.v1.RetryFromStepRequest
+	(*RetryFromStepResponse)(nil),     // 16: rowlock.v1.RetryFromStepResponse
+	(*CompleteStepRequest)(nil),       // 17: rowlock.v1.CompleteStepRequest
+	(*CompleteStepResponse)(nil),      // 18: rowlock.v1.CompleteStepResponse
+	(*StreamWrite)(nil),               // 19: rowlock.v1.StreamWrite
+	(*WriteStreamRequest)(nil),        // 20: rowlock.v1.WriteStreamRequest
+	(*WriteStreamResponse)(nil),       // 21: rowlock.v1.WriteStreamResponse
+	(*StreamWriteResult)(nil),         // 22: rowlock.v1.StreamWriteResult
+	(*ReadStreamRequest)(nil),         // 23: rowlock.v1.ReadStreamRequest
+	(*ReadStreamResponse)(nil),        // 24: rowlock.v1.ReadStreamResponse
+	(*StreamEvent)(nil),               // 25: rowlock.v1.StreamEvent
+	(JournalEntry_Kind)(0),            // 26: rowlock.v1.JournalEntry.Kind
+	(*structpb.Value)(nil),            // 27: google.protobuf.Value
+	(*NewTask)(nil),                   // 28: rowlock.v1.NewTask
+	(*timestamppb.Timestamp)(nil),     // 29: google.protobuf.Timestamp
+	(*JournalEntry)(nil),              // 30: rowlock.v1.JournalEntry
+	(*Status)(nil),                    // 31: rowlock.v1.Status
+	(*Journal)(nil),                   // 32: rowlock.v1.Journal
+	(*Suspension)(nil),                // 33: rowlock.v1.Suspension
+	(Task_State)(0),                   // 34: rowlock.v1.Task.State
 }
 var file_rpc_rowlockv1_step_proto_depIdxs = []int32{
-	25, // 0: rowlock.v1.JournalWrite.kind:type_name -> rowlock.v1.JournalEntry.Kind
-	26, // 1: rowlock.v1.JournalWrite.value_json:type_name -> google.protobuf.Value
-	27, // 2: rowlock.v1.JournalWrite.child:type_name -> rowlock.v1.NewTask
+	26, // 0: rowlock.v1.JournalWrite.kind:type_name -> rowlock.v1.JournalEntry.Kind
+	27, // 1: rowlock.v1.JournalWrite.value_json:type_name -> google.protobuf.Value
+	28, // 2: rowlock.v1.JournalWrite.child:type_name -> rowlock.v1.NewTask
 	0,  // 3: rowlock.v1.JournalWrite.reopen:type_name -> rowlock.v1.JournalWrite.Reopen
-	28, // 4: rowlock.v1.JournalWrite.until:type_name -> google.protobuf.Timestamp
-	2,  // 5: rowlock.v1.WriteJournalRequest.writes:type_name -> rowlock.v1.JournalWrite
-	5,  // 6: rowlock.v1.WriteJournalResponse.results:type_name -> rowlock.v1.JournalWriteResult
-	29, // 7: rowlock.v1.JournalWriteResult.entry:type_name -> rowlock.v1.JournalEntry
-	30, // 8: rowlock.v1.JournalWriteResult.error:type_name -> rowlock.v1.Status
-	29, // 9: rowlock.v1.JournalWriteResult.candidates:type_name -> rowlock.v1.JournalEntry
-	31, // 10: rowlock.v1.ReadJournalResponse.journal:type_name -> rowlock.v1.Journal
-	32, // 11: rowlock.v1.SuspendRequest.suspension:type_name -> rowlock.v1.Suspension
-	33, // 12: rowlock.v1.SuspendResponse.state:type_name -> rowlock.v1.Task.State
-	26, // 13: rowlock.v1.SignalTaskRequest.payload_json:type_name -> google.protobuf.Value
-	27, // 14: rowlock.v1.SignalTaskRequest.start:type_name -> rowlock.v1.NewTask
-	31, // 15: rowlock.v1.ListStepsResponse.journal:type_name -> rowlock.v1.Journal
-	29, // 16: rowlock.v1.RetryFromStepResponse.removed:type_name -> rowlock.v1.JournalEntry
-	26, // 17: rowlock.v1.CompleteStepRequest.result_json:type_name -> google.protobuf.Value
-	33, // 18: rowlock.v1.CompleteStepResponse.state:type_name -> rowlock.v1.Task.State
-	18, // 19: rowlock.v1.WriteStreamRequest.writes:type_name -> rowlock.v1.StreamWrite
-	21, // 20: rowlock.v1.WriteStreamResponse.results:type_name -> rowlock.v1.StreamWriteResult
-	30, // 21: rowlock.v1.StreamWriteResult.error:type_name -> rowlock.v1.Status
-	24, // 22: rowlock.v1.ReadStreamResponse.events:type_name -> rowlock.v1.StreamEvent
-	1,  // 23: rowlock.v1.StreamEvent.type:type_name -> rowlock.v1.StreamEvent.Type
-	29, // 24: rowlock.v1.StreamEvent.entry:type_name -> rowlock.v1.JournalEntry
-	3,  // 25: rowlock.v1.StepService.WriteJournal:input_type -> rowlock.v1.WriteJournalRequest
-	6,  // 26: rowlock.v1.StepService.ReadJournal:input_type -> rowlock.v1.ReadJournalRequest
-	8,  // 27: rowlock.v1.StepService.Suspend:input_type -> rowlock.v1.SuspendRequest
-	10, // 28: rowlock.v1.StepService.SignalTask:input_type -> rowlock.v1.SignalTaskRequest
-	12, // 29: rowlock.v1.StepService.ListSteps:input_type -> rowlock.v1.ListStepsRequest
-	14, // 30: rowlock.v1.StepService.RetryFromStep:input_type -> rowlock.v1.RetryFromStepRequest
-	16, // 31: rowlock.v1.StepService.CompleteStep:input_type -> rowlock.v1.CompleteStepRequest
-	19, // 32: rowlock.v1.StepService.WriteStream:input_type -> rowlock.v1.WriteStreamRequest
-	22, // 33: rowlock.v1.StepService.ReadStream:input_type -> rowlock.v1.ReadStreamRequest
-	4,  // 34: rowlock.v1.StepService.WriteJournal:output_type -> rowlock.v1.WriteJournalResponse
-	7,  // 35: rowlock.v1.StepService.ReadJournal:output_type -> rowlock.v1.ReadJournalResponse
-	9,  // 36: rowlock.v1.StepService.Suspend:output_type -> rowlock.v1.SuspendResponse
-	11, // 37: rowlock.v1.StepService.SignalTask:output_type -> rowlock.v1.SignalTaskResponse
-	13, // 38: rowlock.v1.StepService.ListSteps:output_type -> rowlock.v1.ListStepsResponse
-	15, // 39: rowlock.v1.StepService.RetryFromStep:output_type -> rowlock.v1.RetryFromStepResponse
-	17, // 40: rowlock.v1.StepService.CompleteStep:output_type -> rowlock.v1.CompleteStepResponse
-	20, // 41: rowlock.v1.StepService.WriteStream:output_type -> rowlock.v1.WriteStreamResponse
-	23, // 42: rowlock.v1.StepService.ReadStream:output_type -> rowlock.v1.ReadStreamResponse
-	34, // [34:43] is the sub-list for method output_type
-	25, // [25:34] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	29, // 4: rowlock.v1.JournalWrite.until:type_name -> google.protobuf.Timestamp
+	3,  // 5: rowlock.v1.WriteJournalRequest.writes:type_name -> rowlock.v1.JournalWrite
+	6,  // 6: rowlock.v1.WriteJournalResponse.results:type_name -> rowlock.v1.JournalWriteResult
+	30, // 7: rowlock.v1.JournalWriteResult.entry:type_name -> rowlock.v1.JournalEntry
+	31, // 8: rowlock.v1.JournalWriteResult.error:type_name -> rowlock.v1.Status
+	30, // 9: rowlock.v1.JournalWriteResult.candidates:type_name -> rowlock.v1.JournalEntry
+	32, // 10: rowlock.v1.ReadJournalResponse.journal:type_name -> rowlock.v1.Journal
+	33, // 11: rowlock.v1.SuspendRequest.suspension:type_name -> rowlock.v1.Suspension
+	34, // 12: rowlock.v1.SuspendResponse.state:type_name -> rowlock.v1.Task.State
+	27, // 13: rowlock.v1.SignalTaskRequest.payload_json:type_name -> google.protobuf.Value
+	28, // 14: rowlock.v1.SignalTaskRequest.start:type_name -> rowlock.v1.NewTask
+	32, // 15: rowlock.v1.ListStepsResponse.journal:type_name -> rowlock.v1.Journal
+	1,  // 16: rowlock.v1.RetryFromStepRequest.signals:type_name -> rowlock.v1.RetryFromStepRequest.Signals
+	30, // 17: rowlock.v1.RetryFromStepResponse.removed:type_name -> rowlock.v1.JournalEntry
+	27, // 18: rowlock.v1.CompleteStepRequest.result_json:type_name -> google.protobuf.Value
+	34, // 19: rowlock.v1.CompleteStepResponse.state:type_name -> rowlock.v1.Task.State
+	19, // 20: rowlock.v1.WriteStreamRequest.writes:type_name -> rowlock.v1.StreamWrite
+	22, // 21: rowlock.v1.WriteStreamResponse.results:type_name -> rowlock.v1.StreamWriteResult
+	31, // 22: rowlock.v1.StreamWriteResult.error:type_name -> rowlock.v1.Status
+	25, // 23: rowlock.v1.ReadStreamResponse.events:type_name -> rowlock.v1.StreamEvent
+	2,  // 24: rowlock.v1.StreamEvent.type:type_name -> rowlock.v1.StreamEvent.Type
+	30, // 25: rowlock.v1.StreamEvent.entry:type_name -> rowlock.v1.JournalEntry
+	4,  // 26: rowlock.v1.StepService.WriteJournal:input_type -> rowlock.v1.WriteJournalRequest
+	7,  // 27: rowlock.v1.StepService.ReadJournal:input_type -> rowlock.v1.ReadJournalRequest
+	9,  // 28: rowlock.v1.StepService.Suspend:input_type -> rowlock.v1.SuspendRequest
+	11, // 29: rowlock.v1.StepService.SignalTask:input_type -> rowlock.v1.SignalTaskRequest
+	13, // 30: rowlock.v1.StepService.ListSteps:input_type -> rowlock.v1.ListStepsRequest
+	15, // 31: rowlock.v1.StepService.RetryFromStep:input_type -> rowlock.v1.RetryFromStepRequest
+	17, // 32: rowlock.v1.StepService.CompleteStep:input_type -> rowlock.v1.CompleteStepRequest
+	20, // 33: rowlock.v1.StepService.WriteStream:input_type -> rowlock.v1.WriteStreamRequest
+	23, // 34: rowlock.v1.StepService.ReadStream:input_type -> rowlock.v1.ReadStreamRequest
+	5,  // 35: rowlock.v1.StepService.WriteJournal:output_type -> rowlock.v1.WriteJournalResponse
+	8,  // 36: rowlock.v1.StepService.ReadJournal:output_type -> rowlock.v1.ReadJournalResponse
+	10, // 37: rowlock.v1.StepService.Suspend:output_type -> rowlock.v1.SuspendResponse
+	12, // 38: rowlock.v1.StepService.SignalTask:output_type -> rowlock.v1.SignalTaskResponse
+	14, // 39: rowlock.v1.StepService.ListSteps:output_type -> rowlock.v1.ListStepsResponse
+	16, // 40: rowlock.v1.StepService.RetryFromStep:output_type -> rowlock.v1.RetryFromStepResponse
+	18, // 41: rowlock.v1.StepService.CompleteStep:output_type -> rowlock.v1.CompleteStepResponse
+	21, // 42: rowlock.v1.StepService.WriteStream:output_type -> rowlock.v1.WriteStreamResponse
+	24, // 43: rowlock.v1.StepService.ReadStream:output_type -> rowlock.v1.ReadStreamResponse
+	35, // [35:44] is the sub-list for method output_type
+	26, // [26:35] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_step_proto_init() }
@@ -2236,7 +2305,7 @@ func file_rpc_rowlockv1_step_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_step_proto_rawDesc), len(file_rpc_rowlockv1_step_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -47,9 +47,9 @@ type StepServiceClient interface {
 	SignalTask(ctx context.Context, in *SignalTaskRequest, opts ...grpc.CallOption) (*SignalTaskResponse, error)
 	// ListSteps returns a page of the journal of a live or finished task.
 	ListSteps(ctx context.Context, in *ListStepsRequest, opts ...grpc.CallOption) (*ListStepsResponse, error)
-	// RetryFromStep removes an entry and those that the handler reached later, and retries the task. Received signals other than the
-	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A cancelled task is enqueued again
-	// under a new ID. It refuses the same tasks as RetryTasks. With only, it removes no other entry.
+	// RetryFromStep removes an entry and those that the handler reached later, and retries the task. Removed children are cancelled, even
+	// dead letters. A cancelled task is enqueued again under a new ID. It refuses the same tasks as RetryTasks, a running task and, by
+	// default, one that received a signal after the entry. With only, it removes no other entry.
 	RetryFromStep(ctx context.Context, in *RetryFromStepRequest, opts ...grpc.CallOption) (*RetryFromStepResponse, error)
 	// CompleteStep records a result for a step that waits for its retry or whose failure is provisional, and the task continues without
 	// running the step. A dead letter is retried, unless it has an unmet dependency or another of its steps could be completed too. A
@@ -179,9 +179,9 @@ type StepServiceServer interface {
 	SignalTask(context.Context, *SignalTaskRequest) (*SignalTaskResponse, error)
 	// ListSteps returns a page of the journal of a live or finished task.
 	ListSteps(context.Context, *ListStepsRequest) (*ListStepsResponse, error)
-	// RetryFromStep removes an entry and those that the handler reached later, and retries the task. Received signals other than the
-	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A cancelled task is enqueued again
-	// under a new ID. It refuses the same tasks as RetryTasks. With only, it removes no other entry.
+	// RetryFromStep removes an entry and those that the handler reached later, and retries the task. Removed children are cancelled, even
+	// dead letters. A cancelled task is enqueued again under a new ID. It refuses the same tasks as RetryTasks, a running task and, by
+	// default, one that received a signal after the entry. With only, it removes no other entry.
 	RetryFromStep(context.Context, *RetryFromStepRequest) (*RetryFromStepResponse, error)
 	// CompleteStep records a result for a step that waits for its retry or whose failure is provisional, and the task continues without
 	// running the step. A dead letter is retried, unless it has an unmet dependency or another of its steps could be completed too. A

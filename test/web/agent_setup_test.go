@@ -211,7 +211,7 @@ func (s *chatSite) owner(t *testing.T) string {
 // rerun repeats a finished chat from a step, and opens the new chat.
 func (s *chatSite) rerun(t *testing.T, id, step string) {
 	t.Helper()
-	ids := regexp.MustCompile(`\b[0-9A-Z]{13}\b`).FindAllString(s.cli(t, "task", "retry", id, "--from-step", step, "--unfinished-only=false"), -1)
+	ids := regexp.MustCompile(`\b[0-9A-Z]{13}\b`).FindAllString(s.cli(t, "task", "retry", id, "--from-step", step, "--signals=keep", "--unfinished-only=false"), -1)
 	s.do(t, chromedp.Navigate(s.url+"/?chat="+slices.Max(ids)))
 }
 

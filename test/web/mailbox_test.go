@@ -75,6 +75,8 @@ func TestMailboxesAndRepairs(t *testing.T) {
 	s.click(t, "Retry from this step: quote")
 	s.click(t, "Retry only this step")
 	s.see(t, "permanently removes 1 entry: “quote”.")
+	s.until(t, "a missing choice", `document.querySelector("dialog [type=submit]").disabled`)
+	s.click(t, "Keep them")
 	s.uncut(t, "retry-only")
 	s.confirm(t, "Retry")
 	eventually.Within(t, waitTimeout, "the step runs again", func() bool { return a.quotes.Load() == 2 })

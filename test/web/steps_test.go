@@ -107,6 +107,14 @@ func TestDurableSteps(t *testing.T) {
 	s.fill(t, "Payload", "1")
 	signal("early", "queued for the next wait")
 
+	s.click(t, "Retry from this step: notify")
+	s.see(t, "received signals after this step: “early”")
+	s.click(t, "Discard them")
+	s.inspect(t, "retry-discards-signals")
+	s.confirm(t, "Retry")
+	s.closed(t)
+	s.expectAPI(t, strings.TrimPrefix(repeat, "#/")+"/steps", `r.journal.entries.some((e) => e.name === "early")`, "false")
+
 	s.startDurable(t, "crawl")
 	s.inState(t, "Waiting for children")
 	s.see(t, "1–25 of 1,100")

@@ -225,7 +225,7 @@ func (m *testMode) finish() (string, []client.Step) {
 
 func (m *testMode) retry(fromStep string) error {
 	if fromStep != "" {
-		return m.journal.RetryFromStep(fromStep)
+		return m.journal.RetryFromStep(fromStep, client.KeepSignals())
 	}
 	m.journal.Retry()
 	return nil
@@ -246,7 +246,7 @@ func (m serverMode) finish() (string, []client.Step) {
 
 func (m serverMode) retry(fromStep string) (err error) {
 	if fromStep != "" {
-		_, err = m.RetryFromStep(m.t.Context(), m.id, fromStep)
+		_, err = m.RetryFromStep(m.t.Context(), m.id, fromStep, client.KeepSignals())
 	} else {
 		_, err = m.Retry(m.t.Context(), m.id)
 	}

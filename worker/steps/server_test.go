@@ -131,7 +131,7 @@ func TestOperatorSignalsAndRetries(t *testing.T) {
 	if task := r.until(id, "completed"); string(task.Result) != "7" || task.Attempt != 1 || w.Stats().Failed != 0 || w.Stats().Suspended == 0 {
 		t.Errorf("%+v after %+v", task, w.Stats())
 	}
-	again, err := r.RetryFromStep(t.Context(), id, "b", client.UnfinishedOnly(false))
+	again, err := r.RetryFromStep(t.Context(), id, "b", client.KeepSignals(), client.UnfinishedOnly(false))
 	r.check(err)
 	r.until(again, "completed")
 	c.expect(t, "a:1 b:2")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/rowlock/rowlock/client"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -17,19 +18,33 @@ func (j *Journal) Retry() {
 }
 
 // RetryFromStep changes the journal as client.Client.RetryFromStep does for a task that has not
-// finished, or is a dead letter. It removes the named entry, those that the handler reached later
-// except signals that have arrived, and the losers of a removed First. It returns
-// client.ErrNotFound if no entry has the name.
-func (j *Journal) RetryFromStep(name string) error { return j.rewind(name, false) }
+// finished, or is a dead letter. It removes the named entry, those that the handler reached later,
+// and the losers of a removed First. It returns client.ErrNotFound if no entry has the name, and
+// client.ErrState if a signal was received after it and no option keeps or discards that.
+func (j *Journal) RetryFromStep(name string, options ...client.RetryOption) error {
+	return j.rewind(name, false, options)
+}
 
 // RetryOnlyStep is like RetryFromStep, but keeps all other entries, as client.Client.RetryOnlyStep
 // does.
-func (j *Journal) RetryOnlyStep(name string) error { return j.rewind(name, true) }
+func (j *Journal) RetryOnlyStep(name string, options ...client.RetryOption) error {
+	return j.rewind(name, true, options)
+}
 
-func (j *Journal) rewind(name string, only bool) error {
+func (j *Journal) rewind(name string, only bool, options []client.RetryOption) error {
+	request := &pb.RetryFromStepRequest{}
+	for _, option := range options {
+		option(request)
+	}
+	signals := map[pb.RetryFromStepRequest_Signals]task.SignalRule{
+		pb.RetryFromStepRequest_refuse:  task.RefuseSignals,
+		pb.RetryFromStepRequest_keep:    task.KeepSignals,
+		pb.RetryFromStepRequest_discard: task.DiscardSignals,
+	}[request.GetSignals()]
+
 	m := j.lock()
 	defer j.mu.Unlock()
-	return refusalOf(j.repair(yield, &task.Rewind{ID: m.id, Name: name, Only: only}), name)
+	return refusalOf(j.repair(yield, &task.Rewind{ID: m.id, Name: name, Only: only, Signals: signals}), name)
 }
 
 // CompleteStep supplies the result of a step that keeps failing, as client.Client.CompleteStep does.

@@ -249,6 +249,14 @@ class Journals:
             _await_child(own)
         return [e["child_id"] for e in undone if "child_id" in e]
 
+    def has_later_signal(self, task_id: str, name: str) -> bool:
+        """Report whether a task has a signal or message that its handler had not received before it reached a name."""
+        entries = self._journals[task_id].entries.values()
+        named = [e for e in entries if e["name"] == name and e["kind"] != "message"]
+        start = min((e["position"] for e in named if e.get("position")), default=math.inf)
+        arrived = (e for e in entries if e["kind"] in ("signal", "message") and e["state"] == "done" and e not in named)
+        return any((e.get("position") or math.inf) > start for e in arrived)
+
     def rewind(self, task_id: str, name: str, only: bool, target: Callable[[], str]) -> tuple[str, list[str]]:
         """Repeat an entry in the task `target()`, and unless `only` is set, those after it. Also return the children to retry."""
         j = self._journals[task_id]

@@ -54,8 +54,8 @@ class Run:
             "send_or_start": lambda: client.send(None, name, payload, start=self.task.with_options({"unique": "key"})),
             "cancel": lambda: client.cancel(ident, grace=action["ms"] / 1000 if "ms" in action else None),
             "retry": lambda: client.retry(ident, unfinished_only=False)[0],
-            "only_step": lambda: client.retry_only_step(ident, name, unfinished_only=False),
-            "from_step": lambda: client.retry_from_step(ident, name, unfinished_only=False),
+            "only_step": lambda: client.retry_only_step(ident, name, signals="keep", unfinished_only=False),
+            "from_step": lambda: client.retry_from_step(ident, name, signals="keep", unfinished_only=False),
         }
         result = actions[action["do"]]()
         if "child" not in action:

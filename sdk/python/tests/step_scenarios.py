@@ -18,6 +18,7 @@ from rowlock import (
     Permanent,
     SignalTimeout,
     SignalTooLateError,
+    StateError,
     StepFailed,
     TaskFailedError,
     current_task,
@@ -544,5 +545,8 @@ class Scenarios:
         self.client.retry(ident)
         self.client.signal(ident, "review", "fine")
         self.assertEqual(self.result(ident), "fine")
-        self.assertEqual(self.result(self.client.retry_from_step(ident, "b", unfinished_only=False).new_id), "fine")
+        with self.assertRaises(StateError) as refusal:
+            self.client.retry_from_step(ident, "b", unfinished_only=False)
+        self.assertEqual(refusal.exception.reason, "signal_received")
+        self.assertEqual(self.result(self.client.retry_from_step(ident, "b", signals="keep", unfinished_only=False).new_id), "fine")
         self.assertEqual(runs, ["a", "b", "b"])

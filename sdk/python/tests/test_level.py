@@ -64,6 +64,10 @@ class Level(CommandTest):
             client.enqueue("job")
             self.assertEqual(self.paths.count(_level.STATUS), 1)
 
+    def test_only_discarding_signals_requires_level_14(self):
+        level = _level.Level()
+        self.assertEqual([level.unchecked("/", {"signals": rule}).level for rule in ("keep", "discard")], [13, 14])
+
     @mock.patch.dict(_level.FIELD_LEVELS, unique_key=14)
     def test_a_field_can_require_a_higher_level(self):
         status = {"feature_level": 13}

@@ -13,12 +13,18 @@ export interface Change {
   error?: RowlockError;
 }
 
-/** The options of `retry`, `correct`, `retryFromStep` and `retryOnlyStep`. */
+/** The options of `retry` and `correct`. */
 export interface RetryOptions extends CallOptions {
   /** False retries a task that has an unmet dependency, or a failure task whose original is not a dead letter. */
   keepDependencies?: boolean | undefined;
   /** False runs a completed task again, which is otherwise refused. True also refuses a cancelled task. */
   unfinishedOnly?: boolean | undefined;
+}
+
+/** The options of `retryFromStep` and `retryOnlyStep`. */
+export interface StepRetryOptions extends RetryOptions {
+  /** Keeps the signals that the task received after the step, or discards them to wait for new ones. Without it, such a task is refused. */
+  signals?: "keep" | "discard" | undefined;
 }
 
 /** Returns the fields that override the retry guard. Only false does, and not any value that is falsy. */

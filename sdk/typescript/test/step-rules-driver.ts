@@ -47,9 +47,9 @@ async function change(client: TestClient, id: string, request: Request): Promise
     case "retry":
       return (await client.retry(id, { unfinishedOnly: false }))[0];
     case "only_step":
-      return client.retryOnlyStep(id, name, { unfinishedOnly: false });
+      return client.retryOnlyStep(id, name, { signals: "keep", unfinishedOnly: false });
     case "from_step":
-      return client.retryFromStep(id, name, { unfinishedOnly: false });
+      return client.retryFromStep(id, name, { signals: "keep", unfinishedOnly: false });
     default:
       throw new Error(`unknown action ${request.do}`);
   }

@@ -115,6 +115,35 @@ describe("durable steps", { timeout: 240_000 }, () => {
     assert.deepEqual(await client.result(newId), [1, 3]);
   });
 
+  it("are not retried from a step before a signal, unless it is kept or discarded", async (t) => {
+    const type = task("refund", { queue: "refund" }, async () => {
+      await steps.run("draft", () => 10);
+      return steps.wait("approval");
+    });
+    const memory = new TestClient();
+    start(t, client, type);
+    for (const c of [client, memory]) {
+      const result = async (id: string) => {
+        if (c === memory) await memory.run(type);
+        return c.result(id);
+      };
+      const { id } = await c.enqueue(type);
+      await c.signal(id, "approval", "ada");
+      await result(id);
+      await assert.rejects(c.retryFromStep(id, "draft", { unfinishedOnly: false }), { reason: "signal_received" });
+      const kept = await c.retryOnlyStep(id, "draft", { unfinishedOnly: false, signals: "keep" });
+      assert.equal(await result(kept.newId ?? ""), "ada");
+
+      const discarding = c.retryFromStep(id, "draft", { unfinishedOnly: false, signals: "discard" });
+      if (c === memory) await assert.rejects(discarding, /discard/);
+      else {
+        const { newId = "" } = await discarding;
+        await c.signal(newId, "approval", "bob");
+        assert.equal(await result(newId), "bob");
+      }
+    }
+  });
+
   it("do not report a failure as final if the last attempt finished an iteration", async (t) => {
     const type = task(
       "loop",

@@ -80,9 +80,9 @@ func (w *inWorkertest) do(_ context.Context, a action) (r reply, err error) {
 	case "checkpoint":
 		r = checkpointOf(w.journal.Steps(), a.Name)
 	case "only_step":
-		w.last, err = reply{}, w.journal.RetryOnlyStep(a.Name)
+		w.last, err = reply{}, w.journal.RetryOnlyStep(a.Name, client.KeepSignals())
 	case "from_step":
-		w.last, err = reply{}, w.journal.RetryFromStep(a.Name)
+		w.last, err = reply{}, w.journal.RetryFromStep(a.Name, client.KeepSignals())
 	default:
 		return r, fmt.Errorf("workertest has no action %q", a.Do)
 	}

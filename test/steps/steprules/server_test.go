@@ -75,7 +75,7 @@ func (s *onServer) act(ctx context.Context, id string, a action) (reply, error) 
 		if a.Do == "only_step" {
 			rewind = s.RetryOnlyStep
 		}
-		newID, err := rewind(ctx, id, a.Name, client.UnfinishedOnly(false))
+		newID, err := rewind(ctx, id, a.Name, client.KeepSignals(), client.UnfinishedOnly(false))
 		return s.changed(a)([]client.Change{{NewID: newID}}, err)
 	case "complete_step":
 		return reply{}, s.CompleteStep(ctx, id, a.Name, a.Payload)

@@ -100,21 +100,28 @@ export function completableSteps(task: Pick<Task, "state">, entries: JournalEntr
 /** An entry's position or, for a checkpoint, the position at which it was last saved. */
 const lastReached = (e: JournalEntry) => (e.kind === "checkpoint" ? e.number : e.position);
 
-/** Predicts RetryFromStep, which starts where the handler first reached the name, and keeps later signals that have arrived. */
-export function planRewind(journal: JournalEntry[], name: string, only = false) {
+/** Predicts RetryFromStep, which starts where the handler first reached the name. */
+export function planRewind(journal: JournalEntry[], name: string, only = false, discard = false) {
   const entries = journal.filter((e) => e.kind !== "message");
-  const from = Math.min(...entries.filter((e) => e.name === name).map((e) => e.position || Number.POSITIVE_INFINITY));
+  const reached = entries.filter((e) => e.name === name && e.position);
+  const from = Math.min(...reached.map((e) => e.position));
+  const started = Math.min(...reached.map((e) => unix(e.started_at)));
+  const isOtherSignal = (e: JournalEntry) => e.kind === "message" || (e.kind === "signal" && e.state === "done" && e.name !== name);
+  const isLater = (e: JournalEntry) => !e.position || e.position >= from || unix(e.finished_at) > started;
+  const laterSignals = reached.length > 0 ? journal.filter((e) => isOtherSignal(e) && isLater(e)) : [];
+  const discarded = new Set(discard ? laterSignals.map((e) => e.number) : []);
+
   const named = (e: JournalEntry) => e.name === name || (isBackoff(e) && e.name === backoffName(name));
-  const later = entries.filter((e) => named(e) || (!only && (!e.position || lastReached(e) >= from)));
-  const survives = (e: JournalEntry) => e.kind === "signal" && e.state === "done" && e.name !== name;
+  const repeats = (e: JournalEntry) => !isOtherSignal(e) && (named(e) || (!only && (!e.position || lastReached(e) >= from)));
+  const isDiscarded = (e: JournalEntry) => discarded.has(e.number) || e.candidates?.some((n) => discarded.has(n));
   const removed = withRaces(
-    entries,
-    later.filter((e) => !survives(e)),
+    journal,
+    journal.filter((e) => repeats(e) || isDiscarded(e)),
   );
   const retried = (e: JournalEntry) => only && e.kind === "child" && e.name === name && e.state === "failed" && Boolean(e.child_id);
   return {
     removed,
-    keptSignals: later.filter(survives),
+    laterSignals,
     unfinishedChildren: removed.filter((e) => e.kind === "child" && (e.state === "pending" || e.state === "failed") && !retried(e)).length,
     retriesChild: removed.some(retried),
   };

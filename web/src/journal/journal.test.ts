@@ -65,7 +65,7 @@ test("a retry starts at the first entry with the name, and keeps other signals t
   expect(planRewind(entries, "approval").removed).toEqual([entries[2]]);
   expect(planRewind(entries, "pay")).toEqual({
     removed: [1, 3, 4, 5].map((i) => entries[i]),
-    keptSignals: [entries[2]],
+    laterSignals: [entries[2]],
     unfinishedChildren: 1,
     retriesChild: false,
   });
@@ -95,6 +95,8 @@ test("a retry of one step keeps later steps and messages, and a race takes its l
   const names = (name: string, only: boolean) => planRewind(entries, name, only).removed.map((e) => e.name);
   expect(names("first", true)).toEqual(["timeout", "first"]);
   expect(names("first", false)).toEqual(["timeout", "first", "ship"]);
+  const discarding = planRewind(entries, "mail", true, true).removed.map((e) => e.name);
+  expect(discarding).toEqual(["mail", "timeout", "paid", "first", "first"]);
   expect(planRewind(entries, "mail", true)).toMatchObject({ retriesChild: true, unfinishedChildren: 0 });
   expect(remarks(entries[3] as JournalEntry, entries)).toEqual(["between “timeout”, “paid”", "won by “paid”"]);
 });

@@ -2,8 +2,10 @@
 
 import { useState } from "preact/hooks";
 import { post } from "../api";
+import { useStatus } from "../banners";
 import { finished } from "../filter";
 import { plural } from "../format";
+import { toFailure } from "../http";
 import { go, href } from "../route";
 import type { JournalEntry, Task } from "../schema";
 import { DependencyWarning, useRetryGuard } from "../task/retry-guard";
@@ -15,13 +17,19 @@ export const retryFromStep = (task: Task, entries: JournalEntry[], name: string)
 
 function RetryForm({ task, entries, name, close }: { task: Task; entries: JournalEntry[]; name: string; close: () => void }) {
   const [only, setOnly] = useState(false);
-  const { removed, keptSignals, unfinishedChildren, retriesChild } = planRewind(entries, name, only);
+  const [signals, setSignals] = useState<SignalRule>();
+  const [refused, setRefused] = useState(false); // a signal has arrived since the dialog opened
+  const { removed, laterSignals, unfinishedChildren, retriesChild } = planRewind(entries, name, only, signals === "discard");
+  const hasSignals = laterSignals.length > 0 || refused;
   const lost = `${plural(removed.length, "entry", "entries")}: ${listNames(removed)}`;
   const ended = finished(task.state);
   const { anyway, guarded } = useRetryGuard();
   const run = async (request_id: string) => {
-    const request = { task_id: task.id, name, only, request_id };
-    const { task_id } = await guarded(task, (guard) => post("tasks/{task_id}:rewind", { ...request, ...guard }));
+    const request = { task_id: task.id, name, only, signals, request_id };
+    const { task_id } = await guarded(task, (guard) => post("tasks/{task_id}:rewind", { ...request, ...guard })).catch((e) => {
+      if (toFailure(e).reason === "signal_received") setRefused(true);
+      throw e;
+    });
     if (task_id !== task.id) go(href(["tasks", task_id]));
   };
   return (
@@ -29,6 +37,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
       title={only ? "Retry only this step?" : "Retry from this step?"}
       action={anyway ? "Run anyway" : "Retry"}
       danger
+      blocked={hasSignals && !signals}
       done={ended ? "Enqueued a new task" : "Retried the task"}
       run={run}
       close={close}
@@ -41,6 +50,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
           <small>Later steps keep their results and do not run again.</small>
         </span>
       </label>
+      {hasSignals && <SignalChoice of={laterSignals} chosen={signals} choose={setSignals} />}
       {ended ? (
         <p class="wrap">
           A new task is enqueued, with a new ID. It gets this task's journal, except for {lost}. The task repeats this work, including its
@@ -55,7 +65,39 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
         </p>
       )}
       {unfinishedChildren > 0 && <p>{plural(unfinishedChildren, "unfinished child", "unfinished children")} will be cancelled.</p>}
-      {keptSignals.length > 0 && <p class="wrap">Signals that have arrived are kept: {listNames(keptSignals)}.</p>}
     </Form>
+  );
+}
+
+const signalRules = [
+  { rule: "discard", label: "Discard them", hint: "The task waits for new ones. Choose this for an approval of the old result." },
+  { rule: "keep", label: "Keep them", hint: "The task receives them again. Choose this for a webhook that is not sent again." },
+] as const;
+
+type SignalRule = (typeof signalRules)[number]["rule"];
+
+const levelDiscard = 14;
+
+function SignalChoice({ of, chosen, choose }: { of: JournalEntry[]; chosen?: SignalRule; choose: (rule: SignalRule) => void }) {
+  const canDiscard = (useStatus().data?.feature_level ?? 0) >= levelDiscard;
+  const distinct = [...new Map(of.map((e) => [e.name, e])).values()];
+  return (
+    <div role="radiogroup" aria-labelledby="later-signals">
+      <p id="later-signals" class="wrap">
+        <b>The task received signals after this step{of.length > 0 && `: ${listNames(distinct)}`}.</b>
+      </p>
+      {signalRules.map(({ rule, label, hint }) => {
+        const unavailable = rule === "discard" && !canDiscard;
+        return (
+          <label key={rule} class="check">
+            <input type="radio" name="signals" disabled={unavailable} checked={chosen === rule} onChange={() => choose(rule)} />
+            <span>
+              {label}
+              <small>{unavailable ? `This requires feature level ${levelDiscard}.` : hint}</small>
+            </span>
+          </label>
+        );
+      })}
+    </div>
   );
 }

@@ -11,7 +11,7 @@ import {
 } from "../steps/store.js";
 import type { Outcome, Suspension } from "../worker/outcome.js";
 import type { ApiNewTask, Stored } from "./records.js";
-import { confirmSteps, reopenSteps, rewound, undoFailure, withoutCancellation } from "./repairs.js";
+import { confirmSteps, hasLaterSignal, reopenSteps, rewound, undoFailure, withoutCancellation } from "./repairs.js";
 import { type Item, isUnreceived, type Message, TaskJournal, view } from "./task-journal.js";
 
 /** A JournalWrite message. */
@@ -262,12 +262,17 @@ export class Journals {
   }
 
   /** Repeats an entry and, unless `only` is set, all later ones. `rerun` enqueues a finished task again. Returns the task that will run. */
-  rewind(t: Stored, name: string, only: boolean, rerun: () => Stored): Stored {
+  rewind(t: Stored, name: string, only: boolean, keepSignals: boolean, rerun: () => Stored): Stored {
     const state = this.#state(t);
     const { journal } = state;
     if (t.state === "running") throw refuse(`task ${t.id} is running`, "wrong_state");
     const named = journal.items.find((e) => e.name === name && e.kind !== "message");
     if (!named) throw errorOf({ code: 5, message: `task ${t.id} has no step ${JSON.stringify(name)}` });
+    if (!keepSignals && hasLaterSignal(journal, name))
+      throw refuse(
+        `task ${t.id} received a signal after ${JSON.stringify(name)}: pass signals to keep or discard it`,
+        "signal_received",
+      );
     const isChildRetry = only && named.state === "failed" && named.child_id && !isFinished(t);
     if (isChildRetry) this.#retryChild(journal, named);
     const next = isFinished(t) ? rerun() : t;

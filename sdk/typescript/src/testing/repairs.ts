@@ -21,6 +21,15 @@ export function undoFailure(child: Item): void {
   Object.assign(child, { state: "pending", provisional: false, error: "", finished_at: null });
 }
 
+/** Reports whether a journal has a signal or message that the handler had not received before it reached a name. */
+export function hasLaterSignal(journal: TaskJournal, name: string): boolean {
+  const position = (e: Item): number => e.position || Number.POSITIVE_INFINITY;
+  const isNamed = (e: Item): boolean => e.name === name && e.kind !== "message";
+  const from = Math.min(...journal.items.filter(isNamed).map(position));
+  const hasArrived = (e: Item): boolean => e.kind === "message" || (e.kind === "signal" && e.state === "done");
+  return journal.items.some((e) => hasArrived(e) && !isNamed(e) && position(e) > from);
+}
+
 /** Returns the entries that remain when a named one is repeated. Unless `only` is set, later ones and their races' losers go too. */
 export function rewound(journal: TaskJournal, name: string, only: boolean): Item[] {
   const isNamed = (e: Item): boolean =>

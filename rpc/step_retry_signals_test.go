@@ -1,0 +1,77 @@
+package rpc
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// answeredDraft returns a dead letter, or a cancelled task, that received the signal "paid" after its step "draft".
+func (m *member) answeredDraft(cancelled bool) string {
+	id := m.Enqueue(&pb.NewTask{Queue: "q", MaxAttempts: 1})[0]
+	l := m.LeaseNext(m.Session("q"))
+	m.following(l, rpctest.StepOf("draft", nil))
+	m.Must(m.Steps().SignalTask(m.Ctx(), &pb.SignalTaskRequest{TaskId: id, Name: "paid"}))
+	m.FailWith(l, "no")
+	if cancelled {
+		m.Must(m.Tasks.CancelTasks(m.Ctx(), &pb.CancelTasksRequest{Ids: []string{id}}))
+	}
+	return id
+}
+
+func TestRetryFromStepAsksAboutLaterSignals(t *testing.T) {
+	for _, cancelled := range []bool{false, true} {
+		t.Run(fmt.Sprint("cancelled ", cancelled), func(t *testing.T) {
+			eachGuardLevel(t, func(t *testing.T, m *member) {
+				id := m.answeredDraft(cancelled)
+				for _, only := range []bool{false, true} {
+					_, err := m.Steps().RetryFromStep(m.Ctx(), &pb.RetryFromStepRequest{TaskId: id, Name: "draft", Only: only})
+					if text := fmt.Sprint(err); !strings.Contains(text, `after "draft" ("paid")`) || !strings.Contains(text, "--signals keep") {
+						t.Errorf("only %v: got %v, want a refusal that names the signal and the option", only, err)
+					}
+				}
+				m.wantEntries(id, 2)
+
+				// A payment's webhook is never sent again.
+				req := &pb.RetryFromStepRequest{TaskId: id, Name: "draft", Signals: pb.RetryFromStepRequest_keep}
+				kept, err := m.Steps().RetryFromStep(m.Ctx(), req)
+				m.Check(err)
+				m.wantEntries(kept.GetTaskId(), 1)
+			})
+		})
+	}
+}
+
+func TestRetryFromStepDiscardsLaterSignals(t *testing.T) {
+	for _, cancelled := range []bool{false, true} {
+		t.Run(fmt.Sprint("cancelled ", cancelled), func(t *testing.T) {
+			eachGuardLevel(t, func(t *testing.T, m *member) {
+				req := &pb.RetryFromStepRequest{TaskId: m.answeredDraft(cancelled), Name: "draft", Signals: pb.RetryFromStepRequest_discard}
+				out, err := m.Steps().RetryFromStep(m.Ctx(), req)
+
+				var level uint32
+				m.Node.Machine(func(machine *task.Machine) { level = machine.FeatureLevel() })
+				if level < task.LevelLaterSignals {
+					if !strings.Contains(fmt.Sprint(err), "feature level") {
+						t.Errorf("got %v, want a refusal for the feature level", err)
+					}
+					m.wantEntries(req.GetTaskId(), 2)
+					return
+				}
+				m.Check(err)
+				m.wantEntries(out.GetTaskId(), 0)
+			})
+		})
+	}
+}
+
+func (m *member) wantEntries(id string, want int) {
+	m.T.Helper()
+	if entries, _ := m.listSteps(id); len(entries) != want {
+		m.T.Errorf("task %s has the entries %v, want %d", id, entries, want)
+	}
+}
