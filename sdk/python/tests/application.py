@@ -6,7 +6,7 @@ import unittest
 import uuid
 
 import rowlock
-from rowlock import Client, Worker, current_task, steps, task
+from rowlock import Client, Worker, current_task, task
 from tests.server import Server
 
 
@@ -43,6 +43,4 @@ def throw(name: str) -> None:
     errors = {"listed": ConnectionResetError(), "other": KeyError("key"), "after": rowlock.RetryAfter(0)}
     if name == "timeout":
         current_task().sleep(60)
-    if name == "step":
-        steps.run("fail", throw, "listed")
     raise errors[name]

@@ -77,7 +77,7 @@ class Command(CommandTest):
         self.assertEqual(self.lines("audit"), ["pid"] * 5)
 
     def test_max_tasks_applies_to_each_of_several_processes(self):
-        worker = self.worker("--pr", "2", "--max-task", "2", "--s", "true")
+        worker = self.worker("--processes", "2", "--max-tasks", "2")
         pids = [self.enqueue(app.pid).result(LONGEST) for _ in range(3)]  # one at a time, so the first process is always idle
         last, extra = self.enqueue(app.pid), self.enqueue(app.pid)
         self.assert_exits(worker)
@@ -196,7 +196,7 @@ class PlainSubprocesses(CommandTest):
         return process
 
     def test_each_process_is_a_worker_and_a_crashed_one_is_replaced(self):
-        command = self.worker("--process=2", "--max-tasks", "1", *HOOKS)
+        command = self.worker("--processes=2", "--max-tasks", "1", *HOOKS)
         killed = int(self.wait_for("started", 2)[0])
         eventually("both have a session", lambda: "".join(self.lines("log")).count(" serves ") == 2)
         os.kill(killed, signal.SIGKILL)

@@ -21,7 +21,6 @@ class Outcomes(Case):
             (listed.new("listed"), 2),
             (listed.new("other"), 1),
             (listed.new("after"), 2),
-            (listed.new("step"), 2),
             (listed.options(timeout=0.05).new("timeout"), 2),
             (NewTask("throw", {"name": "other", "for_a_newer_worker": 1}, listed.default_options), 2),
             (decided.new("other"), 2),

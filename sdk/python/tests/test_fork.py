@@ -108,7 +108,7 @@ class Forks(CommandTest):
     def test_the_response_to_another_request_is_never_returned(self):
         replies = []
         other = (200, b'{"results":[{"task_id":"0000000000OTHER"}]}', (_wire.ECHO, "another"))
-        address = self.proxy(lambda *_: replies.pop() if replies else None)
+        address = self.proxy(lambda path, _: replies.pop() if replies and path != "/v1/status" else None)
         for parser in (_wire.httptools, None):
             with mock.patch.object(_wire, "httptools", parser), Client(address) as client, Client(address, retry_for=0) as once:
                 for enqueue in (client.enqueue, lambda *a, **k: asyncio.run(client.aenqueue(*a, **k))):

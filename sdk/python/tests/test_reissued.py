@@ -101,7 +101,7 @@ class Reissued(CommandTest):
 
     def test_unsent_output_stays_with_its_task(self) -> None:
         bodies: list[bytes] = []
-        with Client(self.proxy(lambda _, body: bodies.append(body))) as client:
+        with Client(self.proxy(lambda _, body: bodies.append(body) if body else None)) as client:
             output = Output(client)
             for task_id in ("1", "2"):
                 output.write(read_task({"id": task_id, "token": "7"}), "text")

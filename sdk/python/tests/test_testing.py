@@ -393,7 +393,7 @@ class Fields(unittest.TestCase):
             "POST /v1/tasks:delete": "only_state",
             "POST /v1/tasks:signal": "payload_json",
             "NewTask": "depends_on payload_json",
-            "JournalWrite": "attempt value_json",
+            "JournalWrite": "value_json",
         }
         self.assertEqual({where: " ".join(fields) for where, fields in refused.items()}, want)
 
