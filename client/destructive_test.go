@@ -64,6 +64,10 @@ func destructiveCalls(t *testing.T, c *client.Client, taskID string) map[string]
 			{start(client.DeleteAction, client.Selection{Queue: "unknown"}), notFound},
 			{start(client.DeleteAction, client.Selection{Queue: "q", States: []client.State{"failed"}}), invalid},
 			{start(client.DeleteAction, client.Selection{Queue: "q", States: []client.State{""}}), invalid},
+			{start(client.DeleteAction, client.Selection{}), invalid},
+			{start(client.CancelAction, client.Selection{Kind: "k"}), invalid},
+			{start(client.DeleteAction, client.Selection{Queue: "q", AllQueues: true}), invalid},
+			{errOf(c.Operations().Count(ctx, client.DeleteAction, client.Selection{})), invalid},
 			{start("purge", client.Selection{Queue: "q"}), invalid},
 			{start("", client.Selection{Queue: "q"}), invalid},
 		},
@@ -169,11 +173,11 @@ func TestDestructiveCalls(t *testing.T) {
 	if _, err := c.DeleteInState(ctx, client.Pending, receipt.ID); err != nil {
 		t.Fatal(err)
 	}
-	op, err := c.Operations().Start(ctx, client.DeleteAction, client.Selection{})
+	op, err := c.Operations().Start(ctx, client.DeleteAction, client.Selection{AllQueues: true})
 	if err == nil {
 		op, err = c.Operations().Wait(ctx, op.ID, nil)
 	}
 	if err != nil || op.Changed != 2 || tasks() != "" {
-		t.Errorf("got %+v and error %v, want an empty selection to cover all queues, as the manual says", op, err)
+		t.Errorf("got %+v and error %v, want AllQueues to cover all queues", op, err)
 	}
 }

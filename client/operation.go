@@ -42,8 +42,11 @@ func (s OperationState) Ended() bool {
 
 // Selection selects tasks. A task must match every field that is set.
 type Selection struct {
-	Queue string `json:"queue,omitempty"`
-	Kind  string `json:"kind,omitempty"`
+	// A bulk operation requires either Queue or AllQueues, so that a missing name never widens it.
+	Queue     string `json:"queue,omitempty"`
+	AllQueues bool   `json:"-" api:"-"`
+
+	Kind string `json:"kind,omitempty"`
 	// States are either live or finished states. Empty means all live states that the action
 	// covers, but a retry then takes only tasks that have failed. Cancel covers all live states.
 	// Retry covers scheduled and dead_letter. Delete covers all live states except running, as well
@@ -54,6 +57,16 @@ type Selection struct {
 	// KeepDependencies has no effect: a retry always skips the tasks with an unmet dependency. To run
 	// one anyway, use Client.RetryWith.
 	KeepDependencies bool `json:"keep_dependencies,omitempty"`
+}
+
+func (s *Selection) complete(*rowlockv1.Selection) { s.AllQueues = s.Queue == "" }
+
+// checkQueues returns an error unless the selection says which queues a bulk operation covers.
+func (s *Selection) checkQueues() error {
+	if s.AllQueues == (s.Queue != "") {
+		return refuse("a bulk operation requires either Selection.Queue or Selection.AllQueues")
+	}
+	return nil
 }
 
 // Canary retries one task, then one percent, then the rest. After each of the first two stages, the
@@ -157,6 +170,9 @@ func (c *Client) Operations() Operations {
 // ErrInvalid for an invalid filter, with the position of the error, and ErrState if 100 operations
 // are unfinished.
 func (o Operations) Start(ctx context.Context, a Action, s Selection, options ...OperationOption) (*OperationInfo, error) {
+	if err := s.checkQueues(); err != nil {
+		return nil, err
+	}
 	req := &rowlockv1.StartOperationRequest{Action: a.proto(), Selection: convert[rowlockv1.Selection](&s), RequestId: requestID(ctx)}
 	for _, option := range options {
 		option(req)
@@ -182,6 +198,9 @@ type OperationCount struct {
 
 // Count counts the tasks that an operation would change now, without changing them.
 func (o Operations) Count(ctx context.Context, a Action, s Selection) (*OperationCount, error) {
+	if err := s.checkQueues(); err != nil {
+		return nil, err
+	}
 	resp, err := o.service.CountOperation(ctx, &rowlockv1.CountOperationRequest{Action: a.proto(), Selection: convert[rowlockv1.Selection](&s)})
 	return one[OperationCount](resp, err)
 }

@@ -29,7 +29,7 @@ func TestOperations(t *testing.T) {
 	if _, err := o.Get(ctx, "0000000000000"); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("%v", err)
 	}
-	if _, err := o.Start(ctx, client.CancelAction, client.Selection{Where: "colour == 1"}); !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "'colour'") {
+	if _, err := o.Start(ctx, client.CancelAction, client.Selection{AllQueues: true, Where: "colour == 1"}); !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "'colour'") {
 		t.Errorf("%v", err)
 	}
 	op, err := o.Start(ctx, client.DeleteAction, client.Selection{Queue: "operations"})

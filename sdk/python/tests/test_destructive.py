@@ -141,6 +141,23 @@ class Selectors(CommandTest):
         self.client.reschedule(later.id)
         self.assertEqual(later.state(), "pending")
 
+    def test_a_reschedule_with_only_missing_values_is_refused(self):
+        later = self.client.enqueue("job", queue=self.queue, delay="30d")
+        for options in ({"run_at": None}, {"delay": None}, {"priority": None}, {"run_at": None, "priority": None}):
+            self.assertRaisesRegex(InvalidError, "got None for", self.client.reschedule, later.id, **options)
+            self.assertRaisesRegex(InvalidError, "got None for", asyncio.run, self.client.areschedule(later.id, **options))
+        self.client.reschedule(later.id, run_at=None, priority=2)
+        self.assertEqual((later.state(), self.client.get(later.id).priority), ("scheduled", 2))
+        self.client.reschedule(later.id, run_at=None, delay=0)
+        self.assertEqual(later.state(), "pending")
+
+    def test_a_list_refuses_an_empty_batch_id_but_not_the_empty_fields_of_a_search_form(self):
+        receipt = self.client.enqueue("job", queue=self.queue)
+        for batch_id in ("", None):
+            self.assertRaisesRegex(InvalidError, "batch_id is", list, self.client.list(batch_id=batch_id))
+            self.assertRaisesRegex(InvalidError, "batch_id is", self.client.page, batch_id=batch_id)
+        self.assertIn(receipt.id, [t.id for t in self.client.list(queue="", kind="")])
+
     def test_purge_and_delete_a_queue(self):
         queues, bystander = self.client.queues, self.client.enqueue("job")
         self.client.enqueue("job", queue=self.queue)

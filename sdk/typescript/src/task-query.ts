@@ -1,6 +1,7 @@
 // The criteria by which a client lists tasks.
 
 import type { query } from "./api.js";
+import { RowlockError } from "./errors.js";
 import type { State, TaskInfo } from "./info.js";
 import { optionCheck } from "./unknown-options.js";
 
@@ -12,6 +13,7 @@ export interface Query {
   states?: readonly State[] | undefined;
   /** A CEL filter, such as `payload.to == "ada@example.com"`. */
   where?: string | undefined;
+  /** An empty or undefined ID is refused. */
   batchId?: string | undefined;
   workerId?: string | undefined;
   /** The name of a signal or mailbox that the task waits for. */
@@ -59,6 +61,12 @@ export const checkPageCall = optionCheck("page", { signal: true }, { cursor: IN_
 
 /** Returns the criteria of a list in the API's form. */
 export function parametersOf(q: Query): Parameters<typeof query>[0] {
+  if ("batchId" in q && !q.batchId) {
+    throw new RowlockError(
+      "invalid",
+      `batchId is ${JSON.stringify(q.batchId)}: give it a value, or leave it out to list the tasks of any batch`,
+    );
+  }
   return {
     queue: q.queue,
     kind: q.kind,

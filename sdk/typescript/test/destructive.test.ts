@@ -184,6 +184,15 @@ it("previews with dryRun", { timeout }, async () => {
   assert.deepEqual(await everything(), before);
 });
 
+it("refuses to list the tasks of an empty batch ID, but not those of an empty queue name", { timeout }, async () => {
+  for (const batchId of ["", undefined]) {
+    await assert.rejects(client.list({ batchId }).next(), /batchId is/);
+    await assert.rejects(client.page({ batchId }), /batchId is/);
+  }
+  await client.enqueue(job, undefined, { queue: "searched" });
+  assert.ok((await client.page({ queue: "", kind: "" })).tasks.length > 0);
+});
+
 it("accepts an unknown option without a value", { timeout }, async () => {
   await client.enqueue(job, undefined, { queue: "purged" });
   assert.equal(await client.queues.purge("purged", { states: undefined, kind: null } as object), 1);
