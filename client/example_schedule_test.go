@@ -40,13 +40,13 @@ func ExampleSchedules_Put() {
 		return
 	}
 	fmt.Println(len(made), "tasks")
-	// A second backfill would repeat them, and a preview says so.
+	// A second backfill skips them, and a preview says so.
 	again, err := schedules.Backfill(ctx, "nightly-report", client.Backfill{From: march, To: march.AddDate(0, 0, 1), DryRun: true})
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	fmt.Println("the first night has", again[0].History)
+	fmt.Println("the first night has", again[0].History, "and is skipped:", again[0].Skipped)
 	for tick, err := range schedules.History(ctx, "nightly-report") {
 		if err != nil {
 			fmt.Println(err)
@@ -56,7 +56,7 @@ func ExampleSchedules_Put() {
 	}
 	// Output:
 	// 3 tasks
-	// the first night has fired
+	// the first night has fired and is skipped: true
 	// fired by backfill
 	// fired by backfill
 	// fired by backfill

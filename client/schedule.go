@@ -423,24 +423,29 @@ type Backfill struct {
 	MaxTicks int
 	// DryRun returns the ticks without enqueueing tasks.
 	DryRun bool
+	// Rerun fires every tick in the range, even if it has fired or the history no longer says.
+	Rerun bool
 }
 
 // Backfilled is the outcome of one tick in a Backfill.
 type Backfilled struct {
 	NominalAt time.Time `json:"nominal_at"`
-	TaskID    string    `json:"task_id,omitempty"` // the new task; empty in a dry run
+	TaskID    string    `json:"task_id,omitempty"` // the new task; empty in a dry run, or if Skipped
 	// WorkflowID or BatchID is set instead of TaskID for a workflow or batch.
 	WorkflowID string `json:"workflow_id,omitempty"`
 	BatchID    string `json:"batch_id,omitempty"`
 	Err        error  `json:"-" api:"error"`
-	// History is what the schedule's history said of the tick before the call: fired, not_fired, or
-	// unknown if it does not reach back that far.
+	// History is what the schedule's history said of the tick before the call: fired, due, not_fired,
+	// or unknown if it does not reach back that far.
 	History string `json:"history,omitempty"`
+	// Skipped means that the tick creates nothing, because it has fired or is due.
+	Skipped bool `json:"skipped,omitempty"`
 }
 
-// Backfill enqueues the tasks of past ticks, even those that have already fired, ignoring the
-// overlap policy. It returns one result per tick, oldest first, and a PartialError if any task was
-// refused.
+// Backfill enqueues the tasks of past ticks, ignoring the overlap policy. It skips a tick that has
+// fired, unless its run is known to be dead or cancelled, and returns ErrState for a range with
+// ticks that the history has dropped. It returns one result per tick, oldest first, and a
+// PartialError if any task was refused.
 func (s Schedules) Backfill(
 	ctx context.Context,
 	name string,
@@ -457,6 +462,7 @@ func (s Schedules) Backfill(
 		To:        timestamppb.New(to),
 		MaxTicks:  bounded(backfill.MaxTicks),
 		DryRun:    backfill.DryRun,
+		Rerun:     backfill.Rerun,
 		RequestId: requestID(ctx),
 	})
 	if err != nil {

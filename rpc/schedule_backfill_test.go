@@ -1,13 +1,21 @@
 package rpc
 
 import (
+	"fmt"
+	"net/http"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // TestBackfillReportsFiredTicks backfills around a pause, and then until its own entries have displaced the ticks from the history.
@@ -47,7 +55,7 @@ func TestBackfillReportsFiredTicks(t *testing.T) {
 			t.Errorf("a complete history starts at %v, want the schedule's creation at %v", got, want)
 		}
 		for range 2 { // a retry does not count its own tasks
-			expect(&pb.BackfillScheduleRequest{RequestId: "once"}, 3, 4, "-F")
+			expect(&pb.BackfillScheduleRequest{RequestId: "once", Rerun: true}, 3, 4, "-F")
 		}
 		expect(preview, 0, 5, "?F-FFF")
 
@@ -55,8 +63,174 @@ func TestBackfillReportsFiredTicks(t *testing.T) {
 		if got := expect(preview, 15, 18, "??FF"); !got.Equal(tick(17)) {
 			t.Errorf("a trimmed history starts at %v, want %v", got, tick(17))
 		}
-		expect(&pb.BackfillScheduleRequest{}, -15, 0, strings.Repeat("?", 16))
+		expect(&pb.BackfillScheduleRequest{Rerun: true}, -15, 0, strings.Repeat("?", 16))
 		expect(preview, -1, 2, "FF??")
 		expect(preview, 31, 32, "??")
+	})
+}
+
+// hourly is a paused schedule of the queue "q" whose tick 0 is its last before it was stored.
+type hourly struct {
+	*member
+	t    *testing.T
+	zero time.Time
+}
+
+func putHourly(t *testing.T, m *member, req *pb.PutScheduleRequest) hourly {
+	t.Helper()
+	h := hourly{member: m, t: t, zero: time.Now().Truncate(time.Hour)}
+	req.Name = "s"
+	req.Paused = true
+	req.Spec = &pb.ScheduleSpec{Expression: "@hourly"}
+	if req.GetWorkflow() == nil {
+		req.Task = &pb.NewTask{Queue: "q"}
+	}
+	m.Must(m.Schedules().PutSchedule(m.Ctx(), req))
+	return h
+}
+
+func (h hourly) tick(n int) time.Time { return h.zero.Add(time.Duration(n) * time.Hour) }
+
+func (h hourly) backfill(req *pb.BackfillScheduleRequest, from, to int) (*pb.BackfillScheduleResponse, error) {
+	req.Name = "s"
+	req.From = timestamppb.New(h.tick(from))
+	req.To = timestamppb.New(h.tick(to))
+	req.MaxTicks = 2000
+	return h.Schedules().BackfillSchedule(h.Ctx(), req)
+}
+
+// expect backfills a range, and returns the ID of each new run. In want, + is a tick that fires, and - one that is skipped.
+func (h hourly) expect(req *pb.BackfillScheduleRequest, from, to int, want string) (ids []string) {
+	h.t.Helper()
+	resp, err := h.backfill(req, from, to)
+	h.Check(err)
+	got := ""
+	for _, r := range resp.GetResults() {
+		id := r.GetTaskId() + r.GetWorkflowId()
+		ids = append(ids, id)
+		if !req.GetDryRun() && r.GetSkipped() == (id != "") {
+			h.t.Fatalf("got %v, want it to be either skipped or made", r)
+		}
+		got += map[bool]string{false: "+", true: "-"}[r.GetSkipped()]
+	}
+	if got != want {
+		h.t.Fatalf("ticks %d to %d: got %s, want %s", from, to, got, want)
+	}
+	return ids
+}
+
+func (h hourly) expectRefusal(from, to int, reason string) {
+	h.t.Helper()
+	_, err := h.backfill(&pb.BackfillScheduleRequest{}, from, to)
+	if fault.Reason(status.Convert(err)) != reason || !strings.Contains(err.Error(), "rerun") {
+		h.t.Fatalf("ticks %d to %d: got %v, want %s and the override", from, to, err, reason)
+	}
+	preview, previewErr := h.backfill(&pb.BackfillScheduleRequest{DryRun: true}, from, to)
+	if previewErr != nil || preview.GetRefusal() != status.Convert(err).Message() {
+		h.t.Fatalf("got the preview %v and %v, want it to announce %v", preview, previewErr, err)
+	}
+}
+
+// TestBackfillSkipsFiredTicks checks which outcomes of a run let its tick fire again.
+func TestBackfillSkipsFiredTicks(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		h := putHourly(t, m, &pb.PutScheduleRequest{})
+		ids := h.expect(&pb.BackfillScheduleRequest{}, -4, 0, "+++++")
+		session := m.Session("q")
+		m.CompleteWith(m.LeaseNext(session), nil)
+		m.CompleteWith(m.LeaseNext(session), nil)
+		m.Kill(m.LeaseNext(session), "broken")
+		m.CancelAll(ids[3])
+		m.Delete(ids[0]) // its outcome is unknown, as if it had expired
+
+		h.expect(&pb.BackfillScheduleRequest{DryRun: true}, -5, 0, "+--++-")
+		first := h.expect(&pb.BackfillScheduleRequest{RequestId: "once"}, -5, 0, "+--++-")
+		if again := h.expect(&pb.BackfillScheduleRequest{RequestId: "once"}, -5, 0, "+--++-"); !slices.Equal(again, first) {
+			t.Errorf("a retry returned %v, want %v", again, first)
+		}
+		h.expect(&pb.BackfillScheduleRequest{}, -5, 0, "------")
+
+		reruns := h.expect(&pb.BackfillScheduleRequest{Rerun: true}, -4, -3, "++")
+		m.CancelAll(reruns...)
+		h.expect(&pb.BackfillScheduleRequest{}, -4, -3, "--") // their first runs did not fail
+	})
+}
+
+// TestBackfillAroundRegularTicks covers a dead letter that is gone, an unfinished run, a queued tick and a skipped one.
+func TestBackfillAroundRegularTicks(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		time.Sleep(time.Until(time.Now().Truncate(10 * time.Second).Add(11 * time.Second)))
+		m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
+			Name: "s", Spec: &pb.ScheduleSpec{Expression: "@every 10s"}, Task: &pb.NewTask{Queue: "q"}, Overlap: pb.Overlap_queue_one,
+		}))
+		from := time.Now()
+		time.Sleep(10 * time.Second)
+		dead := m.LeaseNext(m.Session("q"))
+		m.Kill(dead, "broken")
+		m.Delete(dead.GetId())
+		time.Sleep(30 * time.Second)
+
+		resp, err := m.Schedules().BackfillSchedule(m.Ctx(), &pb.BackfillScheduleRequest{Name: "s", From: timestamppb.New(from)})
+		m.Check(err)
+		var got []string
+		for _, r := range resp.GetResults() {
+			got = append(got, fmt.Sprint(r.GetHistory(), " ", r.GetSkipped()))
+		}
+		if want := []string{"fired false", "fired true", "due true", "not_fired false"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
+func TestBackfillOfWorkflows(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		h := putHourly(t, m, &pb.PutScheduleRequest{Workflow: aWorkflow()})
+		ids := h.expect(&pb.BackfillScheduleRequest{}, -1, 0, "++")
+		m.JSON(http.MethodPost, "/v1/workflows/"+ids[0]+":cancel", "{}")
+		h.expect(&pb.BackfillScheduleRequest{}, -1, 0, "+-")
+	})
+}
+
+// TestBackfillBeyondTheHistory uses a range whose own ticks displace each other from the history.
+func TestBackfillBeyondTheHistory(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		h := putHourly(t, m, &pb.PutScheduleRequest{})
+		for range 2 { // a retry is not refused
+			h.expect(&pb.BackfillScheduleRequest{RequestId: "week"}, -167, 0, strings.Repeat("+", 168))
+		}
+		h.expectRefusal(-167, 0, "history_trimmed")
+		h.expect(&pb.BackfillScheduleRequest{}, -1, 0, "--")
+		h.expect(&pb.BackfillScheduleRequest{Rerun: true}, -167, -166, "++")
+	})
+}
+
+func TestConcurrentBackfillsFireATickOnce(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		h := putHourly(t, m, &pb.PutScheduleRequest{})
+		var group sync.WaitGroup
+		for range 8 {
+			group.Go(func() {
+				if _, err := h.backfill(&pb.BackfillScheduleRequest{}, -2, 0); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		group.Wait()
+		if ids := m.ListAll(&pb.ListTasksRequest{Queue: "q"}); len(ids) != 3 {
+			t.Errorf("got %d tasks, want 3", len(ids))
+		}
+	})
+}
+
+// TestBackfillBelowItsLevel checks that a cluster that cannot skip a tick refuses to repeat it.
+func TestBackfillBelowItsLevel(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithSupportedLevel(task.LevelBackfillGuard-1))
+		h := putHourly(t, m, &pb.PutScheduleRequest{})
+		for range 2 {
+			h.expect(&pb.BackfillScheduleRequest{RequestId: "once"}, -1, 0, "++")
+		}
+		h.expectRefusal(-2, 0, "feature_level")
+		h.expect(&pb.BackfillScheduleRequest{Rerun: true}, -1, 0, "++")
 	})
 }

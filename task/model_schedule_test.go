@@ -16,6 +16,7 @@ type modelSchedule struct {
 	task.Schedule // LedgerFirst is not maintained
 	queued        modelTick
 	ledger        []task.LedgerEntry
+	oldestKept    uint64     // the first sequence that the machine still has
 	runs          []task.Run // by ID
 	success       task.Run
 	held          task.Time      // the delayed tick with which the schedule resumes
@@ -44,7 +45,7 @@ func (m *model) putSchedule(c *task.PutSchedule) task.Result {
 	s := m.schedule(c.Name)
 	if s == nil {
 		m.lastID++
-		s = &modelSchedule{}
+		s = &modelSchedule{oldestKept: 1}
 		s.ID, s.Name, s.CreatedAt, s.LedgerNext = m.lastID, c.Name, m.now, 1
 		m.schedules = append(m.schedules, s)
 	}
@@ -57,6 +58,7 @@ func (m *model) putSchedule(c *task.PutSchedule) task.Result {
 	}
 	s.Spec, s.Policy, s.Template, s.Group, s.UpdatedAt = c.Spec, policy, c.Template, c.Group, m.now
 	s.Revision++
+	s.trimLedger()
 	s.Paused = s.Paused || c.Paused
 	if s.Paused || !sameTimes || over && s.Ended == task.NotEnded {
 		if !sameTimes {
@@ -248,7 +250,19 @@ func (m *model) backfillSchedule(c *task.BackfillSchedule) task.Result {
 	if s == nil {
 		return task.Result{Code: task.NoSuchSchedule}
 	}
-	return items(c.Nominals, func(n task.Time) task.Item { return m.makeTask(s, modelTick{n, m.now, task.FromBackfill}) })
+	if g := c.Guard; g != nil {
+		isBackfill := func(e task.LedgerEntry) bool { return e.Origin == task.FromBackfill }
+		if g.LedgerNext > s.LedgerNext || g.LedgerNext < s.oldestKept || s.LedgerNext-g.LedgerNext > uint64(s.Policy.Ledger) ||
+			slices.ContainsFunc(s.ledger[g.LedgerNext-1:], isBackfill) {
+			return task.Result{Code: task.ResolveAgain}
+		}
+	}
+	return items(c.Nominals, func(n task.Time) task.Item {
+		if c.Guard != nil && c.Guard.Skip[slices.Index(c.Nominals, n)] {
+			return task.Item{}
+		}
+		return m.makeTask(s, modelTick{n, m.now, task.FromBackfill})
+	})
 }
 
 // fireOne processes one tick of a FireSchedules.
@@ -548,6 +562,14 @@ func (m *model) note(s *modelSchedule, t modelTick, e task.LedgerEntry) {
 	e.Late = (m.now - t.due) / 1000 * 1000
 	s.LedgerNext++
 	s.ledger = append(s.ledger, e)
+	s.trimLedger()
+}
+
+// trimLedger drops entries in blocks of 16.
+func (s *modelSchedule) trimLedger() {
+	for s.oldestKept+16+uint64(s.Policy.Ledger) <= s.LedgerNext {
+		s.oldestKept += 16
+	}
 }
 
 // startable reports whether a schedule has a queued tick that can fire now.

@@ -275,6 +275,10 @@ func TestOffsetsRoundTrip(t *testing.T) {
 			&task.TriggerSchedule{Name: name, Offset: offset},
 			&task.FireSchedules{Ticks: []task.ScheduleTick{{Schedule: name, Missed: missed, Offset: offset}}},
 			backfill,
+			&task.BackfillSchedule{Name: name, Nominals: backfill.Nominals, Offsets: backfill.Offsets, Guard: &task.BackfillGuard{
+				LedgerNext: rapid.Uint64().Draw(t, "ledger"),
+				Skip:       rapid.SliceOfN(rapid.Bool(), 2, 2).Draw(t, "skip"),
+			}},
 		} {
 			_, entry := (&group{clock: start}).encode([]task.Command{c})
 			_, got, err := task.ReadEntry(entry)

@@ -364,6 +364,7 @@ type Backfilled struct {
 	Batch     string     `json:"batch_id,omitempty"`
 	Error     *Status    `json:"error,omitempty"`
 	History   string     `json:"history,omitempty"`
+	Skipped   bool       `json:"skipped,omitempty"`
 }
 
 // NewBackfill converts backfill results from the API.
@@ -378,9 +379,11 @@ func Backfill(t *Table, page []Backfilled) {
 		switch {
 		case r.Error != nil:
 			result = r.Error.Message
+		case r.Skipped:
+			result = "skipped"
 		case id != "":
 			result = "made"
 		}
-		t.Row(r.NominalAt.Format(time.RFC3339), orDash(id), orDash(result), cmp.Or(r.History, "unknown"))
+		t.Row(r.NominalAt.Format(time.RFC3339), orDash(id), orDash(result), r.History)
 	}
 }

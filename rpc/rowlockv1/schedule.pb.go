@@ -2091,8 +2091,10 @@ type BackfillScheduleRequest struct {
 	// Refuse the request if the range has more ticks than this, 1 to 2,000. The default is 100.
 	MaxTicks uint32 `protobuf:"varint,4,opt,name=max_ticks,json=maxTicks,proto3" json:"max_ticks,omitempty"`
 	// Return the ticks without enqueueing tasks.
-	DryRun        bool   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	RequestId     string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	DryRun    bool   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	RequestId string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Fire every tick in the range, even if it has fired or the history no longer says.
+	Rerun         bool `protobuf:"varint,7,opt,name=rerun,proto3" json:"rerun,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2169,6 +2171,13 @@ func (x *BackfillScheduleRequest) GetRequestId() string {
 	return ""
 }
 
+func (x *BackfillScheduleRequest) GetRerun() bool {
+	if x != nil {
+		return x.Rerun
+	}
+	return false
+}
+
 type BackfillScheduleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One result per tick in the range, oldest first.
@@ -2178,7 +2187,9 @@ type BackfillScheduleResponse struct {
 	// The number of results whose history is fired.
 	AlreadyFired uint32 `protobuf:"varint,3,opt,name=already_fired,json=alreadyFired,proto3" json:"already_fired,omitempty"`
 	// The schedule's history covers the ticks from this time on. Earlier ticks may have fired too.
-	HistorySince  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
+	HistorySince *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
+	// Only in a dry run: why the request would be refused, if it would.
+	Refusal       string `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2241,19 +2252,28 @@ func (x *BackfillScheduleResponse) GetHistorySince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *BackfillScheduleResponse) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
 type BackfillResult struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	NominalAt *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=nominal_at,json=nominalAt,proto3" json:"nominal_at,omitempty"`
-	// Unset with dry_run.
+	// Unset with dry_run, and for a skipped tick.
 	TaskId string `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// Unset if the task was accepted.
 	Error *Status `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	// Set instead of task_id for a workflow or batch.
 	WorkflowId string `protobuf:"bytes,4,opt,name=workflow_id,json=workflowId,proto3" json:"workflow_id,omitempty"`
 	BatchId    string `protobuf:"bytes,5,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
-	// What the schedule's history said of the tick before this request: fired, whether or not its task succeeded; not_fired; or unknown, if
-	// the tick is before history_since.
-	History       string `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
+	// What the schedule's history said of the tick before this request: fired, whether or not its task succeeded; due, if the schedule
+	// has yet to process it; not_fired; or unknown, if the tick is before history_since.
+	History string `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
+	// The tick creates nothing, because it has fired or is due.
+	Skipped       bool `protobuf:"varint,7,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2328,6 +2348,13 @@ func (x *BackfillResult) GetHistory() string {
 		return x.History
 	}
 	return ""
+}
+
+func (x *BackfillResult) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
 }
 
 type ListScheduleHistoryRequest struct {
@@ -2766,7 +2793,7 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x1f\n" +
 	"\vworkflow_id\x18\x03 \x01(\tR\n" +
 	"workflowId\x12\x19\n" +
-	"\bbatch_id\x18\x04 \x01(\tR\abatchId\"\xde\x01\n" +
+	"\bbatch_id\x18\x04 \x01(\tR\abatchId\"\xf4\x01\n" +
 	"\x17BackfillScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x04from\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
@@ -2774,13 +2801,15 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\tmax_ticks\x18\x04 \x01(\rR\bmaxTicks\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x06 \x01(\tR\trequestId\"\xe4\x01\n" +
+	"request_id\x18\x06 \x01(\tR\trequestId\x12\x14\n" +
+	"\x05rerun\x18\a \x01(\bR\x05rerun\"\xfe\x01\n" +
 	"\x18BackfillScheduleResponse\x124\n" +
 	"\aresults\x18\x01 \x03(\v2\x1a.rowlock.v1.BackfillResultR\aresults\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01\x12#\n" +
 	"\ralready_fired\x18\x03 \x01(\rR\falreadyFired\x12?\n" +
-	"\rhistory_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fhistorySinceB\v\n" +
-	"\t_replayed\"\xe4\x01\n" +
+	"\rhistory_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fhistorySince\x12\x18\n" +
+	"\arefusal\x18\x05 \x01(\tR\arefusalB\v\n" +
+	"\t_replayed\"\xfe\x01\n" +
 	"\x0eBackfillResult\x129\n" +
 	"\n" +
 	"nominal_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tnominalAt\x12\x17\n" +
@@ -2789,7 +2818,8 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\vworkflow_id\x18\x04 \x01(\tR\n" +
 	"workflowId\x12\x19\n" +
 	"\bbatch_id\x18\x05 \x01(\tR\abatchId\x12\x18\n" +
-	"\ahistory\x18\x06 \x01(\tR\ahistory\"t\n" +
+	"\ahistory\x18\x06 \x01(\tR\ahistory\x12\x18\n" +
+	"\askipped\x18\a \x01(\bR\askipped\"t\n" +
 	"\x1aListScheduleHistoryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x16\n" +

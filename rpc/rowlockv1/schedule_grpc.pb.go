@@ -53,7 +53,8 @@ type ScheduleServiceClient interface {
 	AcknowledgeSchedule(ctx context.Context, in *AcknowledgeScheduleRequest, opts ...grpc.CallOption) (*AcknowledgeScheduleResponse, error)
 	// TriggerSchedule fires a schedule now, even if it is paused. The overlap policy applies.
 	TriggerSchedule(ctx context.Context, in *TriggerScheduleRequest, opts ...grpc.CallOption) (*TriggerScheduleResponse, error)
-	// BackfillSchedule enqueues the tasks of past ticks, even those that have already fired, ignoring the overlap policy.
+	// BackfillSchedule enqueues the tasks of past ticks, ignoring the overlap policy. It skips a tick that is still due, and one that has
+	// fired, unless its run is known to be dead or cancelled. It refuses a range with ticks that the history has dropped.
 	BackfillSchedule(ctx context.Context, in *BackfillScheduleRequest, opts ...grpc.CallOption) (*BackfillScheduleResponse, error)
 	// ListScheduleHistory returns a page of a schedule's ticks and their outcomes, newest first.
 	ListScheduleHistory(ctx context.Context, in *ListScheduleHistoryRequest, opts ...grpc.CallOption) (*ListScheduleHistoryResponse, error)
@@ -191,7 +192,8 @@ type ScheduleServiceServer interface {
 	AcknowledgeSchedule(context.Context, *AcknowledgeScheduleRequest) (*AcknowledgeScheduleResponse, error)
 	// TriggerSchedule fires a schedule now, even if it is paused. The overlap policy applies.
 	TriggerSchedule(context.Context, *TriggerScheduleRequest) (*TriggerScheduleResponse, error)
-	// BackfillSchedule enqueues the tasks of past ticks, even those that have already fired, ignoring the overlap policy.
+	// BackfillSchedule enqueues the tasks of past ticks, ignoring the overlap policy. It skips a tick that is still due, and one that has
+	// fired, unless its run is known to be dead or cancelled. It refuses a range with ticks that the history has dropped.
 	BackfillSchedule(context.Context, *BackfillScheduleRequest) (*BackfillScheduleResponse, error)
 	// ListScheduleHistory returns a page of a schedule's ticks and their outcomes, newest first.
 	ListScheduleHistory(context.Context, *ListScheduleHistoryRequest) (*ListScheduleHistoryResponse, error)

@@ -194,7 +194,7 @@ func TestActionsApplyOnce(t *testing.T) {
 		s.see(t, "Times are in Asia/Tokyo")
 		day := ask[string](t, s.browser, `{
 			const day = new Date(Date.now() - 3 * 86400e3).toISOString().slice(0, 10);
-			document.querySelectorAll("dialog input").forEach((input, i) => {
+			document.querySelectorAll("dialog [type=datetime-local]").forEach((input, i) => {
 				input.value = day + ["T00:00", "T23:59"][i];
 				input.dispatchEvent(new Event("input", {bubbles: true}));
 			});
@@ -206,12 +206,14 @@ func TestActionsApplyOnce(t *testing.T) {
 		s.expectAPI(t, "schedules/digest/history", `new Date(Date.parse(r.ticks[0].nominal_at) + 9 * 3600e3).toISOString()`, day+"T08:00:00.000Z")
 		s.see(t, "Enqueued 1 run. 0 of 1 tick had already fired")
 		s.click(t, "Backfill")
-		ask[chromedp.Void](t, s.browser, `document.querySelectorAll("dialog input").forEach((input, i) => {
+		ask[chromedp.Void](t, s.browser, `document.querySelectorAll("dialog [type=datetime-local]").forEach((input, i) => {
 			input.value = new Date(Date.parse("`+day+`") + i * 86400e3).toISOString().slice(0, 10) + ["T00:00", "T23:59"][i];
 			input.dispatchEvent(new Event("input", {bubbles: true}));
 		})`)
 		s.see(t, "1 of 2 ticks had already fired")
 		s.see(t, "so 1 tick before that may have fired")
+		s.see(t, "Enqueue 1 run")
+		s.clickOn(t, "the choice to run ticks again", `document.querySelector("dialog [type=checkbox]")`)
 		s.confirm(t, "Enqueue 2 runs")
 		s.closed(t)
 

@@ -154,6 +154,10 @@ describe("a worker", { timeout: 120_000 }, () => {
       preview.map((tick) => tick.history),
       ["unknown", "fired"],
     );
+    for (const rerun of [false, true]) {
+      const [tick] = await client.schedules.backfill("books", { from: to, to, rerun });
+      assert.deepEqual([tick?.skipped, Boolean(tick?.taskId)], [!rerun, rerun]);
+    }
     await client.schedules.delete("books");
   });
 

@@ -32,6 +32,7 @@ function Backfill({
   const [opened] = useState(() => Date.now() / 1000);
   const [first, setFirst] = useState(toInput(period?.[0] ?? opened - 86400, zone));
   const [last, setLast] = useState(toInput(period?.[1] ?? opened, zone));
+  const [rerun, setRerun] = useState(false);
   // A period that comes from the history is exact until it is edited.
   const exact = period && first === toInput(period[0], zone) && last === toInput(period[1], zone) ? period : undefined;
   const from = exact?.[0] ?? fromInput(first, zone);
@@ -39,23 +40,25 @@ function Backfill({
   // The period includes its last minute, up to the present.
   const end = exact ? Date.parse(exact[1]) + 999 : Date.parse(lastMinute) + 59_999;
   const to = lastMinute && new Date(Math.min(end, opened * 1000)).toISOString();
-  const range = { name, from, to, max_ticks: maxTicks };
+  const range = { name, from, to, max_ticks: maxTicks, ...(rerun && { rerun }) };
   const preview = (signal: AbortSignal) => post("schedules/{name}:backfill", { ...range, dry_run: true }, signal);
-  const found = usePoll(from && to ? ["backfill", name, from, to] : null, preview, { every: 600_000 });
+  const found = usePoll(from && to ? ["backfill", name, from, to, rerun] : null, preview, { every: 600_000 });
   const ticks = found.data?.results ?? [];
+  const runs = ticks.filter((t) => !t.skipped).length;
+  const refusal = found.data?.refusal;
   const run = async (request_id: string) => {
     const response = await post("schedules/{name}:backfill", { ...range, request_id });
-    const { results } = response;
+    const results = response.results.filter((r) => !r.skipped);
     const failed = results.filter((r) => r.error);
-    if (failed.length < results.length)
+    if (failed.length === 0 || failed.length < results.length)
       note(`Enqueued ${plural(results.length - failed.length, "run")}. ${describeHistory(response, zone)}`);
     if (failed[0]) note(`${plural(failed.length, "run")} could not be enqueued: ${failed[0].error?.message}`, true);
   };
   return (
     <Form
       title={`Backfill ${name}`}
-      action={ticks.length ? `Enqueue ${plural(ticks.length, "run")}` : "Enqueue"}
-      blocked={ticks.length === 0}
+      action={runs ? `Enqueue ${plural(runs, "run")}` : "Enqueue"}
+      blocked={runs === 0 || !!refusal}
       close={close}
       run={run}
     >
@@ -89,16 +92,22 @@ function Backfill({
         )}
       </div>
       {found.data && ticks.length > 0 && <p>{describeHistory(found.data, zone)}</p>}
-      {ticks.length > 1 && <p class="faint">All runs are enqueued at once, regardless of the overlap policy.</p>}
+      {refusal && <p>The backfill is refused, because it could repeat a run. Shorten the period, or choose to run ticks again.</p>}
+      <label class="check">
+        <input type="checkbox" checked={rerun} onChange={(e) => setRerun(e.currentTarget.checked)} />
+        <span>Run ticks again that have already fired</span>
+      </label>
+      {runs > 1 && <p class="faint">All runs are enqueued at once, regardless of the overlap policy.</p>}
     </Form>
   );
 }
 
 /** Says how many ticks had already fired, and how far back that is known. */
 function describeHistory({ results, already_fired, history_since = "" }: BackfillScheduleResponse, zone: string) {
+  const skipped = results.filter((r) => r.skipped).length;
   const unknown = results.filter((r) => r.history === "unknown").length;
   return (
-    `${count(already_fired)} of ${plural(results.length, "tick")} had already fired${already_fired ? ", and a backfill repeats such ticks" : ""}. ` +
+    `${count(already_fired)} of ${plural(results.length, "tick")} had already fired${skipped ? `, and the backfill skips ${count(skipped)}` : ""}. ` +
     `The history goes back to ${dayTime(history_since, zone)}${unknown ? `, so ${plural(unknown, "tick")} before that may have fired` : ""}.`
   );
 }
@@ -111,7 +120,7 @@ function Ticks({ of, zone }: { of: BackfillResult[]; zone: string }) {
       {shown.map((t) =>
         t?.nominal_at ? (
           <li key={t.nominal_at}>
-            {dayTime(t.nominal_at, zone)} {t.history === "fired" && <Tag>Already fired</Tag>}
+            {dayTime(t.nominal_at, zone)} {t.history === "fired" && <Tag>Already fired</Tag>} {t.skipped && <Tag>Skipped</Tag>}
           </li>
         ) : (
           <li key="" class="faint">
