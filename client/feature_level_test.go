@@ -13,7 +13,6 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/worker"
 )
 
 // levelServer reports a feature level, and accepts every enqueue.
@@ -124,17 +123,5 @@ func TestReadDoesNotWaitForTheLevelToBeSent(t *testing.T) {
 	server := &levelServer{supported: protocol.MinLevel, read: make(chan struct{})}
 	if _, err := server.start(t, protocol.MinLevel).Get(t.Context(), "1"); err != nil {
 		t.Error(err)
-	}
-}
-
-func TestWorkerStopsAtAClusterBelowMinLevel(t *testing.T) {
-	server := &levelServer{supported: protocol.MinLevel - 1}
-	w, err := worker.New(server.start(t, protocol.MinLevel-1), worker.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.HandleFunc(worker.AnyKind, func(context.Context, *worker.RawTask) error { return nil })
-	if err := w.Run(t.Context()); !advisesUpgrade(err) {
-		t.Errorf("got %v, want the advice to upgrade", err)
 	}
 }

@@ -70,7 +70,7 @@ func (m *Asynq) Find(ctx context.Context) (places []asynq.Place, err error) {
 		return nil, err
 	}
 	for _, queue := range queues {
-		if m.Queue == "" && !taskfile.QueueName(queue) {
+		if m.Queue == "" && !message.ValidQueue(queue) {
 			return nil, fmt.Errorf("asynq queue %q is not a valid Rowlock queue name: import it separately under a new name, "+
 				"as in --from %q --queue mail", queue, queue)
 		}

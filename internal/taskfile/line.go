@@ -156,9 +156,6 @@ func UniqueMode(name string) (rowlockv1.UniqueMode, error) {
 	return rowlockv1.UniqueMode(rowlockv1.UniqueMode_value[mode]), nil
 }
 
-// QueueName reports whether name is a valid queue name.
-func QueueName(name string) bool { return message.ValidQueue(name) }
-
 // maxPriority is the highest task priority.
 const maxPriority = 9
 
@@ -169,7 +166,7 @@ func Check(t *rowlockv1.NewTask) error {
 	switch {
 	case t.GetQueue() == "":
 		return errors.New("a queue is required")
-	case !QueueName(t.GetQueue()):
+	case !message.ValidQueue(t.GetQueue()):
 		return fmt.Errorf("queue %q: a name is up to 128 letters, digits, '.', '_' and '-', beginning with a letter or digit", t.GetQueue())
 	case t.GetPriority() > maxPriority:
 		return fmt.Errorf("priority %d: want 0 to %d", t.GetPriority(), maxPriority)
