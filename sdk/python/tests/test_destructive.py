@@ -10,7 +10,7 @@ from typing import Any
 from unittest import mock
 
 import rowlock
-from rowlock import Canary, Client, Graph, InvalidError, NewBatch, NewTask, NotFoundError, RowlockError, StateError, periodic
+from rowlock import Canary, Client, Graph, InvalidError, NewBatch, NewTask, NotFoundError, StateError, periodic
 from rowlock._api import Resource
 from tests.command import CommandTest
 

@@ -123,7 +123,7 @@ class OpenTelemetry(Case):
         for handler, want in [
             (snooze, ["UNSET"]),
             (lambda: steps.run("poll", snooze), ["UNSET", "UNSET"]),
-            (lambda: steps.run("fail", throw, "other"), ["ERROR", "ERROR"]),
+            (lambda: steps.run("fail", throw, "other", max_attempts=1), ["ERROR", "ERROR"]),
         ]:
             spans.clear()
             rowlock.testing.run(task(kind=uuid.uuid4().hex)(handler).new())
