@@ -18,7 +18,7 @@ class Outages(Case):
         site.open_gate("retry")
 
         def attempts():
-            return sum(path.startswith(("/v1/queues/", "/v1/tasks", "/v1/producers")) for path, _ in self.proxy.requests)
+            return sum(path.startswith(("/v1/status", "/v1/queues/", "/v1/tasks", "/v1/producers")) for path, _ in self.proxy.requests)
 
         until(lambda: attempts() > 40, "more attempts than Celery's own retries make")
         self.proxy.loses_request = lambda path, body: False
@@ -29,7 +29,7 @@ class Outages(Case):
         self.proxy.loses_request = lambda path, body: True
         self.assertEqual(site.start_worker(pool="solo").wait(), 1)
         requests = [path for path, _ in self.proxy.requests if path != "/healthz"]
-        self.assertEqual(set(requests), {"/v1/whoami"})
+        self.assertEqual(set(requests), {"/v1/status"})
         self.assertLessEqual(len(requests), 2)  # Celery connects twice
 
     def test_reconnection_keeps_all_slots_of_a_worker_without_prefetch(self):
