@@ -185,11 +185,11 @@ func TestFailures(t *testing.T) {
 	})
 
 	t.Run("a replaced task links to the new one", func(t *testing.T) {
-		const task = `{"tasks": [{"queue": "idle", "kind": "%s", "unique_key": "k", "unique_mode": "replace"}]}`
+		const task = `{"tasks": [{"queue": "idle", "kind": "sync", "payload_json": "%s", "unique_key": "k", "unique_mode": "replace"}]}`
 		post(t, "tasks", fmt.Sprintf(task, "older"), "")
 		post(t, "tasks", fmt.Sprintf(task, "newer"), "")
 		s.visit(t, "#/tasks?queue=idle")
-		s.click(t, "older")
+		s.clickOn(t, "the older task", `[...document.querySelectorAll("tbody tr")].find((r) => r.innerText.includes("older"))?.querySelector("a")`)
 		s.see(t, "Cancelled: replaced by another task")
 		s.click(t, "Find the new task")
 		s.see(t, "newer")
