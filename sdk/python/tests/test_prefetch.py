@@ -59,7 +59,6 @@ class Rule(unittest.TestCase):
                     time += ms / 1000
                 case "lease", level, ms:
                     waiting = lease(time, ms / 1000 or math.inf, feature_level=level)
-                    waiting.reissued = level < 11
                     waiting.handler_time = pace.handler_time(time)
                 case ["return"]:
                     pace.reset()
