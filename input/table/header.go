@@ -84,8 +84,10 @@ func (s sample) afterTitle(start layout) (int, error) {
 	below := rows[above]
 	hasRows := len(rows) > above+1
 	isTitle := s.isTitle(start, below.line)
+	// Several rows without a delimiter can be a table with one column. A spreadsheet pads a title.
+	isList := above > 1 && !slices.ContainsFunc(rows[:above], func(r record) bool { return len(r.cells) > 1 })
 	switch {
-	case isTitle && hasRows:
+	case isTitle && hasRows && !isList:
 		return below.line, nil
 	case isTitle, above == 1, first.extent() == 1:
 		err := fmt.Errorf("%w: it is either this line or, if this is a title, line %d", ErrTitle, below.line)

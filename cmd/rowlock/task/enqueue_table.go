@@ -103,7 +103,7 @@ func tableAdvice(err error) string {
 	case errors.Is(err, table.ErrTitle):
 		return " (set --csv-header-line)"
 	case errors.Is(err, table.ErrHeader):
-		return " (give each CSV column a unique name, or set --csv-header-line)"
+		return " (add a header line that gives each CSV column a unique name, or set --csv-header-line if the header is further down)"
 	case errors.Is(err, table.ErrWidth):
 		return " (quote values that contain the delimiter, or set --csv-delimiter or --csv-header-line)"
 	case errors.Is(err, table.ErrTotals), errors.Is(err, table.ErrUnits), errors.Is(err, table.ErrNote):
