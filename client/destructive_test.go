@@ -177,7 +177,7 @@ func TestDestructiveCalls(t *testing.T) {
 	if err == nil {
 		op, err = c.Operations().Wait(ctx, op.ID, nil)
 	}
-	if err != nil || op.Changed != 2 || tasks() != "" {
+	if err != nil || op.Changed != 2 || tasks() != "" || !op.Selection.AllQueues {
 		t.Errorf("got %+v and error %v, want AllQueues to cover all queues", op, err)
 	}
 }
