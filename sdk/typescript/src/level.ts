@@ -35,6 +35,6 @@ export function checkLevel(status: ApiStatus, { level, what }: Requirement): num
     return new Failure(new RowlockError("unavailable", "the server is waiting for its cluster to form"), "api");
   }
   const problem = `${what} requires feature level ${level}, and the cluster is at level ${current}`;
-  const message = `${problem}: upgrade all servers, and raise any --max-feature-level`;
+  const message = `${problem}: upgrade all servers, one release at a time, and raise any --max-feature-level`;
   return new Failure(new RowlockError("state", message, { reason: "feature_level" }), "api");
 }
