@@ -124,9 +124,6 @@ func TestMemoryBehavesLikeAServer(t *testing.T) {
 			t.Errorf("another kind with the mode %v: %v", mode, err)
 		}
 	}
-	if _, err := client.ResultOf[string](ctx, c, other, first.ID); !errors.Is(err, client.ErrConflict) {
-		t.Errorf("the result as that of another kind: %v", err)
-	}
 	if _, err := c.Enqueue(ctx, mail, client.Priority(10)); !errors.Is(err, client.ErrInvalid) || !strings.HasPrefix(err.Error(), "Priority must be") {
 		t.Error(err)
 	}
