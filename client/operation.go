@@ -177,6 +177,14 @@ func (o Operations) Start(ctx context.Context, a Action, s Selection, options ..
 	for _, option := range options {
 		option(req)
 	}
+	if a == RetryAction && len(s.States) == 0 { // a count returns the selection without the tasks that have not failed
+		count := &rowlockv1.CountOperationRequest{Action: req.GetAction(), Selection: req.GetSelection(), FailedOnly: true, WithinSeconds: 0.001}
+		counted, err := o.service.CountOperation(ctx, count)
+		if err != nil {
+			return nil, err
+		}
+		req.Selection = counted.GetSelection()
+	}
 	resp, err := o.service.StartOperation(ctx, req)
 	return one[OperationInfo](resp.GetOperation(), err)
 }
@@ -201,7 +209,8 @@ func (o Operations) Count(ctx context.Context, a Action, s Selection) (*Operatio
 	if err := s.checkQueues(); err != nil {
 		return nil, err
 	}
-	resp, err := o.service.CountOperation(ctx, &rowlockv1.CountOperationRequest{Action: a.proto(), Selection: convert[rowlockv1.Selection](&s)})
+	req := &rowlockv1.CountOperationRequest{Action: a.proto(), Selection: convert[rowlockv1.Selection](&s), FailedOnly: true}
+	resp, err := o.service.CountOperation(ctx, req)
 	return one[OperationCount](resp, err)
 }
 

@@ -36,8 +36,8 @@ func TestNoFieldIsLost(t *testing.T) {
 	apifields.Check(t, convert[Imported, pb.ImportResult], omitted{"Imported must stay comparable": "ImportResult.missing_parent_ids"})
 	apifields.Check(t, convert[KeyPage, pb.ListKeysResponse], omitted{"the caller chose a stale read": "ListKeysResponse.lag"})
 	apifields.Check(t, convert[OperationCount, pb.CountOperationResponse], omitted{
-		"it is checked above":          "CountOperationResponse.examples",
-		"only failed_only requests it": "CountOperationResponse.selection",
+		"it is checked above": "CountOperationResponse.examples",
+		"only Start uses it":  "CountOperationResponse.selection",
 	})
 	apifields.Check(t, convert[OperationInfo, pb.Operation], omitted{"the message explains the failure": "Status.code Status.reason"})
 	apifields.Check(t, convert[Output, pb.OutputChunk], omitted{

@@ -35,7 +35,8 @@ const clip = (name: string) => name.slice(0, new TextEncoder().encodeInto(name, 
 
 export const operate = (change: Change) => show((close) => <Operate {...change} close={close} />);
 
-function Operate({ action, selection, what, about, close }: Change & { close: () => void }) {
+function Operate({ action, selection: chosen, what, about, close }: Change & { close: () => void }) {
+  const selection = action === "retry" ? { ...chosen, keep_dependencies: true } : chosen;
   const [rate, setRate] = useState("");
   const [canary, setCanary] = useState(true);
   const who = useGet("whoami", {}, { every: 60_000 }).data;
@@ -49,7 +50,7 @@ function Operate({ action, selection, what, about, close }: Change & { close: ()
   const run = async (request_id: string) => {
     const { operation } = await post("operations", {
       action,
-      selection,
+      selection: n?.selection ?? selection, // the count of a retry leaves out the tasks that have not failed
       name: who?.access_control && who.name ? clip(who.name) + startedHere : "dashboard",
       rate: Number(rate) || 0,
       expected: n?.complete ? n.matched : "0",

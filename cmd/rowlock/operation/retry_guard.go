@@ -1,6 +1,7 @@
 package operation
 
 import (
+	"cmp"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -14,10 +15,10 @@ const (
 	UnfinishedOnlyFlag   = "unfinished-only"
 )
 
-// RetryGuard holds the guard's options for a request. An option is nil unless its flag is set.
+// RetryGuard holds the guard's options for a request.
 type RetryGuard struct {
 	KeepDependencies *bool
-	UnfinishedOnly   *bool
+	UnfinishedOnly   *bool // nil unless its flag is set
 }
 
 // RetryGuardOf returns the options that a command's flags set.
@@ -29,7 +30,7 @@ func RetryGuardOf(cmd *cobra.Command) RetryGuard {
 		value, _ := strconv.ParseBool(cmd.Flags().Lookup(name).Value.String()) // it is a boolean flag
 		return &value
 	}
-	return RetryGuard{KeepDependencies: option(KeepDependenciesFlag), UnfinishedOnly: option(UnfinishedOnlyFlag)}
+	return RetryGuard{KeepDependencies: cmp.Or(option(KeepDependenciesFlag), new(true)), UnfinishedOnly: option(UnfinishedOnlyFlag)}
 }
 
 // CheckSelection returns a usage error if the flags override the guard. Commands call it when the
@@ -37,7 +38,7 @@ func RetryGuardOf(cmd *cobra.Command) RetryGuard {
 func (g RetryGuard) CheckSelection() error {
 	const text = "--%s=false requires task IDs: a selection cannot override the retry guard"
 	switch {
-	case g.KeepDependencies != nil && !*g.KeepDependencies:
+	case !*g.KeepDependencies:
 		return cli.Usagef(text, KeepDependenciesFlag)
 	case g.UnfinishedOnly != nil && !*g.UnfinishedOnly:
 		return cli.Usagef(text, UnfinishedOnlyFlag)

@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, Literal, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from rowlock import _options, errors, records
 from rowlock._api import Resource
@@ -107,11 +107,13 @@ class Operations(Resource):
 
     def count(self, action: Action, **selection: Unpack[Selection]) -> OperationCount:
         """Count the tasks that `start` would change now, and change nothing."""
-        body = {"action": action, "selection": _selection(selection)}
-        response = self._client.call("POST", "/v1/operations:count", body, wait=_LONGEST_COUNT)
+        response = self._count({"action": action, "selection": _selection(selection)})
         response["states"] = {count["state"]: int(count["tasks"]) for count in response["states"]}
         response["examples"] = [task | {"values_omitted": True} for task in response["examples"]]
         return records.read(OperationCount, response)
+
+    def _count(self, body: Message) -> Any:
+        return self._client.call("POST", "/v1/operations:count", body | {"failed_only": True}, wait=_LONGEST_COUNT)
 
     def start(
         self, action: Action, *, name: str = "", rate: int = 0, canary: bool | Canary = False, request_id: str | None = None,
@@ -122,6 +124,8 @@ class Operations(Resource):
         `name` describes it, and `rate` limits the tasks that it changes per second.
         """
         body: Message = {"action": action, "selection": _selection(selection)}
+        if action == "retry":  # a count returns the selection without the tasks that have not failed
+            body["selection"] = self._count(body | {"within_seconds": 0.001})["selection"]
         body |= {"name": name, "rate": rate, "request_id": request_id or uuid.uuid4().hex}
         if canary:
             trial = Canary() if canary is True else canary

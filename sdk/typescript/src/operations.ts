@@ -120,9 +120,7 @@ export class Operations {
     options: { signal?: AbortSignal | undefined } = {},
   ): Promise<OperationCount> {
     checkCount(options);
-    const body = { action, selection: apiSelection(selection) };
-    const request = { method: "POST", path: "/operations:count", body, wait: LONGEST_COUNT } as const;
-    const answer: CountAnswer = await this.client.link.call({ ...request, signal: options.signal });
+    const answer = await this.#count({ action, selection: apiSelection(selection) }, options.signal);
     const { examples, states, selection: _, ...numbers } = answer;
     return {
       ...fromApi(numbers),
@@ -131,12 +129,21 @@ export class Operations {
     } as OperationCount;
   }
 
+  #count(request: object, signal: AbortSignal | undefined): Promise<CountAnswer> {
+    const body = { ...request, failed_only: true };
+    return this.client.link.call({ method: "POST", path: "/operations:count", body, wait: LONGEST_COUNT, signal });
+  }
+
   /** Starts an operation on the tasks that exist now, and returns without waiting: `start("cancel", { queue: "mail" })`. */
   async start(action: Action, selection: Selection, options: OperationOptions = {}): Promise<OperationInfo> {
     checkStart(options);
     const { name, rate, signal, requestId = randomUUID() } = options;
     const canary = apiCanary(options.canary);
-    const body = { action, selection: apiSelection(selection), name, rate, canary, request_id: requestId };
+    const tasks: { action: Action; selection: object } = { action, selection: apiSelection(selection) };
+    // A count returns the selection without the tasks that have not failed.
+    if (action === "retry")
+      tasks.selection = (await this.#count({ ...tasks, within_seconds: 0.001 }, signal)).selection;
+    const body = { ...tasks, name, rate, canary, request_id: requestId };
     const wait = canary && LONGEST_COUNT; // the servers count first
     return infoOf(await this.client.link.call({ method: "POST", path: "/operations", body, once: true, wait, signal }));
   }

@@ -78,7 +78,7 @@ function Edit(dialog: DialogProps) {
     const current = parentsFirst(unchanged(shown, await loadTarget(target, { states: editable, payloads: true }))).map(parse);
     checkConflicts(parsed, current, edit);
     const all = changes(current, edit).map((p) => ({ id: p.task.id, payload: encode(replace(p.text, p.replacements)) }));
-    const guard = retry && { unfinished_only: true };
+    const guard = retry && { keep_dependencies: true, unfinished_only: true };
     return chunks(all, (c) => c.payload.length).map(
       (corrections) => (request_id) => post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id, ...guard }),
     );

@@ -2,9 +2,9 @@
 
 import { useState } from "preact/hooks";
 import { post } from "../api";
-import { finished } from "../filter";
 import { plural } from "../format";
 import type { Task, TaskState } from "../schema";
+import { unfinishedOnly } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import { chunks, loadTarget, parentsFirst, type Step, type Target, unchanged } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
@@ -33,12 +33,12 @@ export const actions = {
     async plan(shown) {
       // A dead letter that someone else has retried in the meantime must not run twice.
       const tasks = parentsFirst(unchanged(shown, await loadTarget({ tasks: shown }, { states: retryable })));
-      return [true, false].flatMap((unfinished_only) => {
-        const group = tasks.filter((t) => finished(t.state) !== unfinished_only);
+      return [true, undefined, false].flatMap((unfinished_only) => {
+        const group = tasks.filter((t) => unfinishedOnly(t) === unfinished_only);
         return ids(group).map(
           (ids): Step =>
             (request_id) =>
-              post("tasks:retry", { ids, request_id, unfinished_only }),
+              post("tasks:retry", { ids, request_id, unfinished_only, keep_dependencies: true }),
         );
       });
     },

@@ -12,8 +12,13 @@ export const unmetDependency = "a task that it depends on did not complete, or o
 
 export const isUnmetDependency = (refusal: { reason: string }) => refusal.reason === "dependency_failed";
 
-/** A task that was shown as finished runs again. One that was shown as unfinished does not, if it has finished since. */
-export const guardOf = (shown: Task, anyway = false) => ({ unfinished_only: !finished(shown.state), keep_dependencies: !anyway });
+/**
+ * A task that was shown as completed runs again, and a cancelled one does unless it has been retried already. One that was shown as
+ * unfinished does not, if it has finished since.
+ */
+export const unfinishedOnly = (shown: Task) => (shown.state === "cancelled" ? undefined : !finished(shown.state));
+
+export const guardOf = (shown: Task, anyway = false) => ({ unfinished_only: unfinishedOnly(shown), keep_dependencies: !anyway });
 
 /**
  * For the form that retries a task. Once the server has refused the retry for an unmet dependency, `anyway` is true: the form must then
