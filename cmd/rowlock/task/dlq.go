@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -149,6 +150,9 @@ func (d *deadLetterChange) direct(ctx context.Context, c *cli.Connection, out *c
 		if err := d.Confirm.Ask(true, "%s %s", d.Verb, render.Count(len(ids), "dead letter")); err != nil {
 			return err
 		}
+	}
+	if d.Action == client.RetryAction {
+		return runPlainRetry(ctx, d.Program, c, out, change, new(strings.Builder), ids)
 	}
 	return change.run(ctx, out, ids)
 }
