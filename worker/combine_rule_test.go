@@ -137,9 +137,12 @@ func (p *combinePlay) perform(step combineStep) []string {
 func (p *combinePlay) add(item string, step combineStep) {
 	ctx, stop := context.WithCancelCause(p.t.Context())
 	p.stops[item] = stop
-	ctx = new(journal.Journal).Start(ctx, journal.Attempt{Host: &p.host, Task: &rowlockv1.LeasedTask{
+	lease := &rowlockv1.LeasedTask{
 		Attempt: cmp.Or(step.Attempt, 1), MaxAttempts: cmp.Or(step.MaxAttempts, 25), WorkerDeaths: step.WorkerDeaths, FairKey: step.FairKey,
-	}})
+	}
+	failures := lease.GetAttempt() - 1 - lease.GetWorkerDeaths()
+	lease.AttemptsLeft = new(lease.GetMaxAttempts() - failures)
+	ctx = new(journal.Journal).Start(ctx, journal.Attempt{Host: &p.host, Task: lease})
 	go func() {
 		value, err := p.submit(ctx, item)
 		if err != nil {

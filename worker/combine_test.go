@@ -152,7 +152,8 @@ func TestLastRetryOfAStepThatTimesOutBehindOtherCallsIsReported(t *testing.T) {
 
 		log := process.NewLog()
 		host := journal.Host{Concurrency: 7, Logger: slog.New(slog.NewTextHandler(log, nil))}
-		ctx := new(journal.Journal).Start(t.Context(), journal.Attempt{Host: &host, Task: &rowlockv1.LeasedTask{Attempt: 2, MaxAttempts: 2}})
+		lease := &rowlockv1.LeasedTask{Attempt: 2, MaxAttempts: 2, AttemptsLeft: new(uint32(1))}
+		ctx := new(journal.Journal).Start(t.Context(), journal.Attempt{Host: &host, Task: lease})
 		ctx, cancel := context.WithTimeoutCause(ctx, time.Second, steps.ErrStepTimeout)
 		defer cancel()
 		if err := submit(ctx, "behind"); !errors.Is(err, steps.ErrStepTimeout) {

@@ -71,8 +71,8 @@ func TestFailuresAreLogged(t *testing.T) {
 		s.outcome(2)
 		s.send(&rowlockv1.WorkResponse{
 			Tasks: []*rowlockv1.LeasedTask{
-				{Id: "last", Token: 3, Kind: "broken", Attempt: 5, MaxAttempts: 5},
-				{Id: "after-death", Token: 4, Kind: "broken", Attempt: 5, MaxAttempts: 5, WorkerDeaths: 1},
+				{Id: "last", Token: 3, Kind: "broken", Attempt: 5, MaxAttempts: 5, AttemptsLeft: new(uint32(1))},
+				{Id: "after-death", Token: 4, Kind: "broken", Attempt: 5, MaxAttempts: 5, WorkerDeaths: 1, AttemptsLeft: new(uint32(2))},
 			},
 			Refused: []*rowlockv1.Refusal{{
 				Token: 1, Status: &rowlockv1.Status{Code: int32(codes.FailedPrecondition), Message: "too late"},

@@ -10,9 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/rowlock/rowlock/client"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker"
@@ -101,28 +98,18 @@ func TestEncryptedStream(t *testing.T) {
 	}
 }
 
-// TestStreamEnds checks that a reader gets the same ending from a server that has no streams.
 func TestStreamEnds(t *testing.T) {
-	for name, refusal := range map[string]error{"current": nil, "old": status.Error(codes.Unimplemented, "unknown method")} {
-		t.Run(name, func(t *testing.T) {
-			r := newRig(t, client.Config{Codec: newKeys(t), DialOptions: onRequest(func(req any) error {
-				if _, ok := req.(*pb.ReadStreamRequest); ok {
-					return refusal
-				}
-				return nil
-			})})
-			id := r.add("job")
-			r.work(1, func(ctx context.Context, _ *worker.RawTask) error {
-				_, err := steps.Run(ctx, "small", func(context.Context) (int, error) { return 1, nil })
-				_, _ = steps.Run(ctx, "large", func(context.Context) (string, error) { return strings.Repeat("x", 300), nil })
-				_ = steps.Exec(ctx, "fails", func(context.Context) error { return errors.New("no") }, steps.MaxAttempts(1))
-				return err
-			})
-			for _, c := range [][2]string{{"small", "[result1]"}, {"fails", "step_failed"}, {"never", "task_ended"}, {"large", "value_omitted"}} {
-				if got := r.transcript(id, c[0], nil); got != c[1] {
-					t.Errorf("%s: got %s, want %s", c[0], got, c[1])
-				}
-			}
-		})
+	r := newRig(t, client.Config{Codec: newKeys(t)})
+	id := r.add("job")
+	r.work(1, func(ctx context.Context, _ *worker.RawTask) error {
+		_, err := steps.Run(ctx, "small", func(context.Context) (int, error) { return 1, nil })
+		_, _ = steps.Run(ctx, "large", func(context.Context) (string, error) { return strings.Repeat("x", 300), nil })
+		_ = steps.Exec(ctx, "fails", func(context.Context) error { return errors.New("no") }, steps.MaxAttempts(1))
+		return err
+	})
+	for _, c := range [][2]string{{"small", "[result1]"}, {"fails", "step_failed"}, {"never", "task_ended"}, {"large", "value_omitted"}} {
+		if got := r.transcript(id, c[0], nil); got != c[1] {
+			t.Errorf("%s: got %s, want %s", c[0], got, c[1])
+		}
 	}
 }

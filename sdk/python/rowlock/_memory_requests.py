@@ -124,4 +124,4 @@ def _is_cron_item(item: str, low: int, high: int, names: Sequence[str], special:
 def kinds_of(body: dict[str, Any]) -> list[str]:
     """Return the sorted kinds of the tasks that a request enqueues, now or as callbacks."""
     single = (body.get(field) for field in ("start", *CALLBACKS))
-    return sorted(task.get("kind", "") for task in (*body.get("tasks", ()), *single) if isinstance(task, dict))
+    return sorted(str(task.get("kind", "")) for task in (*body.get("tasks", ()), *single) if isinstance(task, dict))
