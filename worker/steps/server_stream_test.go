@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
 	"github.com/rowlock/rowlock/client"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
+	"google.golang.org/grpc"
 )
 
 // onRequest returns options that pass each request to fn before it is sent, unless fn returns an error.
