@@ -111,7 +111,7 @@ func changes(c *client.Client) map[string]func(context.Context) error {
 		"CloseBatch":     func(ctx context.Context) error { return second(c.Batches().Close(ctx, id)) },
 		"CancelBatch":    func(ctx context.Context) error { return second(c.Batches().Cancel(ctx, id)) },
 		"StartOperation": func(ctx context.Context) error {
-			return second(c.Operations().Start(ctx, client.RetryAction, client.Selection{AllQueues: true}))
+			return second(c.Operations().Start(ctx, client.CancelAction, client.Selection{AllQueues: true}))
 		},
 		"AbortOperation":  func(ctx context.Context) error { return second(c.Operations().Abort(ctx, id)) },
 		"SetQueue":        func(ctx context.Context) error { return second(c.Queues().Set(ctx, "q", client.QueueSettings{})) },

@@ -159,9 +159,9 @@ func TestAuditCountsBulkChanges(t *testing.T) {
 		for range 2 {
 			m.correctPayload("once", ids[1:]...)
 		}
-		m.correctPayload("", ids...)
+		m.correctPayload("", ids...) // the last one has been copied
 		m.correctPayload("", ids[0], "00Z00000000ZZ")
-		expect("correct", "300", "300", task.WrongState.Err().Error())
+		expect("correct", "300", "299", task.WrongState.Err().Error())
 
 		large := &pb.EditTasksRequest{}
 		for _, id := range ids[1:13] {
