@@ -18,7 +18,8 @@ class Outages(Case):
         site.open_gate("retry")
 
         def attempts():
-            return sum(path.startswith(("/v1/status", "/v1/queues/", "/v1/tasks", "/v1/producers")) for path, _ in self.proxy.requests)
+            routes = ("/v1/status", "/v1/queues/", "/v1/tasks", "/v1/producers")
+            return sum(path.startswith(routes) for path, _ in self.proxy.requests)
 
         until(lambda: attempts() > 40, "more attempts than Celery's own retries make")
         self.proxy.loses_request = lambda path, body: False
