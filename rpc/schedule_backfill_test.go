@@ -182,6 +182,23 @@ func TestBackfillAroundRegularTicks(t *testing.T) {
 	})
 }
 
+// TestBackfillReplacesDeadLetter checks that a tick leaves nothing to retry, and can be backfilled again if its new run dies too.
+func TestBackfillReplacesDeadLetter(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		h := putHourly(t, m, &pb.PutScheduleRequest{})
+		session := m.Session("q")
+		id := h.expect(&pb.BackfillScheduleRequest{}, 0, 0, "+")[0]
+		for range 2 {
+			m.Kill(m.LeaseNext(session), "broken")
+			next := h.expect(&pb.BackfillScheduleRequest{}, 0, 0, "+")[0]
+			if got := m.Get(id); got.GetState() != pb.Task_cancelled || got.GetReason() != "replaced" {
+				t.Fatalf("the earlier run is %v (%s), want it cancelled as replaced", got.GetState(), got.GetReason())
+			}
+			id = next
+		}
+	})
+}
+
 func TestBackfillOfWorkflows(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		h := putHourly(t, m, &pb.PutScheduleRequest{Workflow: aWorkflow()})

@@ -47,13 +47,18 @@ func (m *model) tasksOf(s *modelSchedule) []*modelTask {
 
 // supersede cancels a task for a later tick.
 func (m *model) supersede(s *modelSchedule, t *modelTask) {
-	switch id := s.runOf(t); m.groupOf(id) {
+	m.markCancelled(s.runOf(t))
+	m.toHistory(t, task.Cancelled, task.ReasonSuperseded)
+}
+
+// markCancelled marks a run as cancelled, if it is a workflow or batch.
+func (m *model) markCancelled(id task.ID) {
+	switch m.groupOf(id) {
 	case task.WorkflowGroup:
 		m.workflow(id).cancelled = true
 	case task.BatchGroup:
 		m.batches[id].Cancelled = true
 	}
-	m.toHistory(t, task.Cancelled, task.ReasonSuperseded)
 }
 
 // groupEnd returns the state in which a workflow or batch has ended.

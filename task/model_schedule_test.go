@@ -11,6 +11,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+const backfillReplacesLevel = 14
+
 // modelSchedule is a schedule: its view, and its whole ledger.
 type modelSchedule struct {
 	task.Schedule // LedgerFirst is not maintained
@@ -257,12 +259,38 @@ func (m *model) backfillSchedule(c *task.BackfillSchedule) task.Result {
 			return task.Result{Code: task.ResolveAgain}
 		}
 	}
+	kept := slices.Clone(s.ledger[s.oldestKept-1:])
 	return items(c.Nominals, func(n task.Time) task.Item {
-		if c.Guard != nil && c.Guard.Skip[slices.Index(c.Nominals, n)] {
+		earlier, runs := m.tasksOfTick(kept, n)
+		unfinished := slices.ContainsFunc(earlier, func(t *modelTask) bool { return t.State != task.DeadLetter })
+		if c.Guard != nil && (unfinished || c.Guard.Skip[slices.Index(c.Nominals, n)]) {
 			return task.Item{}
 		}
-		return m.makeTask(s, modelTick{n, m.now, task.FromBackfill})
+		item := m.makeTask(s, modelTick{n, m.now, task.FromBackfill})
+		for i, t := range earlier {
+			if item.Code == task.OK && t.State == task.DeadLetter {
+				m.markCancelled(runs[i])
+				m.toHistory(t, task.Cancelled, task.ReasonReplaced)
+			}
+		}
+		return item
 	})
+}
+
+// tasksOfTick returns the live tasks of a tick that a backfill considers, and the run of each.
+func (m *model) tasksOfTick(ledger []task.LedgerEntry, nominal task.Time) (tasks []*modelTask, runs []task.ID) {
+	for _, e := range slices.Backward(ledger) {
+		if m.level < backfillReplacesLevel || e.Outcome != task.TickFired || e.Nominal != nominal {
+			continue
+		}
+		for _, t := range m.liveWhere(func(t *modelTask) bool { return t.Schedule != "" }) {
+			if map[task.GroupKind]task.ID{task.NoGroup: t.ID, task.WorkflowGroup: t.Workflow, task.BatchGroup: t.Batch}[e.Group] == e.Task {
+				tasks = append(tasks, t)
+				runs = append(runs, e.Task)
+			}
+		}
+	}
+	return tasks, runs
 }
 
 // fireOne processes one tick of a FireSchedules.

@@ -58,7 +58,8 @@ const (
 	ReasonDependency
 	// ReasonCancelled means that a request cancelled the task.
 	ReasonCancelled
-	// ReasonReplaced means that a newer task with the same unique key replaced the task.
+	// ReasonReplaced means that a newer task with the same unique key replaced the task, or that a
+	// backfill replaced the dead letter.
 	ReasonReplaced
 	// ReasonSuperseded means that a later tick of the task's schedule cancelled it under the
 	// overlap policy.
