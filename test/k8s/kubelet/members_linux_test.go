@@ -16,7 +16,7 @@ func installed(t *testing.T, replicas int) *cluster {
 
 func (c *cluster) install(replicas int) {
 	c.t.Helper()
-	c.sh(fmt.Sprintf("helm install rowlock deploy/helm -n rowlock --create-namespace --set replicaCount=%d", replicas))
+	c.sh(fmt.Sprintf("install --set replicaCount=%d", replicas))
 	c.awaitVoters(replicas)
 }
 
@@ -80,7 +80,7 @@ func TestStuckRollout(t *testing.T) {
 	c := installed(t, 3)
 	l := c.startLoad()
 	before := c.members()
-	c.sh(`helm upgrade rowlock deploy/helm -n rowlock --set 'extraArgs={--no-such-flag}' --set rollout.admissionPolicy=true
+	c.sh(`helm upgrade rowlock deploy/helm -n rowlock --reuse-values --set 'extraArgs={--no-such-flag}' --set rollout.admissionPolicy=true
 		await is 'pod rowlock-2' '.status.containerStatuses[0].restartCount > 1'`)
 	for _, name := range []string{"rowlock-0", "rowlock-1"} {
 		if p := c.members()[name]; p != before[name] || !p.offered() {
