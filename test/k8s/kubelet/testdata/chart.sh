@@ -4,13 +4,13 @@ doc deploy/helm/README.md#helm-chart
 helm get notes rowlock -n rowlock | grep '^  kubectl ' >notes.sh
 test "$(wc -l <notes.sh)" = 2
 bash -e notes.sh
+jobs_complete
+doc deploy/helm/README.md#troubleshooting
 is deployments '.items == []'
 doc deploy/helm/README.md#run-a-first-task 1 >example.yaml
 doc deploy/helm/README.md#run-a-first-task 2
 helm upgrade rowlock deploy/helm -n rowlock --reuse-values --set-json "workers=$pools" >/dev/null
 runs
-jobs_complete
-doc deploy/helm/README.md#troubleshooting
 doc deploy/helm/README.md#connect-a-client
 doc docs/runbook/connect.md#a-client-cannot-connect
 
