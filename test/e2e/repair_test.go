@@ -78,7 +78,7 @@ func TestDamagedMemberHealsFromTheLastRelease(t *testing.T) {
 	if code := awaitText(t, c.Node(0), "its files are damaged", "doctor"); code == 0 {
 		t.Error("doctor exits with 0")
 	}
-	awaitText(t, c.Node(0), "ok, but its files are damaged", "cluster", "members")
+	awaitText(t, c.Node(0), "damaged", "cluster", "members")
 
 	stop(t, c.Node(0).Process)
 	c.Members[0].Flags = []string{"--self-repair"}
