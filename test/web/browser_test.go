@@ -224,7 +224,8 @@ func (b *browser) clickOn(t *testing.T, what, find string) {
 func (b *browser) clickMissed(t *testing.T, find string) bool {
 	t.Helper()
 	at := ask[[]float64](t, b, `(async () => {
-		const center = (e) => e?.isConnected ? ((r) => [r.x + r.width / 2, r.y + r.height / 2])(e.getBoundingClientRect()) : [];
+		const box = (e) => e.getClientRects()[0] ?? e.getBoundingClientRect(); // of the first line, if a link wraps
+		const center = (e) => e?.isConnected ? ((r) => [r.x + r.width / 2, r.y + r.height / 2])(box(e)) : [];
 		for (let last = []; ; await new Promise(requestAnimationFrame)) { // until it stands still
 			const found = `+find+`;
 			found?.scrollIntoView({block: "center", behavior: "instant"});
