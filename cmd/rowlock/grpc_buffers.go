@@ -10,5 +10,18 @@ func grpcBuffers() mem.BufferPool {
 	for size := 256; size <= 1<<20; size *= 2 {
 		sizes = append(sizes, size)
 	}
-	return mem.NewTieredBufferPool(sizes...)
+	return cappedPool{mem.NewTieredBufferPool(sizes...)}
+}
+
+// maxPooledBuffer is the cap of gRPC's default pool: 2 MiB, and room for a message's other fields.
+const maxPooledBuffer = 2<<20 + 8<<10
+
+// cappedPool leaves large buffers to the garbage collector. Otherwise, every message above 1 MiB
+// could clear and hold the buffer of the largest one. gRPC does not export its own such pool.
+type cappedPool struct{ mem.BufferPool }
+
+func (p cappedPool) Put(buffer *[]byte) {
+	if cap(*buffer) <= maxPooledBuffer {
+		p.BufferPool.Put(buffer)
+	}
 }

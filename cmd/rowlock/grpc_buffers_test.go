@@ -17,6 +17,16 @@ func TestGRPCBuffersFitTheirMessages(t *testing.T) {
 	}
 }
 
+func TestLargeGRPCBuffersAreNotKept(t *testing.T) {
+	pool := grpcBuffers()
+	for range 20 { // sync.Pool can drop any one buffer
+		pool.Put(pool.Get(4 << 20))
+		if buffer := pool.Get(1<<20 + 1); cap(*buffer) > 2<<20 {
+			t.Fatalf("a message of 1 MiB got a buffer of %d bytes", cap(*buffer))
+		}
+	}
+}
+
 func BenchmarkGRPCBuffers(b *testing.B) {
 	for name, pool := range map[string]mem.BufferPool{"default": mem.DefaultBufferPool(), "ours": grpcBuffers()} {
 		b.Run(name, func(b *testing.B) {
