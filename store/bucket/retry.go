@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
-
-	"github.com/minio/minio-go/v7"
 )
 
 // outageRetrier retries requests while an object store is unavailable. The more work a failure
@@ -48,15 +46,12 @@ func (a *outageRetrier) retry(ctx context.Context, since time.Time, request func
 }
 
 // isResponse reports whether err is an HTTP response from the store.
-func isResponse(err error) bool {
-	var r minio.ErrorResponse
-	return errors.As(err, &r) && r.StatusCode != 0
-}
+func isResponse(err error) bool { return responseIn(err).StatusCode != 0 }
 
 // isTransient reports whether a request that failed with err may succeed later.
 func isTransient(err error) bool {
-	var r minio.ErrorResponse
-	if !errors.As(err, &r) || r.StatusCode == 0 { // no complete response
+	r := responseIn(err)
+	if r.StatusCode == 0 { // no complete response
 		var certificate *x509.CertificateInvalidError
 		var authority x509.UnknownAuthorityError
 		var host x509.HostnameError

@@ -11,12 +11,12 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// credentialChain uses the first source that has credentials. Without any, requests are unsigned,
-// which a public bucket accepts. Unlike the S3 library's chain, it keeps the sources' errors,
-// because they are the real cause if the bucket then denies a request.
+// credentialChain uses the first source that has credentials, and then stays with it. Until one
+// has any, requests are unsigned, which a public bucket accepts. Unlike the S3 library's chain, it
+// keeps the sources' errors, because they are the real cause if the bucket then denies a request.
 type credentialChain struct {
 	sources []credentialSource
-	current credentials.Provider // guarded by the lock of the credentials.Credentials that wraps the chain
+	current *credentialSource // guarded by the lock of the credentials.Credentials that wraps the chain
 	problem atomic.Pointer[string]
 }
 
@@ -47,11 +47,15 @@ func variable(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 
 // RetrieveWithCredContext implements credentials.Provider.
 func (c *credentialChain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	if c.current != nil {
+		return c.current.refresh(cc)
+	}
+
 	var failures []string
 	for _, s := range c.sources {
 		value, err := s.RetrieveWithCredContext(cc)
 		if value.AccessKeyID != "" || value.SecretAccessKey != "" {
-			c.use(s.Provider, append(failures, "check the credentials from "+s.name+" and their permissions"))
+			c.use(&s, append(failures, "check the credentials from "+s.name+" and their permissions"))
 			return value, nil
 		}
 		// Most machines have no profile, so missing files are a failure only if a profile was
@@ -66,9 +70,22 @@ func (c *credentialChain) RetrieveWithCredContext(cc *credentials.CredContext) (
 	return credentials.Value{SignerType: credentials.SignatureAnonymous}, nil
 }
 
-func (c *credentialChain) use(p credentials.Provider, notes []string) {
+// refresh renews credentials that have expired. Its error is no response from the store, so the
+// request is retried.
+func (s *credentialSource) refresh(cc *credentials.CredContext) (credentials.Value, error) {
+	value, err := s.RetrieveWithCredContext(cc)
+	if err == nil && value.AccessKeyID == "" {
+		err = errors.New("it has none")
+	}
+	if err != nil {
+		return value, fmt.Errorf("cannot refresh the credentials from %s: %w", s.name, err)
+	}
+	return value, nil
+}
+
+func (c *credentialChain) use(source *credentialSource, notes []string) {
 	problem := strings.Join(notes, "; ")
-	c.current = p
+	c.current = source
 	c.problem.Store(&problem)
 }
 

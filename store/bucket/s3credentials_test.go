@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock/store/bucket/buckettest"
 )
@@ -77,6 +78,38 @@ func TestDenialQuotesCredentialProvider(t *testing.T) {
 				t.Errorf("got %v, want ErrRefused with %q and without the token", err, want)
 			}
 		})
+	}
+}
+
+func TestFailedRefreshIsRetriedAndNeverUnsigned(t *testing.T) {
+	var down outage
+	provider := httptest.NewServer(down.wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		// They have expired, so each request refreshes them.
+		fmt.Fprint(w, `{"AccessKeyId": "role", "SecretAccessKey": "secret", "Expiration": "2000-01-01T00:00:00Z"}`)
+	})))
+	defer provider.Close()
+	address := buckettest.Serve(t, "", buckettest.Refuse(http.StatusForbidden, "AccessDenied", func(r *http.Request) bool {
+		if r.Header.Get("Authorization") == "" {
+			t.Errorf("%s %s was unsigned", r.Method, r.URL)
+			return true
+		}
+		return false
+	}))
+	clearAWS(t)
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", provider.URL)
+	b := small(t, openOnLoopback(t, address))
+	b.retrier.minWait = time.Minute
+	_, err := b.Put(t.Context(), "first", strings.NewReader("x"))
+	must(t, err)
+
+	down.left.Store(3)
+	_, err = b.Put(t.Context(), "second", strings.NewReader("x"))
+	must(t, err)
+
+	down.left.Store(1)
+	_, err = b.List(t.Context(), "")
+	if err == nil || errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "cannot refresh the credentials from the container's role") {
+		t.Errorf("got %v, want an error that names the source and is no refusal", err)
 	}
 }
 

@@ -17,11 +17,30 @@ func (e clauseError) Error() string { return strings.TrimSuffix(e.error.Error(),
 
 func (e clauseError) Unwrap() error { return e.error }
 
+// responseIn returns the store's response that err contains. Its status is 0 if there is none. S3
+// sends the status of a slow request before it knows the outcome, so an error can arrive inside a
+// 200. Such an error gets the status of its code.
+func responseIn(err error) minio.ErrorResponse {
+	r, _ := errors.AsType[minio.ErrorResponse](err)
+	if r.Code == "" || r.StatusCode >= http.StatusMultipleChoices {
+		return r
+	}
+	switch r.Code {
+	case "InternalError", "ServiceUnavailable", "200 OK": // the last is the S3 library's code for a broken body
+		r.StatusCode = http.StatusServiceUnavailable
+	case minio.AccessDenied:
+		r.StatusCode = http.StatusForbidden
+	default:
+		r.StatusCode = http.StatusBadRequest
+	}
+	return r
+}
+
 // translateError converts an S3 error into this package's errors, and adds the operation and the
 // object's name.
 func (s *s3) translateError(action, name string, err error) error {
 	what := fmt.Errorf("%s %s/%s: %w", action, s.text, name, clauseError{err})
-	r := minio.ToErrorResponse(err)
+	r := responseIn(err)
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return what
@@ -45,7 +64,7 @@ func (s *s3) translateError(action, name string, err error) error {
 // but still lists the destination.
 func (s *s3) translateReadError(ctx context.Context, action, name string, err error) error {
 	translated := s.translateError(action, name, err)
-	switch status := minio.ToErrorResponse(err).StatusCode; {
+	switch status := responseIn(err).StatusCode; {
 	case status == http.StatusNotFound, status == http.StatusPreconditionFailed: // removed or replaced
 		return translated
 	case !isResponse(err), isTransient(err) && status != http.StatusInternalServerError:

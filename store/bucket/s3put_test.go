@@ -121,6 +121,24 @@ func TestTransferSurvivesOutage(t *testing.T) {
 	}
 }
 
+// TestErrorInsideSuccessIsClassifiedByItsCode fails the last request of an upload after its status of 200, as S3 can.
+func TestErrorInsideSuccessIsClassifiedByItsCode(t *testing.T) {
+	for code, want := range map[string]error{"InternalError": nil, "ServiceUnavailable": nil, "SlowDown": nil, "AccessDenied": ErrRefused} {
+		t.Run(code, func(t *testing.T) {
+			var completions atomic.Int64
+			fails := func(r *http.Request) bool {
+				return r.Method == http.MethodPost && r.URL.Query().Has("uploadId") && completions.Add(1) <= 2*maxRetries+1
+			}
+			b := small(t, open(t, buckettest.Serve(t, "", buckettest.Refuse(http.StatusOK, code, fails))))
+			b.retrier.minWait = time.Minute
+			b.retrier.pause = time.Microsecond
+			if _, err := b.Put(t.Context(), "backup", bytes.NewReader(noise(5000))); !errors.Is(err, want) {
+				t.Errorf("got %v after %d requests, want %v", err, completions.Load(), want)
+			}
+		})
+	}
+}
+
 // TestPermanentOutageFailsUpload checks that an upload fails if the outage does not end, and is not retried if the store has never
 // responded.
 func TestPermanentOutageFailsUpload(t *testing.T) {
