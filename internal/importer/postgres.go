@@ -35,21 +35,33 @@ type Postgres struct {
 	Timeout time.Duration // limits the wait for each row; 0 means no limit
 }
 
-// Tasks runs the query and copies its rows to a task file.
-func (s *Postgres) Tasks(ctx context.Context, db *pgconn.PgConn) (*taskfile.File, error) {
+// Tasks runs the query, and validates its rows while it copies them to a task file. It returns the
+// file and the number of rows.
+func (s *Postgres) Tasks(ctx context.Context, db *pgconn.PgConn) (*taskfile.File, int, error) {
 	read, into := io.Pipe()
+	file, err := taskfile.Open("-", read, s.Queue)
+	if err != nil {
+		return nil, 0, err
+	}
 	written := make(chan error, 1)
 	go func() {
 		err := s.copy(ctx, db, into)
 		_ = into.CloseWithError(err)
 		written <- err
 	}()
-	file, err := taskfile.Open("-", read, s.Queue)
+
+	rows, err := file.Check()
 	_ = read.Close() // Unblock the writer if the reader stopped early.
 	if problem := <-written; problem != nil && !errors.Is(problem, io.ErrClosedPipe) {
-		return nil, problem // The reader's error only repeats the writer's.
+		err = problem // The reader's error only repeats the writer's.
 	}
-	return file, err
+	if line, ok := errors.AsType[*taskfile.LineError](err); ok {
+		err = fmt.Errorf("row %d: %w", line.Line, line.Err)
+	}
+	if err != nil {
+		return nil, 0, errors.Join(err, file.Close())
+	}
+	return file, rows, nil
 }
 
 // Position returns the line of the user's query at which an error occurred, as a suffix for the

@@ -20,7 +20,7 @@ const maxCacheBytes = 256 << 20
 // Each task follows its line number and its size, both varints. The cache only saves time: the
 // tasks that it cannot hold are parsed again.
 type cache struct {
-	file    *os.File // has no name, so that it does not outlive the process
+	file    *os.File
 	room    int
 	tasks   int    // in the file
 	partial bool   // whether a task was left out; all later tasks are then left out too
@@ -29,8 +29,8 @@ type cache struct {
 }
 
 func newCache(room int) *cache {
-	file, err := os.CreateTemp("", "rowlock-tasks-*")
-	return &cache{file: file, room: room, partial: err != nil || os.Remove(file.Name()) != nil}
+	file, err := createNameless()
+	return &cache{file: file, room: room, partial: err != nil}
 }
 
 func (c *cache) add(line int, t *rowlockv1.NewTask) {

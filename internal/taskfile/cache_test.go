@@ -67,7 +67,7 @@ func TestCheckedFileIsNotReadAgain(t *testing.T) {
 	if _, err := f.Check(); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(f.path); err != nil {
+	if err := os.Truncate(f.name, 0); err != nil {
 		t.Fatal(err)
 	}
 	if got := batchesOf(t, f); len(got) != 1 || len(got[0].Tasks) != 2 {

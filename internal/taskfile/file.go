@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 
 	"google.golang.org/protobuf/proto"
@@ -34,71 +35,68 @@ const (
 
 // File is a file of tasks that can be read more than once.
 type File struct {
-	name         string // the path that the user gave
-	path         string // the file that is read: name, or a temporary copy
-	table        *Table // nil for a JSON file
-	temporary    bool   // path is a temporary copy, which Close removes
+	name         string   // the path that the user gave
+	file         *os.File // nil for stdin
+	spool        *spool   // nil for a regular file
+	table        *Table   // nil for a JSON file
 	defaultQueue string
 	defaults     *rowlockv1.NewTask // may be nil
 	cache        *cache             // the tasks that Check has parsed; nil until Check succeeds
 	summaries    []Summary          // one for each batch; set by Check
 }
 
-// Open opens a task file, or stdin for "-". Stdin and pipes are copied to a temporary file, so that
-// the tasks can be validated before they are sent. Tasks without a queue go to defaultQueue. The
-// caller must close the File.
+// Open opens a task file, or stdin for "-". Stdin and pipes are copied while they are first read
+// (spool.go). Tasks without a queue go to defaultQueue. The caller must close the File.
 func Open(path string, stdin io.Reader, defaultQueue string) (*File, error) {
-	file := &File{name: path, path: path, defaultQueue: defaultQueue}
+	f := &File{name: path, defaultQueue: defaultQueue}
 
-	source := stdin
+	pipe := stdin
 	if path != "-" {
 		info, err := os.Stat(path)
 		if err != nil {
 			return nil, err
 		}
-		if info.Mode().IsRegular() {
-			return file, nil
-		}
 		if info.IsDir() {
 			return nil, fmt.Errorf("%s is a directory", path)
 		}
-
-		pipe, err := os.Open(path)
-		if err != nil {
+		if f.file, err = os.Open(path); err != nil {
 			return nil, err
 		}
-		defer pipe.Close()
-		source = pipe
+		if info.Mode().IsRegular() {
+			return f, nil
+		}
+		pipe = f.file
 	}
-	return file, file.spool(source)
+
+	temp, err := createNameless()
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	f.spool = &spool{pipe: pipe, copy: temp, room: maxSpoolBytes}
+	return f, nil
 }
 
 // Default sets the values for the fields that a task in the file omits.
 func (f *File) Default(defaults *rowlockv1.NewTask) { f.defaults = defaults }
 
-// spool copies a source that can be read only once to a temporary file.
-func (f *File) spool(source io.Reader) error {
-	temp, err := os.CreateTemp("", "rowlock-tasks-*.jsonl")
-	if err != nil {
-		return err
+// fromStart returns a reader of the whole file.
+func (f *File) fromStart() io.Reader {
+	if f.spool != nil {
+		return f.spool.fromStart()
 	}
-	f.path = temp.Name()
-	f.temporary = true
-
-	_, err = io.Copy(temp, source)
-	if err = errors.Join(err, temp.Close()); err != nil {
-		return errors.Join(fmt.Errorf("copying the tasks to a temporary file: %w", err), f.Close())
-	}
-	return nil
+	return io.NewSectionReader(f.file, 0, math.MaxInt64)
 }
 
-// Close removes the temporary files.
-func (f *File) Close() error {
+// Close closes the file, and frees the temporary files.
+func (f *File) Close() (err error) {
 	f.cache.close()
-	if f.temporary {
-		return os.Remove(f.path)
+	if f.spool != nil {
+		err = f.spool.copy.Close()
 	}
-	return nil
+	if f.file != nil {
+		err = errors.Join(err, f.file.Close())
+	}
+	return err
 }
 
 // Batch is the tasks of one request. A file is always divided into the same batches, so that a
@@ -219,14 +217,8 @@ func (f *File) eachTask(fn func(number int, newTask *rowlockv1.NewTask) error) e
 // Scan calls fn with the text of each JSON value in the file, and the number of the line on which
 // the value starts. longest is the size limit of a value in a JSON file, in bytes.
 func (f *File) Scan(longest int, fn func(number int, text []byte) error) error {
-	file, err := os.Open(f.path)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-
 	if f.table != nil {
-		return f.table.scan(file, fn)
+		return f.table.scan(f.fromStart(), fn)
 	}
-	return values(file, longest, fn)
+	return values(f.fromStart(), longest, fn)
 }

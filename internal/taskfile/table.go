@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -35,12 +34,7 @@ func (f *File) ReadAsTable(t *Table) { f.table = t }
 // its first lines. A file that starts like JSON is JSON under any name. Without a known extension,
 // a table needs a delimiter and no line that starts like JSON.
 func (f *File) LooksLikeTable() (bool, error) {
-	file, err := os.Open(f.path)
-	if err != nil {
-		return false, err
-	}
-	defer file.Close()
-	start, err := io.ReadAll(io.LimitReader(input.NewReader(file), 64<<10))
+	start, err := io.ReadAll(io.LimitReader(input.NewReader(f.fromStart()), 64<<10))
 	if err != nil || len(bytes.TrimSpace(start)) == 0 || jsonStart.Match(start) {
 		return false, err
 	}

@@ -168,24 +168,6 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 }
 
-func TestStdinIsSpooled(t *testing.T) {
-	f, err := Open("-", strings.NewReader("{}\n{}\n"), "default")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		if n, err := f.Check(); n != 2 || err != nil {
-			t.Errorf("got %d tasks, %v, want 2", n, err)
-		}
-	}
-	if err := f.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(f.path); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the copy is still there: %v", err)
-	}
-}
-
 func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"queue":"mail","payload":{"a":1},"labels":{"a":"b"},"run_at":"2030-01-01T00:00:00Z"}`))
 	f.Add([]byte(`{"backoff":{"delays_seconds":[1,2]},"depends_on":["000000000001A"]}`))

@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"time"
@@ -68,15 +67,11 @@ PGDATABASE and the other psql environment variables.`,
 		if err := checkFlags(&from); err != nil {
 			return err
 		}
-		file, err := readRows(cmd.Context(), dsn, &from)
+		file, total, err := readRows(cmd.Context(), dsn, &from)
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, file.Close()) }()
-		total, err := file.Check()
-		if err != nil {
-			return cli.Exitf(cli.ExitRefused, "%s; nothing was enqueued (line numbers refer to rows)", err)
-		}
 		if dryRun {
 			return out.Print(importer.Imported{Rows: total}, func(t *render.Table) { t.Pair("tasks", fmt.Sprint(total)) })
 		}
@@ -115,7 +110,7 @@ func checkFlags(s *importer.Postgres) error {
 		return cli.Usagef("--db-timeout %s: want 0s or more", s.Timeout)
 	}
 	if path, ok := strings.CutPrefix(s.Query, "@"); ok {
-		text, err := os.ReadFile(path)
+		text, err := input.ReadFile(path)
 		if err != nil {
 			return cli.Usagef("--query: %s", err)
 		}
@@ -132,28 +127,28 @@ func checkFlags(s *importer.Postgres) error {
 }
 
 // readRows connects to the database and runs the query.
-func readRows(ctx context.Context, dsn string, s *importer.Postgres) (*taskfile.File, error) {
+func readRows(ctx context.Context, dsn string, s *importer.Postgres) (*taskfile.File, int, error) {
 	config, schema, err := cli.PostgresConfig(dsn, "rowlock import")
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	s.Schema = schema
 	db, err := cli.ConnectPostgres(ctx, config)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer cli.ClosePostgres(ctx, db)
-	file, err := s.Tasks(ctx, db)
+	file, rows, err := s.Tasks(ctx, db)
 	var stall *outbound.StallError
 	if errors.As(err, &stall) {
-		return nil, cli.Exitf(cli.ExitUnavailable, "the database sent no row for %s (--db-timeout); nothing was enqueued", stall.After)
+		return nil, 0, cli.Exitf(cli.ExitUnavailable, "the database sent no row for %s (--db-timeout); nothing was enqueued", stall.After)
 	}
 	var refusal *pgconn.PgError
 	if errors.As(err, &refusal) {
-		return nil, cli.Exitf(cli.ExitRefused, "the database rejected the query: %s%s", refusal.Message, s.Position(refusal))
+		return nil, 0, cli.Exitf(cli.ExitRefused, "the database rejected the query: %s%s", refusal.Message, s.Position(refusal))
 	}
 	if err != nil {
-		return nil, cli.Exitf(cli.ExitRefused, "%s; nothing was enqueued", err)
+		return nil, 0, cli.Exitf(cli.ExitRefused, "%s; nothing was enqueued", err)
 	}
-	return file, nil
+	return file, rows, nil
 }
