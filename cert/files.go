@@ -70,7 +70,7 @@ func (f *Files) Reload() (bool, error) {
 		if name == "" {
 			continue
 		}
-		text, err := os.ReadFile(name)
+		text, err := input.ReadFile(name)
 		if err != nil {
 			return false, err
 		}

@@ -101,7 +101,7 @@ func existing(dir, name string) string {
 // tokenIn returns the first token in a file. A server's token file may also contain hashes, and has
 // two tokens during a rotation.
 func tokenIn(path string) (string, error) {
-	file, err := os.ReadFile(path)
+	file, err := input.ReadFile(path)
 	if err != nil {
 		return "", err
 	}

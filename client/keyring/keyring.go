@@ -3,10 +3,11 @@ package keyring
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/rowlock/rowlock/input"
 )
 
 const (
@@ -31,7 +32,7 @@ type Keyring struct {
 // Open reads a key file. The Keyring reloads the file within 10 s of a change, and when a key is
 // missing. If a reload fails, it keeps the previous keys.
 func Open(path string) (*Keyring, error) {
-	text, err := os.ReadFile(path)
+	text, err := input.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +114,7 @@ func (k *Keyring) refresh(age time.Duration) {
 		return
 	}
 	k.read = now
-	text, err := os.ReadFile(k.path)
+	text, err := input.ReadFile(k.path)
 	if err != nil || bytes.Equal(text, k.text) {
 		return
 	}

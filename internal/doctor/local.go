@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/store/disk"
 )
 
@@ -134,7 +135,7 @@ func isMountedSecret(info fs.FileInfo) bool {
 }
 
 func (d *Doctor) certificateFile(path string) {
-	text, err := os.ReadFile(path)
+	text, err := input.ReadFile(path)
 	if err != nil {
 		d.add(Bad, "certificate", path, "check that the file exists and that this user can read it", "%s", innermostMessage(err))
 		return

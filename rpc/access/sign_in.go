@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 
@@ -183,7 +182,7 @@ func (i *Issuer) oauth(ctx context.Context, attempt Attempt) (*oauth2.Config, er
 		return config, nil // a public client
 	}
 
-	text, err := os.ReadFile(i.ClientSecretFile)
+	text, err := input.ReadFile(i.ClientSecretFile)
 	if err == nil {
 		config.ClientSecret, err = input.Word(text)
 	}

@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/rowlock/rowlock/input"
@@ -78,7 +77,7 @@ type Bootstrap struct {
 // ReadBootstrap reads a file with one token or token hash per line. Several lines allow a token to
 // be rotated.
 func ReadBootstrap(file string) (Bootstrap, error) {
-	raw, err := os.ReadFile(file)
+	raw, err := input.ReadFile(file)
 	if err != nil {
 		return Bootstrap{}, err
 	}

@@ -17,7 +17,7 @@ var allowedImports = map[string][]string{
 	"cert":      {"input", "socket"},
 	"rowlockv1": {},
 	"input":     {},
-	"outbound":  {},
+	"outbound":  {"input"},
 	"timing":    {},
 	"inprocess": {},
 	"level":     {"rowlockv1", "protocol"},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/internal/render"
 )
 
@@ -148,7 +149,7 @@ their owner and permissions. Servers reload it within 10 seconds, and clients wh
 // renew compares a request with the certificate that it replaces. With keepHosts it copies the
 // hosts; otherwise it reports dropped ones.
 func renew(p *cli.Program, request *cert.Request, file string, keepHosts bool) error {
-	text, err := os.ReadFile(file)
+	text, err := input.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
 		if request.Identity.Member && keepHosts {
 			fmt.Fprintf(p.Stderr, "Warning: %s does not exist and --host is not set: the certificate is valid for localhost only.\n", file)
@@ -200,7 +201,7 @@ func openAuthority(dir string) (*cert.Authority, error) {
 	var pair cert.Pair
 	var err error
 	for name, to := range map[string]*[]byte{"ca.pem": &pair.Cert, "ca.key": &pair.Key} {
-		if *to, err = os.ReadFile(filepath.Join(dir, name)); errors.Is(err, os.ErrNotExist) {
+		if *to, err = input.ReadFile(filepath.Join(dir, name)); errors.Is(err, os.ErrNotExist) {
 			return nil, cli.Exitf(cli.ExitNotFound,
 				"%s has no %s: create a CA with 'rowlock cert init', or set --ca to its directory", dir, name)
 		} else if err != nil {

@@ -2,7 +2,6 @@ package certs
 
 import (
 	"crypto/x509"
-	"os"
 	"strings"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/internal/render"
 )
 
@@ -34,7 +34,7 @@ func showCommand(p *cli.Program) *cobra.Command {
 	cmd.RunE = func(_ *cobra.Command, files []string) error {
 		var all []certView
 		for _, file := range files {
-			text, err := os.ReadFile(file)
+			text, err := input.ReadFile(file)
 			if err != nil {
 				return cli.Usagef("%s", err)
 			}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"time"
 
@@ -105,7 +104,7 @@ func (f *ClientFlags) findCredentials() error {
 func (f *ClientFlags) token() func() (string, error) {
 	if f.tokenFile != "" {
 		return func() (string, error) {
-			text, err := os.ReadFile(f.tokenFile)
+			text, err := input.ReadFile(f.tokenFile)
 			if err != nil {
 				return "", fmt.Errorf("reading the token: %w", err)
 			}

@@ -3,7 +3,6 @@ package cli
 import (
 	"bytes"
 	"errors"
-	"os"
 
 	"github.com/rowlock/rowlock/input"
 )
@@ -11,7 +10,7 @@ import (
 // ReadText reads a text file, such as a key or a certificate, and normalizes it. It removes a
 // byte-order mark, converts UTF-16 to UTF-8, and trims white space from each line.
 func ReadText(path string) ([]byte, error) {
-	text, err := os.ReadFile(path)
+	text, err := input.ReadFile(path)
 	if err != nil {
 		return nil, errors.New(Cause(err))
 	}

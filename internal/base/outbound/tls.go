@@ -4,7 +4,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"os"
+
+	"github.com/rowlock/rowlock/input"
 )
 
 // pemFiles is the content of a Config's CA, certificate and key files.
@@ -26,7 +27,7 @@ func readFile(what, path string) (string, error) {
 	if path == "" {
 		return "", nil
 	}
-	content, err := os.ReadFile(path)
+	content, err := input.ReadFile(path)
 	if err != nil {
 		return "", fmt.Errorf("read the %s file: %w", what, err)
 	}

@@ -8,6 +8,8 @@ import re
 LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.12.0/docs/guides/large-values.md"
 """The URL of the guide to large values. Size errors end with it. `make version` keeps it current."""
 
+_MAX_FILE_BYTES = 4 << 20  # far more than any file of tokens or keys needs
+
 _ERROR_TYPE = re.compile(r"""(?:step ['"].*?['"] failed: )?(?:[\w<>]+\.)*(_*[A-Z]\w*|\w+error)(?:: |\n|$)""")
 _TYPESCRIPT_ERROR_TYPE = re.compile(r" \[error type: ([^\s\[\]]{1,256})\]$")
 
@@ -33,5 +35,7 @@ def error_type(message: str) -> str:
 def read_lines(path: str) -> list[str]:
     """Return the lines of a file in UTF-8, or in the encoding that its byte order mark names, as Windows tools write it."""
     with open(path, "rb") as file:
-        data = file.read()
+        data = file.read(_MAX_FILE_BYTES + 1)
+    if len(data) > _MAX_FILE_BYTES:
+        raise OSError(f"{path} is larger than {_MAX_FILE_BYTES >> 20} MiB")
     return data.decode(json.detect_encoding(data)).splitlines()

@@ -76,6 +76,13 @@ class Settings(unittest.TestCase):
                 self.assertEqual(self.resolve(ROWLOCK_TOKEN_FILE=str(token)).read_token(), "secret")
                 self.assertEqual(Keyring(str(keys)).decode("subject", encrypted), b"value")
 
+    def test_a_huge_token_file_is_refused(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            token = Path(directory, "token")
+            token.write_text("secret\n" + "#" * (4 << 20))
+            with self.assertRaisesRegex(DeniedError, "larger than 4 MiB"):
+                self.resolve(ROWLOCK_TOKEN_FILE=str(token)).read_token()
+
     def test_the_environment_is_that_of_the_command_line(self) -> None:
         self.assertEqual([str(e) for e in self.resolve().endpoints], ["http://127.0.0.1:7302"])
         config = self.resolve(ROWLOCK_ADDR="127.0.0.1:7300, localhost", ROWLOCK_TOKEN=" secret\n")

@@ -200,6 +200,8 @@ describe("settings", () => {
     assert.throws(() => new Client({ addrs: "a b" }), /"a b" is not an address/);
     assert.throws(() => new Client({ tls: { cert: "x" } }), /go together/);
     assert.throws(() => new Client({ tokenFile: "/nowhere" }), /\/nowhere can't be read/);
+    writeFileSync(join(dir, "huge"), `secret\n${"#".repeat(4 << 20)}`);
+    assert.throws(() => new Client({ tokenFile: join(dir, "huge") }), /larger than 4 MiB/);
     assert.throws(() => new Client({ inFlight: 99 }), /inFlight is 99/);
     process.env.ROWLOCK_CALL_TIMEOUT = "15";
     assert.throws(() => new Client(), /ROWLOCK_CALL_TIMEOUT: "15"/);
