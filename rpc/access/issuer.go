@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -27,10 +26,11 @@ import (
 // An issuer is an OpenID Connect (OIDC) provider whose signed tokens the cluster accepts, such as a
 // company's single sign-on or a Kubernetes API server.
 //
-// On first use, discover reads the issuer's discovery document, which says where its signing keys
-// are (issuer_keys.go). verify then checks a token against those keys, and caches the identity in
-// it: a subject and its groups. An identity has no rights of its own; oidc_grants.go looks up the
-// rights that are stored for the subject and its groups. The dashboard's sign-in is in sign_in.go.
+// On first use, and for each refresh of its signing keys (issuer_keys.go), the issuer's discovery
+// document is read, which says where the keys are. verify checks a token against those keys, and
+// caches the identity in it: a subject and its groups. An identity has no rights of its own;
+// oidc_grants.go looks up the rights that are stored for the subject and its groups. The
+// dashboard's sign-in is in sign_in.go.
 
 // IssuerConfig describes an OpenID Connect issuer.
 type IssuerConfig struct {
@@ -274,24 +274,43 @@ func (i *Issuer) discover(ctx context.Context) (*discovery, error) {
 		return nil, i.failure
 	}
 
-	ctx = i.client(context.WithoutCancel(ctx)) // other requests share the result
-	provider, err := oidc.NewProvider(ctx, i.URL)
-	known := &discovery{provider: provider}
-	if err == nil {
-		err = provider.Claims(known)
-	}
+	known, err := i.readDiscovery(context.WithoutCancel(ctx)) // other requests share the result
 	if err != nil {
 		i.failedAt = time.Now()
 		i.failure = i.unavailable(err)
 		return nil, i.failure
+	}
+	known.keys = newKeySet(i.rediscover, i.httpClient())
+	i.known.Store(known)
+	return known, nil
+}
+
+// rediscover replaces the discovery document, and returns the URL of the keys. Kubernetes changes
+// that URL when a node of its control plane is replaced.
+func (i *Issuer) rediscover() (string, error) {
+	known, err := i.readDiscovery(context.Background())
+	if err != nil {
+		return "", err
+	}
+	known.keys = i.known.Load().keys
+	i.known.Store(known)
+	return known.KeysURL, nil
+}
+
+func (i *Issuer) readDiscovery(ctx context.Context) (*discovery, error) {
+	provider, err := oidc.NewProvider(i.client(ctx), i.URL)
+	if err != nil {
+		return nil, err
+	}
+	known := &discovery{provider: provider}
+	if err := provider.Claims(known); err != nil {
+		return nil, err
 	}
 
 	// Accept only signatures that a public key verifies: neither unsigned tokens nor HMAC.
 	known.Algorithms = slices.DeleteFunc(known.Algorithms, func(name string) bool {
 		return name == "none" || strings.HasPrefix(name, "HS")
 	})
-	known.keys = newKeySet(known.KeysURL, i.httpClient())
-	i.known.Store(known)
 	return known, nil
 }
 
@@ -336,7 +355,7 @@ func (i *Issuer) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // sendWithToken makes one request with the token of TokenFile.
 func (i *Issuer) sendWithToken(r *http.Request) (*http.Response, error) {
-	text, err := os.ReadFile(i.TokenFile) // on every request, because it is rotated
+	text, err := input.ReadFile(i.TokenFile) // on every request, because it is rotated
 	if err != nil {
 		return nil, err
 	}
@@ -356,7 +375,8 @@ func (i *Issuer) send(r *http.Request) (*http.Response, error) {
 	response, err := transport.RoundTrip(r)
 
 	// Successful discovery alone does not end an outage, because the keys are needed too.
-	if err == nil && response.StatusCode == http.StatusOK && i.known.Load() != nil {
+	isDiscovery := strings.HasSuffix(r.URL.Path, "/.well-known/openid-configuration")
+	if err == nil && response.StatusCode == http.StatusOK && !isDiscovery {
 		i.outage.Record(time.Now(), nil)
 	}
 	return response, err

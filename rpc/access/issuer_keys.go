@@ -46,7 +46,7 @@ type keyName struct{ id, thumbprint string }
 // keySet holds the keys that an issuer last published. Unlike oidc.RemoteKeySet, it can be
 // refreshed, and it tells which key verified a token.
 type keySet struct {
-	url        string
+	locate     func() (url string, err error)
 	client     *http.Client
 	refreshing singleflight.Group
 	fetches    *rate.Limiter
@@ -55,8 +55,9 @@ type keySet struct {
 	keys map[keyName]*signingKey
 }
 
-func newKeySet(url string, client *http.Client) *keySet {
-	return &keySet{url: url, client: client, fetches: rate.NewLimiter(rate.Every(keyFetchInterval), keyFetchBurst)}
+func newKeySet(locate func() (string, error), client *http.Client) *keySet {
+	fetches := rate.NewLimiter(rate.Every(keyFetchInterval), keyFetchBurst)
+	return &keySet{locate: locate, client: client, fetches: fetches}
 }
 
 // keepKeysCurrent refreshes the issuer's keys periodically until ctx is done.
@@ -101,7 +102,11 @@ func (s *keySet) refresh(ctx context.Context) error {
 }
 
 func (s *keySet) fetch() (map[keyName]*signingKey, error) {
-	request, err := http.NewRequest(http.MethodGet, s.url, nil)
+	url, err := s.locate()
+	if err != nil {
+		return nil, err
+	}
+	request, err := http.NewRequest(http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -44,7 +44,7 @@ func startRotatingIssuer(t *testing.T) *rotatingIssuer {
 		fmt.Fprint(w, response)
 	}))
 	t.Cleanup(keys.Close)
-	issuer.KeysURL = keys.URL
+	issuer.MoveKeys(keys.URL)
 	return issuer
 }
 
@@ -135,7 +135,29 @@ func TestKeysOutlastAnOutageOfTheIssuer(t *testing.T) {
 			c.expect(sign(), "shop shop")
 		}
 		issuer.publish()
+		issuer.GoAway(true) // the discovery document is unavailable
 		time.Sleep(keyRefresh)
+		c.expect(sign(), "shop shop")
+		issuer.GoAway(false)
+		time.Sleep(keyRefresh)
+		c.expect(token, "Unauthenticated")
+	})
+}
+
+func TestKeysAreFoundAfterTheyMove(t *testing.T) {
+	issuer := startRotatingIssuer(t)
+	old, signOld := issuer.newKey(t)
+	successor := oidctest.Start(t, "", "")
+	simulate(t, func(t *testing.T) {
+		c := startOIDC(t, issuerOf(issuer.Provider))
+		c.grantReader(&pb.CreateTokenRequest{Name: "shop", Subject: "worker"})
+		issuer.publish(old)
+		token := signOld()
+		c.expect(token, "shop shop")
+
+		issuer.MoveKeys(successor.URL + "/keys") // the old address still serves the old key
+		claims := map[string]any{"iss": issuer.URL, "exp": time.Now().Add(time.Hour).Unix()}
+		c.expect(successor.IssueClaims("worker", "rowlock", claims), "shop shop")
 		c.expect(token, "Unauthenticated")
 	})
 }

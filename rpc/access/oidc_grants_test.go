@@ -208,7 +208,7 @@ func TestKeysOnAnotherHost(t *testing.T) {
 				}
 			}))
 			t.Cleanup(keys.Close)
-			p.KeysURL = keys.URL + "/keys"
+			p.MoveKeys(keys.URL + "/keys")
 			issuer := issuerOf(p)
 			issuer.TokenFile = filepath.Join(t.TempDir(), "token")
 			if err := os.WriteFile(issuer.TokenFile, []byte("pod\n"), 0o600); err != nil {

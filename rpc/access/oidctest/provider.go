@@ -36,8 +36,6 @@ type Provider struct {
 
 	// ClientID and ClientSecret are the credentials of its only client.
 	ClientID, ClientSecret string
-	// KeysURL overrides the jwks_uri of the discovery document. Set it before the first request.
-	KeysURL string
 
 	t      testing.TB
 	key    *ecdsa.PrivateKey
@@ -47,6 +45,7 @@ type Provider struct {
 	subject string                // the signed-in user, or empty
 	skew    time.Duration         // how far the provider's clock is ahead
 	away    bool                  // an outage is being simulated
+	keysURL string                // overrides the jwks_uri of the discovery document
 	codes   map[string]url.Values // authorization requests, by the code issued for them
 }
 
@@ -107,6 +106,13 @@ func (p *Provider) Skew(by time.Duration) {
 	p.skew = by
 }
 
+// MoveKeys makes the discovery document say that the keys are at another URL.
+func (p *Provider) MoveKeys(to string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.keysURL = to
+}
+
 // GoAway sets whether the provider aborts all requests, to simulate an outage.
 func (p *Provider) GoAway(away bool) {
 	p.mu.Lock()
@@ -131,11 +137,13 @@ func (p *Provider) Client() *http.Client {
 
 // discovery serves the discovery document.
 func (p *Provider) discovery(w http.ResponseWriter, _ *http.Request) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	reply(w, http.StatusOK, map[string]any{
 		"issuer":                 p.URL,
 		"authorization_endpoint": p.URL + "/authorize",
 		"token_endpoint":         p.URL + "/token",
-		"jwks_uri":               cmp.Or(p.KeysURL, p.URL+"/keys"),
+		"jwks_uri":               cmp.Or(p.keysURL, p.URL+"/keys"),
 
 		"id_token_signing_alg_values_supported": []string{"ES256"},
 		"response_types_supported":              []string{"code"},
