@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/input/table"
+	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
 	"github.com/rowlock/rowlock/rpc/internal/watch"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -31,6 +34,11 @@ func TestLimitsAreDocumented(t *testing.T) {
 		fmt.Sprintf("| fair key | %d bytes |", message.MaxFairKey),
 		fmt.Sprintf("| singleton key, sticky key | %d bytes |", min(message.MaxSingletonKey, message.MaxStickyKey)),
 		fmt.Sprintf("| labels | %d, with keys of %d and values of %d bytes |", message.MaxLabels, message.MaxLabelKey, message.MaxLabelValue),
+		fmt.Sprintf("| name of a batch, workflow, schedule, bulk operation, worker or pool | %d bytes |", message.MaxName),
+		fmt.Sprintf("| [alerts](runbook/alerts.md#without-prometheus) | %d, with %d queues each |", alert.MaxAlerts, maxAlertQueues),
+		fmt.Sprintf("| grants of a token | %d, with %d patterns each |", access.MaxGrants, access.MaxPatterns),
+		fmt.Sprintf("| a queue's rate | %d million tasks, in a period of up to %d h |", maxRateTasks/1_000_000, maxRateSeconds/3600),
+		fmt.Sprintf("| a row of a CSV file | %d MiB |", table.MaxRowBytes>>20),
 		fmt.Sprintf("| dependencies | %d |", message.MaxParents),
 		fmt.Sprintf("| tasks per enqueue | %s, or %d MiB |", thousands(l.BatchTasks), l.BatchBytes>>20),
 		fmt.Sprintf("| task IDs per change | %s |", thousands(message.MaxIDs)),
