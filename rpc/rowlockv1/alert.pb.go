@@ -48,7 +48,7 @@ type Alert struct {
 	Schedules []string `protobuf:"bytes,20,rep,name=schedules,proto3" json:"schedules,omitempty"`
 	// Whether notifications omit the errors and output of tasks.
 	OmitOutput bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
-	// Fire when a queue's health has a failing_warning, hung_warning or breaker_warning.
+	// Fire when a queue's health has a failing_warning, hung_warning, breaker_warning or batch_warning.
 	QueueWarnings *bool `protobuf:"varint,22,opt,name=queue_warnings,json=queueWarnings,proto3,oneof" json:"queue_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -189,7 +189,8 @@ type AlertCause struct {
 	Queue string `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	// failure_rate, age_seconds or dead_letters. An alert for all queues also has clock_offset_seconds, time_ahead_seconds, backup
 	// and archive. The condition omitted represents as many causes beyond the limit of 50 as its value says: those of one queue and error,
-	// or, without a queue, all others. The queue warnings are failing_seconds, hung_seconds and breaker_open_seconds; they have a reason.
+	// or, without a queue, all others. The queue warnings are failing_seconds, hung_seconds, breaker_open_seconds and failed_batch_seconds;
+	// they have a reason.
 	Condition string `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
 	// The value at the time the alert started firing.
 	Value float64                `protobuf:"fixed64,3,opt,name=value,proto3" json:"value,omitempty"`
@@ -314,7 +315,7 @@ type PutAlertRequest struct {
 	Schedules []string `protobuf:"bytes,20,rep,name=schedules,proto3" json:"schedules,omitempty"`
 	// By default, a notification about a schedule or a queue warning includes a task's last error and output. This omits them.
 	OmitOutput bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
-	// Fire when a queue's health has a failing_warning, hung_warning or breaker_warning.
+	// Fire when a queue's health has a failing_warning, hung_warning, breaker_warning or batch_warning.
 	QueueWarnings bool `protobuf:"varint,22,opt,name=queue_warnings,json=queueWarnings,proto3" json:"queue_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

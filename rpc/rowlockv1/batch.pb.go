@@ -91,6 +91,8 @@ const (
 	// It could not be enqueued because its queue is full or draining, or its unique key is in use; see error. It is retried at next_at, for
 	// up to 7 days.
 	BatchCallback_retrying BatchCallback_State = 4
+	// Its condition can no longer be met.
+	BatchCallback_never BatchCallback_State = 5
 )
 
 // Enum value maps for BatchCallback_State.
@@ -101,6 +103,7 @@ var (
 		2: "enqueued",
 		3: "refused",
 		4: "retrying",
+		5: "never",
 	}
 	BatchCallback_State_value = map[string]int32{
 		"unspecified": 0,
@@ -108,6 +111,7 @@ var (
 		"enqueued":    2,
 		"refused":     3,
 		"retrying":    4,
+		"never":       5,
 	}
 )
 
@@ -156,7 +160,7 @@ type Batch struct {
 	CreatedAt  *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	ClosedAt   *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=closed_at,json=closedAt,proto3" json:"closed_at,omitempty"`
 	EndedAt    *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
-	// Whether CancelBatch was called. If so, on_success is not enqueued.
+	// Whether the batch was cancelled. If so, on_success is not enqueued.
 	CancelRequested bool `protobuf:"varint,14,opt,name=cancel_requested,json=cancelRequested,proto3" json:"cancel_requested,omitempty"`
 	// Unset if the batch has no such callback.
 	OnSuccess  *BatchCallback `protobuf:"bytes,15,opt,name=on_success,json=onSuccess,proto3" json:"on_success,omitempty"`
@@ -170,8 +174,20 @@ type Batch struct {
 	Expired bool `protobuf:"varint,20,opt,name=expired,proto3" json:"expired,omitempty"`
 	// Some finished members have left the history, through retention or the deletion of their queue, so ListTasks omits them.
 	ResultsDropped bool `protobuf:"varint,21,opt,name=results_dropped,json=resultsDropped,proto3" json:"results_dropped,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set while the batch has ended, to the first of these that applies. A retry, or the death of a callback, can change it.
+	//
+	//   - cancelled: the batch was cancelled.
+	//   - failed: dead letters hold up on_success, or a callback is a dead letter or was finally refused. A callback whose unique mode
+	//     lets an existing task take its place has not failed.
+	//   - incomplete: the batch expired, or some of its tasks did not complete.
+	//   - succeeded: all its tasks completed. Its callbacks may not have run yet.
+	Outcome *string `protobuf:"bytes,22,opt,name=outcome,proto3,oneof" json:"outcome,omitempty"`
+	// Why the outcome is failed or incomplete. The wording may change.
+	OutcomeReason *string `protobuf:"bytes,23,opt,name=outcome_reason,json=outcomeReason,proto3,oneof" json:"outcome_reason,omitempty"`
+	// If the outcome is failed because of dead letters, one of them: a task of the batch, or a callback.
+	FailedTaskId  *string `protobuf:"bytes,24,opt,name=failed_task_id,json=failedTaskId,proto3,oneof" json:"failed_task_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Batch) Reset() {
@@ -351,6 +367,27 @@ func (x *Batch) GetResultsDropped() bool {
 	return false
 }
 
+func (x *Batch) GetOutcome() string {
+	if x != nil && x.Outcome != nil {
+		return *x.Outcome
+	}
+	return ""
+}
+
+func (x *Batch) GetOutcomeReason() string {
+	if x != nil && x.OutcomeReason != nil {
+		return *x.OutcomeReason
+	}
+	return ""
+}
+
+func (x *Batch) GetFailedTaskId() string {
+	if x != nil && x.FailedTaskId != nil {
+		return *x.FailedTaskId
+	}
+	return ""
+}
+
 // BatchCallback is a task that the batch enqueues exactly once.
 type BatchCallback struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -470,7 +507,8 @@ type CreateBatchRequest struct {
 	// Close the batch automatically when, for this long, it has had no waiting or running tasks and none were added. This acts like
 	// CloseBatch, but does not enqueue on_success. 1 s to 366 days. The default is 7 days.
 	IdleTimeoutSeconds float64 `protobuf:"fixed64,6,opt,name=idle_timeout_seconds,json=idleTimeoutSeconds,proto3" json:"idle_timeout_seconds,omitempty"`
-	// The lease of the running task that creates the batch; see NewTask.added_by.
+	// The lease of the running task that creates the batch; see NewTask.added_by. If a schedule started that task, the batch's failure makes
+	// the schedule unhealthy.
 	AddedBy       *BatchMember `protobuf:"bytes,7,opt,name=added_by,json=addedBy,proto3" json:"added_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1061,7 +1099,7 @@ var File_rpc_rowlockv1_batch_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_batch_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/batch.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\x88\a\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xb0\b\n" +
 	"\x05Batch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -1089,13 +1127,20 @@ const file_rpc_rowlockv1_batch_proto_rawDesc = "" +
 	"\n" +
 	"expires_at\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x18\n" +
 	"\aexpired\x18\x14 \x01(\bR\aexpired\x12'\n" +
-	"\x0fresults_dropped\x18\x15 \x01(\bR\x0eresultsDropped\"9\n" +
+	"\x0fresults_dropped\x18\x15 \x01(\bR\x0eresultsDropped\x12\x1d\n" +
+	"\aoutcome\x18\x16 \x01(\tH\x00R\aoutcome\x88\x01\x01\x12*\n" +
+	"\x0eoutcome_reason\x18\x17 \x01(\tH\x01R\routcomeReason\x88\x01\x01\x12)\n" +
+	"\x0efailed_task_id\x18\x18 \x01(\tH\x02R\ffailedTaskId\x88\x01\x01\"9\n" +
 	"\x05State\x12\x0f\n" +
 	"\vunspecified\x10\x00\x12\b\n" +
 	"\x04open\x10\x01\x12\n" +
 	"\n" +
 	"\x06closed\x10\x02\x12\t\n" +
-	"\x05ended\x10\x03\"\x80\x03\n" +
+	"\x05ended\x10\x03B\n" +
+	"\n" +
+	"\b_outcomeB\x11\n" +
+	"\x0f_outcome_reasonB\x11\n" +
+	"\x0f_failed_task_id\"\x8b\x03\n" +
 	"\rBatchCallback\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x125\n" +
@@ -1104,13 +1149,14 @@ const file_rpc_rowlockv1_batch_proto_rawDesc = "" +
 	"\x05error\x18\x05 \x01(\v2\x12.rowlock.v1.StatusR\x05error\x12*\n" +
 	"\x02at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1a\n" +
 	"\brefusals\x18\a \x01(\rR\brefusals\x123\n" +
-	"\anext_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x06nextAt\"N\n" +
+	"\anext_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x06nextAt\"Y\n" +
 	"\x05State\x12\x0f\n" +
 	"\vunspecified\x10\x00\x12\v\n" +
 	"\awaiting\x10\x01\x12\f\n" +
 	"\benqueued\x10\x02\x12\v\n" +
 	"\arefused\x10\x03\x12\f\n" +
-	"\bretrying\x10\x04\"\xc7\x02\n" +
+	"\bretrying\x10\x04\x12\t\n" +
+	"\x05never\x10\x05\"\xc7\x02\n" +
 	"\x12CreateBatchRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
 	"\n" +
@@ -1248,6 +1294,7 @@ func file_rpc_rowlockv1_batch_proto_init() {
 		return
 	}
 	file_rpc_rowlockv1_task_proto_init()
+	file_rpc_rowlockv1_batch_proto_msgTypes[0].OneofWrappers = []any{}
 	file_rpc_rowlockv1_batch_proto_msgTypes[3].OneofWrappers = []any{}
 	file_rpc_rowlockv1_batch_proto_msgTypes[9].OneofWrappers = []any{}
 	file_rpc_rowlockv1_batch_proto_msgTypes[11].OneofWrappers = []any{}

@@ -33,8 +33,8 @@ const (
 // BatchService tracks a group of tasks that are enqueued over time, and enqueues callback tasks when they finish.
 //
 // Create a batch, add tasks with NewTask.batch_id, and close it. on_success and on_complete are enqueued only after it is closed. A batch
-// is kept for up to 24 h after it is closed and all its tasks and callbacks have finished. An open batch closes automatically after
-// idle_timeout_seconds.
+// is kept for up to 24 h after it is closed and all its tasks and callbacks have finished, and for as long as retrying its dead letters
+// could still enqueue on_success. An open batch closes automatically after idle_timeout_seconds.
 type BatchServiceClient interface {
 	CreateBatch(ctx context.Context, in *CreateBatchRequest, opts ...grpc.CallOption) (*CreateBatchResponse, error)
 	GetBatch(ctx context.Context, in *GetBatchRequest, opts ...grpc.CallOption) (*GetBatchResponse, error)
@@ -42,7 +42,8 @@ type BatchServiceClient interface {
 	ListBatches(ctx context.Context, in *ListBatchesRequest, opts ...grpc.CallOption) (*ListBatchesResponse, error)
 	// CloseBatch closes a batch to new tasks. It is idempotent.
 	CloseBatch(ctx context.Context, in *CloseBatchRequest, opts ...grpc.CallOption) (*CloseBatchResponse, error)
-	// CancelBatch closes a batch and asynchronously cancels its waiting and running tasks. Dead letters are kept.
+	// CancelBatch closes a batch and asynchronously cancels its waiting and running tasks. Dead letters are kept. Cancelling a
+	// failed batch gives up its on_success and ends its warning. Any other batch that has ended keeps its outcome.
 	CancelBatch(ctx context.Context, in *CancelBatchRequest, opts ...grpc.CallOption) (*CancelBatchResponse, error)
 }
 
@@ -111,8 +112,8 @@ func (c *batchServiceClient) CancelBatch(ctx context.Context, in *CancelBatchReq
 // BatchService tracks a group of tasks that are enqueued over time, and enqueues callback tasks when they finish.
 //
 // Create a batch, add tasks with NewTask.batch_id, and close it. on_success and on_complete are enqueued only after it is closed. A batch
-// is kept for up to 24 h after it is closed and all its tasks and callbacks have finished. An open batch closes automatically after
-// idle_timeout_seconds.
+// is kept for up to 24 h after it is closed and all its tasks and callbacks have finished, and for as long as retrying its dead letters
+// could still enqueue on_success. An open batch closes automatically after idle_timeout_seconds.
 type BatchServiceServer interface {
 	CreateBatch(context.Context, *CreateBatchRequest) (*CreateBatchResponse, error)
 	GetBatch(context.Context, *GetBatchRequest) (*GetBatchResponse, error)
@@ -120,7 +121,8 @@ type BatchServiceServer interface {
 	ListBatches(context.Context, *ListBatchesRequest) (*ListBatchesResponse, error)
 	// CloseBatch closes a batch to new tasks. It is idempotent.
 	CloseBatch(context.Context, *CloseBatchRequest) (*CloseBatchResponse, error)
-	// CancelBatch closes a batch and asynchronously cancels its waiting and running tasks. Dead letters are kept.
+	// CancelBatch closes a batch and asynchronously cancels its waiting and running tasks. Dead letters are kept. Cancelling a
+	// failed batch gives up its on_success and ends its warning. Any other batch that has ended keeps its outcome.
 	CancelBatch(context.Context, *CancelBatchRequest) (*CancelBatchResponse, error)
 	mustEmbedUnimplementedBatchServiceServer()
 }

@@ -32,7 +32,8 @@ type ScheduleHealth struct {
 	//   - stopped*: max_failures stopped the schedule.
 	//   - no_worker*: no connected worker has been able to take a run for a minute.
 	//   - blocked*: an unfinished run has one of the problems below, and ticks are skipped or held because of it.
-	//   - failing*: a run is a dead letter and no later run has succeeded since, or a run has been retrying for a minute.
+	//   - failing*: a run is a dead letter and no later run has succeeded since, a run has been retrying for a minute, or a batch that
+	//     the schedule or one of its tasks created has the outcome failed.
 	//   - overdue*: a run has not reached its handler for a minute or has missed its deadline, or a tick was lost and no run started within
 	//     a minute of it.
 	//   - finished: the schedule has no more ticks, because of max_runs or its end.
@@ -419,8 +420,10 @@ type QueueHealth struct {
 	HungWarning string `protobuf:"bytes,7,opt,name=hung_warning,json=hungWarning,proto3" json:"hung_warning,omitempty"`
 	// Set if the circuit breaker of a kind has been open for 15 minutes.
 	BreakerWarning *string `protobuf:"bytes,8,opt,name=breaker_warning,json=breakerWarning,proto3,oneof" json:"breaker_warning,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set while a batch has the outcome failed because of a dead letter or callback of this queue.
+	BatchWarning  *string `protobuf:"bytes,9,opt,name=batch_warning,json=batchWarning,proto3,oneof" json:"batch_warning,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueHealth) Reset() {
@@ -505,6 +508,13 @@ func (x *QueueHealth) GetHungWarning() string {
 func (x *QueueHealth) GetBreakerWarning() string {
 	if x != nil && x.BreakerWarning != nil {
 		return *x.BreakerWarning
+	}
+	return ""
+}
+
+func (x *QueueHealth) GetBatchWarning() string {
+	if x != nil && x.BatchWarning != nil {
+		return *x.BatchWarning
 	}
 	return ""
 }
@@ -853,7 +863,7 @@ const file_rpc_rowlockv1_health_proto_rawDesc = "" +
 	"\aretried\x18\b \x01(\bR\aretried\x12\x12\n" +
 	"\x04slow\x18\t \x01(\bR\x04slow\x12\x14\n" +
 	"\x05ticks\x18\n" +
-	" \x01(\rR\x05ticks\"\x98\x02\n" +
+	" \x01(\rR\x05ticks\"\xd4\x02\n" +
 	"\vQueueHealth\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
@@ -862,8 +872,10 @@ const file_rpc_rowlockv1_health_proto_rawDesc = "" +
 	"\x04code\x18\x05 \x01(\tR\x04code\x12'\n" +
 	"\x0ffailing_warning\x18\x06 \x01(\tR\x0efailingWarning\x12!\n" +
 	"\fhung_warning\x18\a \x01(\tR\vhungWarning\x12,\n" +
-	"\x0fbreaker_warning\x18\b \x01(\tH\x00R\x0ebreakerWarning\x88\x01\x01B\x12\n" +
-	"\x10_breaker_warning\"\x91\x04\n" +
+	"\x0fbreaker_warning\x18\b \x01(\tH\x00R\x0ebreakerWarning\x88\x01\x01\x12(\n" +
+	"\rbatch_warning\x18\t \x01(\tH\x01R\fbatchWarning\x88\x01\x01B\x12\n" +
+	"\x10_breaker_warningB\x10\n" +
+	"\x0e_batch_warning\"\x91\x04\n" +
 	"\fBackupHealth\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
