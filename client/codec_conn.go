@@ -392,6 +392,7 @@ func (c *codecConn) encodeImports(ctx context.Context, tasks []*rowlockv1.Task) 
 		for _, entry := range task.GetJournal().GetEntries() {
 			if usesCodec(entry) {
 				fields = append(fields, field{EntrySubject(entry), &entry.Value})
+				fields = append(fields, field{EntrySubject(entry), &entry.ValueTypes})
 				fields = append(fields, field{EntrySubject(entry), &entry.ErrorDetail})
 			}
 		}

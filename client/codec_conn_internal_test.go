@@ -35,7 +35,9 @@ type silentConn struct{ grpc.ClientConnInterface }
 func (silentConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return nil }
 
 // secretFields are the API's bytes fields that hold user data.
-var secretFields = map[protoreflect.Name]bool{"payload": true, "result": true, "completed": true, "value": true, "error_detail": true}
+var secretFields = map[protoreflect.Name]bool{
+	"payload": true, "result": true, "completed": true, "value": true, "value_types": true, "error_detail": true,
+}
 
 // otherBytes are the remaining bytes fields, such as files and hashes. A new bytes field must be added to one of the two lists, and
 // codecConn must handle it if it is secret.

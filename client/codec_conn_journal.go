@@ -31,7 +31,7 @@ func (c *codecConn) stepResult(ctx context.Context, r *rowlockv1.CompleteStepReq
 	return err
 }
 
-// journalWrites encodes values, error details and the payloads of children.
+// journalWrites encodes values, their types, error details and the payloads of children.
 func (c *codecConn) journalWrites(ctx context.Context, writes []*rowlockv1.JournalWrite) error {
 	for _, w := range writes {
 		plain, err := plainBytes("value", w.GetValue(), w.GetValueJson())
@@ -41,6 +41,9 @@ func (c *codecConn) journalWrites(ctx context.Context, writes []*rowlockv1.Journ
 		w.ValueJson = nil
 		subject := EntrySubject(&rowlockv1.JournalEntry{Kind: w.GetKind(), Name: w.GetName()})
 		if w.Value, err = encodeData(ctx, c.codec, subject, plain); err != nil {
+			return err
+		}
+		if w.ValueTypes, err = encodeData(ctx, c.codec, subject, w.GetValueTypes()); err != nil {
 			return err
 		}
 		if w.ErrorDetail, err = encodeData(ctx, c.codec, subject, w.GetErrorDetail()); err != nil {
@@ -65,11 +68,12 @@ func (c *codecConn) streamWrites(ctx context.Context, writes []*rowlockv1.Stream
 	return nil
 }
 
-// entries decodes the values and error details of journal entries.
+// entries decodes the values, types and error details of journal entries.
 func (c *codecConn) entries(ctx context.Context, entries ...*rowlockv1.JournalEntry) {
 	for _, e := range entries {
 		if usesCodec(e) {
 			e.Value, _ = decodeData(ctx, c.codec, EntrySubject(e), e.GetValue())
+			e.ValueTypes, _ = decodeData(ctx, c.codec, EntrySubject(e), e.GetValueTypes())
 			e.ErrorDetail, _ = decodeData(ctx, c.codec, EntrySubject(e), e.GetErrorDetail())
 		}
 	}

@@ -211,7 +211,7 @@ const (
 	// checkpoint, or the failureRef of a failed step.
 	entryRef = 24
 	// entryValueLen is a uint32: the size of the value. The value of a failed entry is the error
-	// text, followed by its detail.
+	// text, followed by its detail. That of a step or checkpoint can end with its types.
 	entryValueLen = 32
 
 	entryValueSum = 36 // uint32: the CRC-32C of the value
@@ -234,8 +234,9 @@ const (
 	// entryExtended: a uint32 length and an extension follow the name. The extension depends on the
 	// kind of the entry. A signal or message can have an envelope, which is its delivery metadata. A
 	// race has its candidates, which are the entries that it waits for. A sleep can have
-	// plainSleepExtension, and a checkpoint its save number. A step whose error has a detail has
-	// the beginning of its error text, which the history keeps even if the detail is large.
+	// plainSleepExtension, and a checkpoint or a step that is done a valueExtension. A step whose
+	// error has a detail has the beginning of its error text, which the history keeps even if the
+	// detail is large.
 	entryExtended
 
 	// The remaining bits hold an entryMark, which adds detail to the state, for example that a
@@ -322,14 +323,37 @@ func (e entry) withExtension(extension []byte) entry {
 	return append(out, extension...)
 }
 
-// encodeSaveNumber returns the extension of a checkpoint that has a save number.
-func encodeSaveNumber(n uint64) []byte { return binary.AppendUvarint(nil, n) }
+// valueExtension returns the extension of a checkpoint or of a step that is done: the save number,
+// and then the size of the value's types if it has any. It returns nil if both are 0.
+func valueExtension(saveNumber uint64, typesLen uint32) (b []byte) {
+	if saveNumber != 0 || typesLen != 0 {
+		b = binary.AppendUvarint(b, saveNumber)
+	}
+	if typesLen != 0 {
+		b = binary.AppendUvarint(b, uint64(typesLen))
+	}
+	return b
+}
 
 // saveNumber returns the save number of a checkpoint, or 0 if it has none.
 func (e entry) saveNumber() uint64 {
 	n, _ := binary.Uvarint(e.extension())
 	return n
 }
+
+// typesLen returns the size of the types at the end of the value of a step or checkpoint.
+func (e entry) typesLen() uint32 {
+	if !e.kind().hasTypes() || e.state() != EntryDone {
+		return 0
+	}
+	extension := e.extension()
+	_, skipped := binary.Uvarint(extension) // the save number
+	size, _ := binary.Uvarint(extension[max(skipped, 0):])
+	return uint32(min(size, uint64(e.valueLen())))
+}
+
+// hasTypes reports whether the values of this kind can have types.
+func (k EntryKind) hasTypes() bool { return k == EntryStep || k == EntryCheckpoint }
 
 // extensionSize returns how much an extension of n bytes adds to an entry.
 func extensionSize(n int) int {

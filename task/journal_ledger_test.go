@@ -13,6 +13,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// typesByte makes up the types of the model's values, and occurs nowhere else.
+const typesByte = "\xfe"
+
 // ruleModel applies random commands from LevelStepRules on, and checks the rules of ADR 24 against a ledger and the previous journals.
 type ruleModel struct {
 	*journalModel
@@ -68,6 +71,9 @@ func (m *ruleModel) checkEntries(id task.ID, before []task.JournalEntry, may fun
 	}
 	for i := range m.journals[id] {
 		e := &m.journals[id][i]
+		_, types := e.SplitValue()
+		same(m.t, "types of "+e.Name, string(types), strings.Repeat(typesByte, bytes.Count(e.Value, []byte(typesByte))))
+		m.observed["types"] += btoi(len(types) > 0)
 		m.observed["provisional"] += btoi(e.Provisional)
 		m.observed["reopened"] += btoi(e.Reopened)
 		m.observed["interrupted"] += btoi(e.Interrupted)
@@ -183,6 +189,11 @@ func (m *ruleModel) randomWrite() task.JournalWrite {
 	default:
 		w.Forget, w.ForgetPrefix = m.someEntries(l.ID, 3), m.name()
 		w.Cancel = append(m.someEntries(l.ID, 1), w.Forget[:len(w.Forget)/2]...)
+	}
+	hasValue := w.Kind == task.EntryCheckpoint || w.Kind == task.EntryStep && !w.Failed && !w.Interrupt
+	if hasValue && m.group.replicas[0].machine.FeatureLevel() >= task.LevelValueTypes && m.oneIn(2) {
+		w.TypesLen = 1 + m.random.Uint32N(200)
+		w.Value = append([]byte("1"), bytes.Repeat([]byte(typesByte), int(w.TypesLen))...)
 	}
 	if m.oneIn(6) {
 		w.Confirm = m.someEntries(l.ID, 1)
@@ -374,7 +385,7 @@ func TestStepRulesModel(t *testing.T) {
 	for _, want := range []string{
 		"provisional", "reopened", "interrupted", "race", "write: " + task.JournalChanged.Error(), "write: " + task.JournalFull.Error(),
 		"send: existing", "send: " + task.MailboxFull.Error(), "send: " + task.SignalTooLate.Error(), "complete: ok",
-		"complete: " + task.FailureHandled.Error(), "rewind: refused", "rewind: discarded",
+		"complete: " + task.FailureHandled.Error(), "rewind: refused", "rewind: discarded", "types",
 	} {
 		if observed[want] == 0 {
 			t.Errorf("no history reached %q", want)
@@ -454,6 +465,26 @@ func TestStepRepairCommandsRoundTrip(t *testing.T) {
 		same(t, "decode", err, nil)
 		for i, c := range commands {
 			same(t, "command", decoded[i], c)
+		}
+	}
+}
+
+// TestValueTypesRoundTrip encodes random commands with the fields of LevelValueTypes, and decodes them again.
+func TestValueTypesRoundTrip(t *testing.T) {
+	t.Parallel()
+	r := rand.New(rand.NewPCG(14, 2))
+	for range 500 {
+		size := r.Uint32() | 1
+		commands := []task.Command{
+			&task.WriteJournal{Writes: []task.JournalWrite{{TypesLen: r.Uint32N(2)}, {TypesLen: size, DelayRequested: r.IntN(2) == 0}}},
+			&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Steps: []task.JournalEntry{{SaveNumber: r.Uint64N(2)}, {TypesLen: size}}}}},
+		}
+		_, entry := (&group{}).encode(commands)
+		_, decoded, err := task.ReadEntry(entry)
+		same(t, "decode", err, nil)
+		for i, c := range commands {
+			same(t, "command", decoded[i], c)
+			same(t, "level", task.LevelOf(c), task.LevelValueTypes)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package task_test
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/rowlock/rowlock/internal/test/suite"
@@ -180,6 +181,37 @@ func TestSaveNumberBelongsToTheStoredValue(t *testing.T) {
 		save.Revision, save.SaveNumber = c.revision, c.number
 		s.try(l, save)
 		same(t, fmt.Sprint("save number after ", c), s.replicas[0].journal(t, l.ID)[0].SaveNumber, c.want)
+	}
+}
+
+// TestTypesBelongToTheStoredValue also restarts the replica after each write.
+func TestTypesBelongToTheStoredValue(t *testing.T) {
+	s := newStepping(t)
+	l := s.begin(task.NewTask{})
+	save := task.JournalWrite{Kind: task.EntryCheckpoint, Name: "total", Value: []byte("1abc"), TypesLen: 3}
+	s.apply(&task.RaiseFeatureLevel{Level: task.LevelValueTypes - 1})
+	_, code := s.try(l, save)
+	same(t, "code below the level", code, task.Invalid)
+
+	s.apply(&task.RaiseFeatureLevel{Level: task.LevelValueTypes})
+	for _, invalid := range []task.JournalWrite{
+		{Kind: task.EntryStep, Name: "only types", Value: []byte("abc"), TypesLen: 3},
+		{Kind: task.EntryStep, Name: "failed", Value: []byte("1abc"), TypesLen: 3, Failed: true},
+		{Kind: task.EntrySleep, Name: "sleep", Value: []byte("1abc"), TypesLen: 3},
+	} {
+		_, code = s.try(l, invalid)
+		same(t, "code of "+invalid.Name, code, task.Invalid)
+	}
+	for number, want := range []string{"abc", strings.Repeat("x", 400), "", "d"} {
+		save.Value = []byte("1" + want)
+		save.TypesLen = uint32(len(want))
+		save.SaveNumber = uint64(number)
+		s.try(l, save)
+		stored := s.replicas[0].journal(t, l.ID)[0]
+		value, types := stored.SplitValue()
+		same(t, "value", string(value), "1")
+		same(t, "types", string(types), want)
+		same(t, "save number", stored.SaveNumber, save.SaveNumber)
 	}
 }
 

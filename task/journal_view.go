@@ -74,6 +74,7 @@ type JournalEntry struct {
 	PlainSleep bool   // as in JournalWrite; requires LevelStepRepairs
 	Supplied   bool   // the result came from CompleteStep; requires LevelStepRepairs
 	SaveNumber uint64 // as in JournalWrite; requires LevelStepRepairs
+	TypesLen   uint32 // as in JournalWrite; requires LevelValueTypes
 
 	sum    uint32 // checksum of the value, if OnDisk is set
 	origin uint32 // the number in the value's key, if that is not Number
@@ -87,6 +88,15 @@ func (e *JournalEntry) Size() int {
 		return size
 	}
 	return size + max(int(e.ValueLen), len(e.Value))
+}
+
+// SplitValue divides Value into the value itself and its types, which are nil if it has none.
+func (e *JournalEntry) SplitValue() (value, types []byte) {
+	if e.TypesLen == 0 || len(e.Value) == 0 {
+		return e.Value, nil
+	}
+	at := len(e.Value) - int(e.TypesLen)
+	return e.Value[:at:at], e.Value[at:]
 }
 
 // ref returns the field entryRef of the stored entry, whose meaning depends on the kind.
@@ -231,6 +241,7 @@ func (e *JournalEntry) copyFailure(stored entry, provisional bool) {
 // copyExtension sets the fields that only an entry with an extension has.
 func (e *JournalEntry) copyExtension(stored entry) {
 	e.PlainSleep = stored.kind() == EntrySleep // a sleep has no other extension
+	e.TypesLen = stored.typesLen()
 
 	e.Candidates = stored.candidates()
 	e.Keep = stored.keepsLosers()

@@ -434,7 +434,9 @@ func (w *JournalWrite) validRules() bool {
 		w.Stopped && !w.Interrupt,
 		w.Run && !failure && !w.Interrupt,
 		w.PlainSleep && !NamesBackoff(w.Kind, w.Name),
-		w.SaveNumber != 0 && w.Kind != EntryCheckpoint:
+		w.SaveNumber != 0 && w.Kind != EntryCheckpoint,
+		w.TypesLen != 0 && (!w.Kind.hasTypes() || w.Failed || w.Interrupt),
+		w.TypesLen != 0 && int(w.TypesLen) >= len(w.Value):
 		return false
 	}
 
@@ -458,10 +460,8 @@ func (w *JournalWrite) extension(journal journal) []byte {
 		return journal.errorStart(w.Value)
 	case w.PlainSleep:
 		return []byte(plainSleepExtension)
-	case w.SaveNumber != 0:
-		return encodeSaveNumber(w.SaveNumber)
 	}
-	return nil
+	return valueExtension(w.SaveNumber, w.TypesLen)
 }
 
 // errorStart returns the extension of a failed step whose error has a detail. The extension is the

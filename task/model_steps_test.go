@@ -39,7 +39,7 @@ func (r *replica) modeledJournal(t reporter, id task.ID, page task.JournalPage) 
 		if e.OnDisk {
 			same(t, "read the value of "+e.Name, e.SetValue(r.disk.journalValue(e.ValueKey(id))), nil)
 		}
-		out.Entries = append(out.Entries, task.JournalEntry{Kind: e.Kind, State: e.State, Name: e.Name, Value: e.Value})
+		out.Entries = append(out.Entries, task.JournalEntry{Kind: e.Kind, State: e.State, Name: e.Name, Value: e.Value, TypesLen: e.TypesLen})
 	}
 	return out
 }
@@ -80,6 +80,9 @@ func (r random) past(n *task.NewTask) {
 			Name:  name,
 			Value: bytes.Repeat([]byte(name), some(r, "value", alwaysKeptValue+1, alwaysKeptValue)),
 		})
+		if r.m.level >= task.LevelValueTypes {
+			n.Steps[len(n.Steps)-1].TypesLen = some[uint32](r, "types", 0, 1, 200)
+		}
 	}
 	n.Inherits = some(r, "inherits", nil, &task.Inheritance{KeyPrefix: "original"})
 	n.SpawnedBy = rarely(r, 2, "is a child", func() task.ID { return r.id("spawned by", task.Running, task.Pending, task.DeadLetter) })

@@ -46,6 +46,7 @@ const (
 	hasScoped
 	hasGiveUp
 	hasCost
+	hasValueTypes // the journal field of LevelValueTypes
 
 	presenceEnd // the lowest unassigned bit
 )
@@ -83,6 +84,7 @@ func (t *NewTask) presence() uint64 {
 	set(hasScoped, t.Scoped)
 	set(hasGiveUp, t.GiveUpAfter != 0)
 	set(hasCost, t.Cost != 0)
+	set(hasValueTypes, t.usesValueTypes())
 	return present
 }
 
@@ -175,6 +177,9 @@ func (t *NewTask) append(b []byte) []byte {
 	}
 	if present&hasCost != 0 {
 		b = appendUint(b, uint64(t.Cost))
+	}
+	if present&hasValueTypes != 0 {
+		b = t.appendValueTypes(b)
 	}
 	return b
 }
@@ -272,6 +277,9 @@ func (t *NewTask) read(r *reader) {
 	}
 	if present&hasCost != 0 {
 		t.Cost = r.uint32()
+	}
+	if present&hasValueTypes != 0 {
+		t.readValueTypes(r)
 	}
 
 	// These options are booleans, so the presence bit is the whole value.

@@ -14,6 +14,7 @@ import "slices"
 //	entries       5      the count, and each entry's name, state, value and times
 //	step rules    6      what failures, races and mailboxes need; then NewTask.Inherits
 //	step repairs  9      PlainSleep, Supplied and SaveNumber
+//	value types   14     TypesLen
 
 // appendEntries encodes the initial journal of a NewTask.
 func appendEntries(b []byte, entries []JournalEntry) []byte {
@@ -172,5 +173,25 @@ func (t *NewTask) readStepRepairs(r *reader) {
 		e := &t.Steps[i]
 		r.flags(&e.PlainSleep, &e.Supplied)
 		e.SaveNumber = r.uint()
+	}
+}
+
+// usesValueTypes reports whether a new task requires LevelValueTypes.
+func (t *NewTask) usesValueTypes() bool {
+	return slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.TypesLen != 0 })
+}
+
+// appendValueTypes encodes the field of a new task's entries that LevelValueTypes adds.
+func (t *NewTask) appendValueTypes(b []byte) []byte {
+	for i := range t.Steps {
+		b = appendUint(b, uint64(t.Steps[i].TypesLen))
+	}
+	return b
+}
+
+// readValueTypes decodes the output of appendValueTypes. t.Steps must have been read already.
+func (t *NewTask) readValueTypes(r *reader) {
+	for i := range t.Steps {
+		t.Steps[i].TypesLen = r.uint32()
 	}
 }

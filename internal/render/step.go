@@ -42,6 +42,7 @@ type Step struct {
 	ValueBase64  Base64          `json:"value_base64,omitempty"`
 	ValueBytes   uint32          `json:"value_bytes,omitempty"`
 	ValueOmitted bool            `json:"value_omitted,omitempty"`
+	ValueTypes   []byte          `json:"value_types_base64,omitempty"`
 	Error        string          `json:"error,omitempty"`
 	StartedAt    *time.Time      `json:"started_at,omitempty"`
 	FinishedAt   *time.Time      `json:"finished_at,omitempty"`

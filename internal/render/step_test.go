@@ -59,6 +59,7 @@ func TestJournalSurvivesExport(t *testing.T) {
 				ChildId: "c", Revision: random.Uint64(), Awaited: random.IntN(2) == 0,
 				Backoff: []*bool{nil, new(false)}[random.IntN(2)], Supplied: []*bool{nil, new(true)}[random.IntN(2)],
 				SaveNumber: []*uint64{nil, new(1 + random.Uint64N(1<<40))}[random.IntN(2)],
+				ValueTypes: [][]byte{nil, []byte(`["decimal"]`)}[random.IntN(2)],
 			})
 		}
 		var line bytes.Buffer

@@ -91,6 +91,7 @@ type Lessor interface {
 type StepKeeper interface {
 	State
 	AdmitStep(id task.ID) (pause time.Duration, err error)
+	FeatureLevel() uint32
 }
 
 // Locator finds the leader.

@@ -370,7 +370,9 @@ type JournalEntry struct {
 	// An operator supplied the step's result with CompleteStep.
 	Supplied *bool `protobuf:"varint,30,opt,name=supplied,proto3,oneof" json:"supplied,omitempty"`
 	// The JournalWrite.save_number of the checkpoint's value. If it is unset, a replay uses revision instead.
-	SaveNumber    *uint64 `protobuf:"varint,31,opt,name=save_number,json=saveNumber,proto3,oneof" json:"save_number,omitempty"`
+	SaveNumber *uint64 `protobuf:"varint,31,opt,name=save_number,json=saveNumber,proto3,oneof" json:"save_number,omitempty"`
+	// The JournalWrite.value_types of the value. It is omitted and redacted with the value, and does not count in value_bytes.
+	ValueTypes    []byte `protobuf:"bytes,32,opt,name=value_types,json=valueTypes,proto3,oneof" json:"value_types,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -622,6 +624,13 @@ func (x *JournalEntry) GetSaveNumber() uint64 {
 	return 0
 }
 
+func (x *JournalEntry) GetValueTypes() []byte {
+	if x != nil {
+		return x.ValueTypes
+	}
+	return nil
+}
+
 // Suspension ends a lease without counting an attempt. The task becomes pending when the entries are no longer pending, which may
 // already be the case.
 type Suspension struct {
@@ -708,7 +717,7 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"7\n" +
 	"\vNumberRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\rR\x04last\"\x8a\v\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\xc0\v\n" +
 	"\fJournalEntry\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.rowlock.v1.JournalEntry.KindR\x04kind\x12\x12\n" +
@@ -748,7 +757,10 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\abackoff\x18\x1d \x01(\bH\aR\abackoff\x88\x01\x01\x12\x1f\n" +
 	"\bsupplied\x18\x1e \x01(\bH\bR\bsupplied\x88\x01\x01\x12$\n" +
 	"\vsave_number\x18\x1f \x01(\x04H\tR\n" +
-	"saveNumber\x88\x01\x01\"o\n" +
+	"saveNumber\x88\x01\x01\x12$\n" +
+	"\vvalue_types\x18  \x01(\fH\n" +
+	"R\n" +
+	"valueTypes\x88\x01\x01\"o\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10kind_unspecified\x10\x00\x12\b\n" +
 	"\x04step\x10\x01\x12\x0e\n" +
@@ -780,7 +792,8 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\n" +
 	"\b_backoffB\v\n" +
 	"\t_suppliedB\x0e\n" +
-	"\f_save_number\"X\n" +
+	"\f_save_numberB\x0e\n" +
+	"\f_value_types\"X\n" +
 	"\n" +
 	"Suspension\x12\x18\n" +
 	"\aentries\x18\x01 \x03(\rR\aentries\x12\x14\n" +

@@ -255,8 +255,11 @@ type JournalWrite struct {
 	// With attempt: the step has asked for the delay before its retry, as for a rate limit. The failure then does not count towards the
 	// queue's failing_warning.
 	DelayRequested *bool `protobuf:"varint,28,opt,name=delay_requested,json=delayRequested,proto3,oneof" json:"delay_requested,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// With a value: the types that its JSON does not show, in a form that only the worker's SDK reads. A codec encodes them like the value.
+	// Together they may have up to 1 MiB. Below feature level 14 (LeasedTask.feature_level), only the value is stored.
+	ValueTypes    []byte `protobuf:"bytes,29,opt,name=value_types,json=valueTypes,proto3" json:"value_types,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JournalWrite) Reset() {
@@ -483,6 +486,13 @@ func (x *JournalWrite) GetDelayRequested() bool {
 		return *x.DelayRequested
 	}
 	return false
+}
+
+func (x *JournalWrite) GetValueTypes() []byte {
+	if x != nil {
+		return x.ValueTypes
+	}
+	return nil
 }
 
 type WriteJournalRequest struct {
@@ -1992,7 +2002,7 @@ var File_rpc_rowlockv1_step_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/step.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xf2\a\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\x93\b\n" +
 	"\fJournalWrite\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x121\n" +
@@ -2026,7 +2036,9 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\abackoff\x18\x1a \x01(\bH\x00R\abackoff\x88\x01\x01\x12\x1f\n" +
 	"\vsave_number\x18\x1b \x01(\x04R\n" +
 	"saveNumber\x12,\n" +
-	"\x0fdelay_requested\x18\x1c \x01(\bH\x01R\x0edelayRequested\x88\x01\x01\">\n" +
+	"\x0fdelay_requested\x18\x1c \x01(\bH\x01R\x0edelayRequested\x88\x01\x01\x12\x1f\n" +
+	"\vvalue_types\x18\x1d \x01(\fR\n" +
+	"valueTypes\">\n" +
 	"\x06Reopen\x12\t\n" +
 	"\x05never\x10\x00\x12\f\n" +
 	"\bby_retry\x10\x01\x12\x0f\n" +

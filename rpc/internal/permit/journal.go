@@ -93,6 +93,7 @@ func (p *Permit) journalWrite(v *raftfsm.View, write *task.JournalWrite) error {
 func RedactJournal(journal *pb.Journal) {
 	for _, entry := range journal.GetEntries() {
 		entry.Value = nil
+		entry.ValueTypes = nil
 		entry.ErrorDetail = nil
 		entry.ValueOmitted = entry.GetValueBytes() > 0
 		hide(&entry.Error)

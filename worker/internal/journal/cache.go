@@ -55,7 +55,8 @@ func (c *Cache) put(taskID string, version []byte, entries []*pb.JournalEntry) {
 	}
 	size := entryBytes + len(version)
 	for _, e := range entries {
-		size += entryBytes + len(e.GetName()) + len(e.GetValue()) + len(e.GetError()) + len(e.GetErrorDetail()) + 4*len(e.GetCandidates())
+		size += entryBytes + len(e.GetName()) + len(e.GetValue()) + len(e.GetValueTypes())
+		size += len(e.GetError()) + len(e.GetErrorDetail()) + 4*len(e.GetCandidates())
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
