@@ -42,8 +42,9 @@ type ItemResult[Value any] struct {
 // RetryAfter still apply.
 //
 // Retries never share a call with first attempts. A last retry or a run after a second worker death
-// gets a call of its own, and so does a caller that no Worker runs. Inside a step, the step's
-// attempts count.
+// gets a call of its own, and so does a caller that no Worker runs. A last retry that still waits
+// at 80% of its timeout shares the next free call with others like it. Inside a step, the step's
+// attempts and timeout count.
 //
 // A caller whose context is done gets that context's cause, although a call that has started may
 // still process its item. The last caller to leave cancels fn's context, and waits for fn to return.
@@ -54,11 +55,12 @@ func Combine[Item, Value any](
 		panic("worker: Combine requires a Size of at least 1, and a Wait and Calls that are not negative")
 	}
 	config.Wait = cmp.Or(config.Wait, defaultCombineWait)
+	config.Calls = cmp.Or(config.Calls, defaultCombineCalls)
 	c := &combiner[Item, Value]{
 		config:  config,
 		fn:      fn,
-		running: make(chan struct{}, cmp.Or(config.Calls, defaultCombineCalls)),
 		open:    make(map[groupKey]*group[Item, Value]),
+		running: make(map[*group[Item, Value]]bool),
 	}
 	return c.submit
 }

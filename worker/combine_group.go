@@ -1,11 +1,10 @@
 package worker
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rowlock/rowlock/worker/internal/journal"
@@ -18,20 +17,21 @@ type lane uint8
 const (
 	laneFirst lane = iota // first attempts
 	laneRetry             // retries other than the last
+	laneLast              // last retries, which share a call only when they are late
 	laneAlone             // callers that share with nobody
 )
 
 // combiner gathers the callers of one combined function into groups.
 type combiner[Item, Value any] struct {
-	config  CombineConfig[Item]
-	fn      func(context.Context, []Item) ([]ItemResult[Value], error)
-	running chan struct{} // has an element for each running call that still has a member
+	config CombineConfig[Item]
+	fn     func(context.Context, []Item) ([]ItemResult[Value], error)
 
 	concurrencyWarning sync.Once
-	timeoutWarning     sync.Once
 
-	mu   sync.Mutex                       // guards open, and the members of all groups
-	open map[groupKey]*group[Item, Value] // the groups that accept more members
+	mu      sync.Mutex                       // guards what follows, all groups, and each member's group
+	open    map[groupKey]*group[Item, Value] // the groups that accept more members
+	due     []*group[Item, Value]            // those that are full or have waited long enough, the oldest first
+	running map[*group[Item, Value]]bool     // those whose calls are running and still have a member
 }
 
 type groupKey struct {
@@ -39,19 +39,20 @@ type groupKey struct {
 	key  string
 }
 
-// group is the callers that share one call. Its goroutine ends before its last member returns.
+// group is the callers that share one call. The call ends before its last member returns.
 type group[Item, Value any] struct {
 	key     groupKey
 	members []*member[Item, Value] // those that have not left
-	cancel  context.CancelFunc     // called when all have left, or the call has returned
-	waited  atomic.Bool            // all calls were in use when it became due
-	full    chan struct{}
-	ended   chan struct{}
+	lateAt  time.Time              // zero unless the member is a last retry with a timeout
+	timer   *time.Timer            // ends the wait for more members
+	cancel  context.CancelFunc     // set when the call starts
 }
 
 type member[Item, Value any] struct {
 	item   Item
-	result ItemResult[Value] // valid once the group has ended
+	group  *group[Item, Value]
+	result ItemResult[Value] // valid once ended is closed
+	ended  chan struct{}
 }
 
 // submit adds an item to a call, and returns its result.
@@ -64,19 +65,20 @@ func (c *combiner[Item, Value]) submit(ctx context.Context, item Item) (none Val
 	if c.config.Key != nil {
 		key.key = c.config.Key(item)
 	}
+	var lateAt time.Time
+	if key.lane == laneLast {
+		lateAt = lateTime(ctx)
+	}
 
-	m := &member[Item, Value]{item: item}
-	g := c.join(key, m)
+	m := &member[Item, Value]{item: item, ended: make(chan struct{})}
+	c.join(m, key, lateAt)
 	select {
-	case <-g.ended:
+	case <-m.ended:
 		return m.result.Value, m.result.Err
 	case <-ctx.Done():
 	}
-	if key.lane == laneAlone && g.waited.Load() {
-		c.checkTimeout(journal.From(ctx).Host(), context.Cause(ctx))
-	}
-	if wasLast := c.leave(g, m); wasLast {
-		<-g.ended // so that the worker sees a hung call as a stuck handler
+	if mustStay := c.leave(m); mustStay {
+		<-m.ended
 	}
 	return none, context.Cause(ctx)
 }
@@ -91,9 +93,18 @@ func laneOf(ctx context.Context) lane {
 	case try.Number <= 1:
 		return laneFirst
 	case try.IsLast:
-		return laneAlone
+		return laneLast
 	}
 	return laneRetry
+}
+
+// lateTime returns when 80% of a caller's timeout will have passed, or zero if it has none.
+func lateTime(ctx context.Context) time.Time {
+	try := journal.TryOf(ctx)
+	if try.Timeout == 0 {
+		return time.Time{}
+	}
+	return try.Deadline.Add(-try.Timeout / 5)
 }
 
 func (c *combiner[Item, Value]) checkConcurrency(host *journal.Host) {
@@ -106,99 +117,124 @@ func (c *combiner[Item, Value]) checkConcurrency(host *journal.Host) {
 	})
 }
 
-// checkTimeout warns once if a caller that had to wait for a call of its own has stopped because of
-// its timeout.
-func (c *combiner[Item, Value]) checkTimeout(host *journal.Host, cause error) {
-	timedOut := errors.Is(cause, ErrTimeout) || errors.Is(cause, journal.ErrStepTimeout)
-	if host == nil || !timedOut {
-		return
-	}
-	c.timeoutWarning.Do(func() {
-		host.Logger.Warn("a last retry timed out after waiting for a combined call of its own; "+
-			"the timeout must exceed concurrency * call time / calls",
-			"concurrency", host.Concurrency, "calls", cap(c.running))
-	})
-}
-
 // join adds a member to the open group for the key, or to a new one.
-func (c *combiner[Item, Value]) join(key groupKey, m *member[Item, Value]) *group[Item, Value] {
+func (c *combiner[Item, Value]) join(m *member[Item, Value], key groupKey, lateAt time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	g := c.open[key]
 	if g == nil {
-		ctx, cancel := context.WithCancel(context.Background())
-		g = &group[Item, Value]{key: key, cancel: cancel, full: make(chan struct{}), ended: make(chan struct{})}
+		g = &group[Item, Value]{key: key, lateAt: lateAt}
+		g.timer = time.AfterFunc(c.config.Wait, func() { c.endWait(g) })
 		c.open[key] = g
-		go c.run(ctx, g)
 	}
+	m.group = g
 	g.members = append(g.members, m)
-	if key.lane == laneAlone || len(g.members) == c.config.Size {
+	if key.lane == laneLast || key.lane == laneAlone || len(g.members) == c.config.Size {
 		c.closeGroup(g)
-		close(g.full)
+		c.markDue(g)
 	}
-	return g
 }
 
-// leave removes a member. If that was the last, it cancels the group.
-func (c *combiner[Item, Value]) leave(g *group[Item, Value], m *member[Item, Value]) (wasLast bool) {
+// leave removes a member, and reports whether it must stay until the call has ended. The last one
+// stays, so that the worker sees a hung call as a stuck handler.
+func (c *combiner[Item, Value]) leave(m *member[Item, Value]) (mustStay bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	g := m.group
 	i := slices.Index(g.members, m)
 	g.members = slices.Delete(g.members, i, i+1)
 	if len(g.members) > 0 {
 		return false
 	}
-	c.closeGroup(g)
-	g.cancel()
-	return true
+	c.remove(g) // or a few hung calls would block all later ones
+	return g.cancel != nil
 }
 
-// closeGroup keeps further members out of a group. The caller holds mu.
+func (c *combiner[Item, Value]) endWait(g *group[Item, Value]) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.open[g.key] == g { // a timer can fire while it is stopped
+		c.markDue(g)
+	}
+}
+
+// finish releases the members of a call that has ended.
+func (c *combiner[Item, Value]) finish(g *group[Item, Value], members []*member[Item, Value]) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.remove(g)
+	for _, m := range members {
+		close(m.ended)
+	}
+}
+
+// The caller of each remaining method holds mu.
+
+// closeGroup keeps further members out of a group.
 func (c *combiner[Item, Value]) closeGroup(g *group[Item, Value]) {
+	g.timer.Stop()
 	if c.open[g.key] == g {
 		delete(c.open, g.key)
 	}
 }
 
-// run waits until the group is due and another call may start, and then makes the call.
-func (c *combiner[Item, Value]) run(ctx context.Context, g *group[Item, Value]) {
-	defer close(g.ended)
-	defer g.cancel()
-
-	select {
-	case <-g.full:
-	case <-time.After(c.config.Wait):
-	case <-ctx.Done():
-		return
+func (c *combiner[Item, Value]) markDue(g *group[Item, Value]) {
+	if !slices.Contains(c.due, g) {
+		c.due = append(c.due, g)
 	}
-	if !c.takePlace(ctx, g) {
-		return
-	}
-	// A call without members gives up its place, or a few hung calls would block all later ones.
-	context.AfterFunc(ctx, func() { <-c.running })
+	c.startDue()
+}
 
-	c.mu.Lock()
+// remove cancels a group's call, and gives its place to the next.
+func (c *combiner[Item, Value]) remove(g *group[Item, Value]) {
+	if g.cancel != nil {
+		g.cancel()
+	}
+	c.dequeue(g)
+	delete(c.running, g)
+	c.startDue()
+}
+
+func (c *combiner[Item, Value]) dequeue(g *group[Item, Value]) {
 	c.closeGroup(g)
-	members := slices.Clone(g.members)
-	c.mu.Unlock()
-	if len(members) > 0 {
-		c.call(ctx, members)
+	if i := slices.Index(c.due, g); i >= 0 {
+		c.due = slices.Delete(c.due, i, i+1)
 	}
 }
 
-// takePlace waits until another call may start. It returns false if ctx is done first.
-func (c *combiner[Item, Value]) takePlace(ctx context.Context, g *group[Item, Value]) bool {
-	select {
-	case c.running <- struct{}{}:
-		return true
-	default:
-		g.waited.Store(true)
+func (c *combiner[Item, Value]) startDue() {
+	for len(c.due) > 0 && len(c.running) < c.config.Calls {
+		g := c.mergeLate()
+		if g == nil {
+			g = c.due[0]
+		}
+		c.dequeue(g)
+		c.running[g] = true
+		var ctx context.Context
+		ctx, g.cancel = context.WithCancel(context.Background())
+		members := slices.Clone(g.members)
+		go func() {
+			defer c.finish(g, members)
+			c.call(ctx, members)
+		}()
 	}
+}
 
-	select {
-	case c.running <- struct{}{}:
+// mergeLate returns the group of the first last retry that is late, or nil. It adds the other late
+// ones with the same key, which would time out if each waited for its own call.
+func (c *combiner[Item, Value]) mergeLate() (late *group[Item, Value]) {
+	now := time.Now()
+	c.due = slices.DeleteFunc(c.due, func(g *group[Item, Value]) (merged bool) {
+		if g.lateAt.IsZero() || now.Before(g.lateAt) {
+			return false
+		}
+		late = cmp.Or(late, g)
+		if g == late || g.key != late.key || len(late.members) == c.config.Size {
+			return false
+		}
+		g.members[0].group = late
+		late.members = append(late.members, g.members[0])
 		return true
-	case <-ctx.Done():
-		return false
-	}
+	})
+	return late
 }

@@ -30,10 +30,9 @@ type combineRule struct {
 
 type combineStep struct {
 	Add, Stop, Return, Throw, Error string
-	Pass                            int
+	Pass, Timeout                   int
 	With, Then                      []string
 	Attempt                         uint32
-	TimeOut                         string `json:"time_out"`
 	MaxAttempts                     uint32 `json:"max_attempts"`
 	WorkerDeaths                    uint32 `json:"worker_deaths"`
 	FairKey                         string `json:"fair_key"`
@@ -115,10 +114,6 @@ func (p *combinePlay) perform(step combineStep) []string {
 		p.stops[item](worker.ErrCancelled)
 		synctest.Wait()
 	}
-	for item := range strings.FieldsSeq(step.TimeOut) {
-		p.stops[item](worker.ErrTimeout)
-		synctest.Wait()
-	}
 	p.mu.Lock()
 	if end := p.calls[step.Return+step.Throw]; end != nil {
 		end <- step
@@ -139,6 +134,7 @@ func (p *combinePlay) add(item string, step combineStep) {
 	p.stops[item] = stop
 	lease := &rowlockv1.LeasedTask{
 		Attempt: cmp.Or(step.Attempt, 1), MaxAttempts: cmp.Or(step.MaxAttempts, 25), WorkerDeaths: step.WorkerDeaths, FairKey: step.FairKey,
+		TimeoutSeconds: float64(step.Timeout) / 1000,
 	}
 	failures := lease.GetAttempt() - 1 - lease.GetWorkerDeaths()
 	lease.AttemptsLeft = new(lease.GetMaxAttempts() - failures)
@@ -181,7 +177,7 @@ var combineErrors = map[string]error{
 
 func describeCombineError(err error) string {
 	switch outcome := worker.OutcomeOf(context.Background(), &worker.RawTask{}, err); {
-	case errors.Is(err, worker.ErrCancelled), errors.Is(err, worker.ErrTimeout):
+	case errors.Is(err, worker.ErrCancelled):
 		return "stopped"
 	case outcome.Kind == worker.FailedForGood:
 		return "permanent"

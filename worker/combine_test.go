@@ -141,26 +141,20 @@ func TestMiddlewareWrapsMembersAndNotTheCombinedCall(t *testing.T) {
 	})
 }
 
-func TestLastRetryOfAStepThatTimesOutBehindOtherCallsIsReported(t *testing.T) {
+func TestAStepsTimeoutDecidesWhenItsLastRetryIsLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		submit := worker.CombineExec(worker.CombineConfig[string]{Size: 1, Calls: 1}, func(ctx context.Context, _ []string) error {
-			<-ctx.Done()
-			return ctx.Err()
-		})
-		go submit(t.Context(), "ahead") // occupies the one call
-		synctest.Wait()
-
-		log := process.NewLog()
-		host := journal.Host{Concurrency: 7, Logger: slog.New(slog.NewTextHandler(log, nil))}
-		lease := &rowlockv1.LeasedTask{Attempt: 2, MaxAttempts: 2, AttemptsLeft: new(uint32(1))}
-		ctx := new(journal.Journal).Start(t.Context(), journal.Attempt{Host: &host, Task: lease})
-		ctx, cancel := context.WithTimeoutCause(ctx, time.Second, steps.ErrStepTimeout)
-		defer cancel()
-		if err := submit(ctx, "behind"); !errors.Is(err, steps.ErrStepTimeout) {
-			t.Errorf("got %v, want the step's timeout", err)
+		handler := func(ctx context.Context, _ *worker.RawTask) error {
+			time.Sleep(time.Second)
+			return steps.Exec(ctx, "call", func(ctx context.Context) error {
+				if try := journal.TryOf(ctx); try.Timeout != time.Minute || time.Until(try.Deadline) != time.Minute {
+					t.Errorf("got %+v, want the step's timeout from now", try)
+				}
+				return nil
+			}, steps.Timeout(time.Minute))
 		}
-		if want := `must exceed concurrency * call time / calls" concurrency=7 calls=1`; !strings.Contains(log.String(), want) {
-			t.Errorf("the log lacks %s: %s", want, log)
+		longer := workertest.Task(func(task *worker.RawTask) { task.Timeout = time.Hour })
+		if result := workertest.RunRaw(t, handler, "item", nil, longer); result.Kind != worker.Completed {
+			t.Errorf("got %+v", result)
 		}
 	})
 }

@@ -6,24 +6,24 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Iterable, Mapping, Set
 from contextlib import nullcontext
 from contextvars import Context
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
+from time import monotonic
 from types import TracebackType
-from typing import Any, Literal, TypeVar, cast
+from typing import Any, Literal
 
 from rowlock import _django, outcome
 from rowlock._threads import ThreadPool
 from rowlock.errors import RetryAfter, Snooze
 
-Lane = Literal["first", "retry", "alone"]
+Lane = Literal["first", "retry", "last", "alone"]
 """Only callers in the same lane share a call, so that a bad item cannot use up the attempts of others."""
-
-G = TypeVar("G", bound="Group")
 
 
 @dataclass(frozen=True)
@@ -70,8 +70,10 @@ class Member:
     """A caller with its item."""
 
     item: Any
-    on_end: Callable[[], object] | None = None
+    on_end: Callable[[], object]
+    late_at: float = math.inf  # when a last retry stops waiting for its own call, by `monotonic`
     result: Result = Result()
+    group: Group = field(init=False)
 
 
 class Group(ABC):
@@ -82,7 +84,7 @@ class Group(ABC):
         self.key = key
         self.members: list[Member] = []  # those that have not left
         self.has_started = False
-        self.waited_alone = False  # it has one member by rule, and all calls were in use when that came
+        self.ended = threading.Event()
         self.timer: threading.Timer | asyncio.TimerHandle | None = None
 
     @abstractmethod
@@ -97,13 +99,18 @@ class Group(ABC):
     def abort(self) -> None:
         """Ask a call that has started to stop."""
 
+    def _end(self, members: list[Member], results: list[Result]) -> None:
+        """Deliver the results of the call. It runs outside the combiner's lock."""
+        for member, result in zip(members, results, strict=True):
+            member.result = result
+        self.ended.set()
+        self.combiner.finish(self)
+        for member in members:
+            member.on_end()
+
 
 class ThreadGroup(Group):
     """Calls a sync function in a thread of the combiner."""
-
-    def __init__(self, combiner: Combiner, key: Hashable) -> None:
-        super().__init__(combiner, key)
-        self.ended = threading.Event()
 
     def set_timer(self, seconds: float, callback: Callable[[], None]) -> None:
         self.timer = threading.Timer(seconds, callback)
@@ -123,22 +130,12 @@ class ThreadGroup(Group):
         except BaseException as e:
             return _failures_of(e, len(members))
 
-    def _end(self, members: list[Member], results: list[Result]) -> None:
-        for member, result in zip(members, results, strict=True):
-            member.result = result
-        self.ended.set()
-        self.combiner.finish(self)
-        for member in members:
-            if member.on_end is not None:
-                member.on_end()
-
 
 class AsyncGroup(Group):
     """Calls an async function on the event loop of its members."""
 
     def __init__(self, combiner: Combiner, key: Hashable) -> None:
         super().__init__(combiner, key)
-        self.ended = asyncio.Event()
         self._loop = asyncio.get_running_loop()
 
     def set_timer(self, seconds: float, callback: Callable[[], None]) -> None:
@@ -152,7 +149,7 @@ class AsyncGroup(Group):
 
     def _create_task(self, members: list[Member]) -> None:
         self._task = self._loop.create_task(self._call(members))
-        self._task.add_done_callback(partial(self._end, members))
+        self._task.add_done_callback(partial(self._end_task, members))
 
     async def _call(self, members: list[Member]) -> list[Result]:
         try:
@@ -161,13 +158,10 @@ class AsyncGroup(Group):
         except BaseException as e:
             return _failures_of(e, len(members))
 
-    def _end(self, members: list[Member], task: asyncio.Task[list[Result]]) -> None:
+    def _end_task(self, members: list[Member], task: asyncio.Task[list[Result]]) -> None:
         # A task that is cancelled before it begins never enters `_call`.
         results = _failures_of(asyncio.CancelledError(), len(members)) if task.cancelled() else task.result()
-        for member, result in zip(members, results, strict=True):
-            member.result = result
-        self.ended.set()
-        self.combiner.finish(self)
+        self._end(members, results)
 
 
 class Combiner:
@@ -184,27 +178,27 @@ class Combiner:
         self._due: dict[Group, None] = {}  # those that are full or have waited long enough, the oldest first
         self._running: set[Group] = set()  # those whose calls are running and still have a member
 
-    def join(self, kind: type[G], member: Member, lane: Lane, key: Hashable) -> G:
+    def join(self, kind: type[Group], member: Member, lane: Lane, key: Hashable) -> None:
         """Add a member to the open group for its lane and key, or to a new one."""
         with self._lock:
             group = self._open.get((lane, key)) or kind(self, (lane, key))
             self._open[group.key] = group
             group.members.append(member)
-            if lane == "alone" or len(group.members) == self._size:
+            member.group = group
+            if lane in ("last", "alone") or len(group.members) == self._size:
                 self._close(group)
                 self._due[group] = None
                 self._start_due()
-                group.waited_alone = lane == "alone" and not group.has_started
             elif group.timer is None:
                 group.set_timer(self._wait, partial(self._end_wait, group))
-        return cast("G", group)
 
-    def leave(self, group: Group, member: Member) -> bool:
+    def leave(self, member: Member) -> bool:
         """Remove a member, and report whether it must stay until the call has ended.
 
         The last member stays, so that the worker sees a hung call as a stuck handler.
         """
         with self._lock:
+            group = member.group
             group.members.remove(member)
             if group.members:
                 return False
@@ -239,9 +233,25 @@ class Combiner:
 
     def _start_due(self) -> None:
         while self._due and len(self._running) < self._calls:
-            group = next(iter(self._due))
+            group = self._merge_late() or next(iter(self._due))
             self._close(group)
             del self._due[group]
             self._running.add(group)
             group.has_started = True
             group.start(list(group.members))
+
+    def _merge_late(self) -> Group | None:
+        """Return the group of the first last retry that is late, if any.
+
+        Add the other late ones with the same key, which would time out if each waited for its own call.
+        """
+        now = monotonic()
+        late = [group for group in self._due if group.members[0].late_at <= now]
+        if not late:
+            return None
+        first, *others = [group for group in late if group.key == late[0].key][: self._size]
+        for group in others:
+            del self._due[group]
+            group.members[0].group = first
+            first.members += group.members
+        return first

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
+import math
 import threading
 import time
 from collections.abc import Callable, Coroutine, Hashable, Iterable, Iterator
@@ -12,10 +13,10 @@ from contextlib import contextmanager
 from typing import Any, Protocol, TypeVar, overload
 
 from rowlock import _fork
-from rowlock._combiner import AsyncGroup, Combiner, Group, Lane, Member, ThreadGroup, results_of
+from rowlock._combiner import AsyncGroup, Combiner, Lane, Member, ThreadGroup, results_of
 from rowlock._control import control, step_limit
 from rowlock.errors import Duration, InvalidError, seconds
-from rowlock.running import RunningTask, current
+from rowlock.running import RunningTask, current, now
 
 __all__ = ["combine"]
 
@@ -53,7 +54,8 @@ def combine(*, size: int, wait: Duration = 0.05, calls: int = 4, key: Callable[[
     unless the function raised `Snooze`.
 
     Retries never share a call with first attempts. A last retry or a run after a second worker death gets a call of its own.
-    Inside a step, the step's attempts count. Outside a worker, the function is called at once, with one item.
+    A last retry that still waits at 80% of its timeout shares the next free call with others like it. Inside a step, the step's
+    attempts and timeout count. Outside a worker, the function is called at once, with one item.
     """
     for name, number in (("size", size), ("calls", calls)):
         if not isinstance(number, int) or number < 1:
@@ -88,12 +90,9 @@ class _Combined:
     ) -> None:
         self._fn = fn
         self._size = size
-        self._calls = calls
         self._key = key
         self._combiner = _fork.PerProcess(lambda: Combiner(fn, size, wait, calls))
-        # Each is taken by the one caller that warns, and never released.
-        self._concurrency_warning = threading.Lock()
-        self._timeout_warning = threading.Lock()
+        self._concurrency_warning = threading.Lock()  # taken by the one caller that warns, and never released
 
     def call(self, item: Any) -> Any:
         task = _task_of_worker()
@@ -102,17 +101,17 @@ class _Combined:
                 return results_of(self._fn([item]), 1)[0].get()
 
         state = control(task)
-        member = Member(item, on_end=state.stopping.wake)
+        lane, key = self._place(task, item)
+        member = Member(item, state.stopping.wake, _late_time(task, lane))
         combiner = self._combiner.get()
-        group = combiner.join(ThreadGroup, member, *self._place(task, item))
+        combiner.join(ThreadGroup, member, lane, key)
         try:
-            while not group.ended.is_set():
+            while not member.group.ended.is_set():
                 task.check()
-                state.stopping.wait(threading.TIMEOUT_MAX, until=group.ended.is_set)
+                state.stopping.wait(threading.TIMEOUT_MAX, until=lambda: member.group.ended.is_set())
         except BaseException:
-            self._warn_of_timeout(task, group)
-            if combiner.leave(group, member):
-                group.ended.wait()
+            if combiner.leave(member):
+                member.group.ended.wait()
             raise
         return member.result.get()
 
@@ -122,16 +121,16 @@ class _Combined:
             with _outside_task():
                 return results_of(await self._fn([item]), 1)[0].get()
 
-        member = Member(item)
-        combiner = self._combiner.get()
+        ended = asyncio.Event()
         lane, key = self._place(task, item)
-        group = combiner.join(AsyncGroup, member, lane, (key, asyncio.get_running_loop()))
+        member = Member(item, ended.set, _late_time(task, lane))
+        combiner = self._combiner.get()
+        combiner.join(AsyncGroup, member, lane, (key, asyncio.get_running_loop()))
         try:
-            await group.ended.wait()
+            await ended.wait()
         except asyncio.CancelledError:
-            self._warn_of_timeout(task, group)
-            if combiner.leave(group, member):
-                await group.ended.wait()
+            if combiner.leave(member):
+                await ended.wait()
             raise
         return member.result.get()
 
@@ -143,16 +142,6 @@ class _Combined:
             text = "the worker's concurrency (%d) is below the size of a combined call (%d); raise it to fill the calls"
             log.warning(text, concurrency, self._size)
         return _lane_of(task), self._key(item) if self._key else None
-
-    def _warn_of_timeout(self, task: RunningTask, group: Group) -> None:
-        """Warn once if a caller that stops has spent part of its timeout waiting for a call of its own."""
-        if group.waited_alone and _has_timed_out(task) and self._timeout_warning.acquire(blocking=False):
-            log.warning(
-                "a last retry timed out after waiting for a combined call of its own; "
-                "the timeout must exceed concurrency (%d) * call time / calls (%d)",
-                control(task).worker.concurrency,
-                self._calls,
-            )
 
 
 def _task_of_worker() -> RunningTask | None:
@@ -171,10 +160,14 @@ def _outside_task() -> Iterator[None]:
         current.reset(token)
 
 
-def _has_timed_out(task: RunningTask) -> bool:
-    """Report whether the attempt or the current step has exceeded its timeout."""
+def _late_time(task: RunningTask, lane: Lane) -> float:
+    """Return when 80% of a last retry's timeout will have passed. Other callers are never late."""
+    if lane != "last":
+        return math.inf
     step = step_limit.get()
-    return task.stopped == "timeout" or (step is not None and time.monotonic() >= step.deadline)
+    if step is not None and step.seconds < math.inf:
+        return step.deadline - step.seconds / 5
+    return time.monotonic() + control(task).deadline - now() - task.timeout_seconds / 5
 
 
 def _lane_of(task: RunningTask) -> Lane:
@@ -190,4 +183,4 @@ def _lane_of(task: RunningTask) -> Lane:
         attempt, is_last = task.attempt - task.worker_deaths, task.is_last_attempt
     if attempt <= 1:
         return "first"
-    return "alone" if is_last else "retry"
+    return "last" if is_last else "retry"

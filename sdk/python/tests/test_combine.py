@@ -163,24 +163,35 @@ class InWorkers(unittest.TestCase):
             self.work(late)
             self.assertEqual(client.enqueue(late.new()).result(60), ["a", "b"])
 
-    def test_the_last_retry_of_a_step_that_times_out_behind_other_calls_is_reported(self):
-        @combine(size=1, calls=1)
+    def test_the_late_last_retries_of_steps_share_a_call(self):
+        calls, tries, busy, all_wait = [], [], threading.Event(), asyncio.Event()
+
+        @combine(size=3, calls=1)
         async def submit(items):
-            await asyncio.Event().wait()
+            calls.append(sorted(items))
+            if items == [0]:  # holds the only place until every last retry is late
+                busy.set()
+                await all_wait.wait()
+                await asyncio.sleep(8.1)
 
-        @task(queue="queued-steps", backoff=[0.001])
-        async def queued() -> None:
-            ahead = asyncio.ensure_future(submit("ahead"))
-            try:
-                with suppress(StepFailed):
-                    await steps.arun("behind", submit, "behind", timeout=0.02, max_attempts=2)
-            finally:
-                ahead.cancel()
+        async def work(n):
+            tries.append(n)
+            if tries.count(n) == 1:
+                raise ConnectionError
+            if len(tries) == 6:
+                all_wait.set()
+            await submit(n)
 
-        with self.assertLogs("rowlock.worker", "WARNING") as logs:
-            self.work(queued, concurrency=7)
-            client.enqueue(queued.new()).result(60)
-        self.assertEqual(sum("must exceed concurrency (7) * call time / calls (1)" in line for line in logs.output), 1)
+        @task(queue="late-steps", backoff=[0.001])
+        async def late(n: int) -> None:
+            await (steps.arun("work", work, n, timeout=10, max_attempts=2) if n else submit(0))
+
+        self.work(late, concurrency=7)
+        client.enqueue(late.new(0))
+        self.assertTrue(busy.wait(60))
+        for handle in [client.enqueue(late.new(n)) for n in (1, 2, 3)]:
+            handle.result(60)
+        self.assertEqual(calls, [[0], [1, 2, 3]])
 
 
 def as_task_of_worker(function, *arguments):

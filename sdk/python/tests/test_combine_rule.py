@@ -5,6 +5,7 @@ import json
 import logging
 import queue
 import threading
+import time
 import unittest
 from collections import defaultdict
 from contextlib import suppress
@@ -12,10 +13,10 @@ from functools import partialmethod
 from pathlib import Path
 from unittest import mock
 
-from rowlock import Permanent, RetryAfter, RunningTask, Snooze, Stopped, combine, outcome
+from rowlock import Permanent, RetryAfter, RunningTask, Snooze, Stopped, _combiner, combine, outcome
 from rowlock._combiner import AsyncGroup, Combiner, ThreadGroup
 from rowlock._control import control
-from rowlock.running import current
+from rowlock.running import current, now
 
 RULES = json.loads((Path(__file__).parents[2] / "conformance/combine.json").read_text(encoding="utf-8"))["rules"]
 ERRORS = {"error": ValueError("bad"), "permanent": Permanent("bad"), "snooze": Snooze(7), "retry_after": RetryAfter(7)}
@@ -50,6 +51,7 @@ class Play:
             group.timer = mock.Mock(cancel=lambda: self.timers.pop(callback, None))
 
         self.patch(self.group, "set_timer", set_timer)
+        self.patch(_combiner, "monotonic", lambda: time.monotonic() + self.now / 1000)
         self.patch(logging.getLogger("rowlock.worker"), "warning", lambda *_: self.events.put("warning"))
 
     def patch(self, target, name, value):
@@ -67,11 +69,12 @@ class Play:
                 task = RunningTask(max_attempts=step.get("max_attempts", 25), fair_key=step.get("fair_key", ""))
                 task.attempt, task.worker_deaths = step.get("attempt", 1), step.get("worker_deaths", 0)
                 control(task).worker.concurrency = rule.get("concurrency", 16)
+                if timeout := step.get("timeout"):
+                    task.timeout_seconds = timeout / 1000
+                    control(task).deadline = now() + (self.now + timeout) / 1000
                 self.add(item, task)
             for item in step.get("stop", "").split():
                 self.stop(item, "cancelled")
-            for item in step.get("time_out", "").split():
-                self.stop(item, "timeout")
             if name := step.get("return") or step.get("throw"):
                 self.ends[name].put_nowait(step)
             self.now += step.get("pass", 0)

@@ -12,11 +12,13 @@ const { combine, Permanent, RetryAfter, Snooze, Stopped } = await import("@rowlo
 const internal = (path: string) => import(new URL(`../../dist/esm/${path}.js`, import.meta.url).href);
 const { asCurrent, connect } = await internal("worker/running");
 const { failed } = await internal("worker/outcome");
+let now = 0;
+(await internal("clock")).performance.now = () => now;
 
 interface Step {
   add?: string;
   stop?: string;
-  time_out?: string;
+  timeout?: number;
   return?: string;
   throw?: string;
   with?: string[];
@@ -69,14 +71,15 @@ async function play({ size, wait, calls, key, concurrency = 16, steps }: Rule): 
     return end.with?.map((value) => ERRORS[value] ?? value) as (string | Error)[];
   });
 
-  function add(item: string, { attempt = 1, max_attempts = 25, worker_deaths = 0, fair_key }: Step): void {
+  function add(item: string, { attempt = 1, max_attempts = 25, worker_deaths = 0, fair_key, timeout = 0 }: Step): void {
+    const deadline = timeout ? now + timeout : Number.POSITIVE_INFINITY;
     const controller = new AbortController();
     stops.set(item, controller);
-    const task = connect({ attempt, workerDeaths: worker_deaths, fairKey: fair_key, parents: [] }, undefined, {
+    const task = connect({ attempt, workerDeaths: worker_deaths, fairKey: fair_key, timeout, parents: [] }, undefined, {
       concurrency,
       signal: controller.signal,
       log: () => events.push("warning"),
-      journal: () => ({ isLastAttempt: attempt - worker_deaths >= max_attempts }),
+      journal: () => ({ isLastAttempt: attempt - worker_deaths >= max_attempts, deadline }),
     });
     asCurrent(task, async () => {
       const result = await submit(item).catch(describeError);
@@ -87,8 +90,8 @@ async function play({ size, wait, calls, key, concurrency = 16, steps }: Rule): 
   for (const [i, step] of steps.entries()) {
     for (const item of step.add?.split(" ") ?? []) add(item, step);
     for (const item of step.stop?.split(" ") ?? []) stops.get(item)?.abort(new Stopped("cancelled"));
-    for (const item of step.time_out?.split(" ") ?? []) stops.get(item)?.abort(new Stopped("timeout"));
     running.get(step.return ?? step.throw ?? "")?.(step);
+    now += step.pass ?? 0;
     mock.timers.tick(step.pass ?? 0);
     await settle();
     assert.deepEqual(events.splice(0).sort(), step.then?.sort() ?? [], `step ${i + 1}`);

@@ -121,21 +121,38 @@ describe("combine", { timeout: 240_000, concurrency: true }, () => {
     assert.deepEqual(calls, [["a", "b"]]);
   });
 
-  it("warns if the last retry of a step times out behind other calls", async () => {
-    const warnings: string[] = [];
-    const own = server.client({ logger: { info() {}, warn: (m) => warnings.push(m) } });
-    const submit = combine({ size: 1, calls: 1 }, (_: string[]) => new Promise<void>(() => {}));
-    void submit("ahead");
-    const queued = task("queued", { queue: "queued-steps", backoff: { delays: [1] } }, async () => {
-      await steps.run("behind", () => submit("behind"), { timeout: 20, maxAttempts: 2 }).catch(() => {});
+  for (const inStep of [false, true]) {
+    it(`lets the late last retries of ${inStep ? "steps" : "tasks"} share a call`, async () => {
+      const calls: number[][] = [];
+      // The first call holds the only place until every last retry is late.
+      const waiting: Promise<void>[] = [];
+      let release = (): void => {};
+      const gated = combine({ size: 3, calls: 1 }, async (items: number[]) => {
+        if (items[0] === 0) await new Promise<void>((resolve) => (release = resolve));
+        else calls.push(items);
+      });
+      void gated(0);
+      const tried = new Set<number>();
+      const work = (n: number) => {
+        if (!tried.has(n) && tried.add(n)) throw new Error("outage");
+        if (waiting.push(pause(8100)) === 3) void Promise.all(waiting).then(() => release());
+        return gated(n);
+      };
+      const limits = { timeout: "10s", maxAttempts: 2, backoff: { delays: [1] } } as const;
+      const late = task("late", { queue: `late-${inStep}`, ...(inStep ? {} : limits) }, (n: number) =>
+        inStep ? steps.run("work", () => work(n), limits) : work(n),
+      );
+      const receipts = await client.enqueueMany([1, 2, 3].map((n) => late.of(n)));
+      const worker = client.worker(late, { stopOn: [] });
+      void worker.run();
+      for (const receipt of receipts) await client.result(receipt);
+      await worker.stop();
+      assert.deepEqual(
+        calls.map((items) => items.sort()),
+        [[1, 2, 3]],
+      );
     });
-    const worker = own.worker(queued, { concurrency: 7, stopOn: [] });
-    void worker.run();
-    await client.result(await client.enqueue(queued));
-    await worker.stop();
-    own.close();
-    assert.equal(warnings.filter((w) => w.includes("must exceed concurrency (7) * call time / calls (1)")).length, 1);
-  });
+  }
 
   it("calls at once in a sandbox", async () => {
     const boxed = sandboxed(task("boxed", { queue: "boxes" }), new URL("./combine-handler.js", import.meta.url));

@@ -3,6 +3,7 @@ package journal
 import (
 	"context"
 	"log/slog"
+	"time"
 )
 
 // Host describes the worker that runs an attempt.
@@ -23,18 +24,26 @@ func (j *Journal) Host() *Host {
 type Try struct {
 	Number int // starts at 1
 	IsLast bool
+
+	Timeout  time.Duration // 0 is unlimited
+	Deadline time.Time     // when Timeout ends
 }
 
 // TryOf returns the attempt of the step that ctx belongs to. Outside a step, it returns the attempt
 // of the task, not counting those that ended in a worker death. ctx must belong to a handler.
 func TryOf(ctx context.Context) Try {
 	s := ctx.Value(scopeKey{}).(*scope)
-	if s.try.Number > 0 {
-		return s.try
+	try := s.try
+	if try.Number == 0 {
+		task := s.journal.Task()
+		try.Number = int(task.GetAttempt()) - int(task.GetWorkerDeaths())
+		try.IsLast = s.journal.IsLastAttempt(task)
 	}
-	task := s.journal.Task()
-	number := int(task.GetAttempt()) - int(task.GetWorkerDeaths())
-	return Try{Number: number, IsLast: s.journal.IsLastAttempt(task)}
+	if try.Timeout == 0 {
+		try.Timeout = s.journal.timeout()
+		try.Deadline = s.journal.deadline
+	}
+	return try
 }
 
 // try returns the step's next attempt.

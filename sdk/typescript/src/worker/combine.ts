@@ -1,11 +1,9 @@
 import { type Duration, milliseconds } from "../duration.js";
 import { isError, RowlockError } from "../errors.js";
-import { onAbort } from "../signals.js";
-import { StepTimeout } from "../steps/errors.js";
 import { currentStep } from "../steps/scope.js";
 import { optionCheck } from "../unknown-options.js";
 import { Combiner, type Lane } from "./combiner.js";
-import { failed, RetryAfter, type Stopped, traceOf } from "./outcome.js";
+import { failed, RetryAfter, traceOf } from "./outcome.js";
 import { currentTask, type RunningTask, surroundingsOf } from "./running.js";
 
 /** The options of `combine`. */
@@ -45,7 +43,8 @@ const checkOptions = optionCheck<CombineOptions<unknown>>("combine", {
  * but a `Snooze` and the delay of a `RetryAfter` still apply.
  *
  * Retries never share a call with first attempts. A last retry or a run after a second worker death gets a call of its own, and so
- * does a caller in a sandbox or outside a worker. Inside a step, the step's attempts count.
+ * does a caller in a sandbox or outside a worker. A last retry that still waits at 80% of its timeout shares the next free call with
+ * others like it. Inside a step, the step's attempts and timeout count.
  */
 export function combine<Item, Result>(
   options: CombineOptions<Item>,
@@ -68,14 +67,6 @@ export function combine<Item>(
   const { key } = options;
   const combiner = new Combiner<Item>(size, wait, calls, (items, signal) => resultsOf(fn, items, signal));
   let hasWarnedOfConcurrency = false;
-  let hasWarnedOfTimeout = false;
-
-  function warnOfTimeout(task: RunningTask, concurrency: number, reason: unknown): void {
-    if (hasWarnedOfTimeout || !isTimeout(reason)) return;
-    hasWarnedOfTimeout = true;
-    const remedy = `the timeout must exceed concurrency (${concurrency}) * call time / calls (${calls})`;
-    task.log.warn(`a last retry timed out after waiting for a combined call of its own; ${remedy}`);
-  }
 
   return async (item) => {
     const task = currentTask();
@@ -91,11 +82,7 @@ export function combine<Item>(
     }
 
     const lane = laneOf(task);
-    const waitsAlone = lane === "alone" && combiner.isBusy;
-    const result = combiner.submit(item, lane, key?.(item), signal);
-    if (!waitsAlone) return result;
-    // The promise of a call's last member settles only when the call has ended, which may be never.
-    return result.finally(onAbort(signal, () => warnOfTimeout(task, concurrency, signal?.reason)));
+    return combiner.submit(item, lane, key?.(item), signal, lane === "last" ? lateTime(task) : undefined);
   };
 }
 
@@ -110,12 +97,14 @@ function laneOf(task: RunningTask): Lane {
   const step = currentStep()?.attempts;
   const attempt = step ? step.attempt : task.attempt - task.workerDeaths;
   if (attempt <= 1) return "first";
-  return (step ?? task).isLastAttempt ? "alone" : "retry";
+  return (step ?? task).isLastAttempt ? "last" : "retry";
 }
 
-/** Reports whether a signal's reason is the timeout of an attempt or a step. The worker may use another copy of this package. */
-function isTimeout(reason: unknown): boolean {
-  return reason instanceof StepTimeout || (reason as Partial<Stopped> | undefined)?.why === "timeout";
+/** Returns when 80% of a caller's timeout will have passed, or undefined if it has none. */
+function lateTime(task: RunningTask): number | undefined {
+  const step = currentStep()?.attempts;
+  const deadline = (step ?? surroundingsOf(task).journal()).deadline;
+  return Number.isFinite(deadline) ? deadline - (step ?? task).timeout / 5 : undefined;
 }
 
 /** Calls the function, and returns the result of each item. It never rejects. */

@@ -1,10 +1,10 @@
 // Gathers the callers of a combined function into groups. `sdk/conformance/combine.json` tests the rule in all SDKs.
 import { AsyncResource } from "node:async_hooks";
-import { clearTimeout, setTimeout } from "../clock.js";
+import { clearTimeout, performance, setTimeout } from "../clock.js";
 import { onAbort } from "../signals.js";
 
 /** Only callers in the same lane share a call, so that a bad item cannot use up the attempts of others. */
-export type Lane = "first" | "retry" | "alone";
+export type Lane = "first" | "retry" | "last" | "alone";
 
 const LONGEST_TIMER = 2 ** 31 - 1;
 
@@ -13,6 +13,7 @@ const neutral = new AsyncResource("rowlock.combine");
 
 interface Member<Item> {
   readonly item: Item;
+  group: Group<Item>;
   settle(result: PromiseSettledResult<unknown>): void;
 }
 
@@ -22,6 +23,8 @@ interface Group<Item> {
   readonly key: unknown;
   /** Those that have not stopped. */
   readonly members: Set<Member<Item>>;
+  /** When a last retry stops waiting for its own call, by `performance.now`. */
+  readonly lateAt: number | undefined;
   timer?: ReturnType<typeof setTimeout>;
   /** Set when the call starts. */
   call?: { readonly controller: AbortController; readonly ended: Promise<void> };
@@ -30,7 +33,12 @@ interface Group<Item> {
 /** Decides when the calls of one combined function start, and who shares them. */
 export class Combiner<Item> {
   /** The groups that accept more members, by lane and key. */
-  readonly #open: Record<Lane, Map<unknown, Group<Item>>> = { first: new Map(), retry: new Map(), alone: new Map() };
+  readonly #open: Record<Lane, Map<unknown, Group<Item>>> = {
+    first: new Map(),
+    retry: new Map(),
+    last: new Map(),
+    alone: new Map(),
+  };
   /** The groups that are full or have waited long enough, the oldest first. */
   readonly #due = new Set<Group<Item>>();
   /** The groups whose calls are running and still have a member. */
@@ -43,18 +51,14 @@ export class Combiner<Item> {
     private readonly call: (items: Item[], signal: AbortSignal) => Promise<PromiseSettledResult<unknown>[]>,
   ) {}
 
-  /** Whether a call that became due now would have to wait for another to end. */
-  get isBusy(): boolean {
-    return this.#running.size >= this.calls;
-  }
-
   /** Adds an item to a call, and returns its result. If the signal is aborted first, it rejects with the signal's reason. */
-  submit(item: Item, lane: Lane, key: unknown, signal: AbortSignal | undefined): Promise<unknown> {
+  submit(item: Item, lane: Lane, key: unknown, signal: AbortSignal | undefined, lateAt?: number): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const group = this.#open[lane].get(key) ?? this.#newGroup(lane, key);
-      const forget = onAbort(signal, () => void this.#leave(group, member).then(() => reject(signal?.reason)));
+      const group = this.#open[lane].get(key) ?? this.#newGroup(lane, key, lateAt);
+      const forget = onAbort(signal, () => void this.#leave(member).then(() => reject(signal?.reason)));
       const member: Member<Item> = {
         item,
+        group,
         settle(result) {
           forget();
           if (result.status === "fulfilled") resolve(result.value);
@@ -62,15 +66,15 @@ export class Combiner<Item> {
         },
       };
       group.members.add(member);
-      if (lane === "alone" || group.members.size === this.size) {
+      if (lane === "last" || lane === "alone" || group.members.size === this.size) {
         this.#close(group);
         this.#markDue(group);
       }
     });
   }
 
-  #newGroup(lane: Lane, key: unknown): Group<Item> {
-    const group: Group<Item> = { lane, key, members: new Set() };
+  #newGroup(lane: Lane, key: unknown, lateAt: number | undefined): Group<Item> {
+    const group: Group<Item> = { lane, key, lateAt, members: new Set() };
     group.timer = setTimeout(() => this.#markDue(group), Math.min(this.wait, LONGEST_TIMER));
     this.#open[lane].set(key, group);
     return group;
@@ -89,14 +93,34 @@ export class Combiner<Item> {
   }
 
   #startDue(): void {
-    for (const group of this.#due) {
-      if (this.isBusy) return;
+    while (this.#due.size > 0 && this.#running.size < this.calls) {
+      const group = this.#mergeLate() ?? (this.#due.values().next().value as Group<Item>);
       this.#close(group);
       this.#due.delete(group);
       this.#running.add(group);
       const controller = new AbortController();
       group.call = { controller, ended: neutral.runInAsyncScope(() => this.#run(group, controller.signal)) };
     }
+  }
+
+  /**
+   * Returns the group of the first last retry that is late, if any. It adds the other late ones with the same key, which would time out
+   * if each waited for its own call.
+   */
+  #mergeLate(): Group<Item> | undefined {
+    const now = performance.now();
+    let late: Group<Item> | undefined;
+    for (const group of this.#due) {
+      if (group.lateAt === undefined || now < group.lateAt) continue;
+      late ??= group;
+      if (group === late || group.key !== late.key || late.members.size === this.size) continue;
+      this.#due.delete(group);
+      for (const member of group.members) {
+        member.group = late;
+        late.members.add(member);
+      }
+    }
+    return late;
   }
 
   async #run(group: Group<Item>, signal: AbortSignal): Promise<void> {
@@ -112,7 +136,8 @@ export class Combiner<Item> {
   }
 
   /** Removes a member. The last one stays until the call has ended, so that the worker sees a hung call as a stuck handler. */
-  async #leave(group: Group<Item>, member: Member<Item>): Promise<void> {
+  async #leave(member: Member<Item>): Promise<void> {
+    const { group } = member;
     group.members.delete(member);
     if (group.members.size > 0) return;
     neutral.runInAsyncScope(() => group.call?.controller.abort());
