@@ -2,11 +2,11 @@ package client
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/rowlock/rowlock/internal/base/jsonvalue"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -18,6 +18,10 @@ const DefaultQueue = "default"
 
 // Args are a task's arguments: a struct that marshals to JSON. Its kind selects the worker's
 // handler.
+//
+// In an any, a number arrives as a float64, except for an integer that a float64 would change. That
+// is an int64 or else a uint64 if it fits, and otherwise a json.Number. The same applies to
+// results, signals and the values of steps.
 type Args interface {
 	Kind() string
 }
@@ -47,7 +51,7 @@ func marshal(args Args) ([]byte, error) {
 	if r, ok := args.(raw); ok {
 		return r.payload, nil
 	}
-	payload, err := json.Marshal(args)
+	payload, err := jsonvalue.Marshal(args)
 	if err != nil {
 		return nil, fmt.Errorf("%w: arguments of kind %q: %w", ErrInvalid, args.Kind(), err)
 	}

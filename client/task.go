@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/base/jsonvalue"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -302,7 +303,7 @@ func (t *TaskInfo) DecodeArgs(args any) error {
 	if t.PayloadErr != nil {
 		return fmt.Errorf("the payload can't be decoded: %w", t.PayloadErr)
 	}
-	return json.Unmarshal(t.Payload, args)
+	return jsonvalue.Unmarshal(t.Payload, args)
 }
 
 // droppedResult is what a TypeScript worker stores in place of a result that it cannot encode.
@@ -331,7 +332,7 @@ func (t *TaskInfo) DecodeResult(result any) error {
 	}
 
 	// A *[]byte receives the stored bytes if they cannot be unmarshaled into it.
-	err := json.Unmarshal(t.Result, result)
+	err := jsonvalue.Unmarshal(t.Result, result)
 	if raw, ok := result.(*[]byte); ok && err != nil && len(t.Result) > 0 {
 		*raw = bytes.Clone(t.Result)
 		return nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"regexp"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -47,16 +48,19 @@ func (t NewTask) MarshalJSON() ([]byte, error) {
 
 // staysJSON reports whether a payload keeps its meaning after databases and programs have
 // re-encoded it as JSON. Raw bytes might be signed, null cannot be distinguished from no payload,
-// PostgreSQL rejects NUL characters, and a large payload might outgrow the servers' limit.
+// PostgreSQL rejects NUL characters and writes large floats as integers, and a large payload might
+// outgrow the servers' limit.
 func staysJSON(args Args, payload []byte) bool {
 	_, isRaw := args.(raw)
 	return !isRaw && !bytes.Equal(payload, []byte("null")) && !bytes.Contains(payload, []byte(`\u0000`)) &&
-		reencodedSize(payload) <= 1<<20
+		!largeFloat.Match(payload) && reencodedSize(payload) <= 1<<20
 }
+
+var largeFloat = regexp.MustCompile(`e\+\d+([,}\]]|$)`)
 
 // reencodedSize returns an upper bound for the size of JSON in PostgreSQL, which adds spaces and
 // writes out the exponents of numbers.
 func reencodedSize(text []byte) int {
 	count := func(s string) int { return bytes.Count(text, []byte(s)) }
-	return len(text) + count(",") + count(":") + 324*(count("e+")+count("e-"))
+	return len(text) + count(",") + count(":") + 324*count("e-")
 }

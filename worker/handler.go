@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/jsonvalue"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
@@ -36,7 +36,7 @@ func Typed[A client.Args](handler func(ctx context.Context, t *Task[A]) error) H
 	return func(ctx context.Context, raw *RawTask) error {
 		t := &Task[A]{RawTask: raw}
 		if len(raw.Payload) > 0 {
-			if err := json.Unmarshal(raw.Payload, &t.Args); err != nil {
+			if err := jsonvalue.Unmarshal(raw.Payload, &t.Args); err != nil {
 				return Permanent(fmt.Errorf("arguments of kind %q: %w", raw.Kind, err))
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/jsonvalue"
 	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker/internal/journal"
@@ -100,7 +101,7 @@ func (t *RawTask) SetResult(value any) error {
 	case json.RawMessage:
 		return t.keep(bytes.Clone(v))
 	}
-	result, err := json.Marshal(value)
+	result, err := jsonvalue.Marshal(value)
 	if err != nil {
 		return unstorable(err)
 	}

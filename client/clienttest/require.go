@@ -1,7 +1,6 @@
 package clienttest
 
 import (
-	"encoding/json"
 	"fmt"
 	"math"
 	"reflect"
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/jsonvalue"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -35,7 +35,7 @@ func Enqueued[A client.Args](tb TB, m *Memory, options ...client.Option) []Task[
 			continue
 		}
 		one := Task[A]{TaskInfo: t}
-		if err := json.Unmarshal(t.Payload, &one.Args); err != nil {
+		if err := jsonvalue.Unmarshal(t.Payload, &one.Args); err != nil {
 			tb.Fatalf("clienttest: the payload of task %s, a %s: %v", t.ID, kind, err)
 		}
 		found = append(found, one)

@@ -112,7 +112,7 @@ func component(rel string) string {
 	if rel == "internal/base/inprocess" || rel == "internal/base/network" {
 		return "inprocess"
 	}
-	if rel == "internal/base/leasecontext" { // shared by the client and the worker
+	if rel == "internal/base/leasecontext" || rel == "internal/base/jsonvalue" { // shared by the client and the worker
 		return "client"
 	}
 	if rel == "internal/base/stepsocket" { // the protocol between worker/exec and the command line

@@ -3,7 +3,6 @@ package workertest
 import (
 	"cmp"
 	"crypto/rand"
-	"encoding/json"
 	"fmt"
 	"math"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/jsonvalue"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/worker"
@@ -116,7 +116,7 @@ func encodeValue(payload any) ([]byte, error) {
 	case client.Bytes:
 		return slices.Clone(raw), nil
 	}
-	return json.Marshal(payload)
+	return jsonvalue.Marshal(payload)
 }
 
 // Cancel cancels the task now, as client.Client.CancelGracefully does.
