@@ -157,8 +157,6 @@ func (c *Claim) restoredFiles() (hasState, hasIdentity bool, err error) {
 			// The claim itself creates these.
 		case c.Dir.Restoring() + disk.New:
 			// A restore crashed while writing its marker.
-		case c.Dir.path(authName):
-			// This file says that authentication is required. Fill writes it in any case.
 		case c.Dir.path("lost+found"):
 			// The directory is a mount point.
 		default:
@@ -195,17 +193,12 @@ func (c *Claim) Begin(clusterID string) error {
 	return disk.Sync(string(c.Dir))
 }
 
-// Fill durably moves a prepared state file into the directory and writes the member's identity. A
-// backup does not say whether its cluster required authentication, so Fill marks the directory as
-// requiring it.
+// Fill durably moves a prepared state file into the directory and writes the member's identity.
 func (c *Claim) Fill(image string, id Identity) error {
 	if err := disk.Sync(image); err != nil {
 		return err
 	}
 	if err := disk.MoveDurably(image, c.Dir.State()); err != nil {
-		return err
-	}
-	if err := SetAuthRequired(string(c.Dir), true /* required */); err != nil {
 		return err
 	}
 	return SaveIdentity(string(c.Dir), id)

@@ -36,7 +36,6 @@ const (
 	quarantineName = "quarantine"
 	setAsideName   = "set-aside"
 	sessionsName   = "host-sessions"
-	authName       = "auth-required"
 	guardName      = "second-cluster-guard"
 	rebuiltName    = "rebuilt"
 	damagedName    = "damaged"
@@ -61,7 +60,7 @@ func usedNames() []string {
 		damagedName, damagedName + disk.New,
 		scrubbedName, scrubbedName + disk.New,
 		repairedName, repairedName + disk.New,
-		unixsocket.Name, unixsocket.DashboardName, authName, guardName, rebuiltName,
+		unixsocket.Name, unixsocket.DashboardName, guardName, rebuiltName,
 	}
 }
 

@@ -12,13 +12,6 @@ import (
 // Each marker is a file of its own, so that older versions neither read nor erase it. It is empty,
 // so it appears atomically and needs no space for data.
 
-// AuthRequired reports whether dir is marked as holding data that must not be served to other
-// machines without authentication.
-func AuthRequired(dir string) (bool, error) { return exists(Dir(dir).path(authName)) }
-
-// SetAuthRequired durably sets or removes that marker. The caller must hold the directory's lock.
-func SetAuthRequired(dir string, required bool) error { return Dir(dir).setMarker(authName, required) }
-
 // Guarded reports whether the server of dir was refusing requests when it stopped, because it may
 // have started a second cluster.
 func Guarded(dir string) (bool, error) { return exists(Dir(dir).path(guardName)) }

@@ -49,23 +49,27 @@ func checkStart(t *testing.T, dataDir, when string, refused bool, flags ...strin
 	}
 }
 
-func TestSecuredDirectoryIsNotServedOpen(t *testing.T) {
+func TestEveryReachableStartNeedsCredentials(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	data, token, tls := filepath.Join(dir, "data"), "--bootstrap-token-file="+filepath.Join(dir, "token"), memberTLS(t, dir)
 	mustRun(t, "", "token", "new", "--out", filepath.Join(dir, "token"))
-	checkStart(t, data, "at first", false)
-	checkStart(t, data, "never secured", false, reachablePort)
-	checkStart(t, data, "while tokens are being enabled", false, reachablePort, token, "--accept-anonymous")
-	checkStart(t, data, "after that was abandoned", false, reachablePort)
-	for name, secured := range map[string][]string{"a token": {token}, "certificates": append(slices.Clone(tls), "--tls-require-client-cert")} {
-		checkStart(t, data, "with "+name, false, append(secured, reachablePort)...)
-		checkStart(t, data, "on loopback, without "+name, false)
-		checkStart(t, data, "without "+name, true, reachablePort)
-		checkStart(t, data, "with only TLS, without "+name, true, append(slices.Clone(tls), reachablePort)...)
-		checkStart(t, data, "with --insecure, without "+name, false, reachablePort, "--insecure")
-		checkStart(t, data, "after --insecure, without "+name, false, reachablePort)
-	}
+	reachableWithTLS := func(flags ...string) []string { return slices.Concat(tls, flags, []string{reachablePort}) }
+	checkStart(t, data, "a new server", true, reachablePort)
+	checkStart(t, data, "on loopback", false)
+	checkStart(t, data, "after a start on loopback", true, reachablePort)
+	checkStart(t, data, "with --insecure", false, reachablePort, "--insecure")
+	checkStart(t, data, "after a start with --insecure", true, reachablePort)
+	checkStart(t, data, "with only TLS", true, reachableWithTLS()...)
+
+	// The steps of the migrations in the guides.
+	checkStart(t, data, "while TLS is enabled first", false, reachableWithTLS("--tls-accept-plaintext", "--insecure")...)
+	checkStart(t, data, "while tokens are enabled", false, reachablePort, token, "--accept-anonymous")
+	checkStart(t, data, "with a token", false, reachablePort, token)
+	checkStart(t, data, "while TLS is enabled second", false, reachableWithTLS(token, "--tls-accept-plaintext")...)
+	checkStart(t, data, "while both are enabled", false, reachableWithTLS(token, "--tls-accept-plaintext", "--accept-anonymous")...)
+	checkStart(t, data, "with client certificates", false, reachableWithTLS(requireCertificates)...)
+	checkStart(t, data, "on loopback again", false)
 }
 
 // checkJoin starts and stops a server, and checks whether it refuses to join without authentication.
@@ -93,28 +97,6 @@ func tlsCluster(t *testing.T) (token string, admin []string, server func(name st
 	return "--bootstrap-token-file=" + file, admin, server
 }
 
-func TestServerWithoutCredentialsDoesNotJoin(t *testing.T) {
-	t.Parallel()
-	token, admin, server := tlsCluster(t)
-	leader := started(t, server("leader", token, "--bootstrap-expect=1")...)
-	defer leader.stop()
-	join := "--join=" + leader.API
-	open := started(t, server("loopback", join)...)
-	code, stderr := refusal(t, server("replacement1", reachablePort, join))
-	if code != cli.ExitRefused || !strings.Contains(stderr, "cannot join: the cluster requires tokens, but") {
-		t.Errorf("through the leader: exit code %d: %s", code, stderr)
-	}
-	checkJoin(t, "through an open member", true, server("replacement2", reachablePort, "--join", open.API))
-	open.stop()
-	if members := mustRun(t, leader.API, append([]string{"cluster", "members"}, admin...)...); strings.Contains(members, "replacement") {
-		t.Errorf("a refused server is a member: %s", members)
-	}
-	checkJoin(t, "after it joined on loopback", true, server("loopback", reachablePort, join))
-	checkJoin(t, "with the token", false, server("replacement1", reachablePort, join, token))
-	checkJoin(t, "with --insecure", false, server("replacement2", reachablePort, join, "--insecure"))
-	checkJoin(t, "with --accept-anonymous", false, server("anonymous", reachablePort, join, token, "--accept-anonymous"))
-}
-
 func TestClientCertificatesDoNotReplaceTokens(t *testing.T) {
 	t.Parallel()
 	token, _, server := tlsCluster(t)
@@ -129,25 +111,11 @@ func TestClientCertificatesDoNotReplaceTokens(t *testing.T) {
 	checkJoin(t, "with the token", false, server("replacement", reachablePort, join, requireCertificates, token))
 	checkJoin(t, "as a member", false, server("replacement", reachablePort, join, requireCertificates))
 	checkJoin(t, "with --insecure", false, server("insecure", reachablePort, join, requireCertificates, "--insecure"))
-	checkJoin(t, "on loopback", false, server("loopback", join, requireCertificates))
-}
+	checkJoin(t, "with --accept-anonymous", false, server("anonymous", reachablePort, join, requireCertificates, token, "--accept-anonymous"))
 
-func TestServerWithoutCredentialsDoesNotJoinClusterWithCertificates(t *testing.T) {
-	t.Parallel()
-	token, _, server := tlsCluster(t)
-	leader := started(t, server("leader", requireCertificates, "--bootstrap-expect=1")...)
-	defer leader.stop()
-	join := "--join=" + leader.API
-	code, stderr := refusal(t, server("replacement", reachablePort, join))
-	if code != cli.ExitRefused || !strings.Contains(stderr, "the cluster requires client certificates, but") ||
-		!strings.Contains(stderr, "set "+requireCertificates) {
-		t.Errorf("without credentials: exit code %d: %s", code, stderr)
-	}
-	checkJoin(t, "with certificates", false, server("replacement", reachablePort, join, requireCertificates))
-	checkJoin(t, "with a token", false, server("tokens", reachablePort, join, token))
-	checkJoin(t, "with --insecure", false, server("insecure", reachablePort, join, "--insecure"))
-	checkJoin(t, "on loopback", false, server("loopback", join))
-	checkJoin(t, "after it joined on loopback", true, server("loopback", reachablePort, join))
+	open := started(t, server("loopback", join, requireCertificates)...)
+	defer open.stop()
+	checkJoin(t, "through a member without the token", true, server("indirect", reachablePort, "--join", open.API, requireCertificates))
 }
 
 // refusal runs a server that should refuse to join, and returns its exit code and log. It stops a server that keeps running.
@@ -190,15 +158,15 @@ func TestJoinsAreAudited(t *testing.T) {
 	}
 }
 
-func TestRemovedServerWithoutCredentialsDoesNotRejoin(t *testing.T) {
+func TestRemovedServerWithoutTokenDoesNotRejoin(t *testing.T) {
 	t.Parallel()
 	token, admin, server := tlsCluster(t)
 	leader := started(t, server("leader", token, "--bootstrap-expect=1", "--accept-anonymous")...)
-	checkJoin(t, "while tokens are being enabled", false, server("open", reachablePort, "--join", leader.API))
+	checkJoin(t, "while tokens are being enabled", false, server("open", reachablePort, requireCertificates, "--join", leader.API))
 	leader.stop()
 	leader = started(t, server("leader", token)...)
 	defer leader.stop()
-	open := server("open", reachablePort, "--join", leader.API)
+	open := server("open", reachablePort, requireCertificates, "--join", leader.API)
 	checkJoin(t, "as a member", false, open)
 	mustRun(t, leader.API, append([]string{"cluster", "remove", "open", "--yes"}, admin...)...)
 	checkJoin(t, "after its removal", true, open)

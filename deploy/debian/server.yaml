@@ -2,7 +2,8 @@
 # The command line can use this file too: sudo rowlock cluster status --config /etc/rowlock/server.yaml
 data-dir: /var/lib/rowlock
 
-# tls.crt, tls.key, ca.crt and token, readable by the user rowlock. Without this directory, TLS and tokens are disabled.
+# tls.crt, tls.key, ca.crt and token, readable by the user rowlock. Without this directory, TLS and tokens are disabled,
+# and the server starts only on loopback addresses.
 credentials-dir: /etc/rowlock/credentials
 
 # A single server, reachable only from this machine.

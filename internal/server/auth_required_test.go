@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -43,24 +44,14 @@ func memberSecurity(t *testing.T) *cert.Security {
 	return &cert.Security{Files: files}
 }
 
-func TestFounderWithoutCredentialsDoesNotJoin(t *testing.T) {
+func TestFounderWithoutTokenDoesNotJoin(t *testing.T) {
 	token, err := access.ReadBootstrap(fileWith(t, []byte(strings.Repeat("0123456789", 5))))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, c := range map[string]struct {
-		first, second founderAccess
-		want          string
-	}{
-		"neither, among tokens":       {founderAccess{token: token}, founderAccess{}, "requires tokens"},
-		"neither, among certificates": {founderAccess{certificates: true}, founderAccess{}, "requires client certificates"},
-		"certificates, among tokens":  {founderAccess{token: token}, founderAccess{certificates: true}, "requires tokens"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if err := runSecondFounder(t, c.first, c.second); err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("got %v, want %q", err, c.want)
-			}
-		})
+	err = runSecondFounder(t, founderAccess{token: token}, founderAccess{certificates: true})
+	if !errors.Is(err, ErrJoinRequiresToken) {
+		t.Errorf("got %v, want %v", err, ErrJoinRequiresToken)
 	}
 }
 

@@ -29,15 +29,10 @@ type Config struct {
 	// Security enables TLS on all ports. Nil serves plaintext.
 	Security *cert.Security
 
-	// Reachable means that other machines can reach one of the member's ports. A reachable member
-	// without authentication could expose data that was protected before, so it is refused:
-	//   - New returns ErrAuthRequired if the data directory was restored, or has been served with
-	//     authentication.
-	//   - New or Run returns ErrJoinRequiresToken or ErrJoinRequiresCertificates instead of joining a
-	//     cluster that requires those credentials.
-	//
-	// Insecure turns these checks off. Unless the member requires credentials, Insecure also erases
-	// the data directory's record that it requires authentication.
+	// Reachable means that other machines can reach one of the member's ports. Unless Insecure is set:
+	//   - New returns ErrAuthRequired if the member requires neither tokens nor client certificates.
+	//   - New or Run returns ErrJoinRequiresToken instead of joining a cluster that requires tokens,
+	//     if the member has no bootstrap token.
 	Reachable, Insecure bool
 
 	// Reload triggers an immediate reload of the certificate files. It may be nil.
@@ -106,9 +101,9 @@ type MembershipConfig struct {
 	// never bootstraps.
 	BootstrapExpect int
 
-	// Exposed is non-nil if the ports are unprotected, and describes the problem. The server then
-	// returns Exposed instead of bootstrapping a new cluster. A member of an existing cluster only
-	// logs a warning.
+	// Exposed is non-nil if the ports accept plaintext or anonymous requests, and describes the
+	// problem. The server then returns Exposed instead of bootstrapping a new cluster. A member of an
+	// existing cluster only logs a warning, so that it can enable TLS and tokens without an outage.
 	Exposed error
 
 	// RaftReachable means that other machines can dial the Raft port. Before it bootstraps a cluster

@@ -61,9 +61,6 @@ func New(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, cfg.explainDamage(err)
 	}
 
-	// The record that the directory requires authentication may be written only under the directory's
-	// lock, which the node holds from here on.
-	cfg.recordAuthRequired()
 	registry.MustRegister(cfg.Membership.bootstrapsAloneMetric(), cfg.archiveConfiguredMetric())
 
 	if err := attachBackups(&cfg, s.node, registry); err != nil {

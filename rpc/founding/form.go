@@ -62,9 +62,6 @@ type Former struct {
 	// OnTokensRequired, if set, is called before the server joins a cluster that requires tokens,
 	// and keeps it out by returning an error. Form then returns that error, and Announce retries.
 	OnTokensRequired func() error
-	// OnCertificatesRequired is like OnTokensRequired, for a cluster that requires client
-	// certificates. If both apply, only OnTokensRequired is called.
-	OnCertificatesRequired func() error
 	// Network carries all connections. The default is TCP.
 	Network network.Network
 }

@@ -66,6 +66,18 @@ check_access() {
   check "a worker cannot read the server's token" not runuser -u rowlock-worker cat /etc/rowlock/credentials/token
 }
 
+# The server has run on loopback. The operator opens a port, but the credentials are missing.
+check_open_port() {
+  mv /etc/rowlock/credentials /etc/rowlock/moved
+  echo 'http-addr: :7302' >>$settings
+  systemctl restart rowlock
+  check 'an open port requires credentials' await logged rowlock 'neither a bootstrap token'
+  mv /etc/rowlock/moved /etc/rowlock/credentials
+  check 'with them, the server starts on that port' restart
+  sed -i '/^http-addr:/d' $settings
+  check 'the server starts on loopback again' restart
+}
+
 check_reload() {
   local pid
   pid=$(property rowlock MainPID)
@@ -173,6 +185,7 @@ check_upgrade() {
 boot_first() {
   install_package "$package"
   check_access
+  check_open_port
   check_reload
   check_read_only_destination
   check_backups

@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"errors"
 	"log/slog"
 
 	"github.com/spf13/pflag"
@@ -56,7 +55,7 @@ const insecureEnvHint = " (in a container, set ROWLOCK_INSECURE=true)"
 // addInsecure registers --insecure, which only 'rowlock server' has.
 func (a *accessFlags) addInsecure(flags *pflag.FlagSet) {
 	flags.BoolVar(&a.insecure, "insecure", false,
-		"allow a new, restored or previously authenticated cluster on non-loopback addresses without TLS or authentication")
+		"allow non-loopback addresses without TLS or authentication")
 	cli.Settings(flags, "insecure")
 }
 
@@ -135,43 +134,27 @@ func firstReachableFlag(listeners []listener) string {
 	return ""
 }
 
-// checkExposure returns an error if other machines can reach a port that lacks TLS or authentication,
-// unless --insecure is set. security is nil if the server does not use TLS.
+// checkExposure returns an error if other machines can reach a port that accepts plaintext or
+// anonymous requests, unless --insecure is set. security is nil if the server does not use TLS.
 //
-// The error does not stop the server at once. A server returns it when it would bootstrap a new
-// cluster, and a member of an existing cluster only logs a warning.
-func (a *accessFlags) checkExposure(
-	listeners []listener, security *cert.Security, credentialsDir string,
-) error {
+// This check is stricter than that of every start, which requires only a token or client
+// certificates. It stops only a server that would bootstrap a new cluster.
+func (a *accessFlags) checkExposure(listeners []listener, security *cert.Security) error {
 	flagName := firstReachableFlag(listeners)
 	if flagName == "" || a.insecure {
 		return nil
 	}
 
-	const help = " (see 'rowlock cert' and 'rowlock token new')"
 	var remedy string
-	hasTLS := security != nil
-	hasTokens := a.tokenFile != ""
-
-	// TLS is checked first, and then authentication.
 	switch {
-	case !hasTLS && !hasTokens && credentialsDir != "":
-		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " +
-			credentialsDir + help
-	case !hasTLS && !hasTokens:
-		remedy = "set --tls-cert, --tls-key and --tls-ca, and --bootstrap-token-file" + help
-	case !hasTLS:
-		remedy = "set --tls-cert, --tls-key and --tls-ca" + help
+	case security == nil:
+		remedy = "set --tls-cert, --tls-key and --tls-ca (see 'rowlock cert')"
 	case security.Plaintext:
 		remedy = "remove --tls-accept-plaintext"
-	case security.Clients:
-		return nil // client certificates provide the authentication
-	case !hasTokens:
-		remedy = "set --bootstrap-token-file" + help
-	case a.acceptAnonymous:
+	case a.acceptAnonymous && !security.Clients:
 		remedy = "remove --accept-anonymous"
 	default:
-		return nil // the server requires both TLS and tokens
+		return nil
 	}
 
 	return cli.Exitf(cli.ExitRefused,
@@ -182,19 +165,13 @@ func (a *accessFlags) checkExposure(
 // authRequiredError adds the remedies to err, with which the server has refused to run on a
 // non-loopback address without authentication.
 func (s *serveFlags) authRequiredError(err error) error {
-	var remedy string
-	switch {
-	case errors.Is(err, server.ErrJoinRequiresCertificates):
-		remedy = "set --tls-require-client-cert"
-	case s.credentials.Path != "":
-		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " +
-			s.credentials.Path
-	default:
-		remedy = "set --credentials-dir, or --tls-cert, --tls-key, --tls-ca and --bootstrap-token-file"
+	remedy := "set --credentials-dir, or --tls-cert, --tls-key, --tls-ca and --bootstrap-token-file"
+	if s.credentials.Path != "" {
+		remedy = "put tls.crt, tls.key, ca.crt and token into --credentials-dir " + s.credentials.Path
 	}
 
 	return cli.Exitf(cli.ExitRefused,
-		"%s, and --%s is not a loopback address: %s, or give everyone full access to %s with "+
-			"'rowlock server --insecure'"+insecureEnvHint,
+		"%s, and --%s is not a loopback address: %s (see 'rowlock cert' and 'rowlock token new'), "+
+			"or give everyone full access to %s with 'rowlock server --insecure'"+insecureEnvHint,
 		err, firstReachableFlag(s.listeners()), remedy, s.dataDir)
 }

@@ -130,7 +130,7 @@ func (s *serveFlags) membershipConfig(
 		BootstrapExpect: member.bootstrapExpect,
 		LeaveOnStop:     member.leaveOnStop,
 		StatefulSet:     member.statefulSet,
-		Exposed:         s.access.checkExposure(s.listeners(), security, s.credentials.Path),
+		Exposed:         s.access.checkExposure(s.listeners(), security),
 		RaftReachable:   server.Reachable(s.raftAddr),
 	}
 }
