@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -93,6 +94,7 @@ func TestCauseThatStaysIsRepeated(t *testing.T) {
 		m := start(t, rpctest.WithClock(&apiClock), rpctest.WithTTL(24*time.Hour), withDashboard)
 		for format, url := range map[string]string{"pagerduty": pager.URL + "?routing_key=k", "slack": chat.URL, "json": plain.URL} {
 			put := &pb.PutAlertRequest{Name: format, Schedules: []string{"*"}, Queues: []string{"reports"}, Format: format, Url: url}
+			put.OmitOutput = new(false)
 			m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), put))
 		}
 		session := m.Session("reports")
@@ -111,7 +113,7 @@ func TestCauseThatStaysIsRepeated(t *testing.T) {
 			fail("often", fmt.Sprint("error ", i))
 		}
 		time.Sleep(5 * time.Minute)
-		if last := fmt.Sprint(pager.Got()[len(pager.Got())-1]); !strings.Contains(last, "error 6") || !strings.Contains(last, "#/schedules/often") {
+		if last := fmt.Sprint(pager.Got()[len(pager.Got())-1]); !strings.Contains(last, "error 6") || !strings.Contains(last, "#/tasks/") {
 			t.Errorf("the last event is %s, want the last error and a link", last)
 		}
 		const once, often = "trigger pagerduty/schedule/once", "trigger pagerduty/schedule/often"
@@ -134,7 +136,7 @@ func TestCauseThatStaysIsRepeated(t *testing.T) {
 
 		const details = "\nDetails: https://ops.test/rowlock/#/"
 		second := fmt.Sprint(chat.Got()[1]["text"])
-		if !strings.HasSuffix(second, "\n  https://ops.test/rowlock/#/schedules/often\nRowlock alert slack still fires for: schedule once"+details) {
+		if !strings.Contains(second, "\n  https://ops.test/rowlock/#/tasks/") || !strings.HasSuffix(second, " still fires for: schedule once"+details) {
 			t.Errorf("the second message is %q, want a link, and only the name of the first cause", second)
 		}
 		if got, want := chat.Got()[2]["text"], "Rowlock alert slack still fires for: schedule once, schedule often"+details; got != want {
@@ -317,4 +319,33 @@ func checkFates(t *testing.T, h *rpctest.Hook, random *rand.Rand) {
 			t.Errorf("got %q, want %q", own, want)
 		}
 	}
+}
+
+// TestAlertHasOnlyWhatAViewerSees checks each format of an alert that was put without omit_output.
+func TestAlertHasOnlyWhatAViewerSees(t *testing.T) {
+	var bodies sync.Map // by format
+	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		bodies.Store(r.URL.Path[1:], string(body))
+	}))
+	defer hook.Close()
+	rpctest.Simulate(t, func(t *testing.T) {
+		m := start(t, rpctest.WithTTL(time.Hour), rpctest.WithAPI(func(c *Config) { c.DashboardURL = "https://ops.test" }))
+		for _, format := range alert.Formats {
+			put := &pb.PutAlertRequest{Name: format, Schedules: []string{"*"}, Format: format, Url: hook.URL + "/" + format + "?routing_key=k"}
+			m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), put))
+		}
+		m.Must(m.Schedules().PutSchedule(m.Ctx(), rpctest.Daily("nightly")))
+		m.Trigger("nightly")
+		l := m.LeaseNext(m.Session("reports"))
+		m.WriteOutput(&pb.OutputChunk{TaskId: l.GetId(), Queue: "reports", Token: l.GetToken(), Attempt: 1, Sequence: 1, Data: []byte("hunter2")})
+		m.Kill(l, "cannot sign in with hunter2")
+		m.AwaitAlerts()
+		for _, format := range alert.Formats {
+			body, _ := bodies.Load(format)
+			if got := fmt.Sprint(body); strings.Contains(got, "hunter2") || !strings.Contains(got, "https://ops.test/#/tasks/"+l.GetId()) {
+				t.Errorf("%s: got %s, want a link to the task, without its error and output", format, got)
+			}
+		}
+	})
 }

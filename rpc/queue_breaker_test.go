@@ -235,8 +235,8 @@ func TestAlertsDuringAnOutageWithABreaker(t *testing.T) {
 		o := newOutage(start(t, rpctest.WithTTL(time.Hour)), pb.QueueSettings_kind)
 		alerts := pb.NewAlertServiceClient(o.Conn)
 		for _, request := range []*pb.PutAlertRequest{
-			{Name: "all", Url: all.URL, QueueWarnings: true, FailureRate: new(0.5), AgeSeconds: new(60.0)},
-			{Name: "private", Url: private.URL, QueueWarnings: true, OmitOutput: true},
+			{Name: "all", Url: all.URL, QueueWarnings: true, OmitOutput: new(false), FailureRate: new(0.5), AgeSeconds: new(60.0)},
+			{Name: "private", Url: private.URL, QueueWarnings: true},
 		} {
 			o.Must(alerts.PutAlert(o.Ctx(), request))
 		}

@@ -22,7 +22,7 @@ type Alert struct {
 	SentAt      *time.Time   `json:"sent_at,omitempty"`
 	Problem     string       `json:"problem,omitempty"`
 	Schedules   []string     `json:"schedules,omitempty"`
-	OmitOutput  bool         `json:"omit_output,omitempty"`
+	OmitOutput  bool         `json:"omit_output"`
 
 	QueueWarnings bool `json:"queue_warnings,omitempty"`
 }
@@ -111,6 +111,9 @@ func (a *Alert) Table(table *Table) {
 	table.Pair("when", a.when())
 	table.Pair("state", a.state())
 	table.Pair("webhook", a.Webhook)
+	if !a.OmitOutput {
+		table.Pair("also sends", "errors and output of tasks")
+	}
 	table.Pair("problem", a.Problem)
 }
 

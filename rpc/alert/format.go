@@ -106,12 +106,12 @@ func (m *message) alertmanager() (alerts []any) {
 		text := m.Text
 		end := m.At.Add(firingFor)
 		if c.ID != "" {
-			text = c.String()
+			text = c.String() + c.detailsText()
 		}
 		if c.Over { // Alertmanager keeps the old end time unless the new one has passed on its own clock
 			end = m.At.Add(-ResolveDelay)
 		}
-		add(map[string]string{"cause": c.ID, "queue": c.Queue, "schedule": c.Schedule}, text, m.link(&c), c.Since, end)
+		add(map[string]string{"cause": c.ID, "queue": c.Queue, "schedule": c.Schedule}, text, c.Link, c.Since, end)
 	}
 	return alerts
 }
@@ -136,7 +136,7 @@ func (m *message) pagerDuty(key string) any {
 	}
 	event["event_action"] = "trigger"
 	if m.Status != test && m.dashboard != "" {
-		event["links"] = []any{map[string]string{"href": m.link(&m.allCauses[0]), "text": "Rowlock dashboard"}}
+		event["links"] = []any{map[string]string{"href": m.allCauses[0].Link, "text": "Rowlock dashboard"}}
 	}
 	event["payload"] = map[string]any{
 		"summary": summary(text), "source": "rowlock " + m.ClusterID, "severity": severity, "timestamp": m.At,

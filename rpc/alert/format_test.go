@@ -3,6 +3,7 @@ package alert
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/rowlock/rowlock/internal/test/process"
+	"github.com/rowlock/rowlock/task"
 )
 
 func TestPagerDutyEvents(t *testing.T) {
@@ -50,6 +52,29 @@ func TestAlertmanagerGetsALink(t *testing.T) {
 	_, body, err := r.encode(r.buildMessage(statusFiring, "c", time.Now()))
 	if want := `"generatorURL":"https://ops.test/#/schedules/s"`; err != nil || !strings.Contains(string(body), want) {
 		t.Errorf("got %s and %v, want %s", body, err, want)
+	}
+}
+
+func TestTaskIsNamedWithoutADashboard(t *testing.T) {
+	for _, format := range Formats {
+		r := Record{Name: "a", Format: format, Causes: []Cause{{ID: "hung_seconds/q", Queue: "q", Condition: Hung, TaskID: "000000000001A", New: true}}}
+		_, body, err := r.encode(r.buildMessage(statusFiring, "c", time.Now()))
+		if err != nil || !strings.Contains(string(body), "000000000001A") || strings.Contains(string(body), "tasks/") {
+			t.Errorf("%s: got %s and %v, want the task without a link", format, body, err)
+		}
+	}
+}
+
+func TestStoredAlertOmitsOutputUnlessItSaysOtherwise(t *testing.T) {
+	for body, want := range map[string]bool{`{"format":"json"}`: true, `{"omit_output":true}`: true, `{"omit_output":false}`: false} {
+		r, err := Parse(&task.Document{Body: []byte(body)})
+		if err != nil || r.OmitOutput != want {
+			t.Errorf("%s: got %t and %v, want %t", body, r.OmitOutput, err, want)
+		}
+		put, err := r.Put(0)
+		if err != nil || !strings.Contains(string(put.Body), fmt.Sprintf(`"omit_output":%t`, want)) {
+			t.Errorf("%s is stored again as %s: %v", body, put.Body, err)
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package alert
 import (
 	"errors"
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -23,14 +24,40 @@ func (k *Keeper) LinkTo(dashboard string) {
 	}
 }
 
-// link returns the address of the dashboard's page for a cause. The result is meaningless if the
-// dashboard's address is unknown.
-func (m *message) link(c *Cause) string {
+// link returns the address of the dashboard's page for a cause, or "" if the dashboard's address is
+// unknown.
+func (r *Record) link(c *Cause) string {
 	switch {
+	case r.dashboard == "":
+		return ""
+	case c.TaskID != "":
+		return r.dashboard + "tasks/" + c.TaskID
 	case c.Schedule != "":
-		return m.dashboard + "schedules/" + url.PathEscape(c.Schedule)
+		return r.dashboard + "schedules/" + url.PathEscape(c.Schedule)
 	case c.Queue != "":
-		return m.dashboard + "queues/" + url.PathEscape(c.Queue)
+		return r.dashboard + "queues/" + url.PathEscape(c.Queue)
 	}
-	return m.dashboard
+	return r.dashboard
+}
+
+// withLinks returns a copy of the record whose causes have their links.
+func (r *Record) withLinks() *Record {
+	linked := *r
+	linked.Causes = slices.Clone(r.Causes)
+	for i := range linked.Causes {
+		linked.Causes[i].Link = r.link(&linked.Causes[i])
+	}
+	return &linked
+}
+
+// detailsText says where to find what a notification omits: at the cause's link or, without one,
+// with a command.
+func (c *Cause) detailsText() string {
+	switch {
+	case c.Link != "":
+		return "\n  " + c.Link
+	case c.TaskID != "":
+		return "\n  Details: rowlock task get " + c.TaskID
+	}
+	return ""
 }

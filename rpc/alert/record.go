@@ -37,8 +37,9 @@ type Record struct {
 	Format    string    `json:"format"`
 	URL       string    `json:"url"` // may contain a secret, so display Webhook instead
 	ChangedAt time.Time `json:"changed_at"`
-	// OmitOutput keeps the errors and output of runs out of notifications.
-	OmitOutput bool `json:"omit_output,omitempty"`
+	// OmitOutput keeps the errors and output of runs out of notifications. It is true unless the
+	// document says false.
+	OmitOutput bool `json:"omit_output"`
 
 	// Causes are the reasons why the alert is firing.
 	Causes []Cause `json:"causes,omitempty"`
@@ -114,6 +115,9 @@ type Cause struct {
 	Reason string `json:"reason,omitempty"`
 	// TaskID is a task that shows the problem of a schedule or the warning of a queue, if any.
 	TaskID string `json:"task_id,omitempty"`
+	// Link is the dashboard's page for the cause, if the dashboard's address is known. It is set
+	// only in notifications.
+	Link string `json:"link,omitempty"`
 	// Error is the last error of the task TaskID. It is set only in notifications.
 	Error string `json:"error,omitempty"`
 	// Output is the end of the output of the task TaskID. It is set only in notifications.
@@ -239,7 +243,7 @@ func (c *Cause) String() string {
 
 // Parse decodes a record from its document.
 func Parse(document *task.Document) (Record, error) {
-	record := Record{}
+	record := Record{OmitOutput: true}
 	err := json.Unmarshal(document.Body, &record)
 	record.Name = document.Name
 	record.revision = document.Revision

@@ -1,6 +1,7 @@
 package alert
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 )
@@ -18,12 +19,7 @@ func (m *message) slack() string {
 	if m.Status != statusFiring {
 		return slackEscaper.Replace(m.Text)
 	}
-	lines := m.newsLines(func(c *Cause) string {
-		if c.Over || m.dashboard == "" {
-			return c.listItem()
-		}
-		return c.listItem() + "\n  " + m.link(c)
-	})
+	lines := m.newsLines()
 	if known := m.knownCauses(); len(known) > 0 {
 		var names []string
 		for i := range known[:min(len(known), maxNamed)] {
@@ -32,10 +28,7 @@ func (m *message) slack() string {
 		if len(known) > maxNamed {
 			names = append(names, fmt.Sprintf("and %d more", len(known)-maxNamed))
 		}
-		details := "rowlock alert list"
-		if m.dashboard != "" {
-			details = m.link(&Cause{})
-		}
+		details := cmp.Or(m.dashboard, "rowlock alert list")
 		lines = append(lines, m.title()+" still fires for: "+strings.Join(names, ", "), "Details: "+details)
 	}
 	return slackEscaper.Replace(strings.Join(lines, "\n"))

@@ -101,6 +101,7 @@ func (r *Record) buildMessages(clusterID string, now time.Time) (messages []*mes
 
 // buildMessage builds a notification with the given status about the record's causes.
 func (r *Record) buildMessage(status, clusterID string, now time.Time) *message {
+	r = r.withLinks()
 	m := &message{
 		ID:        r.Due,
 		Alert:     r.Name,
@@ -124,8 +125,8 @@ func (r *Record) buildMessage(status, clusterID string, now time.Time) *message 
 		return m
 	}
 
-	news := m.newsLines((*Cause).listItem)
-	known := m.sectionLines(" still fires:", m.knownCauses(), (*Cause).listItem)
+	news := m.newsLines()
+	known := m.sectionLines(" still fires:", m.knownCauses())
 	m.Text = strings.Join(slices.Concat(news, known), "\n")
 
 	// A recovered cause that the receiver already knows is left out of Causes, because its
@@ -147,30 +148,26 @@ func (m *message) knownCauses() []Cause {
 }
 
 // newsLines returns the lines about the causes that have begun or ended.
-func (m *message) newsLines(line func(*Cause) string) []string {
+func (m *message) newsLines() []string {
 	begun := filterCauses(m.Causes, func(c Cause) bool { return c.New })
 	ended := filterCauses(m.Resolved, func(c Cause) bool { return !isAcknowledged(c) })
 	acknowledged := filterCauses(m.Resolved, isAcknowledged)
 	return slices.Concat(
-		m.sectionLines(" fires:", begun, line),
-		m.sectionLines(" no longer fires for:", ended, line),
-		m.sectionLines(" is acknowledged, but the problem continues:", acknowledged, line),
+		m.sectionLines(" fires:", begun),
+		m.sectionLines(" no longer fires for:", ended),
+		m.sectionLines(" is acknowledged, but the problem continues:", acknowledged),
 	)
 }
 
 func isAcknowledged(c Cause) bool { return c.Acknowledgement != nil }
 
 // sectionLines returns a heading and a line for each cause, or nothing if there is no cause.
-func (m *message) sectionLines(
-	heading string,
-	causes []Cause,
-	line func(*Cause) string,
-) (lines []string) {
+func (m *message) sectionLines(heading string, causes []Cause) (lines []string) {
 	if len(causes) > 0 {
 		lines = append(lines, m.title()+heading)
 	}
 	for i := range causes {
-		lines = append(lines, line(&causes[i]))
+		lines = append(lines, causes[i].listItem())
 	}
 	return lines
 }
@@ -187,9 +184,9 @@ func (c *Cause) listItem() string {
 	case c.Over:
 		return "- " + c.shortName()
 	case c.recovered && slices.Contains(definite, c.Condition):
-		return "- (ended) " + c.String()
+		return "- (ended) " + c.String() + c.detailsText()
 	}
-	return "- " + c.String()
+	return "- " + c.String() + c.detailsText()
 }
 
 // shortName identifies a cause in a notification, without its details.

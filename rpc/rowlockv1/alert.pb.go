@@ -313,8 +313,9 @@ type PutAlertRequest struct {
 	Url string `protobuf:"bytes,7,opt,name=url,proto3" json:"url,omitempty"`
 	// Fire when a schedule that matches one of these names or patterns is unhealthy; * matches all.
 	Schedules []string `protobuf:"bytes,20,rep,name=schedules,proto3" json:"schedules,omitempty"`
-	// By default, a notification about a schedule or a queue warning includes a task's last error and output. This omits them.
-	OmitOutput bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
+	// False adds a task's last error and output to notifications about schedules and queue warnings. Otherwise, a notification has only
+	// what a viewer may see.
+	OmitOutput *bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3,oneof" json:"omit_output,omitempty"`
 	// Fire when a queue's health has a failing_warning, hung_warning, breaker_warning or batch_warning.
 	QueueWarnings bool `protobuf:"varint,22,opt,name=queue_warnings,json=queueWarnings,proto3" json:"queue_warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -408,8 +409,8 @@ func (x *PutAlertRequest) GetSchedules() []string {
 }
 
 func (x *PutAlertRequest) GetOmitOutput() bool {
-	if x != nil {
-		return x.OmitOutput
+	if x != nil && x.OmitOutput != nil {
+		return *x.OmitOutput
 	}
 	return false
 }
@@ -786,7 +787,7 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\averdict\x18\x15 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x16 \x01(\tR\x06reason\x12\x17\n" +
 	"\atask_id\x18\x17 \x01(\tR\x06taskId\x12\x16\n" +
-	"\x06member\x18\x05 \x01(\tR\x06member\"\xf5\x02\n" +
+	"\x06member\x18\x05 \x01(\tR\x06member\"\x8a\x03\n" +
 	"\x0fPutAlertRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queues\x18\x02 \x03(\tR\x06queues\x12&\n" +
@@ -796,13 +797,14 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\fdead_letters\x18\x05 \x01(\x04H\x02R\vdeadLetters\x88\x01\x01\x12\x16\n" +
 	"\x06format\x18\x06 \x01(\tR\x06format\x12\x10\n" +
 	"\x03url\x18\a \x01(\tR\x03url\x12\x1c\n" +
-	"\tschedules\x18\x14 \x03(\tR\tschedules\x12\x1f\n" +
-	"\vomit_output\x18\x15 \x01(\bR\n" +
-	"omitOutput\x12%\n" +
+	"\tschedules\x18\x14 \x03(\tR\tschedules\x12$\n" +
+	"\vomit_output\x18\x15 \x01(\bH\x03R\n" +
+	"omitOutput\x88\x01\x01\x12%\n" +
 	"\x0equeue_warnings\x18\x16 \x01(\bR\rqueueWarningsB\x0f\n" +
 	"\r_failure_rateB\x0e\n" +
 	"\f_age_secondsB\x0f\n" +
-	"\r_dead_letters\";\n" +
+	"\r_dead_lettersB\x0e\n" +
+	"\f_omit_output\";\n" +
 	"\x10PutAlertResponse\x12'\n" +
 	"\x05alert\x18\x01 \x01(\v2\x11.rowlock.v1.AlertR\x05alert\"W\n" +
 	"\x11ListAlertsRequest\x12\x14\n" +

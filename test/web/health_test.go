@@ -461,7 +461,7 @@ func TestDeadlinesAndScheduleAlerts(t *testing.T) {
 	s.see(t, "2 h after each tick")
 
 	// No schedule is unhealthy, so nothing is sent to the webhook.
-	alert := `{"schedules": ["pay*"], "omit_output": true, "url": "` + strings.TrimSuffix(s.url, "/") + `/hook"}`
+	alert := `{"schedules": ["pay*"], "omit_output": false, "url": "` + strings.TrimSuffix(s.url, "/") + `/hook"}`
 	call(t, "PUT", s.url+"v1/alerts/cron", "", alert, "")
 	s.visit(t, "#/alerts")
 	s.click(t, "Edit cron")
@@ -469,7 +469,7 @@ func TestDeadlinesAndScheduleAlerts(t *testing.T) {
 	s.click(t, "Save")
 	s.see(t, "More than 5 dead letters")
 	s.see(t, "An unhealthy schedule: pay*")
-	s.expectAPI(t, "alerts", "r.alerts[0].omit_output", "true")
+	s.expectAPI(t, "alerts", "r.alerts[0].omit_output", "false")
 	s.quiet(t)
 }
 

@@ -25,6 +25,7 @@ const fieldsOf = (alert: Alert | undefined) => ({
   age: toText(alert?.age_seconds, 1 / 60),
   dead: alert?.dead_letters ?? "",
   warnings: alert?.queue_warnings ? "on" : "off",
+  output: alert?.omit_output === false ? "send" : "omit",
   format: alert?.format ?? "json",
   url: "",
 });
@@ -36,6 +37,7 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
   age_seconds: toNumber(f.age, 60),
   dead_letters: f.dead || undefined,
   queue_warnings: f.warnings === "on",
+  omit_output: f.output === "omit",
   format: f.format,
   url: f.url,
 });
@@ -111,6 +113,12 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
           <option value="slack">Slack</option>
           <option value="alertmanager">Alertmanager</option>
           <option value="pagerduty">PagerDuty</option>
+        </select>
+      </Field>
+      <Field label="Errors and output of tasks" name="omit_output" hint="They can contain secrets">
+        <select {...bind("output")}>
+          <option value="omit">Omit</option>
+          <option value="send">Send to the webhook</option>
         </select>
       </Field>
     </Form>
