@@ -71,7 +71,8 @@ func (q *QueueInfo) complete(*rowlockv1.Queue) {
 
 // QueueSettings holds a queue's task defaults and limits. A zero field selects the built-in
 // default: 25 attempts, 3 worker deaths, no timeout, no time to live, a backoff of 1 s doubling up
-// to 1 h, and retention of finished tasks for 24 h or up to 1 GiB.
+// to 1 h, and retention of finished tasks for 24 h or up to 1 GiB. A longer Retention has no default
+// limit on the size.
 type QueueSettings struct {
 	MaxAttempts     int
 	MaxWorkerDeaths int

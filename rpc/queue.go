@@ -75,6 +75,7 @@ func (s *queueService) read(ctx context.Context, name string, stale bool) (out *
 		if n := v.JournalBytes(name); n > 0 {
 			out.JournalBytes = &n
 		}
+		out.HistoryLimitBytes = new(v.HistoryLimit(&q.Settings))
 		out.OpenBreakers = viewOpenBreakers(ctx, v, &q)
 		out.Health = diagnosis.NewExaminer(v, workers, s.now(), permit.From(ctx).Reads).QueueHealth(&q)
 		return nil

@@ -159,6 +159,16 @@ func (q *queue) retentionAge() Duration {
 	return first(q.settings.RetentionAge, defaultRetentionAge)
 }
 
+// HistoryLimit returns the limit on the size of a history with these settings, or 0 if it has none.
+// The default limit applies only up to the default age, so that it does not cut short a retention
+// that a user chose.
+func (m *Machine) HistoryLimit(s *QueueSettings) uint64 {
+	if m.level >= levelLongRetention && s.RetentionAge > defaultRetentionAge {
+		return s.RetentionBytes
+	}
+	return first(s.RetentionBytes, m.bounds.historyBytes)
+}
+
 // enforceRetention advances the watermark past the blocks that exceed the retention by age, count
 // or size. It drops nothing while the cluster is suspended after a restore.
 func (m *Machine) enforceRetention(queue *queue) {
@@ -185,8 +195,8 @@ func (m *Machine) exceedsRetention(queue *queue) bool {
 
 	// A block that an unfinished batch holds is exempt from the limit on the count, and may exceed
 	// the limit on the size by bounds.heldBytes.
-	maxBytes := first(queue.settings.RetentionBytes, defaultRetentionBytes)
-	tooLarge := history.bytes > maxBytes
+	maxBytes := m.HistoryLimit(&queue.settings)
+	tooLarge := maxBytes != 0 && history.bytes > maxBytes
 	if history.oldestIsHeld() {
 		return tooLarge && history.bytes-maxBytes > m.bounds.heldBytes
 	}

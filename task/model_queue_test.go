@@ -179,7 +179,7 @@ func (m *model) followRetention(t reporter, q *modelQueue, first uint64) {
 	limited := false
 	for _, s := range append(q.earlier, q.Settings) {
 		age = min(age, cmp.Or(s.RetentionAge, defaultRetentionAge))
-		limited = limited || s.RetentionBytes != 0 || s.RetentionTasks != 0
+		limited = limited || s.RetentionBytes != 0 || s.RetentionTasks != 0 || m.reachesDefaultSize(s)
 	}
 	q.earlier = nil
 	for id, f := range m.finished {

@@ -25,6 +25,8 @@ type replica struct {
 	phase   phase
 	tight   bool // its machine has lowered limits
 	queues  int  // queue limit of a tight replica; 0 is the default
+
+	historyBytes uint64 // default limit on the size of a history; 0 is the machine's
 }
 
 // logged is an entry of the replicated log.
@@ -117,6 +119,9 @@ func (r *replica) restart() error {
 	m, err := r.disk.load()
 	if err != nil {
 		return err
+	}
+	if r.historyBytes > 0 {
+		m.TightenHistoryBytes(r.historyBytes)
 	}
 	if r.machine, r.phase = m, idle; r.tight {
 		r.tighten()

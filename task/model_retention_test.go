@@ -5,6 +5,14 @@ import "github.com/rowlock/rowlock/task"
 // retentionLevel is the feature level from which queues can expire dead letters and keep the values of steps.
 const retentionLevel = 10
 
+// longRetentionLevel is the feature level from which a long retention lifts the default limit on the size.
+const longRetentionLevel = 14
+
+// reachesDefaultSize reports whether the default limit on the size may drop tasks of a history with these settings.
+func (m *model) reachesDefaultSize(s task.QueueSettings) bool {
+	return m.smallHistory && (m.level < longRetentionLevel || s.RetentionAge <= day)
+}
+
 // retentionEnd returns when a dead letter expires, or 0 if it is kept.
 func (m *model) retentionEnd(t *modelTask) task.Time {
 	retention := m.queueOf(t).Settings.DeadLetterRetention
@@ -51,7 +59,7 @@ func (r random) setRetention() task.Command {
 	c := &task.SetQueue{Queue: some(r, "queue", "q", "r", "s", "dead")}
 	if r.number("of the history", 0, 3) == 3 {
 		c.Fields = task.FieldRetentionAge | task.FieldRetentionBytes | task.FieldRetentionTasks
-		c.Settings.RetentionAge = some(r, "age", hour, 2*day, 0)
+		c.Settings.RetentionAge = some(r, "age", hour, 2*day, 0, day, 30*day)
 		c.Settings.RetentionBytes = some(r, "bytes", uint64(0), 100)
 		c.Settings.RetentionTasks = some(r, "tasks", uint64(0), 1)
 		return c

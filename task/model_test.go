@@ -39,6 +39,7 @@ type model struct {
 	seed uint64 // of the entry being applied
 
 	level        uint32
+	smallHistory bool // commands can reach the default limit on the size of a history
 	lastID       task.ID
 	lastToken    uint64
 	lastSession  uint64

@@ -32,6 +32,7 @@ type Queue struct {
 	Workers             uint32        `json:"workers"`
 	HistoryTasks        uint64        `json:"history_tasks"`
 	HistoryBytes        uint64        `json:"history_bytes"`
+	HistoryLimitBytes   *uint64       `json:"history_limit_bytes,omitempty"` // 0 is no limit; nil in a list
 	LiveBytes           uint64        `json:"live_bytes"`
 	JournalBytes        uint64        `json:"journal_bytes,omitempty"`
 	Settings            QueueSettings `json:"settings"`
@@ -198,6 +199,7 @@ func (q Queue) Table(table *Table, now time.Time) {
 
 	history := fmt.Sprintf("%s, %s", Count(q.HistoryTasks, "task"), Size(q.HistoryBytes))
 	table.Pair("history", history)
+	table.Pair("history limit", q.historyLimit())
 	decimal := func(n uint64) string { return fmt.Sprint(n) }
 	table.Pair("live tasks", formatUsage(q.liveTasks(), q.Settings.MaxTasks, decimal))
 	table.Pair("live payloads", formatUsage(q.LiveBytes, q.Settings.MaxBytes, Size))
@@ -209,6 +211,17 @@ func (q Queue) Table(table *Table, now time.Time) {
 		table.Pair("quota", q.Quotas[i].summary())
 	}
 	q.Settings.addSettings(table)
+}
+
+// historyLimit describes the limit on the history's size, or returns "" if it is unknown.
+func (q Queue) historyLimit() string {
+	switch {
+	case q.HistoryLimitBytes == nil:
+		return ""
+	case *q.HistoryLimitBytes == 0:
+		return "none"
+	}
+	return Size(*q.HistoryLimitBytes)
 }
 
 func (q Queue) addHolds(table *Table, now time.Time) {

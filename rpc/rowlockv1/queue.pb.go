@@ -140,7 +140,7 @@ type QueueSettings struct {
 	Backoff *Backoff `protobuf:"bytes,5,opt,name=backoff,proto3" json:"backoff,omitempty"`
 	// The default is 24 h.
 	RetentionSeconds float64 `protobuf:"fixed64,6,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
-	// The default is 1 GiB of finished tasks.
+	// The default is 1 GiB of finished tasks or, from feature level 14, no limit if retention_seconds exceeds 24 h.
 	RetentionBytes uint64 `protobuf:"varint,7,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`
 	// The default is no limit.
 	RetentionTasks uint64 `protobuf:"varint,8,opt,name=retention_tasks,json=retentionTasks,proto3" json:"retention_tasks,omitempty"`
@@ -468,10 +468,12 @@ type Queue struct {
 	// The number of pending tasks that are held. Unset if the queue has no holds.
 	Held *uint64 `protobuf:"varint,20,opt,name=held,proto3,oneof" json:"held,omitempty"`
 	// Unset if no circuit breaker is open.
-	OpenBreakers  *OpenBreakers `protobuf:"bytes,21,opt,name=open_breakers,json=openBreakers,proto3,oneof" json:"open_breakers,omitempty"`
-	Health        *QueueHealth  `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OpenBreakers *OpenBreakers `protobuf:"bytes,21,opt,name=open_breakers,json=openBreakers,proto3,oneof" json:"open_breakers,omitempty"`
+	// The limit on history_bytes that is in force, apart from quotas: retention_bytes or its default. 0 is no limit. Unset in lists.
+	HistoryLimitBytes *uint64      `protobuf:"varint,22,opt,name=history_limit_bytes,json=historyLimitBytes,proto3,oneof" json:"history_limit_bytes,omitempty"`
+	Health            *QueueHealth `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
@@ -649,6 +651,13 @@ func (x *Queue) GetOpenBreakers() *OpenBreakers {
 		return x.OpenBreakers
 	}
 	return nil
+}
+
+func (x *Queue) GetHistoryLimitBytes() uint64 {
+	if x != nil && x.HistoryLimitBytes != nil {
+		return *x.HistoryLimitBytes
+	}
+	return 0
 }
 
 func (x *Queue) GetHealth() *QueueHealth {
@@ -2585,7 +2594,7 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\x05tasks\x18\x01 \x01(\rR\x05tasks\x12\x1f\n" +
 	"\vper_seconds\x18\x02 \x01(\x01R\n" +
 	"perSeconds\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xf0\x06\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xbd\a\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x12\x1a\n" +
@@ -2610,11 +2619,13 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"live_bytes\x18\x12 \x01(\x04R\tliveBytes\x12(\n" +
 	"\rjournal_bytes\x18\x13 \x01(\x04H\x00R\fjournalBytes\x88\x01\x01\x12\x17\n" +
 	"\x04held\x18\x14 \x01(\x04H\x01R\x04held\x88\x01\x01\x12B\n" +
-	"\ropen_breakers\x18\x15 \x01(\v2\x18.rowlock.v1.OpenBreakersH\x02R\fopenBreakers\x88\x01\x01\x12/\n" +
+	"\ropen_breakers\x18\x15 \x01(\v2\x18.rowlock.v1.OpenBreakersH\x02R\fopenBreakers\x88\x01\x01\x123\n" +
+	"\x13history_limit_bytes\x18\x16 \x01(\x04H\x03R\x11historyLimitBytes\x88\x01\x01\x12/\n" +
 	"\x06health\x18\x1e \x01(\v2\x17.rowlock.v1.QueueHealthR\x06healthB\x10\n" +
 	"\x0e_journal_bytesB\a\n" +
 	"\x05_heldB\x10\n" +
-	"\x0e_open_breakers\"O\n" +
+	"\x0e_open_breakersB\x16\n" +
+	"\x14_history_limit_bytes\"O\n" +
 	"\fOpenBreakers\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x12)\n" +
 	"\x05first\x18\x02 \x03(\v2\x13.rowlock.v1.BreakerR\x05first\"\xea\x01\n" +
