@@ -66,6 +66,9 @@ func New(cfg Config) *Guard {
 // callers without a token.
 func (g *Guard) On() bool { return len(g.cfg.Bootstrap.Hashes) > 0 }
 
+// AcceptsAnonymous reports whether callers without a token are admitted although On is true.
+func (g *Guard) AcceptsAnonymous() bool { return g.cfg.Anonymous }
+
 // Unnamed returns the number of requests that were admitted without a token.
 func (g *Guard) Unnamed() uint64 { return g.anonymousRequests.Load() }
 

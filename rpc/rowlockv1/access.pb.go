@@ -512,8 +512,10 @@ type WhoAmIResponse struct {
 	Grants  []*Grant `protobuf:"bytes,3,rep,name=grants,proto3" json:"grants,omitempty"`
 	// Whether the cluster requires tokens, or is being migrated to require them (see --accept-anonymous).
 	AccessControl bool `protobuf:"varint,4,opt,name=access_control,json=accessControl,proto3" json:"access_control,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Set if the server still gives full access to requests without a token (see --accept-anonymous).
+	AcceptsAnonymous *bool `protobuf:"varint,5,opt,name=accepts_anonymous,json=acceptsAnonymous,proto3,oneof" json:"accepts_anonymous,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *WhoAmIResponse) Reset() {
@@ -570,6 +572,13 @@ func (x *WhoAmIResponse) GetGrants() []*Grant {
 func (x *WhoAmIResponse) GetAccessControl() bool {
 	if x != nil {
 		return x.AccessControl
+	}
+	return false
+}
+
+func (x *WhoAmIResponse) GetAcceptsAnonymous() bool {
+	if x != nil && x.AcceptsAnonymous != nil {
+		return *x.AcceptsAnonymous
 	}
 	return false
 }
@@ -1704,12 +1713,14 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"expires_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"\x10\n" +
 	"\x0eSignOutRequest\"\x11\n" +
 	"\x0fSignOutResponse\"\x0f\n" +
-	"\rWhoAmIRequest\"\x91\x01\n" +
+	"\rWhoAmIRequest\"\xd9\x01\n" +
 	"\x0eWhoAmIResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btoken_id\x18\x02 \x01(\tR\atokenId\x12)\n" +
 	"\x06grants\x18\x03 \x03(\v2\x11.rowlock.v1.GrantR\x06grants\x12%\n" +
-	"\x0eaccess_control\x18\x04 \x01(\bR\raccessControl\"\x85\x02\n" +
+	"\x0eaccess_control\x18\x04 \x01(\bR\raccessControl\x120\n" +
+	"\x11accepts_anonymous\x18\x05 \x01(\bH\x00R\x10acceptsAnonymous\x88\x01\x01B\x14\n" +
+	"\x12_accepts_anonymous\"\x85\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12)\n" +
@@ -1908,6 +1919,7 @@ func file_rpc_rowlockv1_access_proto_init() {
 		return
 	}
 	file_rpc_rowlockv1_task_proto_init()
+	file_rpc_rowlockv1_access_proto_msgTypes[8].OneofWrappers = []any{}
 	file_rpc_rowlockv1_access_proto_msgTypes[13].OneofWrappers = []any{}
 	file_rpc_rowlockv1_access_proto_msgTypes[21].OneofWrappers = []any{}
 	file_rpc_rowlockv1_access_proto_msgTypes[22].OneofWrappers = []any{}

@@ -37,7 +37,7 @@ func TestStoredCronJob(t *testing.T) {
 					t.Errorf("replaced run: got %s, want %s", got, waiting)
 				}
 			}
-			s.command("worker", "--crontab", "--queues", "host-a", "--max-tasks", "1")
+			s.command("worker", "--crontab", "--crontab-without-tokens", "--queues", "host-a", "--max-tasks", "1")
 			s.firstTask("host-a", "completed")
 		})
 	}

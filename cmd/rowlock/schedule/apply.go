@@ -105,6 +105,7 @@ that only this file uses: --prune then deletes only schedules that have it.`,
 // applier stores schedules for 'schedule apply' and 'schedule import --apply'.
 type applier struct {
 	p       *cli.Program
+	cmd     *cobra.Command
 	connect *cli.ClientFlags
 	out     *cli.Output
 	confirm *cli.Confirmation
@@ -121,6 +122,7 @@ type applier struct {
 func newApplier(p *cli.Program, cmd *cobra.Command) *applier {
 	a := &applier{
 		p:       p,
+		cmd:     cmd,
 		connect: p.ClientFlags(cmd.Flags()),
 		out:     p.OutputFlag(cmd),
 		confirm: p.YesFlag(cmd),
@@ -186,8 +188,8 @@ func (a *applier) apply(
 
 // planDeletions returns the schedules to delete. For 'schedule apply --prune', those are the stored
 // schedules that have the prefix and are not among the entries. Otherwise the candidates are the
-// schedules in removed, whose commands have left the crontab. Without --prune, they are kept with a
-// warning.
+// schedules in removed, whose commands have left the crontab. Without --prune they are kept, with a
+// warning unless the user passed --prune=false.
 func (a *applier) planDeletions(
 	ctx context.Context, c *cli.Connection, entries []entry, removed []string,
 ) (deletions []applyResult, err error) {
@@ -195,6 +197,9 @@ func (a *applier) planDeletions(
 		return listPrunable(ctx, c, entries, a.prefix)
 	}
 
+	if !a.prune && a.pruneChosen() {
+		return nil, nil
+	}
 	for _, name := range removed {
 		if a.prune {
 			deletions = append(deletions, applyResult{Name: name, Result: "deleted"})
@@ -202,7 +207,7 @@ func (a *applier) planDeletions(
 		}
 		fmt.Fprintf(a.p.Stderr,
 			"Warning: schedule %[1]s is kept, but its command is not in the crontab: "+
-				"if the line was removed or edited, run 'rowlock schedule delete %[1]s'.\n",
+				"to delete it, run 'rowlock schedule delete %[1]s'.\n",
 			name)
 	}
 	return deletions, nil
