@@ -72,3 +72,11 @@ func (l *List[T]) Close(empty string) error {
 	_, err := io.WriteString(l.w, text)
 	return err
 }
+
+// Abandon ends a list that is incomplete, so that no parser accepts it. A JSON array stays open. A
+// YAML sequence is valid after any item, so it gets a last item that is not closed.
+func (l *List[T]) Abandon() {
+	if l.format == YAML && l.count > 0 {
+		_, _ = io.WriteString(l.w, "- [ # the list is incomplete\n") // the caller has an error to report
+	}
+}

@@ -1,10 +1,12 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -47,18 +49,11 @@ func listCommand(p *cli.Program) *cobra.Command {
 	}
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
-	limit := cmd.Flags().Int("limit", 100, "maximum number of results")
-	all := cmd.Flags().Bool("all", false, "list all records")
+	page := cli.NewLeaderListing(cmd)
 	who := cmd.Flags().String("who", "", "filter by a substring of the caller's name")
 	action := cmd.Flags().String("action", "", "filter by a substring of the action, such as purge")
 	target := cmd.Flags().String("target", "", "filter by a task ID or a substring of the target, such as a queue name")
 	since := cmd.Flags().String("since", "", "earliest time to include, such as 2030-01-31T08:00:00Z or 7d (ago)")
-	cmd.PreRunE = func(*cobra.Command, []string) error {
-		if *limit < 1 {
-			return cli.Usagef("--limit %d: want at least 1", *limit)
-		}
-		return cli.AtMostOne(cmd.Flags(), "limit", "all")
-	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		req := &rowlockv1.ListAuditRequest{Who: *who, Action: *action, Target: *target}
 		earliest, err := cli.PastTime("since", *since, p.Now())
@@ -69,29 +64,28 @@ func listCommand(p *cli.Program) *cobra.Command {
 			req.Since = timestamppb.New(earliest)
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			items := cli.NewList(out, render.Audit)
-			for left := *limit; *all || left > 0; {
-				req.Limit = cli.PageSize
-				if !*all {
-					req.Limit = uint32(min(left, cli.PageSize))
-				}
-				page, err := c.AccessAPI.ListAudit(ctx, req)
-				if err != nil {
-					return err
-				}
-				if err := items.Page(render.NewAuditRecords(page.GetRecords())); err != nil {
-					return err
-				}
-				left -= len(page.GetRecords())
-				req.Before = page.GetNext()
-				if req.Before == 0 {
-					break
-				}
+			fetch := func(limit uint32, cursor string) ([]render.AuditRecord, cli.PageAnswer, error) {
+				return readPage(ctx, c, req, limit, cursor)
 			}
-			return items.Close("No matching audit records.")
+			return cli.List(p, page, out, render.Audit, "No matching audit records.", fetch)
 		})
 	}
 	return cmd
+}
+
+// readPage reads the records before the cursor, which is a sequence number.
+func readPage(
+	ctx context.Context, c *cli.Connection, req *rowlockv1.ListAuditRequest, limit uint32, cursor string,
+) (records []render.AuditRecord, next cli.NextCursor, err error) {
+	req.Limit = limit
+	if req.Before, err = strconv.ParseUint(cmp.Or(cursor, "0"), 10, 64); err != nil {
+		return nil, "", cli.Usagef("--cursor %q: want the 'next cursor' of a previous listing", cursor)
+	}
+	resp, err := c.AccessAPI.ListAudit(ctx, req)
+	if resp.GetNext() != 0 {
+		next = cli.NextCursor(strconv.FormatUint(resp.GetNext(), 10))
+	}
+	return render.NewAuditRecords(resp.GetRecords()), next, err
 }
 
 // follow calls fn for each page of records after the given sequence number, oldest first. If wait

@@ -75,7 +75,7 @@ func listCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List batches, oldest first",
-		Example: "  rowlock batch list\n  rowlock batch list --all -o json",
+		Example: "  rowlock batch list\n  rowlock batch list -o json",
 		Args:    cli.Args(0, 0),
 	}
 	connect := p.ClientFlags(cmd.Flags())

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,7 +21,7 @@ type Listing struct {
 	limit   int
 	all     bool
 	cursor  string
-	timeout time.Duration // limit for the whole listing, unless all is set
+	timeout time.Duration // limit for the whole listing, unless it is complete
 	cmd     *cobra.Command
 	Stale   bool
 	// Empty returns the message to print instead of the default when there are no results. It may
@@ -33,15 +32,27 @@ type Listing struct {
 	AfterEmpty func()
 }
 
-// NewListing registers the pagination flags, and sets cmd.PreRunE to validate them.
+// NewListing registers the pagination flags and --stale, and sets cmd.PreRunE to validate them.
 func NewListing(cmd *cobra.Command) *Listing {
-	l := &Listing{cmd: cmd}
-	cmd.PreRunE = func(*cobra.Command, []string) error { return l.check(cmd) }
-	cmd.Flags().IntVar(&l.limit, "limit", 100, "maximum number of results")
-	cmd.Flags().BoolVar(&l.all, "all", false, "list all results, with no overall timeout")
-	cmd.Flags().StringVar(&l.cursor, "cursor", "", "resume from the 'next cursor' of a previous listing")
+	l := NewLeaderListing(cmd)
 	cmd.Flags().BoolVar(&l.Stale, "stale", false, staleUsage)
 	return l
+}
+
+// NewLeaderListing is NewListing for a list that has no stale reads.
+func NewLeaderListing(cmd *cobra.Command) *Listing {
+	l := &Listing{cmd: cmd}
+	cmd.PreRunE = func(*cobra.Command, []string) error { return l.check(cmd) }
+	cmd.Flags().IntVar(&l.limit, "limit", 100, "maximum number of results; JSON and YAML have all, unless this or --cursor is given")
+	cmd.Flags().BoolVar(&l.all, "all", false, "list all results, also in a table or after --cursor")
+	cmd.Flags().StringVar(&l.cursor, "cursor", "", "resume from the 'next cursor' of a previous listing")
+	return l
+}
+
+// Complete reports whether the listing continues to the last result, with no overall timeout.
+func (l *Listing) Complete(out *Output) bool {
+	flags := l.cmd.Flags()
+	return l.all || (!out.People() && !flags.Changed("limit") && !flags.Changed("cursor"))
 }
 
 func (l *Listing) check(cmd *cobra.Command) error {
@@ -57,32 +68,37 @@ func (l *Listing) check(cmd *cobra.Command) error {
 }
 
 // PageAnswer is implemented by the API's paginated responses.
-type PageAnswer interface {
-	GetNextCursor() string
-	GetLag() *rowlockv1.Lag
-}
+type PageAnswer interface{ GetNextCursor() string }
+
+// NextCursor is a PageAnswer that has only a cursor. It is empty for the last page.
+type NextCursor string
+
+// GetNextCursor returns the cursor.
+func (c NextCursor) GetNextCursor() string { return string(c) }
 
 // List fetches and prints the items that the flags select, one page at a time. If there are no
 // items, table output shows the message none. fetch is called with the page size and the cursor.
 // The next cursor and the lag of a stale read go to stderr, so that stdout contains only the list.
 //
 // A selective filter can produce short or empty pages. List prints each page as it arrives and,
-// unless --all is set, fails once --call-timeout has elapsed.
+// unless the listing is complete, fails once --call-timeout has elapsed.
 func List[T any](p *Program, l *Listing, out *Output, table func(*render.Table, []T), none string,
 	fetch func(limit uint32, cursor string) ([]T, PageAnswer, error),
 ) error {
 	items := NewList(out, table)
+	complete := l.Complete(out)
 	cursor := l.cursor
 	var lag *rowlockv1.Lag
 	search := search{p: p, listing: l, deadline: p.Now().Add(l.timeout), bar: &Progress{}}
 	defer search.end()
-	for left := l.limit; l.all || left > 0; {
+	for left := l.limit; complete || left > 0; {
 		size := PageSize
-		if !l.all {
+		if !complete {
 			size = min(size, left)
 		}
 		page, resp, err := fetch(uint32(size), cursor)
 		if err != nil {
+			items.Abandon()
 			return search.withCursorHint(err, cursor)
 		}
 		search.bar.Clear()
@@ -90,15 +106,17 @@ func List[T any](p *Program, l *Listing, out *Output, table func(*render.Table, 
 			return err
 		}
 		left -= len(page)
-		lag = resp.GetLag()
+		if stale, ok := resp.(interface{ GetLag() *rowlockv1.Lag }); ok {
+			lag = stale.GetLag()
+		}
 		cursor = resp.GetNextCursor()
 		if cursor == "" {
 			break
 		}
 		search.recordPage(resp)
-		if !l.all && left > 0 && !p.Now().Before(search.deadline) {
-			search.end()
-			return errors.Join(items.Close(""), search.timeoutError(cursor))
+		if !complete && left > 0 && !p.Now().Before(search.deadline) {
+			items.Abandon()
+			return search.timeoutError(cursor)
 		}
 	}
 	search.end()

@@ -3,12 +3,14 @@ package cli
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -45,7 +47,7 @@ func (r *sparseList) list(t *testing.T, args ...string) (stdout string, err erro
 	cmd.RunE = func(*cobra.Command, []string) error {
 		return List(p, l, output, func(*render.Table, []string) {}, "", r.fetch)
 	}
-	cmd.SetArgs(append(args, "-o", "json"))
+	cmd.SetArgs(append([]string{"-o", "json"}, args...))
 	err = cmd.ExecuteContext(context.Background())
 	return out.String(), err
 }
@@ -56,13 +58,15 @@ func TestListStopsAtTimeout(t *testing.T) {
 		found int
 		over  bool
 	}{
-		{args: []string{"--call-timeout", "3s"}, found: 3, over: true},
+		{args: []string{"--call-timeout", "3s", "--limit", "100"}, found: 3, over: true},
+		{args: []string{"--call-timeout", "3s", "--cursor", ""}, found: 3, over: true},
+		{args: []string{"--call-timeout", "3s"}, found: 21},
 		{args: []string{"--call-timeout", "3s", "--limit", "2"}, found: 2},
 		{args: []string{"--call-timeout", "3s", "--all"}, found: 21},
 	} {
 		out, err := (&sparseList{pages: 20}).list(t, c.args...)
-		if n := strings.Count(out, "found"); n != c.found || !strings.HasSuffix(out, "\n]\n") {
-			t.Errorf("%v: printed %d, want %d, as a whole array: %s", c.args, n, c.found, out)
+		if n := strings.Count(out, "found"); n != c.found || json.Valid([]byte(out)) == c.over {
+			t.Errorf("%v: printed %d, want %d, as a whole array unless it timed out: %s", c.args, n, c.found, out)
 		}
 		var exit *ExitError
 		if over := errors.As(err, &exit) && exit.Code == ExitUnavailable; over != c.over || over && !strings.Contains(exit.Text, "30000 tasks were scanned; to continue, repeat the command with --cursor more") {
@@ -78,5 +82,14 @@ func TestFailedListReportsCursor(t *testing.T) {
 	}
 	if _, err := (&sparseList{fail: errors.New("gone")}).list(t); err == nil || err.Error() != "gone" {
 		t.Errorf("failure on the first page: got %v, want the original error", err)
+	}
+}
+
+func TestFailedListCannotBeParsed(t *testing.T) {
+	for _, format := range []string{"json", "yaml"} {
+		out, err := (&sparseList{pages: 2, fail: errors.New("gone")}).list(t, "-o", format)
+		if err == nil || yaml.Unmarshal([]byte(out), new(any)) == nil { // JSON is also YAML
+			t.Errorf("%s: got %v, and a list that looks complete: %s", format, err, out)
+		}
 	}
 }

@@ -35,32 +35,14 @@ func listCommand(p *cli.Program) *cobra.Command {
 	}
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
-	limit := cmd.Flags().Int("limit", 100, "maximum number of results")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if *limit < 1 {
-			return cli.Usagef("--limit %d: want at least 1", *limit)
+	page := cli.NewLeaderListing(cmd)
+	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, _ []string) error {
+		fetch := func(limit uint32, cursor string) ([]*client.OperationInfo, cli.PageAnswer, error) {
+			ops, next, err := c.Operations().Page(ctx, cursor, int(limit))
+			return ops, cli.NextCursor(next), err
 		}
-		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			page := cli.NewList(out, render.Operations(p.Now()))
-			cursor := ""
-			for left := *limit; left > 0; {
-				ops, next, err := c.Operations().Page(ctx, cursor, min(left, cli.PageSize))
-				if err != nil {
-					return err
-				}
-				if err := page.Page(ops); err != nil {
-					return err
-				}
-				left -= len(ops)
-				cursor = next
-				if next == "" {
-					break
-				}
-			}
-			return page.Close("No operations.")
-		})
-	}
-	return cmd
+		return cli.List(p, page, out, render.Operations(p.Now()), "No operations.", fetch)
+	})
 }
 
 func getCommand(p *cli.Program) *cobra.Command {

@@ -161,7 +161,7 @@ func dlqListCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List dead letters with their reason and last error",
-		Example: "  rowlock dlq list --queue mail\n  rowlock dlq list --all -o json",
+		Example: "  rowlock dlq list --queue mail\n  rowlock dlq list -o json",
 		Args:    cli.Args(0, 0),
 	}
 	connect := p.ClientFlags(cmd.Flags())
@@ -217,15 +217,24 @@ FINGERPRINT to 'rowlock dlq retry' or 'rowlock dlq purge'.`,
 	cmd.Flags().StringVar(&sel.Queue, "queue", "", "filter by queue")
 	cmd.Flags().StringVar(&sel.Kind, "kind", "", "filter by task kind")
 	cmd.Flags().StringVar(&sel.Where, "where", "", "filter expression; see "+manual.Filters)
-	limit := cmd.Flags().Int("limit", 100, "number of largest groups to show, up to 1000")
+	limit := cmd.Flags().Int("limit", 100, "number of largest groups to show, up to 1000; JSON and YAML have all, unless this is given")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *limit < 1 || *limit > cli.PageSize {
 			return cli.Usagef("--limit %d: want 1 to %d", *limit, cli.PageSize)
+		}
+		complete := !out.People() && !cmd.Flags().Changed("limit")
+		if complete {
+			*limit = cli.PageSize
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			resp, err := c.DeadLetterGroups(ctx, sel, *limit)
 			if err != nil {
 				return err
+			}
+			if complete && (!resp.Complete || uint64(len(resp.Groups)) < resp.GroupsTotal) {
+				return cli.Exitf(cli.ExitFailed, "cannot list all groups, having found %d in %s: "+
+					"select fewer with --queue, --kind or --where, or pass --limit for the largest",
+					resp.GroupsTotal, render.Count(resp.TasksTotal, "dead letter"))
 			}
 			if err := cli.PrintList(out, render.Groups(p.Now()), resp.Groups, "No dead letters."); err != nil {
 				return err

@@ -76,7 +76,7 @@ func listCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List workflows with their task counts, newest first",
-		Example: "  rowlock workflow list\n  rowlock workflow list --all -o json",
+		Example: "  rowlock workflow list\n  rowlock workflow list -o json",
 		Args:    cli.Args(0, 0),
 	}
 	connect := p.ClientFlags(cmd.Flags())
