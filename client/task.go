@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/internal/base/jsonvalue"
+	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -306,9 +307,6 @@ func (t *TaskInfo) DecodeArgs(args any) error {
 	return jsonvalue.Unmarshal(t.Payload, args)
 }
 
-// droppedResult is what a TypeScript worker stores in place of a result that it cannot encode.
-const droppedResult = "[dropped: the result could not be encoded]"
-
 // Bytes is a value that is stored and read unchanged, never as JSON. Use Result[Bytes] to read what
 // a handler stored as a []byte.
 type Bytes []byte
@@ -322,8 +320,8 @@ func (t *TaskInfo) DecodeResult(result any) error {
 	if t.ResultErr != nil {
 		return fmt.Errorf("the result can't be decoded: %w", t.ResultErr)
 	}
-	if string(t.Result) == droppedResult {
-		return errors.New("the result was dropped, because the worker could not encode it")
+	if largevalue.IsDropped(t.Result) {
+		return errors.New("the result was dropped, because it was too large or could not be encoded")
 	}
 
 	if raw, ok := result.(*Bytes); ok && len(t.Result) > 0 {

@@ -47,10 +47,7 @@ func (c coder) wrap(next HandlerFunc) HandlerFunc {
 		t.encode = func(result []byte) ([]byte, error) {
 			return c.Encode(ctx, client.ResultSubject(t.ID), result)
 		}
-		if err := next(ctx, t); err != nil {
-			return err
-		}
-		return t.resultErr
+		return next(ctx, t)
 	}
 }
 

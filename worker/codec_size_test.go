@@ -30,10 +30,6 @@ func storeEveryWay(t *testing.T, c *client.Client, queue string, value []byte) m
 	t.Helper()
 	ways := map[string]worker.HandlerFunc{
 		"result": func(_ context.Context, task *worker.RawTask) error { return task.SetResult(value) },
-		"result or cut": func(_ context.Context, task *worker.RawTask) error {
-			task.SetResultOrCut(value)
-			return nil
-		},
 		"step": func(ctx context.Context, task *worker.RawTask) error {
 			got, err := steps.Run(ctx, "a", func(context.Context) ([]byte, error) { return value, nil })
 			if err != nil {
@@ -98,12 +94,6 @@ func TestOversizedValueFailsPermanently(t *testing.T) {
 		"oversized-custom":  connectWithCodec(t, abbreviating{[]byte("other")}),
 	} {
 		for way, info := range storeEveryWay(t, c, queue, value) {
-			if way == "result or cut" {
-				if !(worker.Parent{Result: info.Result}).ResultCut() {
-					t.Errorf("%s: the task is %s, and its result is not truncated", queue, info.State)
-				}
-				continue
-			}
 			if len(info.Errors) != 1 || !strings.Contains(info.Errors[0].Message, "/docs/guides/large-values.md") {
 				t.Errorf("%s, %s: the task is %s, with %+v", queue, way, info.State, info.Errors)
 			}

@@ -14,8 +14,10 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/keyring"
+	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/worker"
+	stored "github.com/rowlock/rowlock/worker/internal/result"
 )
 
 // keyFile is a file of payload keys.
@@ -188,8 +190,8 @@ func TestUndecodableTaskIsDeadLettered(t *testing.T) {
 	}
 }
 
-// TestEncodedResultFits checks that SetResult refuses a result that would exceed the limit once encrypted, and that a truncated result
-// fits.
+// TestEncodedResultFits checks that SetResult refuses a result that would exceed the limit once encrypted, and that an output of
+// that size is dropped.
 func TestEncodedResultFits(t *testing.T) {
 	t.Parallel()
 	c := newKeyFile(t, keyring.NewKey(time.Now())).connect()
@@ -205,8 +207,9 @@ func TestEncodedResultFits(t *testing.T) {
 		if err := task.SetResult(whole[keyring.Overhead:]); err != nil {
 			t.Error(err)
 		}
-		if string(task.Payload) == "cut" {
-			task.SetCutResult(whole, int64(len(whole)))
+		if string(task.Payload) == "output" {
+			_, err := stored.Store(task, whole)
+			return err
 		}
 		return nil
 	})
@@ -214,9 +217,8 @@ func TestEncodedResultFits(t *testing.T) {
 	if got := result(t, c, post(t, c, "fits", "whole")); len(got) != len(whole)-keyring.Overhead {
 		t.Errorf("the result has %d bytes", len(got))
 	}
-	cut := post(t, c, "fits", "cut", client.MaxAttempts(1))
-	if got := result(t, c, cut); !strings.HasSuffix(got, "of 1048576 bytes]") || !(worker.Parent{Result: []byte(got)}).ResultCut() {
-		t.Errorf("the cut result has %d bytes and ends in %q", len(got), got[max(0, len(got)-50):])
+	if got := result(t, c, post(t, c, "fits", "output", client.MaxAttempts(1))); got != largevalue.Dropped {
+		t.Errorf("the output is stored with %d bytes, want it dropped", len(got))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -58,12 +59,19 @@ type Parent struct {
 	ResultOmitted bool `json:"result_omitted,omitempty"`
 }
 
+// ResultDropped reports whether the parent's result was too large or could not be encoded. Result is
+// then only a notice, and Decode fails.
+func (p Parent) ResultDropped() bool { return largevalue.IsDropped(p.Result) }
+
 // Decode decodes the parent's result as client.TaskInfo.DecodeResult does. It returns a Permanent
-// error if the result is omitted.
+// error if the result is omitted or dropped.
 func (p Parent) Decode(result any) error {
 	if p.ResultOmitted {
 		return Permanent(fmt.Errorf("the result of task %s did not fit in the lease and could not be fetched: "+
 			"the task has left the history, or the worker's token lacks the reader role on its queue", p.ID))
+	}
+	if p.ResultDropped() {
+		return Permanent(fmt.Errorf("the result of task %s was dropped, because it was too large or could not be encoded", p.ID))
 	}
 	if raw, ok := result.(*client.Bytes); ok && len(p.Result) == 0 && p.State == client.Completed {
 		*raw = nil

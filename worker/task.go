@@ -19,7 +19,7 @@ import (
 // Size limits for what a handler reports. The servers store no more than this.
 const (
 	// ResultLimit is the size limit of an encoded result.
-	ResultLimit      = 1 << 20
+	ResultLimit      = largevalue.Limit
 	maxErrorBytes    = 4 << 10
 	maxProgressBytes = 1 << 10
 )
@@ -51,12 +51,11 @@ type RawTask struct {
 
 	journal *journal.Journal // nil if the handler cannot use steps
 
-	result    []byte
-	encode    func(result []byte) ([]byte, error) // encodes the result; nil if it is stored unchanged
-	resultErr error                               // an encoding error from a setter that cannot return it
-	sink      sink
-	output    io.Writer    // nil if output is discarded
-	log       *slog.Logger // the worker's logger; may be nil
+	result []byte
+	encode func(result []byte) ([]byte, error) // encodes the result; nil if it is stored unchanged
+	sink   sink
+	output io.Writer    // nil if output is discarded
+	log    *slog.Logger // the worker's logger; may be nil
 }
 
 // sink receives a task's progress reports.

@@ -235,10 +235,10 @@ func (w *world) checkCommandLine(t *testing.T) {
 	}
 }
 
-// checkShellStep checks that the codec does not let a step record the output that 'rowlock step' has truncated.
+// checkShellStep checks that the codec does not let a step record a part of its output.
 func (w *world) checkShellStep(t *testing.T) {
 	handler, err := program.Handler(program.Config{
-		Command: `"$BINARY" step exec large -- head -c 2000000 /dev/zero >/dev/null`,
+		Command: `"$BINARY" step exec large -- head -c 2000000 /dev/zero | wc -c`,
 		Env:     []string{"BINARY=" + os.Getenv(clienttest.BinaryVariable)},
 	})
 	must(t, err)

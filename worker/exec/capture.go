@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/internal/result"
 )
 
 const (
@@ -25,15 +27,13 @@ const (
 type capture struct {
 	task   *worker.RawTask
 	live   bool // standard output is copied to the task's output as it is written
-	result head
+	result largevalue.Output
 	stdout tail
 	stderr tail
 }
 
 func newCapture(t *worker.RawTask, live bool) *capture {
-	return &capture{
-		task: t, live: live, result: head{limit: worker.ResultLimit}, stdout: tail{limit: stdoutTail}, stderr: tail{limit: errorTail},
-	}
+	return &capture{task: t, live: live, stdout: tail{limit: stdoutTail}, stderr: tail{limit: errorTail}}
 }
 
 func (c *capture) writers() (stdout, stderr io.Writer) {
@@ -42,6 +42,15 @@ func (c *capture) writers() (stdout, stderr io.Writer) {
 		stdout = io.MultiWriter(stdout, c.task.Output())
 	}
 	return stdout, io.MultiWriter(&c.stderr, c.task.Output())
+}
+
+// succeeded stores the standard output as the result.
+func (c *capture) succeeded() error {
+	dropped, err := result.Store(c.task, c.result)
+	if dropped && !c.live {
+		result.ShowEnd(c.task, "standard output", c.result)
+	}
+	return err
 }
 
 // failed keeps the standard output of a program that has no result, and adds the end of what it

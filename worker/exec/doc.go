@@ -22,13 +22,14 @@
 //
 // The exit code determines the outcome:
 //
-//	0     completed; standard output is the result. Beyond 1 MiB it is truncated and marked as such, and a warning is logged
+//	0     completed; standard output is the result. Beyond 1 MiB it is dropped, and reading it is an error
 //	100   failed permanently; the task moves to the dead letter queue
 //	75    snoozed (EX_TEMPFAIL); the task runs again later, and the attempt is not counted
 //	other failed; the task is retried after its backoff, and the end of standard error is the error message
 //
-// If the program fails or is stopped, the last 32 KiB of its standard output are added to the
-// task's output. If standard error is empty, the end of standard output is also the error message,
+// If the program fails or is stopped, or its result is dropped, the last 32 KiB of its standard
+// output are added to the task's output.
+// If standard error is empty, the end of standard output is also the error message,
 // unless results are encrypted.
 //
 // With Config.Crontab, the command comes from the task and runs as under cron: as the entry's user,

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/exec"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -80,16 +81,12 @@ func TestBatchVariables(t *testing.T) {
 	}
 }
 
-// TestOutputIsTruncated checks that the start of standard output and the end of standard error are kept, and that unread input is not a
+// TestLongOutput checks that a result above the limit is dropped, that the end of standard error is kept, and that unread input is not a
 // failure.
-func TestOutputIsTruncated(t *testing.T) {
-	var log bytes.Buffer
-	h := handler(t, exec.Config{Command: "head -c 2000000 /dev/zero", Logger: slog.New(slog.NewTextHandler(&log, nil))})
+func TestLongOutput(t *testing.T) {
+	h := handler(t, exec.Config{Command: "head -c 2000000 /dev/zero"})
 	r := workertest.RunRaw(t, h, "job", bytes.Repeat([]byte("x"), 1<<20))
-	if !strings.Contains(log.String(), "level=WARN") || !strings.Contains(log.String(), "lost_bytes=951424") {
-		t.Errorf("cut, and logged %q", &log)
-	}
-	if r.Kind != worker.Completed || len(r.Outcome.Result) > worker.ResultLimit || !strings.HasSuffix(string(r.Outcome.Result), "\n[cut: the first 1048476 of 2000000 bytes]") {
+	if r.Kind != worker.Completed || !largevalue.IsDropped(r.Outcome.Result) {
 		t.Errorf("%v with %d bytes, %v", r.Kind, len(r.Outcome.Result), r.Err)
 	}
 	h = handler(t, exec.Config{Command: "seq 1 100000 >&2; echo the end >&2; exit 1"})

@@ -1,21 +1,5 @@
 package exec
 
-// head keeps the first bytes that are written to it.
-type head struct {
-	limit int
-	bytes []byte
-	lost  int // the number of bytes discarded
-}
-
-// Write keeps the bytes that fit and discards the rest. It never fails, so the program is not
-// blocked.
-func (h *head) Write(p []byte) (int, error) {
-	room := min(len(p), h.limit-len(h.bytes))
-	h.bytes = append(h.bytes, p[:room]...)
-	h.lost += len(p) - room
-	return len(p), nil
-}
-
 // tail keeps the last bytes that are written to it.
 type tail struct {
 	limit int

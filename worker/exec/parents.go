@@ -18,7 +18,7 @@ type fileParent struct {
 	Result        json.RawMessage `json:"result,omitempty"`
 	ResultBase64  []byte          `json:"result_base64,omitempty"` // set if the result is neither JSON nor text
 	ResultOmitted bool            `json:"result_omitted,omitempty"`
-	ResultCut     bool            `json:"result_cut,omitempty"` // the result was truncated
+	ResultDropped bool            `json:"result_dropped,omitempty"`
 }
 
 // writeParents writes the task's parents to a file that only this user can read. The caller must
@@ -53,12 +53,12 @@ func writeParents(t *worker.RawTask) (path string, remove func() error, err erro
 }
 
 func fileParentOf(p worker.Parent) fileParent {
-	f := fileParent{ID: p.ID, Ref: p.Ref, State: string(p.State), ResultOmitted: p.ResultOmitted, ResultCut: p.ResultCut()}
+	f := fileParent{ID: p.ID, Ref: p.Ref, State: string(p.State), ResultOmitted: p.ResultOmitted, ResultDropped: p.ResultDropped()}
 	if f.State == "" {
 		f.State = "deleted"
 	}
 	switch {
-	case len(p.Result) == 0:
+	case len(p.Result) == 0, f.ResultDropped:
 	case json.Valid(p.Result):
 		f.Result = p.Result
 	case utf8.Valid(p.Result):

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/exec"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -45,18 +46,21 @@ func TestParentsFile(t *testing.T) {
 	}
 }
 
-// TestParentsFileMarksTruncatedResult checks the result_cut field.
-func TestParentsFileMarksTruncatedResult(t *testing.T) {
-	for _, c := range []struct {
-		command string
-		cut     bool
-	}{{"seq 1 200000", true}, {"yes ü | tr -d '\\n' | head -c 1100000", true}, {"head -c 1048576 /dev/zero | tr '\\0' x", false}} {
-		parent := workertest.RunRaw(t, handler(t, exec.Config{Command: c.command}), "job", nil)
-		task := &worker.RawTask{Related: worker.Related{Parents: []worker.Parent{{ID: "0000000000001", State: "completed", Result: parent.Outcome.Result}}}}
+func TestParentsFileFlagsDroppedResult(t *testing.T) {
+	for command, want := range map[string]string{
+		"seq 1 200000":                          `"state":"completed","result_dropped":true}]`,
+		`head -c 1048577 /dev/zero | tr '\0' x`: `"state":"completed","result_dropped":true}]`,
+		`head -c 1048576 /dev/zero | tr '\0' x`: `xxx"}]`,
+	} {
+		ran := workertest.RunRaw(t, handler(t, exec.Config{Command: command}), "job", nil)
+		parent := worker.Parent{ID: "0000000000001", State: "completed", Result: ran.Outcome.Result}
+		task := &worker.RawTask{Related: worker.Related{Parents: []worker.Parent{parent}}}
 		child := worker.Try(t.Context(), handler(t, exec.Config{Command: `tail -c 200 "$ROWLOCK_PARENTS_FILE"`}), task, nil)
-		got := string(child.Result)
-		if strings.HasSuffix(got, ` bytes]","result_cut":true}]`+"\n") != c.cut || strings.Contains(got, "base64") {
-			t.Errorf("%s: got …%s", c.command, got)
+		if got := string(child.Result); !strings.HasSuffix(got, want+"\n") {
+			t.Errorf("%s: got …%s", command, got)
+		}
+		if err := parent.Decode(new(client.Bytes)); (err != nil) != strings.Contains(want, "dropped") {
+			t.Errorf("%s: Decode returned %v", command, err)
 		}
 	}
 }

@@ -74,6 +74,16 @@ func (b *breaker) observe(w pauser, id string, seen observation, began, now time
 	return false
 }
 
+// isPaused reports whether the worker is paused. b may be nil.
+func (b *breaker) isPaused() bool {
+	if b == nil {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.paused
+}
+
 func (b *breaker) pause(w pauser, seen observation, d time.Duration) {
 	b.paused = true
 	if seen.kind == limited {

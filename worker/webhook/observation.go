@@ -16,6 +16,8 @@ import (
 type observation struct {
 	kind observationKind
 	text string // describes a failure, without the response body or any secret
+
+	refused bool // the response would normally fail the task permanently
 }
 
 type observationKind uint8
@@ -32,11 +34,11 @@ const (
 func (c Config) observeStatus(code int) observation {
 	switch {
 	case code == http.StatusTooManyRequests:
-		return observation{limited, "429 Too Many Requests"}
+		return observation{kind: limited, text: "429 Too Many Requests"}
 	case c.isBusy(code),
 		code == http.StatusNotFound, code == http.StatusBadGateway, // an ingress without a route or a backend
 		code == http.StatusUnauthorized, code == http.StatusForbidden: // a secret that only one side has rotated
-		return observation{failing, fmt.Sprintf("%d %s", code, http.StatusText(code))}
+		return observation{kind: failing, text: fmt.Sprintf("%d %s", code, http.StatusText(code))}
 	case code == http.StatusGatewayTimeout:
 		return observation{kind: inconclusive}
 	}
@@ -54,14 +56,14 @@ func observeError(ctx context.Context, err error, connecting bool) observation {
 	timedOut := errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, worker.ErrTimeout)
 	switch {
 	case connecting && timedOut:
-		return observation{unreachable, "timed out while connecting"}
+		return observation{kind: unreachable, text: "timed out while connecting"}
 	case cause != nil:
 		return observation{kind: inconclusive}
 	case connecting, errors.As(err, &file),
 		// TLS 1.3 rejects a client certificate after the client's handshake. crypto/tls exposes an
 		// alert only as text.
 		errors.As(err, &op) && op.Op == "remote error" && (strings.Contains(op.Err.Error(), "certificate") || strings.Contains(op.Err.Error(), "handshake")):
-		return observation{unreachable, err.Error()}
+		return observation{kind: unreachable, text: err.Error()}
 	}
-	return observation{failing, err.Error()}
+	return observation{kind: failing, text: err.Error()}
 }

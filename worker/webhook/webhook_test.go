@@ -1,6 +1,7 @@
 package webhook_test
 
 import (
+	"bytes"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -8,11 +9,13 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/webhook"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -195,7 +198,7 @@ func TestRedirectIsNotFollowed(t *testing.T) {
 	}
 }
 
-// TestRequestIsBounded checks that a request ends at its timeout or when its context is cancelled, and that a large response is truncated.
+// TestRequestIsBounded checks that a request ends at its timeout or when its context is cancelled.
 func TestRequestIsBounded(t *testing.T) {
 	hang := func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -211,12 +214,55 @@ func TestRequestIsBounded(t *testing.T) {
 	if r.Kind != worker.Released {
 		t.Errorf("shut down: %v %v", r.Kind, r.Err)
 	}
-	flood := func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = w.Write(make([]byte, 4<<20)) // the client closes the connection early
+}
+
+func TestLargeResponseIsDropped(t *testing.T) {
+	body := append(bytes.Repeat([]byte("row\n"), 1<<20), "the last row\n"...)
+	for name, row := range map[string]struct {
+		respond http.HandlerFunc
+		end     string
+		timeout time.Duration
+	}{
+		"plain": {func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(body) }, "the last row\n", 0},
+		"gzip": {func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Encoding", "gzip")
+			zipped := gzip.NewWriter(w)
+			_, _ = zipped.Write(body)
+			_ = zipped.Close()
+		}, "the last row\n", 0},
+		"endless": {func(w http.ResponseWriter, r *http.Request) {
+			_, _ = w.Write(body[:2<<20])
+			<-r.Context().Done()
+		}, "\n", 4 * time.Second},
+	} {
+		var output strings.Builder
+		r := workertest.RunRaw(t, serve(t, webhook.Config{Timeout: row.timeout}, row.respond), "job", nil,
+			workertest.Task(func(t *worker.RawTask) { t.SetOutput(&output) }))
+		if r.Kind != worker.Completed || !largevalue.IsDropped(r.Outcome.Result) {
+			t.Errorf("%s: %v with %d bytes, %v", name, r.Kind, len(r.Outcome.Result), r.Err)
+		}
+		if out := output.String(); !strings.Contains(out, "is dropped") || !strings.HasSuffix(out, row.end) {
+			t.Errorf("%s: the output ends with %q", name, out[max(0, len(out)-50):])
+		}
 	}
-	r = workertest.RunRaw(t, serve(t, webhook.Config{}, flood), "job", nil)
-	if r.Kind != worker.Completed || len(r.Outcome.Result) > worker.ResultLimit || !strings.HasSuffix(string(r.Outcome.Result), "\n[cut: the first 1048476 of more bytes]") {
-		t.Errorf("flood: %v with %d bytes", r.Kind, len(r.Outcome.Result))
+}
+
+func TestRefusalFailsOnlyTheAttemptWhilePaused(t *testing.T) {
+	const failed, dead = worker.Failed, worker.FailedForGood
+	status := 0
+	h := serve(t, webhook.Config{PauseWorker: true}, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) })
+	for i, row := range []struct {
+		status int
+		kind   worker.OutcomeKind
+	}{
+		{404, dead}, {401, dead}, {403, dead}, {404, dead},
+		{404, failed}, {401, failed}, {403, failed}, // the fifth failure pauses the worker
+		{400, dead}, {404, dead}, // the application has responded
+	} {
+		status = row.status
+		if got := worker.Try(t.Context(), h, &worker.RawTask{ID: strconv.Itoa(i)}, nil); got.Kind != row.kind {
+			t.Errorf("response %d, %d: got %v, want %v", i+1, row.status, got.Kind, row.kind)
+		}
 	}
 }
 

@@ -20,8 +20,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/internal/base/stepsocket"
-	"github.com/rowlock/rowlock/worker/steps"
 )
 
 // Exit codes that follow shell conventions.
@@ -107,7 +107,7 @@ func conclude(p *cli.Program, resp stepsocket.Response, err error) error {
 func run(ctx context.Context, p *cli.Program, command []string, req stepsocket.Request, key string) stepsocket.Outcome {
 	name := req.Name
 	program := filepath.Base(command[0])
-	var output limitedBuffer
+	var output largevalue.Output
 	var stderr tail
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Stdin = p.Stdin
@@ -157,15 +157,6 @@ func runWithStderr(cmd *exec.Cmd, stderr io.Writer) error {
 	_ = r.SetReadDeadline(time.Now().Add(time.Second))
 	<-copied
 	return err
-}
-
-// limitedBuffer keeps at most one byte more than a step may record, which is enough for the worker
-// to reject the output.
-type limitedBuffer []byte
-
-func (b *limitedBuffer) Write(p []byte) (int, error) {
-	*b = append(*b, p[:min(len(p), steps.MaxValueBytes+1-len(*b))]...)
-	return len(p), nil
 }
 
 // tail keeps the last 1 KiB that was written to it.

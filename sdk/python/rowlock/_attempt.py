@@ -136,7 +136,7 @@ class Attempt(Handler):
         """Fetch a parent's result if the lease omits it, and decrypt it."""
         subject = f"result:{parent.task_id}"
         if not parent.result_omitted:
-            return records.replace(parent, result=self.store.decrypt(subject, parent.result)) if parent.result else parent
+            return with_result(parent, self.store.decrypt(subject, parent.result)) if parent.result else parent
         stored = b""
         try:
             with suppress(errors.NotFoundError, errors.DeniedError, errors.InvalidError):  # the handler may not need it

@@ -26,6 +26,7 @@ class Parent:
     state: str = ""
     """completed, cancelled or dead_letter; unspecified if it was deleted."""
     result: bytes = b""
+    """Reading it raises `Permanent` if it was dropped, because it was too large or not encodable."""
     result_omitted: bool = False
     """The result did not fit in the lease, and the worker could not fetch it from the history. Reading it raises `Permanent`."""
 
@@ -35,9 +36,11 @@ class Parent:
 
 
 class _ParentWithoutResult(Parent):
-    """A parent whose result stays omitted. It fails only the handlers that read the result."""
+    """A parent whose result stays omitted, or was dropped. It fails only the handlers that read the result."""
 
     def __getattribute__(self, name: str) -> Any:
+        if name == "result" and not self.result_omitted:
+            raise Permanent(f"the result of task {self.task_id} was dropped, because it was too large or not encodable")
         if name == "result":
             raise Permanent(
                 f"the result of task {self.task_id} did not fit in the lease and could not be fetched: "
@@ -56,8 +59,9 @@ class _ParentWithoutResult(Parent):
 
 
 def with_result(parent: Parent, result: bytes) -> Parent:
-    """Return a parent with the result that was fetched for it, which is empty if that has failed."""
-    return (Parent if result else _ParentWithoutResult)(parent.task_id, parent.ref, parent.state, result, not result)
+    """Return a parent with its decrypted result, which is empty if it could not be fetched."""
+    is_readable = bool(result) and result != _values.DROPPED
+    return (Parent if is_readable else _ParentWithoutResult)(parent.task_id, parent.ref, parent.state, result, not result)
 
 
 @dataclass

@@ -240,6 +240,22 @@ class Threads(unittest.TestCase):
             info = self.client.wait(self.client.enqueue(dropped.new(), queue=self.queue, backoff=[0.01], max_attempts=2).id, 60)
         self.assertEqual((info.state, info.attempt), ("dead_letter", 2))
 
+    def test_a_dropped_result_fails_only_the_dependents_that_read_it(self) -> None:
+        @task
+        def export() -> bytes:
+            return b"[dropped: the result could not be encoded]"
+
+        @task
+        def load(reads: bool) -> int:
+            (parent,) = current_task().parents
+            return len(parent.result) if reads else 0
+
+        self.start(export, load)
+        parents = [self.client.enqueue(export.new(), queue=self.queue).id]
+        self.assertEqual(self.client.enqueue(load.new(False), queue=self.queue, depends_on=parents).result(60), 0)
+        with self.assertLogs("rowlock.worker"), self.assertRaisesRegex(TaskFailedError, "was dropped"):
+            self.client.enqueue(load.new(True), queue=self.queue, depends_on=parents).result(60)
+
     def test_what_handlers_write(self) -> None:
         log = logging.getLogger("shop")
         log.setLevel("INFO")
