@@ -18,21 +18,21 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-// spawned is a rowlock server that runs in a child process.
+// spawned is a rowlock server or worker that runs in a child process.
 type spawned struct {
 	*exec.Cmd
 	stderr    io.ReadCloser
 	api, http string
 }
 
-// spawn starts a server in a child process and waits until it is ready.
-func spawn(t *testing.T, args ...string) *spawned {
+// startProcess runs a command in a child process.
+func startProcess(t *testing.T, args ...string) *spawned {
 	t.Helper()
 	path, err := exec.LookPath("rowlock")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &spawned{Cmd: exec.Command(path, append(args, "--api-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0")...)}
+	s := &spawned{Cmd: exec.Command(path, args...)}
 	s.Args[0] = "rowlock"
 	s.Env = append(os.Environ(), "TMPDIR="+t.TempDir())
 	if s.stderr, err = s.StderrPipe(); err != nil {
@@ -45,6 +45,13 @@ func spawn(t *testing.T, args ...string) *spawned {
 		_ = s.Process.Kill()
 		_ = s.Wait()
 	})
+	return s
+}
+
+// spawn starts a server in a child process and waits until it is ready.
+func spawn(t *testing.T, args ...string) *spawned {
+	t.Helper()
+	s := startProcess(t, append(args, "--api-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0")...)
 	late := time.AfterFunc(time.Minute, func() { _ = s.Process.Kill() })
 	defer late.Stop()
 	lines, output := bufio.NewScanner(s.stderr), ""

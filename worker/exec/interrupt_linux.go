@@ -23,6 +23,28 @@ func interrupt(leader int, exited <-chan struct{}, deadline time.Time) {
 	f.signal(syscall.SIGKILL)
 }
 
+// KillPrograms kills the running programs of all handlers, with their descendants, for a process
+// that is about to exit. It spares those under setsid, and the background jobs of crontab entries
+// that have ended. The handlers then block forever, so the kill is not reported as a failure of a
+// task or a step. It has an effect only on Linux.
+func KillPrograms() {
+	programs.starting.Lock()
+	for pid := range programs.own.Range {
+		leader, _ := pid.(int)
+		f := family{leader: leader, groups: []int{leader}}
+		f.signal(syscall.SIGSTOP) // so that it starts no further groups
+		f.refresh()
+		f.signal(syscall.SIGSTOP) // so that no process sees the end of another one's output
+		f.signal(syscall.SIGKILL)
+	}
+}
+
+// blockIfKilled never returns once KillPrograms has been called.
+func blockIfKilled() {
+	programs.starting.RLock()
+	defer programs.starting.RUnlock()
+}
+
 // family tracks the process groups of a program and its descendants, such as those that timeout(1)
 // and job control create. It excludes processes that have left the session with setsid.
 //

@@ -12,6 +12,8 @@ func sessionProcesses(int) processes { return nil }
 
 func allProcesses() processes { return nil }
 
+func pipesFedBy(int) []string { return nil }
+
 func killTree(int) {}
 
 func readProcess(int) *process { return nil }

@@ -18,7 +18,8 @@ var programs = children{reaped: make(chan struct{}, 1)}
 
 type children struct {
 	// starting is held for reading until a new child is in own, and for writing while an orphan is
-	// reaped. A program that exits at once is therefore never taken for an orphan.
+	// reaped. A program that exits at once is therefore never taken for an orphan. KillPrograms
+	// holds it for good, so that no handler starts or reaps a program afterwards.
 	starting sync.RWMutex
 	own      sync.Map      // *exec.Cmd by process ID
 	reaped   chan struct{} // signalled when a handler has reaped its program
@@ -34,7 +35,10 @@ func (c *children) start(cmd *exec.Cmd) error {
 	return nil
 }
 
+// wait reaps a program that has exited.
 func (c *children) wait(cmd *exec.Cmd) error {
+	c.starting.RLock()
+	defer c.starting.RUnlock()
 	pid := cmd.Process.Pid
 	err := cmd.Wait()
 	c.own.CompareAndDelete(pid, cmd) // a new program may already have the ID

@@ -51,6 +51,7 @@ type jobs struct {
 	commands map[int]*command
 	// candidates are the background processes of 'rowlock step candidate'.
 	candidates []int
+	broken     map[string]error // by pipe; see breakPipes
 }
 
 func (j *jobs) started(leader int) {
@@ -103,6 +104,7 @@ type command struct {
 	*jobs
 	pid   int          // 0 if unknown
 	state commandState // guarded by mu
+	input string       // the pipe that its running program reads, if any; guarded by mu
 }
 
 func (c *command) markCandidate() {

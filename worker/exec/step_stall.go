@@ -1,9 +1,12 @@
 package exec
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 // A step is stalled while its input is piped from a step command that waits. It cannot end before
@@ -79,7 +82,7 @@ type inputWatch struct {
 	command *command
 	due     <-chan time.Time // when to call check; nil unless the input is a pipe from within the script
 	pause   time.Duration
-	stopped bool // the program is being killed, so its outcome is void
+	stopped error // why the program is being killed, so that its outcome is void
 }
 
 func (c *command) watchInput() *inputWatch {
@@ -90,32 +93,37 @@ func (c *command) watchInput() *inputWatch {
 	reader := readProcess(c.pid)
 	script := readProcess(leader)
 	if reader != nil && strings.HasPrefix(reader.stdin, "pipe:") && (script == nil || script.stdin != reader.stdin) {
+		c.setInput(reader.stdin)
 		w.due = time.After(w.pause)
 	}
 	return w
 }
 
-// check updates the command's state, and kills its program if the input's source is paused. It
-// repeats that until end is called, because the program may not have started yet.
+// check updates the command's state, and kills its program if the input's source is paused or has
+// failed. It repeats that until end is called, because the program may not have started yet.
 func (w *inputWatch) check() {
 	c := w.command
 	state := active
+	w.stopped = cmp.Or(w.stopped, c.inputError())
 	if sources := c.inState(waiting, paused); len(sources) > 0 {
 		all := allProcesses()
-		w.stopped = w.stopped || all.feeds(c.inState(paused), c.pid)
+		if all.feeds(c.inState(paused), c.pid) {
+			w.stopped = journal.ErrStalled
+		}
 		if all.feeds(sources, c.pid) {
 			state = stalled
 		}
 		w.pause = min(2*w.pause, maxInputPoll)
 	}
 	c.set(state)
-	if w.stopped {
+	if w.stopped != nil {
 		killTree(c.pid)
 	}
 	w.due = time.After(w.pause)
 }
 
 func (w *inputWatch) end() {
+	w.command.setInput("")
 	if w.command.is(stalled) {
 		w.command.set(active)
 	}

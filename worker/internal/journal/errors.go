@@ -17,8 +17,8 @@ var (
 	ErrLeaseLost     = errors.New("worker: the lease is lost")
 )
 
-// ErrStalled ends the function of a step that depends on a wait; see Stalls. The step returns it,
-// and records nothing.
+// ErrStalled ends the function of a step that depends on a wait (see Stalls) or on a failed
+// command of its script. The step returns it, and records nothing.
 var ErrStalled = errors.New("the step depends on a wait")
 
 var (
