@@ -293,5 +293,5 @@ func linkingOption(t *task.NewTask) string {
 	case t.Batch != 0:
 		return "a batch"
 	}
-	return ""
+	return celeryControl(t)
 }
