@@ -8,7 +8,8 @@ import (
 	"io"
 	"io/fs"
 	"math/bits"
-	"os"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/store/disk"
 )
@@ -52,7 +53,7 @@ const (
 // LoadIdentity reads the identity in dir. It reports false if the directory has none yet.
 func LoadIdentity(dir string) (Identity, bool, error) {
 	path := Dir(dir).Identity()
-	f, err := os.Open(path)
+	f, err := disk.OpenUncached(path) // for scrubs
 	if errors.Is(err, fs.ErrNotExist) {
 		return Identity{}, false, nil
 	}
@@ -60,7 +61,7 @@ func LoadIdentity(dir string) (Identity, bool, error) {
 		return Identity{}, false, fmt.Errorf("read identity: %w", err)
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxIdentity+1))
+	b, err := io.ReadAll(io.NewSectionReader(f, 0, maxIdentity+1))
 	if err != nil {
 		return Identity{}, false, fmt.Errorf("read identity: %w", err)
 	}
@@ -69,6 +70,45 @@ func LoadIdentity(dir string) (Identity, bool, error) {
 		return Identity{}, false, fmt.Errorf("%s: %w", path, err)
 	}
 	return id, true, nil
+}
+
+// IsOnlyMember reports whether the files of a stopped member show that its cluster has no other.
+func IsOnlyMember(dir string) bool {
+	configuration, err := lastConfiguration(dir)
+	return err == nil && len(configuration) > 0 && len(raft.DecodeConfiguration(configuration).Servers) == 1
+}
+
+// lastConfiguration returns the newest Raft configuration in the log or the state file.
+func lastConfiguration(dir string) (_ []byte, err error) {
+	release, err := Hold(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, release()) }()
+
+	position, err := StoredPosition(dir)
+	if err != nil {
+		return nil, err
+	}
+	log, err := readLogFiles(Dir(dir))
+	if log != nil {
+		defer func() { err = errors.Join(err, log.closeFiles()) }()
+	}
+	if errors.Is(err, fs.ErrNotExist) { // as after a restore
+		return position.Configuration, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	index, err := log.LastIndex()
+	for ; err == nil && index > position.Index; index-- {
+		var entry raft.Log
+		if err = log.GetLog(index, &entry); entry.Type == raft.LogConfiguration {
+			return entry.Data, err
+		}
+	}
+	return position.Configuration, err
 }
 
 // SaveIdentity durably writes the identity in dir. The caller must hold the directory's lock, for

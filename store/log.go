@@ -286,7 +286,7 @@ func (l *LogStore) getLog(index uint64, log *raft.Log) error {
 		return raft.ErrLogNotFound
 	}
 	if l.segments != nil {
-		return l.getRecord(index, log)
+		return getRecord(l.segments.Read, index, log)
 	}
 	return l.getPieces(index, log)
 }

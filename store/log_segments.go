@@ -60,8 +60,9 @@ func (l *LogStore) deleteRecords(from, to uint64) error {
 	return fmt.Errorf("cannot delete entries %d to %d from the middle of a log with entries %d to %d", from, to, first, last)
 }
 
-func (l *LogStore) getRecord(index uint64, log *raft.Log) error {
-	b, err := l.segments.Read(index)
+// getRecord gets an entry with read, which is Read of the segments or of their wal.Scrubber.
+func getRecord(read func(uint64) ([]byte, error), index uint64, log *raft.Log) error {
+	b, err := read(index)
 	switch {
 	case errors.Is(err, wal.ErrClosed):
 		return ErrClosed

@@ -6,19 +6,17 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/pages"
 )
 
-// A scrub reads stored data only to verify it. It makes one pass with plain reads, keeps one value
-// in memory at a time, and stops at the first damage.
+// A scrub reads stored data only to verify it. It makes one pass, keeps one value in memory at a
+// time, and stops at the first damage. It reads the disk, not the cache; see disk.Uncached.
 
 // ScrubOptions limit the cost of a scrub.
 type ScrubOptions struct {
@@ -99,7 +97,7 @@ func (s *Store) checkBlocksCommit() error {
 
 // openLastCommit opens the state file by its path, as the next start will. The view keeps the
 // commit's pages from being reused.
-func (s *Store) openLastCommit() (_ *View, _ *os.File, _ pages.Commit, err error) {
+func (s *Store) openLastCommit() (_ *View, _ *disk.Uncached, _ pages.Commit, err error) {
 	s.commit.Lock()
 	defer s.commit.Unlock()
 
@@ -115,8 +113,8 @@ func (s *Store) openLastCommit() (_ *View, _ *os.File, _ pages.Commit, err error
 }
 
 // openCommit opens a bbolt file that must exist, and returns its last commit.
-func openCommit(path string) (*os.File, pages.Commit, error) {
-	file, err := os.Open(path)
+func openCommit(path string) (*disk.Uncached, pages.Commit, error) {
+	file, err := disk.OpenUncached(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("%w: the file is missing", ErrCorrupt)
 	}
@@ -175,20 +173,26 @@ func (v *verifier) Leaf(bucket string, key, value []byte, size int) error {
 	return v.pace.read(len(key) + size)
 }
 
-// metaValues is a copy of the meta bucket, and a pages.Visitor that reads only that bucket.
+// metaValues is a copy of a small bucket, such as the meta bucket.
 type metaValues map[string][]byte
 
 func (m metaValues) Get(key []byte) []byte { return m[string(key)] }
 
-func (m metaValues) Bucket(name string) (int, error) {
-	if name != bucketMeta {
+// bucketCopy is a pages.Visitor that reads only one bucket.
+type bucketCopy struct {
+	name string
+	to   metaValues
+}
+
+func (c bucketCopy) Bucket(name string) (int, error) {
+	if name != c.name {
 		return 0, pages.ErrSkipBucket
 	}
 	return math.MaxInt, nil
 }
 
-func (m metaValues) Leaf(_ string, key, value []byte, _ int) error {
-	m[string(key)] = slices.Clone(value)
+func (c bucketCopy) Leaf(_ string, key, value []byte, _ int) error {
+	c.to[string(key)] = slices.Clone(value)
 	return nil
 }
 
@@ -202,7 +206,7 @@ func StoredPosition(dir string) (Position, error) {
 	defer file.Close()
 
 	meta := metaValues{}
-	if err := commit.Check(meta); err != nil {
+	if err := commit.Check(bucketCopy{bucketMeta, meta}); err != nil {
 		return Position{}, err
 	}
 	return decodePosition(meta.Get(keyPosition))
@@ -211,7 +215,12 @@ func StoredPosition(dir string) (Position, error) {
 // Scrub verifies the log's entries and the files that hold them, while the log remains in use. It
 // returns ErrCorrupt if they are damaged or missing.
 func (l *LogStore) Scrub(ctx context.Context, o ScrubOptions) error {
+	get := l.GetLog // bbolt reads entries from its mapping, and so from the cache
 	if l.segments != nil {
+		scrubber := l.segments.Scrubber()
+		defer scrubber.Close()
+		get = func(index uint64, entry *raft.Log) error { return getRecord(scrubber.Read, index, entry) }
+
 		l.writeMu.Lock()
 		err := l.segments.CheckFiles()
 		l.writeMu.Unlock()
@@ -229,7 +238,7 @@ func (l *LogStore) Scrub(ctx context.Context, o ScrubOptions) error {
 	pace := &scrubPace{ScrubOptions: o, ctx: ctx}
 	for index := max(first, 1); index <= last; index++ {
 		var entry raft.Log
-		err := l.GetLog(index, &entry)
+		err := get(index, &entry)
 		if err != nil && !errors.Is(err, raft.ErrLogNotFound) { // it may have been deleted since
 			return err
 		}
@@ -245,16 +254,20 @@ func (l *LogStore) ScrubVotes() error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
 
-	// This comes first, because bbolt panics with its locks held if the file has been emptied.
-	file, _, err := openCommit(l.dir.Log())
+	file, commit, err := openCommit(l.dir.Log())
 	if err != nil {
 		return fmt.Errorf("%s: %w", logName, err)
 	}
 	defer file.Close()
 
+	stored := metaValues{}
+	if err := commit.Check(bucketCopy{bucketConf, stored}); err != nil {
+		return fmt.Errorf("%s: %w", logName, err)
+	}
 	for key := range l.conf {
-		_, err := l.Get([]byte(key))
-		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
+		value, found := stored[key]
+		_, err := unframe(bucketConf, []byte(key), value)
+		if !found {
 			err = corrupt(bucketConf, []byte(key), "the value is missing")
 		}
 		if err != nil {

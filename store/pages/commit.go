@@ -1,16 +1,25 @@
 package pages
 
-import "os"
+import (
+	"io"
+	"io/fs"
+)
+
+// File is an open bbolt file.
+type File interface {
+	io.ReaderAt
+	Stat() (fs.FileInfo, error)
+}
 
 // Commit is one commit of an open bbolt file, which may be in use.
 type Commit struct {
-	file *os.File
+	file File
 	meta meta
 }
 
 // LastCommit returns the last commit of f. No commit may be in progress during the call. It returns
 // ErrCorrupt if the file has no valid meta page, or is truncated.
-func LastCommit(f *os.File) (Commit, error) {
+func LastCommit(f File) (Commit, error) {
 	m, err := (&checker{file: f}).lastCommit()
 	return Commit{file: f, meta: m}, err
 }

@@ -98,7 +98,7 @@ func Check(path string, v Visitor) error {
 	defer file.Close()
 
 	c := checker{file: file, visitor: v}
-	err = c.check()
+	err = c.check(file)
 
 	var pathErr *fs.PathError
 	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrFormat) || errors.As(err, &pathErr) {
@@ -118,7 +118,7 @@ func Salvage(path string, v Visitor, lost func(bucket string, err error)) error 
 	defer file.Close()
 
 	c := checker{file: file, visitor: v, lost: lost}
-	return c.check()
+	return c.check(file)
 }
 
 // ForgetLastCommit erases the newer meta page of a file, which then opens at the previous commit.
@@ -144,7 +144,7 @@ func ForgetLastCommit(f *os.File) error {
 
 // checker walks the trees of one commit, depth first.
 type checker struct {
-	file     *os.File
+	file     File
 	visitor  Visitor // may be nil
 	pageSize int
 	end      uint64           // first page ID after the pages in use
@@ -173,13 +173,13 @@ func badPage(id uint64, format string, args ...any) error {
 	return fmt.Errorf("%w: page %d: %s", ErrCorrupt, id, fmt.Sprintf(format, args...))
 }
 
-// check checks the pages of the file's last commit.
-func (c *checker) check() error {
+// check checks the pages of the last commit of file, which is c.file.
+func (c *checker) check(file *os.File) error {
 	m, err := c.lastCommit()
 	if err != nil {
 		return err
 	}
-	stopReadAhead := readAhead(c.file, int64(m.end)*int64(m.pageSize))
+	stopReadAhead := readAhead(file, int64(m.end)*int64(m.pageSize))
 	defer stopReadAhead()
 	return c.checkCommit(m)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 )
@@ -29,9 +30,12 @@ func (s *segment) checkFile() error {
 	case info.Size() < max(s.end, int64(s.initialSize)):
 		return fmt.Errorf("%w: %s is truncated", ErrCorrupt, s.path)
 	}
+	return s.checkHeader(s.file)
+}
 
+func (s *segment) checkHeader(file io.ReaderAt) error {
 	header := make([]byte, headerSize)
-	if _, err := s.file.ReadAt(header, 0); err != nil {
+	if _, err := file.ReadAt(header, 0); err != nil {
 		return fmt.Errorf("read %s: %w", s.path, err)
 	}
 	if !bytes.Equal(header, s.segmentHeader.encode()) {

@@ -187,21 +187,31 @@ func (l *Log) next() uint64 {
 func (l *Log) Read(index uint64) ([]byte, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+	s, at, err := l.locate(index)
+	if s == nil {
+		return nil, err
+	}
+	return s.read(s.file, at, index)
+}
+
+// locate returns where an entry is, or a nil segment if there is no such entry. The caller must hold
+// l.mu.
+func (l *Log) locate(index uint64) (*segment, location, error) {
 	if len(l.segments) == 0 {
-		return nil, ErrClosed
+		return nil, location{}, ErrClosed
 	}
 	if len(l.locations) == 0 || index < l.first || index >= l.next() {
-		return nil, nil
+		return nil, location{}, nil
 	}
 
 	at := l.locations[index-l.first]
-	return l.segmentOf(at).read(at, index)
+	return l.segmentOf(at), at, nil
 }
 
-// read reads and verifies the entry with the given index.
-func (s *segment) read(at location, index uint64) ([]byte, error) {
+// read reads and verifies the entry with the given index from the segment's file.
+func (s *segment) read(file io.ReaderAt, at location, index uint64) ([]byte, error) {
 	record := make([]byte, headerSize+int(at.size))
-	_, err := s.file.ReadAt(record, int64(at.offset))
+	_, err := file.ReadAt(record, int64(at.offset))
 	if errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%w: %s is truncated within or before entry %d",
 			ErrCorrupt, s.path, index)

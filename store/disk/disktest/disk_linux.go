@@ -1,8 +1,10 @@
 package disktest
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -122,4 +124,36 @@ func unmount(t testing.TB, dir string) {
 	if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil && err != syscall.EINVAL {
 		t.Error(err)
 	}
+}
+
+// Flip changes one bit of each copy of text on the disk, below the file system and its cache.
+func (d *Disk) Flip(t testing.TB, text string) {
+	t.Helper()
+	image, err := os.OpenFile(d.image, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer image.Close()
+
+	contents, err := io.ReadAll(image)
+	for at := 0; err == nil; at++ {
+		next := bytes.Index(contents[at:], []byte(text))
+		if next < 0 {
+			return
+		}
+		at += next
+		_, err = image.WriteAt([]byte{text[0] ^ 1}, int64(at))
+	}
+	t.Fatal(err)
+}
+
+// InMemory mounts a ramfs, which refuses direct reads.
+func InMemory(t testing.TB) (dir string) {
+	t.Helper()
+	dir = t.TempDir()
+	if err := syscall.Mount("ramfs", dir, "ramfs", 0, ""); err != nil {
+		t.Skipf("mounting a ramfs needs root: %v", err)
+	}
+	t.Cleanup(func() { unmount(t, dir) })
+	return dir
 }
