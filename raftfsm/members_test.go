@@ -236,6 +236,11 @@ func TestBootstrapMakesAllFoundersVoters(t *testing.T) {
 // anyCluster makes a member use the cluster ID in its data directory.
 func anyCluster(c *Config) { c.ClusterID = "" }
 
+func isSuspended(n *Node) (suspended bool) {
+	n.Machine(func(m *task.Machine) { _, suspended = m.Suspended() })
+	return suspended
+}
+
 // TestRecoverFormsNewCluster recovers the only survivor of three as a new cluster with all its tasks. Old members must not be able to
 // connect to it.
 func TestRecoverFormsNewCluster(t *testing.T) {
@@ -265,6 +270,11 @@ func TestRecoverFormsNewCluster(t *testing.T) {
 		if n := m.enqueued("q"); n != 8 {
 			t.Errorf("got %d tasks, want 8", n)
 		}
+		if !isSuspended(m.Node) {
+			t.Error("the recovered cluster is not suspended")
+		}
+		g.join(g.add(false, func(c *Config) { c.ClusterID = recovery.NewClusterID }), false)
+		g.converge()
 		if _, err := g.restart(other).network.Dial(m.addr, testTimeout); !errors.Is(err, stream.ErrForeignCluster) {
 			t.Errorf("an old member reaches the new cluster: got %v, want stream.ErrForeignCluster", err)
 		}
@@ -334,9 +344,10 @@ func TestRecoverDoesNotReuseIDs(t *testing.T) {
 		if id := propose(t, m.Node, enqueue("q", 1)).Items[0].ID; id <= lost {
 			t.Errorf("got task ID %v, want one above %v", id, lost)
 		}
-		if s := uint64(propose(t, m.Node, worker).Items[0].ID); s <= later {
-			t.Errorf("got session %d, want one above %d", s, later)
+		if session = uint64(propose(t, m.Node, worker).Items[0].ID); session <= later {
+			t.Errorf("got session %d, want one above %d", session, later)
 		}
+		propose(t, m.Node, &task.ResumeCluster{})
 		fresh := propose(t, m.Node, &task.Lease{Session: session, Max: 1}).Leased
 		if len(fresh) != 1 || fresh[0].ID != kept || fresh[0].Token <= stale.Token {
 			t.Errorf("leased %+v, and %+v before", fresh, stale)

@@ -156,3 +156,19 @@ func TestNoSpaceToOpen(t *testing.T) {
 		t.Errorf("save identity: got %v, want ErrNoSpace", err)
 	}
 }
+
+func TestNoSpaceForARepair(t *testing.T) {
+	dir, resize := disktest.Small(t, 64<<20)
+	s, err := Open(testOptions(dir))
+	must(t, err)
+	var large task.Checkpoint
+	for i := range 3 * salvageStep >> 20 {
+		large.Records = append(large.Records, task.Record{Kind: task.KindDocument, Key: []byte{byte(i)}, Value: make([]byte, 1<<20)})
+	}
+	must(t, errors.Join(s.Commit(&large, Position{Index: 1, Term: 1}), s.Close()))
+
+	resize(32 << 20)
+	if _, err := Repair(t.Context(), testOptions(dir)); !errors.Is(err, ErrNoSpace) || errors.Is(err, ErrBeyondRepair) {
+		t.Errorf("got %v, want only ErrNoSpace", err)
+	}
+}

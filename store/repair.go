@@ -42,6 +42,13 @@ type RepairReport struct {
 	// They include tasks whose IDs are unknown, but not those of lost log entries.
 	LostTasks         uint64 `json:"lost_tasks"` // live tasks
 	LostFinishedTasks uint64 `json:"lost_finished_tasks"`
+
+	uncounted bool // records may be lost or out of date, although no count shows it
+}
+
+// Lossless reports whether the repair is known to have kept all data.
+func (r *RepairReport) Lossless() bool {
+	return r.Records == 0 && r.LostTasks == 0 && r.LostFinishedTasks == 0 && !r.LogLost && !r.uncounted
 }
 
 // Save durably writes the report to report.json in the quarantine.

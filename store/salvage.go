@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/pages"
 	"github.com/rowlock/rowlock/task"
 )
@@ -48,6 +49,9 @@ func (r *repair) salvage() (err error) {
 		r.note("a part of bucket %q can't be read: %s", bucket, err)
 	}
 	if err := pages.Salvage(r.source, s, noteLoss); err != nil {
+		if r.ctx.Err() != nil || errors.Is(disk.NoSpace(err), ErrNoSpace) {
+			return err // of the copy, not of the damaged file
+		}
 		return fmt.Errorf("%w (%w)", ErrBeyondRepair, err)
 	}
 
@@ -79,12 +83,14 @@ func (s *salvager) countLosses() {
 		case err != nil && s.found[name] == nil:
 			// The file has neither the bucket nor its digest: no such record was ever written.
 		case err != nil:
+			r.report.uncounted = true
 			r.note("the number of records that bucket %q had is unknown: %s", name, err)
 		case found.count < written.count:
 			lost := written.count - found.count
 			r.report.Records += int(lost)
 			r.note("bucket %q has lost %d of its %d records", name, lost, written.count)
 		case *found != written:
+			r.report.uncounted = true
 			r.note(
 				"bucket %q differs from what was written: some records are damaged or out of date",
 				name)

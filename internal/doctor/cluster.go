@@ -227,14 +227,14 @@ func (d *Doctor) compareMembers() {
 	d.checkClockSpread()
 }
 
-// checkSuspended reports a cluster that has not been resumed after a restore. It goes by the member
-// that has applied the most log entries, because a lagging member may not know of the resume yet.
+// checkSuspended reports a cluster that has not been resumed after a restore or recovery. It goes by
+// the member that has applied the most log entries, because a lagging member may not know of the resume yet.
 func (d *Doctor) checkSuspended() {
 	newest := slices.MaxFunc(d.members, func(a, b *member) int {
 		return cmp.Compare(a.status.GetAppliedIndex(), b.status.GetAppliedIndex())
 	})
 	if since := newest.status.GetSuspendedSince(); since != nil {
-		fix := "check the restored state, then run: rowlock cluster resume"
+		fix := "check the state, then run: rowlock cluster resume"
 		d.add(Warning, "group", "dispatch", fix,
 			"the cluster has been suspended for %s: it runs no tasks and saves no backups",
 			formatSpan(max(0, d.Now().Sub(since.AsTime()))))

@@ -24,7 +24,12 @@ type Recovery struct {
 	LastIndex, LastTerm uint64
 	LiveTasks           uint64
 	Timeline            uint64
+	// Suspension is the reason why the new cluster starts suspended, or empty if it does not.
+	Suspension string
 }
+
+// unfinishedRecovery keeps a server from starting with a suspension that its log does not explain.
+const unfinishedRecovery = "its recovery was interrupted: repeat 'rowlock cluster recover'"
 
 // Recover makes a stopped member the only member of a new cluster, which keeps the member's state.
 // It is for use after a majority of the old cluster has been lost permanently. confirm is called
@@ -33,8 +38,17 @@ type Recovery struct {
 // The new cluster has a new cluster ID, so an old member that returns cannot connect until the old
 // member's data directory is removed. Acknowledged writes that had not reached this member are
 // lost, and uncommitted entries at the end of its log are kept. Task IDs and fencing tokens advance
-// past any value that the lost members could have issued.
-func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery) error) (err error) {
+// past any value that the lost members could have issued. The new cluster is suspended, because
+// tasks that have finished may be pending again.
+func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery) error) error {
+	return newCluster(dataDir, address, logger, func(r *Recovery) error {
+		r.Suspension = "recovered from member " + r.NodeID
+		return confirm(*r)
+	})
+}
+
+// newCluster is like Recover, but suspends the cluster only if confirm sets Recovery.Suspension.
+func newCluster(dataDir, address string, logger *slog.Logger, confirm func(*Recovery) error) (err error) {
 	options := store.Options{Dir: dataDir, Logger: logger, Now: time.Now}
 	s, err := store.Open(options)
 	if err != nil {
@@ -65,7 +79,8 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	if len(p.Configuration) > 0 {
 		members = raft.DecodeConfiguration(p.Configuration)
 	}
-	if err := r.read(log, p, machine, &members); err != nil {
+	end, err := r.read(log, p, machine, &members)
+	if err != nil {
 		return err
 	}
 	r.LiveTasks = machine.LiveTasks()
@@ -91,8 +106,14 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	if r.NewClusterID, err = identity.NewClusterID(); err != nil {
 		return err
 	}
-	if err := confirm(r); err != nil {
+	if err := confirm(&r); err != nil {
 		return err
+	}
+	if r.Suspension != "" && end != nil { // without an end, the restore in the log suspends the cluster
+		p = *end
+		if err := suspend(dataDir, s, machine, p, r.Suspension); err != nil {
+			return err
+		}
 	}
 	if err := preventReplay(dataDir, log, p); err != nil {
 		return err
@@ -104,7 +125,27 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	}
 	id.ClusterID = r.NewClusterID
 	id.Standby = false
-	return store.SaveIdentity(dataDir, id)
+	if err := store.SaveIdentity(dataDir, id); err != nil {
+		return err
+	}
+	if why, _, err := store.Divergence(dataDir); err != nil || why != unfinishedRecovery {
+		return err
+	}
+	return store.ClearDiverged(dataDir)
+}
+
+// suspend writes the state at position p with a suspension. No entry leads to that state, so the
+// directory is first marked as diverged.
+func suspend(dataDir string, s *store.Store, machine *task.Machine, p store.Position, why string) error {
+	_, diverged, err := store.Divergence(dataDir)
+	if err == nil && !diverged {
+		err = store.MarkDiverged(dataDir, unfinishedRecovery)
+	}
+	if err != nil {
+		return err
+	}
+	machine.PrepareRecovery(why)
+	return commit(s, machine, p)
 }
 
 // preventReplay deletes entry 1 if the state does not follow from the log, as after a repair. A
@@ -143,15 +184,15 @@ func (r *Recovery) entries(alone raft.Configuration, level uint32) []*raft.Log {
 }
 
 // read replays the log after position p to find its end, the last configuration and the feature
-// level. The state file may be many entries behind in all three.
-func (r *Recovery) read(log *store.LogStore, p store.Position, machine *task.Machine, members *raft.Configuration) error {
-	first, err := log.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := log.LastIndex()
-	if err != nil || last <= p.Index {
-		return err
+// level. The state file may be many entries behind in all three. It returns the position that
+// machine has reached, or nil if a restore in the log replaces its state.
+func (r *Recovery) read(
+	log *store.LogStore, p store.Position, machine *task.Machine, members *raft.Configuration,
+) (*store.Position, error) {
+	first, firstErr := log.FirstIndex()
+	last, lastErr := log.LastIndex()
+	if err := errors.Join(firstErr, lastErr); err != nil {
+		return nil, err
 	}
 	// Commands after a restore entry apply to the restored state, and are skipped here. The
 	// machine's feature level then stops advancing, but is already high enough for
@@ -160,7 +201,7 @@ func (r *Recovery) read(log *store.LogStore, p store.Position, machine *task.Mac
 	for i := max(first, p.Index+1); i <= last; i++ {
 		var entry raft.Log
 		if err := log.GetLog(i, &entry); err != nil {
-			return err
+			return nil, err
 		}
 		switch {
 		case entry.Type == raft.LogConfiguration:
@@ -168,15 +209,19 @@ func (r *Recovery) read(log *store.LogStore, p store.Position, machine *task.Mac
 		case entry.Type == raft.LogCommand && !replaced:
 			_, effects, err := setaside.Apply(machine, &entry, false)
 			if panicked := (*setaside.PanicError)(nil); errors.As(err, &panicked) {
-				return refusePanic(panicked)
+				return nil, refusePanic(panicked)
 			}
 			if err != nil && !errors.Is(err, task.ErrRestored) {
-				return fmt.Errorf("apply entry %d: %w", i, err)
+				return nil, fmt.Errorf("apply entry %d: %w", i, err)
 			}
 			replaced = effects.Image.Timeline != 0
 		}
 		r.LastIndex = entry.Index
 		r.LastTerm = entry.Term
+		p = advance(p, &entry)
 	}
-	return nil
+	if replaced {
+		return nil, nil //nolint:nilnil // see above
+	}
+	return &p, nil
 }

@@ -20,7 +20,7 @@ import (
 // Repair builds a consistent state from the readable parts of a stopped member's damaged files (see
 // store.Repair). It then makes the member the only member of a new cluster (see Recover), so that
 // the old cluster's members never mistake the repaired state for theirs. Use it only on the last
-// copy of a state.
+// copy of a state. The new cluster is suspended, unless a single server has lost nothing.
 //
 // nodeID is used if the directory's identity cannot be read. After a crash during Repair, the
 // directory cannot serve until the call is repeated.
@@ -33,14 +33,22 @@ func Repair(ctx context.Context, dataDir, nodeID, address string, logger *slog.L
 	if err := ensureIdentity(dataDir, nodeID); err != nil {
 		return nil, done, err
 	}
+	// The report of a repeated call does not show what the interrupted one has lost.
+	_, repeated, err := store.Divergence(dataDir)
+	if err != nil {
+		return nil, done, err
+	}
 	options := store.Options{Dir: dataDir, Logger: logger, Now: time.Now}
 	report, err := store.Repair(ctx, options)
 	if err != nil {
 		return nil, done, err
 	}
 	if err = applyLog(options, report); err == nil {
-		err = Recover(dataDir, address, logger, func(r Recovery) error {
-			done = r
+		err = newCluster(dataDir, address, logger, func(r *Recovery) error {
+			if repeated || !report.Lossless() || len(r.Members) > 1 {
+				r.Suspension = "repaired from the damaged files of member " + r.NodeID
+			}
+			done = *r
 			return nil
 		})
 	}
@@ -125,6 +133,11 @@ func checkpoint(s *store.Store, machine *task.Machine, p store.Position) error {
 	if p.Index == s.Position().Index {
 		return nil
 	}
+	return commit(s, machine, p)
+}
+
+// commit is like checkpoint, even if the state file is already at p.
+func commit(s *store.Store, machine *task.Machine, p store.Position) error {
 	machine.Freeze()
 	for !machine.Capture(math.MaxInt32) {
 	}

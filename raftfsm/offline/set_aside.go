@@ -300,11 +300,11 @@ func (j *setAsideJob) checkpoint() error { return checkpoint(j.store, j.machine,
 // receive a snapshot instead of those entries.
 func (j *setAsideJob) dropLog() error { return j.log.DeleteRange(0, j.position.Index) }
 
-// formCluster makes the member the only member of a new cluster. Recover takes the directory's
+// formCluster makes the member the only member of a new cluster. That takes the directory's
 // lock, so changeFiles must have returned.
 func (j *setAsideJob) formCluster() error {
-	j.machine = nil // release the memory, because Recover loads its own copy of the state
-	return Recover(j.DataDir, "" /* address */, j.Logger, func(recovery Recovery) error {
+	j.machine = nil // release the memory, because newCluster loads its own copy of the state
+	return newCluster(j.DataDir, "" /* address */, j.Logger, func(recovery *Recovery) error {
 		j.report.NewClusterID = recovery.NewClusterID
 		return nil
 	})

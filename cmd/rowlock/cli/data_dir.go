@@ -42,3 +42,6 @@ func DataDirError(dataDir string, err error) error {
 	}
 	return err
 }
+
+// UntilResumed describes a suspended cluster.
+const UntilResumed = "it accepts tasks but dispatches none until you run 'rowlock cluster resume'"

@@ -45,7 +45,8 @@ With the servers' --archive-to or --backup-to, the command compares the member w
 recommends the newest state. It never changes them, so you can also restore a newer archive afterward.
 
 The member becomes a single-member cluster with a new ID, which keeps old members out. To add the others,
-delete their data directories and start them with --join.`,
+delete their data directories and start them with --join. The cluster is suspended: it accepts tasks, but
+dispatches none until you run 'rowlock cluster resume'.`,
 		Example: "  rowlock cluster recover --data-dir /var/lib/rowlock",
 		Args:    cli.Args(0, 0),
 	}
@@ -92,6 +93,7 @@ delete their data directories and start them with --join.`,
 		return out.Print(done, func(t *render.Table) {
 			t.Pair("recovered", done.ID)
 			t.Pair("cluster", done.ClusterID)
+			t.Pair("suspended", cli.UntilResumed)
 			t.Pair("next", "start the server as usual; remove the other members' data directories before they join")
 			if done.NewerArchive != "" {
 				t.Pair("then", "restore the newer archive before clients connect: see "+manual.Disaster)

@@ -66,8 +66,9 @@ its files independently.
 
 Use --repair only on a stopped member that holds the last copy of the data. It salvages readable records,
 rebuilds indexes and counts, and moves the rest to DIR/quarantine with a report. The member becomes a new
-cluster, as with 'rowlock cluster recover'. If other members are healthy, use 'rowlock cluster rebuild'
-instead. If you have a backup, check which option loses less data.
+cluster, as with 'rowlock cluster recover', which is suspended unless a single server has lost nothing. If
+other members are healthy, use 'rowlock cluster rebuild' instead. If you have a backup, check which option
+loses less data.
 
 The exit code is 1 if a problem is found.`,
 		Example: `  rowlock check

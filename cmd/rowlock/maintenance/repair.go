@@ -31,6 +31,7 @@ func (f *repairFlags) add(flags *pflag.FlagSet) {
 type repaired struct {
 	ID        string `json:"id"`
 	ClusterID string `json:"cluster_id"`
+	Suspended bool   `json:"suspended"`
 	*store.RepairReport
 }
 
@@ -61,7 +62,8 @@ func repair(ctx context.Context, p *cli.Program, dataDir string, f *repairFlags,
 	case err != nil:
 		return cli.DataDirError(dataDir, err)
 	}
-	return out.Print(repaired{ID: r.NodeID, ClusterID: r.NewClusterID, RepairReport: report}, func(t *render.Table) {
+	done := repaired{ID: r.NodeID, ClusterID: r.NewClusterID, Suspended: r.Suspension != "", RepairReport: report}
+	return out.Print(done, func(t *render.Table) {
 		t.Pair("repaired", r.NodeID)
 		t.Pair("cluster", r.NewClusterID)
 		t.Pair("live tasks", fmt.Sprint(report.LiveTasks))
@@ -77,6 +79,9 @@ func repair(ctx context.Context, p *cli.Program, dataDir string, f *repairFlags,
 				break
 			}
 			t.Pair("note", note)
+		}
+		if done.Suspended {
+			t.Pair("suspended", cli.UntilResumed)
 		}
 		t.Pair("next", "start the server as usual; remove the other members' data directories before they join")
 	})

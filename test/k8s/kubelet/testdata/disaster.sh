@@ -61,5 +61,6 @@ prints ".cluster_id != \"$cluster\"" member cluster status -o json
 member task get "$last"
 fails member task get "$missed"
 doc docs/runbook/kubernetes.md#recover-from-quorum-loss 5
+doc docs/runbook/kubernetes.md#recover-from-quorum-loss 6
 member task get "$missed"
 runs
