@@ -427,3 +427,18 @@ func TestRecoverRecommendsNewestState(t *testing.T) {
 		t.Errorf("the suspended member did not report its unarchived log:\n%s", log)
 	}
 }
+
+func TestVerifyChecksEveryCluster(t *testing.T) {
+	t.Parallel()
+	d, newer := newDamagedDestination(t), newDamagedDestination(t)
+	if err := os.CopyFS(d.dir, os.DirFS(newer.dir)); err != nil {
+		t.Fatal(err)
+	}
+	d.want(0, "other_clusters", "backup", "verify", "--from", d.dir, "-o", "json")
+
+	flipInBody(t, d.fulls[2], 100)
+	d.want(1, filepath.Base(d.fulls[2]), "backup", "verify", "--from", d.dir)
+	d.want(1, filepath.Base(d.fulls[2]), "backup", "verify", d.dir)
+	id := filepath.Base(filepath.Dir(filepath.Dir(newer.fulls[0])))
+	d.want(0, "sound", "backup", "verify", "--from", d.dir, "--cluster-id", id)
+}

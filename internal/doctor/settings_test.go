@@ -42,3 +42,21 @@ func TestDiscoveryAsksForATokenOnlyAfterARefusal(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaderWithoutBackupSettingsIsBad(t *testing.T) {
+	for _, kind := range []string{"backups", "archive"} {
+		for leader, want := range map[string]Grade{"n1": Warning, "n2": Bad} {
+			d := newDoctor()
+			d.members = []*member{{status: &rowlockv1.GetStatusResponse{NodeId: leader, LeaderId: leader}}}
+			d.settings = map[string]memberSettings{
+				"n1:7300": {own: &rowlockv1.GetSecurityResponse{Member: "n1", Copies: []*rowlockv1.StoredCopy{{Kind: kind}}}},
+				"n2:7300": {own: &rowlockv1.GetSecurityResponse{Member: "n2"}},
+			}
+
+			d.compareSettings()
+			if f := d.only(t); f.Grade != want {
+				t.Errorf("%s only on n1, and %s leads: got %+v, want %s", kind, leader, f, want)
+			}
+		}
+	}
+}

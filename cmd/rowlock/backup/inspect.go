@@ -63,6 +63,17 @@ func (w *backupSelector) open(cmd *cobra.Command, args []string) (*backup.Opened
 }
 
 func (w *backupSelector) find(cmd *cobra.Command, args []string, keys archive.Keys) (*backup.Opened, error) {
+	o, err := w.findQuietly(cmd, args, keys)
+	if err == nil && len(o.Clusters) > 1 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "rowlock: %s has backups of %d clusters; the newest belongs to %s: "+
+			"select a cluster with --cluster-id\n",
+			o.Bucket, len(o.Clusters), o.Manifest().ClusterID)
+	}
+	return o, err
+}
+
+// findQuietly is like find, but does not warn that the destination has other clusters.
+func (w *backupSelector) findQuietly(cmd *cobra.Command, args []string, keys archive.Keys) (*backup.Opened, error) {
 	from := w.from
 	name := backup.Latest
 	switch {
@@ -76,11 +87,6 @@ func (w *backupSelector) find(cmd *cobra.Command, args []string, keys archive.Ke
 	o, err := backup.Find(cmd.Context(), bucket.Open, from, name, w.cluster, keys)
 	if err == nil {
 		warnOfSkipped(cmd.ErrOrStderr(), o.Skipped)
-	}
-	if err == nil && len(o.Clusters) > 1 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "rowlock: %s has backups of %d clusters; the newest belongs to %s: "+
-			"select a cluster with --cluster-id\n",
-			o.Bucket, len(o.Clusters), o.Manifest().ClusterID)
 	}
 	return o, err
 }
@@ -105,7 +111,7 @@ BACKUP is one of:
   - a file or URL that ends in .rowlock
   - a directory or bucket, which selects its newest full backup
   - with --from, a name, a log index or 'latest'`,
-		Example: "  rowlock backup inspect before-upgrade.rowlock\n  rowlock backup inspect --from s3://backups/rowlock 1048576",
+		Example: "  rowlock backup inspect before-upgrade\n  rowlock backup inspect --from s3://backups/rowlock 1048576",
 		Args:    cli.Args(0, 1),
 	}
 	var w backupSelector

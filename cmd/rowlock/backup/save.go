@@ -35,7 +35,7 @@ s3://bucket/prefix?endpoint=host:port&region=…&insecure=true, where only the b
 credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/credentials, or the instance role.`,
 		Example: `  rowlock backup save --to /var/backups/rowlock
   rowlock backup save --to s3://backups/rowlock --recipients-file backup.agepub --sign-key backup-sign.key
-  rowlock backup save --to before-upgrade.rowlock --addr rowlock-1:7300 --rate 8MiB`,
+  rowlock backup save --to before-upgrade --addr rowlock-1:7300 --rate 8MiB`,
 		Args: cli.Args(0, 0),
 	}
 	to := cmd.Flags().String("to", "", "directory, file or bucket for the backup")

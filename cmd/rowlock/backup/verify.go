@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -23,15 +24,16 @@ afterward. It checks digests, checksums, invariants, the state hash and, with --
 The result is recorded at the destination unless you pass --no-mark. A backup that is not marked as
 agreed requires --allow-unagreed.
 
-See 'rowlock backup inspect --help' for the forms of BACKUP. For a log archive, every entry is read and must
-continue the preceding archive.
+See 'rowlock backup inspect --help' for the forms of BACKUP. For a destination, the newest backup of every
+cluster is verified, unless --cluster-id selects one. For a log archive, every entry is read and must continue
+the preceding archive.
 
 --log verifies point-in-time recovery. It restores BACKUP, or the timeline's oldest full backup, and replays
 all later entries, checking the hashes in the log and in later backups. After a failure, it reports the cause
 and resumes from the next full backup. Finally, it prints the latest restorable point. This needs as much
 memory and disk space as a member and takes longer than restoring the latest state.
 
-The exit code is 1 if the backup is unusable or log entries are missing.`,
+The exit code is 1 if a backup is unusable or log entries are missing.`,
 		Example: "  rowlock backup verify --from /var/backups/rowlock\n" +
 			"  rowlock backup verify --from s3://backups/rowlock latest --identity backup.agekey --verify-key backup-sign.pub\n" +
 			"  rowlock backup verify --from s3://backups/rowlock --log -o json",
@@ -54,7 +56,11 @@ The exit code is 1 if the backup is unusable or log entries are missing.`,
 		if log.timeline != "" {
 			return cli.Usagef("--timeline requires --log")
 		}
-		o, err := w.open(cmd, args)
+		keys, err := w.read.keys()
+		if err != nil {
+			return err
+		}
+		o, err := w.findQuietly(cmd, args, keys)
 		if err != nil {
 			return err
 		}
@@ -62,28 +68,70 @@ The exit code is 1 if the backup is unusable or log entries are missing.`,
 		if o.Manifest().Kind == archive.Log {
 			return verifyLogArchive(p, cmd, &w, o, out)
 		}
-		if o.Manifest().Agreed == nil && !*allow {
-			return cli.Exitf(cli.ExitFailed, "%s: the members did not agree on its state when it was taken: "+
-				"pass --allow-unagreed to verify it anyway", o.Name)
-		}
-		view, err := verify(p, cmd, o, temp)
-		if err != nil && !*noMark {
-			if err := backup.Unmark(cmd.Context(), o.Bucket, o.Name, o.Manifest(), err); err != nil {
-				fmt.Fprintf(p.Stderr, "rowlock: the backup may still be listed as verified: %s\n", cli.OneLine(err.Error()))
+
+		// Every cluster is verified, and marked, even if another has failed.
+		job := verification{p: p, cmd: cmd, temp: temp, mark: !*noMark, allowUnagreed: *allow}
+		view, err := job.run(o)
+		for _, id := range o.Clusters {
+			if id == o.Manifest().ClusterID {
+				continue
 			}
+			other, otherErr := job.runNewest(w, id, args, keys)
+			view.Others = append(view.Others, other)
+			err = errors.Join(err, otherErr)
 		}
 		if err != nil {
 			return err
 		}
-		if !*noMark {
-			if err := backup.Mark(cmd.Context(), o.Bucket, o.Name, o.Manifest(), p.Now()); err != nil {
-				fmt.Fprintf(p.Stderr, "rowlock: the backup is valid, but the verification cannot be recorded (skip this "+
-					"with --no-mark): %s\n", cli.OneLine(err.Error()))
-			}
-		}
 		return out.Print(view, func(t *render.Table) { view.table(t, p.Now()) })
 	}
 	return cmd
+}
+
+// verification has the settings with which a command verifies full backups.
+type verification struct {
+	p                   *cli.Program
+	cmd                 *cobra.Command
+	temp                string
+	mark, allowUnagreed bool
+}
+
+// runNewest verifies the newest backup of one cluster.
+func (v verification) runNewest(w backupSelector, cluster string, args []string, keys archive.Keys) (verifiedView, error) {
+	w.cluster = cluster
+	var view verifiedView
+	o, err := w.findQuietly(v.cmd, args, keys)
+	if err == nil {
+		view, err = v.run(o)
+		_ = o.Close() // The backup was only read.
+	}
+	if err != nil {
+		return view, fmt.Errorf("cluster %s (--cluster-id selects one cluster): %w", cluster, err)
+	}
+	return view, nil
+}
+
+// run verifies a full backup, and records the result at its destination.
+func (v verification) run(o *backup.Opened) (verifiedView, error) {
+	if o.Manifest().Agreed == nil && !v.allowUnagreed {
+		return verifiedView{}, cli.Exitf(cli.ExitFailed, "%s: the members did not agree on its state when it was taken: "+
+			"pass --allow-unagreed to verify it anyway", o.Name)
+	}
+
+	view, err := verify(v.p, v.cmd, o, v.temp)
+	switch ctx := v.cmd.Context(); {
+	case !v.mark:
+	case err != nil:
+		if err := backup.Unmark(ctx, o.Bucket, o.Name, o.Manifest(), err); err != nil {
+			fmt.Fprintf(v.p.Stderr, "rowlock: the backup may still be listed as verified: %s\n", cli.OneLine(err.Error()))
+		}
+	default:
+		if err := backup.Mark(ctx, o.Bucket, o.Name, o.Manifest(), v.p.Now()); err != nil {
+			fmt.Fprintf(v.p.Stderr, "rowlock: the backup is valid, but the verification cannot be recorded (skip this "+
+				"with --no-mark): %s\n", cli.OneLine(err.Error()))
+		}
+	}
+	return view, err
 }
 
 // verifiedView is the output of 'rowlock backup verify' for a full backup.
@@ -91,11 +139,16 @@ type verifiedView struct {
 	render.Backup
 	Sound       bool    `json:"sound"`
 	TookSeconds float64 `json:"took_seconds"`
+	// Others are the newest backups of the other clusters at the destination.
+	Others []verifiedView `json:"other_clusters,omitempty"`
 }
 
 func (v verifiedView) table(t *render.Table, now time.Time) {
 	t.Pair("sound", fmt.Sprintf("yes: a test restore has the state hash %s (%s)", v.StateHash, render.Span(time.Duration(v.TookSeconds*float64(time.Second)))))
 	v.Backup.Table(t, now)
+	for i := range v.Others {
+		t.Pair("also sound", v.Others[i].Name)
+	}
 }
 
 // verify test-restores a backup in a temporary directory.
