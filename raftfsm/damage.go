@@ -150,12 +150,15 @@ func (n *Node) remedy() string {
 	switch vanished, alone := store.Vanished(n.config.DataDir), n.hasOnlyCopy(); {
 	case vanished && alone:
 		return "restore a backup"
-	case vanished:
-		return "restart the member with --join"
 	case alone:
 		return "restore a backup, or stop the server and run 'rowlock check --repair'"
+	case len(n.otherVoters(n.servers())) == 0:
+		return "promote a standby, demote this member, and then stop it and run 'rowlock cluster rebuild'"
+	case vanished:
+		return "restart the member with --join"
 	}
 	return "stop the damaged member and run 'rowlock cluster rebuild'"
 }
 
-func (n *Node) hasOnlyCopy() bool { return len(n.otherVoters(n.servers())) == 0 }
+// hasOnlyCopy reports whether the cluster has no other voter or standby.
+func (n *Node) hasOnlyCopy() bool { return len(n.servers()) <= 1 }

@@ -33,6 +33,10 @@ func (n *Node) ClaimRestart(ctx context.Context) (err error) {
 	return n.CheckQuorumWithoutSelf(ctx)
 }
 
+// Retire tells the other members that this one is about to stop, so that none of them counts on it
+// when it decides whether it may restart.
+func (n *Node) Retire() { n.retiring.Store(true) }
+
 // otherClaim returns the lowest ID among the other voters that claim a restart, or "" if none does.
 func (n *Node) otherClaim(ctx context.Context) (lowest raft.ServerID) {
 	for _, voter := range n.otherVoters(n.servers()) {

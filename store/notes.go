@@ -63,6 +63,8 @@ type RepairNote struct {
 	At      time.Time `json:"at"`
 	Action  string    `json:"action"`
 	Problem string    `json:"problem"`
+	// Aside names the subdirectory into which this repair has moved the old files, if any.
+	Aside string `json:"aside,omitempty"`
 	// Applied is set once the files have changed, and Audited once the audit log has the repair.
 	Applied bool `json:"applied"`
 	Audited bool `json:"audited"`

@@ -111,13 +111,27 @@ func Rebuilt(dir string) (bool, error) {
 	return len(asides) > 0, err
 }
 
-// RemoveAside deletes the files that SetAside has moved. The caller must hold the directory's lock.
-func RemoveAside(dir string) error {
-	asides, err := fs.Glob(os.DirFS(dir), asidePattern)
-	for _, name := range asides {
-		err = errors.Join(err, os.RemoveAll(Dir(dir).path(name)))
+// RemoveAside deletes the subdirectory of dir into which a SetAside has moved the files. The caller
+// must hold the directory's lock.
+func RemoveAside(dir, name string) error {
+	if isAside, _ := filepath.Match(asidePattern, name); !isAside {
+		return nil
 	}
-	return errors.Join(err, disk.Sync(dir))
+	return errors.Join(os.RemoveAll(Dir(dir).path(name)), disk.Sync(dir))
+}
+
+// AsideFor returns the path that SetAside will return for the same time: the destination of an
+// interrupted call, or an unused name. The caller must hold the directory's lock.
+func AsideFor(dir string, now time.Time) (string, error) {
+	if aside, err := unfinishedAside(dir); err != nil || aside != "" {
+		return aside, err
+	}
+	for ; ; now = now.Add(time.Millisecond) {
+		aside := filepath.Join(dir, "aside-"+now.UTC().Format("20060102T150405.000Z"))
+		if used, err := exists(aside); err != nil || !used {
+			return aside, err
+		}
+	}
 }
 
 // beginAside creates the destination directory and marks dir as diverged. If an interrupted call
@@ -126,6 +140,9 @@ func beginAside(dir string, now time.Time) (string, error) {
 	aside, err := unfinishedAside(dir)
 	if err != nil || aside != "" {
 		return aside, err
+	}
+	if aside, err = AsideFor(dir, now); err != nil {
+		return "", err
 	}
 	empty, err := fs.Glob(os.DirFS(dir), asidePattern)
 	if err != nil {
@@ -136,15 +153,10 @@ func beginAside(dir string, now time.Time) (string, error) {
 	for _, name := range empty {
 		_ = os.Remove(Dir(dir).path(name))
 	}
-	name := ""
-	for err = fs.ErrExist; errors.Is(err, fs.ErrExist); now = now.Add(time.Millisecond) { // find an unused name
-		name = "aside-" + now.UTC().Format("20060102T150405.000Z")
-		aside = filepath.Join(dir, name)
-		err = disk.Mkdir(aside)
-	}
-	if err != nil {
+	if err := disk.Mkdir(aside); err != nil {
 		return "", fmt.Errorf("set the files aside: %w", disk.NoSpace(err))
 	}
+	name := filepath.Base(aside)
 	return aside, MarkDiverged(dir, "its files were being set aside in "+name+" when the process died: repeat 'rowlock cluster rebuild'")
 }
 

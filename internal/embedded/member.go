@@ -75,13 +75,7 @@ func hostMember(ctx context.Context, settings settings) (*Server, *server.Server
 		return hosted.client.Close()
 	}
 
-	go func() {
-		member, err := server.New(running, config)
-		if err == nil {
-			err = member.Run(running)
-		}
-		hosted.finish(err)
-	}()
+	go func() { hosted.finish(server.Serve(running, config)) }()
 
 	select {
 	case member := <-ready:

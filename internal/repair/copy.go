@@ -106,7 +106,7 @@ func (r *Repairer) fetchCopy(
 	if err != nil {
 		return err
 	}
-	if err := r.checkRoom(); err != nil {
+	if err := r.checkRoom(r.copySize); err != nil {
 		return err
 	}
 
@@ -127,10 +127,11 @@ func (r *Repairer) fetchCopy(
 	})
 }
 
-// checkRoom returns an error unless the disk has space for a copy of the size that was last offered.
-func (r *Repairer) checkRoom() error {
+// checkRoom returns an error unless the disk has space for size more bytes of a copy, beside its
+// reserve. A copy must never take the space that the member needs to keep running.
+func (r *Repairer) checkRoom(size int64) error {
 	room := disk.NewRoom(r.Dir, r.MinFree, r.Now)
-	return room.Fits(uint64(r.copySize), "a copy of the state fits")
+	return room.Fits(uint64(max(size, 0)), "a copy of the state fits")
 }
 
 // download stores and verifies the state of a donor, and sets r.copy. After an error, the caller
@@ -147,7 +148,7 @@ func (r *Repairer) download(ctx context.Context, peers *members.Peers, donor raf
 	defer state.Close()
 
 	r.copySize = state.Size
-	if err := r.checkRoom(); err != nil {
+	if err := r.checkRoom(state.Size); err != nil {
 		return err
 	}
 	r.Logger.Info("self-repair: fetching a copy of the state", "from", donor.NodeID, "bytes", state.Size)
@@ -158,7 +159,7 @@ func (r *Repairer) download(ctx context.Context, peers *members.Peers, donor raf
 	r.copy = &stateCopy{path: file.Name()}
 
 	// The file is flushed gradually, because one large flush would stall the writes of the log.
-	_, err = io.Copy(writeback.New(file, 0), state)
+	err = r.copyWhileRoom(writeback.New(file, 0), state, state.Size)
 	if err = errors.Join(err, file.Close()); err != nil {
 		return err
 	}
@@ -172,4 +173,21 @@ func (r *Repairer) download(ctx context.Context, peers *members.Peers, donor raf
 	}
 	r.copy.position, err = store.PrepareImage(r.copy.path)
 	return err
+}
+
+// roomStep is the number of bytes that are copied between two checks of the free space.
+const roomStep = 4 << 20
+
+// copyWhileRoom is like io.Copy for size bytes, but gives up once the rest no longer fits.
+func (r *Repairer) copyWhileRoom(to io.Writer, from io.Reader, size int64) error {
+	for {
+		n, err := io.Copy(to, io.LimitReader(from, roomStep))
+		if err != nil || n < roomStep {
+			return err
+		}
+		size -= n
+		if err := r.checkRoom(size); err != nil {
+			return err
+		}
+	}
 }

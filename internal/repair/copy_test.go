@@ -1,11 +1,18 @@
 package repair
 
 import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/store/disk/disktest"
 )
 
 func TestCopyMustListTheMemberAndReachItsLog(t *testing.T) {
@@ -25,5 +32,22 @@ func TestCopyMustListTheMemberAndReachItsLog(t *testing.T) {
 		if err := c.continues(test.serverID, test.first); (err == nil) != test.want {
 			t.Errorf("%s: got %v", name, err)
 		}
+	}
+}
+
+func TestCopyGivesWayWhenTheDiskFills(t *testing.T) {
+	dir, _ := disktest.Small(t, 8*roomStep)
+	r := &Repairer{Config: Config{Dir: dir, MinFree: 2 * roomStep, Now: time.Now}}
+	file, err := os.Create(filepath.Join(dir, "copy"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+
+	// The member writes as much as the copy does.
+	state := make([]byte, 5*roomStep)
+	err = r.copyWhileRoom(io.MultiWriter(file, file), bytes.NewReader(state), int64(len(state)))
+	if !errors.Is(err, store.ErrNoSpace) || r.checkRoom(0) != nil {
+		t.Errorf("got %v, and for the reserve %v", err, r.checkRoom(0))
 	}
 }

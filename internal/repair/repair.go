@@ -77,13 +77,16 @@ func (r *Repairer) checkInterval() error {
 
 // recordIntent precedes a change of the files, so that a repair that a crash interrupts is still
 // audited. It does not count toward minInterval, so that the next start can repeat such a repair.
-func (r *Repairer) recordIntent(action, problem string) {
-	r.record(store.RepairNote{At: r.Now(), Action: action, Problem: problem})
+func (r *Repairer) recordIntent(note store.RepairNote) {
+	note.At = r.Now()
+	r.record(note)
 }
 
-func (r *Repairer) recordApplied(action, problem string) {
-	r.record(store.RepairNote{At: r.Now(), Action: action, Problem: problem, Applied: true})
-	r.Logger.Warn("self-repair: "+action, "problem", problem) //nolint:sloglint // one of four constants
+func (r *Repairer) recordApplied(note store.RepairNote) {
+	note.At = r.Now()
+	note.Applied = true
+	r.record(note)
+	r.Logger.Warn("self-repair: "+note.Action, "problem", note.Problem) //nolint:sloglint // one of four constants
 }
 
 func (r *Repairer) record(note store.RepairNote) {

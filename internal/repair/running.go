@@ -97,7 +97,7 @@ func (h *healing) inPlace(ctx context.Context, done *bool, action string, change
 		return err
 	}
 	*done = true
-	h.recordApplied(action, h.problem)
+	h.recordApplied(store.RepairNote{Action: action, Problem: h.problem})
 	return h.node.Scrub(ctx)
 }
 
@@ -122,7 +122,7 @@ func (h *healing) dropLog(ctx context.Context, stateIsDamaged bool) error {
 // restart at which the files are swapped.
 func (h *healing) replaceState(ctx context.Context) error {
 	status := h.node.Status()
-	if err := checkSpare(status); err != nil {
+	if err := checkSpare(status, true /* keepsLog */); err != nil {
 		return err
 	}
 	continuesLog := func(c *stateCopy) error {
@@ -130,8 +130,9 @@ func (h *healing) replaceState(ctx context.Context) error {
 		return errors.Join(err, c.continues(status.ServerID, first))
 	}
 
-	// A snapshot, a restore or an erasure may have cut the log since the copy was fetched.
-	if h.copy != nil && continuesLog(h.copy) != nil {
+	// A snapshot, a restore or an erasure may have cut the log since the copy was fetched, or new
+	// tasks may need its space.
+	if h.copy != nil && (continuesLog(h.copy) != nil || h.checkRoom(0) != nil) {
 		h.discardCopy()
 	}
 	if h.copy == nil {
@@ -156,11 +157,11 @@ func (h *healing) discardCopy() {
 // rejoin claims the restart after which a member without files is rebuilt.
 func (h *healing) rejoin(ctx context.Context) error {
 	status := h.node.Status()
-	if err := checkSpare(status); err != nil {
+	if err := checkSpare(status, false /* keepsLog */); err != nil {
 		return err
 	}
 	if h.Probe == nil {
-		return errNoJoin
+		return errors.New("it needs --join to find the other members")
 	}
 	return h.claimRestart(ctx, restart{problem: h.problem, clusterID: status.ClusterID, vanished: true})
 }
@@ -174,12 +175,15 @@ func (h *healing) claimRestart(ctx context.Context, why restart) error {
 	return nil
 }
 
-// checkSpare returns an error if the cluster would have no quorum while this member restarts.
-func checkSpare(status raftfsm.Status) error {
+// checkSpare returns an error if the cluster would have no quorum while this member restarts. An only
+// voter that keeps its log is the exception: it cannot hand over the leadership, so its damage fails
+// requests until it has restarted with a standby's state.
+func checkSpare(status raftfsm.Status, keepsLog bool) error {
 	self, voters := votersOf(status)
 	switch {
 	case len(status.Members) == 1:
 		return errors.New("there is no other member")
+	case voters == 1 && keepsLog:
 	case self.Voter && voters < 3:
 		return errors.New("a restart would cost the quorum, so add a third voter")
 	}

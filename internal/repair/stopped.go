@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/sleep"
@@ -13,8 +14,6 @@ import (
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/disk"
 )
-
-var errNoJoin = errors.New("it needs --join to find the other members")
 
 // Report receives the reason why a stopped member's repair waits.
 type Report func(reason string)
@@ -48,8 +47,9 @@ func (r *Repairer) Resume(ctx context.Context) error {
 	return release()
 }
 
-// Repair repairs a member that cannot start because of damage. It waits for as long as the other
-// members cannot help. It returns an error if ctx is done first, or if it must not repair the member.
+// Repair repairs a member that cannot start because of damage, and requires Config.Probe. It waits
+// for as long as the other members cannot help. It returns an error if ctx is done first, or if it
+// must not repair the member.
 func (r *Repairer) Repair(ctx context.Context, damage error, report Report) error {
 	clusterID, err := r.repairState(ctx, damage, report)
 	if errors.Is(err, errLogIsLost) {
@@ -102,9 +102,6 @@ func (r *Repairer) readLog(ctx context.Context) (log stoppedLog, err error) {
 // repairState replaces the state file, unless it returns errLogIsLost. It also returns the member's
 // cluster ID, if that is known.
 func (r *Repairer) repairState(ctx context.Context, damage error, report Report) (_ string, err error) {
-	if r.Probe == nil {
-		return "", errNoJoin
-	}
 	if err := cmp.Or(r.checkInterval(), offline.Finished(r.Dir)); err != nil {
 		return "", err
 	}
@@ -144,11 +141,12 @@ func (r *Repairer) swapState(log stoppedLog, problem string) error {
 		return err
 	}
 
-	r.recordIntent(replacedState, problem)
+	note := store.RepairNote{Action: replacedState, Problem: problem}
+	r.recordIntent(note)
 	if err := disk.MoveDurably(r.copy.path, store.Dir(r.Dir).State()); err != nil {
 		return err
 	}
-	r.recordApplied(replacedState, problem)
+	r.recordApplied(note)
 	return store.SetDamageMark(r.Dir, nil)
 }
 
@@ -173,15 +171,23 @@ func (r *Repairer) rebuild(ctx context.Context, clusterID, problem string, repor
 
 // setAside empties the data directory for a new member of the cluster, once leave has succeeded.
 func (r *Repairer) setAside(clusterID, problem string, leave func() error) error {
-	_, err := offline.Rebuild(r.Dir, r.NodeID, clusterID, func(offline.Rebuilding) error {
+	note := store.RepairNote{Action: rebuilt, Problem: problem}
+	_, err := offline.Rebuild(r.Dir, r.NodeID, clusterID, func(member offline.Rebuilding) error {
 		if err := leave(); err != nil {
 			return err
 		}
-		r.recordIntent(rebuilt, problem)
-		return nil
+
+		// The directory of an interrupted 'rowlock cluster rebuild' belongs to the operator.
+		aside := filepath.Base(member.Aside)
+		resumes, err := store.SettingAside(r.Dir)
+		if !resumes || (r.last != nil && r.last.Aside == aside) {
+			note.Aside = aside
+		}
+		r.recordIntent(note)
+		return err
 	})
 	if err == nil {
-		r.recordApplied(rebuilt, problem)
+		r.recordApplied(note)
 	}
 	return err
 }

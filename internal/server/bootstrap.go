@@ -43,6 +43,7 @@ func (s *Server) form(ctx context.Context, self raftfsm.Forming) (raftfsm.Foundi
 	}
 	s.former.Rebuilt = rebuilt && self.ClusterID != ""
 
+	s.config.standIn.stop()
 	founding, err := s.former.Form(s.credentials.context(ctx), self)
 	if err != nil || !founding.Alone() || !s.config.Membership.RaftReachable {
 		return founding, err

@@ -40,9 +40,8 @@ type Config struct {
 
 	Membership MembershipConfig
 
-	// SelfRepair lets a member with damaged files heal from the others; see package repair. Only Serve
-	// uses it.
-	SelfRepair bool
+	// NoSelfRepair keeps Serve from healing a member whose files are damaged; see package repair.
+	NoSelfRepair bool
 
 	// Backups is the backup schedule. Nil disables scheduled backups.
 	Backups *backup.Schedule
@@ -80,6 +79,9 @@ type Config struct {
 	// Network carries the connections of all ports, and those to other members and to webhooks. The
 	// default is TCP.
 	Network network.Network
+
+	// standIn, if not nil, serves the member's ports until New needs them.
+	standIn *standIn
 }
 
 func (c Config) withDefaults() Config {

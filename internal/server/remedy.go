@@ -34,6 +34,9 @@ func (c Config) explainDamage(err error) error {
 	default:
 		remedy = "the other members have the data, so " + rebuild
 	}
+	if storedMembers(dir) > 1 && len(c.Membership.Join) == 0 {
+		remedy += ", or start the member with --join, so that it can repair itself"
+	}
 	if errors.Is(err, syscall.EIO) {
 		remedy = "the disk has failed, so repair or replace it. If the error remains: " + remedy
 	}

@@ -17,13 +17,16 @@ import (
 var errRepair = errors.New("restarting to repair this member")
 
 // Serve runs a member like New and Run, and returns nil if ctx is cancelled before the member has
-// started. With Config.SelfRepair, it also repairs the member's files, and restarts the member
-// within the process if that requires it.
+// started. It also repairs the member's files, and restarts the member within the process if that
+// requires it.
 //
 // A member that fails while it runs is never restarted here: its goroutines and locks are in an
 // unknown state, so the process must exit.
 func Serve(ctx context.Context, cfg Config) error {
 	cfg = cfg.withDefaults()
+	cfg.standIn = &standIn{}
+	defer cfg.standIn.stop()
+
 	repairer := cfg.newRepairer()
 	for {
 		s, err := cfg.start(ctx, repairer)
@@ -34,9 +37,11 @@ func Serve(ctx context.Context, cfg Config) error {
 			return err
 		}
 
-		// The state is about to be loaded again, and may not fit in memory twice.
-		debug.FreeOSMemory()
-		if err := repairer.Resume(ctx); err != nil || ctx.Err() != nil {
+		err = cfg.whileStopped(ctx, func(repair.Report) error {
+			debug.FreeOSMemory() // the state is about to be loaded again, and may not fit in memory twice
+			return repairer.Resume(ctx)
+		})
+		if err != nil || ctx.Err() != nil {
 			return unlessStopped(ctx, err)
 		}
 	}
@@ -78,6 +83,9 @@ func (c Config) start(ctx context.Context, repairer *repair.Repairer) (*Server, 
 // isRepairable reports whether other members could cure an error from New. They cannot cure a newer
 // format, and a state that differs from theirs needs a person to find out why.
 func (c Config) isRepairable(err error) bool {
+	if len(c.Membership.Join) == 0 {
+		return false
+	}
 	if errors.Is(err, raftfsm.ErrDiverged) {
 		interrupted, _ := store.SettingAside(c.Node.DataDir) // a rebuild leaves the same marker
 		return interrupted
@@ -102,26 +110,43 @@ func (c Config) repairAfterExit(ctx context.Context, repairer *repair.Repairer) 
 	})
 }
 
-// whileStopped runs a repair of the stopped member. Meanwhile, the member passes its liveness probe
-// and reports why it waits.
+// whileStopped runs a repair of the stopped member. From then until New has loaded the state, which
+// can take minutes, the member passes its liveness probe and reports why it waits.
 func (c Config) whileStopped(ctx context.Context, run func(repair.Report) error) error {
 	if err := c.checkAuthRequired(); err != nil {
 		return err
 	}
 	defer c.watchCertificates(ctx)()
-	report, stop, err := c.newFormer().Wait(c.Node.NodeID)
-	if err != nil {
-		return err
+	in := c.standIn
+	if in.release == nil {
+		var err error
+		if in.report, in.release, err = c.newFormer().Wait(c.Node.NodeID); err != nil {
+			return err
+		}
 	}
-	defer stop()
 
-	report("its files are damaged, and self-repair is running")
-	return run(report)
+	in.report("its files are damaged, and self-repair is running")
+	defer in.report("it is starting after a self-repair")
+	return run(in.report)
 }
 
-// newRepairer returns nil without Config.SelfRepair.
+// standIn serves the API and HTTP ports of a member that is stopped for a repair.
+type standIn struct {
+	report  repair.Report
+	release func() // nil unless the ports are served
+}
+
+// stop frees the ports. in may be nil.
+func (in *standIn) stop() {
+	if in != nil && in.release != nil {
+		in.release()
+		in.release = nil
+	}
+}
+
+// newRepairer returns nil with Config.NoSelfRepair.
 func (c Config) newRepairer() *repair.Repairer {
-	if !c.SelfRepair {
+	if c.NoSelfRepair {
 		return nil
 	}
 	config := repair.Config{

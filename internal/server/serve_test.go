@@ -2,7 +2,10 @@ package server
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"net"
+	"net/http"
 	"os"
 	"runtime"
 	"testing"
@@ -19,7 +22,6 @@ func TestRepairFreesTheOldState(t *testing.T) {
 		m := followers[0]
 		m.stop()
 		config := m.server.config
-		config.SelfRepair = true
 
 		var old weak.Pointer[task.Machine]
 		opened := make(chan struct{}, 2)
@@ -64,4 +66,45 @@ func (h messageHandler) Handle(ctx context.Context, r slog.Record) error {
 		h.do()
 	}
 	return h.Handler.Handle(ctx, r)
+}
+
+// Loading a large state takes longer than a liveness probe waits.
+func TestMemberIsLiveWhileItLoadsARepairedState(t *testing.T) {
+	onSite(t, 3, func(t *testing.T, s *site) {
+		_, followers := s.roles()
+		m := followers[0]
+		m.stop()
+		config := m.server.config
+
+		opened := make(chan struct{}, 2)
+		config.OnOpen = func(*Server) { opened <- struct{}{} }
+		var probe error // the last load's
+		config.Logger = onMessage(config.Logger, "state loaded", func() { probe = getHealthz(t, config) })
+
+		ctx, stop := context.WithCancel(t.Context())
+		exited := make(chan error)
+		go func() { exited <- Serve(ctx, config) }()
+		<-opened
+		os.Remove(store.Dir(m.dir).State())
+		<-opened
+		stop()
+		if err := errors.Join(probe, <-exited); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func getHealthz(t *testing.T, c Config) error {
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) { return c.Network.Dial(ctx, address) }
+	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+c.API.HTTPAddr+"/healthz", nil)
+	response, err := client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return errors.New(response.Status)
+	}
+	return nil
 }

@@ -26,7 +26,7 @@ type Server struct {
 	api         *rpc.Server
 	dashboard   net.Listener     // the dashboard's Unix socket, or nil
 	memory      *memoryTuner     // nil without Config.Memory
-	repairer    *repair.Repairer // nil without Config.SelfRepair
+	repairer    *repair.Repairer // nil with Config.NoSelfRepair
 	joinRefused chan error       // receives the reason if the server must not join its cluster
 }
 
@@ -128,6 +128,7 @@ func (s *Server) openAPI(registry *prometheus.Registry) (err error) {
 	api.ActivityFile = store.Dir(cfg.Node.DataDir).Activity()
 	api.Backups = backupStatus(cfg.Backups)
 
+	cfg.standIn.stop()
 	if api.Socket, s.dashboard, err = s.listenOnSockets(); err != nil {
 		return err
 	}

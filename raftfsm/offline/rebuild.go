@@ -57,6 +57,10 @@ func Rebuild(
 			"%w: the directory has no member identity: specify the node ID", ErrRefused)
 	}
 
+	now := time.Now()
+	if member.Aside, err = store.AsideFor(dataDir, now); err != nil {
+		return member, err
+	}
 	if err := leave(member); err != nil {
 		return member, err
 	}
@@ -71,6 +75,6 @@ func Rebuild(
 		ClusterID:   clusterID,
 		Standby:     old.Standby,
 	}
-	member.Aside, err = store.SetAside(dataDir, fresh, time.Now())
+	_, err = store.SetAside(dataDir, fresh, now)
 	return member, err
 }

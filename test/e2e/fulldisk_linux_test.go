@@ -19,6 +19,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/internal/test/process"
+	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 )
 
@@ -309,4 +310,33 @@ func fillLeaving(t *testing.T, path string, free int64) {
 	if err := os.Truncate(path, max(info.Size()-free, 0)); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// TestWaitingRepairGivesUpItsCopyOnFullDisk fills the disk of a member that holds a copy of the state, and that cannot restart because
+// the cluster needs it.
+func TestWaitingRepairGivesUpItsCopyOnFullDisk(t *testing.T) {
+	const needle = "needle-0123456789"
+	small, _ := disktest.Small(t, 128<<20)
+	c := newCluster(t, 3)
+	dir := filepath.Join(small, "data")
+	c.Members[0].DataDir = dir
+	c.Members[0].Flags = []string{"--min-free", "16MiB", "--scrub-every", "1s"}
+	c.start(0, 1, 2)
+	c.voters(0, 3)
+	c.at(0, "task", "cancel", enqueue(t, c.connect(), "q", needle))
+	fillState(t, c.connect(), 64)      // 8 MiB
+	c.at(0, "check", "--member", "n0") // it writes the state file
+	stop(t, c.Node(2).Process)
+
+	flipInPlace(t, filepath.Join(dir, "state.db"), needle)
+	awaitText(t, c.Node(0), "voters would be healthy", "doctor")
+	free, _, err := disk.Space(dir)
+	if err = errors.Join(err, os.WriteFile(filepath.Join(small, "ballast"), make([]byte, free-15<<20), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	awaitText(t, c.Node(0), "before a copy of the state fits", "doctor")
+	cluster.Eventually(t, "the cluster accepts tasks", func(context.Context) (bool, error) {
+		code, _, _ := rowlock(t, c.Node(1), "enqueue", "q")
+		return code == 0, nil
+	})
 }

@@ -56,6 +56,7 @@ func TestDamagedMemberHealsFromTheLastRelease(t *testing.T) {
 			cmd.Path = released
 		}
 	}
+	c.Members[0].Flags = []string{"--self-repair=false"}
 	c.start(0, 1, 2)
 	c.voters(0, 3)
 
@@ -81,7 +82,7 @@ func TestDamagedMemberHealsFromTheLastRelease(t *testing.T) {
 	awaitText(t, c.Node(0), "damaged", "cluster", "members")
 
 	stop(t, c.Node(0).Process)
-	c.Members[0].Flags = []string{"--self-repair"}
+	c.Members[0].Flags = nil
 	c.start(0)
 	awaitText(t, c.Node(1), "repair member", "audit", "list")
 	c.at(0, "check", "--member", "n0")
@@ -92,7 +93,12 @@ func TestDamagedMemberHealsFromTheLastRelease(t *testing.T) {
 
 func TestLeaderWithoutItsDirectoryHandsOver(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t)
+	c := newCluster(t, 3)
+	for i := range c.Members {
+		c.Members[i].Flags = []string{"--self-repair=false"}
+	}
+	c.start(0, 1, 2)
+	c.voters(0, 3)
 	api := c.connect()
 	enqueue(t, api, "q", "before")
 	old := c.leader(0)

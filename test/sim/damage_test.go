@@ -78,8 +78,16 @@ func fetch(t *testing.T, p *sim.Program, url string) string {
 	return string(text)
 }
 
+// withoutRepair runs a script on members whose operator has turned self-repair off.
+func withoutRepair(t *testing.T, members int, script func(t *testing.T, c *sim.Cluster)) {
+	t.Parallel()
+	config := configured(func(c *server.Config) { c.NoSelfRepair = true })
+	config.Members = members
+	sim.Run(t, config, script)
+}
+
 func TestReadThatFindsDamageMarksTheLeader(t *testing.T) {
-	scenario(t, func(t *testing.T, c *sim.Cluster) {
+	withoutRepair(t, 3, func(t *testing.T, c *sim.Cluster) {
 		p := c.Program("app")
 		id := plantNeedle(t, c, p)
 		old := c.Leader()
@@ -239,7 +247,7 @@ func TestRebuiltMemberNeverBootstraps(t *testing.T) {
 func TestRefusalToStartNamesTheRemedy(t *testing.T) {
 	for members, remedy := range map[int]string{1: "only copy of its data, so run 'rowlock check --repair", 3: "have the data, so run 'rowlock cluster rebuild"} {
 		t.Run(remedy[:4], func(t *testing.T) {
-			scenarioOf(t, members, nil, func(t *testing.T, c *sim.Cluster) {
+			withoutRepair(t, members, func(t *testing.T, c *sim.Cluster) {
 				m := c.Members[0]
 				plantNeedle(t, c, c.Program("app"))
 				m.Stop()

@@ -26,7 +26,7 @@ func withRepair(t *testing.T, config sim.Config, script func(t *testing.T, c *si
 	t.Parallel()
 	more := config.Configure
 	config.Configure = func(m *sim.Member, c *server.Config) {
-		c.SelfRepair, c.Node.ScrubEvery = true, 2*time.Second
+		c.Node.ScrubEvery = 2 * time.Second
 		c.Node.Checkpoints.Interval = 100 * time.Millisecond
 		if more != nil {
 			more(m, c)
@@ -174,6 +174,10 @@ func TestMemberThatCannotStartRepairsItself(t *testing.T) {
 				before := m.Status().ServerID
 				m.Stop()
 
+				// The operator keeps the files of an earlier 'rowlock cluster rebuild'.
+				kept := filepath.Join(m.Dir(), "aside-19990101T000000.000Z")
+				os.MkdirAll(filepath.Join(kept, "raft-log"), 0o700)
+
 				test.damage(t, m)
 				m.Start()
 				awaitRepaired(c, m)
@@ -181,8 +185,8 @@ func TestMemberThatCannotStartRepairsItself(t *testing.T) {
 				if now := m.Status().ServerID; (now != before) != test.leaves {
 					t.Errorf("%s is now %s", before, now)
 				}
-				if len(asides(m)) > 0 {
-					t.Errorf("the old files remain in %s", asides(m))
+				if found := asides(m); len(found) != 1 || found[0] != kept {
+					t.Errorf("got the directories %s, want only the operator's", found)
 				}
 				finished(t, p, id)
 			})
@@ -219,7 +223,7 @@ func TestMemberWhoseDirectoryHasVanishedRejoins(t *testing.T) {
 }
 
 func TestRemedyForAVanishedDirectoryIsARestart(t *testing.T) {
-	scenario(t, func(t *testing.T, c *sim.Cluster) {
+	withoutRepair(t, 3, func(t *testing.T, c *sim.Cluster) {
 		m := c.Others(c.Leader())[0]
 		os.RemoveAll(m.Dir())
 		if remedy := awaitDamaged(c, m).Remedy; remedy != "restart the member with --join" {
@@ -263,6 +267,45 @@ func TestRestartWaitsForAMemberThatFailsDuringItsDelay(t *testing.T) {
 		}
 		others[1].Start()
 		awaitRepaired(c, others[0])
+	})
+}
+
+func TestRepairDoesNotCountOnARetiringMember(t *testing.T) {
+	withRepair(t, configured(func(c *server.Config) { c.ShutdownDelay = 20 * time.Second }), func(t *testing.T, c *sim.Cluster) {
+		plantNeedle(t, c, c.Program("app"))
+		others := c.Others(c.Leader())
+		stopped := make(chan struct{})
+		go func() {
+			defer close(stopped)
+			others[1].Stop()
+		}()
+		flipNeedle(t, others[0], "state.db")
+		<-stopped
+		if strings.Contains(c.Log(), "self-repair: restarting") {
+			t.Error("it has begun its restart while another member was stopping")
+		}
+		others[1].Start()
+		awaitRepaired(c, others[0])
+	})
+}
+
+func TestOnlyVoterRepairsItselfFromAStandby(t *testing.T) {
+	config := configured(func(c *server.Config) { c.Node.MaxVoters = 1 })
+	config.Members = 1
+	withRepair(t, config, func(t *testing.T, c *sim.Cluster) {
+		p, voter, standby := c.Program("app"), c.Members[0], c.Add()
+		standby.Start()
+		c.Await("the standby", func() bool { return len(voter.Status().Members) == 2 })
+		id := plantNeedle(t, c, p)
+
+		standby.Stop()
+		flipNeedle(t, voter, "state.db")
+		if remedy := awaitDamaged(c, voter).Remedy; !strings.Contains(remedy, "promote a standby") {
+			t.Errorf("the remedy is %q, although a standby has the data", remedy)
+		}
+		standby.Start()
+		awaitRepaired(c, voter)
+		finished(t, p, id)
 	})
 }
 

@@ -80,7 +80,7 @@ func (s *serveFlags) config(
 		},
 		Memory:        s.memory.config(),
 		Backups:       backups,
-		SelfRepair:    member.selfRepair,
+		NoSelfRepair:  !member.selfRepair,
 		ShutdownDelay: member.shutdownDelay,
 		AddProcessors: p.Getenv("GOMAXPROCS") == "",
 		Version:       p.Version,

@@ -61,7 +61,7 @@ In an empty directory it numbers tasks from 1, so their IDs repeat those of earl
 		if err != nil {
 			return cli.DataDirError(serve.dataDir, err)
 		}
-		return runMember(ctx, p, serve, memberFlags{nodeID: name, bootstrapExpect: 1, maxVoters: 1, taskIDsFromOne: true}, embedded)
+		return runMember(ctx, p, serve, memberFlags{nodeID: name, bootstrapExpect: 1, maxVoters: 1, taskIDsFromOne: true, selfRepair: true}, embedded)
 	}
 	return cmd
 }

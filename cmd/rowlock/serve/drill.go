@@ -30,7 +30,7 @@ func runDrill(ctx context.Context, p *cli.Program, flags *serveFlags, member mem
 	flags.archive.Disable()
 	// The webhooks are in the restored state, not in the configuration.
 	flags.alerts.refusal = errors.New("not sent, because the server runs with --drill")
-	if err := member.complete(); err != nil {
+	if err := member.complete(flags.dataDir); err != nil {
 		return err
 	}
 	logger, err := flags.log.Logger()

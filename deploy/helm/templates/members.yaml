@@ -144,9 +144,6 @@ spec:
             {{- if ne (.Values.raftProfile | default "default") "default" }}
             - --raft-profile={{ .Values.raftProfile }}
             {{- end }}
-            {{- if .Values.selfRepair }}
-            - --self-repair
-            {{- end }}
             {{- if .Values.followReplicas }}
             # Members leave the cluster when the set is scaled down.
             - --statefulset=$(POD_NAMESPACE)/{{ $name }}

@@ -7,12 +7,12 @@ tests:
     set: {raftProfile: slow}
     asserts:
       - contains: {path: 'spec.template.spec.containers[0].args', content: --raft-profile=slow}
-  - it: turns on self-repair
+  - it: keeps self-repair on with the value that --reuse-values passes in
     template: members.yaml
     documentSelector: {path: kind, value: StatefulSet}
-    set: {selfRepair: true}
+    set: {selfRepair: false}
     asserts:
-      - contains: {path: 'spec.template.spec.containers[0].args', content: --self-repair}
+      - notContains: {path: 'spec.template.spec.containers[0].args', content: --self-repair=false}
   - it: gives a handler a temporary directory and its volumes
     template: worker.yaml
     set:

@@ -22,7 +22,7 @@ func (r *run) configure(m *sim.Member, c *server.Config) {
 	c.Node.Raft.HungDisk = time.Hour // a frozen member's watchdog still runs, and would take the freeze for a failed disk
 	c.Node.ChecksumInterval = 2 * time.Second
 	if r.selfRepair {
-		c.SelfRepair, c.Node.ScrubEvery = true, scrubEvery
+		c.Node.ScrubEvery = scrubEvery
 	}
 	if m.Name == holder && r.holding.Load() {
 		c.Node.MaxFeatureLevel = r.heldLevel
