@@ -131,7 +131,8 @@ func KeepTicks(n int) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error { r.HistoryTicks = bounded(n); return nil }
 }
 
-// EndAfterRuns stops the schedule after n ticks have enqueued a task.
+// EndAfterRuns stops the schedule after n ticks have enqueued a task. A Put keeps the count. Once
+// the schedule has stopped, Resume or a Put with new times counts from zero.
 func EndAfterRuns(n int) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error { r.MaxRuns = bounded(n); return nil }
 }

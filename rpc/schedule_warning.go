@@ -17,8 +17,8 @@ import (
 // read this member's state without confirming its leadership, and a failure to read only omits the
 // warning.
 
-// putWarnings returns the warnings about a schedule's earlier runs. It gives the same result before
-// and after cmd is applied.
+// putWarnings returns the warnings about a schedule's earlier runs, and about a limit that stops it.
+// It gives the same result before and after cmd is applied.
 func (s *scheduleService) putWarnings(ctx context.Context, cmd *task.PutSchedule) (warnings []string) {
 	_ = s.withSchedule(ctx, cmd.Name, true, func(v *raftfsm.View, schedule *task.Schedule) {
 		if !v.HasSchedule(cmd) {
@@ -30,6 +30,16 @@ func (s *scheduleService) putWarnings(ctx context.Context, cmd *task.PutSchedule
 			schedule.UpdatedAt = v.Now()
 		}
 		warnings = s.newExaminer(ctx, v).Leftovers(schedule)
+
+		switch runs, ended := v.ProgressAfter(cmd); ended {
+		case task.EndedByRuns:
+			warnings = append(warnings, fmt.Sprintf(
+				"it runs nothing, because it has had %s and max_runs is %d: raise max_runs, or resume it to count from zero",
+				diagnosis.CountOf(runs, "run"), cmd.Policy.MaxRuns))
+		case task.EndedByFailures:
+			warnings = append(warnings, "it runs nothing, because it has reached max_failures: correct or resume it")
+		case task.NotEnded:
+		}
 	})
 	return warnings
 }

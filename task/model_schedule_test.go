@@ -11,7 +11,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-const backfillReplacesLevel = 14
+const (
+	backfillReplacesLevel = 14
+	keptRunsLevel         = 14
+)
 
 // modelSchedule is a schedule: its view, and its whole ledger.
 type modelSchedule struct {
@@ -56,9 +59,17 @@ func (m *model) putSchedule(c *task.PutSchedule) task.Result {
 	policy.Ledger = cmp.Or(policy.Ledger, 100)
 	over := s.Ended != task.NotEnded
 	if !sameTimes || policy != s.Policy || string(encodeTemplate(c.Template, c.Group)) != string(encodeTemplate(s.Template, s.Group)) {
-		s.Runs, s.Failures, s.Ended = 0, 0, task.NotEnded
+		times := c.Spec
+		times.Jitter, times.End, times.Dialect = s.Spec.Jitter, s.Spec.End, s.Spec.Dialect
+		if m.level < keptRunsLevel || s.Ended == task.EndedByRuns && times != s.Spec {
+			s.Runs = 0
+		}
+		s.Failures, s.Ended = 0, task.NotEnded
 	}
 	s.Spec, s.Policy, s.Template, s.Group, s.UpdatedAt = c.Spec, policy, c.Template, c.Group, m.now
+	if policy.MaxRuns != 0 && s.Runs >= policy.MaxRuns {
+		m.endSchedule(s, task.EndedByRuns)
+	}
 	s.Revision++
 	s.trimLedger()
 	s.Paused = s.Paused || c.Paused
@@ -198,7 +209,10 @@ func (m *model) setSchedulePaused(c *task.SetSchedulePaused) task.Result {
 			m.resolveDueTick(s, 0)
 		}
 	} else if s.Ended != task.NotEnded {
-		s.Runs, s.Failures, s.Ended = 0, 0, task.NotEnded
+		if m.level < keptRunsLevel || s.Ended == task.EndedByRuns {
+			s.Runs = 0
+		}
+		s.Failures, s.Ended = 0, task.NotEnded
 	}
 	s.Next, s.Due = 0, 0
 	if !s.Paused {

@@ -3,7 +3,8 @@ package task
 // A schedule's policy can end it after a number of runs (MaxRuns) or of consecutive failed runs
 // (MaxFailures). This file counts both, as ticks fire and runs end (schedule_fire.go). An ended
 // schedule keeps its definition and its ledger, but has no more regular ticks. Resuming it, or
-// changing its definition, restarts the counts (schedule.go).
+// changing its definition, clears the failures. The count of runs restarts only after the schedule
+// has used them all, when it is resumed or gets new times.
 //
 // A tick is one occurrence of a schedule. A run is the task, workflow or batch that a tick creates.
 // The ledger is a schedule's history of recent ticks.
@@ -103,6 +104,45 @@ func (m *Machine) endSchedule(schedule *schedule, why ScheduleEnd) {
 		m.skip(schedule, queued, Item{Code: ScheduleEnded})
 	}
 	m.touchSchedule(schedule)
+}
+
+// progressAfterEdit returns the progress of a schedule once c has changed its definition.
+func (m *Machine) progressAfterEdit(schedule *schedule, c *PutSchedule) scheduleProgress {
+	was, now := &schedule.spec, &c.Spec
+	newTimes := was.Expression != now.Expression || was.TimeZone != now.TimeZone || was.Start != now.Start
+	if m.level < levelKeptRuns || (newTimes && schedule.progress.ended == EndedByRuns) {
+		return scheduleProgress{}
+	}
+
+	progress := scheduleProgress{runs: schedule.progress.runs}
+	if reachedLimit(progress.runs, c.Policy.MaxRuns) {
+		progress.ended = EndedByRuns
+	}
+	return progress
+}
+
+// progressAfterResume returns the progress of an ended schedule once it is resumed.
+func (m *Machine) progressAfterResume(schedule *schedule) scheduleProgress {
+	if m.level < levelKeptRuns || schedule.progress.ended == EndedByRuns {
+		return scheduleProgress{}
+	}
+	return scheduleProgress{runs: schedule.progress.runs}
+}
+
+// ProgressAfter predicts a schedule's count of runs after c, and the limit that then stops it.
+func (m *Machine) ProgressAfter(c *PutSchedule) (runs uint32, ended ScheduleEnd) {
+	schedule := m.schedules.byName[c.Name]
+	if schedule == nil {
+		return 0, NotEnded
+	}
+
+	progress := schedule.progress
+	unpaused := *c // a pause is no edit
+	unpaused.Paused = false
+	if !m.HasSchedule(&unpaused) {
+		progress = m.progressAfterEdit(schedule, c)
+	}
+	return progress.runs, progress.ended
 }
 
 // reachedLimit reports whether n has reached bound, where 0 is unlimited.
