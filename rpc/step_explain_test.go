@@ -35,3 +35,19 @@ func TestExplainTheRepairOfAChild(t *testing.T) {
 		m.ExpectCall("GET", "/v1/tasks/"+id+":explain", "", `child \"c\" has completed since`)
 	})
 }
+
+func TestExplainAParentThatBlocksItsChild(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.ExpectCall("POST", "/v1/queues/q:limit", `{"keys": [{"fair_key": "acme", "max_running": 1}]}`, "")
+		id, session := m.Enqueue(&pb.NewTask{Queue: "q", FairKey: "acme"})[0], m.Session("q")
+		l := m.LeaseNext(session)
+		child := m.following(l, &pb.JournalWrite{Kind: pb.JournalEntry_child, Name: "c", Child: &pb.NewTask{Queue: "q"}})[0].GetChildId()
+		m.ExpectCall("GET", "/v1/tasks/"+child+":explain", "", "its parent, task "+id+", is running under that limit", "wait on the child's handle")
+		m.ExpectCall("GET", "/v1/tasks/"+id+":explain", "", "its child, task "+child+", cannot start")
+
+		m.suspendAll(l)
+		if got := m.LeaseNext(session).GetId(); got != child {
+			t.Errorf("got task %s after the parent's suspension, want its child %s", got, child)
+		}
+	})
+}

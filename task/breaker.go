@@ -198,9 +198,16 @@ func (m *Machine) lastErrorOf(rec *record) AttemptError {
 
 // noteOutcome closes the breaker of a running task if its outcome is a success.
 func (t *breakerTable) noteOutcome(m *Machine, rec *record, outcome *Outcome) {
-	if breaker := t.of(m, rec); breaker != nil && m.isSuccess(rec, outcome) {
+	if breaker := t.of(m, rec); breaker != nil && m.isSuccess(rec, outcome) && !m.reportsOnKey(rec) {
 		t.close(m, breaker)
 	}
+}
+
+// reportsOnKey reports whether a task is a failure task under the breaker of a fair key. Its success
+// says nothing about the service, and would keep a series of dead letters from opening the breaker.
+func (m *Machine) reportsOnKey(rec *record) bool {
+	byKey := m.queueOf(rec).settings.Breaker == BreakerKey
+	return byKey && m.level >= levelInheritedKeys && m.coldOf(rec).failure != nil
 }
 
 // isSuccess reports whether a handler has run without a failure. Waiting counts too, because a task

@@ -60,7 +60,8 @@ type ParentFailure uint8
 const (
 	// ParentFailureDeadLetter makes the task a dead letter.
 	ParentFailureDeadLetter ParentFailure = iota
-	// ParentFailureCancel cancels the task.
+	// ParentFailureCancel cancels the task, except for a workflow's step whose parent is a dead
+	// letter; see workflow_retry.go.
 	ParentFailureCancel
 
 	parentFailureCount

@@ -28,6 +28,9 @@ func (m *model) lacksParent(id task.ID) bool {
 		if t.Failure != nil && (!isLive || original.State != task.DeadLetter) {
 			return true
 		}
+		if m.isCompensated(t) {
+			return true
+		}
 		if len(t.Parents) == 0 {
 			return t.Reason == task.ReasonDependency
 		}

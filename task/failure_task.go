@@ -132,6 +132,9 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 		return
 	}
 	failure := &FailedTask{ID: dead.id, Kind: m.kindOf(dead), Queue: from.name, Reason: m.tasks.extra(dead).reason}
+	if failure.Reason == ReasonDependency && of.onFailure == ParentFailureCancel {
+		return // it is a dead letter only so that its workflow can be retried
+	}
 	expiredByTTL := failure.Reason == ReasonExpired && !m.hasGivenUp(dead)
 	if n := len(of.errors); n > 0 && !expiredByTTL && failure.Reason != ReasonDependency {
 		failure.Error = of.errors[n-1].Message
@@ -143,8 +146,15 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 	} else {
 		q, _ = m.queueFor(name) // hasRoom has predicted the result
 	}
+	c := cold{labels: of.labels, trace: of.trace, failure: failure}
+	if name == from.name && m.level >= levelInheritedKeys {
+		c.fairKey = of.fairKey
+	}
+	if of.handler.Queue == "" && m.level >= levelInheritedKeys {
+		c.require = of.require
+	}
 	priority := m.tasks.shape(dead).priority
-	if failure.Reason == ReasonExpired && name == from.name && !from.settings.Rate.IsZero() && m.level >= levelExpiredReportsYield {
+	if failure.Reason == ReasonExpired && name == from.name && from.hasRate(c.fairKey) && m.level >= levelExpiredReportsYield {
 		priority = 0 // otherwise the failure tasks would use up the rate, and make further tasks expire
 	}
 
@@ -157,7 +167,6 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 	if dead.payload != 0 {
 		m.takePayload(r, m.arena.get(dead.payload, int(dead.payloadLen)))
 	}
-	c := cold{labels: of.labels, trace: of.trace, failure: failure}
 	shape := shape{
 		queue: q.number, kind: m.kinds.acquire(of.handler.Kind), priority: priority,
 		keys: m.dispatchKeys.acquire(m.dispatchKeysOf(&c), &m.requirements),
@@ -174,6 +183,13 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 	}
 	m.transit(s, r, Blocked)
 	m.roomWaiters.add(name, r.id)
+}
+
+// hasRate reports whether a rate limits the starts of a queue's tasks with a fair key, which may be
+// empty.
+func (q *queue) hasRate(key string) bool {
+	hasKeyRate := !q.settings.KeyRate.IsZero() || !q.limitedKeys.get(key).ownLimits().Rate.IsZero()
+	return !q.settings.Rate.IsZero() || (key != "" && hasKeyRate)
 }
 
 // applyHandlerLimits gives a failure task the limits of its queue, except the TTL: an outage that

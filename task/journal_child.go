@@ -33,6 +33,20 @@ func (m *Machine) spawn(parent *record, name string, task *NewTask) Item {
 	return m.accept(&child)
 }
 
+// isNewChild reports whether a running task is spawning t. The rerun of a child has the same parent,
+// but is not added under that parent's lease.
+func (t *NewTask) isNewChild() bool { return t.SpawnedBy != 0 && t.SpawnedBy == t.AddedBy.ID }
+
+// inheritedKey returns the fair key that a new child inherits unless it has its own. A key has its
+// meaning and its limits only within a queue, so a child in another queue inherits none.
+func (m *Machine) inheritedKey(child *NewTask) string {
+	slot := m.index.get(child.SpawnedBy)
+	if slot == 0 || m.level < levelInheritedKeys || m.queueOf(m.tasks.at(slot)).name != child.Queue {
+		return ""
+	}
+	return m.keysOf(m.tasks.at(slot)).fairKey
+}
+
 // spawnerOf returns the task that spawned rec, or 0.
 func (m *Machine) spawnerOf(rec *record) ID {
 	if rec.flags&flagChild == 0 {
@@ -52,6 +66,18 @@ func (m *Machine) liveChild(parent *record, entry entry) *record {
 	child := m.tasks.at(slot)
 	if m.spawnerOf(child) != parent.id || !child.youngerThan(parent) {
 		return nil
+	}
+	return child
+}
+
+// LastPendingChild returns the newest child of a live task that is waiting for a worker, or 0.
+func (m *Machine) LastPendingChild(id ID) (child ID) {
+	if slot := m.index.get(id); slot != 0 {
+		for _, entry := range m.journalOf(m.tasks.at(slot)).all() {
+			if m.LiveState(entry.child()) == Pending {
+				child = entry.child()
+			}
+		}
 	}
 	return child
 }

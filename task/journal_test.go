@@ -637,3 +637,18 @@ func TestDormantTasksKeepNothingCached(t *testing.T) {
 		s.checkInvariants()
 	}
 }
+
+func TestChildrenShareTheLimitOfTheirParentsKey(t *testing.T) {
+	s := newScheduling(t, task.QueueSettings{KeyMaxRunning: 1})
+	parent := s.begin(task.NewTask{FairKey: "acme"})
+	first := s.spawn(parent, "first", task.NewTask{})
+	last := s.spawn(parent, "last", task.NewTask{})
+	own := s.spawn(parent, "own", task.NewTask{FairKey: "other"})
+	elsewhere := s.write(parent, task.JournalWrite{Kind: task.EntryChild, Name: "far", Child: &task.NewTask{Queue: "other"}}).Child
+	same(t, "fair key in another queue", s.get(elsewhere).FairKey, "")
+	same(t, "beside the parent", s.leasedIDs(), []task.ID{own})
+
+	s.suspend(parent, false)
+	same(t, "after its suspension", s.runNext("q", task.OutcomeComplete), first)
+	same(t, "next", s.leasedIDs(), []task.ID{last})
+}

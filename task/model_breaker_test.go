@@ -107,7 +107,8 @@ func (m *model) closeBreaker(q *modelQueue, target task.HoldTarget) {
 
 func (m *model) closeOnSuccess(t *modelTask, o task.Outcome) {
 	plainSnooze := o.Kind == task.OutcomeSnooze && o.Hold == nil && len(o.Data) == 0 && o.Revoke == task.NotRevoked
-	if o.Kind == task.OutcomeComplete || plainSnooze {
+	isReport := t.Failure != nil && m.breakerTarget(t).Scope == task.HoldKey && m.level >= inheritedKeysLevel
+	if (o.Kind == task.OutcomeComplete || plainSnooze) && !isReport {
 		m.closeBreaker(m.queueOf(t), m.breakerTarget(t))
 	}
 }

@@ -113,6 +113,9 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 	case instead != nil:
 		m.toHistory(instead, task.Cancelled, task.ReasonReplaced)
 	}
+	if p := m.live[n.SpawnedBy]; p != nil && p.ID == n.AddedBy.ID && p.Queue == q.Name && m.level >= inheritedKeysLevel {
+		n.FairKey = cmp.Or(n.FairKey, p.FairKey)
+	}
 	t := m.newTask(q, n)
 	never := m.enterDependencies(t, n, workflow)
 	if owned && m.follows(holder, n) {

@@ -13,12 +13,15 @@ import (
 // yieldingReportsLevel is the feature level from which the failure tasks of expired tasks leave a rate to the other tasks.
 const yieldingReportsLevel = 11
 
+// inheritedKeysLevel is the feature level from which children and failure tasks inherit the fair key.
+const inheritedKeysLevel = 14
+
 // namedKind is the implicit requirement of a failure task, which a session meets by listing its kinds.
 var namedKind = task.Label{}
 
 // createFailureTask reports a task that has just become a dead letter in the queue from.
 func (m *model) createFailureTask(dead *modelTask, from *modelQueue) {
-	if dead.OnFailure.Kind == "" {
+	if dead.OnFailure.Kind == "" || dead.Reason == task.ReasonDependency && dead.OnParentFailure == task.ParentFailureCancel {
 		return
 	}
 	n := task.NewTask{
@@ -33,7 +36,14 @@ func (m *model) createFailureTask(dead *modelTask, from *modelQueue) {
 		n.Failure.Error = dead.Errors[len(dead.Errors)-1].Message
 	}
 	to := cmp.Or(dead.OnFailure.Queue, from.Name)
-	if m.level >= yieldingReportsLevel && dead.Reason == task.ReasonExpired && to == from.Name && from.Settings.Rate.Tasks > 0 {
+	if m.level >= inheritedKeysLevel && to == from.Name {
+		n.FairKey = dead.FairKey
+	}
+	if m.level >= inheritedKeysLevel && dead.OnFailure.Queue == "" {
+		n.Require = dead.Require
+	}
+	hasRate := from.Settings.Rate.Tasks > 0 || n.FairKey != "" && from.Settings.KeyRate.Tasks+from.limits[n.FairKey].Rate.Tasks > 0
+	if m.level >= yieldingReportsLevel && dead.Reason == task.ReasonExpired && to == from.Name && hasRate {
 		n.Priority = 0
 	}
 	blocked := to != from.Name && (len(m.roomWaiters(to)) > 0 || !m.hasRoom(to, dead))

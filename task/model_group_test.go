@@ -63,8 +63,12 @@ func (m *model) markCancelled(id task.ID) {
 
 // groupEnd returns the state in which a workflow or batch has ended.
 func (m *model) groupEnd(id task.ID) task.State {
+	w := m.workflow(id)
+	if w != nil && m.level >= workflowStateLevel {
+		return m.workflowView(w).State
+	}
 	var dead, cancelled bool
-	if w := m.workflow(id); w != nil {
+	if w != nil {
 		dead, cancelled = m.workflowView(w).Counts.DeadLetter > 0, w.cancelled
 	} else {
 		dead, cancelled = m.batchCounts(m.batches[id]).DeadLetter > 0, m.batches[id].Cancelled

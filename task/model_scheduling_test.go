@@ -185,6 +185,7 @@ func (r random) contend() task.Command {
 		switch parent := r.id("parent", task.Running); some(r, "origin", "new", "child", "dependant") {
 		case "child":
 			n.SpawnedBy = parent
+			n.Queue = some(r, "child's queue", "q", "q", "q", "r")
 			n.AddedBy = task.LeaseRef{ID: parent, Token: r.token(parent)}
 		case "dependant":
 			n.DependsOn = []task.ID{parent}

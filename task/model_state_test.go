@@ -221,7 +221,7 @@ func (t *modelTask) waitsFor(id task.ID) bool {
 // parentEnded schedules the notification of an ended task's children.
 func (m *model) parentEnded(id task.ID, completed bool) {
 	children := m.liveWhere(func(c *modelTask) bool { return c.waitsFor(id) })
-	if len(children) > 0 {
+	if len(children) > 0 || m.mayEndDeadSteps(id) {
 		m.cascades = append(m.cascades, modelCascade{id, completed, m.lastID + 1})
 	}
 }
@@ -238,7 +238,7 @@ func (m *model) notifyChildren() {
 				m.predecessorEnded(t)
 			case c.fails(t) && t.when(c.parent) == task.OnFailure:
 				m.toHistory(t, task.Cancelled, task.ReasonNotNeeded)
-			case c.fails(t) && t.OnParentFailure == task.ParentFailureCancel:
+			case c.fails(t) && t.OnParentFailure == task.ParentFailureCancel && !m.keepsStep(t, c.parent):
 				m.toHistory(t, task.Cancelled, task.ReasonDependency)
 			case c.fails(t):
 				m.toDeadLetter(t, task.ReasonDependency)
@@ -250,6 +250,7 @@ func (m *model) notifyChildren() {
 				}
 			}
 		}
+		m.endDeadSteps(c)
 	}
 }
 

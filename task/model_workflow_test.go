@@ -10,9 +10,11 @@ import (
 )
 
 const (
-	graphLevel       = 3
-	workflowKept     = day
-	maxParentResults = 256 << 10
+	graphLevel         = 3
+	retriedStepsLevel  = 14
+	workflowStateLevel = 14
+	workflowKept       = day
+	maxParentResults   = 256 << 10
 )
 
 // edgesOf returns all dependencies of a new task.
@@ -137,6 +139,7 @@ type modelWorkflow struct {
 	endedAt    task.Time // when the last of its tasks left memory
 	cancelled  bool
 	cancelling bool
+	completed  []task.Task
 }
 
 func (m *model) workflow(id task.ID) *modelWorkflow {
@@ -323,6 +326,13 @@ func (m *model) memberEnded(t *modelTask, to task.State) {
 	}
 	w := m.workflow(t.Workflow)
 	w.ended[t.ID] = to
+	byDependency := t.Reason == task.ReasonNotNeeded || t.Reason == task.ReasonDependency
+	if to == task.Cancelled && !byDependency && m.level >= workflowStateLevel {
+		w.cancelled = true
+	}
+	if to == task.Completed && m.level >= retriedStepsLevel {
+		w.completed = append(w.completed, t.Task)
+	}
 	if len(w.ended) == int(w.last-w.id)+1 {
 		w.endedAt = m.now
 	}
@@ -353,7 +363,71 @@ func (m *model) workflowView(w *modelWorkflow) task.Workflow {
 			v.Counts.Waiting++
 		}
 	}
+	switch c := v.Counts; {
+	case c.Waiting+c.Running > 0:
+		v.State = task.Running
+	case c.DeadLetter > 0:
+		v.State = task.DeadLetter
+	case c.Completed > 0 && c.Deleted == 0 && !w.cancelled:
+		v.State = task.Completed
+	default:
+		v.State = task.Cancelled
+	}
 	return v
+}
+
+// keepsStep reports whether a step is spared its cancellation, because its failed parent was neither cancelled nor deleted.
+func (m *model) keepsStep(t *modelTask, parent task.ID) bool {
+	return m.level >= retriedStepsLevel && t.Workflow != 0 && (m.live[parent] != nil || m.kept[parent].State == task.Completed)
+}
+
+// mayEndDeadSteps reports whether a task with children has left memory, and its workflow has dead letters.
+func (m *model) mayEndDeadSteps(id task.ID) bool {
+	if t := m.live[id]; m.level < retriedStepsLevel || t != nil && t.State == task.DeadLetter || !m.hasChild(id) {
+		return false
+	}
+	return slices.ContainsFunc(m.workflows, func(w *modelWorkflow) bool {
+		return w.id <= id && id <= w.last && m.workflowView(w).Counts.DeadLetter > 0
+	})
+}
+
+// endDeadSteps cancels the dead steps that the end of a parent would have cancelled if they were still waiting.
+func (m *model) endDeadSteps(c modelCascade) {
+	if m.level < retriedStepsLevel || m.live[c.parent] != nil {
+		return
+	}
+	for _, t := range m.liveWhere(func(t *modelTask) bool {
+		isChild := slices.ContainsFunc(t.Parents, func(e task.Edge) bool { return e.Parent == c.parent })
+		return isChild && t.Workflow != 0 && t.Workflow <= c.parent && t.State == task.DeadLetter && t.Reason == task.ReasonDependency
+	}) {
+		why := task.ReasonDependency
+		switch {
+		case !c.fails(t):
+			continue
+		case t.when(c.parent) == task.OnFailure:
+			why = task.ReasonNotNeeded
+		case t.OnParentFailure != task.ParentFailureCancel || m.keepsStep(t, c.parent):
+			continue
+		}
+		if !m.sweep(t) {
+			m.toHistory(t, task.Cancelled, why)
+		}
+	}
+}
+
+// isCompensated reports whether a step that requires the failure of t and the success of another task is unfinished or has completed.
+func (m *model) isCompensated(t *modelTask) bool {
+	if t.Workflow == 0 {
+		return false
+	}
+	steps := slices.Clone(m.workflow(t.Workflow).completed)
+	for _, s := range m.liveWhere(func(s *modelTask) bool { return s.Workflow == t.Workflow && s.State != task.DeadLetter }) {
+		steps = append(steps, s.Task)
+	}
+	return slices.ContainsFunc(steps, func(s task.Task) bool {
+		undoes := slices.ContainsFunc(s.Parents, func(e task.Edge) bool { return e.When == task.OnSuccess })
+		return undoes && slices.Contains(s.Parents, task.Edge{Parent: t.ID, When: task.OnFailure})
+	})
 }
 
 func (m *model) cancelWorkflow(c *task.CancelWorkflow) task.Result {

@@ -197,14 +197,11 @@ func (m *Machine) inheritedTick(added *NewTask) tickRef {
 	return m.coldOf(adder).tick
 }
 
-// hasDroppedTasks reports whether tasks of a workflow or batch were removed instead of being run. A
-// successful workflow cancels the failure handlers that it does not need, so it may have cancelled
-// tasks.
+// hasDroppedTasks reports whether tasks of a workflow or batch were removed instead of being run.
 func (m *Machine) hasDroppedTasks(id ID) bool {
 	switch m.groupOf(id) {
 	case WorkflowGroup:
-		counts := m.workflows.byID[id].counts
-		return counts.Completed == 0 || counts.Deleted > 0
+		return m.workflows.byID[id].state() == Cancelled
 	case BatchGroup:
 		counts := m.batches.byID[id].counts
 		return counts.Cancelled > 0 || counts.Deleted > 0

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 
@@ -23,6 +24,20 @@ type Node struct {
 	Kind   string `json:"kind"`
 	State  string `json:"state"`
 	Reason string `json:"reason,omitempty"`
+	// Retrying is set if the task or one of its steps has failed and will run again. Error summarizes
+	// that failure.
+	Retrying bool   `json:"retrying,omitempty" api:"-"`
+	Error    string `json:"error,omitempty" api:"-"`
+}
+
+func (n *Node) complete(t *rowlockv1.Task) {
+	failure := t.GetFailingStep()
+	waits := t.GetState() == rowlockv1.Task_scheduled || t.GetState() == rowlockv1.Task_pending
+	n.Retrying = failure != nil || (waits && t.GetRetryCount() > 0 && t.GetReason() == "")
+	if errs := t.GetErrors(); n.Retrying && failure == nil && len(errs) > 0 {
+		failure = errs[len(errs)-1]
+	}
+	n.Error = cmp.Or(failure.GetSummary(), failure.GetMessage())
 }
 
 // Edge is a dependency of Child on Parent. When is the parent's outcome on which the child runs.
@@ -115,9 +130,13 @@ func (d *drawing) draw(n Node, when string) {
 	if n.Ref != "" {
 		text = n.Ref + " " + n.ID
 	}
-	text += " " + n.State
-	if n.Reason != "" {
-		text += " (" + n.Reason + ")"
+	state, detail := n.State, n.Reason
+	if n.Retrying {
+		state, detail = "retrying", n.Error
+	}
+	text += " " + state
+	if detail != "" {
+		text += " (" + detail + ")"
 	}
 	switch when {
 	case rowlockv1.Dependency_failure.String():

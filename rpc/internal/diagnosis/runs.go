@@ -203,7 +203,10 @@ func (r *runReader) unrecorded(run task.Run) task.Run {
 		if w, ok := r.View.Workflow(run.ID); ok {
 			run.Created = w.CreatedAt
 			run.Ended = w.EndedAt
-			run.State = groupEnd(w.Counts, w.Cancelled || w.Counts.Completed == 0)
+			run.State = w.State
+			if w.State == task.Running { // its dead letters are being retried
+				run.State = task.DeadLetter
+			}
 		}
 	case task.BatchGroup:
 		if b, ok := r.View.Batch(run.ID); ok {
@@ -232,8 +235,8 @@ func (r *runReader) unrecorded(run task.Run) task.Run {
 	return run
 }
 
-// groupEnd returns how a workflow or batch ended. It has unfinished tasks only if its dead letters
-// are being retried.
+// groupEnd returns how a batch ended. It has unfinished tasks only if its dead letters are being
+// retried.
 func groupEnd(c task.Counts, cancelled bool) task.State {
 	switch {
 	case c.DeadLetter > 0 || c.Unfinished() > 0:
