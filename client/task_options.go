@@ -324,7 +324,8 @@ func dependOnIDs(when When, ids []string) Option {
 }
 
 // CancelOnParentFailure cancels the task, instead of dead-lettering it, when a required parent can
-// no longer complete. The reason is dependency_failed in both cases.
+// no longer complete. The reason is dependency_failed in both cases. A workflow's task is a dead
+// letter for as long as that parent is, so that a retry runs both.
 func CancelOnParentFailure() Option {
 	return func(t *rowlockv1.NewTask) { t.OnParentFailure = rowlockv1.ParentFailure_cancel }
 }

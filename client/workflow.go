@@ -65,9 +65,9 @@ type WorkflowState string
 // The states.
 const (
 	WorkflowRunning   WorkflowState = "running"   // some tasks have not ended
-	WorkflowCompleted WorkflowState = "completed" // all tasks have ended, and none is a dead letter
+	WorkflowCompleted WorkflowState = "completed" // all tasks have completed, or were cancelled for a dependency
 	WorkflowFailed    WorkflowState = "failed"    // all tasks have ended, and some are dead letters
-	WorkflowCancelled WorkflowState = "cancelled" // all tasks have ended, and the workflow was cancelled
+	WorkflowCancelled WorkflowState = "cancelled" // all tasks have ended, and some were cancelled or deleted
 )
 
 // WorkflowInfo describes an enqueued graph and counts its tasks by state. It is kept for up to 24 h

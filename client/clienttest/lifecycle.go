@@ -55,7 +55,7 @@ func (s *store) admit(t *rowlockv1.NewTask) (holder *storedTask, refusal *rowloc
 			return nil, refuse(codes.FailedPrecondition, "batch_closed", "batch "+t.GetBatchId()+" is closed")
 		}
 	}
-	if _, failed := s.parents(t, ""); failed {
+	if _, failure := s.parents(t, ""); failure != rowlockv1.Task_unspecified {
 		return nil, refuse(codes.FailedPrecondition, "dependency_failed", "a required parent task has failed or was cancelled")
 	}
 	holder = s.holder(t)
@@ -168,22 +168,30 @@ func (s *store) create(t *rowlockv1.NewTask, workflow string) *rowlockv1.Task {
 	return out
 }
 
-// parents reports whether t waits for a parent, and whether one that must succeed has failed. A
-// parent that is not stored counts as unfinished, so that a test can make up its ID.
-func (s *store) parents(t *rowlockv1.NewTask, workflow string) (waits, failed bool) {
+// parents reports whether t waits for a parent. If one that must succeed has failed, it also returns
+// the state in which t ends. A parent that is not stored counts as unfinished, so that a test can
+// make up its ID.
+func (s *store) parents(t *rowlockv1.NewTask, workflow string) (waits bool, failure rowlockv1.Task_State) {
 	all := slices.Clone(t.GetDependencies())
 	for _, id := range t.GetDependsOn() {
 		all = append(all, &rowlockv1.Dependency{TaskId: id})
 	}
 	for _, d := range all {
-		ended := slices.ContainsFunc(s.tasks, func(k *storedTask) bool {
+		i := slices.IndexFunc(s.tasks, func(k *storedTask) bool {
 			isMember := workflow != "" && k.task.GetWorkflowId() == workflow && k.task.GetRef() == d.GetRef()
 			return k.ended() && (isMember || k.task.GetId() == d.GetTaskId())
 		})
-		waits = waits || !ended
-		failed = failed || (ended && d.GetWhen() != rowlockv1.Dependency_failure && d.GetWhen() != rowlockv1.Dependency_any)
+		waits = waits || i < 0
+		if i < 0 || d.GetWhen() == rowlockv1.Dependency_failure || d.GetWhen() == rowlockv1.Dependency_any {
+			continue
+		}
+		awaitsRetry := workflow != "" && s.tasks[i].task.GetState() == rowlockv1.Task_dead_letter
+		if t.GetOnParentFailure() == rowlockv1.ParentFailure_cancel && !awaitsRetry {
+			return waits, rowlockv1.Task_cancelled
+		}
+		failure = rowlockv1.Task_dead_letter
 	}
-	return waits, failed
+	return waits, failure
 }
 
 // update derives the state of a task from its parents and the time.
@@ -191,13 +199,11 @@ func (s *store) update(k *storedTask) {
 	if k.ended() {
 		return
 	}
-	waits, failed := s.parents(k.request, k.task.GetWorkflowId())
+	waits, failure := s.parents(k.request, k.task.GetWorkflowId())
 	k.task.RunAt = nil
 	switch now := time.Now(); {
-	case failed && k.request.GetOnParentFailure() == rowlockv1.ParentFailure_cancel:
-		s.end(k, rowlockv1.Task_cancelled, "dependency_failed")
-	case failed:
-		s.end(k, rowlockv1.Task_dead_letter, "dependency_failed")
+	case failure != rowlockv1.Task_unspecified:
+		s.end(k, failure, "dependency_failed")
 	case k.expired(now):
 		s.end(k, rowlockv1.Task_dead_letter, "expired")
 	case waits:
@@ -226,17 +232,40 @@ func (s *store) end(k *storedTask, state rowlockv1.Task_State, reason string) {
 	k.task.State = state
 	k.task.Reason = reason
 	k.task.FinishedAt = timestamppb.Now()
-	if t, h := k.task, k.task.GetOnFailure(); h != nil && state == rowlockv1.Task_dead_letter {
-		s.create(&rowlockv1.NewTask{
-			Queue: cmp.Or(h.GetQueue(), t.GetQueue()), Kind: h.GetKind(), Payload: t.GetPayload(), Priority: new(t.GetPriority()),
-			Labels: t.GetLabels(), TraceContext: t.GetTraceContext(),
-		}, "").Failure = &rowlockv1.FailedTask{TaskId: t.GetId(), Kind: t.GetKind(), Queue: t.GetQueue(), Reason: reason}
+	if k.task.GetOnFailure() != nil && state == rowlockv1.Task_dead_letter && !k.awaitsRetry() {
+		s.reportFailure(k.task)
 	}
 	for _, other := range s.tasks {
 		if other.task.GetState() == rowlockv1.Task_blocked {
 			s.update(other)
+		} else if other.awaitsRetry() {
+			if _, failure := s.parents(other.request, other.task.GetWorkflowId()); failure == rowlockv1.Task_cancelled {
+				s.end(other, failure, "dependency_failed")
+			}
 		}
 	}
+}
+
+// awaitsRetry reports whether the task is a dead letter only so that its workflow can be retried.
+func (k *storedTask) awaitsRetry() bool {
+	return k.task.GetState() == rowlockv1.Task_dead_letter && k.task.GetReason() == "dependency_failed" &&
+		k.task.GetOnParentFailure() == rowlockv1.ParentFailure_cancel
+}
+
+// reportFailure creates the failure task of a dead letter.
+func (s *store) reportFailure(t *rowlockv1.Task) {
+	handler := t.GetOnFailure()
+	report := &rowlockv1.NewTask{
+		Queue: cmp.Or(handler.GetQueue(), t.GetQueue()), Kind: handler.GetKind(), Payload: t.GetPayload(), Priority: new(t.GetPriority()),
+		Labels: t.GetLabels(), TraceContext: t.GetTraceContext(),
+	}
+	if report.GetQueue() == t.GetQueue() {
+		report.FairKey = t.GetFairKey()
+	}
+	if handler.GetQueue() == "" {
+		report.Require = t.GetRequire()
+	}
+	s.create(report, "").Failure = &rowlockv1.FailedTask{TaskId: t.GetId(), Kind: t.GetKind(), Queue: t.GetQueue(), Reason: t.GetReason()}
 }
 
 // counted returns a copy of a batch with the counts of its tasks.

@@ -193,3 +193,23 @@ func TestDeadLetterCreatesItsFailureTask(t *testing.T) {
 		t.Errorf("the last of %d tasks is %+v, want a failure task in ops that reports %+v", len(tasks), got, want)
 	}
 }
+
+func TestFailureTaskInheritsKeysWithinItsQueue(t *testing.T) {
+	for queue, want := range map[string]string{"": "acme map[gpu:yes]", client.DefaultQueue: "acme map[]", "ops": " map[]"} {
+		m := clienttest.NewMemory(t)
+		receipt, err := m.Client().Workflows().Enqueue(t.Context(), client.NewGraph("").
+			Add("bill", &Bill{}).
+			Add("mail", SendEmail{}, client.After("bill"), client.FairKey("acme"), client.Require("gpu", "yes"), client.OnFinalFailure("failed", queue)).
+			Add("log", SendEmail{}, client.After("mail"), client.CancelOnParentFailure(), client.OnFinalFailure("unwanted", "")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := m.Client().Cancel(t.Context(), receipt.TaskIDs["bill"]); err != nil {
+			t.Fatal(err)
+		}
+		tasks := m.Tasks()
+		if got := fmt.Sprint(tasks[3].FairKey, " ", tasks[3].Require); len(tasks) != 4 || got != want || tasks[2].State != client.DeadLetter {
+			t.Errorf("queue %q: got %d tasks, a %s step and the keys %q, want 4, a dead letter and %q", queue, len(tasks), tasks[2].State, got, want)
+		}
+	}
+}

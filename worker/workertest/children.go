@@ -78,6 +78,9 @@ func (j *Journal) start(s *spawn) {
 	raw := newTask(s.task.GetKind(), s.task.GetPayload())
 	raw.ID = s.id
 	applyOptions(&raw, s.task)
+	if raw.FairKey == "" && raw.Queue == j.queue {
+		raw.FairKey = j.fairKey
+	}
 	s.journal.keyPrefix = j.replacedChild(j.machine.childLeases[s.standIn].KeyPrefix)
 	s.started = true
 	s.run = &execution{task: &raw, journal: &s.journal, backoff: s.task.GetBackoff()}

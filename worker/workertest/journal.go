@@ -30,6 +30,8 @@ type Journal struct {
 	mu      sync.Mutex // guards what follows
 	machine *machine   // nil until it is needed
 	taskID  string
+	queue   string // the task's
+	fairKey string // the task's, which its children in the same queue inherit
 
 	// keyPrefix replaces the task's ID in the idempotency keys of its steps. It is empty unless the
 	// task is a child that replaces an earlier child, whose keys it keeps.
@@ -207,6 +209,8 @@ func (j *Journal) lease(
 	defer j.mu.Unlock()
 
 	j.taskID = raw.ID
+	j.queue = raw.Queue
+	j.fairKey = raw.FairKey
 	j.attempt = attempt
 	j.maxAttempts = raw.MaxAttempts
 	j.failures = raw.Attempt - 1 - raw.WorkerDeaths

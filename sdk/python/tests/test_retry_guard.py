@@ -55,6 +55,22 @@ class Memory(unittest.TestCase):
         self.client.retry(ship, charge)
         self.assertEqual(self.client.get(ship).state, "blocked")
 
+    def test_a_refunded_order_is_shipped_only_on_request(self) -> None:
+        declined.add("ship")
+        graph = Graph().add("charge", act.new("charge")).add("ship", act.new("ship"), after="charge")
+        graph.add("refund", act.new("refund"), after="charge", after_failure="ship")
+        ids = self.client.workflows.enqueue(graph).task_ids
+        while self.client.get(ids["refund"]).state != "completed":
+            self.work()
+        self.assertRaisesRegex(StateError, "keep_dependencies=false", self.client.retry, ids["ship"])
+        self.client.retry(ids["ship"], keep_dependencies=False)
+
+    def test_a_workflow_with_a_deleted_dead_letter_is_cancelled(self) -> None:
+        charge, ship = self.unpaid_order()
+        self.client.delete(charge, ship)
+        workflow = self.client.workflows.get(charge)
+        self.assertEqual((workflow.state, workflow.counts.deleted), ("cancelled", 2))
+
     def test_a_copy_does_not_overtake_its_parent(self) -> None:
         charge, ship = self.order()
         self.client.cancel(ship, charge)

@@ -88,7 +88,7 @@ export interface TaskOptions {
   afterFailure?: readonly string[] | undefined;
   /** In a workflow: names of tasks that must finish first, with any outcome. */
   afterEnd?: readonly string[] | undefined;
-  /** Cancels the task instead of dead-lettering it if a required dependency fails. */
+  /** Cancels the task instead of dead-lettering it if a required dependency fails. In a workflow, not while that is a dead letter. */
   cancelOnParentFailure?: boolean | undefined;
   /** The ID of a batch to add it to. The batch must be open, unless the handler of one of its tasks is calling. */
   inBatch?: string | undefined;

@@ -50,6 +50,28 @@ for (const mode of ["server", "test client"]) {
       assert.equal(await state(ship), "blocked");
     });
 
+    it("ships a refunded order only on request", { timeout }, async () => {
+      const { client, act, workOnce } = setUp("refunded");
+      const { taskIds } = await client.workflows.enqueue("order", {
+        charge: act.of("ok"),
+        ship: act.of("declined", { after: ["charge"] }),
+        refund: act.of("ok", { after: ["charge"], afterFailure: ["ship"] }),
+      });
+      for (const _ of Object.keys(taskIds)) await workOnce();
+      await assert.rejects(client.retry(taskIds.ship), { reason: "dependency_failed" });
+      await client.retry(taskIds.ship, { keepDependencies: false });
+    });
+
+    it("leaves a workflow cancelled once its dead letters are deleted", { timeout }, async () => {
+      const { client, workOnce, order } = setUp("deleted");
+      const { charge, ship } = await order();
+      await workOnce();
+      await client.wait(ship);
+      await client.delete([charge, ship]);
+      const { state, counts } = await client.workflows.get(charge);
+      assert.deepEqual([state, counts.deleted], ["cancelled", 2]);
+    });
+
     it("lets no copy overtake its parent", { timeout }, async () => {
       const { client, order, state } = setUp("copies");
       const { charge, ship } = await order();

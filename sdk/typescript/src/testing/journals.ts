@@ -379,7 +379,8 @@ export class Journals {
     else if (kind === "checkpoint") journal.finish(entry, "done", { value, revision: String(w.revision) });
     else if (kind === "race") Object.assign(entry, { candidates: w.candidates, keep: w.keep });
     else if (w.child) {
-      const child = this.host.spawn(w.child);
+      const inherits = w.child.queue === t.queue && !w.child.fair_key;
+      const child = this.host.spawn(inherits && t.fair_key ? { ...w.child, fair_key: t.fair_key } : w.child);
       if (child) this.#adopt(t, entry, child);
       else journal.finish(entry, "failed", { error: `the unique key ${w.child.unique_key} is taken` });
     } else {

@@ -22,6 +22,7 @@ export interface ApiNewTask {
   singleton_key?: string;
   ordered?: boolean;
   sticky_key?: string;
+  require?: Record<string, string>;
   labels?: Record<string, string>;
   trace_context?: string;
   depends_on?: string[];
@@ -60,6 +61,7 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   result: string;
   reason: string;
   dependencies: { task_id: string; when: string }[];
+  workflow_id?: string;
   /** The original request. */
   given: ApiNewTask;
 }
@@ -72,8 +74,17 @@ export function failureTask(t: Stored, handler: NonNullable<Stored["on_failure"]
   const copied = { payload, priority, labels, trace_context };
   return {
     ...copied,
+    ...(t.fair_key && (handler.queue || queue) === queue && { fair_key: t.fair_key }),
+    ...(t.require && !handler.queue && { require: t.require }),
     kind: handler.kind,
     queue: handler.queue || queue,
     failure: { task_id, kind, queue, reason, error },
   };
+}
+
+/** Returns the reason for which a parent that has ended in the given state cancels a task, if it does. */
+export function cancellation(t: Stored, when: string, parent: State): string | undefined {
+  if (parent === "completed") return when === "failure" ? "not_needed" : undefined;
+  const awaitsRetry = parent === "dead_letter" && t.workflow_id;
+  return when === "success" && t.on_parent_failure === "cancel" && !awaitsRetry ? "dependency_failed" : undefined;
 }

@@ -25,10 +25,18 @@ export function guardRetry(t: Stored, tasks: ReadonlyMap<string, Stored>, reques
 /** A dead letter can wait for a parent again, but a copy cannot. */
 function dependenciesMet(t: Stored, tasks: ReadonlyMap<string, Stored>, request: ApiRetry): boolean {
   if (t.failure) return tasks.get(t.failure.task_id)?.state === "dead_letter";
+  if (t.workflow_id && [...tasks.values()].some((step) => compensates(step, t))) return false;
   return t.dependencies.every(({ task_id, when }) => {
     const parent = tasks.get(task_id)?.state ?? "cancelled";
     const isCopied = request.ids?.includes(task_id) && (parent !== "completed" || request.unfinished_only === false);
     if (t.state !== "dead_letter" && (!hasEnded(parent) || isCopied)) return false;
     return !hasEnded(parent) || when !== (parent === "completed" ? "failure" : "success");
   });
+}
+
+/** Whether a step undoes another task's work because of the failure of `t`, or has done so. */
+function compensates(step: Stored, t: Stored): boolean {
+  if (step.workflow_id !== t.workflow_id || step.state === "dead_letter" || step.state === "cancelled") return false;
+  const undoes = step.dependencies.some(({ when }) => when === "success");
+  return undoes && step.dependencies.some(({ task_id, when }) => task_id === t.id && when === "failure");
 }
