@@ -7,7 +7,7 @@ import { operate } from "../operate";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
 import type { Task, Workflow } from "../schema";
-import { lastError, whyDead } from "../task/give-up";
+import { whyDead } from "../task/give-up";
 import { Message } from "../task/timeline";
 import { correctTask } from "../task-form";
 import { unix } from "../time";
@@ -18,11 +18,22 @@ import { note } from "../ui/notes";
 import { Tabs } from "../ui/tabs";
 import { Unavailable } from "../ui/unavailable";
 import { Graph } from "../workflow/graph";
-import { filterSteps, groupOf, isRootFailure, listSteps, nameOf, readyToRetry, triggeredByFailures } from "../workflow/steps";
+import {
+  compensated,
+  errorOf,
+  filterSteps,
+  groupOf,
+  isRetrying,
+  isRootFailure,
+  listSteps,
+  nameOf,
+  readyToRetry,
+  triggeredByFailures,
+} from "../workflow/steps";
 import { Waterfall } from "../workflow/waterfall";
 import "./workflow.css";
 
-const groups = ["dead_letter", "running", "waiting", "completed", "cancelled"];
+const groups = ["dead_letter", "retrying", "running", "waiting", "completed", "cancelled"];
 
 export function WorkflowPage({ id, route }: { id: string; route: Route }) {
   const { data, error } = useGet("workflows/{id}", { id, with_tasks: true }, { every: 2000 });
@@ -36,7 +47,7 @@ export function WorkflowPage({ id, route }: { id: string; route: Route }) {
   const group = route.query.get("state") ?? "";
   const matches = filterSteps(steps, route.query.get("q") ?? "", group);
   const tabs = groups
-    .map((id) => ({ id, name: id === "waiting" ? "Not started" : word(id), count: steps.filter((t) => groupOf(t) === id).length }))
+    .map((id) => ({ id, name: word(id), count: steps.filter((t) => groupOf(t) === id).length }))
     .filter((tab) => tab.count > 0 || tab.id === group);
   return (
     <Page
@@ -119,6 +130,8 @@ function Actions({ workflow: w, steps }: { workflow: Workflow; steps: Task[] }) 
 
 function TriggeredSteps({ steps }: { steps: Task[] }) {
   const triggered = triggeredByFailures(steps);
+  const skipped = compensated(steps);
+  if (skipped.length > 0) return <Warning>A retry skips the steps whose failures are compensated: {listSteps(skipped)}.</Warning>;
   if (triggered.length === 0) return null;
   return <Warning>A retry does not undo or stop the steps that these failures have already triggered: {listSteps(triggered)}.</Warning>;
 }
@@ -139,30 +152,33 @@ async function editStep({ id }: Task) {
 const maxFailures = 5;
 
 function FailedSteps({ steps }: { steps: Task[] }) {
-  const failed = steps.filter(isRootFailure);
+  const failed = [...steps.filter(isRootFailure), ...steps.filter(isRetrying)];
   const notRun = steps.filter((t) => t.reason === "dependency_failed").length;
   if (failed.length === 0) return null;
   return (
     <section class="problem failed-steps" aria-label="Failed steps">
       {failed.slice(0, maxFailures).map((t) => {
-        const error = lastError(t);
+        const error = errorOf(t);
+        const retrying = isRetrying(t);
         return (
           <div key={t.id}>
             <div class="grow">
               <strong>
-                Step <a href={href(["tasks", t.id])}>{nameOf(t)}</a> failed
+                Step <a href={href(["tasks", t.id])}>{nameOf(t)}</a> {retrying ? "is retrying" : "failed"}
               </strong>
-              <Message summary={error?.summary ?? (error?.message || whyDead(t))} text={error?.message || undefined} />
+              <Message summary={error?.summary ?? (error?.message || (retrying ? "" : whyDead(t)))} text={error?.message || undefined} />
             </div>
-            <Button
-              needs="CorrectTasks"
-              queue={t.queue}
-              small
-              icon={Pencil}
-              onClick={() => editStep(t).catch((e: Error) => note(e.message, true))}
-            >
-              Edit and run
-            </Button>
+            {!retrying && (
+              <Button
+                needs="CorrectTasks"
+                queue={t.queue}
+                small
+                icon={Pencil}
+                onClick={() => editStep(t).catch((e: Error) => note(e.message, true))}
+              >
+                Edit and run
+              </Button>
+            )}
           </div>
         );
       })}

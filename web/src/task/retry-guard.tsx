@@ -8,7 +8,8 @@ import { Warning } from "../ui/basics";
 import { listSteps } from "../workflow/steps";
 import { useParents } from "./parents";
 
-export const unmetDependency = "a task that it depends on did not complete, or one whose failure it handles is no longer failed";
+export const unmetDependency =
+  "a task that it depends on did not complete, one whose failure it handles is no longer failed, or its failure was compensated";
 
 export const isUnmetDependency = (refusal: { reason: string }) => refusal.reason === "dependency_failed";
 

@@ -3,7 +3,7 @@
 import { word } from "../format";
 import type { Task } from "../schema";
 import { commonPrefix, stemOf } from "./names";
-import { isRootFailure, nameOf, parentsOf, stepsAround } from "./steps";
+import { isRetrying, isRootFailure, nameOf, parentsOf, stepsAround } from "./steps";
 
 const maxUnfolded = 50;
 const minFolded = 5;
@@ -100,8 +100,7 @@ export interface Tally {
 
 function statusOf(t: Task): Omit<Tally, "count"> {
   if (t.state === "dead_letter") return { tone: t.state, text: isRootFailure(t) ? "failed" : "not run" };
-  const waits = t.state === "scheduled" || t.state === "pending";
-  if (t.failing_step || (waits && t.retry_count > 0)) return { tone: "failed", text: "retrying" };
+  if (isRetrying(t)) return { tone: "failed", text: "retrying" };
   return { tone: t.state, text: word(t.state).toLowerCase() };
 }
 

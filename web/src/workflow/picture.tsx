@@ -5,13 +5,12 @@ import { useRef, useState } from "preact/hooks";
 import { count, plural, word } from "../format";
 import { href } from "../route";
 import type { Task } from "../schema";
-import { lastError } from "../task/give-up";
 import { Icon } from "../ui/icon";
 import type { Drawing, Edge, Stack } from "./drawing";
 import { isFold } from "./folds";
 import { nodeHeight } from "./layout";
 import { clipMiddle } from "./names";
-import { isRootFailure, nameOf } from "./steps";
+import { errorOf, isRetrying, isRootFailure, nameOf, stateOf } from "./steps";
 
 export const maxLabel = 30;
 
@@ -118,13 +117,13 @@ function FoldNode({ stack: { group, tallies, foldHeight, expanded }, width, labe
 }
 
 function StepNode({ step, top, width, label }: { step: Task; top: number; width: number; label: string | undefined }) {
-  const error = step.state === "dead_letter" ? lastError(step) : undefined;
+  const error = step.state === "dead_letter" || isRetrying(step) ? errorOf(step) : undefined;
   const kind = nameOf(step).includes(step.kind) && step.kind ? "" : step.kind || step.queue;
-  const state = word(step.state);
+  const state = word(stateOf(step));
   const room = Math.floor((width - labelMargins) / characterWidth) - state.length;
   return (
     <a href={href(["tasks", step.id])} data-node={step.id}>
-      <g transform={`translate(0 ${top})`} class={`node is-${step.state} ${isRootFailure(step) ? "failed" : ""}`}>
+      <g transform={`translate(0 ${top})`} class={`node is-${stateOf(step)} ${isRootFailure(step) ? "failed" : ""}`}>
         <title>{`${nameOf(step)}: ${error?.summary ?? error?.message ?? state}`}</title>
         <rect width={width} height={nodeHeight} rx="8" />
         <circle cx="16" cy="19" r="4" />

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Task } from "../schema";
 import { groupSteps } from "./folds";
 import { layOut } from "./layout";
-import { filterSteps, focusOf, listSteps, readyToRetry, triggeredByFailures } from "./steps";
+import { compensated, filterSteps, focusOf, listSteps, readyToRetry, triggeredByFailures } from "./steps";
 
 const step = (id: string, depends_on: string[], more: Partial<Task> = {}) =>
   ({ id, ref: id, depends_on, dependencies: [], errors: [], state: "completed", ...more }) as Task;
@@ -67,4 +67,29 @@ test("a step is ready to retry once all its dependencies have completed", () => 
 
 test("a long list of steps is cut", () => {
   expect(listSteps(steps)).toMatch(/convert-4 \(completed\) and 31 more$/);
+});
+
+test("a step in a backoff is retrying, and is found by its error", () => {
+  const error = { message: "HTTP 503" } as Task["errors"][number];
+  const all = [
+    step("delayed", [], { state: "scheduled", retry_count: 0 }),
+    step("asleep", [], { state: "scheduled", reason: "sleeping", retry_count: 1, errors: [error] }),
+    step("backoff", [], { state: "scheduled", retry_count: 1, errors: [error] }),
+    step("durable", [], { state: "scheduled", reason: "sleeping", failing_step: error }),
+  ];
+  expect(ids(filterSteps(all, "503", "retrying"))).toEqual(["backoff", "durable"]);
+  expect(ids(filterSteps(all, "", "waiting"))).toEqual(["delayed", "asleep"]);
+  expect(focusOf(all)?.id).toBe("backoff");
+});
+
+test("a refunded shipment is compensated, and not ready to retry", () => {
+  const after = (...edges: [string, string][]) => edges.map(([task_id, when]) => ({ task_id, when })) as Task["dependencies"];
+  const order = [
+    step("charge", []),
+    step("ship", ["charge"], { state: "dead_letter", reason: "dependency_failed" }),
+    step("alert", [], { dependencies: after(["ship", "failure"]) }),
+  ];
+  expect(ids(readyToRetry(order))).toEqual(["ship"]);
+  order.push(step("refund", [], { dependencies: after(["charge", "success"], ["ship", "failure"]) }));
+  expect([ids(compensated(order)), readyToRetry(order)]).toEqual([["ship"], []]);
 });

@@ -13,15 +13,28 @@ export const parentsOf = (t: Task): { task_id: string; when?: string }[] =>
 /** Whether a step failed itself, rather than because of a dependency. */
 export const isRootFailure = (t: Task) => t.state === "dead_letter" && t.reason !== "dependency_failed";
 
+/** Whether a step, or one of its durable steps, has failed and will run again. */
+export const isRetrying = (t: Task) =>
+  Boolean(t.failing_step) || ((t.state === "scheduled" || t.state === "pending") && t.retry_count > 0 && !t.reason);
+
+/** A step's state as it is shown. */
+export const stateOf = (t: Task) => (isRetrying(t) ? "retrying" : t.state);
+
+export const errorOf = (t: Task) => t.failing_step ?? lastError(t);
+
 /** The step on which the page opens. */
 export const focusOf = (steps: Task[]) =>
-  steps.find(isRootFailure) ?? steps.find((t) => t.state === "dead_letter") ?? steps.find((t) => t.state === "running") ?? steps[0];
+  steps.find(isRootFailure) ??
+  steps.find((t) => t.state === "dead_letter") ??
+  steps.find(isRetrying) ??
+  steps.find((t) => t.state === "running") ??
+  steps[0];
 
 /** The tab under which a step is listed. */
-export const groupOf = (t: Task) => (t.state === "scheduled" || t.state === "blocked" || t.state === "pending" ? "waiting" : t.state);
+export const groupOf = (t: Task) => (["scheduled", "blocked", "pending"].includes(stateOf(t)) ? "waiting" : stateOf(t));
 
 export const filterSteps = (steps: Task[], query: string, group: string) =>
-  steps.filter((t) => (!group || groupOf(t) === group) && matchesWords(query, t.ref, t.kind, t.queue, t.id, lastError(t)?.message));
+  steps.filter((t) => (!group || groupOf(t) === group) && matchesWords(query, t.ref, t.kind, t.queue, t.id, errorOf(t)?.message));
 
 /** Returns the IDs of the matches and their direct neighbors, by importance: the failures, the focus and its neighbors, and the rest. */
 export function stepsAround(steps: Task[], matches: Task[]): Set<string> {
@@ -50,10 +63,20 @@ export function triggeredByFailures(steps: Task[]): Task[] {
   return [...triggered];
 }
 
+/** Returns the dead letters that a retry skips, because a step that undoes other work has completed for their failure, or is about to. */
+export function compensated(steps: Task[]): Task[] {
+  const undoing = steps.filter(
+    (t) => t.state !== "dead_letter" && t.state !== "cancelled" && parentsOf(t).some((p) => p.when === "success"),
+  );
+  const failures = new Set(undoing.flatMap(parentsOf).flatMap((p) => (p.when === "failure" ? [p.task_id] : [])));
+  return steps.filter((t) => t.state === "dead_letter" && failures.has(t.id));
+}
+
 /** Returns the dead letters whose dependency failed, but whose dependencies have all completed since. */
 export function readyToRetry(steps: Task[]): Task[] {
   const completed = new Set(steps.filter((t) => t.state === "completed").map((t) => t.id));
-  const notRun = steps.filter((t) => t.state === "dead_letter" && t.reason === "dependency_failed");
+  const skipped = new Set(compensated(steps));
+  const notRun = steps.filter((t) => t.state === "dead_letter" && t.reason === "dependency_failed" && !skipped.has(t));
   return notRun.filter((t) => parentsOf(t).every((p) => p.when !== "failure" && completed.has(p.task_id)));
 }
 
@@ -61,6 +84,6 @@ const maxListed = 10;
 
 /** Lists steps with their states, for a sentence. */
 export function listSteps(steps: Task[]): string {
-  const listed = steps.slice(0, maxListed).map((t) => `${nameOf(t)} (${word(t.state).toLowerCase()})`);
+  const listed = steps.slice(0, maxListed).map((t) => `${nameOf(t)} (${word(stateOf(t)).toLowerCase()})`);
   return listed.join(", ") + (steps.length > maxListed ? ` and ${count(steps.length - maxListed)} more` : "");
 }

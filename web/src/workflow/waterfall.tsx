@@ -10,7 +10,7 @@ import { timeAxis } from "../ui/time-axis";
 import { AxisRow, Lane, ScaleNote } from "../ui/waterfall";
 import { lastRun, stepBars } from "./bars";
 import { commonPrefix, labelsOf } from "./names";
-import { nameOf } from "./steps";
+import { isRetrying, nameOf } from "./steps";
 
 const pageSize = 100;
 const maxLabel = 28;
@@ -46,6 +46,7 @@ export function Waterfall({ steps, matches }: { steps: Task[]; matches: Task[] }
 }
 
 function outcome(t: Task, now: number): string {
+  if (isRetrying(t)) return "Retrying";
   const seconds = lastRun(t, now);
   if (seconds !== undefined) return t.journal?.total ? `Last run ${duration(seconds)}` : duration(seconds);
   return t.state === "dead_letter" && !t.started_at ? "Not run" : word(t.state);
