@@ -27,9 +27,10 @@ pass for the new task takes precedence. The others have their defaults, except t
 `
 
 const inheritanceNotes = `
+- The fair key is inherited only within a queue. A failure task inherits the required labels only if its handler names no queue.
 - The SDKs give a child its queue and trace context. If you [write your own worker](../api/steps.md), set them yourself.
 - In Python and TypeScript, a callback gets the [trace context](../guides/tracing.md) of the code that creates the batch.
-- The failure task of an expired task gets priority 0 if it stays in a queue with a rate.
+- The failure task of an expired task gets priority 0 if a rate of its queue or fair key still applies to it.
 - The guide lists how [a give-up period](../guides/unreliable-services.md#give-up) and
   [a cost](../guides/unreliable-services.md#stay-within-a-budget) combine with other features.
 `

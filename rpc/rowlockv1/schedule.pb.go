@@ -366,7 +366,8 @@ type Schedule struct {
 	// The current counts, if the corresponding limits are set.
 	Runs     uint32 `protobuf:"varint,19,opt,name=runs,proto3" json:"runs,omitempty"`
 	Failures uint32 `protobuf:"varint,20,opt,name=failures,proto3" json:"failures,omitempty"`
-	// Why the schedule stopped: max_runs or max_failures. ResumeSchedule restarts it, as does a put that changes anything.
+	// Why the schedule stopped: max_runs or max_failures. ResumeSchedule restarts it. After max_failures, so does a put that changes
+	// anything. After max_runs, a put with a higher limit continues it, and one with a new expression, time zone or start restarts it.
 	Ended string `protobuf:"bytes,21,opt,name=ended,proto3" json:"ended,omitempty"`
 	// The workflow or batch that each tick submits instead of task. It counts as unfinished while any of its tasks is, and as failed if it
 	// has a dead letter.

@@ -29,11 +29,11 @@ const (
 	Workflow_unspecified Workflow_State = 0
 	// Some tasks are unfinished.
 	Workflow_running Workflow_State = 1
-	// All tasks have finished, and none is a dead letter.
+	// At least one task has completed, and the others were cancelled with the reason not_needed or dependency_failed, or completed too.
 	Workflow_completed Workflow_State = 2
 	// All tasks have finished, and some are dead letters.
 	Workflow_failed Workflow_State = 3
-	// All tasks have finished, and the workflow was cancelled.
+	// All tasks have ended, and the workflow has neither completed nor failed: some were cancelled, or deleted before they finished.
 	Workflow_cancelled Workflow_State = 4
 )
 

@@ -32,7 +32,8 @@ object:
 
 Each task has a unique ref and the fields of 'rowlock enqueue --from-file'. A dependency is either a ref or an
 object. The object has ref (or task_id, for an existing task) and when: success (default), failure or any.
-on_parent_failure applies if a required parent fails: dead_letter (default) or cancel.
+on_parent_failure applies if a required parent is cancelled or deleted: dead_letter (default) or cancel.
+While that parent is a dead letter, the task is one too, so that a retry runs both.
 
 Up to 1,000 tasks and 1 MiB of payloads.`,
 		Example: "  rowlock workflow submit order.json\n  rowlock workflow submit order.json --wait",

@@ -56,10 +56,10 @@ func TestLabelsAreStored(t *testing.T) {
 	t.Parallel()
 	c, ctx := fixture.Client(t), t.Context()
 	// #region labels
-	receipt, err := c.Enqueue(ctx, SendEmail{To: "ada@example.com"}, client.Label("customer", "42"))
+	receipt, err := c.Enqueue(ctx, SendEmail{To: "ada@example.com"}, client.Label("region", "eu"))
 	// #endregion
 	fixture.Check(t, err)
-	fixture.Equal(t, "label", stored(t, c, receipt.ID).Labels["customer"], "42")
+	fixture.Equal(t, "label", stored(t, c, receipt.ID).Labels["region"], "eu")
 }
 
 func TestEnqueueManyIsNotAtomic(t *testing.T) {

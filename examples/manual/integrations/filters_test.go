@@ -9,11 +9,11 @@ import (
 	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
 )
 
-func TestListSelectsByLabel(t *testing.T) {
+func TestListSelectsByFairKey(t *testing.T) {
 	t.Parallel()
 	c, ctx := fixture.Client(t), t.Context()
 	for _, customer := range []string{"42", "43"} {
-		_, err := c.Enqueue(ctx, client.Raw("send", nil), client.Queue("mail"), client.Labels(map[string]string{"customer": customer}))
+		_, err := c.Enqueue(ctx, client.Raw("send", nil), client.Queue("mail"), client.FairKey(customer))
 		fixture.Check(t, err)
 	}
 
@@ -21,7 +21,7 @@ func TestListSelectsByLabel(t *testing.T) {
 	query := client.Query{
 		Queue:  "mail",
 		States: []client.State{client.Pending},
-		Where:  `labels.customer == "42"`,
+		Where:  `fair_key == "42"`,
 	}
 	for task, err := range c.List(ctx, query) {
 		if err != nil {

@@ -1,7 +1,21 @@
 """A hold and a limit for one customer."""
 
-from rowlock import default_client
+from rowlock import NewTask, before_enqueue, default_client, task
 
+
+# region hook
+@before_enqueue
+def by_customer(new: NewTask) -> NewTask:
+    customer = new.payload.get("customer") if isinstance(new.payload, dict) else None
+    return new.with_options({"fair_key": str(customer)}) if customer and not new.options.get("fair_key") else new
+
+
+# endregion
+@task
+def sync_account(customer: str) -> None: ...
+
+
+assert default_client().get(sync_account.enqueue("acme").id).fair_key == "acme"
 # region hold
 queues = default_client().queues
 queues.hold("sync", fair_key="acme", duration="20m", reason="their API is down")

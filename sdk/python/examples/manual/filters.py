@@ -2,12 +2,12 @@
 
 from rowlock import Client
 
-wanted = Client().enqueue("send", queue="mail", labels={"customer": "42"})
-Client().enqueue("send", queue="mail", labels={"customer": "43"})
+wanted = Client().enqueue("send", queue="mail", fair_key="42", labels={"customer": "42"})
+Client().enqueue("send", queue="mail", fair_key="43")
 
 # region list
 client = Client()
-for info in client.list(queue="mail", states="pending", where='labels.customer == "42"'):
+for info in client.list(queue="mail", states="pending", where='fair_key == "42"'):
     print(info.id, info.kind, info.state)
 # endregion
 

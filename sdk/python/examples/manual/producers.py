@@ -35,6 +35,6 @@ info = client.get(receipt.id)
 assert (info.queue, info.max_attempts) == ("sms", 1)
 
 # region labels
-receipt = send_email.options(labels={"customer": "42"}).enqueue("ada@example.com")
+receipt = send_email.options(labels={"region": "eu"}).enqueue("ada@example.com")
 # endregion
-assert [t.id for t in client.list(where='labels.customer == "42"')] == [receipt.id]
+assert [t.id for t in client.list(where='labels.region == "eu"')] == [receipt.id]

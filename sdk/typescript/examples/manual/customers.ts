@@ -1,6 +1,15 @@
 // A hold and a limit for one customer.
 import assert from "node:assert/strict";
-import { Client } from "@rowlock/sdk";
+import { Client, type EnqueueMiddleware } from "@rowlock/sdk";
+
+// #region hook
+const byCustomer: EnqueueMiddleware = (t) => {
+  const customer = (t.payload as { customer?: string } | undefined)?.customer;
+  return customer ? { ...t, options: { fairKey: customer, ...t.options } } : t;
+};
+const producer = new Client({ middleware: [byCustomer] });
+// #endregion
+assert.equal((await producer.get(await producer.enqueue("sync", { customer: "acme" }))).fairKey, "acme");
 
 // #region hold
 const client = new Client();

@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { Client } from "@rowlock/sdk";
 
-const wanted = await new Client().enqueue("send", null, { queue: "mail", labels: { customer: "42" } });
-await new Client().enqueue("send", null, { queue: "mail", labels: { customer: "43" } });
+const wanted = await new Client().enqueue("send", null, { queue: "mail", fairKey: "42" });
+await new Client().enqueue("send", null, { queue: "mail", fairKey: "43" });
 
 // #region list
 const client = new Client();
-const where = 'labels.customer == "42"';
+const where = 'fair_key == "42"';
 for await (const info of client.list({ queue: "mail", states: ["pending"], where })) {
   console.log(info.id, info.kind, info.state);
 }

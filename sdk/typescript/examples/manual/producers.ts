@@ -24,7 +24,7 @@ const info = await client.get(id);
 assert.deepEqual([info.queue, info.maxAttempts], ["sms", 1]);
 
 // #region labels
-const labeled = await client.enqueue(sendEmail, { to: "ada@example.com" }, { labels: { customer: "42" } });
+const labeled = await client.enqueue(sendEmail, { to: "ada@example.com" }, { labels: { region: "eu" } });
 // #endregion
-assert.equal((await client.get(labeled)).labels.customer, "42");
+assert.equal((await client.get(labeled)).labels.region, "eu");
 client.close();
