@@ -93,8 +93,8 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
       </div>
       {skipped > 0 && (
         <p>
-          <b>{plural(skipped, "task is", "tasks are")} skipped</b> because a dependency failed and is not part of this retry, one that
-          had to fail has completed, or the failure was compensated. Retry a failed dependency first, or run a task from its own page.
+          <b>{plural(skipped, "task is", "tasks are")} skipped</b> because a dependency failed and is not part of this retry, one that had
+          to fail has completed, or the failure was compensated. Retry a failed dependency first, or run a task from its own page.
         </p>
       )}
       {action === "retry" && !selection.states?.length && <p>Delayed tasks that have never failed are left out.</p>}

@@ -60,10 +60,12 @@ tick creates, fills and closes a batch:
 
 In both cases, omit QUEUE, because the file specifies it. The run finishes when all its tasks have finished.
 
---max-runs and --max-failures stop the schedule until you run 'schedule resume'. A run is overdue unless
-it succeeds within --deadline. The default is the schedule's interval, up to a day, plus a minute.
-Without --deadline, a run is also reported if it has no worker for a minute, or has been retrying for a
-minute. With --deadline, those reports wait until the deadline too.`,
+--max-runs and --max-failures stop the schedule until you run 'schedule resume'. An edit keeps the count of
+runs, unless it gives new times to a schedule that has used them all, and clears the count of failures.
+
+A run is overdue unless it succeeds within --deadline. The default is the schedule's interval, up to a day,
+plus a minute. Without --deadline, a run is also reported if it has no worker for a minute, or has been
+retrying for a minute. With --deadline, those reports wait until the deadline too.`,
 		Example: `  rowlock schedule put nightly reports --cron '30 2 * * *' --zone Europe/Berlin --kind build --payload '{"for":"{{nominal_time}}"}'
   rowlock schedule put poll mail --every 90s --jitter 10s --overlap skip --timeout 1m
   rowlock schedule put month-end books --cron '0 22 L * *' --catch-up 3 --dry-run

@@ -101,7 +101,7 @@ class TaskOptions(TypedDict, total=False):
     depends_on_end: str | Sequence[str]
     """Run when these tasks have finished, with any outcome."""
     cancel_on_parent_failure: bool
-    """Cancel the task instead of dead-lettering it if a required parent fails. In a graph, not while the parent is a dead letter."""
+    """Cancel the task instead of dead-lettering it if a required parent fails. In a graph, not while that is a dead letter."""
     after: str | Sequence[str]
     """In a graph: wait until the tasks with these names have completed."""
     after_failure: str | Sequence[str]

@@ -212,3 +212,35 @@ it("sets and resets a queue's scheduling on a server, and refuses it in the test
   for (const settings of [{ fairness: "time" }, { begunFirst: true }] as const)
     await assert.rejects(new TestClient().queues.set("scheduling", settings), /useServer/);
 });
+
+for (const [name, connect] of Object.entries(clients)) {
+  it(`${name} passes the keys on to children and failure tasks in the same queue`, async () => {
+    const client = connect();
+    const parent = task("parent", { queue: "keys" }, async () => {
+      const ids: string[] = [];
+      for (const options of [{ queue: "keys" }, { queue: "keys", fairKey: "own" }, { queue: "other" }])
+        ids.push((await steps.spawn(`child ${ids.length}`, "child", null, options)).id);
+      return ids;
+    });
+    const receipt = await client.enqueue(parent, undefined, { fairKey: "acme" });
+    await (client instanceof TestClient ? client.run(parent) : client.work(parent, { maxTasks: 1, stopOn: [] }));
+    const children = await Promise.all((await client.result(receipt)).map((id) => client.get(id)));
+    assert.deepEqual(
+      children.map((t) => t.fairKey || ""),
+      ["acme", "own", ""],
+    );
+
+    const inherited = { "": ["acme", { gpu: "yes" }], gpu: ["acme", {}], ops: ["", {}] };
+    for (const [queue, want] of Object.entries(inherited)) {
+      const first = await client.enqueue("first", null, { queue: "gpu" });
+      const onFailure = { kind: `report-${queue}`, ...(queue && { queue }) };
+      const options = { queue: "gpu", fairKey: "acme", require: { gpu: "yes" }, dependsOn: [first.id], onFailure };
+      const dead = await client.enqueue("train", null, options);
+      await client.cancel(first.id);
+      await client.wait(dead);
+      const report = (await client.list({ kind: onFailure.kind }).next()).value;
+      assert.deepEqual([report?.fairKey || "", report?.require ?? {}], want);
+    }
+    client.close();
+  });
+}

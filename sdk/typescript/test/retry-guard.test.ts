@@ -58,8 +58,9 @@ for (const mode of ["server", "test client"]) {
         refund: act.of("ok", { after: ["charge"], afterFailure: ["ship"] }),
       });
       for (const _ of Object.keys(taskIds)) await workOnce();
-      await assert.rejects(client.retry(taskIds.ship), { reason: "dependency_failed" });
-      await client.retry(taskIds.ship, { keepDependencies: false });
+      const [refused] = await client.retry([taskIds.ship]);
+      const [forced] = await client.retry([taskIds.ship], { keepDependencies: false });
+      assert.deepEqual([refused?.error?.reason, forced?.error], ["dependency_failed", undefined]);
     });
 
     it("leaves a workflow cancelled once its dead letters are deleted", { timeout }, async () => {
