@@ -127,11 +127,12 @@ func (r *Repairer) fetchCopy(
 	})
 }
 
-// checkRoom returns an error unless the disk has space for size more bytes of a copy, beside its
-// reserve. A copy must never take the space that the member needs to keep running.
+// checkRoom returns an error unless the disk has space for size more bytes of a copy, beside 1.5
+// times its reserve. The margin lets a copy be given up before the member refuses tasks.
 func (r *Repairer) checkRoom(size int64) error {
 	room := disk.NewRoom(r.Dir, r.MinFree, r.Now)
-	return room.Fits(uint64(max(size, 0)), "a copy of the state fits")
+	_, _, reserve := room.Space()
+	return room.Fits(uint64(max(size, 0))+reserve/2, "a copy of the state fits")
 }
 
 // download stores and verifies the state of a donor, and sets r.copy. After an error, the caller

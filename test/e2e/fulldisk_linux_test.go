@@ -331,7 +331,7 @@ func TestWaitingRepairGivesUpItsCopyOnFullDisk(t *testing.T) {
 	flipInPlace(t, filepath.Join(dir, "state.db"), needle)
 	awaitText(t, c.Node(0), "voters would be healthy", "doctor")
 	free, _, err := disk.Space(dir)
-	if err = errors.Join(err, os.WriteFile(filepath.Join(small, "ballast"), make([]byte, free-15<<20), 0o600)); err != nil {
+	if err = errors.Join(err, os.WriteFile(filepath.Join(small, "ballast"), make([]byte, free-20<<20), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	awaitText(t, c.Node(0), "before a copy of the state fits", "doctor")
