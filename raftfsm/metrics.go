@@ -226,7 +226,7 @@ func (m *metrics) stateFileGauges(n *Node) {
 // clusterGauges adds the gauges for the cluster's suspension, timeline and clock.
 func (m *metrics) clusterGauges(n *Node) {
 	m.gauge("rowlock_suspended",
-		"1 while the cluster is suspended, from a restore until `rowlock cluster resume`. "+
+		"1 while the cluster is suspended, from a restore or recovery until `rowlock cluster resume`. "+
 			"Aggregate with `max`.",
 		func() float64 {
 			var suspended bool

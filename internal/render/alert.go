@@ -84,6 +84,8 @@ func (a *Alert) state() string {
 		switch {
 		case c.Schedule != "":
 			name = "schedule " + c.Schedule
+		case c.Condition == "damaged":
+			name = "the files of " + c.Member
 		case c.Member != "":
 			name = "the clock of " + c.Member
 		case c.Condition == "backup":

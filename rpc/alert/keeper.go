@@ -368,7 +368,7 @@ func (k *Keeper) findCauses(
 ) (found []Cause) {
 	coversAllQueues := len(record.Queues) == 0 || slices.Contains(record.Queues, "*")
 	if coversAllQueues {
-		found = append(k.clockCauses(now), k.backupCauses(now)...)
+		found = slices.Concat(k.clockCauses(now), k.damageCauses(now), k.backupCauses(now))
 	}
 
 	for i := range queues {

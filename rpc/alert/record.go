@@ -63,8 +63,8 @@ type Record struct {
 }
 
 // Conditions are the thresholds of an alert. Each queue is compared with them separately. An alert
-// for all queues also fires if a clock or the cluster's time is wrong, or if backups or the log
-// archive are failing or overdue.
+// for all queues also fires if a clock or the cluster's time is wrong, if a member is damaged, or
+// if backups or the log archive are failing or overdue.
 type Conditions struct {
 	// Queues has names or patterns. If it is empty, the alert applies to all queues.
 	Queues []string `json:"queues,omitempty"`
@@ -94,6 +94,7 @@ const (
 	Schedule    = "schedule"
 	Backup      = "backup"
 	Archive     = "archive"
+	Damaged     = "damaged"
 	omitted     = "omitted" // an aggregate of the causes beyond maxCauses
 )
 
@@ -233,6 +234,8 @@ func (c *Cause) String() string {
 		return fmt.Sprintf("%s: %.0f %% of the attempts fail", c.Queue, 100*c.Value)
 	case ClockOffset:
 		return fmt.Sprintf("member %s: its clock is off by %s", c.Member, duration)
+	case Damaged:
+		return fmt.Sprintf("member %s: %s", c.Member, c.Reason)
 	case TimeAhead:
 		return fmt.Sprintf("the cluster's time is %s ahead of the clocks", duration)
 	case Age:

@@ -185,12 +185,12 @@ func (x *Alert) GetQueueWarnings() bool {
 // AlertCause is a condition for which an alert is firing.
 type AlertCause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty for a condition of the clocks or the backups.
+	// Empty for a condition of the members or the backups.
 	Queue string `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	// failure_rate, age_seconds or dead_letters. An alert for all queues also has clock_offset_seconds, time_ahead_seconds, backup
-	// and archive. The condition omitted represents as many causes beyond the limit of 50 as its value says: those of one queue and error,
-	// or, without a queue, all others. The queue warnings are failing_seconds, hung_seconds, breaker_open_seconds and failed_batch_seconds;
-	// they have a reason.
+	// failure_rate, age_seconds or dead_letters. An alert for all queues also has clock_offset_seconds, time_ahead_seconds, damaged,
+	// backup and archive. The condition omitted represents as many causes beyond the limit of 50 as its value says: those of one queue and
+	// error, or, without a queue, all others. The queue warnings are failing_seconds, hung_seconds, breaker_open_seconds and
+	// failed_batch_seconds; they have a reason.
 	Condition string `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
 	// The value at the time the alert started firing.
 	Value float64                `protobuf:"fixed64,3,opt,name=value,proto3" json:"value,omitempty"`
@@ -201,7 +201,7 @@ type AlertCause struct {
 	Reason   string `protobuf:"bytes,22,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The task to look at, if any.
 	TaskId string `protobuf:"bytes,23,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// The node ID of the member, for clock_offset_seconds.
+	// The node ID of the member, for clock_offset_seconds and damaged.
 	Member        string `protobuf:"bytes,5,opt,name=member,proto3" json:"member,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -375,7 +375,7 @@ type GetStatusResponse struct {
 	SupportedLevel uint32 `protobuf:"varint,20,opt,name=supported_level,json=supportedLevel,proto3" json:"supported_level,omitempty"`
 	// The responding member's --max-feature-level, if it is set. The cluster's feature level does not rise above it.
 	MaxFeatureLevel *uint32 `protobuf:"varint,24,opt,name=max_feature_level,json=maxFeatureLevel,proto3,oneof" json:"max_feature_level,omitempty"`
-	// When and why the cluster was suspended. A cluster is suspended from a restore until ResumeCluster. Unset otherwise.
+	// When and why the cluster was suspended. A cluster is suspended from a restore or recovery until ResumeCluster. Unset otherwise.
 	SuspendedSince *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=suspended_since,json=suspendedSince,proto3" json:"suspended_since,omitempty"`
 	SuspendedWhy   string                 `protobuf:"bytes,22,opt,name=suspended_why,json=suspendedWhy,proto3" json:"suspended_why,omitempty"`
 	Timeline       *Timeline              `protobuf:"bytes,23,opt,name=timeline,proto3" json:"timeline,omitempty"`
@@ -640,7 +640,7 @@ type Condition struct {
 	Damage *Damage `protobuf:"bytes,21,opt,name=damage,proto3" json:"damage,omitempty"`
 	// When the member last completed a scrub of its files. Unset if it never has.
 	ScrubbedAt *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=scrubbed_at,json=scrubbedAt,proto3" json:"scrubbed_at,omitempty"`
-	// Whether the member is about to restart in order to repair itself. Other members then wait with their repairs.
+	// Whether the member is about to stop, or to restart in order to repair itself. Other members then wait with their repairs.
 	Restarting    bool `protobuf:"varint,23,opt,name=restarting,proto3" json:"restarting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -3,8 +3,10 @@ package sim_test
 import (
 	"context"
 	"io"
+	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/rowlock/rowlock/internal/server"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/raftfsm/offline"
+	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/sim"
 	"github.com/rowlock/rowlock/worker"
@@ -266,4 +269,32 @@ func TestRefusalToStartNamesTheRemedy(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAlertReportsDamageUntilItIsGone(t *testing.T) {
+	withRepair(t, sim.Config{}, func(t *testing.T, c *sim.Cluster) {
+		p := c.Program("app")
+		plantNeedle(t, c, p)
+		var last atomic.Value
+		url := c.Program("chat").Serve(func(_ http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			last.Store(string(body))
+		})
+		await := func(text string) {
+			c.Await(text, func() bool { body, _ := last.Load().(string); return strings.Contains(body, text) })
+		}
+		put := &rowlockv1.PutAlertRequest{Name: "all", QueueWarnings: true, Url: url}
+		if _, err := rowlockv1.NewAlertServiceClient(p.Conn()).PutAlert(t.Context(), put); err != nil {
+			t.Fatal(err)
+		}
+
+		others := c.Others(c.Leader())
+		others[1].Kill() // so that the repair must wait
+		flipNeedle(t, others[0], "state.db")
+		await("member " + others[0].Name + ": its files are damaged")
+		others[1].Start()
+		awaitRepaired(c, others[0])
+		time.Sleep(alert.ResolveDelay)
+		await(`"status":"resolved"`)
+	})
 }

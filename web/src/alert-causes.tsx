@@ -13,6 +13,7 @@ function describe({ condition, value, reason }: AlertCause): string {
   if (condition === "omitted") return `${plural(value, "more cause")}. ${reason}`;
   if (condition === "failure_rate") return `failure rate ${percent(value)}`;
   if (condition === "clock_offset_seconds") return `clock off by ${duration(Math.abs(value))}`;
+  if (condition === "damaged") return reason;
   if (condition === "time_ahead_seconds") return `time ahead by ${duration(value)}`;
   return condition === "age_seconds" ? `pending for ${duration(value)}` : plural(value, "dead letter");
 }
