@@ -59,6 +59,8 @@ type CreateBatch struct {
 	Callbacks [callbackKinds]*NewTask
 	// Owner is optional. It requires the feature level LevelBatchOwner; see level.go.
 	Owner *BatchOwner
+	// CreatedBy is the task whose handler creates the batch, or 0. It requires LevelBatchOutcome.
+	CreatedBy ID
 
 	follows LeaseRef // lease of the task that creates the batch, for quotas; not encoded
 }
@@ -69,7 +71,8 @@ type CloseBatch struct{ ID ID }
 
 // CancelBatch closes a batch and cancels its waiting and running tasks. Dead letters are kept. A
 // batch may be too large to cancel in one log entry, so the following Tick commands do the
-// work. Items[0].ID is the batch's ID, and Items[0].Other is the number of tasks to cancel.
+// work. Items[0].ID is the batch's ID, and Items[0].Other is the number of tasks to cancel. A
+// batch that has ended is cancelled only if it has failed.
 type CancelBatch struct{ ID ID }
 
 // Default and maximum idle timeouts of an open batch. The client of a batch that is idle for this
@@ -80,8 +83,8 @@ const (
 )
 
 // encode writes Name and IdleTimeout, and then, for each CallbackKind, a boolean that says whether
-// a task follows. Owner comes last and only if it is set, so that versions that do not know the
-// field can read a command without it.
+// a task follows. Owner and CreatedBy come last, and only as far as they are set, so that versions
+// that do not know the fields can read a command without them.
 func (c *CreateBatch) encode(b []byte) []byte {
 	b = appendBytes(b, c.Name)
 	b = appendInt(b, c.IdleTimeout)
@@ -91,10 +94,21 @@ func (c *CreateBatch) encode(b []byte) []byte {
 			b = t.append(b)
 		}
 	}
+	if c.CreatedBy != 0 {
+		b = first(c.Owner, &BatchOwner{}).append(b)
+		return appendUint(b, uint64(c.CreatedBy))
+	}
 	if !c.Owner.isZero() {
 		b = c.Owner.append(b)
 	}
 	return b
+}
+
+func (c *CreateBatch) level() uint32 {
+	if c.CreatedBy != 0 {
+		return LevelBatchOutcome
+	}
+	return BaseLevel
 }
 
 func (c *CreateBatch) decode(r *reader) {
@@ -106,8 +120,17 @@ func (c *CreateBatch) decode(r *reader) {
 			c.Callbacks[i].read(r)
 		}
 	}
-	if len(r.b) > 0 {
-		c.Owner = readBatchOwner(r)
+	if len(r.b) == 0 {
+		return
+	}
+
+	c.Owner = readBatchOwner(r)
+	hasCreator := len(r.b) > 0
+	if hasCreator {
+		c.CreatedBy = ID(r.uint())
+	}
+	if c.CreatedBy == 0 && (hasCreator || c.Owner == nil) { // an absent last field is never encoded
+		r.fail()
 	}
 }
 
@@ -154,20 +177,21 @@ func (o *BatchOwner) size() int {
 	return len(o.Name) + namesSize(o.Queues)
 }
 
-// append encodes an owner, which must not be zero.
+// append encodes an owner.
 func (o *BatchOwner) append(b []byte) []byte {
 	b = appendBytes(b, o.Name)
 	return appendNames(b, o.Queues)
 }
 
-// readBatchOwner decodes the output of BatchOwner.append. The strings alias the reader's input.
+// readBatchOwner decodes the output of BatchOwner.append. It returns nil for the zero value. The
+// strings alias the reader's input.
 func readBatchOwner(r *reader) *BatchOwner {
 	o := &BatchOwner{
 		Name:   r.string(),
 		Queues: r.names(),
 	}
-	if o.isZero() { // an absent owner is never encoded
-		r.fail()
+	if o.isZero() {
+		return nil
 	}
 	return o
 }

@@ -45,8 +45,8 @@ func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
 }
 
 // joinBatch adds the existing task that a unique key returned to the batch of the requested task,
-// so that the batch waits for the work regardless of who enqueued it first. A finished task is not
-// added, because there is nothing to wait for. joinBatch returns resp unchanged.
+// so that the batch waits for the work regardless of who enqueued it first. A finished task is left
+// to countFormerHolder. joinBatch returns resp unchanged.
 func (m *Machine) joinBatch(batch ID, resp Item) Item {
 	if batch == 0 || resp.Code != Existing || m.level < levelDuplicateJoinsBatch {
 		return resp
@@ -68,7 +68,7 @@ func (m *Machine) joinBatch(batch ID, resp Item) Item {
 	m.setCold(rec, cold)
 	rec.flags |= flagJoined
 
-	m.countInBatch(m.batches.byID[batch], None, rec.state)
+	m.countInBatch(m.batches.byID[batch], rec.id, None, rec.state)
 	return resp
 }
 
@@ -120,7 +120,7 @@ func (m *Machine) countBatches() map[ID]Counts {
 func (m *Machine) countInBatches(rec *record, from, to State) {
 	own := m.batches.byID[m.batchOf(rec)]
 	if own != nil { // a dead letter can outlive its batch
-		m.countInBatch(own, from, to)
+		m.countInBatch(own, rec.id, from, to)
 	}
 
 	if rec.flags&flagJoined == 0 {
@@ -128,16 +128,21 @@ func (m *Machine) countInBatches(rec *record, from, to State) {
 	}
 	for _, id := range m.coldOf(rec).joined {
 		if joined := m.batches.byID[id]; joined != nil {
-			m.countInBatch(joined, from, to)
+			m.countInBatch(joined, rec.id, from, to)
 		}
 	}
 }
 
 // countInBatch counts a member's transition, and updates what depends on the counts: the idle
 // timeout, the callbacks and the end of the batch.
-func (m *Machine) countInBatch(batch *batch, from, to State) {
+func (m *Machine) countInBatch(batch *batch, member ID, from, to State) {
 	m.touchBatch(batch)
+	wasKept := m.isKeptForRetry(batch)
 	batch.counts.move(from, to)
+	batch.indexMember(member, from, to)
+	if wasKept && !batch.isWhole() {
+		m.giveUpSuccess(batch)
+	}
 
 	// countsForQuota is true for waiting and running tasks. A change in its result therefore means
 	// that the member has ended, or that a dead letter has been retried (revived).
@@ -152,4 +157,46 @@ func (m *Machine) countInBatch(batch *batch, from, to State) {
 	}
 	m.updateBatchEnd(batch)
 	m.armBatchIdle(batch)
+}
+
+// indexFor returns the index for the members that are in a state, or nil.
+func (b *batch) indexFor(state State) *sortedSet[ID, ID] {
+	switch {
+	case state == DeadLetter:
+		return &b.deadLetters
+	case b.schedule != 0 && countsForQuota(state):
+		return &b.unfinished
+	}
+	return nil
+}
+
+// indexMember updates the indexes for a member's transition.
+func (b *batch) indexMember(member ID, from, to State) {
+	left := b.indexFor(from)
+	entered := b.indexFor(to)
+	if left == entered {
+		return
+	}
+	if left != nil {
+		left.remove(member)
+	}
+	if entered != nil {
+		entered.add(member, member)
+	}
+}
+
+// indexLoadedMembers builds the indexes of all batches.
+func (m *Machine) indexLoadedMembers() {
+	if len(m.batches.byID) == 0 {
+		return
+	}
+	m.index.after(0, func(slot slot) bool {
+		rec := m.tasks.at(slot)
+		for _, id := range m.batchesOf(rec) {
+			if batch := m.batches.byID[id]; batch != nil {
+				batch.indexMember(rec.id, None, rec.state)
+			}
+		}
+		return true
+	})
 }

@@ -165,6 +165,7 @@ const (
 	tagBatchHold                        // a queue number and a history position; repeated
 	tagBatchLiveCallback                // the kind of a callback whose task is live; repeated
 	tagBatchCallbackFinished            // batch.callbackFinishedAt
+	tagBatchSchedule                    // batch.schedule; requires LevelBatchOutcome
 )
 
 // appendTags encodes the tail of a batch's record.
@@ -187,6 +188,10 @@ func (b *batch) appendTags(to []byte) []byte {
 		to = append(to, tagBatchCallbackFinished)
 		to = appendInt(to, b.callbackFinishedAt)
 	}
+	if b.schedule != 0 {
+		to = append(to, tagBatchSchedule)
+		to = appendUint(to, uint64(b.schedule))
+	}
 	return to
 }
 
@@ -196,12 +201,17 @@ func (b *batch) readTags(r *reader) {
 		switch r.byte() {
 		case tagBatchOwner:
 			b.owner = readBatchOwner(r).clone()
+			if b.owner == nil { // an absent owner is never encoded
+				r.fail()
+			}
 		case tagBatchHold:
 			b.readHold(r)
 		case tagBatchLiveCallback:
 			b.readLiveCallback(r)
 		case tagBatchCallbackFinished:
 			b.callbackFinishedAt = r.int()
+		case tagBatchSchedule:
+			b.schedule = ID(r.uint())
 		default:
 			r.fail()
 		}

@@ -145,6 +145,7 @@ func (m *Machine) callbackFinished(task ID) {
 		batch.callbackFinishedAt = m.now
 		m.touchBatch(batch)
 		m.armBatchRemoval(batch)
+		m.noteOutcome(batch)
 		m.finishBatch(batch)
 	}
 }
@@ -184,7 +185,9 @@ func (l *Loader) linkBatches() error {
 			m.armBatchRemoval(batch)
 		}
 		m.linkLoadedBatch(batch)
+		m.noteOutcome(batch)
 	}
+	m.indexLoadedMembers()
 	return nil
 }
 

@@ -17,6 +17,10 @@ type Batch struct {
 	Expired   bool                         // closed by the idle timeout
 	Callbacks [callbackKinds]BatchCallback // by CallbackKind
 
+	Schedule ID // the schedule that created it, directly or through a task, or 0
+	Outcome  BatchOutcome
+	Failure  BatchFailure // zero unless Outcome is BatchFailed
+
 	// ResultsDropped reports that some finished members have left the history, through retention or
 	// the deletion of their queue.
 	ResultsDropped bool
@@ -31,6 +35,7 @@ type BatchCallback struct {
 	Code   Code    // result of the last enqueue attempt
 	Tries  uint32
 	NextAt Time // when a refused callback is retried, or 0
+	Never  bool // it waits for a condition that can no longer be met
 }
 
 // Batch returns a batch by its ID.
@@ -42,6 +47,10 @@ func (m *Machine) Batch(id ID) (Batch, bool) {
 	v := Batch{
 		ID: id, Name: b.name, CreatedAt: b.created, ClosedAt: b.closed, EndedAt: b.ended, ExpiresAt: b.expiresAt(), Idle: b.idle, Counts: b.counts,
 		Cancelled: b.cancelled, Expired: b.expired, Owner: b.owner.view(), ResultsDropped: m.resultsDropped(b),
+		Schedule: b.schedule, Outcome: m.outcomeOfBatch(b),
+	}
+	if v.Outcome == BatchFailed {
+		v.Failure = m.failureOfBatch(b)
 	}
 	for k := range b.callbacks {
 		c := &b.callbacks[k]
@@ -49,6 +58,7 @@ func (m *Machine) Batch(id ID) (Batch, bool) {
 			continue
 		}
 		v.Callbacks[k] = BatchCallback{State: c.state, Task: c.newTask(), DoneAt: c.at, ID: c.task, Code: c.code, Tries: c.tries, NextAt: c.next}
+		v.Callbacks[k].Never = b.neverFires(CallbackKind(k))
 	}
 	return v, true
 }

@@ -40,6 +40,16 @@ func (c *checker) batches() {
 		if _, listed := slices.BinarySearch(table.cancelling, id); listed != cancelling {
 			c.report("batches", id, "its cursor disagrees with the list of cancellations")
 		}
+		failed := c.m.outcomeOfBatch(batch) == BatchFailed
+		if _, listed := slices.BinarySearch(table.failed, id); listed != failed {
+			c.report("batches", id, "its outcome disagrees with the list of failed batches")
+		}
+		c.expect("batches", id, "the number of indexed dead letters",
+			int64(batch.deadLetters.len()), int64(counted[id].DeadLetter))
+		if batch.schedule != 0 {
+			c.expect("batches", id, "the number of indexed unfinished tasks",
+				int64(batch.unfinished.len()), int64(counted[id].Unfinished()))
+		}
 		if _, listed := slices.BinarySearch(table.order, id); !listed {
 			c.report("batches", id, "it isn't in the list of batches")
 		}
@@ -75,7 +85,8 @@ func (c *checker) batchAlarms() {
 	idleAlarms := firstAlarms(c.m, alarmBatchIdle, func(a *alarm) ID { return ID(a.id) })
 
 	for id, batch := range c.m.batches.byID {
-		if at := batch.removalTime(); at != 0 && !armed[deadline{alarmBatch, id, at}] {
+		at := batch.removalTime()
+		if at != 0 && !c.m.isKeptForRetry(batch) && !armed[deadline{alarmBatch, id, at}] {
 			c.report("batches", id, "it has no expiry alarm")
 		}
 

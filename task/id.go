@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/rowlock/rowlock/internal/base/protocol"
@@ -17,6 +18,8 @@ var ErrBadID = errors.New("not a task ID: want 13 characters of Crockford base32
 // String returns the ID as 13 characters of Crockford base32. The strings sort in the same order as
 // the IDs.
 func (id ID) String() string { return protocol.FormatID(uint64(id)) }
+
+func (id ID) compare(other ID) int { return cmp.Compare(id, other) }
 
 // MarshalText encodes the ID as String does.
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }

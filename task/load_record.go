@@ -100,13 +100,14 @@ func (l *Loader) request(key, value []byte) error {
 // window loads the window of a unique key, during which the key stays taken even without its task.
 func (l *Loader) window(storedKey, value []byte) error {
 	m := l.m
-	entry, queue, err := readUnique(value)
+	entry, queue, note, err := readUnique(value)
 	if err != nil || len(storedKey) != len(uniqueKey{}) {
 		return errCorrupt
 	}
 
 	key := uniqueKey(storedKey)
 	m.unique[key] = entry
+	m.setHolderNote(key, note)
 	if queue != "" {
 		m.meterWindow(key, queue)
 	}

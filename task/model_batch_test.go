@@ -26,6 +26,7 @@ type modelBatch struct {
 	seen       task.Counts
 	since      [3]task.Time // time of each callback's first refusal
 
+	wasKept            bool                // isKept, as of the previous command
 	awaited            []*modelTask        // live callback tasks
 	callbackFinishedAt task.Time           // when a callback task last finished
 	held               []task.Task         // members that finished at level 5 or later
@@ -54,6 +55,7 @@ func (m *model) createBatch(c *task.CreateBatch) task.Result {
 	if c.Owner != nil && m.level >= task.LevelBatchOwner {
 		b.Owner = *c.Owner
 	}
+	b.Schedule = m.scheduleBehind(m.live[c.CreatedBy])
 	m.batches[b.ID] = b
 	return task.Result{Items: []task.Item{{ID: b.ID}}}
 }
@@ -75,6 +77,10 @@ func (m *model) cancelBatch(id task.ID) task.Result {
 		return task.Result{Code: task.NoSuchBatch}
 	}
 	n := m.batchCounts(b).Unfinished()
+	if m.level >= task.LevelBatchOutcome && m.batchView(b).Outcome == task.BatchFailed {
+		b.Cancelled = true
+		m.giveUpRun(b)
+	}
 	b.Cancelled = b.Cancelled || n > 0 || b.ClosedAt == 0
 	if n > 0 {
 		b.cancelling, b.below = true, m.lastID+1
@@ -95,6 +101,7 @@ func (m *model) join(batch task.ID, resp task.Item) task.Item {
 	if b != nil && t != nil && resp.Code == task.Existing && m.level >= task.LevelCorrected && !slices.Contains(b.members, t) {
 		b.members = append(b.members, t)
 		t.joined = true
+		t.lastJoined = batch
 	}
 	return resp
 }
@@ -147,6 +154,10 @@ func (m *model) enqueueCallbacks() {
 			} else if b.EndedAt == 0 {
 				b.EndedAt = m.now
 			}
+			if b.wasKept && !m.isWhole(b) {
+				b.callbackFinishedAt = m.now
+			}
+			b.wasKept = m.isKept(b)
 		}
 		m.markDue()
 		b, k := m.nextWaiter()
@@ -191,7 +202,7 @@ func (m *model) refused(b *modelBatch, k task.CallbackKind) {
 // ageBatches drops the batches whose retention has ended, closes idle batches, and marks callbacks whose retry time has come as due.
 func (m *model) ageBatches() {
 	for id, b := range m.batches {
-		if at := b.removalTime(); at != 0 && at <= m.now {
+		if at := b.removalTime(); at != 0 && at <= m.now && !b.wasKept {
 			delete(m.batches, id)
 		}
 		for k := range b.Callbacks {
@@ -282,9 +293,12 @@ func (m *model) dueCallback() (*modelBatch, task.CallbackKind) {
 func compareBatches(t reporter, r *replica, m *model) {
 	t.Helper()
 	var want []task.Batch
+	var failed, gotFailed []task.BatchFailure
 	for _, id := range slices.Sorted(maps.Keys(m.batches)) {
-		b := m.batches[id].Batch
-		b.Counts, b.ExpiresAt = m.batchCounts(m.batches[id]), m.expiry(m.batches[id])
+		b := m.batchView(m.batches[id])
+		if b.Outcome == task.BatchFailed {
+			failed = append(failed, b.Failure)
+		}
 		b.ResultsDropped = m.resultsDropped(t, m.batches[id])
 		want = append(want, b)
 		got, _ := r.machine.Batch(id)
@@ -299,6 +313,10 @@ func compareBatches(t reporter, r *replica, m *model) {
 		}
 	}
 	same(t, "batches", got, want)
+	for _, failure := range r.machine.FailedBatches() {
+		gotFailed = append(gotFailed, failure)
+	}
+	same(t, "failed batches", gotFailed, failed)
 	if b, ok := r.machine.Batch(m.lastID + 1); ok {
 		t.Fatalf("unexpected batch: %+v", b)
 	}
@@ -333,6 +351,9 @@ func (r random) createBatch() task.Command {
 	}
 	if r.m.level >= task.LevelBatchOwner {
 		c.Owner = some(r, "owner", nil, &task.BatchOwner{Name: "ci"}, &task.BatchOwner{Name: "shop", Queues: []string{"q", "r*"}})
+	}
+	if r.m.level >= task.LevelBatchOutcome && r.number("created by a handler", 0, 1) == 1 {
+		c.CreatedBy = r.id("creator", task.Running)
 	}
 	for k := range c.Callbacks {
 		if r.number("callback", 0, 2) > 0 {

@@ -100,6 +100,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 	}
 	if again := !owned && n.RetryOf == h.holder && m.level >= task.LevelCorrected; taken && !again {
 		if code := m.resolveUnique(h.holder, owned, m.modeAgainst(h, n), waits); code != task.OK {
+			m.countFormerHolder(key, n, code)
 			return m.join(n.Batch, task.Item{ID: h.holder, Code: code})
 		}
 	}

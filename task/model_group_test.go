@@ -125,6 +125,9 @@ func (m *model) makeGroup(s *modelSchedule, t modelTick) task.Item {
 		slices.Sort(queues)
 		owner := &task.BatchOwner{Queues: slices.Compact(queues)}
 		item.ID = m.createBatch(&task.CreateBatch{Name: g.Name, Callbacks: g.Callbacks, Owner: owner}).Items[0].ID
+		if m.level >= task.LevelBatchOutcome && t.origin != task.FromBackfill {
+			m.batches[item.ID].Schedule = s.ID
+		}
 		for _, n := range g.Tasks {
 			n.Batch = item.ID
 			made = append(made, m.enqueueOne(n))

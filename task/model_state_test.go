@@ -132,7 +132,7 @@ func (m *model) revoke(t *modelTask, why task.RevokeReason) {
 // toDeadLetter makes a task a dead letter, and schedules the notification of its dependents.
 func (m *model) toDeadLetter(t *modelTask, why task.Reason) {
 	from, q := t.State, m.queueOf(t)
-	m.releaseKey(t)
+	m.releaseKey(t, task.DeadLetter)
 	m.unready(t)
 	m.releaseSingleton(t, from, task.DeadLetter)
 	t.State, t.Reason, t.FinishedAt, t.RunAt = task.DeadLetter, why, m.now, 0
@@ -154,7 +154,7 @@ func (m *model) toHistory(t *modelTask, s task.State, why task.Reason) {
 		worker = t.Worker
 	}
 	q, from := m.queueOf(t), t.State
-	m.releaseKey(t)
+	m.releaseKey(t, s)
 	m.endLease(t)
 	m.unready(t)
 	m.releaseSingleton(t, from, s)
@@ -182,7 +182,7 @@ func (m *model) toHistory(t *modelTask, s task.State, why task.Reason) {
 // remove deletes a task without adding it to the history.
 func (m *model) remove(t *modelTask) {
 	from := t.State
-	m.releaseKey(t)
+	m.releaseKey(t, task.None)
 	m.unready(t)
 	m.releaseSingleton(t, from, task.None)
 	m.retainOutcome(t, task.None)

@@ -236,7 +236,7 @@ func (m *model) moveAmong(id task.ID, to *modelQueue, before keysInUse) task.Ite
 		if h.until <= m.now || !right {
 			delete(m.keys, from)
 		} else {
-			m.rememberKind(from, t)
+			m.rememberKind(from, t, false)
 		}
 		m.keys[there] = h
 	}

@@ -84,13 +84,14 @@ type model struct {
 // modelTask is a live task: its view, and the fields that the view does not show.
 type modelTask struct {
 	task.Task
-	ready   int64     // ready order within its priority
-	since   task.Time // when it last became ready; 0 means its enqueue time
-	window  task.Duration
-	keyless bool // another task took its unique key while it was a dead letter
-	joined  bool // it is counted in a batch that isn't its own
-	keys    modelDispatchKeys
-	holds   bool // it has started, and holds its singleton key until it ends
+	ready      int64     // ready order within its priority
+	since      task.Time // when it last became ready; 0 means its enqueue time
+	window     task.Duration
+	keyless    bool    // another task took its unique key while it was a dead letter
+	joined     bool    // it is counted in a batch that isn't its own
+	lastJoined task.ID // the last such batch
+	keys       modelDispatchKeys
+	holds      bool // it has started, and holds its singleton key until it ends
 
 	order modelOrder
 
@@ -143,6 +144,9 @@ type modelHold struct {
 	holder task.ID
 	until  task.Time
 	kind   *string // of a holder that has left the key; nil if that was below LevelKeysHaveKinds
+
+	incomplete bool    // the holder ended without completing
+	countedBy  task.ID // the last batch that counted it besides its own
 }
 
 func newModel() *model {

@@ -20,11 +20,13 @@ func (m *model) modeAgainst(h modelHold, n task.NewTask) task.UniqueMode {
 	return n.UniqueMode
 }
 
-// rememberKind records the kind of a task that leaves its key.
-func (m *model) rememberKind(key modelKey, t *modelTask) {
+// rememberKind records the kind and the end of a task that leaves its key.
+func (m *model) rememberKind(key modelKey, t *modelTask, incomplete bool) {
 	if m.level >= task.LevelKeysHaveKinds {
 		h := m.keys[key]
 		h.kind = new(t.Kind)
+		h.incomplete = incomplete
+		h.countedBy = t.lastJoined
 		m.keys[key] = h
 	}
 }
@@ -37,13 +39,13 @@ func (m *model) yieldKey(key modelKey) {
 }
 
 // releaseKey is called for a task that is about to end. Its key returns to its predecessor.
-func (m *model) releaseKey(t *modelTask) {
+func (m *model) releaseKey(t *modelTask, as task.State) {
 	key := modelKey{t.QueueNumber, t.UniqueKey}
 	h := m.keys[key]
 	if h.holder != t.ID || !m.owns(t.ID, key) {
 		return
 	}
-	m.rememberKind(key, t)
+	m.rememberKind(key, t, as != task.Completed)
 	p, live := m.live[t.Predecessor]
 	if live && p.State != task.DeadLetter && h.until <= m.now && key == (modelKey{p.QueueNumber, p.UniqueKey}) {
 		p.keyless = false

@@ -378,7 +378,9 @@ func (m *model) nextTimer() task.Time {
 		if b.cancelling {
 			at(m.now)
 		}
-		at(b.removalTime())
+		if !m.isKept(b) {
+			at(b.removalTime())
+		}
 		at(m.expiry(b))
 		for _, c := range b.Callbacks {
 			at(c.NextAt)

@@ -436,6 +436,7 @@ func (m *Machine) meterWindow(key uniqueKey, queue string) {
 // dropKey removes the entry of a unique key, and the charge for its window.
 func (m *Machine) dropKey(key uniqueKey) {
 	delete(m.unique, key)
+	delete(m.holderNotes, key)
 
 	meter := &m.meter
 	if number := meter.windows[key]; number != 0 {

@@ -228,6 +228,7 @@ func (l *Loader) repairBatches() {
 
 		m.updateBatchEnd(batch)
 		m.armBatchIdle(batch)
+		m.armBatchRemoval(batch) // it may have been kept for the lost dead letters
 		m.batches.hashes.changed(batch)
 		l.repair.markChanged(KindBatch, uint64(id))
 	}

@@ -33,8 +33,8 @@ func (k KindDigest) level() uint32 {
 	return LevelKeysHaveKinds
 }
 
-// tagKinds is the only tag in the tails of Request and of the records of responses and unique
-// windows.
+// tagKinds is the only tag in the tails of Request and of the records of responses, and the first in
+// those of unique windows.
 const tagKinds = 1
 
 // kindsVersion is the version of the record of a response or a unique window that has a tail.

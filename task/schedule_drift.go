@@ -156,7 +156,7 @@ func (m *Machine) formOf(rec *record) taskForm {
 // wasAddedToBatch reports whether a handler added a task to a run, so that it never had a template.
 func (m *Machine) wasAddedToBatch(rec *record, run *Run) bool {
 	batch := m.batches.byID[run.ID]
-	return batch != nil && rec.enqueued > batch.created
+	return batch != nil && (rec.enqueued > batch.created || m.batchOf(rec) != batch.id)
 }
 
 // templateFor returns the template that corresponds to a task of a run, or nil. The tasks of a

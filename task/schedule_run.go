@@ -2,6 +2,7 @@ package task
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"strings"
 )
@@ -348,8 +349,8 @@ func (m *Machine) appendOpenRuns(runs []Run, schedule *schedule) []Run {
 // RunTasks summarizes the live tasks of a run. Each field of the type ID names one task that is in
 // the described condition, or is 0 if there is none.
 type RunTasks struct {
-	// Nominal is the time of the run's tick, without jitter. Created is when the first of the
-	// examined tasks was enqueued.
+	// Nominal is the time of the run's tick, without jitter. Created is when the run's batch was
+	// created, or else when the first of the examined tasks was enqueued.
 	Nominal, Created Time
 
 	Running  ID
@@ -394,22 +395,20 @@ type RunRetry struct {
 // maxPendingExamples limits RunTasks.Pending.
 const maxPendingExamples = 8
 
-// RunTasks examines the live tasks of a run. It reads at most MaxGraphTasks of them.
+// RunTasks examines the live tasks of a run. It reads at most MaxGraphTasks dead letters, and as
+// many other tasks.
 func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
-	from, count := m.runIDRange(id, group)
+	if batch := m.batches.byID[id]; batch != nil {
+		out.Created = batch.created
+	}
 
 	// A shape is the queue, kind and options that similar tasks share. out.Pending has one task for
 	// each of these shapes.
 	var shapes []*shape
-	for member := from; member < from+ID(count); member++ {
-		rec := m.liveRunTask(member, id, group)
-		if rec == nil {
-			continue
-		}
-
-		if out.Created == 0 {
+	for rec := range m.liveRunTasks(id, group) {
+		out.Created = first(out.Created, rec.enqueued)
+		if out.Nominal == 0 && rec.id >= id { // an older task has joined from elsewhere
 			out.Nominal = m.coldOf(rec).tick.nominal
-			out.Created = rec.enqueued
 		}
 		out.addByState(rec, m.tasks.extra(rec))
 		if retry := m.describeRetry(rec); retry.Failures > 0 {
@@ -432,6 +431,39 @@ func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
 		}
 	}
 	return out
+}
+
+// liveRunTasks yields the tasks that RunTasks examines. A batch that knows its schedule has indexes,
+// which include the tasks that were added later.
+func (m *Machine) liveRunTasks(id ID, group GroupKind) iter.Seq[*record] {
+	return func(yield func(*record) bool) {
+		batch := m.batches.byID[id]
+		if batch != nil && batch.schedule != 0 {
+			_ = m.yieldOldest(&batch.deadLetters, yield) && m.yieldOldest(&batch.unfinished, yield)
+			return
+		}
+
+		from, count := m.runIDRange(id, group)
+		for member := from; member < from+ID(count); member++ {
+			if rec := m.liveRunTask(member, id, group); rec != nil && !yield(rec) {
+				return
+			}
+		}
+	}
+}
+
+// yieldOldest yields up to MaxGraphTasks live tasks of an index, and reports whether to continue.
+func (m *Machine) yieldOldest(members *sortedSet[ID, ID], yield func(*record) bool) bool {
+	left := MaxGraphTasks
+	for id := range members.from(0) {
+		if !yield(m.tasks.at(m.index.get(id))) {
+			return false
+		}
+		if left--; left == 0 {
+			break
+		}
+	}
+	return true
 }
 
 // runIDRange returns the first of the consecutive task IDs that RunTasks examines for a run, and

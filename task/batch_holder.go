@@ -1,0 +1,111 @@
+package task
+
+// A handler that fans out into a batch may fail halfway. Its next attempt creates another batch, and
+// its unique keys return the tasks of the first attempt. Those that are live join the new batch
+// (batch_member.go). This file counts those that have finished, so that the batch's counts cover the
+// whole fan-out. A callback that finds fewer results than completed tasks then knows that it has
+// only a part.
+//
+// A finished holder counts if its ID lies between those of the handler's task and of the batch. An
+// older one is not this handler's work, such as a page that was crawled yesterday. A newer one is
+// usually a member of the batch already.
+
+// holderNote describes the former holder of a unique key whose window continues. It is stored in the
+// window's record. Most windows have the zero value, which Machine.holderNotes omits.
+type holderNote struct {
+	incomplete bool // the holder ended without completing
+	countedBy  ID   // the last batch that counted it besides its own, or 0
+}
+
+// setHolderNote stores the note of a key.
+func (m *Machine) setHolderNote(key uniqueKey, note holderNote) {
+	if note == (holderNote{}) {
+		delete(m.holderNotes, key)
+		return
+	}
+	m.holderNotes[key] = note
+}
+
+// noteHolder records how a task leaves a key whose window continues.
+func (m *Machine) noteHolder(key uniqueKey, rec *record) {
+	if m.level < LevelBatchOutcome {
+		return
+	}
+	note := holderNote{incomplete: rec.state != Completed && !countsForQuota(rec.state)}
+	if rec.flags&flagJoined != 0 {
+		note.countedBy = lastOf(m.coldOf(rec).joined)
+	}
+	m.setHolderNote(key, note)
+}
+
+// countFormerHolder counts the task that a key's window has returned in place of a new task, if an
+// earlier attempt of the same handler may have enqueued it. A holder that did not complete counts as
+// cancelled.
+func (m *Machine) countFormerHolder(key uniqueKey, task *NewTask, resp Item) {
+	ofEarlierAttempt := task.AddedBy.ID != 0 && task.AddedBy.ID < resp.ID && resp.ID < task.Batch
+	if !ofEarlierAttempt || resp.Code != Existing || m.level < LevelBatchOutcome {
+		return
+	}
+	note := m.holderNotes[key]
+	if note.countedBy == task.Batch || m.hasKey(resp.ID, key) {
+		return
+	}
+	note.countedBy = task.Batch
+	m.setHolderNote(key, note)
+	m.dirty.markUnique(key)
+
+	batch := m.batches.byID[task.Batch]
+	switch {
+	case m.index.get(resp.ID) != 0: // such as a dead letter, which joins the batch
+	case note.incomplete:
+		m.countInBatch(batch, resp.ID, None, Cancelled)
+	default:
+		m.countInBatch(batch, resp.ID, None, Completed)
+	}
+}
+
+// windowTail holds the optional fields of a unique window's record.
+type windowTail struct {
+	kind KindDigest
+	holderNote
+}
+
+// The tags that follow tagKinds in a windowTail. They are part of the state file's format.
+const (
+	tagHolderIncomplete = tagKinds + 1 + iota // has no value
+	tagHolderCountedBy
+)
+
+// recordVersion returns the version of a record that ends with the tail.
+func (t *windowTail) recordVersion() byte {
+	if *t == (windowTail{}) {
+		return recordVersion
+	}
+	return kindsVersion
+}
+
+func (t *windowTail) appendTags(b []byte) []byte {
+	b = t.kind.appendTags(b)
+	if t.incomplete {
+		b = append(b, tagHolderIncomplete)
+	}
+	if t.countedBy != 0 {
+		b = append(b, tagHolderCountedBy)
+		b = appendUint(b, uint64(t.countedBy))
+	}
+	return b
+}
+
+func (t *windowTail) readTag(tag byte, r *reader) {
+	switch tag {
+	case tagHolderIncomplete:
+		t.incomplete = true
+	case tagHolderCountedBy:
+		t.countedBy = ID(r.uint())
+		if t.countedBy == 0 {
+			r.fail()
+		}
+	default:
+		t.kind.readTag(tag, r)
+	}
+}
