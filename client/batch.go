@@ -19,6 +19,14 @@ const (
 	BatchEnded  BatchState = "ended"  // closed, and all tasks have ended; retrying a dead letter reverts to BatchClosed
 )
 
+// The values of BatchInfo.Outcome. A batch has the first that applies.
+const (
+	BatchCancelled  = "cancelled"
+	BatchFailed     = "failed"     // dead letters hold up OnSuccess, or a callback is a dead letter or was finally refused
+	BatchIncomplete = "incomplete" // it expired, or some of its tasks did not complete
+	BatchSucceeded  = "succeeded"  // all its tasks completed; its callbacks may not have run yet
+)
+
 // BatchInfo is a snapshot of a batch. Each task is counted once, in its current state. Times that
 // do not apply are zero, and callbacks that were not configured are nil.
 type BatchInfo struct {
@@ -35,7 +43,13 @@ type BatchInfo struct {
 	CreatedAt  time.Time  `json:"created_at,omitzero"`
 	ClosedAt   time.Time  `json:"closed_at,omitzero"`
 	EndedAt    time.Time  `json:"ended_at,omitzero"`
-	// CancelRequested reports that Cancel was called, so OnSuccess is not enqueued.
+	// Outcome is empty unless the batch has ended. A retry, or the death of a callback, can change
+	// it. OutcomeReason explains BatchFailed and BatchIncomplete, and FailedTaskID is a dead letter
+	// because of which the batch has failed.
+	Outcome       string `json:"outcome,omitempty"`
+	OutcomeReason string `json:"outcome_reason,omitempty"`
+	FailedTaskID  string `json:"failed_task_id,omitempty"`
+	// CancelRequested reports that the batch was cancelled, so OnSuccess is not enqueued.
 	CancelRequested bool `json:"cancel_requested"`
 	// IdleTimeout is the value from NewBatch.
 	IdleTimeout time.Duration `json:"-"` // JSON has idle_timeout_seconds
@@ -61,9 +75,9 @@ func (b BatchInfo) MarshalJSON() ([]byte, error) {
 	}{plain(b), b.IdleTimeout.Seconds()})
 }
 
-// BatchCallback is a task that a batch enqueues exactly once. State is waiting, enqueued, retrying
-// or refused. If the callback could not be enqueued, Err is the reason. A retrying callback is
-// tried again at NextAt; a refused one is not.
+// BatchCallback is a task that a batch enqueues exactly once. State is waiting, enqueued,
+// retrying, refused, or never if its condition can no longer be met. If the callback could not be
+// enqueued, Err is the reason. A retrying callback is tried again at NextAt; a refused one is not.
 type BatchCallback struct {
 	Queue    string    `json:"queue"`
 	Kind     string    `json:"kind"`
@@ -152,14 +166,14 @@ func (b Batches) Close(ctx context.Context, id string) (*BatchInfo, error) {
 }
 
 // Cancel closes a batch and asynchronously cancels its waiting and running tasks. Dead letters are
-// kept.
+// kept. Cancelling a failed batch gives up its OnSuccess and ends its warning.
 func (b Batches) Cancel(ctx context.Context, id string) (*BatchInfo, error) {
 	resp, err := b.service.CancelBatch(ctx, &rowlockv1.CancelBatchRequest{Id: id, RequestId: requestID(ctx)})
 	return one[BatchInfo](resp.GetBatch(), err)
 }
 
-// Wait returns the batch once it is closed and all its tasks have finished. It polls, backing off
-// to once a second.
+// Wait returns the batch once it is closed and all its tasks have finished. Check its Outcome.
+// Wait does not wait for the callbacks. It polls, backing off to once a second.
 func (b Batches) Wait(ctx context.Context, id string) (*BatchInfo, error) {
 	return poll(ctx, func() (*BatchInfo, error) { return b.Get(ctx, id) }, func(info *BatchInfo) bool { return info.State == BatchEnded })
 }

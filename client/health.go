@@ -162,6 +162,9 @@ type QueueHealth struct {
 
 	// BreakerWarning is set if the circuit breaker of a kind has been open for 15 minutes.
 	BreakerWarning string `json:"breaker_warning,omitempty"`
+
+	// BatchWarning is set while a batch has failed because of a dead letter or callback of the queue.
+	BatchWarning string `json:"batch_warning,omitempty"`
 }
 
 // WorkerFailures counts the dead letters of a DeadLetterGroup that failed on one worker.

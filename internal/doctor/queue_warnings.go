@@ -5,10 +5,11 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// queueWarnings reports the queues whose attempts all fail, whose handlers may hang, or in which
-// the circuit breaker of a kind stays open. It names up to maxNamed queues for each warning.
+// queueWarnings reports the queues whose attempts all fail, whose handlers may hang, in which the
+// circuit breaker of a kind stays open, or which have a failed batch. It names up to maxNamed queues
+// for each warning.
 type queueWarnings struct {
-	failing, hung, breaker int
+	failing, hung, breaker, batch int
 
 	otherBreakers uint64 // open breakers in the queues without that warning
 }
@@ -28,6 +29,13 @@ func (w *queueWarnings) add(d *Doctor, q *rowlockv1.Queue) {
 		w.hung++
 		if w.hung <= maxNamed {
 			d.add(Warning, "queue", name, "see the tasks, and reset them if they hang: rowlock stuck list --queue "+name, "hung: %s", asFindingText(text))
+		}
+	}
+	if text := h.GetBatchWarning(); text != "" {
+		w.batch++
+		if w.batch <= maxNamed {
+			d.add(Warning, "queue", name, "fix the cause and retry the dead letters (rowlock dlq list --queue "+name+
+				"), or give the batch up: rowlock batch cancel ID", "batch: %s", asFindingText(text))
 		}
 	}
 	if text := h.GetBreakerWarning(); text != "" {
@@ -52,6 +60,9 @@ func (w *queueWarnings) reportRest(d *Doctor) {
 	}
 	if more := w.breaker - maxNamed; more > 0 {
 		d.add(Warning, "queue", "all", fix, "breaker: %d more queues", more)
+	}
+	if more := w.batch - maxNamed; more > 0 {
+		d.add(Warning, "queue", "all", fix, "batch: %d more queues", more)
 	}
 	if w.otherBreakers > 0 {
 		d.add(Good, "queue", "all", "", "%s open without a warning: rowlock queue list --all",

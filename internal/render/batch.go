@@ -2,7 +2,6 @@ package render
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -13,6 +12,9 @@ type Batch struct {
 	ID              string         `json:"id"`
 	Name            string         `json:"name"`
 	State           string         `json:"state"`
+	Outcome         string         `json:"outcome,omitempty"`
+	OutcomeReason   string         `json:"outcome_reason,omitempty"`
+	FailedTaskID    string         `json:"failed_task_id,omitempty"`
 	CancelRequested bool           `json:"cancel_requested"`
 	Total           uint64         `json:"total"`
 	Waiting         uint64         `json:"waiting"`
@@ -65,8 +67,10 @@ func (b Batch) state() string {
 	switch {
 	case b.CancelRequested:
 		return b.State + ", cancelled"
-	case b.Expired:
+	case b.Expired && b.Outcome != "failed":
 		return b.State + ", expired"
+	case b.Outcome != "":
+		return b.State + ", " + b.Outcome
 	}
 	return b.State
 }
@@ -76,6 +80,8 @@ func (b Batch) Table(t *Table, now time.Time) {
 	t.Pair("id", b.ID)
 	t.Pair("name", b.Name)
 	t.Pair("state", b.state())
+	t.Pair("reason", b.OutcomeReason)
+	t.Pair("failed task", b.FailedTaskID)
 	for _, n := range []struct {
 		name  string
 		value uint64
@@ -94,8 +100,8 @@ func (b Batch) Table(t *Table, now time.Time) {
 	if b.ResultsDropped {
 		t.Pair("results", "incomplete: some finished tasks have left the history")
 	}
-	t.Pair("on success", b.callbackText(b.OnSuccess, now, b.CancelRequested))
-	t.Pair("on death", b.callbackText(b.OnDeath, now, b.DeadLetter == 0))
+	t.Pair("on success", b.OnSuccess.text(now))
+	t.Pair("on death", b.OnDeath.text(now))
 	t.Pair("on complete", b.OnComplete.text(now))
 }
 
@@ -119,15 +125,8 @@ func (c *BatchCallback) text(now time.Time) string {
 		return fmt.Sprintf("%s: %s, last %s: %s; next retry %s", what, Count(c.Refusals, "refusal"), Clock(c.At, now), c.Error, next)
 	case rowlockv1.BatchCallback_refused.String():
 		return fmt.Sprintf("%s: refused %s: %s", what, Clock(c.At, now), c.Error)
+	case rowlockv1.BatchCallback_never.String():
+		return what + ": will never be enqueued"
 	}
 	return what + ": waiting"
-}
-
-// callbackText describes a callback. If the batch has ended and never is true, a waiting callback
-// is shown as not needed.
-func (b Batch) callbackText(c *BatchCallback, now time.Time, never bool) string {
-	if c != nil && c.State == rowlockv1.BatchCallback_waiting.String() && b.EndedAt != nil && never {
-		return strings.TrimSuffix(c.text(now), "waiting") + "not needed"
-	}
-	return c.text(now)
 }

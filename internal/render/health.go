@@ -33,6 +33,7 @@ type QueueHealth struct {
 	FailingWarning string `json:"failing_warning,omitempty"`
 	HungWarning    string `json:"hung_warning,omitempty"`
 	BreakerWarning string `json:"breaker_warning,omitempty"`
+	BatchWarning   string `json:"batch_warning,omitempty"`
 }
 
 // marks returns a suffix that names the warnings, such as ",failing". Queues marks open breakers.
@@ -42,6 +43,9 @@ func (h QueueHealth) marks() (text string) {
 	}
 	if h.HungWarning != "" {
 		text += ",hung"
+	}
+	if h.BatchWarning != "" {
+		text += ",failed-batch"
 	}
 	return text
 }
@@ -59,6 +63,7 @@ func (h QueueHealth) table(t *Table) {
 	t.Pair("reason", h.Reason)
 	t.Pair("failing", h.FailingWarning)
 	t.Pair("hung", h.HungWarning)
+	t.Pair("batch", h.BatchWarning)
 }
 
 // ScheduleHealth is the output form of a schedule's health.

@@ -11,7 +11,7 @@ import (
 // QueueWarning is a warning in a queue's health. Its reason is stored, so it must not quote errors
 // or output.
 type QueueWarning struct {
-	Condition string // Failing, Hung or BreakerOpen
+	Condition string // Failing, Hung, BreakerOpen or FailedBatch
 	Reason    string
 	Since     task.Time
 	Task      task.ID // the task to look at, if any

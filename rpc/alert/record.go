@@ -89,6 +89,7 @@ const (
 	Failing     = "failing_seconds"
 	Hung        = "hung_seconds"
 	BreakerOpen = "breaker_open_seconds"
+	FailedBatch = "failed_batch_seconds"
 	ClockOffset = "clock_offset_seconds"
 	TimeAhead   = "time_ahead_seconds"
 	Schedule    = "schedule"
@@ -112,7 +113,8 @@ type Cause struct {
 	// Verdict is the health of the schedule, the backups or the log archive, such as "failing".
 	Verdict string `json:"verdict,omitempty"`
 	// Reason describes the problem of a schedule, the backups or the log archive, or a queue's
-	// warning (Failing, Hung or BreakerOpen). For an aggregate, it names the newest members.
+	// warning (Failing, Hung, BreakerOpen or FailedBatch). For an aggregate, it names the newest
+	// members.
 	Reason string `json:"reason,omitempty"`
 	// TaskID is a task that shows the problem of a schedule or the warning of a queue, if any.
 	TaskID string `json:"task_id,omitempty"`
@@ -224,7 +226,7 @@ func (c *Cause) String() string {
 	switch c.Condition {
 	case Schedule:
 		return c.scheduleText()
-	case Failing, Hung, BreakerOpen:
+	case Failing, Hung, BreakerOpen, FailedBatch:
 		return c.warningText()
 	case Backup, Archive:
 		return c.Reason

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -21,7 +22,11 @@ func Command(p *cli.Program) *cobra.Command {
 
 Create a batch, add tasks with 'rowlock enqueue --batch ID', and close it. Its callbacks are enqueued when all
 its tasks have finished. Their results stay readable until the callbacks have finished, for up to 14 days and
-1 GiB beyond the queue's retention. The batch is then kept for up to 24 hours.`,
+1 GiB beyond the queue's retention. The batch is then kept for up to 24 hours.
+
+A batch has failed if dead letters hold up its on-success callback, or if a callback is a dead letter or was
+finally refused. It is then a warning of the queue. Retry or delete the dead letters, or cancel the batch; it is
+kept until you do.`,
 		Example: "  rowlock batch create nightly --on-success ops/report\n  rowlock batch get 000000000001A",
 	}
 	cmd.AddCommand(
@@ -60,7 +65,7 @@ func batchCall(p *cli.Program, cmd *cobra.Command, call func(ctx context.Context
 func getCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "get ID",
-		Short:   "Show a batch's task counts and callbacks",
+		Short:   "Show a batch's outcome, task counts and callbacks",
 		Example: "  rowlock batch get 000000000001A\n  rowlock batch get 000000000001A -o json | jq .completed",
 	}
 	stale := cli.StaleFlag(cmd.Flags())
@@ -112,7 +117,8 @@ func cancelCommand(p *cli.Program) *cobra.Command {
 		Long: `Close a batch and cancel its waiting and running tasks.
 
 Cancellation is asynchronous; use 'rowlock batch wait' to wait for it. Dead letters are kept. The on-complete
-callback is enqueued afterward, but on-success is not.`,
+callback is enqueued afterward, but on-success is not. Cancelling a failed batch gives up its on-success callback
+and ends its warning.`,
 		Example: "  rowlock batch cancel 000000000001A",
 	}
 	return batchCall(p, cmd, func(ctx context.Context, c *cli.Connection, id string) (*rowlockv1.Batch, error) {
@@ -126,8 +132,11 @@ callback is enqueued afterward, but on-success is not.`,
 
 func waitCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "wait ID",
-		Short:   "Wait for a batch to finish; exit with code 1 unless it succeeded",
+		Use:   "wait ID",
+		Short: "Wait for a batch to finish; exit with code 1 unless it succeeded",
+		Long: `Wait for a batch to finish; exit with code 1 unless it succeeded.
+
+It waits for the batch's tasks, but not for its callbacks.`,
 		Example: "  rowlock batch wait 000000000001A --wait-timeout 1h",
 		Args:    cli.Args(1, 1),
 	}
@@ -149,7 +158,7 @@ func waitCommand(p *cli.Program) *cobra.Command {
 }
 
 // awaitBatch waits for a batch to finish, and prints it. A timeout of 0 means no limit. It returns
-// an error unless all tasks completed.
+// an error unless the batch succeeded.
 func awaitBatch(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, id string, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -173,8 +182,12 @@ func awaitBatch(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli
 	switch err := printBatch(p, out, b); {
 	case err != nil:
 		return err
+	case b.GetOutcome() == client.BatchFailed:
+		return cli.Exitf(cli.ExitFailed, "batch %s has failed: %s", id, b.GetOutcomeReason())
 	case b.GetExpired():
 		return cli.Exitf(cli.ExitFailed, "batch %s expired without being closed, so tasks may be missing", id)
+	case b.GetCompleted() == b.GetTotal() && b.GetCancelRequested():
+		return cli.Exitf(cli.ExitFailed, "batch %s was cancelled", id)
 	case b.GetCompleted() == b.GetTotal():
 		return nil
 	}

@@ -164,7 +164,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the attempts of queue {{ $labels.queue }} fail"
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.12.0/docs/runbook/dead-letters.md
-      # In this rule and the next two, the window covers a restart or a change of leader, which would otherwise resolve the alert.
+      # In this rule and the next three, the window covers a restart or a change of leader, which would otherwise resolve the alert.
       - alert: RowlockQueueFailing
         expr: max by (cluster, namespace, queue) (last_over_time(rowlock_queue_failing_seconds[5m])) > 15 * 60
         for: 2m
@@ -182,6 +182,13 @@ groups:
           summary: "The circuit breaker of a kind in queue {{ $labels.queue }} has been open for {{ $value | humanizeDuration }}"
           description: "'rowlock queue get {{ $labels.queue }}' shows the kind, its last error and the command that closes the breaker."
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.12.0/docs/runbook/dead-letters.md#a-circuit-breaker-stays-open
+      - alert: RowlockBatchFailed
+        expr: max by (cluster, namespace, queue) (last_over_time(rowlock_queue_failed_batches[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} has failed batches: {{ $value }}"
+          description: "A callback cannot run or has failed. 'rowlock queue get {{ $labels.queue }}' names the batch and the cause."
+          runbook_url: https://github.com/rowlock/rowlock/blob/v0.12.0/docs/runbook/dead-letters.md#a-batch-has-failed
       - alert: RowlockHandlersHung
         expr: max by (cluster, namespace, queue) (last_over_time(rowlock_queue_hung_seconds[5m])) > 30 * 60
         for: 2m

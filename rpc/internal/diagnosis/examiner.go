@@ -57,7 +57,8 @@ const (
 // view is valid only inside the callback that receives it, and so is its Examiner.
 type Examiner struct {
 	explainer
-	now task.Time
+	now    task.Time
+	failed *failedBatches // nil until it is needed
 }
 
 // NewExaminer returns an Examiner. The Examiners of one pass share their workers. mayQuoteErrors

@@ -17,6 +17,9 @@ func (e *Examiner) QueueHealth(queue *task.Queue) *pb.QueueHealth {
 	if symptoms.Breaker.Warning != "" {
 		health.BreakerWarning = &symptoms.Breaker.Warning
 	}
+	if symptoms.Batch.Warning != "" {
+		health.BatchWarning = &symptoms.Batch.Warning
+	}
 	return health
 }
 

@@ -30,19 +30,21 @@ type Symptom struct {
 // Symptoms is the source of a queue's warnings in its health, the metrics and the webhooks. They do
 // not affect its verdict.
 type Symptoms struct {
-	Failing, Hung Symptom
-	Breaker       Symptom
-	FailingTasks  uint64
+	Failing, Hung  Symptom
+	Breaker, Batch Symptom
+	FailingTasks   uint64
+	FailedBatches  uint64
 }
 
 // Warns reports whether the queue has a warning.
 func (s *Symptoms) Warns() bool {
-	return s.Failing.Warning != "" || s.Hung.Warning != "" || s.Breaker.Warning != ""
+	return s.Failing.Warning != "" || s.Hung.Warning != "" || s.Breaker.Warning != "" || s.Batch.Warning != ""
 }
 
 // Symptoms examines a queue for the conditions of its warnings.
 func (e *Examiner) Symptoms(q *task.Queue) Symptoms {
 	var s Symptoms
+	s.Batch, s.FailedBatches = e.batchSymptom(q) // a pause does not explain a failed batch
 	if e.isStopped(q) {
 		return s
 	}
@@ -122,6 +124,9 @@ func (w *Watch) QueueWarnings(ctx context.Context, queues []string) (map[string]
 					add(name, alert.Failing, s.Failing)
 					add(name, alert.Hung, s.Hung)
 					add(name, alert.BreakerOpen, s.Breaker)
+					if v.FeatureLevel() >= task.LevelBatchOutcome { // alerts store their conditions
+						add(name, alert.FailedBatch, s.Batch)
+					}
 				}
 			}
 			return nil

@@ -72,6 +72,18 @@ func (e *Examiner) past(s *task.Schedule) *pastRuns {
 	p := &pastRuns{}
 	r := runReader{Examiner: e, of: s}
 	r.recorded, p.success = e.View.ScheduleRuns(s.Name)
+
+	// A run is recorded when its tasks end, but its callback can fail later.
+	failed := e.failedBatches().ofSchedules
+	for i := range r.recorded {
+		if failed[r.recorded[i].ID] {
+			r.recorded[i].State = task.DeadLetter
+		}
+	}
+	if failed[p.success.ID] {
+		p.success = task.Run{}
+	}
+
 	p.periods = r.olderRuns(r.ledgerPeriods())
 	if len(s.Live) > 0 {
 		p.oldest = r.run(task.Run{ID: s.Live[0]})

@@ -88,6 +88,7 @@ func problemOf(
 // scheduleExam examines one schedule. The schedule is unhealthy for these causes and no others:
 //
 //   - A run failed or missed its deadline, or has been retrying for a minute; see overdueRetry.
+//   - A batch that the schedule or one of its tasks created has failed; see batch.go.
 //   - A tick was lost, and no run started within a minute of it.
 //   - A run has not reached its handler for a minute, and does not merely wait for busy workers or
 //     a limit. An open circuit breaker is not a limit.
@@ -260,9 +261,11 @@ func (x *scheduleExam) findProblems() []*finding {
 		found = append(found, x.judgeOpen(&x.oldest))
 	}
 	for i := range slices.Backward(x.ended) {
-		found = append(found, x.judgeEnded(&x.ended[i]))
+		if run := &x.ended[i]; !x.failedBatches().ofSchedules[run.ID] { // judgeBatches reports those
+			found = append(found, x.judgeEnded(run))
+		}
 	}
-	found = append(found, x.judgeUnfired())
+	found = append(found, x.judgeBatches(), x.judgeUnfired())
 	for i := range x.periods {
 		if p := &x.periods[i]; p.lost > 0 {
 			found = append(found, x.judgeLost(i))

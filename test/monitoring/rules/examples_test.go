@@ -205,6 +205,14 @@ var taskExamples = []example{{
 		rowlock_queue_breaker_open_seconds{instance="n2", queue="mail"} _x47 1410+30x13`,
 	quiet: []string{`rowlock_queue_breaker_open_seconds{instance="n1", queue="mail"} 0+30x29 0x31`},
 }, {
+	// A batch fails after five minutes. The leader changes after 20, and nothing is scraped for three.
+	alert: "RowlockBatchFailed", after: 5 * time.Minute,
+	says: "Queue mail has failed batches: 1",
+	fires: `
+		rowlock_queue_failed_batches{instance="n1", queue="mail"} 0x9 1x30 stale
+		rowlock_queue_failed_batches{instance="n2", queue="mail"} _x47 1x13`,
+	quiet: []string{`rowlock_queue_failed_batches{instance="n1", queue="mail"} 0x60`},
+}, {
 	// The leader changes after 35 minutes, and nothing is scraped for three.
 	alert: "RowlockHandlersHung", after: 32*time.Minute + 30*time.Second, length: 45 * time.Minute,
 	says: "No running task of queue mail has shown progress for 32m 30s, and others wait",
