@@ -566,7 +566,7 @@ class WorkflowInfo:
 
 @dataclass(frozen=True)
 class BatchCallback:
-    """A task that a batch enqueues, once. `state` is waiting, enqueued, retrying or refused."""
+    """A task that a batch enqueues, once. `state` is waiting, enqueued, retrying, refused, or never if it can no longer be."""
 
     queue: str = ""
     kind: str = ""
@@ -601,6 +601,12 @@ class BatchInfo:
     on_death: BatchCallback | None = None
     on_complete: BatchCallback | None = None
     results_dropped: bool = False
+    outcome: str = ""
+    """Once the batch has ended: succeeded, failed, cancelled or incomplete. A retry, or the death of a callback, can change it."""
+    outcome_reason: str = ""
+    """Why the outcome is failed or incomplete."""
+    failed_task_id: str = ""
+    """A dead letter because of which the batch has failed: one of its tasks, or a callback."""
 
 
 @dataclass(frozen=True)

@@ -131,6 +131,32 @@ class Memory(unittest.TestCase):
         self.tasks.assert_enqueued(add, a=7, times=1)
         self.tasks.assert_nothing_enqueued(wrong)
 
+    def test_outcome_of_a_batch(self) -> None:
+        batches = default_client().batches
+        for batch, outcome in ((NewBatch(on_success=add.new(7)), "failed"), (NewBatch(), "incomplete")):
+            receipt = batches.enqueue(batch, [wrong.options(max_attempts=1).new()])
+            self.tasks.run()
+            self.assertEqual(batches.get(receipt.batch_id).outcome, outcome)
+        empty = batches.close(batches.create(NewBatch(on_death=add.new(7))).id)
+        self.assertEqual((empty.outcome, empty.on_death and empty.on_death.state), ("succeeded", "never"))
+
+    def test_retried_fan_out_counts_finished_tasks(self) -> None:
+        client = default_client()
+        created: list[str] = []
+
+        @task(max_attempts=2)
+        def fan_out() -> None:
+            created.append(client.batches.create(NewBatch()).id)
+            add.options(in_batch=created[-1], unique="k", unique_mode="return", unique_for=3600).enqueue(1)
+            if len(created) == 1:
+                raise ConnectionError
+
+        fan_out.enqueue()
+        self.tasks.run()
+        self.tasks.advance(60)
+        self.tasks.run()
+        self.assertEqual([client.batches.get(batch).completed for batch in created], [1, 1])
+
     def test_schedules(self) -> None:
         schedules = default_client().schedules
         schedules.put("nightly", "@daily", NewTask("add", {"a": "{{nominal_unix}}"}))

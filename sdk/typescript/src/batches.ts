@@ -32,7 +32,8 @@ const checkWait = optionCheck("batches.wait", { signal: true });
 export interface BatchCallback {
   queue: string;
   kind?: string;
-  state: "waiting" | "enqueued" | "refused" | "retrying";
+  /** It is `never` once the callback's condition can no longer be met. */
+  state: "waiting" | "enqueued" | "refused" | "retrying" | "never";
   taskId?: string;
   at?: Date;
   error?: ApiError;
@@ -46,6 +47,12 @@ export interface BatchInfo {
   name?: string;
   /** A `closed` batch accepts no more tasks. It has `ended` once all of them have finished. */
   state: "open" | "closed" | "ended";
+  /** Set once the batch has ended. A retry, or the death of a callback, can change it. */
+  outcome?: "succeeded" | "failed" | "cancelled" | "incomplete";
+  /** Why the outcome is `failed` or `incomplete`. */
+  outcomeReason?: string;
+  /** A dead letter because of which the batch has failed: one of its tasks, or a callback. */
+  failedTaskId?: string;
   total: number;
   waiting: number;
   running: number;
@@ -101,14 +108,14 @@ export class Batches {
     return batchInfo(await this.client.change("POST", `/batches/${part(id)}:close`, {}, options));
   }
 
-  /** Closes a batch and cancels its unfinished tasks. */
+  /** Closes a batch and cancels its unfinished tasks, or gives up a batch that has failed. */
   async cancel(id: string, options: CallOptions = {}): Promise<BatchInfo> {
     if (wantsDryRun(options)) throw noDryRun("batches.cancel");
     checkRequest("batches.cancel", options, this.client.link.logger);
     return batchInfo(await this.client.change("POST", `/batches/${requiredPart("the batch", id)}:cancel`, {}, options));
   }
 
-  /** Waits until a batch has ended. It polls, backing off to once a second. */
+  /** Waits until a batch has ended and has an `outcome`, but not for its callbacks. It polls, backing off to once a second. */
   async wait(id: string, options: { signal?: AbortSignal } = {}): Promise<BatchInfo> {
     checkWait(options, this.client.link.logger);
     const { signal } = options;

@@ -109,6 +109,26 @@ describe("a client without a server", () => {
     assert.equal(await client.result(graph.taskIds.total), 10);
     assert.equal((await client.workflows.get(graph.workflowId)).state, "completed");
     assert.equal((await client.batches.get(batch.id)).onSuccess?.state, "enqueued");
+    assert.equal((await client.batches.get(batch.id)).outcome, "succeeded");
+  });
+
+  it("counts a retried fan-out's finished tasks, and fails the batch whose callback dies", async () => {
+    const client = new TestClient();
+    const part = task("part", { unique: "k", uniqueMode: "return", uniqueFor: "1h" }, () => 1);
+    const total = task("total", { maxAttempts: 1 }, () => assert.fail("a result is missing"));
+    let id = "";
+    const fanOut = task("fan-out", async (_: undefined, t) => {
+      ({ id } = await client.batches.create({ onSuccess: total.of(), onDeath: total.of() }));
+      await client.enqueue(part, undefined, { inBatch: id });
+      if (t.attempt === 1) throw new Error("disconnected");
+      await client.batches.close(id);
+    });
+    await client.enqueue(fanOut);
+    await client.run([fanOut, part, total], { throwErrors: false });
+    client.advance("1m");
+    await client.run([fanOut, part, total], { throwErrors: false });
+    const { completed, outcome, failedTaskId, onSuccess, onDeath } = await client.batches.get(id);
+    assert.deepEqual([completed, outcome, failedTaskId, onDeath?.state], [1, "failed", onSuccess?.taskId, "never"]);
   });
 
   it("keeps schedules, and triggers them", async () => {
