@@ -42,6 +42,10 @@ type QueueInfo struct {
 	HistoryTasks uint64 `json:"history_tasks"`
 	HistoryBytes uint64 `json:"history_bytes"`
 
+	// HistoryLimitBytes is the limit on HistoryBytes that is in force, or 0 for no limit. It is nil
+	// in a list.
+	HistoryLimitBytes *uint64 `json:"history_limit_bytes,omitempty"`
+
 	// Workers is the number of connected workers that serve the queue.
 	Workers int `json:"workers"`
 

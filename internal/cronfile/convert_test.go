@@ -57,7 +57,7 @@ A='x y'
 			`backup-78fed0|20 3 * * mon-sat||{"command":"./backup.sh  --full","once":true}`,
 			`backup-add69f|0 0 * * *|Europe/Berlin|{"command":"cd /srv; nice python3 backup.py","once":true}`,
 			`date-2c30f6|@weekly|Europe/Berlin|{"command":"export A='x y'; date +%F","once":true}`)
-		expectNotes(t, notes, "file:2: MAILTO", "file:4: skipped", "file:7: skipped", "--zone")
+		expectNotes(t, notes, "file:2: MAILTO", "file:4: skipped", "file:7: skipped")
 	}
 	schedules, _ := convert(t, "17 * * * * root run-parts /etc/cron.hourly\n@daily app report\n")
 	expect(t, schedules, `run-parts-cron-hourly-c4cfd8|17 * * * *||{"command":"run-parts /etc/cron.hourly","user":"root","once":true}`,

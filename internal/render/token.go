@@ -122,6 +122,8 @@ type Caller struct {
 	TokenID       string  `json:"token_id,omitempty"`
 	Grants        []Grant `json:"grants"`
 	AccessControl bool    `json:"access_control"`
+
+	AcceptsAnonymous bool `json:"accepts_anonymous,omitempty"`
 }
 
 // NewCaller converts a WhoAmI response.

@@ -401,6 +401,8 @@ class QueueInfo:
     """How many of the pending tasks are held."""
     open_breakers: OpenBreakers | None = None
     """None if no circuit breaker is open."""
+    history_limit_bytes: int | None = None
+    """The limit on `history_bytes` that is in force; 0 is no limit. None in a list."""
 
 
 @dataclass(frozen=True)

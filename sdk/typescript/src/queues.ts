@@ -134,6 +134,8 @@ export interface QueueInfo {
   oldestPendingAt?: Date;
   historyTasks: number;
   historyBytes: number;
+  /** The limit on `historyBytes` that is in force; 0 is no limit. A list omits it. */
+  historyLimitBytes?: number;
   workers: number;
   liveBytes: number;
   settings: QueueSettings;
