@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/keyring"
 	"github.com/rowlock/rowlock/internal/base/largevalue"
+	"github.com/rowlock/rowlock/worker/internal/disclose"
 )
 
 // coder applies the client's codec outside all handlers and middleware, so that they see only
@@ -27,8 +28,7 @@ type coder struct {
 var ErrPlain = errors.New("this worker takes encrypted tasks only")
 
 // EncodesResult reports whether the client's codec encodes the task's result, for example to
-// encrypt it. Errors are never encoded, so a handler should then keep the contents of the payload
-// and result out of them.
+// encrypt it. Errors are never encoded.
 func (t *RawTask) EncodesResult() bool {
 	if t.encode == nil {
 		return false
@@ -62,7 +62,7 @@ func (c coder) decode(ctx context.Context, t *RawTask) (err error) {
 		if t.Failure != nil && !declared {
 			return fmt.Errorf("the payload of a failure task needs a failure handler (HandleFailure, or --failure-kinds): %w", err)
 		}
-		return fmt.Errorf("the payload can't be decoded: %w", err)
+		return disclose.Prefix("the payload can't be decoded", err)
 	}
 	for i := range t.Parents {
 		p := &t.Parents[i]
@@ -112,7 +112,7 @@ func (c coder) outcome(ctx context.Context, t *RawTask, err error) error {
 		t.Progress(0, "waits for a worker of a later version")
 		return c.wait(ctx, t, err)
 	case errors.Is(err, keyring.ErrAltered), errors.Is(err, ErrPlain):
-		return Permanent(err)
+		return Permanent(disclose.Whole(err))
 	}
 	return err
 }

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
+
+	"github.com/rowlock/rowlock/worker/internal/disclose"
 )
 
 const (
@@ -39,7 +42,7 @@ type ItemResult[Value any] struct {
 // fn returns one result for each item, in the same order. Its context has no values. If it returns
 // an error or the wrong number of results, or panics, every caller gets an error. When the call had
 // several items, that error wraps nothing and is never permanent, but Snooze and the delay of
-// RetryAfter still apply.
+// RetryAfter still apply. It names only the type of fn's error, whose text goes to the worker's log.
 //
 // Retries never share a call with first attempts. A last retry or a run after a second worker death
 // gets a call of its own, and so does a caller that no Worker runs. A last retry that still waits
@@ -95,7 +98,7 @@ func (c *combiner[Item, Value]) call(ctx context.Context, members []*member[Item
 		err = fmt.Errorf("the combined function returned %d results for %d items", len(results), len(items))
 	}
 	if err != nil && len(items) > 1 {
-		err = sharedError(err, len(items))
+		err = sharedError(err, len(items), members[0].host.Logger)
 	}
 
 	for i, m := range members {
@@ -109,14 +112,15 @@ func (c *combiner[Item, Value]) call(ctx context.Context, members []*member[Item
 
 // sharedError returns the error for the members of a shared call that failed. Any one item may be
 // the cause, so it wraps nothing that could end the attempts of the others, such as a Permanent
-// error or one that a step lists as final.
-func sharedError(err error, members int) error {
+// error or one that a step lists as final. The text can quote any item, so only the log gets it.
+func sharedError(err error, members int, log *slog.Logger) error {
 	err = readable(err)
 	outcome := classify(context.Background(), &RawTask{}, err)
 	if outcome.Kind == Snoozed {
 		return err
 	}
-	shared := fmt.Errorf("a call shared by %d items failed: %s", members, textOf(err))
+	log.Warn("a combined call failed", "items", members, "error", textOf(err))
+	shared := disclose.Whole(fmt.Errorf("a call shared by %d items failed: %s", members, disclose.Type(err)))
 	if outcome.Delay > 0 {
 		return RetryAfter(shared, outcome.Delay)
 	}

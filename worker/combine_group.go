@@ -50,6 +50,7 @@ type group[Item, Value any] struct {
 
 type member[Item, Value any] struct {
 	item   Item
+	host   *journal.Host // nil only for a caller that shares with nobody
 	group  *group[Item, Value]
 	result ItemResult[Value] // valid once ended is closed
 	ended  chan struct{}
@@ -70,7 +71,7 @@ func (c *combiner[Item, Value]) submit(ctx context.Context, item Item) (none Val
 		lateAt = lateTime(ctx)
 	}
 
-	m := &member[Item, Value]{item: item, ended: make(chan struct{})}
+	m := &member[Item, Value]{item: item, host: journal.From(ctx).Host(), ended: make(chan struct{})}
 	c.join(m, key, lateAt)
 	select {
 	case <-m.ended:

@@ -94,7 +94,9 @@ func newCombinePlay(t *testing.T, rule combineRule) *combinePlay {
 
 // Write receives the worker's log.
 func (p *combinePlay) Write(line []byte) (int, error) {
-	p.note("warning")
+	if !strings.Contains(string(line), "a combined call failed") {
+		p.note("warning")
+	}
 	return len(line), nil
 }
 

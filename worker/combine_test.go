@@ -87,11 +87,11 @@ func TestHungCombinedCallIsOneStuckHandler(t *testing.T) {
 
 func TestCombinedCallFailsEveryMemberHoweverItEnds(t *testing.T) {
 	for want, fn := range map[string]func() error{
-		"panic: boom":          func() error { panic("boom") },
-		"runtime.Goexit":       func() error { runtime.Goexit(); return nil },
-		"a nil *worker.Panic":  func() error { return (*worker.PanicError)(nil) },
-		"2 items failed: EOF":  func() error { return worker.RetryAfter(worker.Permanent(io.EOF), time.Second) },
-		"2 items failed: gone": func() error { return errors.Join(worker.Permanent(errors.New("gone"))) },
+		"worker.PanicError":                  func() error { panic("boom") },
+		"runtime.Goexit":                     func() error { runtime.Goexit(); return nil },
+		"failed: worker.PanicError":          func() error { return (*worker.PanicError)(nil) },
+		"2 items failed: errors.errorString": func() error { return worker.RetryAfter(worker.Permanent(io.EOF), time.Second) },
+		"2 items failed: errors.joinError":   func() error { return errors.Join(worker.Permanent(errors.New("gone"))) },
 	} {
 		t.Run(want, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -99,7 +99,7 @@ func TestCombinedCallFailsEveryMemberHoweverItEnds(t *testing.T) {
 				_, s := runCombining(t, worker.Config{Concurrency: 2}, submit)
 				s.give("item", 1, 2)
 				for _, token := range []uint64{1, 2} {
-					if failure := s.outcome(token).GetFailed(); !strings.Contains(failure.GetMessage(), want) || failure.GetPermanent() {
+					if failure := s.outcome(token).GetFailed(); !strings.HasSuffix(failure.GetMessage(), want) || failure.GetPermanent() {
 						t.Errorf("got the failure %v", failure)
 					}
 				}

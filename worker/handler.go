@@ -10,6 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/base/jsonvalue"
+	"github.com/rowlock/rowlock/worker/internal/disclose"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
@@ -37,7 +38,7 @@ func Typed[A client.Args](handler func(ctx context.Context, t *Task[A]) error) H
 		t := &Task[A]{RawTask: raw}
 		if len(raw.Payload) > 0 {
 			if err := jsonvalue.Unmarshal(raw.Payload, &t.Args); err != nil {
-				return Permanent(fmt.Errorf("arguments of kind %q: %w", raw.Kind, err))
+				return Permanent(disclose.Prefix(fmt.Sprintf("arguments of kind %q", raw.Kind), err))
 			}
 		}
 		return handler(ctx, t)

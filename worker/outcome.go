@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/rowlock/rowlock/worker/internal/disclose"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
@@ -31,6 +32,9 @@ var (
 
 // Permanent wraps an error that must not be retried, so that the task is dead-lettered. It returns
 // nil if err is nil.
+//
+// A worker with payload keys stores most errors as their type. The text of err is stored as it is,
+// unencrypted.
 func Permanent(err error) error {
 	if err == nil {
 		return nil
@@ -40,8 +44,9 @@ func Permanent(err error) error {
 
 type permanentError struct{ err error }
 
-func (e *permanentError) Error() string { return e.err.Error() }
-func (e *permanentError) Unwrap() error { return e.err }
+func (e *permanentError) Error() string     { return e.err.Error() }
+func (e *permanentError) Unwrap() error     { return e.err }
+func (e *permanentError) Disclosed() string { return disclose.Chosen(e.err) }
 
 // maxDelay is the longest delay that the servers accept.
 const maxDelay = 100 * 365 * 24 * time.Hour
@@ -64,7 +69,8 @@ func (e *snoozeError) Error() string { return fmt.Sprintf("snoozed for %v", e.de
 func (*snoozeError) Snoozes() {}
 
 // RetryAfter wraps an error so that the task waits at least d before its next attempt, even if its
-// backoff is shorter. It returns nil if err is nil.
+// backoff is shorter. It returns nil if err is nil. As with Permanent, the text of err is stored
+// unencrypted.
 func RetryAfter(err error, d time.Duration) error {
 	if err == nil {
 		return nil
@@ -77,8 +83,9 @@ type retryAfterError struct {
 	delay time.Duration
 }
 
-func (e *retryAfterError) Error() string { return e.err.Error() }
-func (e *retryAfterError) Unwrap() error { return e.err }
+func (e *retryAfterError) Error() string     { return e.err.Error() }
+func (e *retryAfterError) Unwrap() error     { return e.err }
+func (e *retryAfterError) Disclosed() string { return disclose.Chosen(e.err) }
 
 // OutcomeKind classifies how an attempt ended.
 type OutcomeKind uint8
@@ -158,7 +165,8 @@ func outcomeOfError(ctx context.Context, t *RawTask, err error) Outcome {
 	}
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, ErrTimeout):
-		o.Err = fmt.Errorf("%w after %v: %w", ErrTimeout, t.Timeout, err)
+		late := fmt.Errorf("%w after %v", ErrTimeout, t.Timeout)
+		o.Err = disclose.As(fmt.Errorf("%w: %w", late, err), late.Error()+": "+disclose.Text(err))
 	case isPermanent && !errors.Is(err, context.Canceled):
 		// The failure was not caused by the cancellation.
 	case errors.Is(cause, ErrShutdown), errors.Is(cause, ErrLeaseLost), errors.Is(cause, ErrSuperseded):

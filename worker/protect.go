@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 // This file isolates the worker from the program's code. A panic in a handler, in its middleware or
@@ -37,10 +39,13 @@ func readable(err error) (safe error) {
 	return err
 }
 
-// detached returns the outcome with Err replaced by its text, so that using it cannot run the
-// program's code.
-func (o Outcome) detached() Outcome {
-	if o.Err != nil {
+// detached returns the outcome with Err replaced by the text to store and log, so that using it
+// cannot run the program's code.
+func (o Outcome) detached(j *journal.Journal) Outcome {
+	switch {
+	case o.Kind == Failed, o.Kind == FailedForGood:
+		o.Err = statusError(j.Conceal("the attempt failed", o.Err, textOf(o.Err)))
+	case o.Err != nil:
 		o.Err = statusError(textOf(o.Err))
 	}
 	return o

@@ -13,6 +13,7 @@ import (
 	"github.com/rowlock/rowlock/internal/base/jsonvalue"
 	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/worker/internal/disclose"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
@@ -108,18 +109,18 @@ func (t *RawTask) SetResult(value any) error {
 }
 
 func unstorable(err error) error {
-	return Permanent(fmt.Errorf("the handler finished its work, but its result cannot be stored: %w", err))
+	return Permanent(disclose.Prefix("the handler finished its work, but its result cannot be stored", err))
 }
 
 // keep encodes and stores a result. It takes ownership of the slice.
 func (t *RawTask) keep(result []byte) (err error) {
 	if t.encode != nil && len(result) > 0 {
 		if result, err = t.encode(result); err != nil {
-			return fmt.Errorf("worker: encoding the result: %w", err)
+			return disclose.Prefix("worker: encoding the result", err)
 		}
 	}
 	if len(result) > ResultLimit {
-		return unstorable(fmt.Errorf("%w: %d bytes: store it elsewhere; see %s", ErrResultTooLarge, len(result), largevalue.Guide))
+		return unstorable(disclose.Whole(fmt.Errorf("%w: %d bytes: store it elsewhere; see %s", ErrResultTooLarge, len(result), largevalue.Guide)))
 	}
 	t.result = result
 	return nil

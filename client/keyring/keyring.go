@@ -3,6 +3,7 @@ package keyring
 import (
 	"bytes"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -40,9 +41,12 @@ func Open(path string) (*Keyring, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	k.path = path
-	return k, nil
+	k.path, err = filepath.Abs(path)
+	return k, err
 }
+
+// Path returns the absolute path of the key file, or "" if the Keyring is not from Open.
+func (k *Keyring) Path() string { return k.path }
 
 // Parse returns a Keyring from the contents of a key file.
 func Parse(text []byte) (*Keyring, error) {

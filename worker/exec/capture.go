@@ -2,6 +2,7 @@ package exec
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/internal/disclose"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 	"github.com/rowlock/rowlock/worker/internal/result"
 )
 
@@ -54,9 +57,12 @@ func (c *capture) succeeded() error {
 }
 
 // failed keeps the standard output of a program that has no result, and adds the end of what it
-// printed to err.
-func (c *capture) failed(err error) error {
+// printed to err. With payload keys, only the task's output has that.
+func (c *capture) failed(ctx context.Context, err error) error {
 	c.keepStdout()
+	if journal.From(ctx).HasKeys() {
+		return disclose.Whole(err)
+	}
 	text := bytes.TrimSpace(c.stderr.bytes)
 	if len(text) == 0 {
 		text = bytes.TrimSpace(c.stdout.bytes)

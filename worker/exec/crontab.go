@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/internal/disclose"
 )
 
 // CrontabKind is the kind of the tasks that 'rowlock schedule import' creates for the entries of a
@@ -26,8 +27,7 @@ type account struct {
 	groups   []uint32
 }
 
-// forEntry returns the configuration that runs the crontab entry in a task's payload. Errors do not
-// quote the command, because they are not encrypted.
+// forEntry returns the configuration that runs the crontab entry in a task's payload.
 func (c Config) forEntry(t *worker.RawTask) (Config, error) {
 	var entry struct {
 		Command, User, Dir string
@@ -40,7 +40,7 @@ func (c Config) forEntry(t *worker.RawTask) (Config, error) {
 	if entry.User != "" && entry.User != owner.Username {
 		var err error
 		if owner, c.account, err = otherUser(entry.User, owner); err != nil {
-			return c, err
+			return c, disclose.As(err, "this worker cannot run as the entry's user")
 		}
 	}
 	if c.account != nil {
@@ -61,7 +61,7 @@ func (c Config) forEntry(t *worker.RawTask) (Config, error) {
 	case c.Dir == "": // system accounts often have no home directory
 		c.Dir = "/"
 	case !isDir(c.Dir):
-		return c, fmt.Errorf("the command's working directory %s does not exist", c.Dir)
+		return c, disclose.As(fmt.Errorf("the command's working directory %s does not exist", c.Dir), "the working directory does not exist")
 	}
 	return c, nil
 }

@@ -28,9 +28,8 @@
 //	other failed; the task is retried after its backoff, and the end of standard error is the error message
 //
 // If the program fails or is stopped, or its result is dropped, the last 32 KiB of its standard
-// output are added to the task's output.
-// If standard error is empty, the end of standard output is also the error message,
-// unless results are encrypted.
+// output are added to the task's output. If standard error is empty, the end of standard output is
+// also the error message. With payload keys, the error is only the exit status.
 //
 // With Config.Crontab, the command comes from the task and runs as under cron: as the entry's user,
 // in the home directory, and without the payload on standard input. Both streams are task output,

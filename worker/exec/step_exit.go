@@ -26,6 +26,9 @@ func (e *commandError) Error() string {
 	return fmt.Sprintf("%s: exit status %d: %s", e.program, e.code, e.cause)
 }
 
+// Disclosed is all that a worker with payload keys stores of the failure.
+func (e *commandError) Disclosed() string { return fmt.Sprintf("exit status %d", e.code) }
+
 // ErrorCode gives the final failure of 'rowlock step exec' its code.
 func (e *commandError) ErrorCode() string { return strconv.Itoa(e.code) }
 

@@ -152,7 +152,7 @@ class Channel(virtual.Channel):
             return
         error = sys.exc_info()[1]
         if isinstance(error, DecodeError | ContentDisallowed):  # Celery acknowledges what it cannot decode, to drop it
-            lease.fail(f"The message cannot be decoded: {error!r}")
+            lease.fail_with("The message cannot be decoded", error)
         else:
             lease.complete()
 
@@ -166,8 +166,10 @@ class Channel(virtual.Channel):
             lease.release()
         elif isinstance(error, KeyError) and self.consumer.worker is not None:
             lease.fail(f"NotRegistered: the worker has no task named {error}")
+        elif error:
+            lease.fail_with("The consumer rejected the message", error)
         else:
-            lease.fail(f"The consumer rejected the message: {error!r}" if error else "The consumer rejected the message.")
+            lease.fail("The consumer rejected the message.")
 
     def basic_recover(self, requeue: bool = False) -> None:
         """Return all unacknowledged messages to their queues."""

@@ -245,8 +245,8 @@ class Consumer:
             log.warning("task %s is left to another worker: %s", lease.task["id"], e)
             lease.snooze(KEY_WAIT, f"it waits for a worker {e.lacking}")
         except Exception as e:
-            log.error("task %s is not a readable message, and becomes a dead letter: %r", lease.task["id"], e)
-            lease.fail(f"The payload is not a readable Celery message: {e!r}")
+            error = lease.fail_with("The payload is not a readable Celery message", e)
+            log.error("task %s becomes a dead letter. %s", lease.task["id"], error)
         return None
 
     def _read(self, lease: Lease, queue: str) -> Any:

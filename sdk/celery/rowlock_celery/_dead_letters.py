@@ -38,8 +38,9 @@ def report(app: Any, notice: Lease, read: Callable[[], Any]) -> None:
         if not _has_finished(request):
             _celery.mark_as_failure(request, WorkerLostError(error))
     except Exception as e:  # the result backend may be down, or another worker may know the task
-        log.warning("the failure of dead letter %s could not be recorded: %r", failure["task_id"], e)
-        notice.fail(repr(e), permanent=False)
+        log.warning(
+            "%s", notice.fail_with(f"the failure of dead letter {failure['task_id']} could not be recorded", e, permanent=False)
+        )
     else:
         notice.complete()
 

@@ -30,6 +30,8 @@ class Holder(Protocol):
 
     def end(self, lease: Lease, outcome: Message) -> None: ...
 
+    def conceals(self, lease: Lease, error: str) -> bool: ...
+
 
 @dataclass(eq=False)
 class Lease:
@@ -63,9 +65,19 @@ class Lease:
         """Complete the task with a result in base64. Only the first outcome of a lease counts."""
         self.session.end(self, {"completed": result})
 
-    def fail(self, error: str, traceback: str = "", *, permanent: bool = True) -> None:
-        """Make the task a dead letter. If `permanent` is false, use up one of its attempts instead."""
+    def fail(self, error: str, traceback: str = "", *, permanent: bool = True, disclosed: str = "") -> str:
+        """Make the task a dead letter, and return the error that is stored. If `permanent` is false, use up one attempt instead.
+
+        An error that can quote the message needs `disclosed`, which a worker with payload keys stores in its place.
+        """
+        if disclosed and self.session.conceals(self, traceback or error):
+            error, traceback = disclosed, ""
         self.session.end(self, {"failed": {"message": _error_message(error, traceback), "permanent": permanent}})
+        return error
+
+    def fail_with(self, problem: str, error: BaseException | None, *, permanent: bool = True) -> str:
+        """Like `fail`, for an exception that the task's function has not raised."""
+        return self.fail(f"{problem}: {error!r}", permanent=permanent, disclosed=f"{problem}: {type(error).__name__}")
 
     def cancel(self) -> None:
         """Cancel the task."""

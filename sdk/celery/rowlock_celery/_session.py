@@ -21,8 +21,11 @@ from contextlib import suppress
 from itertools import islice
 
 from rowlock import errors
+from rowlock._attempt import read_task
+from rowlock._disclosure import has_keys
 from rowlock._heartbeat_process import HeartbeatProcess
 from rowlock._http import Line, Message
+from rowlock._output import Output
 
 from rowlock_celery._cluster import Cluster
 from rowlock_celery._lease import Lease
@@ -76,6 +79,7 @@ class Session:
         self._emptied = threading.Condition(self._lock)
         self.is_closed = False
         self._is_retired = False
+        self._output: Output | None = None  # created by the first concealed error
         self._path = ""  # empty while no session is open on the servers
         self._ttl = 30.0
         self._renewed_at = -math.inf
@@ -170,6 +174,18 @@ class Session:
             if len(self._outbox) == 1 or self._needs_tasks():
                 self._sender_wakeup.notify()
 
+    def conceals(self, lease: Lease, error: str) -> bool:
+        """Report whether the worker has payload keys. If so, add an error to the task's output, which is encrypted."""
+        if not has_keys(self._cluster.client.codec, lease.task["id"]):
+            return False
+        with self._lock:
+            if not lease.is_over:
+                task = read_task(lease.task)
+                self._output = self._output or Output(self._cluster.client)
+                self._output.write(task, error.rstrip("\n") + "\n")
+                self._output.end(task)
+        return True
+
     # Stopping
 
     def retire(self) -> None:
@@ -212,6 +228,8 @@ class Session:
             unsent = len(self._outbox)
         self._line.hang_up()
         self._keeper_wakeup.set()
+        if self._output is not None:
+            self._output.close()
         if self._helper is not None:
             self._helper.close()
 

@@ -156,7 +156,7 @@ class Worker:
             lease.complete()
             return
         if message.errors:
-            lease.fail(f"The message cannot be decoded: {message.errors[0][1]!r}")
+            lease.fail_with("The message cannot be decoded", message.errors[0][1])
 
         message.rowlock_worker = self
         try:
@@ -164,8 +164,7 @@ class Worker:
         except Exception as e:  # Celery would stop, and so would each worker that gets this message next
             if lease.request is not None or lease.is_over:
                 raise
-            log.exception("task %s cannot be read, and becomes a dead letter", lease.task["id"])
-            lease.fail(f"Celery cannot read the message: {e!r}")
+            log.error("task %s becomes a dead letter. %s", lease.task["id"], lease.fail_with("Celery cannot read the message", e))
         if lease.request is not None or lease.is_over:
             return
         if celery_id in state.revoked:  # or expired

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 import threading
 from abc import ABC, abstractmethod
@@ -18,9 +19,11 @@ from time import monotonic
 from types import TracebackType
 from typing import Any, Literal
 
-from rowlock import _django, outcome
+from rowlock import _disclosure, _django
 from rowlock._threads import ThreadPool
 from rowlock.errors import RetryAfter, Snooze
+
+log = logging.getLogger("rowlock.worker")
 
 Lane = Literal["first", "retry", "last", "alone"]
 """Only callers in the same lane share a call, so that a bad item cannot use up the attempts of others."""
@@ -56,12 +59,13 @@ def _failures_of(error: BaseException, count: int) -> list[Result]:
     """Convert what the function raised for `count` items.
 
     Any one item may be the cause. `RetryAfter` without a `__cause__` keeps `Permanent`, `retry_on` and a step's `final` from ending
-    the attempts of the others.
+    the attempts of the others. The error's text can quote any item, so only the log gets it.
     """
     if count == 1 or isinstance(error, Snooze):
         return [Result(error, error.__traceback__)] * count
     delay = error.delay if isinstance(error, RetryAfter) else 0.0
-    message = f"a call shared by {count} items failed: {outcome.describe(error)}"
+    log.warning("a combined call of %d items failed", count, exc_info=error)
+    message = f"a call shared by {count} items failed: {_disclosure.class_of(error)}"
     return [Result(RetryAfter(delay, message)) for _ in range(count)]
 
 

@@ -13,9 +13,12 @@ from rowlock.running import RunningTask
 
 log = logging.getLogger("rowlock.worker")
 
+CONCEALED = "_rowlock_concealed"
+"""The attribute of a log record that lacks its exception, because the worker has payload keys."""
 
-def log_failure(running: RunningTask, error: BaseException | None, serious: bool, remark: str = "") -> None:
-    """Log a failed attempt: at ERROR if it is serious or the last one, otherwise at WARNING."""
+
+def log_failure(running: RunningTask, error: BaseException | None, serious: bool, remark: str = "", disclosed: str = "") -> None:
+    """Log a failed attempt: at ERROR if it is serious or the last one, otherwise at WARNING. `disclosed` replaces the error."""
     # A run that ended in a worker death has a number, but does not use up an attempt.
     limit = max(running.max_attempts + running.worker_deaths, running.attempt)
     text, values = "task %s (%s) failed, attempt %d of %d", [running.id, running.kind, running.attempt, limit]
@@ -23,9 +26,13 @@ def log_failure(running: RunningTask, error: BaseException | None, serious: bool
         text, values = "task %s (%s) was cancelled, but its handler did not stop cleanly", values[:2]
     elif remark:
         text, values = f"{text}: %s", [*values, remark]
+    extra = context_of(running)
+    if disclosed:
+        text, values, error = f"{text}\n%s", [*values, disclosed.removesuffix(f"\n{remark}")], None
+        extra = {**extra, CONCEALED: True}
     log.log(
         logging.ERROR if serious or is_last_attempt(running) else logging.WARNING, text, *values,
-        exc_info=error and (type(error), error, error.__traceback__), extra=context_of(running),
+        exc_info=error and (type(error), error, error.__traceback__), extra=extra,
     )  # fmt: skip
 
 

@@ -51,7 +51,7 @@ def combine(*, size: int, wait: Duration = 0.05, calls: int = 4, key: Callable[[
 
     The function returns a value or an exception for each item, in the same order, or None. It runs outside any task. If it raises
     or returns the wrong number of results, every caller gets an exception. When the call had several items, that is a `RetryAfter`,
-    unless the function raised `Snooze`.
+    unless the function raised `Snooze`. It names only the class of the function's exception, whose text goes to the worker's log.
 
     Retries never share a call with first attempts. A last retry or a run after a second worker death gets a call of its own.
     A last retry that still waits at 80% of its timeout shares the next free call with others like it. Inside a step, the step's

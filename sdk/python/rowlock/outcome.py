@@ -15,7 +15,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Literal, TypeVar
 
-from rowlock import _django, _fork, _text, _trace
+from rowlock import _disclosure, _django, _fork, _text, _trace
 from rowlock._control import codec_may_shrink, control, postpone_for_argument
 from rowlock._declaration import declared
 from rowlock._hooks import Middleware as Middleware
@@ -71,6 +71,8 @@ class Outcome:
     hold_key: bool = field(default=False, repr=False)
     """The snooze also holds the task's fair key."""
     hold_reason: str = field(default="", repr=False)
+    disclosed: str = field(default="", repr=False, compare=False)
+    """What a worker with payload keys stores and logs in place of `error`."""
 
 
 _NO_RESULT = Outcome("completed")
@@ -255,7 +257,7 @@ def completed(task: Task[..., Any, Any], value: Any) -> Outcome:
     try:
         result = bytes(value) if isinstance(value, (bytes, bytearray)) else task.encode_result(value)
     except Exception as e:  # including those of the program's own serializers
-        raise Permanent(f"{FINISHED}, but the result of {task.kind} cannot be stored: {advise(value, e)}") from None
+        raise _disclosure.quoting(f"{FINISHED}, but the result of {task.kind} cannot be stored", advise(value, e)) from None
     if not codec_may_shrink(current.get()):
         check_size(task.kind, result)
     return Outcome("completed", result)
@@ -279,14 +281,14 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
     cause = running.stopped
     if cause and isinstance(e, (Stopped, Interrupted, asyncio.CancelledError)):
         if cause == "timeout":
-            return Outcome("failed", error=f"the attempt timed out after {running.timeout_seconds:g} s", exception=e)
+            text = f"the attempt timed out after {running.timeout_seconds:g} s"
+            return Outcome("failed", error=text, exception=e, disclosed=text)
         return Outcome("released", exception=e)
-    text = describe(e, no_retry)
+    text, disclosed = describe(e, no_retry), disclose(e, no_retry)
     if no_retry or isinstance(e, Permanent):
-        return Outcome(
-            "permanent", error=text, exception=e, no_retry=no_retry or "it is not retried, because the error is permanent"
-        )
-    return Outcome("failed", error=text, delay=e.delay if isinstance(e, RetryAfter) else 0.0, exception=e)
+        no_retry = no_retry or "it is not retried, because the error is permanent"
+        return Outcome("permanent", error=text, exception=e, no_retry=no_retry, disclosed=disclosed)
+    return Outcome("failed", error=text, delay=e.delay if isinstance(e, RetryAfter) else 0.0, exception=e, disclosed=disclosed)
 
 
 def why_no_retry(running: RunningTask, e: BaseException) -> str:
@@ -328,6 +330,15 @@ def describe(e: BaseException, note: str = "") -> str:
         text = f"{_text.truncate(text, MAX_ERROR // 2)}\n{note}"
     text = _text.truncate("\n".join([text, *_frames(shown.__traceback__)]), MAX_ERROR)
     return _with_traceback(text, e) if path else text
+
+
+def disclose(e: BaseException, note: str = "") -> str:
+    """Like `describe`, for a worker with payload keys: `ValueError`, or the text that was passed to `Permanent`, and a note."""
+    text = _disclosure.text_of(e)
+    if path := vars(e).get(CLASS_PATH):
+        text = f"{path}: {text}" if text else path
+    text = text or _disclosure.class_of(e)
+    return _text.truncate(f"{_text.truncate(text, MAX_ERROR // 2)}\n{note}" if note else text, MAX_ERROR)
 
 
 def _with_traceback(text: str, e: BaseException) -> str:

@@ -6,14 +6,17 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import copy_context
+from typing import Any
 
 import sentry_sdk
 from sentry_sdk.integrations import Integration
+from sentry_sdk.scope import add_global_event_processor
 from sentry_sdk.tracing import Transaction
 from sentry_sdk.utils import capture_internal_exceptions, event_from_exception
 
 from rowlock import _text, _trace
 from rowlock._control import control, is_last_attempt
+from rowlock._failure_log import CONCEALED
 from rowlock._trace import Outcome
 from rowlock.errors import RetryAfter
 from rowlock.running import RunningTask
@@ -40,6 +43,13 @@ class RowlockIntegration(Integration):
         _trace.header_sources.append(_headers)
         _trace.observers.append(_transaction)
         _trace.report_scopes.append(_report_scope)
+        add_global_event_processor(_drop_duplicate)
+
+
+def _drop_duplicate(event: Any, hint: Any) -> Any:
+    """Drop the log record of a failure that `_capture` has reported. Without the exception, Sentry cannot match the two."""
+    is_enabled = sentry_sdk.get_client().get_integration(RowlockIntegration) is not None
+    return None if is_enabled and hasattr(hint.get("log_record"), CONCEALED) else event
 
 
 def _headers() -> dict[str, str]:

@@ -52,7 +52,7 @@ class Play:
 
         self.patch(self.group, "set_timer", set_timer)
         self.patch(_combiner, "monotonic", lambda: time.monotonic() + self.now / 1000)
-        self.patch(logging.getLogger("rowlock.worker"), "warning", lambda *_: self.events.put("warning"))
+        self.patch(logging.getLogger("rowlock.worker"), "warning", lambda *_, exc_info=None: exc_info or self.events.put("warning"))
 
     def patch(self, target, name, value):
         patcher = mock.patch.object(target, name, value)

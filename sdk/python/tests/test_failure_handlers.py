@@ -95,7 +95,7 @@ class FailureHandlers(unittest.TestCase):
         client.batches.enqueue(NewBatch(), [charge.new("batch", DAY)])
         client.enqueue(order.new())
         exhausted = dict.fromkeys(
-            ("attempts_exhausted", "schedule", "batch", "child"), ("attempts_exhausted", "ConnectionError: down")
+            ("attempts_exhausted", "schedule", "batch", "child"), ("attempts_exhausted", "ConnectionError")
         )
         return exhausted | {
             "failed": ("failed", "declined"),

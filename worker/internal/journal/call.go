@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"time"
+
+	"github.com/rowlock/rowlock/worker/internal/disclose"
 )
 
 const (
@@ -73,7 +75,7 @@ func (j *Journal) call(ctx context.Context, l limit, fn Func) (value []byte, tim
 		value, err = fn(ctx)
 		return value, false, err
 	}
-	late := fmt.Errorf("%w after %v", ErrStepTimeout, l.timeout.Round(time.Millisecond))
+	late := disclose.Whole(fmt.Errorf("%w after %v", ErrStepTimeout, l.timeout.Round(time.Millisecond)))
 	ctx, cancel := context.WithTimeoutCause(ctx, l.timeout, late)
 	defer cancel()
 	done := j.callAside(ctx, fn)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/rowlock/rowlock/worker/internal/disclose"
 )
 
 // Errors that packages steps and worker export.
@@ -72,7 +74,8 @@ func (e *pauseError) Error() string {
 // permanentError is an error that every retry would get too.
 type permanentError struct{ error }
 
-func (e *permanentError) Unwrap() error { return e.error }
+func (e *permanentError) Unwrap() error     { return e.error }
+func (e *permanentError) Disclosed() string { return disclose.Chosen(e.error) }
 
 func permanentf(format string, args ...any) error {
 	return &permanentError{fmt.Errorf(format, args...)}

@@ -8,6 +8,7 @@ import (
 
 // Host describes the worker that runs an attempt.
 type Host struct {
+	KeyFile     string // of the payload keys; empty if there is none
 	Concurrency int
 	Logger      *slog.Logger
 }

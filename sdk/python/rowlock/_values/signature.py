@@ -17,12 +17,13 @@ import typing
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
+from rowlock._disclosure import quoting
 from rowlock._values import compare, fallback, hints, layout, orm
 from rowlock._values.compare import Difference, Effect
 from rowlock._values.encode import DROPPED, dumps
 from rowlock._values.policy import Policy
 from rowlock._values.typed import Differences, Type, best_encoding, encode_value, is_record
-from rowlock.errors import InvalidError, Permanent
+from rowlock.errors import InvalidError
 
 MEMBERS = "$types"
 """A payload key that is present only if a union would otherwise be misread. It maps argument names to the class names to prefer."""
@@ -193,11 +194,11 @@ class Signature:
         try:
             value = json.loads(payload) if payload else {}
         except (ValueError, RecursionError) as e:
-            raise Permanent(f"the payload of {self._kind} is not valid JSON: {e}") from None
+            raise quoting(f"the payload of {self._kind} is not valid JSON", e) from None
         try:
             received = self._read_from(sender, value) if sender else self._read(value, self._resolve())
         except ValueError as e:
-            raise Permanent(f"invalid payload for {self._kind}: {e}") from None
+            raise quoting(f"invalid payload for {self._kind}", e) from None
         arguments = {name: received.pop(name) for name in self._names if name in received}
         if self._extra:
             arguments[self._extra] = received

@@ -201,7 +201,7 @@ def _update(result: TaskResult, **fields: Any) -> None:
 
 
 def _stored_error(error: records.TaskError) -> TaskError:
-    named = re.match(r"(\w+(?:\.[\w<>]+)+): ", error.message)
+    named = re.match(r"(\w+(?:\.[\w<>]+)+)(?:: |\n|$)", error.message)
     path = named[1] if named else "builtins.TimeoutError" if error.cause == "timeout" else "rowlock.errors.RowlockError"
     return TaskError(exception_class_path=path, traceback=error.message.rstrip("\n") + "\n")
 

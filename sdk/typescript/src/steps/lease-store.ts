@@ -13,6 +13,7 @@ import { type Encoding, encodeTask } from "../encode.js";
 import { isOverload, RowlockError } from "../errors.js";
 import type { NewTask } from "../task.js";
 import { checkSize } from "../values/size.js";
+import { hasKeys } from "../worker/disclosure.js";
 import { decodeStored, type LeasedTask } from "../worker/leased-task.js";
 import type { StopCause } from "../worker/outcome.js";
 import type { JournalCache } from "./cache.js";
@@ -87,6 +88,8 @@ export class LeaseStore implements JournalStore {
   }
 
   async write(write: Write): Promise<Written> {
+    if (write.disclosed && (await hasKeys(this.access.encoding.codec, this.lease.given.id)))
+      write = { ...write, error: write.disclosed };
     const output = this.#encode(write);
     // Only a promise is awaited, so that a synchronous codec does not delay the write.
     const encoded = output === undefined || output instanceof Uint8Array ? output : await output;
@@ -179,7 +182,7 @@ function apiWrite(task: LeasedTask, write: Write, encoded: Uint8Array | undefine
     error_detail = base64(encoded);
   }
 
-  return { ...write, task_id, token, name, value, error_detail, confirms_failures: true };
+  return { ...write, disclosed: undefined, task_id, token, name, value, error_detail, confirms_failures: true };
 }
 
 function base64(bytes: Uint8Array): string {

@@ -8,8 +8,18 @@ import { bytesOf, DROPPED, isDropped } from "../values/json.js";
 import { decodePayload } from "../values/payload.js";
 import { validate, validateDecoded } from "../values/schema.js";
 import { checkSize } from "../values/size.js";
-import { failed, type Missed, type Outcome, Permanent, retryDelayOf, returned, type StopCause } from "./outcome.js";
-import { asCurrent, hintsOf, type RunningTask, stoppedBy } from "./running.js";
+import { disclosedOf } from "./disclosure.js";
+import {
+  disclosing,
+  failed,
+  type Missed,
+  type Outcome,
+  Permanent,
+  retryDelayOf,
+  returned,
+  type StopCause,
+} from "./outcome.js";
+import { asCurrent, hintsOf, logError, type RunningTask, stoppedBy } from "./running.js";
 
 const EMPTY = new Uint8Array();
 
@@ -37,7 +47,7 @@ export async function attempt(
     let payload = decodePayload({ bytes: task.bytes, hints: hintsOf(task) });
     if (type.payload) {
       payload = await validateDecoded(type.payload, payload, "the payload", task.bytes).catch((e) => {
-        throw new Permanent(e);
+        throw disclosing(new Permanent(e), "the payload does not match its schema");
       });
     }
     const scope = new Scope(task, type.handler);
@@ -106,11 +116,12 @@ async function completed(codec: Codec, type: AnyHandledTask, task: RunningTask, 
     if (type.result) await validate(type.result, result, "the result");
     if (bytes && codec !== DEFERRED) checkSize(bytes, "the result");
   } catch (e) {
-    throw new Permanent(new Error(`the handler finished, but its result was refused: ${messageOf(e)}`, { cause: e }));
+    const refusal = "the handler finished, but its result was refused";
+    throw disclosing(new Permanent(new Error(`${refusal}: ${messageOf(e)}`, { cause: e })), refusal);
   }
   if (bytes) return { kind: "completed", result, bytes };
   if (wantsRetry) throw new Error("the handler finished, but the codec failed on its result", { cause: problem });
-  task.log.warn("the handler finished, but its result is dropped: %s", messageOf(problem));
+  logError(task, "the handler finished, but its result is dropped", messageOf(problem), disclosedOf(problem));
   return dropped(codec, task);
 }
 

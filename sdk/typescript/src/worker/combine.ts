@@ -3,8 +3,9 @@ import { isError, RowlockError } from "../errors.js";
 import { currentStep } from "../steps/scope.js";
 import { optionCheck } from "../unknown-options.js";
 import { Combiner, type Lane } from "./combiner.js";
-import { failed, RetryAfter, traceOf } from "./outcome.js";
-import { currentTask, type RunningTask, surroundingsOf } from "./running.js";
+import { classOf } from "./disclosure.js";
+import { disclosing, failed, RetryAfter, traceOf } from "./outcome.js";
+import { currentTask, type RunningTask, type Surroundings, surroundingsOf } from "./running.js";
 
 /** The options of `combine`. */
 export interface CombineOptions<Item> {
@@ -40,7 +41,8 @@ const checkOptions = optionCheck<CombineOptions<unknown>>("combine", {
  *
  * `fn` returns a value or an `Error` for each item, in the same order, or nothing. It runs outside any task. If it throws or returns the
  * wrong number of results, every caller gets an error. When the call had several items, that error has no cause and is never permanent,
- * but a `Snooze` and the delay of a `RetryAfter` still apply.
+ * but a `Snooze` and the delay of a `RetryAfter` still apply. It names only the class of `fn`'s error, whose text goes to the
+ * worker's log.
  *
  * Retries never share a call with first attempts. A last retry or a run after a second worker death gets a call of its own, and so
  * does a caller in a sandbox or outside a worker. A last retry that still waits at 80% of its timeout shares the next free call with
@@ -65,7 +67,9 @@ export function combine<Item>(
   const calls = positive("calls", options.calls ?? 4);
   const wait = milliseconds(options.wait ?? 50, "wait");
   const { key } = options;
-  const combiner = new Combiner<Item>(size, wait, calls, (items, signal) => resultsOf(fn, items, signal));
+  /** Writes to the log of a worker whose tasks share the calls. */
+  let warn: Surroundings["warn"];
+  const combiner = new Combiner<Item>(size, wait, calls, (items, signal) => resultsOf(fn, items, signal, warn));
   let hasWarnedOfConcurrency = false;
 
   return async (item) => {
@@ -81,6 +85,7 @@ export function combine<Item>(
       task.log.warn(`${problem}; raise it to fill the calls`);
     }
 
+    warn = surroundingsOf(task).warn;
     const lane = laneOf(task);
     return combiner.submit(item, lane, key?.(item), signal, lane === "last" ? lateTime(task) : undefined);
   };
@@ -112,6 +117,7 @@ async function resultsOf<Item>(
   fn: (items: Item[], call: CombinedCall) => unknown,
   items: Item[],
   signal: AbortSignal,
+  warn: Surroundings["warn"],
 ): Promise<PromiseSettledResult<unknown>[]> {
   const count = items.length; // the function may change the list
   try {
@@ -124,20 +130,20 @@ async function resultsOf<Item>(
       isError(value) ? { status: "rejected", reason: value } : { status: "fulfilled", value },
     );
   } catch (error) {
-    const reason = count > 1 ? sharedError(error, count) : error;
+    const reason = count > 1 ? sharedError(error, count, warn) : error;
     return new Array(count).fill({ status: "rejected", reason });
   }
 }
 
 /**
  * Returns the error for the members of a shared call that failed. Any one item may be the cause, so it wraps nothing that could end the
- * attempts of the others, such as a `Permanent` error or one that a step lists as final.
+ * attempts of the others, such as a `Permanent` error or one that a step lists as final. The text can quote any item, so only the
+ * log gets it.
  */
-function sharedError(error: unknown, members: number): unknown {
+function sharedError(error: unknown, members: number, warn: Surroundings["warn"]): unknown {
   const outcome = failed(error);
   if (outcome.kind !== "failed") return error;
-  const message = `a call shared by ${members} items failed: ${outcome.message}`;
-  const shared = outcome.retryAfter > 0 ? new RetryAfter(message, outcome.retryAfter) : new Error(message);
-  shared.stack = `${shared.name}: ${message}\nCaused by: ${traceOf(error)}`;
-  return shared;
+  const message = `a call shared by ${members} items failed: ${classOf(error)}`;
+  warn?.(`a combined call of ${members} items failed: ${traceOf(error)}`);
+  return outcome.retryAfter > 0 ? new RetryAfter(message, outcome.retryAfter) : disclosing(new Error(message));
 }

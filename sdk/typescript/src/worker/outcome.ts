@@ -7,6 +7,8 @@ const brand = Symbol.for("rowlock.outcome");
 export const OUTCOME: symbol = brand;
 /** @internal The key of an error that counts as the last cause of another, whose `cause` is taken. */
 export const VERDICT = Symbol.for("rowlock.verdict");
+/** @internal The key of the text that a worker with payload keys stores for an error; see disclosure.ts. */
+export const DISCLOSED = Symbol.for("rowlock.disclosed");
 /** How many causes of an error are examined. Chains can be circular. */
 const MAX_CAUSES = 20;
 /** How many members of nested AggregateErrors are examined. */
@@ -19,7 +21,17 @@ const MAX_KEY_WAIT = 300_000;
 /** The server keeps this many bytes of the reason for a hold. */
 export const MAX_HOLD_REASON = 256;
 
-/** Throw it if a retry is pointless: the task becomes a dead letter. */
+/** @internal Sets the text to disclose for an error. The default is its message, for an error that cannot quote a payload. */
+export function disclosing<E extends Error>(error: E, text: string = error.message): E {
+  return Object.defineProperty(error, DISCLOSED, { value: text, configurable: true });
+}
+
+/**
+ * Throw it if a retry is pointless: the task becomes a dead letter.
+ *
+ * A worker with payload keys stores most errors as their class. A string that is passed to `Permanent` or `RetryAfter` is stored as it
+ * is, unencrypted.
+ */
 export class Permanent extends Error {
   override readonly name: string = "Permanent";
   /** @internal */
@@ -28,6 +40,7 @@ export class Permanent extends Error {
   /** @param error a message, or the error to wrap. */
   constructor(error: unknown) {
     super(messageOf(error), typeof error === "string" ? undefined : { cause: error });
+    if (typeof error === "string") disclosing(this);
   }
 }
 
@@ -69,6 +82,7 @@ export class RetryAfter extends Error {
 
   constructor(error: unknown, delay: Duration) {
     super(messageOf(error), typeof error === "string" ? undefined : { cause: error });
+    if (typeof error === "string") disclosing(this);
     this.delay = delayOf(delay, "RetryAfter");
   }
 }
@@ -104,6 +118,7 @@ export class Stopped extends Error {
 
   constructor(readonly why: StopCause) {
     super(CAUSES[why]);
+    disclosing(this);
   }
 }
 

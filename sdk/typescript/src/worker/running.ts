@@ -119,6 +119,10 @@ export interface Surroundings {
   /** The worker's concurrency, if the handler runs in the worker's own process. */
   readonly concurrency?: number | undefined;
   log(level: keyof TaskLog, message: string): void;
+  /** Like `log`, but with payload keys, the worker's log gets `disclosed` in place of the trace. */
+  logError?(what: string, trace: string, disclosed: string): void;
+  /** Writes to the worker's log, and not to the task's output. It does not refer to the task. */
+  readonly warn?: ((message: string) => void) | undefined;
   output(text: string | Uint8Array): void;
   progress(percent: number, message: string): void;
   /** Reports an unexpected error of the handler or of a step. */
@@ -203,6 +207,13 @@ const IS_LAST_ATTEMPT: PropertyDescriptor = {
 /** Returns what connects a task to its worker. */
 export function surroundingsOf(task: RunningTask): Surroundings {
   return (task as unknown as Connected)[SURROUNDINGS];
+}
+
+/** Logs an error that can quote a payload. */
+export function logError(task: RunningTask, what: string, trace: string, disclosed: string): void {
+  const surroundings = surroundingsOf(task);
+  if (surroundings?.logError) surroundings.logError(what, trace, disclosed);
+  else task.log.warn("%s: %s", what, trace);
 }
 
 /** Returns why a task's signal was aborted, or undefined. */

@@ -20,7 +20,13 @@ export type ToSandbox =
   | { stop: StopCause };
 
 /** An error's essentials, outermost first. Structured clone would drop the name of a custom error. */
-export type ErrorChain = { name: string; message: string; stack: string; type: string }[];
+export type ErrorChain = {
+  name: string;
+  message: string;
+  stack: string;
+  type: string;
+  disclosed: string | undefined;
+}[];
 
 export type SandboxOutcome = Missed &
   (
@@ -36,6 +42,7 @@ export type FromSandbox =
   /** The process is about to exit because of this error. */
   | { fatal: ErrorChain }
   | { log: keyof TaskLog; message: string }
+  | { logError: [what: string, trace: string, disclosed: string] }
   /** The handler has taken its task's signal, so it can react to a stop. */
   | { listens: true }
   /** The error of a step. */

@@ -8,9 +8,9 @@ import { CLASSES } from "../steps/errors.js";
 import { scopeOf } from "../steps/scope.js";
 import type { JournalStore } from "../steps/store.js";
 import { contentOf, isDropped } from "../values/json.js";
-import { Crashed, Permanent, RetryAfter, Snooze } from "./outcome.js";
+import { Crashed, disclosing, Permanent, RetryAfter, Snooze } from "./outcome.js";
 import { sandboxProgram } from "./programs.js";
-import { hintsOf, type RunningTask, type StepStream, stoppedBy, surroundingsOf } from "./running.js";
+import { hintsOf, logError, type RunningTask, type StepStream, stoppedBy, surroundingsOf } from "./running.js";
 import type { SandboxSpec } from "./sandbox.js";
 import { journalData, serveJournal } from "./sandbox-journal.js";
 import type { ErrorChain, FromSandbox, SandboxOutcome, ToSandbox, WorkerSettings } from "./sandbox-messages.js";
@@ -140,7 +140,9 @@ class Sandbox {
         // The last messages can arrive just after this event.
         setImmediate(() =>
           resolve(
-            new Crashed(`the sandbox process exited with ${signal ?? `code ${code}`}`, fatal && { cause: fatal }),
+            disclosing(
+              new Crashed(`the sandbox process exited with ${signal ?? `code ${code}`}`, fatal && { cause: fatal }),
+            ),
           ),
         );
       });
@@ -222,6 +224,7 @@ class Sandbox {
     else if ("unexpected" in m) surroundingsOf(task).unexpected?.(errorOf(m.unexpected));
     else if ("listens" in m) this.#listens = true;
     else if ("output" in m) task.output(m.output);
+    else if ("logError" in m) logError(task, ...m.logError);
     else if ("openStream" in m) this.#streams.set(m.openStream, surroundingsOf(task).stream?.(m.step, m.iteration));
     else if ("stream" in m) this.#streams.get(m.stream)?.write(m.text);
     else if ("endStream" in m) this.#endStream(m.endStream);
@@ -255,8 +258,9 @@ function inheritedFlags(): string[] {
 }
 
 function errorOf([first, ...causes]: ErrorChain): Error {
-  const { type, ...fields } = { ...first };
+  const { type, disclosed, ...fields } = { ...first };
   const error = new Error(first?.message, causes.length > 0 ? { cause: errorOf(causes) } : undefined);
+  if (disclosed) disclosing(error, disclosed);
   return Object.defineProperty(Object.assign(error, fields), CLASSES, { value: [type] });
 }
 

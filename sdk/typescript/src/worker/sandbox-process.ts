@@ -7,6 +7,7 @@ import { noteCancelling } from "../steps/store.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt } from "./attempt.js";
 import { captureConsole } from "./console.js";
+import { ownDisclosure } from "./disclosure.js";
 import { errorTypeOf } from "./error-type.js";
 import { chainOf, failed, isUnexpected, Stopped, textOf } from "./outcome.js";
 import { connect } from "./running.js";
@@ -38,6 +39,7 @@ function describe(error: unknown): ErrorChain {
     message: textOf(e, "message"),
     stack: textOf(e, "stack"),
     type: errorTypeOf(e),
+    disclosed: ownDisclosure(e),
   }));
 }
 
@@ -62,6 +64,7 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
       return own.signal;
     },
     log: (log, message) => report({ log, message }),
+    logError: (...logError) => report({ logError }),
     unexpected: (error) => report({ unexpected: describe(error) }),
     output: (output) => report({ output }),
     stream(step, iteration) {

@@ -1,0 +1,53 @@
+"""Decides what a worker with payload keys stores and logs of an exception.
+
+Stored errors are not encrypted, and any exception can quote a payload. An exception is therefore reduced to its class, unless its
+text was passed to `Permanent` or `RetryAfter`. All SDKs follow this rule.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TypeVar
+
+from rowlock.errors import Permanent, RetryAfter
+from rowlock.keyring import Codec, header_of
+
+E = TypeVar("E", bound=BaseException)
+
+_DISCLOSED = "_rowlock_disclosed"
+
+
+def has_keys(codec: Codec, task_id: str) -> bool:
+    """Report whether a codec encrypts with payload keys, itself or through a keyring. One that fails is assumed to."""
+    try:
+        return bool(header_of(codec.encode(f"output:{task_id}", b"{}")))
+    except Exception:
+        return True
+
+
+def disclosing(error: E, text: str) -> E:
+    """Set the text to disclose for an exception, and return the exception."""
+    vars(error)[_DISCLOSED] = text
+    return error
+
+
+def quoting(problem: str, detail: object) -> Permanent:
+    """Return the error `problem: detail`, whose detail may quote a value and is not disclosed."""
+    return disclosing(Permanent(f"{problem}: {detail}"), problem)
+
+
+def text_of(e: BaseException) -> str:
+    """Return the text that may be disclosed, or an empty string if only the class may."""
+    with suppress(Exception):  # its own __str__ may fail
+        if _DISCLOSED in vars(e):
+            return str(vars(e)[_DISCLOSED])
+        if isinstance(e, (Permanent, RetryAfter)) and all(isinstance(arg, str) for arg in e.args):
+            return str(e)
+    return ""
+
+
+def class_of(e: BaseException) -> str:
+    """Return the name of an exception's class, or of the one inside a `Permanent`."""
+    if type(e) is Permanent:
+        e = e.__cause__ or next((arg for arg in e.args if isinstance(arg, BaseException)), e)
+    return type(e).__name__

@@ -1,0 +1,117 @@
+// Errors that quote an encrypted payload, or the item of another task.
+import assert from "node:assert/strict";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { it, type TestContext } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
+import { type Client, type Codec, combine, handle, keyringOf, Permanent, sandboxed, task } from "@rowlock/sdk";
+import leak, { type Case } from "./secrets-handler.js";
+import { serverForFile } from "./server.js";
+
+const { server } = await serverForFile();
+
+const MARKER = "planted-secret";
+const keys = keyringOf(
+  "74bf8169c007be9c 2026-12-18T17:00:00Z rowlock-payload-key-C5eVmikdX1hLFConM2btB9onjucoM1Z-Ci1X_bDM86c",
+);
+const STORED = {
+  unexpected: "RangeError",
+  text: "a value that is not an Error",
+  chosen: "Your card has expired",
+  later: "the bank is closed",
+  passed: "RangeError",
+  step: 'RangeError: step "look up" failed',
+};
+
+/** Starts a worker that lasts as long as the test. */
+function start(t: TestContext, type: Parameters<Client["worker"]>[0], queue: string, codec?: Codec) {
+  const log: string[] = [];
+  const logger = { info: (line: string) => log.push(line), warn: (line: string) => log.push(line) };
+  const client = server.client({ logger, ...(codec && { codec }) });
+  const worker = client.worker(type, { queues: [queue], concurrency: 2, stopOn: [] });
+  const end = worker.run();
+  t.after(async () => {
+    await worker.stop();
+    await end;
+    client.close();
+  });
+  return { client, log };
+}
+
+/** Waits until a task has output, and returns it. */
+async function outputOf(client: Client, id: string): Promise<string> {
+  for (let tries = 0; tries < 1000; tries++) {
+    let text = "";
+    for await (const chunk of client.output(id)) text += chunk.text;
+    if (text) return text;
+    await pause(20);
+  }
+  return "";
+}
+
+const leaking = task<Case>("leak", { maxAttempts: 1, maxWorkerDeaths: 1 });
+const places = {
+  process: handle(leaking, leak),
+  sandbox: sandboxed(leaking, new URL("./secrets-handler.js", import.meta.url)),
+};
+for (const [queue, type] of Object.entries(places)) {
+  it(`stores and logs the class of an error in the ${queue}`, async (t) => {
+    const wrapped: Codec = { encode: async (...args) => keys.encode(...args), decode: keys.decode.bind(keys) };
+    const { client, log } = start(t, type, queue, wrapped);
+    const dir = mkdtempSync(join(tmpdir(), "rowlock-secrets-"));
+    t.after(() => rmSync(dir, { recursive: true }));
+    const notes = join(dir, "notes");
+    const run = async (name: string) =>
+      client.wait((await client.enqueue(leaking, { name, secret: MARKER, notes }, { queue })).id);
+
+    const crash = queue === "sandbox" && { crash: "the sandbox process exited with code 1" };
+    for (const [name, stored] of Object.entries({ ...STORED, ...crash })) {
+      const { id, errors } = await run(name);
+      assert.equal(errors.at(-1)?.message, stored);
+      assert.match(await outputOf(client, id), new RegExp(MARKER));
+    }
+    await run("replayed");
+    assert.equal(readFileSync(notes, "utf8"), `RangeError ${MARKER}\n`.repeat(2));
+
+    const paths = readdirSync(server.dir, { recursive: true }).map((name) => join(server.dir, String(name)));
+    const files = Buffer.concat(paths.filter((path) => statSync(path).isFile()).map((path) => readFileSync(path)));
+    assert.ok(files.includes("Your card has expired"));
+    assert.ok(!files.includes(MARKER));
+    assert.match(log.join("\n"), /RangeError/);
+    assert.doesNotMatch(log.join("\n"), new RegExp(MARKER));
+  });
+}
+
+it("does not store a schema's message", async (t) => {
+  const validate = (value: unknown) => ({ issues: [{ message: `received ${value}` }] });
+  const payload = { "~standard": { version: 1 as const, vendor: "test", validate } };
+  const { client } = start(
+    t,
+    handle(task("strict", { payload }), () => {}),
+    "schema",
+    keys,
+  );
+  const { errors } = await client.wait((await client.enqueue(task<string>("strict"), MARKER, { queue: "schema" })).id);
+  assert.equal(errors.at(-1)?.message, "the payload does not match its schema");
+});
+
+it("stores the message if the codec does not encrypt", async (t) => {
+  const reverse = (_: string, data: Uint8Array) => Uint8Array.from(data).reverse();
+  const { client } = start(t, places.process, "plain", { encode: reverse, decode: reverse });
+  const { id } = await client.enqueue(leaking, { name: "", secret: "readable", notes: "" }, { queue: "plain" });
+  assert.equal((await client.wait(id)).errors.at(-1)?.message, "readable");
+});
+
+it("stores the class of a combined call's error, and logs its text", async (t) => {
+  const insert = combine({ size: 2, wait: "1m" }, (rows: string[]): void => {
+    throw new Permanent(new RangeError(`duplicate rows ${rows}`));
+  });
+  const type = task("insert", { queue: "combined", maxAttempts: 1 }, (row: string) => insert(row));
+  const { client, log } = start(t, type, "combined");
+  for (const { id } of [await client.enqueue(type, "customer-a"), await client.enqueue(type, "customer-b")]) {
+    assert.equal((await client.wait(id)).errors.at(-1)?.message, "a call shared by 2 items failed: RangeError");
+    assert.doesNotMatch(await outputOf(client, id), /customer-/);
+  }
+  assert.match(log.join("\n"), /duplicate rows customer-/);
+});
