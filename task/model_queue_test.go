@@ -141,8 +141,14 @@ func (m *model) debounce(q *modelQueue, t *modelTask, n task.NewTask) task.Item 
 		return task.Item{ID: t.ID, Code: task.QueueFull}
 	}
 	t.Payload, t.PayloadLen = n.Payload, uint32(len(n.Payload))
-	if m.level == 6 || m.level > 6 && len(n.Labels) > 0 {
+	isType := func(l task.Label) bool { return l.Key == "rowlock.types" }
+	switch own := slices.DeleteFunc(slices.Clone(n.Labels), isType); {
+	case m.level < 6:
+	case m.level == 6 || len(own) > 0 || m.level < 14 && len(n.Labels) > 0:
 		t.Labels = n.Labels
+	default:
+		t.Labels = slices.Concat(slices.DeleteFunc(slices.Clone(t.Labels), isType), n.Labels)
+		slices.SortFunc(t.Labels, func(a, b task.Label) int { return cmp.Compare(a.Key, b.Key) })
 	}
 	runAt := n.RunAt
 	if n.Delay > 0 {

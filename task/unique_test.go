@@ -114,3 +114,35 @@ func TestKindDigestsAreStored(t *testing.T) {
 		same(t, "code for another digest", d.do(request)[0].Code, task.RequestIDUsed)
 	}
 }
+
+func TestTypeLabelsOfADebounceKeepTheOthers(t *testing.T) {
+	team := task.Label{Key: "team", Value: "a"}
+	types := task.Label{Key: "rowlock.types", Value: "new"}
+	var full []task.Label
+	for i := range 32 {
+		full = append(full, task.Label{Key: fmt.Sprintf("k%02d", i)})
+	}
+	debounce := func(payload string, labels ...task.Label) *task.Enqueue {
+		return &task.Enqueue{Tasks: []task.NewTask{{
+			Queue: "q", UniqueKey: "k", UniqueMode: task.UniqueDebounce, Delay: hour, Payload: []byte(payload), Labels: labels,
+		}}}
+	}
+	same(t, "level", task.LevelOf(debounce("", types)), uint32(14))
+	same(t, "level with other labels", task.LevelOf(debounce("", types, team)), task.BaseLevel)
+
+	for name, tt := range map[string]struct {
+		level     uint32
+		old, want []task.Label
+		code      task.Code
+	}{
+		"level 13": {13, []task.Label{team}, []task.Label{types}, task.Existing},
+		"level 14": {14, []task.Label{{Key: "rowlock.types.1"}, team}, []task.Label{types, team}, task.Existing},
+		"no room":  {14, full, full, task.Invalid},
+	} {
+		d := newDirectAt(t, tt.level)
+		id := d.do(debounce("old", tt.old...))[0].Items[0].ID
+		same(t, name+": code", d.do(debounce("new", types))[0].Items[0].Code, tt.code)
+		got, _ := d.machine().Task(id)
+		same(t, name+": labels", got.Labels, tt.want)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/internal/base/view"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -100,13 +101,20 @@ func (k *storedTask) join(batch string) {
 	}
 }
 
+// withoutTypes returns a copy of labels without those that describe the payload.
+func withoutTypes(labels map[string]string) map[string]string {
+	own := maps.Collect(maps.All(labels))
+	maps.DeleteFunc(own, func(key, _ string) bool { return strings.HasPrefix(key, protocol.TypesLabel) })
+	return own
+}
+
 // debounce gives k the payload, labels and cost of t, and postpones it. Its remaining time to live
 // and a new give-up period count from the new run time.
 func (s *store) debounce(k *storedTask, t *rowlockv1.NewTask) {
 	labels := t.GetLabels()
-	if len(labels) == 0 {
-		labels = maps.Clone(k.task.GetLabels())
-		maps.DeleteFunc(labels, func(key, _ string) bool { return strings.HasPrefix(key, "rowlock.types") })
+	if len(withoutTypes(labels)) == 0 {
+		labels = withoutTypes(k.task.GetLabels())
+		maps.Copy(labels, t.GetLabels())
 	}
 	k.request.Payload = t.GetPayload()
 	k.request.Labels = labels

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -30,7 +31,7 @@ const (
 	MaxSingletonKey  = 256
 	MaxStickyKey     = 256
 	maxTraceContext  = 512
-	MaxLabels        = 32
+	MaxLabels        = protocol.MaxLabels
 	MaxLabelKey      = 63
 	MaxLabelValue    = 256
 	MaxRequestID     = 64
