@@ -6,7 +6,7 @@ import { type Encoding, encodeTask } from "./encode.js";
 import type { ApiError } from "./errors.js";
 import { withLease } from "./lease.js";
 import type { NewTask } from "./task.js";
-import { checkNone, checkRequest, noDryRun, optionCheck, wantsDryRun } from "./unknown-options.js";
+import { checkNone, checkRequest, optionCheck } from "./unknown-options.js";
 
 /** A batch to create. Each callback is a task that the batch enqueues once. */
 export interface NewBatch {
@@ -80,8 +80,8 @@ export class Batches {
 
   /** Creates a batch. Add tasks with the `inBatch` option, and then call `close`. */
   async create(batch: NewBatch = {}, options: CallOptions = {}): Promise<BatchInfo> {
-    checkRequest("batches.create", options, this.client.link.logger);
-    checkBatch(batch, this.client.link.logger);
+    checkRequest("batches.create", options);
+    checkBatch(batch);
     const body = {
       ...(await encodeBatch(this.client.encoding, batch)),
       idle_timeout_seconds: seconds(batch.idleTimeout, "idleTimeout"),
@@ -90,13 +90,13 @@ export class Batches {
   }
 
   async get(id: string, ...unused: []): Promise<BatchInfo> {
-    checkNone("batches.get", unused, this.client.link.logger);
+    checkNone("batches.get", unused);
     return batchInfo(await this.client.call("GET", `/batches/${part(id)}`));
   }
 
   /** Iterates over all batches, oldest first. */
   async *list(...unused: []): AsyncGenerator<BatchInfo, void, undefined> {
-    checkNone("batches.list", unused, this.client.link.logger);
+    checkNone("batches.list", unused);
     for await (const page of this.client.pages<{ batches: object[] }>("/batches", {})) {
       yield* page.batches.map((batch) => batchInfo({ batch }));
     }
@@ -104,20 +104,19 @@ export class Batches {
 
   /** Closes a batch to new tasks. */
   async close(id: string, options: CallOptions = {}): Promise<BatchInfo> {
-    checkRequest("batches.close", options, this.client.link.logger);
+    checkRequest("batches.close", options);
     return batchInfo(await this.client.change("POST", `/batches/${part(id)}:close`, {}, options));
   }
 
   /** Closes a batch and cancels its unfinished tasks, or gives up a batch that has failed. */
   async cancel(id: string, options: CallOptions = {}): Promise<BatchInfo> {
-    if (wantsDryRun(options)) throw noDryRun("batches.cancel");
-    checkRequest("batches.cancel", options, this.client.link.logger);
+    checkRequest("batches.cancel", options);
     return batchInfo(await this.client.change("POST", `/batches/${requiredPart("the batch", id)}:cancel`, {}, options));
   }
 
   /** Waits until a batch has ended and has an `outcome`, but not for its callbacks. It polls, backing off to once a second. */
   async wait(id: string, options: { signal?: AbortSignal } = {}): Promise<BatchInfo> {
-    checkWait(options, this.client.link.logger);
+    checkWait(options);
     const { signal } = options;
     for (let pause = 20; ; pause = Math.min(2 * pause, 1000)) {
       const batch = batchInfo(await this.client.call("GET", `/batches/${part(id)}`, undefined, { signal }));

@@ -59,6 +59,12 @@ export async function changeTasks(
   }));
 }
 
+/** Throws the error of a call that was given one task, where nobody would look for it in a list. */
+export function orThrow(changes: Change[]): Change[] {
+  if (changes[0]?.error) throw changes[0].error;
+  return changes;
+}
+
 /** Sends a list in as many requests as it needs, one after another. An empty list needs none. */
 export async function changeList<T>(
   client: ApiClient,

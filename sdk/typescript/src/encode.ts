@@ -1,14 +1,14 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Codec, payloadSubject } from "./codec.js";
 import { RowlockError } from "./errors.js";
+import type { DebounceCheck } from "./level.js";
 import { apiOptions, mergeOptions } from "./options.js";
 import type { NewTask } from "./task.js";
 import { currentTrace } from "./trace.js";
 import { type Hints, hintLabels } from "./values/hints.js";
-import { bytesOf } from "./values/json.js";
 import { decodePayload, type Encoded } from "./values/payload.js";
-import { acceptChange, snapshot, type ValuePolicy } from "./values/policy.js";
-import { validate, validateDecoded } from "./values/schema.js";
+import { snapshot, type ValuePolicy } from "./values/policy.js";
+import { restoresTypes, validate, validateDecoded } from "./values/schema.js";
 
 /** Sees every task before it is encoded, including those of workflows, batches and schedules. It returns the task to use, or throws. */
 export type EnqueueMiddleware = (task: NewTask) => NewTask;
@@ -19,14 +19,18 @@ export interface Encoding extends ValuePolicy {
   readonly middleware: readonly EnqueueMiddleware[];
   /** The task is a schedule's template, in whose payload the server replaces placeholders. */
   readonly template?: boolean;
+  /** Absent if another program sends the task, so that the level is unknown. */
+  readonly checkDebounce?: DebounceCheck;
 }
 
 const PLACEHOLDER = /\{\{(nominal_time|nominal_unix|nominal_date|schedule)\}\}/;
-const DEBOUNCED = ", whose types debouncing loses: give the task a payload schema, or convert them to strings";
-const TOO_MANY_HINTS = " under too many different keys to keep their types: use an array, or fewer labels";
 
 /** Converts a task to the API's form. The payload and options are copied before the first `await`, so callers may reuse them at once. */
-export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Record<string, unknown>> {
+export async function encodeTask(
+  encoding: Encoding,
+  given: NewTask,
+  signal?: AbortSignal,
+): Promise<Record<string, unknown>> {
   let t = given;
   if (!t?.type) throw new RowlockError("invalid", "expected a task: create one with type.of(payload, options)");
   for (const change of encoding.middleware) {
@@ -41,21 +45,23 @@ export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Re
   const task = apiOptions(mergeOptions(t.type.options, t.options));
   task.kind = kind;
   if (!encoding.template) task.trace_context ??= currentTrace(); // a new trace would change the schedule
-  let { bytes, hints, change } = snapshot(encoding, t.payload, what);
-  let isExact = !change;
-  if (hints) {
-    // Hints are labels, and any label of a debounced task replaces all those of the waiting one. Only a schema can restore its types.
-    const isDebounced = task.unique_mode === "debounce";
-    const labels = isDebounced ? undefined : hintLabels(hints, task.labels as object | undefined);
-    if (labels) task.labels = { ...(task.labels as object), ...labels };
-    else [hints, isExact] = [undefined, false];
-    if (!labels && !(isDebounced && schema)) {
-      acceptChange(encoding, what, `${what} has dates, bigints or bytes${isDebounced ? DEBOUNCED : TOO_MANY_HINTS}`);
-      bytes = bytesOf(t.payload, what);
+  const { bytes, hints, change } = snapshot(encoding, t.payload, what);
+  const own = task.labels as object | undefined;
+  const labels = hints && hintLabels(hints, what, own);
+  let hasHints = hints !== undefined;
+  if (task.unique_mode === "debounce") {
+    // Below level 14, hints alone would replace the labels of the waiting task. They are omitted if the schema can do their work.
+    const needsLevel = hasHints && Object.keys(own ?? {}).length === 0;
+    const check = encoding.checkDebounce?.(needsLevel, signal);
+    const refusal = check && (await check);
+    if (needsLevel && (refusal || !encoding.checkDebounce)) {
+      hasHints = !(await restoresTypes(schema, { bytes, hints }));
+      if (hasHints && refusal) throw refusal;
     }
   }
+  if (hasHints) task.labels = { ...own, ...labels };
   // What the worker will decode is validated, rather than what the caller passed.
-  if (schema) await (isExact ? validate : validateDecoded)(schema, decodePayload({ bytes, hints }), what, bytes);
+  if (schema) await (change ? validateDecoded : validate)(schema, decodePayload({ bytes, hints }), what, bytes);
   if (bytes.length > 0) task.payload = await seal(encoding, kind, bytes);
   return task;
 }
@@ -67,14 +73,10 @@ export function encodeReplacement(
   hints: Hints | undefined,
   next: Encoded,
 ): Promise<string> {
-  const value = decodePayload(next);
-  if (isDeepStrictEqual(value, decodePayload({ bytes: next.bytes, hints }))) {
+  if (isDeepStrictEqual(decodePayload(next), decodePayload({ bytes: next.bytes, hints })))
     return seal(encoding, kind, next.bytes);
-  }
-  const what = `a corrected payload of kind ${JSON.stringify(kind)}`;
-  const rule = "keeps its dates, bigints and bytes only in the same places as the original";
-  acceptChange(encoding, what, `${what} ${rule}`);
-  return seal(encoding, kind, hints ? next.bytes : bytesOf(value, what));
+  const rule = "must have dates, bigints and bytes in the same places as the original";
+  throw new RowlockError("invalid", `a corrected payload of kind ${JSON.stringify(kind)} ${rule}`);
 }
 
 /** Applies the codec and returns base64. */

@@ -1,7 +1,7 @@
 import type { Failure } from "./info.js";
 import type { FailureTarget } from "./options.js";
 import { type AnyTaskType, type HandledTask, task } from "./task.js";
-import { optionCheck } from "./unknown-options.js";
+import { checkUnused, optionCheck } from "./unknown-options.js";
 import type { StandardSchema } from "./values/schema.js";
 import type { RunningTask } from "./worker/running.js";
 
@@ -48,7 +48,9 @@ export function failureHandler<Input, Payload>(
 ): FailureHandler<Input, Payload>;
 export function failureHandler(kind: string, first: unknown, second?: unknown): AnyTaskType & FailureTarget {
   const [config, handler] = typeof first === "function" ? [{}, first] : [first ?? {}, second];
-  checkConfig(config, console);
+  if (typeof first === "function")
+    checkUnused(second, "failureHandler(kind, handler, options)", "pass the options before the handler");
+  checkConfig(config);
   const { queue, payload } = config as FailureConfig<unknown, unknown>;
   const type = task(kind, { queue, payload }, handler as () => unknown);
   return Object.assign(type, { queue, handlesFailures: true });

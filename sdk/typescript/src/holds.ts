@@ -1,5 +1,4 @@
-// Holds and the limits of single fair keys, and their forms in the API. An ignored option could hold the wrong tasks or hold them
-// forever, so these calls refuse what other calls only log.
+// Holds and the limits of single fair keys, and their forms in the API.
 import { inspect } from "node:util";
 import { fromApi } from "./api.js";
 import type { CallOptions } from "./call.js";
@@ -58,11 +57,4 @@ export function holdOf(hold: ApiHold): Hold {
 export function requireName(what: string, value: unknown): string {
   if (typeof value === "string" && value !== "") return value;
   throw new RowlockError("invalid", `${what} must be a string that is not empty, not ${inspect(value)}`);
-}
-
-/** Throws unless a value is an object with no other properties than the known ones. */
-export function requireOptions(what: string, options: unknown, known: string[]): void {
-  if (typeof options === "object" && options !== null && Object.keys(options).every((name) => known.includes(name)))
-    return;
-  throw new RowlockError("invalid", `${what} takes an object with ${known.join(", ")}, not ${inspect(options)}`);
 }

@@ -150,7 +150,7 @@ export class Operations {
 
   /** Returns an operation. The last 1,000 that have ended are kept for up to 7 days. */
   async get(id: string, options: { signal?: AbortSignal | undefined } = {}): Promise<OperationInfo> {
-    checkGet(options, this.client.link.logger);
+    checkGet(options);
     return infoOf(await this.client.call("GET", `/operations/${part(id)}`, undefined, { signal: options.signal }));
   }
 
@@ -159,7 +159,7 @@ export class Operations {
     id: string,
     options: { signal?: AbortSignal | undefined; timeout?: Duration | undefined } = {},
   ): Promise<OperationInfo> {
-    checkWait(options, this.client.link.logger);
+    checkWait(options);
     const { signal, timeout } = options;
     const until = timeout === undefined ? Infinity : performance.now() + milliseconds(timeout, "timeout");
     for (let pause = 20; ; pause = Math.min(2 * pause, 1000)) {
@@ -173,7 +173,7 @@ export class Operations {
 
   /** Stops an operation without undoing its changes. It throws `state` if the operation has already ended. */
   async abort(id: string, options: CallOptions = {}): Promise<OperationInfo> {
-    checkRequest("operations.abort", options, this.client.link.logger);
+    checkRequest("operations.abort", options);
     return infoOf(
       await this.client.change("POST", `/operations/${requiredPart("the operation", id)}:abort`, {}, options),
     );

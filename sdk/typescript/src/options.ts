@@ -1,7 +1,7 @@
 import { inspect, types } from "node:util";
 import { type Duration, delayOf, isNegative, MAX_SECONDS, seconds } from "./duration.js";
 import { RowlockError } from "./errors.js";
-import { checkShape, optionCheck, warnOnce } from "./unknown-options.js";
+import { checkShape, optionCheck } from "./unknown-options.js";
 
 /** The delay before a retry: `initial * multiplier^(failures-1)` up to `maximum`, or a list of `delays` whose last repeats. */
 export interface Backoff {
@@ -128,16 +128,18 @@ const KNOWN: Record<keyof TaskOptions, true> = {
   inBatch: true,
 };
 
-/** What BullMQ calls some of these options. */
-const EQUIVALENTS: Record<string, string> = {
-  attempts: "maxAttempts",
-  jobId: "unique or requestId",
-  deduplication: "unique or debounce",
-  repeat: "client.schedules",
-  parent: "dependsOn or client.workflows",
-  removeOnComplete: "the queue's retention",
-  removeOnFail: "client.delete, or the queue's dead-letter retention (deadLetterRetention)",
-};
+/** Throws for an unknown task option. For those of BullMQ, it names the equivalent. */
+export const checkTaskOptions = optionCheck<TaskOptions>("a task", KNOWN, {
+  attempts: "use maxAttempts",
+  jobId: "use unique or requestId",
+  deduplication: "use unique or debounce",
+  repeat: "use client.schedules",
+  parent: "use dependsOn or client.workflows",
+  removeOnComplete: "use the queue's retention",
+  removeOnFail: "use client.delete, or the queue's dead-letter retention (deadLetterRetention)",
+});
+
+const checkTarget = optionCheck("onFailure", { kind: true, queue: true });
 
 const BACKOFF_ADVICE = 'use { initial: "1s", multiplier: 2 } or { delays: ["1m"] }';
 const checkBackoff = optionCheck<Backoff>(
@@ -171,7 +173,7 @@ export function apiBackoff(b: Backoff | undefined): ApiBackoff | undefined {
   if (!b) return undefined;
   if (typeof b !== "object" || Array.isArray(b))
     throw new RowlockError("invalid", `backoff must be an object: ${BACKOFF_ADVICE}`);
-  checkBackoff(b, console);
+  checkBackoff(b);
   return {
     initial_seconds: seconds(b.initial, "backoff.initial"),
     maximum_seconds: seconds(b.maximum, "backoff.maximum"),
@@ -185,10 +187,9 @@ const OTHER_NAMES = ["signal", "requestId", "payload", "result"];
 
 /** Returns options whose fields are all own properties. Spreading them would lose inherited ones, such as the getters of a class. */
 export function ownOptions<T extends object>(options: T): T {
-  if (typeof options !== "object" || options === null) return options;
+  if (!checkShape(options, "a task")) return options;
   const prototype = Object.getPrototypeOf(options);
   if (prototype === Object.prototype || prototype === null) return options;
-  checkShape(options, "a task", console);
   const inherited = [...Object.keys(KNOWN), ...OTHER_NAMES].filter((name) => Reflect.get(options, name) !== undefined);
   return { ...options, ...Object.fromEntries(inherited.map((name) => [name, Reflect.get(options, name)])) };
 }
@@ -218,6 +219,7 @@ function failureTarget(given: unknown): FailureTarget {
   const { kind, queue, of, handlesFailures } = given as Record<string, unknown>;
   if (typeof kind !== "string" || (of && !handlesFailures))
     throw new RowlockError("invalid", "onFailure takes the result of failureHandler, a kind, or { kind, queue }");
+  if (!handlesFailures) checkTarget(given);
   return { kind, queue: queue as string | undefined };
 }
 
@@ -242,21 +244,13 @@ function validCost(cost: number | undefined): number | undefined {
 
 /** Converts options to the API's form. The result shares nothing with them. */
 export function apiOptions(o: TaskOptions): Record<string, unknown> {
-  for (const name of Object.keys(o)) {
-    if (!Object.hasOwn(KNOWN, name)) {
-      const advice = EQUIVALENTS[name]
-        ? `use ${EQUIVALENTS[name]}`
-        : `the options are ${Object.keys(KNOWN).join(", ")}`;
-      throw new RowlockError("invalid", `a task has no option ${JSON.stringify(name)}: ${advice}`);
-    }
-  }
+  checkTaskOptions(o);
   if (o.singleton !== undefined && o.ordered !== undefined)
     throw new RowlockError("invalid", "singleton and ordered cannot be combined: ordered implies singleton");
-  checkDebounce(o.debounce, console);
-  if (o.debounce && (o.unique !== undefined || o.delay !== undefined)) {
-    throw new RowlockError("invalid", "debounce has its own key and delay: omit unique and delay");
+  checkDebounce(o.debounce || undefined);
+  if (o.debounce && (o.unique !== undefined || o.uniqueMode !== undefined || o.delay !== undefined)) {
+    throw new RowlockError("invalid", "debounce has its own key and delay: omit unique, uniqueMode and delay");
   }
-  if (o.debounce && o.uniqueMode !== undefined) warnOnce(console, "uniqueMode is ignored for a task with debounce");
   const dependencies = [
     ...on("task_id", "failure", o.dependsOnFailure),
     ...on("task_id", "any", o.dependsOnEnd),

@@ -44,7 +44,7 @@ export class Outbox {
   readonly #policy: ValuePolicy;
 
   constructor(private readonly config: OutboxConfig = {}) {
-    checkOptions(config, console);
+    checkOptions(config);
     this.#policy = valuePolicy(config.strictValues, console);
     const parts = (config.table ?? "rowlock_outbox").split(".");
     if (parts.includes("")) throw new RowlockError("invalid", `${JSON.stringify(config.table)} is not a table name`);
@@ -70,7 +70,7 @@ export class Outbox {
    */
   enqueue(tx: AnyTransaction, tasks: NewTask | readonly NewTask[]): Promise<void>;
   async enqueue(tx: AnyTransaction, tasks: NewTask | readonly NewTask[], unused?: unknown): Promise<void> {
-    checkUnused(unused, "outbox.enqueue(tx, tasks, options)", PER_TASK, console);
+    checkUnused(unused, "outbox.enqueue(tx, tasks, options)", PER_TASK);
     const { text, values } = await this.statement(tasks);
     const methods = tx as Partial<Transaction & DrizzleTransaction & PrismaTransaction> | undefined;
     if (typeof methods?.query === "function") {
@@ -91,7 +91,7 @@ export class Outbox {
   /** Returns the statement that inserts tasks, and its only parameter. */
   statement(tasks: NewTask | readonly NewTask[]): Promise<{ text: string; values: [string] }>;
   async statement(tasks: NewTask | readonly NewTask[], unused?: unknown): Promise<{ text: string; values: [string] }> {
-    checkUnused(unused, "outbox.statement(tasks, options)", PER_TASK, console);
+    checkUnused(unused, "outbox.statement(tasks, options)", PER_TASK);
     const encoding = { ...this.#policy, codec: emptyKeyring(), middleware: this.config.middleware ?? [] };
     const encoded = await Promise.all([tasks].flat().map((t) => encodeTask(encoding, t)));
     for (const task of encoded) validateNewTask(task);

@@ -4,25 +4,9 @@ import { type ApiBreaker, type Breaker, breakerOf, type OpenBreakers } from "./b
 import type { CallOptions } from "./call.js";
 import { type Duration, seconds } from "./duration.js";
 import { RowlockError } from "./errors.js";
-import {
-  type ApiHold,
-  apiTarget,
-  type Hold,
-  type HoldOptions,
-  type HoldTarget,
-  holdOf,
-  requireName,
-  requireOptions,
-} from "./holds.js";
+import { type ApiHold, apiTarget, type Hold, type HoldOptions, type HoldTarget, holdOf, requireName } from "./holds.js";
 import { apiBackoff, type Backoff } from "./options.js";
-import {
-  CALL_OPTIONS,
-  callOptions,
-  checkNone,
-  checkRequest,
-  destructiveCheck,
-  optionCheck,
-} from "./unknown-options.js";
+import { CALL_OPTIONS, callOptions, checkNone, checkRequest, optionCheck, strictCheck } from "./unknown-options.js";
 
 /** A rate of `tasks` every `per`, with bursts of up to `burst`. */
 export interface Rate {
@@ -104,14 +88,18 @@ const checkRate = optionCheck<Rate>(
   { max: "use tasks", duration: "use per" },
 );
 
+const checkHold = strictCheck<HoldOptions>("hold", { ...CALL_OPTIONS, duration: true, reason: true });
+const checkLimits = strictCheck<KeyLimits>("setKeyLimits", { maxRunning: true, rate: true });
+const checkKeys = strictCheck<KeyQuery>("keys", { only: true, fairKey: true });
+
 const USE_OPERATION = "to delete some tasks or to count them first, use operations.start and operations.count";
-const checkPurge = destructiveCheck<CallOptions>("queues.purge", CALL_OPTIONS, {
+const checkPurge = optionCheck<CallOptions>("queues.purge", CALL_OPTIONS, {
   states: USE_OPERATION,
   kind: USE_OPERATION,
   where: USE_OPERATION,
   dryRun: USE_OPERATION,
 });
-const checkDelete = destructiveCheck<CallOptions>("queues.delete", CALL_OPTIONS);
+const checkDelete = optionCheck<CallOptions>("queues.delete", CALL_OPTIONS);
 
 /** A queue with its counts. */
 export interface QueueInfo {
@@ -179,20 +167,20 @@ export class Queues {
   constructor(private readonly client: ApiClient) {}
 
   async get(name: string, ...unused: []): Promise<QueueInfo> {
-    checkNone("queues.get", unused, this.client.link.logger);
+    checkNone("queues.get", unused);
     return queueInfo((await this.client.call<{ queue: object }>("GET", `/queues/${part(name)}`)).queue);
   }
 
   async *list(...unused: []): AsyncGenerator<QueueInfo, void, undefined> {
-    checkNone("queues.list", unused, this.client.link.logger);
+    checkNone("queues.list", unused);
     for await (const page of this.client.pages<{ queues: object[] }>("/queues", {})) yield* page.queues.map(queueInfo);
   }
 
   /** Changes the given settings. A value of `undefined` restores the default. */
   async set(name: string, s: QueueSettings, options: CallOptions = {}): Promise<QueueInfo> {
-    checkRequest("queues.set", options, this.client.link.logger);
-    checkSettings(s, this.client.link.logger);
-    for (const r of [s.rate, s.keyRate]) checkRate(r, this.client.link.logger);
+    checkRequest("queues.set", options);
+    checkSettings(s);
+    for (const r of [s.rate, s.keyRate]) checkRate(r);
     const values: Record<string, unknown> = {
       max_attempts: s.maxAttempts,
       max_worker_deaths: s.maxWorkerDeaths,
@@ -231,19 +219,19 @@ export class Queues {
 
   /** Stops dispatch; tasks are still accepted. */
   async pause(name: string, options: CallOptions = {}): Promise<void> {
-    checkRequest("queues.pause", options, this.client.link.logger);
+    checkRequest("queues.pause", options);
     await this.client.change("POST", `/queues/${part(name)}:pause`, {}, options);
   }
 
   /** Undoes `pause` and `drain`. Holds remain: see `lift`. */
   async resume(name: string, options: CallOptions = {}): Promise<void> {
-    checkRequest("queues.resume", options, this.client.link.logger);
+    checkRequest("queues.resume", options);
     await this.client.change("POST", `/queues/${part(name)}:resume`, {}, options);
   }
 
   /** Refuses new tasks, and continues to dispatch existing ones. */
   async drain(name: string, options: CallOptions = {}): Promise<void> {
-    checkRequest("queues.drain", options, this.client.link.logger);
+    checkRequest("queues.drain", options);
     await this.client.change("POST", `/queues/${part(name)}:drain`, {}, options);
   }
 
@@ -267,7 +255,7 @@ export class Queues {
    * shortens an earlier one on the same target. It returns the one that applies, unless that has already ended.
    */
   async hold(name: string, target: HoldTarget, options: HoldOptions = {}): Promise<Hold | undefined> {
-    requireOptions("hold", options, ["duration", "reason", "signal", "requestId"]);
+    checkHold(options);
     const body = {
       target: apiTarget(target),
       for_seconds: seconds(options.duration, "duration"),
@@ -279,13 +267,13 @@ export class Queues {
 
   /** Ends the hold on one target and closes its circuit breaker. It reports whether the target had either. */
   async lift(name: string, target: HoldTarget, options: CallOptions = {}): Promise<boolean> {
-    checkRequest("queues.lift", options, this.client.link.logger);
+    checkRequest("queues.lift", options);
     return (await this.#changeKeys<{ lifted: boolean }>(name, "lift", { target: apiTarget(target) }, options)).lifted;
   }
 
   /** Returns the holds of a queue: that on the whole queue, those on kinds, and those on fair keys. */
   async holds(name: string, ...unused: []): Promise<Hold[]> {
-    checkNone("queues.holds", unused, this.client.link.logger);
+    checkNone("queues.holds", unused);
     const found: Hold[] = [];
     for await (const { holds = [], keys } of this.#keyPages(name, { only: "held" }))
       found.push(...[...holds, ...keys.flatMap((k) => k.hold ?? [])].map(holdOf));
@@ -294,7 +282,7 @@ export class Queues {
 
   /** Returns a queue's open circuit breakers by name: those of all fair keys, or of up to 1,000 kinds. */
   async breakers(name: string, ...unused: []): Promise<Breaker[]> {
-    checkNone("queues.breakers", unused, this.client.link.logger);
+    checkNone("queues.breakers", unused);
     const found: ApiBreaker[] = [];
     for await (const { breakers = [], keys } of this.#keyPages(name, { only: "breaker" }))
       found.push(...breakers, ...keys.flatMap((key) => key.breaker ?? []));
@@ -311,10 +299,11 @@ export class Queues {
     limits: KeyLimits,
     options: CallOptions = {},
   ): Promise<void> {
-    checkRequest("queues.setKeyLimits", options, this.client.link.logger);
-    requireOptions("setKeyLimits", limits, ["maxRunning", "rate"]);
-    if (Object.keys(limits).length === 0) throw new RowlockError("invalid", "setKeyLimits needs maxRunning or rate");
-    if (limits.rate) requireOptions("a rate", limits.rate, ["tasks", "per", "burst"]);
+    checkRequest("queues.setKeyLimits", options);
+    checkLimits(limits);
+    if (Object.keys(limits ?? {}).length === 0)
+      throw new RowlockError("invalid", "setKeyLimits needs maxRunning or rate");
+    checkRate(limits.rate || undefined);
     const changes = {
       ...("maxRunning" in limits && { max_running: limits.maxRunning ?? 0 }),
       ...("rate" in limits && { rate: rate(limits.rate) ?? {} }),
@@ -332,7 +321,7 @@ export class Queues {
   }
 
   async *#keyPages(name: string, q: KeyQuery): AsyncGenerator<KeyPage, void, undefined> {
-    requireOptions("keys", q, ["only", "fairKey"]);
+    checkKeys(q);
     const fair_key = q.fairKey === undefined ? undefined : requireName("fairKey", q.fairKey);
     let cursor: string | undefined;
     do {

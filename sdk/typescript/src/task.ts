@@ -1,5 +1,6 @@
-import { type FailureTarget, ownOptions, type TaskOptions } from "./options.js";
+import { checkTaskOptions, type FailureTarget, ownOptions, type TaskOptions } from "./options.js";
 import { checkUnused } from "./unknown-options.js";
+import type { AsJson } from "./values/json.js";
 import type { StandardSchema } from "./values/schema.js";
 import type { RunningTask } from "./worker/running.js";
 
@@ -18,9 +19,10 @@ export interface NewTask<Result = unknown> {
 /**
  * A kind of task, with the types of its payload and result.
  *
- * `Input` is what a producer passes, and `Payload` is what the handler receives. They differ if a schema transforms it.
+ * `Input` is what a producer passes, and `Payload` is what the handler receives. They differ if a schema transforms it. `Result` is what
+ * the handler returns, and `Received` is what a reader gets. Without a result schema, that is its JSON form.
  */
-export interface TaskType<Input, Payload, Result> {
+export interface TaskType<Input, Payload, Result, Received = Result> {
   readonly kind: string;
   /** The default options of its tasks. */
   readonly options: TaskOptions;
@@ -30,11 +32,12 @@ export interface TaskType<Input, Payload, Result> {
   /** Set by `failureHandler`. */
   readonly handlesFailures?: boolean;
   /** Creates a task of this kind, for methods that take several. The payload is copied when the task is enqueued. */
-  of(...args: PayloadArgs<Input>): NewTask<Result>;
+  of(...args: PayloadArgs<Input>): NewTask<Received>;
 }
 
 /** A task type with a handler, for a worker. */
-export interface HandledTask<Input, Payload, Result> extends TaskType<Input, Payload, Result> {
+export interface HandledTask<Input, Payload, Result, Received = Result>
+  extends TaskType<Input, Payload, Result, Received> {
   readonly handler: Handler<Payload, Result>;
 }
 
@@ -58,37 +61,63 @@ export interface TaskConfig<Input, Payload, Result> extends TaskOptions {
   onFailure?: FailureTarget<[Input][Input extends unknown ? 0 : never]> | string | undefined;
 }
 
+/** The configuration of a kind whose result schema restores the types that JSON lacks. */
+type WithResult<Input, Payload, Result> = TaskConfig<Input, Payload, Result> & {
+  result: StandardSchema<unknown, Result>;
+};
+
 /** Defines a kind of task with its handler, from which the types are inferred. */
 export function task<Payload = undefined, Result = void>(
   kind: string,
   handler: Handler<Payload, Result>,
+): HandledTask<Payload, Payload, Result, AsJson<Result>>;
+/** Defines a kind of task with a result schema and a handler. */
+export function task<Payload = undefined, Result = void>(
+  kind: string,
+  config: WithResult<Payload, Payload, Result> & { payload?: undefined },
+  handler: Handler<Payload, Result>,
 ): HandledTask<Payload, Payload, Result>;
+export function task<Input, Payload, Result = void>(
+  kind: string,
+  config: WithResult<Input, Payload, Result>,
+  handler: Handler<Payload, Result>,
+): HandledTask<Input, Payload, Result>;
 /** Defines a kind of task with options and a handler. */
 export function task<Payload = undefined, Result = void>(
   kind: string,
   config: TaskConfig<Payload, Payload, Result> & { payload?: undefined },
   handler: Handler<Payload, Result>,
-): HandledTask<Payload, Payload, Result>;
+): HandledTask<Payload, Payload, Result, AsJson<Result>>;
 /** Defines a kind of task with a payload schema and a handler. */
 export function task<Input, Payload, Result = void>(
   kind: string,
   config: TaskConfig<Input, Payload, Result>,
   handler: Handler<Payload, Result>,
-): HandledTask<Input, Payload, Result>;
+): HandledTask<Input, Payload, Result, AsJson<Result>>;
+/** Defines a kind of task with a result schema, but without a handler. */
+export function task<Payload = undefined, Result = unknown>(
+  kind: string,
+  config: WithResult<Payload, Payload, Result>,
+): TaskType<Payload, Payload, Result>;
+export function task<Input, Payload, Result>(
+  kind: string,
+  config: WithResult<Input, Payload, Result>,
+): TaskType<Input, Payload, Result>;
 /** Defines a kind of task without a handler, for producers: `task<Payload, Result>("kind")`. */
 export function task<Payload = undefined, Result = unknown>(
   kind: string,
   config?: TaskConfig<Payload, Payload, Result>,
-): TaskType<Payload, Payload, Result>;
+): TaskType<Payload, Payload, Result, AsJson<Result>>;
 export function task<Input, Payload, Result>(
   kind: string,
   config?: TaskConfig<Input, Payload, Result>,
-): TaskType<Input, Payload, Result>;
+): TaskType<Input, Payload, Result, AsJson<Result>>;
 export function task(kind: string, first?: unknown, second?: unknown): AnyTaskType {
   const hasConfig = typeof first !== "function";
-  if (!hasConfig) checkUnused(second, "task(kind, handler, options)", "pass the options before the handler", console);
+  if (!hasConfig) checkUnused(second, "task(kind, handler, options)", "pass the options before the handler");
   const config = (hasConfig ? (first ?? {}) : {}) as TaskConfig<unknown, unknown, unknown>;
   const { payload, result, ...options } = ownOptions(config);
+  checkTaskOptions(options);
   const type: AnyTaskType = {
     kind,
     options,
@@ -101,11 +130,11 @@ export function task(kind: string, first?: unknown, second?: unknown): AnyTaskTy
 }
 
 /** Adds a handler to a task type, so that producers need to import only the type. */
-export function handle<Input, Payload, Result>(
-  type: TaskType<Input, Payload, Result>,
+export function handle<Input, Payload, Result, Received = Result>(
+  type: TaskType<Input, Payload, Result, Received>,
   handler: Handler<Payload, Result>,
-): HandledTask<Input, Payload, Result>;
+): HandledTask<Input, Payload, Result, Received>;
 export function handle(type: AnyTaskType, handler: Handler<unknown, unknown>, unused?: unknown): AnyHandledTask {
-  checkUnused(unused, "handle(type, handler, options)", "pass the options to task", console);
+  checkUnused(unused, "handle(type, handler, options)", "pass the options to task");
   return { ...type, handler };
 }

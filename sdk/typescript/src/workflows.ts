@@ -5,7 +5,7 @@ import { type Encoding, encodeTask } from "./encode.js";
 import { type ApiTask, type TaskInfo, taskInfo } from "./info.js";
 import { withLease } from "./lease.js";
 import type { NewTask } from "./task.js";
-import { callOptions, checkNone, checkRequest, noDryRun, severalTasksCheck, wantsDryRun } from "./unknown-options.js";
+import { callOptions, checkNone, checkRequest, severalTasksCheck } from "./unknown-options.js";
 
 const checkEnqueue = severalTasksCheck("workflows.enqueue");
 
@@ -49,7 +49,7 @@ export class Workflows {
     graph: G,
     options: CallOptions = {},
   ): Promise<GraphReceipt<keyof G & string>> {
-    checkEnqueue(options, this.client.link.logger);
+    checkEnqueue(options);
     const tasks = await encodeGraph(this.client.encoding, graph);
     type Answer = { workflow_id: string; task_ids: Record<keyof G & string, string> };
     const body = { name, tasks: tasks.map(withLease) };
@@ -58,7 +58,7 @@ export class Workflows {
   }
 
   async get(id: string, ...unused: []): Promise<WorkflowInfo> {
-    checkNone("workflows.get", unused, this.client.link.logger);
+    checkNone("workflows.get", unused);
     return fromApi(
       (await this.client.call<{ workflow: object }>("GET", `/workflows/${part(id)}`)).workflow,
     ) as unknown as WorkflowInfo;
@@ -66,7 +66,7 @@ export class Workflows {
 
   /** Returns its tasks, parents before children, without payloads and results. */
   async tasks(id: string, ...unused: []): Promise<TaskInfo[]> {
-    checkNone("workflows.tasks", unused, this.client.link.logger);
+    checkNone("workflows.tasks", unused);
     const { tasks } = await this.client.call<{ tasks: ApiTask[] }>(
       "GET",
       `/workflows/${part(id)}${query({ with_tasks: true })}`,
@@ -76,7 +76,7 @@ export class Workflows {
 
   /** Iterates over all workflows, newest first. */
   async *list(...unused: []): AsyncGenerator<WorkflowInfo, void, undefined> {
-    checkNone("workflows.list", unused, this.client.link.logger);
+    checkNone("workflows.list", unused);
     for await (const page of this.client.pages<{ workflows: object[] }>("/workflows", {})) {
       yield* page.workflows.map((w) => fromApi(w) as unknown as WorkflowInfo);
     }
@@ -84,8 +84,7 @@ export class Workflows {
 
   /** Cancels the unfinished tasks and dead letters, dependents first, and returns their number. */
   async cancel(id: string, options: CallOptions = {}): Promise<number> {
-    if (wantsDryRun(options)) throw noDryRun("workflows.cancel");
-    checkRequest("workflows.cancel", options, this.client.link.logger);
+    checkRequest("workflows.cancel", options);
     return (
       await this.client.change<{ tasks: number }>(
         "POST",

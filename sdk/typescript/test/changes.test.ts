@@ -1,7 +1,8 @@
 // Delays that have passed, lists of IDs of any length, pages, edits and dry runs.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { it } from "node:test";
-import { type Duration, RetryAfter, Snooze, task } from "@rowlock/sdk";
+import { type Client, type Duration, RetryAfter, Snooze, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import { serverForFile } from "./server.js";
 
@@ -103,19 +104,17 @@ it("edits a task without running it", { timeout }, async () => {
   assert.equal((await client.edit([{ id, priority: 1 }]))[0]?.error?.code, "state");
 });
 
-it("refuses to cancel with dryRun, but not with other unknown options", { timeout }, async () => {
+it("refuses to cancel with dryRun", { timeout }, async () => {
   const batch = await client.batches.create();
   const workflow = await client.workflows.enqueue("w", { a: task("t").of() });
   const { id } = await client.enqueue("t", null, { unique: "dry", inBatch: batch.id });
   const dry = { dryRun: true } as never;
-  const refusal = { code: "invalid", message: /"dryRun", so nothing was changed/ };
+  const refusal = { code: "invalid", message: /no option "dryRun"/ };
   await assert.rejects(client.cancel(id, dry), refusal);
   await assert.rejects(client.cancel({ unique: "dry", dryRun: true } as never), refusal);
   await assert.rejects(client.batches.cancel(batch.id, dry), refusal);
   await assert.rejects(client.workflows.cancel(workflow.workflowId, dry), refusal);
   assert.equal((await client.get(id)).state, "pending");
-  await client.cancel(id, { dryRun: false, reason: "obsolete" } as never);
-  assert.equal((await client.get(id)).state, "cancelled");
 });
 
 it("refuses dryRun in every other call that changes a task", { timeout }, async () => {
@@ -137,9 +136,65 @@ it("refuses dryRun in every other call that changes a task", { timeout }, async 
     () => client.signal(id, "a", 1, dry),
     () => client.send(id, "a", 1, dry),
   ];
-  for (const call of calls) await assert.rejects(call, /"dryRun", so nothing was changed/, String(call));
+  for (const call of calls) await assert.rejects(call, /no option "dryRun"/, String(call));
   assert.deepEqual(await client.get(id), before);
+});
 
-  await client.correct([{ id, priority: 1 }], { dryRun: false, reason: "urgent" } as never);
-  assert.equal((await client.get(id)).priority, 1);
+for (const mode of ["a server", "the test client"]) {
+  it(`${mode}: a change of one task throws its error, and that of an array returns it`, { timeout }, async () => {
+    const c = mode === "a server" ? client : new TestClient();
+    const done = task("done", { queue: "one-or-many" }, () => {});
+    const receipt = await c.enqueue(done, undefined, { unique: "done", uniqueFor: "1h" });
+    await c.work(done, { maxTasks: 1, stopOn: [] });
+    await assert.rejects(c.cancel({ queue: "one-or-many", unique: "done" }), { code: "state" });
+    for (const verb of ["cancel", "retry"] as const) {
+      await assert.rejects(c[verb](receipt), { code: "state" });
+      await assert.rejects(c[verb](receipt.id), { code: "state" });
+      assert.equal((await c[verb]([receipt]))[0]?.error?.code, "state");
+    }
+    assert.deepEqual(await c.delete(receipt), [{ id: receipt.id }]);
+    await assert.rejects(c.delete(receipt), { code: "not_found" });
+    assert.equal((await c.delete([receipt]))[0]?.error?.code, "not_found");
+
+    const twice = await c.enqueue(done);
+    for (const _ of [1, 2]) await c.cancel(twice);
+  });
+}
+
+it("reset and move of one task throw too", { timeout }, async () => {
+  await assert.rejects(client.reset(await client.enqueue("t")), { code: "state" });
+  await assert.rejects(client.move("q", "0000000000ZZZ"), { code: "not_found" });
+});
+
+it("the test client refuses the same changes as a server, in every state", { timeout }, async () => {
+  async function outcomes(c: Client, verb: "cancel" | "retry" | "delete"): Promise<Record<string, unknown>> {
+    const act = task("act", { queue: `states-${verb}`, maxAttempts: 1 }, async (how: string, t) => {
+      if (how === "fail") throw new Error("declined");
+      if (how === "hang") await once(t.signal, "abort");
+    });
+    const worker = c.worker(act, { stopOn: [], gracePeriod: 1 });
+    const running = await c.enqueue(act, "hang");
+    void worker.run();
+    await once(worker, "active");
+    const pending = await c.enqueue("idle", null, { queue: "idle" });
+    const tasks = {
+      blocked: await c.enqueue(act, "", { dependsOn: [pending.id] }),
+      pending,
+      scheduled: await c.enqueue(act, "", { delay: "1h" }),
+      running,
+      completed: await c.wait(await c.enqueue(act, "")),
+      dead_letter: await c.wait(await c.enqueue(act, "fail")),
+      cancelled: (await c.cancel(await c.enqueue(act, "", { delay: "1h" })))[0],
+    };
+    const codes: Record<string, unknown> = {};
+    for (const [state, t] of Object.entries(tasks))
+      codes[state] = await c[verb](t?.id ?? "").then(
+        () => "changed",
+        (e) => e.code,
+      );
+    await worker.stop();
+    return codes;
+  }
+  for (const verb of ["cancel", "retry", "delete"] as const)
+    assert.deepEqual(await outcomes(new TestClient(), verb), await outcomes(client, verb), verb);
 });

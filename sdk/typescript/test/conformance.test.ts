@@ -397,12 +397,12 @@ class Player {
   }
 
   async on_cancel(w: Words): Promise<void> {
-    const [change] = await this.client.cancel(this.id(take(w, "task") ?? ""));
+    const [change] = await this.client.cancel([this.id(take(w, "task") ?? "")]);
     assert.equal(change?.error, undefined);
   }
 
   async on_retry(w: Words): Promise<void> {
-    const [change] = await this.client.retry(this.id(take(w, "task") ?? ""));
+    const [change] = await this.client.retry([this.id(take(w, "task") ?? "")]);
     assert.equal(change?.error, undefined);
   }
 

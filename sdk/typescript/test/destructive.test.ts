@@ -98,7 +98,7 @@ const CALLS: Record<string, Cases> = {
   "schedules.sync": {
     unknown: [
       ["nothing", [], { prune: "unknown-" }],
-      ["nothing", [], { prefix: "shop-" }],
+      ["invalid", [], { prefix: "shop-" }],
       ["invalid", [schedule("shop-b", "@yearly", job.of())], { prune: "shop-", previewOnly: true }],
     ],
     empty: [["invalid", [], { prune: "" }]],
@@ -196,12 +196,6 @@ it("refuses to list the tasks of an empty batch ID, but not those of an empty qu
 it("accepts an unknown option without a value", { timeout }, async () => {
   await client.enqueue(job, undefined, { queue: "purged" });
   assert.equal(await client.queues.purge("purged", { states: undefined, kind: null } as object), 1);
-});
-
-it("cancels by ID despite an unknown option", { timeout }, async () => {
-  const receipt = await client.enqueue(job);
-  await client.cancel(receipt, { reason: "unwanted" } as object);
-  assert.equal(await receipt.state(), "cancelled");
 });
 
 it("deletes only the tasks in the required state", { timeout }, async () => {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type EventEmitter, once } from "node:events";
 import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { Client, handle, Outbox, Permanent, Snooze, schedule, task, type WorkerMiddleware } from "@rowlock/sdk";
+import { Client, handle, Outbox, Permanent, Snooze, schedule, steps, task, type WorkerMiddleware } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { z } from "zod";
 import { serverForFile } from "./server.js";
@@ -117,13 +117,6 @@ describe("a worker", { timeout: 120_000 }, () => {
     assert.deepEqual(await client.result(wrong), { a: 1, b: 2 });
   });
 
-  it("is watched although the query has an unknown option", async () => {
-    const { id } = await client.enqueue("seen", 1, { queue: "watched" });
-    const events = client.watch({ queue: "watched", after: "oldest", colour: "red" } as object);
-    assert.equal((await events.next()).value?.taskId, id);
-    await events.return();
-  });
-
   it("gives a schedule a deadline, and reads its health", async () => {
     const report = task("report", { queue: "reports", maxAttempts: 1 }, (fails: boolean) => assert(!fails));
     const names = ["health-good", "health-bad"];
@@ -180,31 +173,18 @@ describe("a worker", { timeout: 120_000 }, () => {
 describe("an unknown option", () => {
   const t = task("t", () => {});
 
-  it("is logged once", async () => {
-    const warnings: string[] = [];
-    const odd = { colour: "red" } as object;
-    const client = new TestClient({ logger: { info() {}, warn: (m) => warnings.push(m) }, ...odd });
-    for (let i = 0; i < 2; i++) {
-      client.worker(t, odd);
-      await client.enqueueMany([t.of()], odd);
-      await client.schedules.put("s", "@daily", t.of(), odd);
-      await client.list(odd).next();
-      await client.batches.create(odd);
-      client.watch(odd);
-    }
-    assert.equal(warnings.filter((w) => w.includes('has no option "colour", so it is ignored')).length, 7);
+  it("is refused with the names of the known options, unless it has no value", async () => {
+    const client = new TestClient({ colour: undefined, size: null } as object);
+    const misspelled = client.retry("0000000000001", { keep_dependencies: false } as object);
+    await assert.rejects(misspelled, /"keep_dependencies": the options are .*keepDependencies/);
+    await client.enqueue(task("t", { colour: null } as object), undefined, {
+      size: undefined,
+      debounce: false,
+    } as object);
   });
 
-  it("is logged with the names of the known options", async () => {
-    const warnings: string[] = [];
-    const client = new TestClient({ logger: { info() {}, warn: (m) => warnings.push(m) } });
-    await client.retry("0000000000001", { keep_dependencies: true } as object);
-    assert.match(warnings.join(), /"keep_dependencies", so it is ignored; the options are .*keepDependencies/);
-  });
-
-  it("is logged for each call by its name", async () => {
-    const warnings: string[] = [];
-    const client = new TestClient({ logger: { info() {}, warn: (m) => warnings.push(m) } });
+  it("is refused by each call, by its name", async () => {
+    const client = new TestClient();
     const calls: [string, unknown[]][] = [
       ["queues.list batches.list workflows.list", []],
       ["cancel retry reset explain queues.get queues.holds queues.pause queues.resume queues.drain", ["A"]],
@@ -222,18 +202,16 @@ describe("an unknown option", () => {
       for (const name of names.split(" ")) {
         const [method = "", service] = name.split(".").reverse();
         const owner = service ? Reflect.get(client, service) : client;
-        for (let i = 0; i < 2; i++) {
+        const call = async () => {
           const result = owner[method](...args, { colour: "red" });
-          if (name !== "watch") await (result.next?.() ?? result).catch(() => {});
-        }
-        const logged = warnings.splice(0).map((w) => w.split(",")[0]);
-        assert.deepEqual(logged, [`rowlock: ${name} has no option "colour"`]);
+          await (result.next?.() ?? result);
+        };
+        await assert.rejects(call, { code: "invalid", message: new RegExp(`^${name} has no option "colour"`) });
       }
     }
   });
 
-  it("is logged by every call, as are options in the wrong place", async (test) => {
-    const warn = test.mock.method(console, "warn", () => {});
+  it("is refused by every call, as are options in the wrong place", async () => {
     const odd = { colour: "red" } as never;
     // biome-ignore lint/suspicious/noExplicitAny: these are the calls of a program without types
     const calls: ((c: any) => unknown)[] = [
@@ -258,13 +236,39 @@ describe("an unknown option", () => {
       () => Reflect.apply(task, undefined, ["t", () => {}, { queue: "q" }]),
       () => Reflect.apply(handle, undefined, [t, () => {}, { queue: "q" }]),
       () => Reflect.apply(Outbox.prototype.statement, new Outbox(), [t.of(), { delay: "1h" }]),
+      (c) => c.enqueue(t, undefined, { onFailure: { kind: "k", colour: "red" } }),
+      (c) => c.worker(t, odd),
+      (c) => c.worker(t).run(odd),
+      (c) => c.worker(t).stop(odd),
+      (c) => c.run(t, odd),
+      (c) => c.schedules.put("s", "@daily", t.of(), odd),
+      () => new TestClient(odd),
+      () => new Snooze("1s", odd),
+      () => task("t", odd, () => {}),
+      () => runTask(t, undefined, odd),
     ];
     for (const [i, call] of calls.entries()) {
-      const before = warn.mock.callCount();
-      const client = new TestClient({ logger: { info() {}, warn: (m) => console.warn(m) } });
-      await (async () => call(client))().catch(() => {});
-      assert.match(String(warn.mock.calls[before]?.arguments[0]), /is ignored/, `call ${i}: ${call}`);
+      const message = /has no option|takes an object|too many arguments|omit unique/;
+      await assert.rejects(async () => call(new TestClient()), { code: "invalid", message }, `call ${i}: ${call}`);
     }
+  });
+
+  it("is refused by steps", async () => {
+    const odd = { colour: "red" } as never;
+    const calls = [
+      () => steps.run("a", () => {}, odd),
+      () => steps.wait("a", odd),
+      () => steps.spawn("a", t, undefined, odd),
+      () => steps.first("a", [steps.timer("b", 1)], odd),
+      () => Reflect.apply(steps.sleep, undefined, ["a", 1, odd]),
+      async () => (await steps.checkpoint("a", 0)).save(1, odd),
+      async () => {
+        const timer = await steps.timer("a", 1);
+        await Reflect.apply(timer.result, timer, [odd]);
+      },
+    ];
+    for (const call of calls)
+      assert.match(String((await runTask(task("odd", call))).error), /has no option "colour"/, String(call));
   });
 
   it("differs from a known one that is inherited or unset, which keeps its value", async () => {

@@ -51,7 +51,7 @@ it("skips a task whose dependency failed", { timeout }, async () => {
   const done = await operations.wait((await operations.start("retry", selection)).id);
   assert.deepEqual([done.matched, done.changed, done.dependencyFailed], [1, 0, 1]);
   for (const [change] of [
-    await client.retry(taskIds.ship, { keepDependencies: true }),
+    await client.retry([taskIds.ship], { keepDependencies: true }),
     await client.correct([{ id: taskIds.ship, priority: 9 }]),
   ]) {
     assert.equal(change?.error?.reason, "dependency_failed");

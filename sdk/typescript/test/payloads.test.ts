@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { runInNewContext } from "node:vm";
-import { keyringOf, Outbox, RowlockError, steps, task } from "@rowlock/sdk";
+import { keyringOf, type NewTask, Outbox, RowlockError, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import fc from "fast-check";
 import * as v from "valibot";
 import { z } from "zod";
-import { serverForFile } from "./server.js";
+import { Server, serverForFile } from "./server.js";
 
 const { server, client } = await serverForFile({ config: { strictValues: true } });
 
@@ -124,8 +124,21 @@ describe("a payload", () => {
         String(bad?.toString()),
       );
     }
+  });
+
+  it("is refused if its type hints do not fit", async () => {
     const dates = Object.fromEntries(Array.from({ length: 500 }, (_, i) => [`key${i}`, new Date()]));
-    await assert.rejects(delivered(dates), invalid(/too many different keys/));
+    const labels = Object.fromEntries(Array.from({ length: 32 }, (_, i) => [`key${i}`, ""]));
+    const refusal = invalid(/too many different keys/);
+    await assert.rejects(new TestClient().enqueue("x", dates), refusal);
+    await assert.rejects(new TestClient().enqueue("x", new Date(), { labels }), refusal);
+    await assert.rejects(
+      runTask(
+        task("x", (_: unknown) => {}),
+        dates,
+      ),
+      refusal,
+    );
   });
 
   it("is logged once for each kind if it changes form, and keeps the types of its other fields", async () => {
@@ -185,6 +198,46 @@ describe("a payload", () => {
     const type = task("t", { payload: z.instanceof(Order) });
     await assert.rejects(new TestClient().enqueue(type, new Order()), invalid(/schema/));
   });
+});
+
+it("a value arrives equal, or is refused at the call", async () => {
+  const lossy = fc.constantFrom<unknown>(
+    NaN,
+    Infinity,
+    new Map([[1, 2]]),
+    new Set([1]),
+    /x/,
+    new Error(),
+    new Date(NaN),
+  );
+  const anything = nested(fc.oneof({ arbitrary: value, weight: 5 }, { arbitrary: lossy, weight: 1 }));
+  const counts = { arrived: 0, refused: 0 };
+  const property = fc.asyncProperty(anything, fc.boolean(), async (sent, isDebounced) => {
+    const seen: unknown[] = [];
+    const note = task("note", (payload: unknown) => void seen.push(payload));
+    const record = task("record", async () => {
+      seen.push(await steps.run("step", () => sent), (await steps.checkpoint("checkpoint", sent)).value);
+      await (await steps.spawn("child", note, sent)).result(); // the handler replays from here
+    });
+    const { outcome } = await runTask(record, undefined, { children: [note] });
+
+    const double = new TestClient();
+    const options = isDebounced ? ({ debounce: { key: "k", delay: "1s" } } as const) : {};
+    if (isDebounced) await double.enqueue(note, { at: [new Date(0)], 0: 1n }, options);
+    try {
+      await double.enqueue(note, sent, options);
+    } catch (e) {
+      assert.ok(invalid(/can't be written as JSON/)(e), String(e));
+      assert.deepEqual([outcome, seen], ["permanent", []]);
+      counts.refused++;
+      return;
+    }
+    await double.run(note, { scheduled: true });
+    assert.deepEqual(seen, Array(6).fill(sent));
+    counts.arrived++;
+  });
+  await fc.assert(property, { seed: 4, numRuns: 300 });
+  assert.ok(counts.arrived > 100 && counts.refused > 30, JSON.stringify(counts));
 });
 
 it("a result keeps every JSON value", async () => {
@@ -261,24 +314,60 @@ describe("through a server", { timeout: 120_000 }, () => {
     );
   });
 
-  it("replacing a payload never changes its types silently", async () => {
-    const options = { queue: "replaced", debounce: { key: "k", delay: "1h" } } as const;
-    await assert.rejects(client.enqueue("x", { at: new Date() }, options), invalid(/debouncing/));
-    await client.enqueue(task("x", { payload: z.object({ at: z.date() }) }), { at: new Date() }, options);
+  for (const mode of ["a server", "the test client"]) {
+    it(`a debounced payload keeps its types, and the task its labels, on ${mode}`, async () => {
+      const c = mode === "a server" ? client : new TestClient();
+      const options = { queue: "debounced", debounce: { key: "k", delay: "1h" } } as const;
+      const { id } = await c.enqueue("x", { at: new Date(1) }, { ...options, labels: { team: "a" } });
+      for (const payload of [{ at: new Date(2).toISOString(), n: 2n }, { n: 3 }, Buffer.from("4")]) {
+        await c.enqueue("x", payload, options);
+        const t = await c.get(id);
+        assert.deepEqual([t.payload, t.labels], [payload, { team: "a" }]);
+      }
+    });
+  }
+
+  it("at level 13, a debounced payload needs labels of its own or a schema for its types", async (t) => {
+    const [held] = (await Server.cluster(1, "--max-feature-level", "13")) as [Server];
+    const c = held.client();
+    t.after(async () => {
+      c.close();
+      await held.stop();
+    });
+    const options = { debounce: { key: "k", delay: "1h" } } as const;
+    const payload = { at: new Date(1) };
+    const { id } = await c.enqueue("x", payload, { ...options, labels: { team: "a" } });
+    const refusal = { code: "state", reason: "feature_level" };
+    await assert.rejects(c.enqueue("x", payload, options), refusal);
+    await assert.rejects(c.enqueue(task("x", { payload: z.any() }), payload, options), refusal);
+    assert.deepEqual((await c.get(id)).payload, payload);
+
+    await c.enqueue(task("x", { payload: z.object({ at: z.date() }) }), payload, options);
+    assert.deepEqual((await c.get(id)).labels, { team: "a" });
+  });
+
+  it("a debounced payload does not overtake one that waits for the level", async () => {
+    const fresh = server.client();
+    const options = { queue: "overtaken", debounce: { key: "k", delay: "1h" } } as const;
+    const [{ id }] = await Promise.all([fresh.enqueue("x", new Date(), options), fresh.enqueue("x", "last", options)]);
+    assert.equal((await fresh.get(id)).payload, "last");
+    fresh.close();
+  });
+
+  it("the outbox, which cannot know the level, sends hints unless the schema restores the types", async () => {
+    const options = { debounce: { key: "k", delay: "1h" } } as const;
+    const rowOf = async (t: NewTask) => (await new Outbox().statement(t)).values[0];
+    assert.match(await rowOf(task<Date>("x").of(new Date(), options)), /rowlock\.types/);
+    assert.doesNotMatch(await rowOf(task("x", { payload: z.date() }).of(new Date(), options)), /rowlock\.types/);
+  });
+
+  it("a correction is refused if its types are in other places", async () => {
+    const client = server.client();
     const { id } = await client.enqueue("x", { at: new Date(1) }, { queue: "replaced", delay: "1h" });
     await assert.rejects(client.correct([{ id, payload: { other: new Date(2) } }]), invalid(/same places/));
     await client.correct([{ id, payload: { at: new Date(2) } }]);
     assert.deepEqual((await client.get(id)).payload, { at: new Date(2) });
-  });
-
-  it("by default, a correction with dates in new places is logged", async () => {
-    const warnings: string[] = [];
-    const own = server.client({ logger: { info() {}, warn: (m) => warnings.push(m) } });
-    const { id } = await own.enqueue("x", {}, { queue: "corrected", delay: "1h" });
-    await own.correct([{ id, payload: { at: new Date(2) } }]);
-    assert.deepEqual((await own.get(id)).payload, { at: new Date(2).toISOString() });
-    assert.match(warnings.join(), /same places/);
-    own.close();
+    client.close();
   });
 
   it("placeholders are refused in an encrypted schedule", async () => {

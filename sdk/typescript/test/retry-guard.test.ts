@@ -35,7 +35,7 @@ for (const mode of ["server", "test client"]) {
       await workOnce();
       assert.equal((await client.wait(ship)).reason, "dependency_failed");
 
-      assert.match(await refusal(client.retry(ship)), /keep_dependencies=false/);
+      assert.match(await refusal(client.retry([ship])), /keep_dependencies=false/);
       await assert.rejects(async () => client.retry(ship, { keepDependencies: 0 as never }), { code: "invalid" });
       await client.retry(ship, { keepDependencies: false });
       assert.equal(await state(ship), "pending");
@@ -88,7 +88,7 @@ for (const mode of ["server", "test client"]) {
       const { id } = await client.enqueue(act, "ok");
       await workOnce();
       const again = { unfinishedOnly: false };
-      assert.match(await refusal(client.retry(id)), /unfinished_only=false/);
+      assert.match(await refusal(client.retry([id])), /unfinished_only=false/);
       assert.ok((await client.retry(id, again))[0]?.newId);
       for (const rewind of ["retryFromStep", "retryOnlyStep"] as const) {
         await assert.rejects(client[rewind](id, "look up"), /unfinished_only=false/);

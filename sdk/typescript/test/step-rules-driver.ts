@@ -43,9 +43,9 @@ async function change(client: TestClient, id: string, request: Request): Promise
     case "send_or_start":
       return client.send(job.of(request.job, { ...options, unique: "key" }), name, payload);
     case "cancel":
-      return (await client.cancel(id, { grace: request.ms }))[0];
+      return (await client.cancel([id], { grace: request.ms }))[0];
     case "retry":
-      return (await client.retry(id, { unfinishedOnly: false }))[0];
+      return (await client.retry([id], { unfinishedOnly: false }))[0];
     case "only_step":
       return client.retryOnlyStep(id, name, { signals: "keep", unfinishedOnly: false });
     case "from_step":

@@ -230,7 +230,7 @@ describe("the fields of the API", () => {
       "POST /tasks:delete": "only_state",
       "POST /tasks:signal": "payload_json",
       NewTask: "payload_json",
-      JournalWrite: "value_json",
+      JournalWrite: "value_json value_types",
     });
   });
 });

@@ -38,7 +38,7 @@ for (const [name, client] of Object.entries({ "a server": real, "the test client
       const { id } = await client.enqueue(remind, 7, { ...key, uniqueFor: "1h" });
       await client.work(remind, { maxTasks: 1, stopOn: [] });
       assert.deepEqual([(await client.wait(key)).id, await client.result(key, { timeout: "1m" })], [id, 7]);
-      assert.equal((await client.cancel(key))[0]?.error?.reason, "wrong_state");
+      await assert.rejects(client.cancel(key), { reason: "wrong_state" });
       await assert.rejects(client.reschedule(key, { delay: 1 }), { reason: "wrong_state" });
     });
 

@@ -198,3 +198,22 @@ it("says why a test cannot start, and leaves nothing behind", { timeout }, async
   Object.assign(process.env, { ROWLOCK_BINARY: "", PATH: scratch });
   await refuses({}, /not installed: install the package @rowlock\/server/);
 });
+
+it("a client from the environment uses each test's server, and one with addrs keeps its own", { timeout }, async () => {
+  const early = new Client({ logger: null, retryFor: 0 });
+  const explicit = new Client({ addrs: elsewhere, logger: null, retryFor: 0 });
+  const { enter, leave, server } = hooksOf();
+  let lazy: Client | undefined;
+  for (const _ of [1, 2]) {
+    await enter();
+    try {
+      lazy ??= new Client({ logger: null, retryFor: 0 });
+      const receipts = [await early.enqueue(echo, "early"), await lazy.enqueue(echo, "lazy")];
+      for (const receipt of receipts) assert.equal((await server.client.get(receipt)).state, "pending");
+      await assert.rejects(explicit.enqueue(echo, "explicit"), { code: "unavailable" });
+    } finally {
+      await leave();
+    }
+  }
+  await assert.rejects(early.enqueue(echo, "afterwards"), { code: "unavailable" });
+});

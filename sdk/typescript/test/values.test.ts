@@ -90,12 +90,71 @@ describe("payloads", () => {
       [{ toJSON: () => assert.fail("the stream is closed") }, /the stream is closed/],
     ] as const) {
       const ran = await runTask(task("send", () => result));
-      assert.deepEqual([ran.outcome, ran.result], ["completed", undefined]);
+      assert.equal(ran.outcome, "completed");
+      assert.throws(() => ran.result, /was dropped/);
       assert.match(JSON.stringify(ran), new RegExp(`result is dropped: .*${cause.source}`));
     }
     const shared = { n: [1] };
     const twice = { a: shared, b: [shared, { c: shared }], d: shared };
     assert.deepEqual((await runTask(task("twice", () => twice))).result, twice);
+  });
+
+  it("drop a result whose data JSON would lose", async () => {
+    const foreign = runInNewContext("new Map([[1, 2]])");
+    const lossy = [
+      NaN,
+      -Infinity,
+      new Map([["a", 1]]),
+      new Set([1]),
+      foreign,
+      Float64Array.of(NaN),
+      { toJSON: () => NaN },
+    ];
+    for (const result of [...lossy, ...lossy.map((part) => ({ rows: [{ part }] }))]) {
+      const client = new TestClient();
+      const compute = task("compute", () => result);
+      const receipt = await client.enqueue(compute);
+      assert.equal((await client.run(compute))[0]?.state, "completed");
+      await assert.rejects(client.result(receipt), /was dropped/);
+    }
+  });
+
+  it("keep a result that a handler only happens to return", async () => {
+    const settled = await Promise.allSettled([1, Promise.reject(new Error("bounced"))]);
+    for (const result of [new Response("sent"), settled, { seen: new Set(), byId: new Map(), size: 3 }]) {
+      const send = task("send", () => result);
+      const parent = task("parent", async () => (await steps.spawn("child", send)).result());
+      assert.deepEqual(
+        (await runTask(parent, undefined, { children: [send] })).result,
+        JSON.parse(JSON.stringify(result)),
+      );
+    }
+  });
+
+  it("type a result as it arrives", async () => {
+    type Tree = Date | Tree[];
+    const at = new Date(5);
+    const iso = at.toISOString();
+    const client = new TestClient();
+    const plain = task("plain", () => ({ at, pair: [at, 1] as [Date, number], tree: [[at]] as Tree, n: 1n }));
+    const split = handle(task<undefined, { at?: Date }>("split"), () => ({ at }));
+    const typed = task("typed", { result: z.object({ at: z.date() }) }, () => ({ at }));
+    const receipts = [
+      await client.enqueue(plain),
+      await client.enqueue(split.of()),
+      await client.enqueue(typed),
+    ] as const;
+    await client.run([plain, split, typed]);
+
+    const first = await client.result(receipts[0]);
+    assert.deepEqual([first.at, first.pair] satisfies [string, [string, number]], [iso, [iso, 1]]);
+    // @ts-expect-error: a small bigint arrives as a number
+    assert.equal(first.n satisfies bigint, 1);
+    assert.equal((await client.result(receipts[1])).at satisfies string | undefined, iso);
+    assert.deepEqual((await client.result(receipts[2])).at satisfies Date, at);
+    assert.equal((await runTask(plain)).result?.at satisfies string | undefined, iso);
+    assert.equal((await client.result(client.receipt(receipts[0].id, plain))).at satisfies string, iso);
+    task("parent", async () => (await (await steps.spawn("child", plain)).result()).at satisfies string);
   });
 
   it("may come from another realm", async () => {

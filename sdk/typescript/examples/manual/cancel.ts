@@ -21,8 +21,7 @@ const started = new Promise<AbortSignal>((resolve) => worker.on("active", (t) =>
 const ended = worker.run();
 const signal = await started;
 // #region cancel
-const [change] = await client.cancel(receipt.id);
-if (change?.error) throw change.error;
+await client.cancel(receipt.id);
 // #endregion
 assert.equal((await client.get(receipt)).state, "cancelled");
 await ended;
@@ -31,5 +30,4 @@ assert.equal(signal.reason.why, "cancelled");
 const nothing = task("nothing", () => {});
 const completed = await client.enqueue(nothing);
 await client.work(nothing, { untilEmpty: true });
-const [refused] = await client.cancel(completed.id);
-assert.ok(refused?.error instanceof Error);
+await assert.rejects(client.cancel(completed.id), { code: "state" });

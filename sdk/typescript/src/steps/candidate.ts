@@ -1,6 +1,8 @@
 // The servers know nothing of a running step, so the worker decides a race that has steps, and records the winner as a step with the race's
 // name. The race's other handles take part through a race entry with that name. All SDKs use this form.
+
 import { clearTimeout, setTimeout } from "../clock.js";
+import { checkNone } from "../unknown-options.js";
 import { contentOf } from "../values/json.js";
 import { Permanent } from "../worker/outcome.js";
 import type { Flow } from "./flow.js";
@@ -38,7 +40,8 @@ export class Candidate {
     if (flow.journal.get("step", name)) flow.journal.claim("step", name);
   }
 
-  result(): Promise<unknown> {
+  result(...unused: []): Promise<unknown> {
+    checkNone("result", unused);
     if (this.#isLost) {
       return this.#flow.run(() =>
         Promise.reject(new Permanent(`step ${JSON.stringify(this.name)} was cancelled: ${KEEP}`)),

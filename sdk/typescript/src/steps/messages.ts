@@ -62,7 +62,7 @@ export async function sendMessage(
   value: unknown,
   options: SendOptions,
 ): Promise<SendReceipt> {
-  checkSend(options, client.link.logger);
+  checkSend(options);
   const [target, payload] = await Promise.all([
     to.start ? starting(client, to.start) : to,
     encode(client, name, value),

@@ -19,12 +19,23 @@ export class Redirect {
 
   /** Takes a client from its usual servers. */
   static hold(client: Client, holder: object): Redirect {
-    const redirect = redirects.get(client) ?? new Redirect(client);
-    redirects.set(client, redirect);
-    // The long polls of running workers would still take tasks from those servers.
-    if (redirect.#route() === redirect.#original) void redirect.#stopWorkers();
+    const redirect = Redirect.#take(client);
     redirect.#holders.add(holder);
     redirect.#apply();
+    return redirect;
+  }
+
+  /** Like `connect`, for a client that nobody holds. It leaves other clients alone. */
+  static borrow(client: Client, url: string): () => unknown {
+    const redirect = Redirect.#take(client);
+    return redirect.#holders.size > 0 ? () => {} : redirect.connect(url);
+  }
+
+  static #take(client: Client): Redirect {
+    const redirect = redirects.get(client) ?? new Redirect(client);
+    redirects.set(client, redirect);
+    // The long polls of running workers would still take tasks from the usual servers.
+    if (redirect.#route() === redirect.#original) void redirect.#stopWorkers();
     return redirect;
   }
 
@@ -56,7 +67,9 @@ export class Redirect {
   #route(): Route {
     const server = [...this.#servers].at(-1);
     if (server) return server;
-    return this.#holders.size > 0 ? { ...this.#original, call: async () => refuse(), stream: refuse } : this.#original;
+    return this.#holders.size > 0
+      ? { ...this.#original, call: async () => refuse(), require: async () => refuse(), stream: refuse }
+      : this.#original;
   }
 
   #apply(): void {
@@ -68,6 +81,7 @@ function routeOf(link: Caller): Route {
   return {
     connection: link.connection,
     call: link.call.bind(link),
+    require: link.require.bind(link),
     stream: link.stream.bind(link),
     next: link.next.bind(link),
     close: link.close.bind(link),

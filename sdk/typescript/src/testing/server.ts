@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { promisify } from "node:util";
 import { Client } from "../client.js";
+import { environmentClients } from "../environment-clients.js";
 import { optionCheck } from "../unknown-options.js";
 import { type UnexpectedError, unexpectedErrors } from "../worker/unexpected.js";
 import type { Worker } from "../worker/worker.js";
@@ -62,14 +63,17 @@ const checkConfig = optionCheck<TestServerConfig>("useServer", {
   flags: true,
 });
 
+const checkDelivery = optionCheck("deliverOutbox", { table: true });
+
 /**
  * Gives each test of the file or suite an empty server: `useServer({ beforeEach, afterEach, client, worker: createWorker })`.
- * Subtests and concurrent tests share one. During a test, new clients and subprocesses find it through `ROWLOCK_URL` and `ROWLOCK_ADDR`.
+ * Subtests and concurrent tests share one. During a test, all clients without `addrs` use it, and new subprocesses find it
+ * through `ROWLOCK_URL` and `ROWLOCK_ADDR`.
  */
 export function useServer(config: TestServerConfig): TestServer {
   if (typeof config?.beforeEach !== "function" || typeof config.afterEach !== "function")
     throw new TypeError("useServer needs the test runner's hooks: useServer({ beforeEach, afterEach })");
-  checkConfig(config, console);
+  checkConfig(config);
   const undo: Undo[] = [];
   const held = new Set<Redirect>();
   const hold = (client: Client): Redirect => {
@@ -113,7 +117,10 @@ export function useServer(config: TestServerConfig): TestServer {
     get url() {
       return server().url;
     },
-    deliverOutbox: (dsn, options) => server().deliverOutbox(dsn, options),
+    deliverOutbox(dsn, options) {
+      checkDelivery(options);
+      return server().deliverOutbox(dsn, options);
+    },
     release() {
       for (const redirect of held) redirect.release(held);
       held.clear();
@@ -135,6 +142,7 @@ async function start(
   undo.push(...CREDENTIALS.map((name) => setVariable(`ROWLOCK_${name}`, undefined)));
   const client = config.client ?? new Client();
   undo.push(hold(client).connect(url));
+  for (const other of environmentClients() as Client[]) undo.push(Redirect.borrow(other, url));
   if (config.worker) {
     const worker = await config.worker(client);
     if (typeof worker?.run !== "function") throw new TypeError("the worker option must return client.worker(…)");

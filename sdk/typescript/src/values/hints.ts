@@ -1,5 +1,6 @@
 // A payload is plain JSON or raw bytes, so that filters and workers in other languages can read it. Type hints say which of its values
 // were dates, bigints or bytes. They travel in the task's labels. This format is stored with tasks: extend it, but never change it.
+import { RowlockError } from "../errors.js";
 
 /** The types that JSON lacks and that hints restore. */
 export type HintType = "date" | "bigint" | "bytes" | "buffer";
@@ -21,11 +22,14 @@ function labelName(index: number): string {
   return index === 0 ? LABEL : `${LABEL}.${index}`;
 }
 
-/** Returns the labels that carry hints, or undefined if the hints do not fit beside the task's own labels. */
-export function hintLabels(hints: Hints, own: object = {}): Record<string, string> | undefined {
+/** Returns the labels that carry hints. It throws `invalid` if the hints do not fit beside the task's own labels. */
+export function hintLabels(hints: Hints, what: string, own: object = {}): Record<string, string> {
   // Escaped to ASCII, the text can be split anywhere.
   const text = JSON.stringify(hints).replace(/[^ -~]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
-  if (text.length > Math.min(MAX_LABELS, TASK_LABELS - Object.keys(own).length) * LABEL_BYTES) return undefined;
+  if (text.length > Math.min(MAX_LABELS, TASK_LABELS - Object.keys(own).length) * LABEL_BYTES) {
+    const problem = `${what} has dates, bigints or bytes under too many different keys to keep their types`;
+    throw new RowlockError("invalid", `${problem}: use an array, strings or fewer labels`);
+  }
   const labels: Record<string, string> = {};
   for (let i = 0; i * LABEL_BYTES < text.length; i++)
     labels[labelName(i)] = text.slice(i * LABEL_BYTES, (i + 1) * LABEL_BYTES);

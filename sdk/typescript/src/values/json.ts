@@ -28,14 +28,21 @@ export function callToJSON(key: string, value: unknown): unknown {
   return hasToJSON(json) && !types.isDate(json) ? { ...json, toJSON: undefined } : json;
 }
 
-/** Like JSON.stringify, but writes a bigint as an integer and keeps every `number` distinguishable from one. */
-export function stringify(value: unknown): string | undefined {
+/**
+ * Like JSON.stringify, but writes a bigint as an integer and keeps every `number` distinguishable from one. With `refuseLoss`, it throws
+ * for a part whose data would be lost.
+ */
+export function stringify(value: unknown, refuseLoss = false): string | undefined {
   // The library would follow a cycle until the stack overflows, and write everything beside it at each level.
   const ancestors: unknown[] = [];
   const path: string[] = [];
   function replace(this: unknown, key: string, field: unknown): unknown {
-    if (typeof field !== "object" || field === null) return field;
+    if (typeof field !== "object" || field === null) {
+      if (refuseLoss && typeof field === "number") checkLoss(key, field);
+      return field;
+    }
     const json = callToJSON(key, field);
+    if (refuseLoss) checkLoss(key, json);
     const depth = ancestors.lastIndexOf(this) + 1;
     while (ancestors.length > depth) ancestors.pop();
     path[depth] = key;
@@ -44,6 +51,18 @@ export function stringify(value: unknown): string | undefined {
     return json;
   }
   return lossless.stringify(value, replace, undefined, [EXACT_FORM]);
+}
+
+/** Throws for a value that JSON writes as `null` or `{}` although it holds data. */
+function checkLoss(key: string, value: unknown): void {
+  let found: string | undefined;
+  if (typeof value === "number") {
+    if (!Number.isFinite(value)) found = String(value);
+  } else if (typeof value === "object" && value !== null && "size" in value) {
+    if (types.isMap(value) && value.size > 0) found = "a Map";
+    if (types.isSet(value) && value.size > 0) found = "a Set";
+  }
+  if (found) throw new TypeError(`${key ? JSON.stringify(key) : "it"} is ${found}`);
 }
 
 /** Like JSON.parse, but returns a bigint for an integer that a `number` cannot hold exactly. */
@@ -55,13 +74,36 @@ export function parseJson(text: string): unknown {
   });
 }
 
-/** Encodes a value by the rules of JSON.stringify, which may change its type. Bytes are copied, and undefined is empty. */
+type Primitive = string | number | boolean | null | undefined;
+type Json = Primitive | readonly Json[] | { readonly [key: string]: Json };
+
+/** The type in which a result without a schema arrives: a `Date` is a string, and a `bigint` is a number if it is small enough. */
+export type AsJson<T> = T extends Json | Uint8Array | ((...args: never[]) => unknown)
+  ? T
+  : T extends bigint
+    ? number | bigint
+    : T extends { toJSON(): string }
+      ? string
+      : T extends (infer Element)[]
+        ? Element[] extends T
+          ? AsJson<Element>[] // unlike a mapped type, this is evaluated lazily, so T can be recursive
+          : FieldsAsJson<T>
+        : T extends object
+          ? FieldsAsJson<T>
+          : T;
+
+type FieldsAsJson<T> = { [K in keyof T]: AsJson<T[K]> };
+
+/**
+ * Encodes a result by the rules of JSON.stringify, which may change its type. Bytes are copied, and undefined is empty. It throws
+ * `invalid` for NaN, Infinity, and a Map or Set that is not empty.
+ */
 export function bytesOf(value: unknown, what: string): Uint8Array {
   if (value === undefined) return new Uint8Array();
   if (types.isUint8Array(value)) return new Uint8Array(value);
   let text: string | undefined;
   try {
-    text = stringify(value);
+    text = stringify(value, true);
   } catch (cause) {
     throw new RowlockError("invalid", `${what} can't be written as JSON: ${messageOf(cause)}`, { cause });
   }

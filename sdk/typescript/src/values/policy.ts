@@ -27,12 +27,6 @@ export function valuePolicy(strictValues: boolean | undefined, logger: Pick<Logg
   };
 }
 
-/** Logs a change of form, or throws `invalid` in strict mode. */
-export function acceptChange(policy: ValuePolicy, key: string, message: string): void {
-  if (policy.strictValues) throw new RowlockError("invalid", message);
-  policy.warn(key, message);
-}
-
 /**
  * Encodes a copy of a value under a policy. A change is logged once for each `what`. If `what` contains a name that a program may
  * generate, pass a `group`: a change is then logged once for each group and type.
@@ -40,6 +34,7 @@ export function acceptChange(policy: ValuePolicy, key: string, message: string):
 export function snapshot(policy: ValuePolicy, value: unknown, what: string, group?: string): Encoded {
   const encoded = encodePayload(value, what);
   const { change } = encoded;
-  if (change) acceptChange(policy, group ? `${group} ${change.found}` : what, change.message);
+  if (change && policy.strictValues) throw new RowlockError("invalid", change.message);
+  if (change) policy.warn(group ? `${group} ${change.found}` : what, change.message);
   return encoded;
 }

@@ -62,7 +62,7 @@ export function combine<Item>(
   fn: (items: Item[], call: CombinedCall) => unknown,
 ): (item: Item) => Promise<unknown> {
   if (typeof fn !== "function") throw new RowlockError("invalid", "combine takes its options, and then a function");
-  checkOptions(options, console);
+  checkOptions(options);
   const size = positive("size", options?.size);
   const calls = positive("calls", options.calls ?? 4);
   const wait = milliseconds(options.wait ?? 50, "wait");

@@ -1,5 +1,6 @@
 import { type Duration, delayOf } from "../duration.js";
 import { isError, messageOf } from "../errors.js";
+import { optionCheck } from "../unknown-options.js";
 
 // Unlike instanceof, a brand also identifies errors from another copy of this package.
 const brand = Symbol.for("rowlock.outcome");
@@ -55,6 +56,8 @@ export interface SnoozeOptions {
   reason?: string | undefined;
 }
 
+const checkSnooze = optionCheck<SnoozeOptions>("Snooze", { holdKey: true, reason: true });
+
 /** Throw or return it to run the task again later, without counting an attempt. */
 export class Snooze extends Error {
   override readonly name: string = "Snooze";
@@ -67,6 +70,7 @@ export class Snooze extends Error {
 
   constructor(delay: Duration, options?: SnoozeOptions) {
     super(`snoozed for ${typeof delay === "number" ? `${delay} ms` : delay}`);
+    checkSnooze(options);
     this.delay = delayOf(delay, "Snooze");
     if (options?.holdKey) this.keyHold = { reason: String(options.reason ?? "") };
   }

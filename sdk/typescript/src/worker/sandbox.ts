@@ -41,12 +41,12 @@ const checkOptions = optionCheck<SandboxOptions>("sandboxed", {
  *
  * `module` is a file URL or an absolute path. It must export `handle(type, handler)`, or the handler as its default export.
  */
-export function sandboxed<Input, Payload, Result>(
-  type: TaskType<Input, Payload, Result>,
+export function sandboxed<Input, Payload, Result, Received = Result>(
+  type: TaskType<Input, Payload, Result, Received>,
   module: URL | string,
   options: SandboxOptions = {},
-): HandledTask<Input, Payload, Result> {
-  checkOptions(options, console);
+): HandledTask<Input, Payload, Result, Received> {
+  checkOptions(options);
   integer("maxTasks", options.maxTasks, 1, Number.MAX_SAFE_INTEGER);
   integer("maxMemory", options.maxMemory, 16, 1 << 20);
   const url = typeof module === "string" && isAbsolute(module) ? pathToFileURL(module).href : String(module);

@@ -5,6 +5,7 @@ import { sleep } from "../duration.js";
 import { RowlockError } from "../errors.js";
 import { onAbort } from "../signals.js";
 import type { AnyHandledTask } from "../task.js";
+import { checkNone, isRecord } from "../unknown-options.js";
 import { type Settings, settingsOf, type WorkerConfig } from "./config.js";
 import { captureConsole } from "./console.js";
 import { Dispatcher } from "./dispatcher.js";
@@ -116,7 +117,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
   ) {
     super();
     const handlers = new Handlers(Array.isArray(tasks) ? tasks : [tasks]);
-    this.#settings = settingsOf(config, handlers.served, client.link.logger);
+    this.#settings = settingsOf(config, handlers.served);
     this.#executor = new Executor(client, handlers, config, this.#settings.concurrency, {
       active: (task) => this.#notify("active", task),
       progress: (task, percent, message) => this.#notify("progress", task, percent, message),
@@ -172,7 +173,8 @@ export class Worker extends EventEmitter<WorkerEvents> {
   }
 
   /** Runs tasks until the worker is stopped. It waits while the cluster is unreachable, and rejects if the cluster refuses the worker. */
-  run(): Promise<WorkerEnd> {
+  run(...unused: []): Promise<WorkerEnd> {
+    checkNone("worker.run", unused);
     return onAwait(this.#runOnce(), () => {
       this.#isAwaited = true;
     });
@@ -191,7 +193,8 @@ export class Worker extends EventEmitter<WorkerEvents> {
    * releases their tasks without counting an attempt. Resolves when `run` has ended, and never rejects. Called from one of the worker's
    * own handlers, it resolves immediately.
    */
-  async stop(): Promise<void> {
+  async stop(...unused: []): Promise<void> {
+    checkNone("worker.stop", unused.filter(isRecord)); // as a listener, it gets the name of a signal
     this.#finish("stopped");
     this.#stopping.abort();
     const caller = currentTask();
