@@ -1,7 +1,9 @@
 package worker
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -37,12 +39,30 @@ func Typed[A client.Args](handler func(ctx context.Context, t *Task[A]) error) H
 	return func(ctx context.Context, raw *RawTask) error {
 		t := &Task[A]{RawTask: raw}
 		if len(raw.Payload) > 0 {
-			if err := jsonvalue.Unmarshal(raw.Payload, &t.Args); err != nil {
+			if err := jsonvalue.Unmarshal(withoutPythonTypes(raw.Payload), &t.Args); err != nil {
 				return Permanent(disclose.Prefix(fmt.Sprintf("arguments of kind %q", raw.Kind), err))
 			}
 		}
 		return handler(ctx, t)
 	}
+}
+
+// withoutPythonTypes removes the key in which the Python SDK records the types of its arguments,
+// because a map or a strict UnmarshalJSON method would take it for an argument.
+func withoutPythonTypes(payload []byte) []byte {
+	const key = "$types"
+	if !bytes.Contains(payload, []byte(key)) {
+		return payload
+	}
+
+	var fields map[string]json.RawMessage
+	var types map[string][]json.RawMessage
+	if json.Unmarshal(payload, &fields) != nil || json.Unmarshal(fields[key], &types) != nil || len(types) == 0 {
+		return payload
+	}
+	delete(fields, key)
+	rest, _ := json.Marshal(fields) // they have just been decoded
+	return rest
 }
 
 // HandleFunc registers the handler for a kind or for AnyKind. It panics if the kind already has a

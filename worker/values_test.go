@@ -111,3 +111,23 @@ func TestValuesArriveEqualOrAreRefused(t *testing.T) {
 		}
 	})
 }
+
+type prices map[string]any
+
+func (prices) Kind() string { return "prices" }
+
+func TestArgumentsOmitPythonsTypes(t *testing.T) {
+	for payload, want := range map[string]prices{
+		`{"tea":"9.99","$types":{"tea":[{"type":"decimal"}]}}`: {"tea": "9.99"},
+		`{"tea":"$types","$types":"own"}`:                      {"tea": "$types", "$types": "own"},
+	} {
+		var got prices
+		handler := worker.Typed(func(_ context.Context, t *worker.Task[prices]) error {
+			got = t.Args
+			return nil
+		})
+		if err := handler(t.Context(), &worker.RawTask{Payload: []byte(payload)}); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %v (%v), want %v", payload, got, err, want)
+		}
+	}
+}

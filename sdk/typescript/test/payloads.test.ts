@@ -77,6 +77,16 @@ async function delivered(payload: unknown, client = new TestClient({ strictValue
 }
 
 describe("a payload", () => {
+  it("from Python passes a strict schema without its $types", async () => {
+    const client = new TestClient();
+    const seen: unknown[] = [];
+    const total = task("total", { payload: z.strictObject({ price: z.string() }) }, (p) => void seen.push(p));
+    await client.enqueue(task<unknown>("total"), { price: "9.99", $types: { price: [{ type: "decimal" }] } });
+    await client.run(total);
+    assert.deepEqual(seen, [{ price: "9.99" }]);
+    assert.deepEqual(await delivered({ $types: ["own"] }), { $types: ["own"] });
+  });
+
   it("arrives unchanged", async () => {
     const arrives = fc.asyncProperty(value, async (payload) => assert.deepEqual(await delivered(payload), payload));
     await fc.assert(arrives, { seed: 1, numRuns: 1000, examples: examples.map((e) => [e]) });

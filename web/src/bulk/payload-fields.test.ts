@@ -15,6 +15,12 @@ test("an edit changes only its field", () => {
   expect(edit("not json", { ".": "1" }, { name: "a", value: "1" })).toBe("not json");
 });
 
+test("Python's $types is not a field, and survives an edit", () => {
+  const payload = '{"price":"9.99","a":{"$types":1},"$types":{"price":[{"type":"decimal"}]}}';
+  expect(leavesOf(payload).map((leaf) => leaf.path)).toEqual(["price", 'a["$types"]']);
+  expect(edit(payload, { price: '"1.50"' })).toBe(payload.replace("9.99", "1.50"));
+});
+
 test("two changes in a string keep the escapes between them, and split no character", () => {
   expect(edit(String.raw`"a Zo\u00eb\/ b"`, { ".": '"x Zoë/ y"' })).toBe(String.raw`"x Zo\u00eb\/ y"`);
   expect(edit('"🎉"', { ".": '"🎊"' })).toBe('"🎊"');

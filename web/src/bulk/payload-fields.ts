@@ -15,7 +15,10 @@ export interface Leaf {
 /** A byte order mark becomes a space, which keeps the offsets. */
 const withoutBOM = (payload: string) => payload.replace(/^\ufeff/, " ");
 
-/** Returns the scalar values and empty containers of a payload, or none if it is not JSON. */
+/** The key in which the Python SDK records the types of its arguments. An edit keeps it, so that new values get those types. */
+const pythonTypes = "$types";
+
+/** Returns the scalar values and empty containers of a payload's fields, or none if it is not JSON. */
 export function leavesOf(payload: string): Leaf[] {
   const leaves: Leaf[] = [];
   const visit = ({ type, children = [], offset, length }: Node, path: string) => {
@@ -23,7 +26,7 @@ export function leavesOf(payload: string): Leaf[] {
     for (const [i, child] of children.entries()) {
       const [key, member] = child.children ?? [];
       if (type === "array") visit(child, `${path}[${i}]`);
-      else if (key && member) visit(member, pathOf(path, key.value));
+      else if (key && member && (path || key.value !== pythonTypes)) visit(member, pathOf(path, key.value));
     }
   };
   const text = withoutBOM(payload);

@@ -5,7 +5,7 @@ import { Scope } from "../steps/scope.js";
 import type { AnyHandledTask } from "../task.js";
 import { inTrace } from "../trace.js";
 import { bytesOf, DROPPED, isDropped } from "../values/json.js";
-import { decodePayload } from "../values/payload.js";
+import { decodePayload, withoutPythonTypes } from "../values/payload.js";
 import { validate, validateDecoded } from "../values/schema.js";
 import { checkSize } from "../values/size.js";
 import { disclosedOf } from "./disclosure.js";
@@ -44,7 +44,7 @@ export async function attempt(
   try {
     if (type.handlesFailures && !task.failure)
       throw new Permanent(`${type.kind} is a failure handler, but this task reports no failure`);
-    let payload = decodePayload({ bytes: task.bytes, hints: hintsOf(task) });
+    let payload = withoutPythonTypes(decodePayload({ bytes: task.bytes, hints: hintsOf(task) }));
     if (type.payload) {
       payload = await validateDecoded(type.payload, payload, "the payload", task.bytes).catch((e) => {
         throw disclosing(new Permanent(e), "the payload does not match its schema");
