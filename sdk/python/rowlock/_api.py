@@ -6,6 +6,7 @@ import uuid
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 from urllib.parse import quote
+from weakref import WeakValueDictionary
 
 from rowlock import _plan, errors
 from rowlock._http import Caller, Message, Query, Transport
@@ -17,8 +18,11 @@ from rowlock.records import TaskInfo
 eager_caller: Callable[[], tuple[Caller, Codec]]
 """Creates the caller of an eager client. The package sets it, because eager mode is built on the client."""
 
-client_observers: list[Callable[[Any], None]] = []
-"""Functions that get each new client that takes its address from the environment."""
+environment_clients: WeakValueDictionary[int, Any] = WeakValueDictionary()
+"""The clients that take their address from the environment, which a test block redirects."""
+
+test_blocks: list[Callable[[Any], None]] = []
+"""A function for each open test block. The last one gets every new client that takes its address from the environment."""
 
 
 class Api(Protocol):

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import inspect
 import logging
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncContextDecorator, ContextDecorator
 from typing import Any
 
 from rowlock import _trace
 from rowlock._http import Message
 from rowlock.errors import InvalidError
 from rowlock.keyring import Codec
-from rowlock.options import NewTask, report_ignored
+from rowlock.options import NewTask
 from rowlock.running import RunningTask, current
 
 log = logging.getLogger("rowlock")
@@ -61,10 +62,19 @@ def with_request_id(task: NewTask, request_id: str | None) -> NewTask:
     return NewTask(task.kind, task.payload, task.options, task.data(), request_id=request_id)
 
 
-def report_request_id(task: NewTask, place: str) -> None:
-    """Report a request ID in a place where the task is not enqueued by a request of its own."""
+def refuse_request_id(task: NewTask, place: str) -> None:
+    """Raise InvalidError for a request ID in a place where the task is not enqueued by a request of its own."""
     if task.request_id:
-        report_ignored(task.kind, f"request_id has no effect {place}: use unique and unique_for to prevent duplicates")
+        raise InvalidError(f"cannot enqueue {task.kind}: request_id has no effect {place}: use unique and unique_for instead")
+
+
+def check_middleware(middleware: object) -> None:
+    """Raise InvalidError for a middleware that would fail every task."""
+    # The result of a @contextmanager function is callable too, but as a decorator.
+    if not callable(middleware) or type(middleware).__call__ in (ContextDecorator.__call__, AsyncContextDecorator.__call__):
+        raise InvalidError(f"the middleware {middleware!r} is not a function that takes the task: pass one, as in lambda task: …")
+    if any(test(middleware) for test in (inspect.isgeneratorfunction, inspect.isasyncgenfunction, inspect.iscoroutinefunction)):
+        raise InvalidError(f"{middleware!r} does not return a context manager: give it @contextmanager or @asynccontextmanager")
 
 
 def callbacks(batch: object) -> dict[str, NewTask]:

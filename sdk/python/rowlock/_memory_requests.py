@@ -24,8 +24,9 @@ _NESTED = dict.fromkeys(("tasks", "start", "child", "task", *CALLBACKS), _NEW_TA
     "on_failure": "kind queue",
     "target": "fair_key kind whole_queue",
     "keys": "fair_key max_running rate",
-    "writes": """task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep
-        backoff cancel confirm confirms_failures attempt forget forget_prefix interrupt run stopped save_number delay_requested""",
+    "writes": """task_id token kind name value value_types error error_detail reopen seconds until revision child mailbox candidates
+        keep backoff cancel confirm confirms_failures attempt forget forget_prefix interrupt run stopped save_number
+        delay_requested""",
 }
 
 # Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from revision on.

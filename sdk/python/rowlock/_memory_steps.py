@@ -10,6 +10,7 @@ from datetime import datetime
 
 from rowlock import errors
 from rowlock._http import Message
+from rowlock._level import VALUE_TYPES_LEVEL
 from rowlock._memory_journal import MAX_MESSAGES, Clock, MemoryJournal, is_unreceived, mailbox_of
 from rowlock._steps.retries import backoff_of, is_backoff
 
@@ -45,7 +46,8 @@ class Journals:
         entries, j = [e for e in self.page(task_id) if e["kind"] != "message"], self._journals[task_id]
         j.awaited = []
         journal = {"entries": entries, "iterations": j.iterations} if entries or j.iterations else None
-        return {"journal": journal, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
+        lease = {"journal": journal, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
+        return lease | {"feature_level": VALUE_TYPES_LEVEL}
 
     # Writes
 
@@ -123,7 +125,7 @@ class Journals:
                 key = j.key_prefix or w["task_id"], iteration, w["name"]
                 self.of(result["task_id"]).key_prefix = self._child_prefixes.setdefault(key, result["task_id"])
         elif kind in ("step", "checkpoint"):
-            stored = ("value", "error", "error_detail", "attempt", "reopen", "revision", "run")
+            stored = ("value", "value_types", "error", "error_detail", "attempt", "reopen", "revision", "run")
             fields = {field: w[field] for field in stored if field in w}
             j.end(entry, "failed" if "error" in w else "done", provisional=w.get("reopen", "never") != "never", **fields)
             if kind == "checkpoint":

@@ -1,4 +1,4 @@
-"""The default client of test blocks: `testserver.Server` and `testing.memory`.
+"""The clients of test blocks: `testserver.Server` and `testing.memory`.
 
 A module may keep the result of `default_client()` for all later tests. So a block redirects that object instead of replacing it:
 it calls `Client.__init__` again, and restores the attributes at its end.
@@ -6,11 +6,11 @@ it calls `Client.__init__` again, and restores the attributes at its end.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
-from rowlock import _patchable
+from rowlock import _api, _patchable
 from rowlock._api import Resource
 from rowlock.client import Client, use_client
 from rowlock.errors import RowlockError
@@ -31,7 +31,7 @@ def is_configured(client: Client) -> bool:
 
 @contextmanager
 def block(usual_environment: ExitStack) -> Iterator[list[Client]]:
-    """Yield the clients that a block must redirect, starting with its default client.
+    """Yield the clients that a block must redirect: its default client, and then those that the environment has configured.
 
     The caller closes `usual_environment` once it has restored the clients and the environment variables.
     """
@@ -44,17 +44,25 @@ def block(usual_environment: ExitStack) -> Iterator[list[Client]]:
         vars(default).clear()
         usual_environment.callback(_follow_environment, default)
 
-    clients = [default]
-    if default is not _fallback and is_configured(_fallback):  # a module may have kept it from an earlier block
-        clients.append(_fallback)
+    others = [client for client in list(_api.environment_clients.values()) if client is not default and is_configured(client)]
 
     use_client(default)
     _open_blocks += 1
     try:
-        yield clients
+        yield [default, *others]
     finally:
         _open_blocks -= 1
         use_client(installed)
+
+
+@contextmanager
+def adopting(adopt: Callable[[Client], None]) -> Iterator[None]:
+    """Pass each new client that the environment configures to a function, and not to that of an outer block."""
+    _api.test_blocks.append(adopt)
+    try:
+        yield
+    finally:
+        _api.test_blocks.remove(adopt)
 
 
 @contextmanager

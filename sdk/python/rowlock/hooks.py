@@ -42,11 +42,7 @@ def around_task(middleware: Around) -> Around:
 
     It takes the running task and returns a context manager, sync or async. It is entered before a worker's own middleware.
     """
-    unfinished = (inspect.isgeneratorfunction, inspect.isasyncgenfunction, inspect.iscoroutinefunction)
-    if not callable(middleware) or any(test(middleware) for test in unfinished):
-        raise InvalidError(
-            f"{middleware!r} does not return a context manager: put @contextmanager or @asynccontextmanager below @around_task"
-        )
+    _hooks.check_middleware(middleware)
     _hooks.around = _hooks.around if middleware in _hooks.around else (*_hooks.around, middleware)
     return middleware
 

@@ -12,8 +12,7 @@ from datetime import datetime
 from typing import Any, Literal, Protocol, TypedDict, cast
 
 from rowlock import _options, _validation, _values
-from rowlock._values.compare import Difference, Effect
-from rowlock._values.policy import Policy
+from rowlock._values.once import Warnings
 from rowlock.errors import Duration, InvalidError, seconds
 from rowlock.keyring import Codec
 from rowlock.records import BatchInfo
@@ -166,17 +165,12 @@ def merge(options: Mapping[str, Any], changes: Mapping[str, Any]) -> TaskOptions
     return cast("TaskOptions", without_none({**options, **changes}))
 
 
-_policy = Policy()
+_warnings = Warnings()
 
 
 def report_ignored(kind: str, problem: str) -> None:
-    """Log once that part of a call has no effect, or raise InvalidError if ROWLOCK_STRICT_VALUES is set."""
-    difference = Difference(Effect.CHANGED, problem)
-    try:
-        _policy.check(difference)
-    except ValueError:
-        raise InvalidError(f"cannot enqueue {kind}: {problem}") from None
-    _policy.warn((kind, problem), f"task {kind}", difference)
+    """Log once that part of a call has no effect."""
+    _warnings.warn((kind, problem), f"task {kind}: {problem}")
 
 
 def _names(value: str | Sequence[str]) -> list[str]:

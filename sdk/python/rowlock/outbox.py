@@ -166,12 +166,12 @@ def statement(tasks: Iterable[NewTask], *, table: str = TABLE, placeholder: str 
 def _checked(task: NewTask) -> NewTask:
     if not isinstance(task, NewTask):
         raise InvalidError(f"the outbox takes the result of a task's new() method, not {type(task).__name__}")
+    _hooks.refuse_request_id(task, "in the outbox, where each row becomes one task")
     return task
 
 
 def _row(task: NewTask) -> dict[str, Any]:
     task = _hooks.prepare(_checked(task), default_client().codec if _trace.headers() else None)
-    _hooks.report_request_id(task, "in the outbox, where each row becomes one task")
     row = task.message(Keyring())
     check_new_task(row)
     if "payload" in row:

@@ -204,7 +204,7 @@ class TaskInfo:
         """Read the payload as JSON, into a type if one is given. Raise `ValueError` if it was omitted."""
         if self.payload_bytes and not self.payload:
             self._require_values()
-        return _values.loads(self.payload, into)
+        return _values.load_payload(self.payload, into)
 
     def decode_result(self, into: Any = Any) -> Any:
         """Read the result as JSON, into a type if one is given. Return None if there is none, and raise if it was omitted."""

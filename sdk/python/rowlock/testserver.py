@@ -8,6 +8,7 @@ with rowlock.testserver.Server() as server:
 from __future__ import annotations
 
 import copy
+import decimal
 import inspect
 import json
 import os
@@ -18,7 +19,6 @@ from collections.abc import Mapping
 from concurrent.futures import Future, wait
 from contextlib import ExitStack
 from typing import Any, Protocol
-from weakref import WeakValueDictionary
 
 from rowlock import _api, _app, _declaration, _dev_server, _django, _handlers, _test_client, outbox
 from rowlock._handler_errors import HandlerErrors
@@ -35,9 +35,6 @@ Target = str | Worker | Task[..., Any, Any]
 
 _CREDENTIALS = ("TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "CREDENTIALS_DIR")
 
-# A module that a test imports may keep a client for all later tests.
-_earlier_clients: WeakValueDictionary[int, Client] = WeakValueDictionary()  # created in blocks that have ended
-
 
 class _URL(Protocol):
     """SQLAlchemy's URL, whose `str` hides the password."""
@@ -48,9 +45,8 @@ class _URL(Protocol):
 class Server:
     """An empty server for the duration of a `with` block. `flags` are those of `rowlock dev`.
 
-    Within the block, the default client and the clients of tasks use this server. So do new clients and subprocesses, through
-    ROWLOCK_URL and ROWLOCK_ADDR, and the clients that found an earlier test server in that way.
-    For any other client, call `connect`.
+    Within the block, the default client, the clients of tasks and every client without an address use this server. So do
+    subprocesses, through ROWLOCK_URL and ROWLOCK_ADDR. For any other client, call `connect`.
     """
 
     url: str
@@ -73,14 +69,14 @@ class Server:
             variables = {"URL": self.url, "ADDR": grpc, "EAGER": "0", **dict.fromkeys(_CREDENTIALS)}
             in_usual_environment = self._undo.enter_context(ExitStack())
             self._undo.callback(_set_environment, _set_environment({f"ROWLOCK_{k}": v for k, v in variables.items()}))
-            self._remember_new_clients()
+            self._undo.enter_context(_test_client.adopting(lambda _: None))  # they find this server in the environment
             self.client, *kept = self._undo.enter_context(_test_client.block(in_usual_environment))
             if not _test_client.is_configured(self.client):  # there was no default client
                 Client.__init__(self.client)  # this test may have other payload keys
                 # A late clean-up through this server must not reach the application's usual servers.
                 self._undo.callback(setattr, self, "client", self._undo.enter_context(Client()))
             self._connect_application()
-            for client in [*kept, *_earlier_clients.values()]:
+            for client in kept:
                 if not ((transport := _api.transport_of(client)) and transport.closed):
                     self.connect(client)
             self._undo = self._undo.pop_all()
@@ -145,17 +141,6 @@ class Server:
         self._errors.append(errors := HandlerErrors(self.raise_errors if raise_errors is None else raise_errors))
         return errors
 
-    def _remember_new_clients(self) -> None:
-        created: WeakValueDictionary[int, Client] = WeakValueDictionary()
-
-        def observe(client: Client) -> None:
-            if os.environ.get("ROWLOCK_URL") == self.url:
-                created[id(client)] = client
-
-        self._undo.callback(_earlier_clients.update, created)
-        _api.client_observers.append(observe)
-        self._undo.callback(_api.client_observers.remove, observe)
-
     def _connect_application(self) -> None:
         for client in (default_client(), *(_declaration.declared(task).client for task in list(defined.values()))):
             if client is not None:
@@ -182,8 +167,10 @@ class Server:
 
     def _start(self, worker: Worker) -> Future[None]:
         ended: Future[None] = Future()
+        decimals = decimal.getcontext().copy()  # as the application's imports have left it
 
         def run() -> None:
+            decimal.setcontext(decimals)
             try:
                 _django.in_own_thread(worker.run)  # the start and stop hooks run here
             except BaseException as e:

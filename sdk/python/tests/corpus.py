@@ -260,23 +260,16 @@ def describe(value):
     return f"{type(value).__name__} {sorted(map(repr, value))}" if isinstance(value, (set, frozenset)) else repr(value)
 
 
-def keys(value):
-    parsed = json.loads(dumps(value))
-    return parsed.keys() if isinstance(parsed, dict) else set()
-
-
 def outcome(task, value, older):
     """Return what happens to a value as an argument and as a result, and what the handler receives for older payloads."""
-    found = {"received": {}, "drops_fields": False}
+    found = {"received": {}}
     with contextlib.suppress(Exception):
         payload = task.new(value=value).data().decode()
         found |= {"payload": payload, "equal": is_equal(receive(task, payload), value)}
         older = [*older, payload]
     for payload in set(older):
         with contextlib.suppress(Exception):
-            received = receive(task, payload)
-            found["received"][payload] = describe(received)
-            found["drops_fields"] |= not keys(value) <= keys(received)
+            found["received"][payload] = describe(receive(task, payload))
     with contextlib.suppress(Exception):
         loads(dumps(value), task.returns)
         found["result"] = dumps(value).decode()

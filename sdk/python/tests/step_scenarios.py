@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import ipaddress
 import sys
 import threading
 from collections import Counter
@@ -201,18 +202,30 @@ class Scenarios:
                 self.result(ident)
         self.assertEqual(runs, [])
 
-    def test_values_without_a_type_change_form_with_one_warning(self):
-        seen = []
+    def test_values_without_an_annotation_keep_their_standard_types(self):
+        seen, value = [], {7: (NOON, b"\xff", {1})}
 
         @task(kind=f"untyped-{type(self).__name__}")
         def untyped():
-            seen.append([steps.run(f"time-{i}", lambda: NOON) for i in range(3)])
+            cursor = steps.checkpoint("cursor", None)
+            cursor.save(value)
+            seen.append([steps.run("value", lambda: value), steps.run("text", lambda: NOON, into=str), cursor.value])
             steps.sleep("pause", 0.01)
+            return cursor.value == value
+
+        with self.assertNoLogs("rowlock", "WARNING"):
+            self.assertIs(self.result(self.begin(untyped)), True)
+        self.assertEqual(seen, [[value, NOON.isoformat(), value]] * 2)
+
+    def test_a_value_of_another_type_is_not_refused_after_its_effect(self):
+        @task(kind=f"changed-{type(self).__name__}")
+        def changed():
+            values = [steps.run(f"{i}", lambda: [NOON, ipaddress.ip_address(1)]) for i in range(3)]
+            return values == [[NOON, "0.0.0.1"]] * 3
 
         with self.assertLogs("rowlock", "WARNING") as logs:
-            self.result(self.begin(untyped))
-        self.assertEqual(seen, [[NOON.isoformat()] * 3] * 2)
-        self.assertEqual(sum("is of type datetime but would arrive as str" in line for line in logs.output), 1)
+            self.assertIs(self.result(self.begin(changed)), True)
+        self.assertEqual(sum("is of type IPv4Address but would arrive as str" in line for line in logs.output), 1)
 
     def test_bytes_in_a_union(self):
         @task

@@ -38,7 +38,7 @@ class Differential(unittest.TestCase):
             ran = {version: outcome for version, outcome in zip(outcomes, row, strict=True) if "payload" in outcome}
             if contradicts_annotation(task, value, ran, dict(zip(outcomes, row, strict=True))["0.3.0"]):
                 ran = {}
-            problems += [f"{name}: {problem}" for problem in [*check_worker(task, ran, row), *check_enqueue(task, value, ran, row)]]
+            problems += [f"{name}: {problem}" for problem in [*check_worker(task, ran, row), *check_enqueue(task, value, ran)]]
             for result in {outcome["result"] for outcome in row if "result" in outcome}:
                 try:
                     loads(result.encode(), task._signature.receipt_hint)
@@ -69,24 +69,21 @@ def check_worker(task, ran, row):
             yield f"the payload of {version} arrives as {received!r}, want {want}"
 
 
-def check_enqueue(task, value, ran, row):
+def check_enqueue(task, value, ran):
     """Yield the problems with enqueueing a call that ran on a released SDK."""
     if not ran:
         return
     try:
         payload = task.new(value=value).data().decode()
     except InvalidError as e:
-        if list(ran) != [released.FIRST] or not loses_data(task, value, ran[released.FIRST]["equal"], row):
+        arrived_equal = list(ran.values())[-1]["equal"] and not isinstance(value, corpus.Counted)  # it ignores a field
+        if arrived_equal and task.returns not in (bytes, bytearray):  # for those, a text is read as base64
             yield f"refused: {e}"
         return
     version, outcome = list(ran.items())[-1]
     if corpus.describe(corpus.receive(task, payload)) == outcome["received"][outcome["payload"]]:
         return
-    if payload != outcome["payload"] and (version != released.FIRST or "$types" not in payload):
+    if "$types" in payload and (version == released.FIRST or payload.startswith(outcome["payload"][:-1])):
+        return  # other workers read the same JSON as before
+    if payload != outcome["payload"]:
         yield f"the payload is {payload}, but {version} wrote {outcome['payload']}"
-
-
-def loses_data(task, value, arrived_equal, row):
-    if task.returns in (bytes, bytearray) and not isinstance(value, (bytes, bytearray)):
-        return True  # the text is read as base64
-    return not arrived_equal and (any(outcome["drops_fields"] for outcome in row) or any(value is v for v in corpus.LOSSY))

@@ -324,20 +324,35 @@ class Backend(unittest.TestCase):
 
         extras = [float("nan"), [float("-inf")], "\ud800", b"text", range(2), {True: 1}, {(1,): 2}, object()]
         pairs = []
-        with self.assertLogs("rowlock", "WARNING") as logs:
+        with self.assertNoLogs("rowlock", "WARNING"):
             for value in corpus.VALUES + corpus.LOSSY + extras:
+                if isinstance(value, dict) and {1, "1"} <= value.keys():  # JSON has only one of these keys
+                    self.assertRaises(rowlock.InvalidError, self.jobs.echo.enqueue, value)
+                    continue
                 try:
                     want = self.jobs.echo.using(backend="immediate").enqueue(value).return_value
                 except (TypeError, ValueError) as e:
                     self.assertRaises(type(e), self.jobs.echo.enqueue, value)
                 else:
                     pairs.append((self.jobs.echo.enqueue(value), want))
-        self.assertEqual(logs.output, ["WARNING:rowlock:task shop.jobs.echo: value has keys that would arrive as strings"])
         self.assertGreater(len(pairs), 50)
         for result, want in pairs:
             self.client.wait(result.id, 60)
             result.refresh()
             self.assertEqual(json.dumps(result.return_value), json.dumps(json.loads(json.dumps(want))))
+
+    def test_keys_keep_their_types(self):
+        seen, value = [], {7: {None: [1.5]}, "8": {True: 1}}
+        with rowlock.testing.memory() as tasks:
+            from django.tasks.signals import task_started
+
+            task_started.connect(receiver := lambda task_result, **_: seen.append((task_result.args, task_result.kwargs)))
+            self.addCleanup(task_started.disconnect, receiver)
+            result = self.jobs.echo.enqueue(value)
+            self.jobs.echo.enqueue(value=value)
+            tasks.run()
+            self.assertEqual(seen, [([value], {}), ([], {"value": value})])
+            self.assertEqual(self.jobs.echo.get_result(result.id).args, [value])
 
     def test_in_memory(self):
         from django.tasks.signals import task_enqueued

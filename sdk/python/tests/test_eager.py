@@ -49,7 +49,7 @@ class Eager(unittest.TestCase):
         asyncio.run(note.aenqueue("async"))
         self.client.enqueue_many([note.new("many")])
         self.client.workflows.enqueue(Graph().add("b", note.new("b"), after="a").add("a", note.new("a"), delay=60))
-        self.assertEqual(ran, [[1, 2], "delayed", "async", "many", "a", "b"])
+        self.assertEqual(ran, [(1, 2), "delayed", "async", "many", "a", "b"])
         self.assertEqual(Client("127.0.0.1:1").result(receipt.id), [1, 2])
 
     def test_hooks_finish_before_the_task_runs(self):

@@ -165,29 +165,37 @@ class Spellings(unittest.TestCase):
     def test_what_has_no_effect_is_reported(self):
         client = Client(caller=Recorder())
         new = task(kind="ignored")(charge).options(request_id="r").new(7)
+        for problem, call in {
+            "a message starts": lambda: client.send(None, "m", unique="k", start=new),
+            "payload argument": lambda: client.enqueue(new, {"order": 8}),
+            "singleton and ordered": lambda: client.enqueue(new, singleton="a", ordered="b"),
+        }.items():
+            with self.subTest(problem), self.assertLogs("rowlock", logging.WARNING) as logs:
+                sent(call)
+            self.assertIn(problem, logs.output[0])
 
+    def test_a_request_id_is_refused_in_the_outbox_and_in_schedules(self):
+        client = Client(caller=Recorder())
+        new = task(kind="ignored")(charge).options(request_id="r").new(7)
+        graph = rowlock.Graph()
+        graph.add("a", new)
+        for call in (
+            lambda: outbox_row(new),
+            lambda: client.schedules.put("s", "@daily", new),
+            lambda: client.schedules.put("s", "@daily", graph),
+            lambda: client.schedules.put_batch("s", "@daily", NewBatch(), [new]),
+        ):
+            self.assertRaisesRegex(InvalidError, "request_id has no effect", call)
+        with mock.patch.dict(os.environ, ROWLOCK_EAGER="1"), self.assertRaisesRegex(InvalidError, "request_id has no effect"):
+            rowlock.outbox.enqueue(mock.Mock(spec=["on_commit"]), new)
+
+    def test_a_child_may_have_a_request_id(self):
         @task
         def parent():
-            steps.spawn("child", new)
+            steps.spawn("child", task(kind="ignored")(charge).options(request_id="r").new(7))
 
-        def spawn():
-            if isinstance(error := rowlock.testing.run(parent.new()).exception, InvalidError):
-                raise error
-
-        for problem, call in {
-            "in the outbox": lambda: outbox_row(new),
-            "in a child": spawn,
-            "in a schedule": lambda: sent(lambda: client.schedules.put("s", "@daily", new)),
-            "a message starts": lambda: sent(lambda: client.send(None, "m", unique="k", start=new)),
-            "payload argument": lambda: sent(lambda: client.enqueue(new, {"order": 8})),
-            "singleton and ordered": lambda: sent(lambda: client.enqueue(new, singleton="a", ordered="b")),
-        }.items():
-            with self.subTest(problem):
-                with self.assertLogs("rowlock", logging.WARNING) as logs:
-                    call()
-                self.assertIn(problem, logs.output[0])
-                with mock.patch.dict(os.environ, ROWLOCK_STRICT_VALUES="1"), self.assertRaisesRegex(InvalidError, problem):
-                    call()
+        with self.assertNoLogs("rowlock"):
+            self.assertEqual(rowlock.testing.run(parent.new()).state, "completed")
 
     def test_ordered_as_a_flag_is_refused_with_an_example(self):
         for options in ({"singleton": "a", "ordered": True}, {"ordered": False}):

@@ -109,11 +109,9 @@ class Rows(unittest.TestCase):
         with self.assertRaisesRegex(InvalidError, rf"value\.plan.*{ADVICE}"):
             task_of(Customer).new(row)
 
-    def test_a_relationship_that_would_arrive_empty_is_logged(self):
+    def test_a_relationship_that_would_arrive_empty_is_refused(self):
         team = self.commit(Team(id=1, name="red", members=[Member()]))
-        with self.assertLogs("rowlock", "WARNING") as logs:
-            self.assertEqual(received(Team, team).name, "red")
-        self.assertIn("value.members is a relationship", logs.output[0])
+        self.assertRaisesRegex(InvalidError, rf"value\.members is a relationship.*{ADVICE}", received, Team, team)
 
     def test_every_refusal_advises_the_key(self):
         plain = self.commit(Plain(id=1))

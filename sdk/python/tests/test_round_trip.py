@@ -1,21 +1,23 @@
-"""Property tests: in strict mode, a value arrives equal to what it was at the call, or enqueue refuses it."""
+"""Property tests: a value arrives equal to what it was at the call, or enqueue refuses it."""
 
+import collections
+import contextlib
 import dataclasses
-import os
+import json
 import typing
 import unittest
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from ipaddress import IPv4Address
-from unittest import mock
+from pathlib import Path
 from uuid import UUID
 
 import pydantic
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from rowlock import InvalidError
-from rowlock._values import loads
+from rowlock import InvalidError, Permanent, Task, steps, testing
+from rowlock._values import dumps, loads
 from tests.samples import Charge, Color, Level, Point, Refund, task_of
 
 deterministic = settings(derandomize=True, database=None, deadline=None, max_examples=200, suppress_health_check=list(HealthCheck))
@@ -85,7 +87,62 @@ def calls(leaves, extend):
     return types.flatmap(lambda t: st.tuples(st.just(t[0]), t[1]))
 
 
-@mock.patch.dict(os.environ, ROWLOCK_STRICT_VALUES="1")
+STANDARD_KEYS = st.one_of(
+    *(values for hint, values in LEAVES if hint not in (Color, Level, IPv4Address, Point, Charge | Refund, timedelta)),
+    st.timedeltas(timedelta(days=-9999), timedelta(days=9999)),
+    st.none(),
+    st.sampled_from([Path("a/b"), Path("/")]),
+)
+
+
+WORDS = st.sampled_from(["type", "items", "each", "keys", "0", "1", "decimal", "tuple", "set", "int", "timedelta", "date", "1e999"])
+JSON = st.recursive(
+    WORDS | st.none() | st.integers(),
+    lambda inner: st.lists(inner, max_size=2) | st.dictionaries(WORDS, inner, max_size=3),
+    max_leaves=6,
+)
+
+
+def untyped(leaves):
+    """Return a strategy for nested values that have no annotation."""
+
+    def extend(inner):
+        items = st.lists(inner, max_size=3)
+        hashable = st.lists(STANDARD_KEYS | st.tuples(STANDARD_KEYS), max_size=3)
+        return st.one_of(
+            *(items.map(cls) for cls in (list, tuple, collections.deque)),
+            *(hashable.map(cls) for cls in (set, frozenset)),
+            st.dictionaries(STANDARD_KEYS, inner, max_size=3).filter(has_distinct_json_keys),
+            leaves.map(lambda value: dict.fromkeys(range(20), value)),
+        )
+
+    return st.recursive(leaves, extend, max_leaves=6)
+
+
+def has_distinct_json_keys(mapping):
+    try:
+        return len(json.loads(dumps(dict.fromkeys(mapping)))) == len(mapping)
+    except TypeError:
+        return False
+
+
+def typed(value):
+    """Return a value in a form that is equal only to that of the same classes. The order of a set does not count."""
+    if isinstance(value, dict):
+        return dict, [(typed(key), typed(item)) for key, item in value.items()]
+    if isinstance(value, (set, frozenset)):
+        return type(value), sorted(repr(typed(item)) for item in value)
+    if isinstance(value, (list, tuple, collections.deque)):
+        return type(value), [typed(item) for item in value]
+    return repr(value)
+
+
+def run(function, *args):
+    handler = Task(function)
+    end = testing.run(handler.new(*args), handler)
+    assert end.state == "completed", end.error
+
+
 class RoundTrip(unittest.TestCase):
     """`repr` and `==` are the oracles: they share no code with the SDK's comparison."""
 
@@ -107,3 +164,51 @@ class RoundTrip(unittest.TestCase):
         except InvalidError:
             return
         self.assertEqual(handler.arguments(payload).args, (value,))
+
+    @deterministic
+    @given(untyped(STANDARD_KEYS | st.binary().map(bytearray)))
+    def test_standard_types_arrive_through_arguments_steps_and_checkpoints(self, value):
+        seen = []
+
+        def handler(argument):
+            cursor = steps.checkpoint("cursor", None)
+            cursor.save(value)
+            seen.extend([argument, steps.run("step", lambda: value)])
+            steps.sleep("replay", 60)
+            seen.append(cursor.value)
+
+        run(handler, value)
+        self.assertEqual([typed(each) for each in seen], [typed(value)] * 5)
+
+    @deterministic
+    @given(untyped(st.one_of(st.floats(), st.timedeltas(), *(values for _, values in LEAVES))))
+    def test_any_argument_without_an_annotation_arrives_or_is_refused(self, value):
+        seen = []
+        try:
+            run(lambda argument: seen.append(argument), value)
+        except InvalidError:
+            return
+        self.assertEqual(seen, [value])
+
+    @deterministic
+    @given(calls(LEAVES, ambiguous))
+    def test_a_step_keeps_every_value_that_is_accepted_as_an_argument(self, call):
+        hint, value = call
+        try:
+            task_of(hint).new(value)
+        except InvalidError:
+            return
+        seen = []
+
+        def handler():
+            seen.append(steps.run("step", lambda: value, into=hint))
+            steps.sleep("replay", 60)
+
+        run(handler)
+        self.assertEqual(seen, [value] * 2)
+
+    @deterministic
+    @given(JSON, JSON)
+    def test_any_marks_are_read_or_refused(self, value, shape):
+        with contextlib.suppress(Permanent):
+            Task(lambda value: None).arguments(json.dumps({"value": value, "$types": {"value": [shape]}}).encode())

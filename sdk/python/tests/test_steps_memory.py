@@ -164,7 +164,8 @@ class Values(unittest.TestCase):
 
         for _ in range(200):
             value, hint = sample(r.randrange(3))
-            self.assertEqual(repr(stored.decode(stored.encode(value, hint), hint)), repr(value))
+            (data, marks), _ = stored.encode(value, hint)
+            self.assertEqual(repr(stored.decode(data, hint, marks)), repr(value))
 
     def test_return_types(self):
         class Biller:

@@ -70,7 +70,7 @@ def test_view(request, fixture):
 """
 
 REDIRECTED = """
-import pytest, rowlock
+import os, pytest, rowlock
 
 @pytest.mark.parametrize("fixtures", ["tasks", "server", "tasks server", "server tasks"])
 def test_the_last_fixture_gets_the_task(request, fixtures):
@@ -84,8 +84,9 @@ def test_the_last_fixture_gets_the_task(request, fixtures):
 def test_the_limit_remains():
     assert rowlock.default_client().retry_for == 3
 
-def test_another_client_is_not_redirected(rowlock_tasks):
-    rowlock.Client().enqueue("own")
+def test_only_a_client_with_an_address_is_not_redirected(rowlock_tasks):
+    rowlock.Client().enqueue("redirected")
+    rowlock.Client(os.environ["ROWLOCK_URL"]).enqueue("own")
 """
 
 PATCHING = """
@@ -283,6 +284,25 @@ class TestServer(unittest.TestCase):
         tasks.assert_enqueued("mail", times=2)
         for client in (kept, later):
             self.assertIn(self.elsewhere, str(client._caller.config.endpoints[0]))
+
+    def test_clients_without_an_address_use_the_block(self):
+        for block in (memory, Server):
+            earlier, fixed = Client(), Client(self.elsewhere)
+            mail = task(kind="mail", client=Client())(lambda: None)
+            with block() as inside:
+                new = Client()
+                for client in (earlier, new):
+                    client.enqueue("mail")
+                mail.enqueue()
+                self.assertEqual(len(list(inside.client.list())), 3)
+                self.assertIn(self.elsewhere, str(fixed._caller.config.endpoints[0]))
+            for client in (earlier, new) if block is memory else (earlier,):
+                self.assertIn(self.elsewhere, str(client._caller.config.endpoints[0]))
+
+    def test_a_new_client_uses_a_server_that_is_inside_memory(self):
+        with memory() as tasks, Server() as server:
+            Client().enqueue("mail")
+            self.assertEqual((len(tasks.enqueued()), len(list(server.client.list()))), (0, 1))
 
     def test_memory_leaves_the_client_of_an_outer_block(self):
         for block in (Server, memory):

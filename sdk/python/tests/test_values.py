@@ -19,7 +19,6 @@ from decimal import Decimal
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-from unittest import mock
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
@@ -196,8 +195,6 @@ for frozen in sys.argv[1:]:
         assert isinstance(rowlock.records.read(rowlock.TaskInfo, {"run_at": "2030-01-31T00:00:00Z"}).run_at, datetime)
 """
 
-strict = mock.patch.dict(os.environ, ROWLOCK_STRICT_VALUES="1")
-
 
 def arrive(hint, value):
     handler = task_of(hint)
@@ -239,7 +236,6 @@ class Values(unittest.TestCase):
                 received = arrive(hint, value)
                 self.assertEqual((received, repr(received)), (value, repr(value)))
 
-    @strict
     def test_equal_values_are_accepted_silently(self):
         for hint, value in [
             (Any, Status.PAID),
@@ -252,39 +248,24 @@ class Values(unittest.TestCase):
             with self.subTest(value), self.assertNoLogs("rowlock"):
                 self.assertEqual(arrive(hint, value), value)
 
-    def test_values_that_change_form_are_logged_once_or_refused_in_strict_mode(self):
-        for hint, value, want, message in [
-            (Charge, Urgent(1), Charge(1), "value is of type Urgent but would arrive as Charge: add Urgent to the annotation"),
-            (list[Charge | Urgent], [Charge(1), Urgent(1)], [Charge(1)] * 2, "JSON cannot tell these types apart"),
-            (bytes, "/w==", b"\xff", "would arrive as bytes"),
-            (Any, Decimal(15), "15", "would arrive as str: annotate it as Decimal"),
-            (dict, collections.OrderedDict(at=[NOON]), {"at": [NOON.isoformat()]}, "value['at'][0] is of type datetime"),
-            (dict, {1: "a"}, {"1": "a"}, "(a key) is of type int but would arrive as str: name int in the annotation"),
-            (Any, (1, 2), [1, 2], "would arrive as list"),
-            (Any, Charge(1), {"order": 1}, "would arrive as dict"),
-            (typing.Hashable, UUID(int=1), str(UUID(int=1)), "would arrive as str"),
-            (str, b"abc", "YWJj", "would arrive as str"),
-            (datetime, date(2030, 1, 31), datetime(2030, 1, 31), "would arrive as datetime"),
-            (set[int], [1, 1], {1}, "different number of items"),
-            (Rounded, Rounded(at=NOON), Rounded(at=NOON.replace(microsecond=0)), "value.at would arrive with a different value"),
-            (Traced, Traced(), mock.ANY, "value._id would arrive with a different value"),
+    def test_values_that_would_change_are_refused(self):
+        for hint, value, message in [
+            (Charge, Urgent(1), "value is of type Urgent but would arrive as Charge: add Urgent to the annotation"),
+            (list[Charge | Urgent], [Charge(1), Urgent(1)], "JSON cannot tell these types apart"),
+            (bytes, "/w==", "would arrive as bytes"),
+            (dict, {"at": NOON, "charge": Charge(1)}, "value['charge'] is of type Charge but would arrive as dict"),
+            (object, Color.RED, "would arrive as str: annotate it as Color"),
+            (set, {Decimal(1), "2"}, "is of type Decimal but would arrive as str"),
+            (str, b"abc", "would arrive as str"),
+            (datetime, date(2030, 1, 31), "would arrive as datetime"),
+            (set[int], [1, 1], "different number of items"),
+            (Rounded, Rounded(at=NOON), "value.at would arrive with a different value"),
+            (Traced, Traced(), "value._id would arrive with a different value"),
         ]:
-            handler = task_of(hint)
             with self.subTest(message, hint=hint):
-                with self.assertLogs("rowlock", "WARNING") as logs:
-                    payloads = [handler.new(value).data(), handler.options(delay=1).new(value).data()]
-                self.assertEqual([want, want], [handler.arguments(payload).args[0] for payload in payloads])
-                self.assertEqual([message in line for line in logs.output], [True])
-                with strict, self.assertRaises(InvalidError) as caught:
-                    handler.new(value)
+                with self.assertRaises(InvalidError) as caught:
+                    task_of(hint).new(value)
                 self.assertIn(message, str(caught.exception))
-
-    def test_each_parameter_has_its_own_warning(self):
-        handler = Task(lambda a, b, **more: None)
-        with self.assertLogs("rowlock", "WARNING") as logs:
-            for i in range(3):
-                handler.new(NOON, (i,), **{f"key{i}": NOON})
-        self.assertEqual([line.split(": ")[1].split()[0] for line in logs.output], ["a", "b", "key0"])
 
     def test_values_that_would_lose_data_are_refused(self):
         loop = []
@@ -330,7 +311,6 @@ class Values(unittest.TestCase):
             with self.subTest(hint=hint):
                 self.assertEqual(repr(arrive(hint, value)), repr(want))
 
-    @strict
     def test_a_bool_is_a_number(self):
         for hint, value, want in [
             (int, True, 1),
@@ -343,7 +323,6 @@ class Values(unittest.TestCase):
                 self.assertEqual(repr(arrive(hint, value)), repr(want))
         self.assertEqual(loads(b'{"order":true}', Charge | Switch), Switch(True))
 
-    @strict
     def test_a_field_that_defaults_to_none_is_optional(self):
         nested = Body(note=Note(), reason=None, replies={"a": [Body()]})
         for value in (Note(), Address("Main St"), Checked(), Body(), nested, Bodies([nested]), Either(body=Nullable(note=None))):
@@ -356,7 +335,6 @@ class Values(unittest.TestCase):
             with self.subTest(hint=hint):
                 self.assertRaises(Permanent, task_of(hint).arguments, payload)
 
-    @strict
     def test_a_lazy_string_is_a_string(self):
         text = format_lazy("{}", "hello")
         for hint, value, want in [
@@ -372,7 +350,7 @@ class Values(unittest.TestCase):
 
     def test_dates_keep_their_types_under_freezegun(self):
         for states in (["frozen", "real"], ["real", "frozen"]):
-            with self.subTest(states), strict:
+            with self.subTest(states):
                 subprocess.run([sys.executable, "-c", FROZEN, *states], check=True)
 
     def test_only_ambiguous_unions_name_their_member(self):
@@ -397,9 +375,8 @@ class Values(unittest.TestCase):
         for hint in (datetime, str, list[str] | str):
             self.assertEqual(task_of(hint).new("{{nominal_time}}").data(), b'{"value":"{{nominal_time}}"}')
 
-    def test_a_placeholder_that_would_not_match_its_annotation_is_logged(self):
-        with self.assertLogs("rowlock", "WARNING"):
-            self.assertEqual(task_of(int).new("{{nominal_unix}}").data(), b'{"value":"{{nominal_unix}}"}')
+    def test_a_placeholder_that_would_not_match_its_annotation_is_refused(self):
+        self.assertRaisesRegex(InvalidError, "valid integer", task_of(int).new, "{{nominal_unix}}")
 
     def test_an_invalid_argument_never_reaches_the_handler(self):
         def keywords(**values: int): ...
@@ -457,9 +434,8 @@ class Annotations(unittest.TestCase):
         def cost(price: Decimal, days: Iterable[date], share: Fraction | None = None) -> Fraction: ...
 
         self.assertEqual(cost.arguments(cost.new(Decimal(15), [date.min]).data()).args, (Decimal(15), [date.min]))
-        with self.assertLogs("rowlock", "WARNING") as logs:
-            cost.new(Decimal(15), [], Decimal(1))
-        self.assertIn("not defined at run time: Fraction", logs.output[0])
+        self.assertEqual(cost.arguments(cost.new(Decimal(15), [], Decimal(1)).data()).args[2], Decimal(1))
+        self.assertRaisesRegex(InvalidError, "not defined at run time: Fraction", cost.new, Decimal(15), [], Color.RED)
 
     def test_a_name_can_be_defined_after_the_first_use(self):
         f = define("@task\ndef f(a: 'Later', b: int = 0): ...\nf.new(1)\nLater = Decimal")

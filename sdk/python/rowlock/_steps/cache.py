@@ -54,7 +54,8 @@ class Cache:
             self._keep(task_id, "", [])
 
     def _keep(self, task_id: str, version: str, entries: list[Message]) -> None:
-        size = sum(ENTRY_BYTES + len(e.get("value") or "") + len(e.get("error_detail") or "") for e in entries)
+        fields = ("value", "value_types", "error_detail")
+        size = ENTRY_BYTES * len(entries) + sum(len(e[field] or "") for field in fields for e in entries if field in e)
         with self._lock:
             if old := self._copies.pop(task_id, None):
                 self._size -= old.size

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from rowlock._http import Message
 from rowlock._steps.drivers import Operation
 from rowlock._steps.replay import Replay
+from rowlock._values.stored import Encoded
 
 
 class Saves:
@@ -15,9 +16,9 @@ class Saves:
 
     def __init__(self) -> None:
         self.number = 0
-        self.latest: bytes | None = None
+        self.latest: Encoded | None = None
 
-    def add(self, data: bytes) -> int:
+    def add(self, data: Encoded) -> int:
         """Note a save, and return its number."""
         self.number += data != self.latest
         self.latest = data
@@ -27,7 +28,7 @@ class Saves:
 class CatchUp:
     """Follows one attempt's saves of a recorded checkpoint."""
 
-    def __init__(self, replay: Replay, entry: Message, data: bytes, saves: Saves) -> None:
+    def __init__(self, replay: Replay, entry: Message, data: Encoded, saves: Saves) -> None:
         self._replay, self._entry, self._recorded, self._saves = replay, entry, data, saves
         # The revision is only a substitute, because it also counts the saves of earlier runs.
         self._number = int(entry.get("save_number") or entry["revision"])
@@ -41,7 +42,7 @@ class CatchUp:
         self._saves.number, self._saves.latest = self._number, self._recorded
         return True
 
-    def save(self, data: bytes) -> None:
+    def save(self, data: Encoded) -> None:
         """Note a save."""
         self._saved_recorded |= data == self._recorded
         self._saved_after_newest = self._replay.has_passed_newest()

@@ -6,6 +6,7 @@ from rowlock import errors
 from rowlock._steps.drivers import Operation
 from rowlock._steps.journal import MAX_NAME, Journal
 from rowlock._steps.replay import PATCH
+from rowlock._values.stored import Encoded
 
 MAX_PATCH_NAME = MAX_NAME - len(PATCH)
 
@@ -24,7 +25,7 @@ def patched(journal: Journal, name: str) -> Operation[bool]:
             answer = entry is None and journal.unrecorded_patches.setdefault(name, not journal.replay.is_behind())
         if entry is None:
             journal.order.hold_back()  # or the time of this write could change the winner of a recorded race
-            value = yield from journal.seal("step", step, b"true" if answer else b"false")
-            [entry] = yield from journal.write([{"kind": "step", "name": step, "value": value}])
+            sealed, _ = yield from journal.seal("step", step, Encoded(b"true" if answer else b"false"))
+            [entry] = yield from journal.write([{"kind": "step", "name": step, **sealed}])
             journal.unrecorded_patches.pop(name, None)
         return bool((yield from journal.value(entry, bool)))

@@ -9,7 +9,6 @@ from __future__ import annotations
 import dataclasses
 import enum
 import marshal
-import typing
 from collections import deque
 from collections.abc import Iterable, Mapping
 from datetime import datetime, time, timedelta
@@ -18,13 +17,13 @@ from typing import Any
 
 from rowlock._values import hints, orm
 from rowlock._values.encode import SECRET, dumps, is_lazy_string, is_secret
+from rowlock._values.hints import KEY
 
 PLACEHOLDERS = {"{{nominal_time}}": "2030-01-31T00:00:00Z", "{{nominal_unix}}": "1896048000", "{{nominal_date}}": "2030-01-31"}
 """Sample values for the placeholders that the server replaces in the payload of a schedule."""
 
 _COLLECTIONS = (list, tuple, set, frozenset, deque)
 _JSON = (str, int, float, bool, list, dict)
-_KEY = object()  # the step from a mapping to one of its keys
 
 _Path = tuple[tuple[Any, Any], ...]  # the decoded containers above a value, each with the key or index of the next
 
@@ -169,7 +168,7 @@ class _Comparison:
         if is_set:
             self._compare_members(sent, received, path)
         elif isinstance(sent, Mapping):
-            self._children(((_KEY, a, b) for a, b in zip(sent, received, strict=False)), received, path)
+            self._children(((KEY, a, b) for a, b in zip(sent, received, strict=False)), received, path)
             self._children(zip(received, sent.values(), received.values(), strict=False), received, path)
         else:
             self._children(zip(range(len(sent)), sent, received, strict=False), received, path)
@@ -186,11 +185,11 @@ class _Comparison:
         by_json = {_json(item): item for item in received} if converted else {}
         for item in converted:
             # Without such a member, any other shows what the item was converted to, but not whether it lost data.
-            twin = by_json.get(_json(item), _KEY)
-            if twin is _KEY and _are_containers(item, next(iter(received))):
+            twin = by_json.get(_json(item), KEY)
+            if twin is KEY and _are_containers(item, next(iter(received))):
                 self._report(Effect.CHANGED, item, (*path, (received, 0)), "may arrive with a different value")
             else:
-                self.compare(item, next(iter(received)) if twin is _KEY else twin, (*path, (received, 0)))
+                self.compare(item, next(iter(received)) if twin is KEY else twin, (*path, (received, 0)))
 
     def _children(self, children: Iterable[tuple[Any, Any, Any]], parent: Any, path: _Path) -> None:
         for key, a, b in children:
@@ -201,15 +200,13 @@ class _Comparison:
         """Return the classes that the annotation allows at a location."""
         # All items of a list or dictionary share one annotation, which is worth finding only once.
         shape = tuple(
-            (type(p), k is _KEY if type(p) is list or (type(p) is dict and not isinstance(k, str)) else k) for p, k in path
+            (type(p), k is KEY if type(p) is list or (type(p) is dict and not isinstance(k, str)) else k) for p, k in path
         )
         if shape not in self._declared_cache:
             options = hints.members(self._hint)
             for parent, key in path:
-                options = [member for option in options for child in _child(option, parent, key) for member in hints.members(child)]
-            classes = [hints.class_of(option) for option in options]
-            literals = [type(v) for option in options if hints.class_of(option) is typing.Literal for v in typing.get_args(option)]
-            self._declared_cache[shape] = [dict if hints.is_typeddict(cls) else cls for cls in classes] + literals
+                options = hints.inside(options, parent, key)
+            self._declared_cache[shape] = hints.classes(options)
         return self._declared_cache[shape]
 
     def _report(self, effect: Effect, sent: Any, path: _Path, problem: str) -> None:
@@ -217,21 +214,8 @@ class _Comparison:
             self.found = Difference(effect, f"{self._locate(path)} {problem}", type(sent), self.found.member)
 
     def _locate(self, path: _Path) -> str:
-        steps = [" (a key)" if key is _KEY else f".{key}" if hints.is_model(type(p)) else f"[{key!r}]" for p, key in path]
+        steps = [" (a key)" if key is KEY else f".{key}" if hints.is_model(type(p)) else f"[{key!r}]" for p, key in path]
         return self._name + "".join(steps)
-
-
-def _child(hint: Any, parent: Any, key: Any) -> list[Any]:
-    """Return the annotation of an item or field, or nothing if the hint does not describe the parent."""
-    cls, args = hints.class_of(hint), typing.get_args(hint)
-    if hints.is_typeddict(cls):
-        return [str if key is _KEY else hints.fields(hint).get(key, Any)] if isinstance(parent, dict) else []
-    if not _is_a(parent, cls):
-        return [Any] if hint is Any else []
-    if hints.is_model(cls) or hints.is_namedtuple(cls):
-        return [hints.fields(hint).get(key if isinstance(key, str) else cls._fields[key], Any)]
-    index = int(key is not _KEY) if isinstance(parent, Mapping) else key if isinstance(parent, tuple) and ... not in args else 0
-    return [args[index] if index < len(args) else Any]
 
 
 def _identical(a: Any, b: Any) -> bool:
@@ -240,10 +224,6 @@ def _identical(a: Any, b: Any) -> bool:
         return marshal.dumps(a, 2) == marshal.dumps(b, 2)
     except ValueError:
         return False
-
-
-def _is_a(value: Any, cls: Any) -> bool:
-    return cls in type(value).__mro__  # isinstance would accept, or raise for, protocols
 
 
 def _both(a: Any, b: Any, cls: Any) -> bool:

@@ -31,17 +31,17 @@ from rowlock._values.encode import dumps
 Convert = Callable[[Any], Any]
 
 
-_preferred: ContextVar[Sequence[str]] = ContextVar("rowlock_preferred", default=())
+_preferred: ContextVar[Sequence[Any]] = ContextVar("rowlock_preferred", default=())
 
 
-def converter(hint: Any) -> Callable[[Any, Sequence[str]], Any]:
+def converter(hint: Any) -> Callable[[Any, Sequence[Any]], Any]:
     """Return a function that converts parsed JSON to the type. Its ValueError locates the problem but omits the value.
 
     The function's second argument names the classes that unions should try first.
     """
     validate = _validator(hint)
 
-    def convert(value: Any, preferred: Sequence[str]) -> Any:
+    def convert(value: Any, preferred: Sequence[Any]) -> Any:
         token = _preferred.set(preferred)
         try:
             return validate(value)

@@ -16,6 +16,9 @@ from typing import Any
 NoneType = type(None)
 SCALARS = frozenset({str, int, float, bool, NoneType})
 
+KEY = object()
+"""The step from a mapping to one of its keys."""
+
 CONCRETE: dict[Any, type] = {
     **dict.fromkeys((abc.Iterable, abc.Collection, abc.Reversible, abc.Sequence, abc.MutableSequence), list),
     **dict.fromkeys((abc.Set, abc.MutableSet), set),
@@ -151,6 +154,32 @@ def fields(hint: Any) -> dict[str, Any]:
         inherited = zip(getattr(typing.get_origin(base), "__parameters__", ()), typing.get_args(base), strict=False)
         variables = {variable: _substitute(arg, variables) for variable, arg in inherited} | variables
     return {name: _substitute(field, variables) for name, field in found.items()}
+
+
+def inside(options: list[Any], parent: Any, key: Any) -> list[Any]:
+    """Return the annotations that apply to an item or field of a value, given those that apply to the value."""
+    return [member for option in options for child in _child(option, parent, key) for member in members(child)]
+
+
+def _child(hint: Any, parent: Any, key: Any) -> list[Any]:
+    """Return the annotation of an item or field, or nothing if the hint does not describe the parent."""
+    if hint is Any:
+        return [Any]
+    cls, args = class_of(hint), typing.get_args(hint)
+    if is_typeddict(cls):
+        return [str if key is KEY else fields(hint).get(key, Any)] if isinstance(parent, dict) else []
+    if cls not in type(parent).__mro__:  # isinstance would accept, or raise for, protocols
+        return []
+    if is_model(cls) or is_namedtuple(cls):
+        return [fields(hint).get(key if isinstance(key, str) else cls._fields[key], Any)]
+    index = int(key is not KEY) if isinstance(parent, abc.Mapping) else key if isinstance(parent, tuple) and ... not in args else 0
+    return [args[index] if index < len(args) else Any]
+
+
+def classes(options: list[Any]) -> list[Any]:
+    """Return the classes of the values that unwrapped annotations allow."""
+    literals = [type(v) for option in options if class_of(option) is typing.Literal for v in typing.get_args(option)]
+    return [dict if is_typeddict(cls) else cls for cls in map(class_of, options)] + literals
 
 
 def none_defaults(cls: Any) -> set[str]:

@@ -7,13 +7,30 @@ get both. Payloads have no marker, because other languages read them.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
 from rowlock._values import hints
-from rowlock._values.encode import ENCODERS
-from rowlock._values.typed import Type, is_record
+from rowlock._values.encode import ENCODERS, dumps
+from rowlock._values.typed import Marks, MarksByName, Type, is_record
+
+TYPES = "$types"
+"""A payload key that is present only if an argument would otherwise be misread. It maps the names of arguments to their marks."""
+
+
+def take_marks(payload: Any) -> dict[str, Marks]:
+    """Remove the marks from a parsed payload, and return them."""
+    marks = payload.get(TYPES) if isinstance(payload, dict) else None
+    if isinstance(marks, dict) and all(isinstance(each, list) for each in marks.values()):
+        del payload[TYPES]
+        return marks
+    return {}
+
+
+def with_marks(data: bytes, marks: MarksByName) -> bytes:
+    """Add marks to a payload. One that is not an object with members has no place for them."""
+    return data[:-1] + b"," + dumps({TYPES: marks})[1:] if marks and data.startswith(b'{"') else data
 
 
 def is_by_name(name: str, payload: dict[str, Any], model: Type) -> bool:
@@ -47,10 +64,10 @@ def share_a_model(a: Type, b: Type) -> bool:
     return any(is_record(member) and member in hints.members(b.hint) for member in hints.members(a.hint))
 
 
-def read_whole(payload: dict[str, Any], model: Type, preferred: Sequence[str]) -> tuple[Any] | None:
+def read_whole(payload: dict[str, Any], model: Type, marks: Marks) -> tuple[Any] | None:
     """Read an entire payload as one value, provided that its type has a field for every key."""
     try:
-        record = model.read(payload, preferred)
+        record = model.read(payload, marks)
         if isinstance(record, dict):  # a TypedDict keeps unknown keys
             keys = {key for member in hints.members(model.hint) if hints.is_typeddict(member) for key in hints.fields(member)}
         else:

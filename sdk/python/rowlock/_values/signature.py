@@ -14,19 +14,17 @@ import inspect
 import json
 import sys
 import typing
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection
+from contextlib import suppress
 from typing import Any
 
 from rowlock._disclosure import quoting
-from rowlock._values import compare, fallback, hints, layout, orm
+from rowlock._values import compare, fallback, hints, layout, orm, stored
 from rowlock._values.compare import Difference, Effect
 from rowlock._values.encode import DROPPED, dumps
-from rowlock._values.policy import Policy
-from rowlock._values.typed import Differences, Type, best_encoding, encode_value, is_record
+from rowlock._values.once import Warnings
+from rowlock._values.typed import MarksByName, Trial, Type, best_encoding, is_record
 from rowlock.errors import InvalidError
-
-MEMBERS = "$types"
-"""A payload key that is present only if a union would otherwise be misread. It maps argument names to the class names to prefer."""
 
 
 class UnknownArgument(TypeError):
@@ -45,11 +43,14 @@ class _Resolved:
         self.extra: Type | None = None  # the type of **kwargs
         self.whole = ""  # the parameter whose value is the entire payload
         for name, p in signature.parameters.items():
-            hint = hints.resolve(p.annotation, self.namespace, self.missing, local)
+            missing: set[str] = set()
+            hint = hints.resolve(p.annotation, self.namespace, missing, local)
+            self.missing |= missing
+            takes_json = hint is Any and p.annotation is not p.empty and not missing
             if p.kind is p.VAR_KEYWORD:
-                self.extra = Type(hint)
+                self.extra = Type(hint, takes_json)
                 continue
-            self.types[name] = Type(typing.Optional[hint] if p.default is None else hint)  # noqa: UP045
+            self.types[name] = Type(typing.Optional[hint] if p.default is None else hint, takes_json)  # noqa: UP045
             # Python 3.10 reads `order: Order = None` as a union, which is sent by name.
             is_union = p.default is None and sys.version_info < (3, 11)
             if len(signature.parameters) == 1 and is_record(hint) and not is_union:
@@ -71,7 +72,7 @@ class Signature:
         self._signature = _without(declared, supplied)
         self._call_signature = _without(_by_keyword_after(declared, supplied), supplied)
         self._resolved: _Resolved | None = None
-        self._policy = Policy()
+        self._warnings = Warnings()
         parameters = self._signature.parameters.values()
         for p in parameters:
             if p.kind is p.VAR_POSITIONAL:
@@ -114,7 +115,7 @@ class Signature:
         return type_.has_record or bool(resolved.missing) or (type_.is_any and parameter.annotation is not parameter.empty)
 
     def encode(self, args: Any, kwargs: Any) -> tuple[Any, bytes]:
-        """Return the payload of a call and its JSON. Raise InvalidError if a worker would reject it, or if `Policy` does."""
+        """Return the payload of a call and its JSON. Raise InvalidError if a worker would reject it, or get another value."""
         resolved = self._resolve()
         arguments = self._bind(args, kwargs)
         if self._extra:
@@ -129,21 +130,16 @@ class Signature:
         if self._extra:
             types = {name: types.get(name) or resolved.extra or Type(Any) for name in arguments}
 
-        def differences_in(data: bytes) -> Differences:
-            text = data.decode()
-            filled = compare.fill_placeholders(text) if "{{" in text else text
-            try:
-                received = self._read(json.loads(filled), resolved)
-            except ValueError as e:
-                if filled == text:
-                    raise
-                return {"": Difference(Effect.CHANGED, f"with sample values for its placeholders, {e}")}
-            return {
+        def attempt(data: bytes, marks: MarksByName) -> Trial:
+            data = layout.with_marks(data, marks)
+            received = self._read_as_scheduled(data.decode(), resolved)
+            differences = {
                 name: compare.difference(name, value, received[name], types[name].hint)
                 if name in received
                 else Difference(Effect.LOST, f"{name} would be lost")
                 for name, value in arguments.items()
             }
+            return Trial(data, marks, received, differences)
 
         note = f" (not defined at run time: {', '.join(sorted(resolved.missing))})" if resolved.missing else ""
         try:
@@ -153,14 +149,23 @@ class Signature:
                 payload = {}  # the handler receives an object with default values
             if all(type(value) in types[name].unchanged for name, value in arguments.items()):
                 return payload, dumps(payload)
-            data, differences = best_encoding(payload, lambda data: _with_members(data, differences_in))
-            for difference in differences.values():
-                self._policy.check(difference)
+            markable = {name: value for name, value in arguments.items() if not types[name].takes_json}
+            trial = best_encoding(payload, attempt, markable)
+            for name, difference in trial.differences.items():
+                if difference.effect > (Effect.EQUAL if name in markable else Effect.CHANGED):
+                    raise ValueError(difference.message)
         except (TypeError, ValueError, RuntimeError) as e:
             raise InvalidError(f"cannot enqueue {self._kind}: {orm.advise(payload, e)}{note}") from None
-        for name, difference in differences.items():
-            self._policy.warn(name if name in self._names else self._extra, f"task {self._kind}{note}", difference)
-        return payload, data
+        if trial.marks and payload is arguments:  # an enqueue hook may build a new task from the payload
+            payload = arguments | {layout.TYPES: trial.marks}
+        return payload, trial.data
+
+    def _read_as_scheduled(self, text: str, resolved: _Resolved) -> dict[str, Any]:
+        """Read a payload with sample values for the placeholders of a schedule, or else as it is."""
+        if "{{" in text:
+            with suppress(ValueError):
+                return self._read(json.loads(compare.fill_placeholders(text)), resolved)
+        return self._read(json.loads(text), resolved)
 
     def _bind(self, args: Any, kwargs: Any) -> dict[str, Any]:
         """Return the arguments by name. The usual call, which passes all of them in order, avoids the cost of `bind`."""
@@ -175,15 +180,16 @@ class Signature:
             orm.load(value)
         except orm.NotLoaded as e:
             advice = "return its primary key, or refresh it before its session is closed"
-            self._policy.warn("dropped", f"the result of {self._kind} is dropped", Difference(Effect.LOST, f"{e}: {advice}"))
+            self._warnings.warn("dropped", f"the result of {self._kind} is dropped: {e}: {advice}")
             return DROPPED
         if result.is_any or type(value) in result.unchanged:
             return dumps(value)
         try:
-            data, difference = encode_value("result", value, result.hint)
+            (data, _), difference = stored.encode_json("result", value, result.hint, with_types=False)
         except Exception as e:  # including those of the program's own validators
             data, difference = dumps(value), Difference(Effect.LOST, str(e))
-        self._policy.warn("return", f"the result of {self._kind} does not match its annotation", difference)
+        if difference.effect > Effect.EQUAL:
+            self._warnings.warn("return", f"the result of {self._kind} does not match its annotation: {difference.message}")
         return data
 
     def decode(self, payload: bytes, sender: Signature | None = None) -> inspect.BoundArguments:
@@ -211,41 +217,41 @@ class Signature:
             if not name:
                 raise ValueError("expected a JSON object of arguments")
             return self._read_named({name: value}, resolved, {})
-        members = value.pop(MEMBERS) if _is_members(value.get(MEMBERS)) else {}
+        marks = layout.take_marks(value) if layout.TYPES in value else {}
         if not name or not resolved.types[name].has_record or not (value or self._required):
-            return self._read_named(value, resolved, members)
+            return self._read_named(value, resolved, marks)
         if resolved.whole:
-            return self._read_only_parameter(name, value, resolved, members)
+            return self._read_only_parameter(name, value, resolved, marks)
         if name not in value and name in self._required:
-            return self._read_named({name: value}, resolved, members)
+            return self._read_named({name: value}, resolved, marks)
         try:
-            return self._read_named(value, resolved, members)
+            return self._read_named(value, resolved, marks)
         except (TypeError, ValueError):
             model = resolved.types[name]
-            if layout.is_by_name(name, value, model) or not (record := layout.read_whole(value, model, members.get(name, ()))):
+            if layout.is_by_name(name, value, model) or not (record := layout.read_whole(value, model, marks.get(name, ()))):
                 raise
             return {name: record[0]}
 
-    def _read_only_parameter(self, name: str, value: dict[str, Any], resolved: _Resolved, members: Any) -> dict[str, Any]:
+    def _read_only_parameter(self, name: str, value: dict[str, Any], resolved: _Resolved, marks: MarksByName) -> dict[str, Any]:
         """Read the payload of a function whose only parameter is a model. A function with more parameters may have written it."""
         model = resolved.types[name]
         if layout.is_by_name(name, value, model):
-            return self._read_named(value, resolved, members)
+            return self._read_named(value, resolved, marks)
         if value.keys() == {name}:
-            record = layout.read_whole(value, model, members.get(name, ()))
-            return {name: record[0]} if record else self._read_named(value, resolved, members)
+            record = layout.read_whole(value, model, marks.get(name, ()))
+            return {name: record[0]} if record else self._read_named(value, resolved, marks)
         try:
-            return self._read_named({name: value}, resolved, members)
+            return self._read_named({name: value}, resolved, marks)
         except ValueError:
             if not (name in value and layout.accepts(model, value[name])):
                 raise
-        return self._read_named(value, resolved, members)  # a field has the name of a parameter
+        return self._read_named(value, resolved, marks)  # a field has the name of a parameter
 
     def _read_from(self, sender: Signature, payload: Any) -> dict[str, Any]:
         """Read another function's payload. Its signature locates the arguments of the same names, and this one decodes them."""
         resolved = self._resolve()
         fields = dict(payload) if isinstance(payload, dict) else {}
-        members = fields.pop(MEMBERS) if _is_members(fields.get(MEMBERS)) else {}
+        marks = layout.take_marks(fields)
         value = fields if isinstance(payload, dict) else payload
         sent = {sender._primary: value} if sender._is_one_argument(value) else fields
         shared = [name for name in self._names if self._shares(name, sender, sent, fields)]
@@ -258,7 +264,7 @@ class Signature:
             fields = {primary: value}  # as in `_read`
         others = {name: item for name, item in fields.items() if name not in shared}
         located = {name: sent[name] for name in shared if name in sent}
-        return self._read_named(others | located, resolved, members)
+        return self._read_named(others | located, resolved, marks)
 
     def _is_one_argument(self, value: Any) -> bool:
         """Report whether a payload is the primary argument as a whole. Unlike `_read`, it needs no argument to be valid."""
@@ -288,7 +294,7 @@ class Signature:
         is_same_model = layout.share_a_model(own, sender._resolve().types[name])
         return name not in fields or is_same_model or not layout.accepts(own, fields[name])
 
-    def _read_named(self, value: dict[str, Any], resolved: _Resolved, members: Any) -> dict[str, Any]:
+    def _read_named(self, value: dict[str, Any], resolved: _Resolved, marks: MarksByName) -> dict[str, Any]:
         types, arguments = resolved.types, {}
         if resolved.extra is None and not value.keys() <= types.keys():
             if not self._ignores_unknown:
@@ -296,7 +302,7 @@ class Signature:
             value = {name: item for name, item in value.items() if name in types}
         for name, item in value.items():
             try:
-                arguments[name] = typing.cast("Type", types.get(name) or resolved.extra).read(item, members.get(name, ()))
+                arguments[name] = typing.cast("Type", types.get(name) or resolved.extra).read(item, marks.get(name, ()))
             except ValueError as e:
                 raise ValueError(f"argument {name}: {e}") from None
         for name in self._required:
@@ -317,22 +323,3 @@ def _by_keyword_after(signature: inspect.Signature, supplied: Collection[str]) -
         if p.kind is not p.VAR_POSITIONAL:
             parameters.append(p.replace(kind=p.KEYWORD_ONLY) if follows and p.kind is p.POSITIONAL_OR_KEYWORD else p)
     return signature.replace(parameters=parameters)
-
-
-def _is_members(value: Any) -> bool:
-    return isinstance(value, dict) and all(isinstance(names, list) for names in value.values())
-
-
-def _with_members(data: bytes, differences_in: Callable[[bytes], Differences]) -> Iterator[tuple[bytes, Differences]]:
-    """Yield a payload, and then versions of it that name more and more of the union members that a worker would misread."""
-    members: dict[str, list[str]] = {}
-    marked = data
-    while True:
-        differences = differences_in(marked)
-        yield marked, differences
-        new = {name: d.member for name, d in differences.items() if d.member and d.member not in members.get(name, ())}
-        if not new or not data.startswith(b'{"'):
-            return
-        for name, member in new.items():
-            members.setdefault(name, []).append(member)
-        marked = data[:-1] + b"," + dumps({MEMBERS: members})[1:]

@@ -9,19 +9,29 @@ import types
 import typing
 import weakref
 from collections import abc
-from typing import Any
+from contextlib import suppress
+from typing import Any, NamedTuple
 
 from rowlock._text import LARGE_VALUES
-from rowlock._values import hints, orm
-from rowlock._values.policy import Policy
-from rowlock._values.typed import encode_value, read
+from rowlock._values import compare, hints, orm
+from rowlock._values.compare import Difference, Effect
+from rowlock._values.encode import dumps
+from rowlock._values.typed import Marks, MarksByName, Trial, best_encoding, read
 from rowlock.errors import Permanent
 
 MAX_VALUE = 1 << 20
 """The size limit of a payload, a result or a step's value, as the codec has encoded it."""
 
-_policy = Policy()
+_UNCHANGED = Difference()
 _return_types: weakref.WeakKeyDictionary[Any, Any] = weakref.WeakKeyDictionary()
+
+
+class Encoded(NamedTuple):
+    """A value before encryption."""
+
+    data: bytes
+    marks: bytes = b""
+    """The JSON of its marks, if it needs any. A journal entry stores them as `value_types`."""
 
 
 def check_size(what: str, data: bytes) -> None:
@@ -60,27 +70,39 @@ def type_like(example: Any) -> Any:
     return Any if type(example) in (*hints.SCALARS, list, dict) else type(example)
 
 
-def encode(value: Any, hint: Any, task: str = "", entry: str = "") -> bytes:
-    """Encode the value of a journal entry. Raise TypeError or ValueError if `decode` would reject it, or if `Policy` does."""
+def encode(value: Any, hint: Any, with_types: bool = True) -> tuple[Encoded, Difference]:
+    """Encode the value of a journal entry, and return how it changes. Raise TypeError or ValueError if it would lose data."""
     if hint is bytes:
         if not isinstance(value, (bytes, bytearray)):
             raise TypeError(f"expected bytes, not {type(value).__name__}")
-        return bytes(value)
+        return Encoded(bytes(value)), _UNCHANGED
     if value is None:
-        return b""
+        return Encoded(b""), _UNCHANGED
     try:
-        data, difference = encode_value("value", value, hint)
-        _policy.check(difference)
+        encoded, difference = encode_json("value", value, hint, with_types)
+        if difference.effect is Effect.LOST:
+            raise ValueError(difference.message)
     except (TypeError, ValueError) as e:
         if (text := orm.advise(value, e)) != str(e):
             raise ValueError(text) from e
         raise
-    # The key omits the entry's name, because a task can generate any number of names.
-    _policy.warn((task, getattr(difference.cls, "__name__", "")), f"{entry} of task {task}", difference)
-    return data
+    return encoded, difference
 
 
-def decode(data: bytes, hint: Any, raw_bytes: bool = False) -> Any:
+def encode_json(name: str, value: Any, hint: Any, with_types: bool) -> tuple[Encoded, Difference]:
+    """Return the encoding from which `decode` best restores a value, and the remaining difference."""
+    if hint is Any and type(value) in hints.SCALARS:
+        return Encoded(dumps(value)), _UNCHANGED
+
+    def attempt(data: bytes, marks: MarksByName) -> Trial:
+        received = read(json.loads(data), hint, marks.get(name, ()))
+        return Trial(data, marks, {name: received}, {name: compare.difference(name, value, received, hint)})
+
+    trial = best_encoding(value, attempt, {name: value} if with_types else None)
+    return Encoded(trial.data, dumps(trial.marks[name]) if trial.marks else b""), trial.differences[name]
+
+
+def decode(data: bytes, hint: Any, marks: bytes = b"", raw_bytes: bool = False) -> Any:
     """Decode a value, or raise ValueError. Without a type, data that is not JSON is returned as it is.
 
     With `raw_bytes`, the sender stores bytes unchanged whatever the type, as it does for results and signals.
@@ -99,4 +121,12 @@ def decode(data: bytes, hint: Any, raw_bytes: bool = False) -> Any:
         if hint is Any or bytes in options:
             return data
         raise
-    return read(parsed, hint)
+    return read(parsed, hint, _parse_marks(marks) if marks else ())
+
+
+def _parse_marks(data: bytes) -> Marks:
+    """Ignore the types that another SDK has written in its own form."""
+    with suppress(ValueError):
+        if isinstance(marks := json.loads(data), list):
+            return marks
+    return ()

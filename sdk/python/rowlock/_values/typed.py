@@ -1,42 +1,45 @@
-"""Reads and writes one value according to its annotation."""
+"""Reads and writes values according to their annotations, and to the marks that are sent beside their JSON."""
 
 from __future__ import annotations
 
 import contextlib
 import functools
-import json
-from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
 
-from rowlock._values import compare, fallback, hints
-from rowlock._values.compare import Difference
+from rowlock._values import fallback, hints, shapes
+from rowlock._values.compare import Difference, Effect
 from rowlock._values.encode import ENCODERS
 
-Differences = dict[str, Difference]
-"""The difference for each argument, by name."""
+Marks = Sequence[str | shapes.Shape]
+"""What a value's JSON and annotation do not show: the class names that its unions must prefer, and then its shape."""
+
+MarksByName = Mapping[str, Marks]
 
 
-def read(value: Any, hint: Any) -> Any:
+class Trial(NamedTuple):
+    """An encoding of named values, and what happens to each of them."""
+
+    data: bytes
+    marks: MarksByName
+    received: Mapping[str, Any]
+    differences: dict[str, Difference]
+
+
+def read(value: Any, hint: Any, marks: Marks = ()) -> Any:
     """Convert parsed JSON to a type, or raise ValueError."""
     try:
-        return _type(hint).read(value)
+        return _type(hint).read(value, marks)
     except Exception:  # including those of the program's own validators
-        with contextlib.suppress(Exception):
-            return fallback.convert(value, hint)
+        if not marks:
+            with contextlib.suppress(Exception):
+                return fallback.convert(value, hint)
         raise
 
 
-def encode_value(name: str, value: Any, hint: Any) -> tuple[bytes, Difference]:
-    """Return the JSON from which `read` best restores a value, and the remaining difference."""
-
-    def attempt(data: bytes) -> Iterator[tuple[bytes, Differences]]:
-        yield data, {name: compare.difference(name, value, read(json.loads(data), hint), hint)}
-
-    data, differences = best_encoding(value, attempt)
-    return data, differences[name]
-
-
 def _type(hint: Any) -> Type:
+    if hint is Any:  # the usual case, for which repr would cost more than reading the value
+        return _cached_type(Any, "")
     try:
         hash(hint)
     except TypeError:
@@ -49,11 +52,17 @@ def _cached_type(hint: Any, _spelling: str) -> Type:
     return Type(hint)
 
 
+def _read_class(value: Any, cls: type) -> Any:
+    return _cached_type(cls, "").read(value)
+
+
 class Type:
     """An annotation and its converter. Scalars that already have the right class need no converter."""
 
-    def __init__(self, hint: Any) -> None:
+    def __init__(self, hint: Any, takes_json: bool = False) -> None:
         self.hint = hint
+        self.takes_json = takes_json
+        """It is a parameter that is annotated as Any, and so ignores shapes."""
         options = hints.members(hint)
         self.is_any = Any in options
         scalars_only = all(isinstance(option, type) and option in hints.SCALARS for option in options)
@@ -61,13 +70,17 @@ class Type:
         self.has_record = any(is_record(option) for option in options)
 
     @functools.cached_property
-    def _convert(self) -> Callable[[Any, Sequence[str]], Any]:
+    def _convert(self) -> Callable[[Any, Marks], Any]:
         from rowlock._values.decode import converter
 
         return converter(self.hint)
 
-    def read(self, value: Any, preferred: Sequence[str] = ()) -> Any:
-        return value if self.is_any or type(value) in self.unchanged else self._convert(value, preferred)
+    def read(self, value: Any, marks: Marks = ()) -> Any:
+        if not (self.is_any or type(value) in self.unchanged):
+            value = self._convert(value, marks)
+        if marks and isinstance(shape := marks[-1], dict) and not self.takes_json:
+            return shapes.restore(value, shape, self.hint, _read_class)
+        return value
 
 
 def is_record(hint: Any) -> bool:
@@ -75,21 +88,51 @@ def is_record(hint: Any) -> bool:
     return hints.is_model(hint) or hints.is_typeddict(hint)
 
 
-def best_encoding(value: Any, attempts: Callable[[bytes], Iterator[tuple[bytes, Differences]]]) -> tuple[bytes, Differences]:
-    """Return the first encoding with the smallest differences. If none can be read, raise the error of the standard encoding."""
+def best_encoding(value: Any, attempt: Callable[[bytes, MarksByName], Trial], markable: Mapping[str, Any] | None = None) -> Trial:
+    """Return the first trial with the smallest differences. If none can be read, raise the error of the standard encoding.
+
+    `attempt` reads JSON with marks. `markable` has the values, by name, that may get marks.
+    """
     tried: set[bytes] = set()
-    candidates, errors = [], []
+    trials, errors = [], []
     for encoder in ENCODERS:
         try:
             if (data := encoder.dumps(value)) in tried:
                 continue
             tried.add(data)
-            for candidate in attempts(data):
-                if not any(difference.effect for difference in candidate[1].values()):
-                    return candidate
-                candidates.append(candidate)
+            trial = attempt(data, {})
+            if not any(difference.effect for difference in trial.differences.values()):
+                return trial
+            trials.append(trial)
+            for marked in _with_marks(trial, functools.partial(attempt, data), markable or {}):
+                if not any(difference.effect for difference in marked.differences.values()):
+                    return marked
+                trials.append(marked)
         except (TypeError, ValueError) as e:
             errors.append(e)
-    if not candidates:
+    if not trials:
         raise errors[0]
-    return min(candidates, key=lambda candidate: sorted((d.effect for d in candidate[1].values()), reverse=True))
+    return min(trials, key=_rank)
+
+
+def _rank(trial: Trial) -> tuple[list[Effect], bool]:
+    """Order trials by their effects. A shape is worth keeping even if another part of its value still changes."""
+    has_shape = any(isinstance(marks[-1], dict) for marks in trial.marks.values())
+    return sorted((d.effect for d in trial.differences.values()), reverse=True), not has_shape
+
+
+def _with_marks(trial: Trial, attempt: Callable[[MarksByName], Trial], sent: Mapping[str, Any]) -> Iterator[Trial]:
+    """Yield trials that name more and more of the union members that would be misread, and finally one with shapes."""
+
+    def extended(new: Mapping[str, Any]) -> Trial:
+        return attempt({**trial.marks, **{name: [*trial.marks.get(name, ()), mark] for name, mark in new.items()}})
+
+    def is_unmarked(name: str, member: str) -> bool:
+        return bool(member) and name in sent and member not in trial.marks.get(name, ())
+
+    while members := {name: d.member for name, d in trial.differences.items() if is_unmarked(name, d.member)}:
+        trial = extended(members)
+        yield trial
+    changed = [name for name in sent if trial.differences[name].effect > Effect.EQUAL and name in trial.received]
+    if found := {name: shape for name in changed if (shape := shapes.shape_of(sent[name], trial.received[name]))}:
+        yield extended(found)

@@ -6,20 +6,17 @@ and keys that are not strings.
 
 from __future__ import annotations
 
-import dataclasses
 import json
 from typing import TYPE_CHECKING, Any
 
 from rowlock import InvalidError
-from rowlock._values import compare
+from rowlock._values import compare, layout, shapes
 from rowlock._values.encode import ENCODERS
 from rowlock._values.hints import signature_of
-from rowlock._values.policy import Policy
+from rowlock._values.typed import read
 
 if TYPE_CHECKING:
     from django.tasks import Task
-
-_policy = Policy()
 
 
 def dumps(value: Any) -> bytes:
@@ -35,19 +32,21 @@ def result(value: Any) -> bytes | None:
     return None if value is None else dumps(value)
 
 
-def check(task: Task, args: list[Any], kwargs: dict[str, Any]) -> None:
-    """Raise TypeError if the function cannot take the normalized arguments, and apply `Policy` to those that JSON changes."""
-    signature, context = signature_of(task.func, follow_wrapped=False), [None] * task.takes_context
-    received_args, received_kwargs = json.loads(dumps([args, kwargs]))
-    received = signature.bind(*context, *received_args, **received_kwargs).arguments
-    for name, value in signature.bind(*context, *args, **kwargs).arguments.items():
-        found = compare.difference(name, value, received[name], Any)
-        if found.effect <= compare.Effect.EQUAL:
-            continue
-        # Django accepts even keys that collide, such as 1 and "1", so only strict mode refuses them.
-        found = dataclasses.replace(found, effect=compare.Effect.CHANGED, message=f"{name} has keys that would arrive as strings")
-        try:
-            _policy.check(found)
-        except ValueError as e:
-            raise InvalidError(f"cannot enqueue {task.module_path}: {e}") from None
-        _policy.warn((task.module_path, name), f"task {task.module_path}", found)
+def payload(task: Task, args: list[Any], kwargs: dict[str, Any], using: dict[str, Any]) -> bytes:
+    """Encode a call with normalized arguments, and the types of their keys. Raise TypeError if the function cannot take them."""
+    signature_of(task.func, follow_wrapped=False).bind(*[None] * task.takes_context, *args, **kwargs)
+    data = dumps({"args": args, "kwargs": kwargs, "using": using})
+    received, marks = json.loads(data), {}
+    for name, value in (("args", args), ("kwargs", kwargs)):
+        difference = compare.difference(name, value, received[name], Any)
+        if difference.effect is compare.Effect.LOST:  # keys that collide, such as 1 and "1"
+            raise InvalidError(f"cannot enqueue {task.module_path}: {difference.message}")
+        if difference.effect is compare.Effect.CHANGED:
+            marks[name] = [shapes.shape_of(value, received[name])]
+    return layout.with_marks(data, marks)
+
+
+def call(data: bytes) -> dict[str, Any]:
+    """Decode the result of `payload`."""
+    marks = layout.take_marks(fields := json.loads(data))
+    return {name: read(value, Any, marks.get(name, ())) for name, value in fields.items()}

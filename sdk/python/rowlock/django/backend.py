@@ -113,7 +113,6 @@ class RowlockBackend(BaseTaskBackend):
     def _enqueue(self, client: rowlock.Client, task: Task, args: Any, kwargs: Any) -> TaskResult:
         self.validate_task(task)
         args, kwargs = normalize_json(args), normalize_json(kwargs)
-        _json.check(task, args, kwargs)
         options: dict[str, Any] = {**self._task_options, "queue": task.queue_name, "priority": _priority(task.priority)}
         using = {"backend": self.alias, "priority": task.priority, "queue_name": task.queue_name}
         if task.run_after is not None:
@@ -122,8 +121,7 @@ class RowlockBackend(BaseTaskBackend):
         now, labels = timezone.now(), options.get("labels", {})
         if len(labels) < MAX_LABELS:
             options["labels"] = {**labels, ENQUEUED_AT: (now if timezone.is_aware(now) else timezone.make_aware(now)).isoformat()}
-        payload = _json.dumps({"args": args, "kwargs": kwargs, "using": using})
-        receipt = client.enqueue(task.module_path, payload, **options)
+        receipt = client.enqueue(task.module_path, _json.payload(task, args, kwargs, using), **options)
         result = _result(task, receipt.id, args, kwargs, enqueued_at=now)
         signals.task_enqueued.send(type(self), task_result=result)
         return result
@@ -139,7 +137,8 @@ class RowlockBackend(BaseTaskBackend):
             handlers()
         if info.kind not in _registered:
             raise TaskResultDoesNotExist(f"{result_id} is of kind {info.kind!r}, which is not a Django task of this project")
-        payload = info.decode_payload()
+        info.decode_payload()  # raises if the caller may not read it
+        payload = _json.call(info.payload)
         workers = [error.worker_id for error in info.errors] + [info.worker_id] * (info.state in ("running", "completed"))
         enqueued_at = _enqueued_at(info)
         # The producer's clock may be ahead of the server's.
