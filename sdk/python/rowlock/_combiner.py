@@ -76,6 +76,8 @@ class Member:
     item: Any
     on_end: Callable[[], object]
     late_at: float = math.inf  # when a last retry stops waiting for its own call, by `monotonic`
+    new_context: Callable[[], Context] = Context
+    """Creates the context variables of a call, as for a handler."""
     result: Result = Result()
     group: Group = field(init=False)
 
@@ -122,7 +124,7 @@ class ThreadGroup(Group):
         self.timer.start()
 
     def start(self, members: list[Member]) -> None:
-        self.combiner.threads.submit(Context().run, self._call, members, then=partial(self._end, members))
+        self.combiner.threads.submit(members[0].new_context().run, self._call, members, then=partial(self._end, members))
 
     def abort(self) -> None:
         """Do nothing, because a thread cannot be cancelled."""
@@ -146,7 +148,7 @@ class AsyncGroup(Group):
         self.timer = self._loop.call_later(seconds, callback)
 
     def start(self, members: list[Member]) -> None:
-        self._loop.call_soon_threadsafe(self._create_task, members, context=Context())
+        self._loop.call_soon_threadsafe(self._create_task, members, context=members[0].new_context())
 
     def abort(self) -> None:
         self._loop.call_soon(lambda: self._task.cancel())  # after `_create_task`

@@ -102,7 +102,7 @@ class _Combined:
 
         state = control(task)
         lane, key = self._place(task, item)
-        member = Member(item, state.stopping.wake, _late_time(task, lane))
+        member = Member(item, state.stopping.wake, _late_time(task, lane), new_context=state.worker.new_context)
         combiner = self._combiner.get()
         combiner.join(ThreadGroup, member, lane, key)
         try:
@@ -123,7 +123,7 @@ class _Combined:
 
         ended = asyncio.Event()
         lane, key = self._place(task, item)
-        member = Member(item, ended.set, _late_time(task, lane))
+        member = Member(item, ended.set, _late_time(task, lane), new_context=control(task).worker.new_context)
         combiner = self._combiner.get()
         combiner.join(AsyncGroup, member, lane, (key, asyncio.get_running_loop()))
         try:

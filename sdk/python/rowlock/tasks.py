@@ -36,7 +36,7 @@ class Task(Generic[P, C, R]):
     """A function that can be enqueued. Calling it directly runs it in the current process.
 
     The payload is a JSON object of the arguments by name. If the only parameter is a dataclass, a Pydantic model, a msgspec struct
-    or a TypedDict, that object is the payload. `new` and `enqueue` raise `InvalidError` for a value that would lose data.
+    or a TypedDict, that object is the payload. `new` and `enqueue` raise `InvalidError` for a value that would change.
     """
 
     _decorator = "task"
@@ -46,7 +46,9 @@ class Task(Generic[P, C, R]):
         *, retry_on: RetryOn | None = None, qualified: bool | None = None, aliases: str | Sequence[str] | None = None,
         supplied: str | Sequence[str] = (),
     ) -> None:  # fmt: skip
-        functools.update_wrapper(self, fn)  # first, because it copies the attributes of a function that is a task itself
+        # Another decorator may have given the function an attribute such as `enqueue`, which must not hide the method.
+        vars(self).update({name: value for name, value in getattr(fn, "__dict__", {}).items() if not hasattr(type(self), name)})
+        functools.update_wrapper(self, fn, updated=())
         qualified = not kind and (_switches.is_on("ROWLOCK_QUALIFIED_KINDS") if qualified is None else qualified)
         self.fn = fn
         self.kind = kind or (_kinds.qualified(fn) if qualified else fn.__name__)

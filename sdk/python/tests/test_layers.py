@@ -10,8 +10,8 @@ from pathlib import Path
 PACKAGE = Path(__file__).parents[1] / "rowlock"
 
 LAYERS = {
-    "values": """_default_executor _disclosure _fork _options _patchable _switches _text _threads _validation _values* _version
-        _xchacha errors keyring options records""",
+    "values": """_decimals _default_executor _disclosure _fork _options _patchable _switches _text _threads _validation _values*
+        _version _xchacha errors keyring options records""",
     "transport": "_aio _api _changes _config _failures _http _level _member _plan _producer _retry _wire",
     "attempt": "_control _django* _hooks _interrupt _steps* _trace hooks logs running",
     "client": "_stream_reader batches client operations outbox queues schedules watch workflows",
