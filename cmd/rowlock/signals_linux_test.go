@@ -40,8 +40,8 @@ func TestSecondSignalKillsPrograms(t *testing.T) {
 
 	ended := enqueue(sleeper("job") + " &")
 	running := enqueue(fmt.Sprintf("setsid %s & timeout 300 %s & rowlock step exec a -- %s", sleeper("daemon"), sleeper("timed"), sleeper("step")))
-	worker := startProcess(t, "worker", "--crontab", "--addr", s.API)
-	mustRun(t, s.API, "task", "wait", ended)
+	worker := startProcess(t, "worker", "--crontab", "--crontab-without-tokens", "--addr", s.API)
+	mustRun(t, s.API, "task", "wait", "--wait-timeout", "1m", ended)
 	pids := map[string]int{}
 	for _, name := range []string{"job", "daemon", "timed", "step"} {
 		pids[name] = pidOf(name)
