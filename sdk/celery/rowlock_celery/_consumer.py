@@ -140,12 +140,23 @@ class Consumer:
         return [lease for session in list(self._queues) for lease in session.leases()]
 
     def close(self) -> None:
-        """Close all sessions."""
+        """Stop consuming. A worker may only be reconnecting, so its running tasks keep their leases until `close_sessions`."""
         self._handlers.clear()
-        for session in self._queues:
+        for session, queues in self._queues.items():
             session.retire()
+            for queue in queues:
+                session.release_waiting(queue)
+        if self.worker is None:
+            self.close_sessions()
+
+    def close_sessions(self) -> None:
+        """End all leases, and wait for their outcomes to be sent."""
         for session in self._queues:
             session.close()
+
+    def has_sessions(self) -> bool:
+        """Report whether a session is still open."""
+        return not all(session.is_closed for session in self._queues)
 
     # Sessions
 

@@ -23,6 +23,14 @@ class Inbox:
         self._calls: deque[Callable[[], object]] = deque()
         self._urgent: deque[Delivery] = deque()
         self._deliveries: deque[Delivery] = deque()
+        self.on_error: Callable[[Lease, Exception], None] | None = None
+        """Handles the exception of a delivery. Without it, `process` raises the exception."""
+
+    def take_over(self, closed: Inbox) -> None:
+        """Make the calls of an earlier connection's inbox, including those that are still being added to it."""
+        closed._calls.extend(self._calls)
+        self._calls = closed._calls
+        self._ring()
 
     def post(self, call: Callable[[], object]) -> None:
         """Add a call."""
@@ -61,7 +69,12 @@ class Inbox:
                 continue
             if self._urgent or self._deliveries:
                 self._ring()
-            deliver(lease)
+            try:
+                deliver(lease)
+            except Exception as e:
+                if self.on_error is None:
+                    raise
+                self.on_error(lease, e)
             return True
         return False
 

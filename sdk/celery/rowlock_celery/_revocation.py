@@ -14,7 +14,7 @@ from kombu import serialization
 from rowlock import errors
 from rowlock._http import Message, Query
 
-from rowlock_celery import _tasks
+from rowlock_celery import _celery, _payload, _tasks
 from rowlock_celery._cluster import Cluster
 from rowlock_celery._url import DAY
 
@@ -41,9 +41,29 @@ def revoke(cluster: Cluster, celery_ids: Sequence[str]) -> None:
     for where in _filters(celery_ids):
         query: Query = {"where": where, "states": ["pending", "scheduled"]}
         for task in cluster.client.pages("/v1/tasks:search", "tasks", query):
-            is_ours = task["queue"].startswith(cluster.settings.prefix) and task["queue"] != cluster.bus
-            if is_ours and task["kind"] != _tasks.DEAD_LETTER:
+            if task["kind"] != _tasks.DEAD_LETTER and _is_ours(cluster, task):
                 _replace_with_copy(cluster, task)
+
+
+def _is_ours(cluster: Cluster, task: Message) -> bool:
+    """Report whether a task is in a durable queue of this application.
+
+    shop.eu.mail can be the queue eu.mail with the prefix shop, or mail with the prefix shop.eu. So a name with a dot counts only if
+    the application has that queue, or the task was sent to it by that name.
+    """
+    queue: str = task["queue"]
+    prefix = cluster.settings.prefix
+    if not queue.startswith(prefix) or queue == cluster.bus:
+        return False
+    if "." not in queue.removeprefix(prefix):
+        return True
+    if any(cluster.queue(name) == queue for app in _celery.apps_of(cluster.url) for name in list(app.amqp.queues)):
+        return True
+    try:
+        message = _payload.decode(task, task["kind"], cluster.client.codec)
+        return cluster.queue(message["properties"]["delivery_info"]["routing_key"]) == queue
+    except Exception:  # another application may have any payload, and other keys
+        return False
 
 
 def _filters(celery_ids: Sequence[str]) -> Iterator[str]:

@@ -18,6 +18,7 @@ from rowlock._heartbeat_process import HeartbeatProcess
 
 from rowlock_celery import _celery, _dead_letters, _revocation, _startup, _tasks, _url
 from rowlock_celery._cluster import Cluster
+from rowlock_celery._consumer import Consumer
 from rowlock_celery._inbox import Inbox
 from rowlock_celery._lease import INTERRUPTED, Lease
 
@@ -79,7 +80,8 @@ class Step(bootsteps.StartStopStep):
         """Take over the channel of the tasks. Celery calls this again after it has reconnected."""
         if self._worker is None:
             _prepare_queues(consumer)
-        self._worker = Worker(consumer, prefetches=self._prefetches)
+            self._worker = Worker(consumer, prefetches=self._prefetches)
+        self._worker.attach()
         if self._prefetch_count:
             self._worker.post(partial(self._restore_prefetch_count, consumer))
 
@@ -93,6 +95,11 @@ class Step(bootsteps.StartStopStep):
             self._worker.stop()
         if consumer.qos is not None:
             self._prefetch_count = consumer.qos.value
+
+    def shutdown(self, consumer: Any) -> None:
+        """End the remaining leases. The pool has stopped."""
+        if self._worker is not None:
+            self._worker.close()
 
     def info(self, consumer: Any) -> dict[str, Any]:
         """Replace the broker in `celery inspect stats`, where Celery would show the URL with its token."""
@@ -123,7 +130,7 @@ def _prepare_queues(consumer: Any) -> None:
 
 
 class Worker:
-    """Implements `_consumer.Worker` and `_celery.Worker`."""
+    """Implements `_consumer.Worker` and `_celery.Worker`. It outlasts Celery's connections, as the running tasks do."""
 
     def __init__(self, consumer: Any, *, prefetches: bool) -> None:
         self.name: str = consumer.hostname
@@ -133,9 +140,8 @@ class Worker:
         self._consumer = consumer
         self._cluster: Cluster = consumer.connection.transport.cluster
         self._inbox: Inbox = consumer.connection.transport.inbox
-        self._channel_consumer = consumer.connection.default_channel.consumer
-        self._channel_consumer.worker = self
-        self._timer = consumer.timer.call_repeatedly(REVOCATION_INTERVAL, self.discard_revoked)
+        self._channel_consumers: list[Consumer] = []  # of this connection, and of earlier ones whose tasks may still run
+        self._timer: Any = None
 
     # For the channel
 
@@ -159,18 +165,23 @@ class Worker:
             lease.fail_with("The message cannot be decoded", message.errors[0][1])
 
         message.rowlock_worker = self
-        try:
-            callback(message)
-        except Exception as e:  # Celery would stop, and so would each worker that gets this message next
-            if lease.request is not None or lease.is_over:
-                raise
-            log.error("task %s becomes a dead letter. %s", lease.task["id"], lease.fail_with("Celery cannot read the message", e))
+        was_revoked = celery_id in state.revoked
+        callback(message)
         if lease.request is not None or lease.is_over:
             return
-        if celery_id in state.revoked:  # or expired
+        if celery_id in state.revoked:
             lease.cancel()
+            if not was_revoked:  # it has expired; see `LeasedRequest.revoked`
+                state.revoked.discard(celery_id)
         else:  # the task has a strategy of its own, which acknowledges the message
             lease.session.begin(lease)
+
+    def fail(self, lease: Lease, error: Exception) -> None:
+        """Fail a lease whose delivery has raised an exception. Celery would stop, and so would each worker that gets it next."""
+        if isinstance(error, self._consumer.connection_errors):  # Celery reconnects, and the task returns to its queue
+            raise error
+        stored = lease.fail_with("Celery cannot read the message", error)
+        log.error("the delivery of task %s has failed. %s", lease.task["id"], stored)
 
     def report_dead_letter(self, lease: Lease, read: Callable[[], Any]) -> None:
         """Handle the notice of a dead letter."""
@@ -222,11 +233,28 @@ class Worker:
 
     # For the step
 
+    def attach(self) -> None:
+        """Take over the channel of Celery's current connection."""
+        connection = self._consumer.connection
+        inbox: Inbox = connection.transport.inbox
+        inbox.on_error = self.fail
+        if inbox is not self._inbox:
+            inbox.take_over(self._inbox)
+            self._inbox = inbox
+
+        current: Consumer = connection.default_channel.consumer
+        current.worker = self
+        self._channel_consumers = [*filter(Consumer.has_sessions, self._channel_consumers), current]
+        self._timer = self._consumer.timer.call_repeatedly(REVOCATION_INTERVAL, self.discard_revoked)
+
+    def _leases(self) -> list[Lease]:
+        return [lease for consumer in self._channel_consumers for lease in consumer.leases()]
+
     def discard_revoked(self) -> None:
         """Discard the prefetched tasks that are revoked. Celery would wait for their turn, and forget them if it stopped first."""
         if not state.revoked:
             return
-        for lease in self._channel_consumer.leases():
+        for lease in self._leases():
             request = lease.request
             if request is not None and not lease.is_running and request.id in state.revoked:
                 request.revoked()
@@ -235,9 +263,15 @@ class Worker:
         """Settle the requests that Celery forgets when its consumer stops."""
         self._timer.cancel()
         self.discard_revoked()
-        for lease in self._channel_consumer.leases():
+        for lease in self._leases():
             if lease.request is not None:
                 lease.request.on_pool_flushed()
+
+    def close(self) -> None:
+        """Close the sessions of all connections."""
+        for consumer in self._channel_consumers:
+            consumer.close()
+            consumer.close_sessions()
 
 
 def _was_brought_forward(request: Any) -> bool:

@@ -80,7 +80,7 @@ class Process:
 class Site:
     """One deployment of the application, with queues of its own."""
 
-    def __init__(self, add_cleanup, hosts, *, options="", token="", client=None, **settings):
+    def __init__(self, add_cleanup, hosts, *, options="", token="", client=None, prefix=None, **settings):
         self._add_cleanup = add_cleanup
         directory = tempfile.TemporaryDirectory(prefix="rowlock-celery-")
         add_cleanup(directory.cleanup)
@@ -88,7 +88,7 @@ class Site:
         (self.dir / "results").mkdir()
         (self.dir / "ledger").touch()
 
-        self.prefix = f"site{next(_numbers)}"
+        self.prefix = f"site{next(_numbers)}" if prefix is None else prefix
         self.queue = f"{self.prefix}.celery"
         self.bus = f"{self.prefix}.celery-bus"
         credentials = f":{token}@" if token else ""

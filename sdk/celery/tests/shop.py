@@ -70,6 +70,10 @@ def create(url, directory, settings):
         record(name)
         return name
 
+    @task(ignore_result=True)
+    def note_quietly(name):
+        return name
+
     @task()
     def echo(*args, **kwargs):
         return [args, kwargs]

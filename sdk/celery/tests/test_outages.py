@@ -1,5 +1,7 @@
 """A worker through a gap in its connection, and through the loss of its session."""
 
+import signal
+
 from tests.harness import Case, until
 
 
@@ -39,8 +41,7 @@ class Outages(Case):
         for name in "ab":
             site.send("wait", name)
             site.wait_for_run(name)
-        site.app.control.broadcast("lose_connection", destination=[worker.name])
-        until(lambda: worker.log.count("Connected to rowlock://") == 2, "the reconnection")
+        self.reconnect(worker)
 
         for name in "ab":
             site.open_gate(name)
@@ -48,6 +49,54 @@ class Outages(Case):
         for name in "cdef":
             site.send("wait", name)
         site.wait_for_leases(3)
+
+    def reconnect(self, worker):
+        self.site.app.control.broadcast("lose_connection", destination=[worker.name])
+        until(lambda: worker.log.count("Connected to rowlock://") == 2, "the reconnection")
+
+    def test_reconnection_keeps_running_leases_until_they_end(self):
+        for pool in ("prefork", "threads"):
+            with self.subTest(pool):
+                site = self.new_site()
+                worker = site.worker(pool=pool, concurrency=2)
+                running = [site.send("wait", "once", link_error=site.task("on_error").s()), site.send("wait_late", "late")]
+                site.wait_for_run("once")
+                site.wait_for_run("late")
+                prefetched = site.send("note", "prefetched")
+                site.wait_for_state(prefetched, "running")
+                self.reconnect(worker)
+                self.assertEqual([site.stored(result)[0]["state"] for result in running], ["running"] * 2)
+
+                site.open_gate("late")
+                site.open_gate("once")
+                for result in (*running, prefetched):
+                    site.wait_for_state(result, "completed")
+                self.assertEqual(worker.stop(), 0)
+                self.assertCountEqual(site.ledger(), ["once", "late", "prefetched"])
+
+    def test_shutdown_reports_a_task_from_before_a_reconnection(self):
+        for number, state in ((signal.SIGTERM, "completed"), (signal.SIGQUIT, "dead_letter")):
+            with self.subTest(state):
+                site = self.new_site()
+                worker = site.worker()
+                result = site.send("wait", "old")
+                site.wait_for_run("old")
+                self.reconnect(worker)
+                worker.process.send_signal(number)
+                if state == "completed":
+                    worker.wait_for_log("Warm shutdown")
+                    site.open_gate("old")
+                worker.wait()
+                self.assertEqual(site.stored(result)[0]["state"], state)
+
+    def test_cancellation_stops_a_task_after_a_reconnection(self):
+        site = self.new_site()
+        worker = site.worker()
+        result = site.send("wait", "cancelled")
+        site.wait_for_run("cancelled")
+        self.reconnect(worker)
+        site.post("/v1/tasks:cancel", ids=[site.stored(result)[0]["id"]])
+        site.wait_for_run(f"revoked {result.id}")
 
     def test_evicted_task_without_acks_late_does_not_run_again(self):
         site = self.new_site()

@@ -1,7 +1,10 @@
 """Revocations outlast the workers that have heard of them."""
 
+import time
+
 from celery import chord
 from celery.exceptions import ChordError, TaskRevokedError
+from kombu import Exchange, Queue
 
 from tests.harness import Case, until
 
@@ -46,6 +49,23 @@ class Revocation(Case):
         site.wait_until_idle()
         self.assertCountEqual([line for line in site.ledger() if not line.startswith("revoked")], ["retrying", "head"])
 
+    def test_expiry_does_not_revoke_another_task_with_the_same_id(self):
+        """Otherwise, a token that may only enqueue could revoke tasks."""
+        site = self.new_site()
+        site.worker()
+        site.send("wait", "busy")
+        site.wait_for_run("busy")
+        site.wait_for_state(site.send("note", "expired", task_id="on-arrival", expires=-1), "cancelled")
+        prefetched = site.send("note", "expired", task_id="in-the-worker", expires=2)
+        time.sleep(2)  # fixed wait: until it has expired
+        site.open_gate("busy")
+        site.wait_for_state(prefetched, "cancelled")
+
+        for name in ("on-arrival", "in-the-worker"):
+            result = site.send("note", name, task_id=name)
+            site.wait_until_idle()
+            self.assertEqual(site.stored(result)[-1]["state"], "completed", name)
+
     def test_full_queue_takes_the_copy(self):
         site = self.new_site()
         site.post(f"/v1/queues/{site.queue}", settings={"max_tasks": 1})
@@ -56,8 +76,17 @@ class Revocation(Case):
         self.assertEqual([task["kind"] for task in tasks], ["celery.revoked"])
 
     def test_another_prefix_keeps_its_task_with_the_same_id(self):
-        other = self.new_site()
-        site = self.new_site()
+        other = self.new_site(prefix="shop.eu")
         result = other.send("note", "other")
-        site.app.control.revoke(result.id)
-        self.assertEqual(other.stored(result)[0]["state"], "pending")
+        for prefix in ("", "shop", "shop.e", "shop.eu.north"):
+            self.new_site(prefix=prefix).app.control.revoke(result.id)
+            self.assertEqual([task["state"] for task in other.stored(result)], ["pending"], prefix)
+
+    def test_queues_with_dots_are_reached(self):
+        for prefix in ("", "dots"):
+            site = self.new_site(prefix=prefix)
+            site.app.amqp.queues.add(Queue("eu.refunds", Exchange("refunds", type="topic"), routing_key="refund.#"))
+            results = [site.send("note", "", queue="eu.mail"), site.send("note", "", exchange="refunds", routing_key="refund.1")]
+            del site.app.amqp.queues["eu.mail"]  # another process has not heard of this queue
+            site.app.control.revoke([result.id for result in results])
+            self.assertEqual([site.stored(result)[0]["state"] for result in results], ["cancelled"] * 2, prefix)

@@ -8,6 +8,7 @@ from pathlib import Path
 from unittest import mock
 
 import rowlock
+from kombu import Exchange, Queue
 from rowlock.errors import DeniedError
 
 from tests.harness import PATIENCE, Case, Site, sdk_server
@@ -109,6 +110,12 @@ class Secured(Case):
     def test_enqueuer_can_send(self):
         site = self.site_with_roles("web", "enqueuer")
         self.assertEqual(len(site.stored(site.send("note", ""))), 1)
+
+    def test_enqueuer_cannot_control_workers(self):
+        site = self.site_with_roles("public", "enqueuer")
+        mailbox = Queue("one@test.celery.pidbox", Exchange(""), routing_key="one@test.celery.pidbox")
+        with site.app.connection_for_write() as connection, self.assertRaisesRegex(DeniedError, "requires the producer role"):
+            connection.Producer().publish({"method": "shutdown", "arguments": {}}, routing_key=mailbox.name, declare=[mailbox])
 
     def test_token_and_arguments_stay_secret(self):
         site = self.site_with_roles("shop", "worker", "producer")

@@ -37,6 +37,11 @@ class SharedWorker(Case):
         self.assertEqual((payload(task)["args"], payload(task)["kwargs"]), ([6], {"b": 3}))
         self.assertEqual(json.loads(b64decode(task["result"])), "2.0")
 
+    def test_ignored_result_is_not_stored(self):
+        by_name = self.site.app.send_task("shop.note_quietly", ["private"])
+        for result in (self.site.send("note_quietly", "private"), self.site.send("note", "private", ignore_result=True), by_name):
+            self.assertFalse(self.site.wait_for_state(result, "completed").get("result"))
+
     def test_values_survive_every_form_of_message(self):
         values = [datetime(2030, 1, 2, tzinfo=timezone.utc), Decimal("1.10"), b"\xff", 2**70, "ü\n"]
         for options in ({}, {"compression": "zlib"}, {"argsrepr": "(hidden)"}):
