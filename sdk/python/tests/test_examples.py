@@ -13,7 +13,7 @@ from tests.server import Server
 
 PACKAGE = Path(__file__).parents[1]
 # Run in a test of their own.
-OTHERS = {"test_sign_up", "fastapi_app", "django_tasks"}
+OTHERS = {"test_sign_up", "fastapi_app", "django_tasks", "billing"}
 
 
 def run_example(directory: Path, name: str, environment: dict[str, str]) -> tuple[str, str]:
