@@ -110,7 +110,7 @@ func TestOnlyStepTakesTheResultOfARepairedChild(t *testing.T) {
 		m.following(l, &pb.JournalWrite{Confirm: []uint32{child.GetNumber()}}, rpctest.StepOf("notify", nil))
 		m.FailWith(l, "no truck")
 		m.ExpectCall("GET", "/v1/tasks/"+id+":explain", "",
-			`a retry replays the failure of \"ship\", because the handler continued with \"notify\"`, `task retry `+id+` --only-step \"ship\"`)
+			`a retry replays the failure of \"ship\", because the handler continued with \"notify\"`, `task retry `+id+` --only-step ship`)
 
 		m.retryOne(child.GetChildId())
 		m.CompleteWith(m.LeaseNext(session), []byte("shipped"))

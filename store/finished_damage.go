@@ -25,9 +25,10 @@ func (e *DamagedTasksError) Error() string {
 	for i, t := range e.Tasks {
 		ids[i] = t.ID.String()
 	}
+	shellIDs := strings.Join(ids, " ")
 	return fmt.Sprintf("%s: if no other member has an intact copy, remove the damaged finished tasks with "+
 		"'rowlock task delete %s', and then run 'rowlock vacuum'. To try to keep them, stop the server and "+
-		"run 'rowlock check --repair' instead", e.Err, strings.Join(ids, " "))
+		"run 'rowlock check --repair' instead", e.Err, shellIDs)
 }
 
 func (e *DamagedTasksError) Unwrap() error { return e.Err }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/base/bucket"
 	"github.com/rowlock/rowlock/store/archive"
 )
@@ -111,7 +112,7 @@ func Find(ctx context.Context, open Opener, from, which, cluster string, keys ar
 	}
 	switch len(found) {
 	case 0:
-		return nil, fmt.Errorf("%w: %s is not at %s: list the backups with 'rowlock backup list --from %s'", ErrNone, which, b, from)
+		return nil, fmt.Errorf("%w: %s is not at %s; list the backups: rowlock backup list --from %s", ErrNone, which, b, advice.ShellWord(from))
 	case 1:
 		return OpenAt(ctx, b, found[0], keys)
 	default:

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/internal/manual"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -90,7 +91,7 @@ func (d *Doctor) checkListedMember(ctx context.Context, listed *rowlockv1.Member
 	case examined == nil && !listed.GetReachable():
 		silent := time.Duration(listed.GetSilentSeconds() * float64(time.Second))
 		fix := "start it; if it is gone permanently, for example after a scale-down, remove it: " +
-			"rowlock cluster remove " + id + " --yes"
+			"rowlock cluster remove " + advice.ShellWord(id) + " --yes"
 		d.add(Bad, "member", id, fix,
 			"has not responded to the leader for %s: %s", formatSpan(silent), listed.GetProblem())
 	default:

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -28,7 +29,7 @@ func (d *Doctor) checkDiskFull(ctx context.Context, conn *grpc.ClientConn, m *me
 	if queue, bytes := d.largestHistory(ctx, conn); bytes > c.GetDiskReserveBytes()/8 {
 		fix = fmt.Sprintf("shorten retention: rowlock queue set %s --retention 1h (its finished tasks use %s). "+
 			"The space is reclaimed within a minute. Or %s",
-			queue, mebibytes(bytes), fixEnlargeDisk)
+			advice.ShellWord(queue), mebibytes(bytes), fixEnlargeDisk)
 	}
 	d.add(Bad, "disk", m.status.GetNodeId(), fix, "not enough disk space for new tasks: %s of %s are free, "+
 		"and %s are reserved for running work",

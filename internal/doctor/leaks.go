@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/render"
 )
 
@@ -64,12 +65,12 @@ func (d *Doctor) searchFile(path string) {
 		id := string(found[1])
 		switch owner := d.tokenNames[id]; {
 		case id == "":
-			d.add(Bad, "leak", path, "chmod o= "+path+", and replace the key", "the file is world-readable and contains a private key")
+			d.add(Bad, "leak", path, "chmod o= "+advice.ShellWord(path)+", and replace the key", "the file is world-readable and contains a private key")
 		case owner != "":
-			d.add(Bad, "leak", path, "chmod o= "+path+", then: rowlock token rotate "+owner+" --overlap 1h --out FILE", "the file is "+
+			d.add(Bad, "leak", path, "chmod o= "+advice.ShellWord(path)+", then: rowlock token rotate "+advice.ShellWord(owner)+" --overlap 1h --out FILE", "the file is "+
 				"world-readable and contains the token %s of %s", id, owner)
 		default:
-			d.add(Bad, "leak", path, "chmod o= "+path+", and replace the token", "the file is world-readable and contains the token %s", id)
+			d.add(Bad, "leak", path, "chmod o= "+advice.ShellWord(path)+", and replace the token", "the file is world-readable and contains the token %s", id)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -118,7 +119,7 @@ func (d *Doctor) queueLimits(ctx context.Context, addr string) error {
 
 func (d *Doctor) queueLimit(queue, unit string, used, limit uint64) {
 	if limit > 0 && float64(used) >= nearLimit*float64(limit) {
-		fix := fmt.Sprintf("add workers, or raise the limit: rowlock queue set %s --max-%s N", queue, unit)
+		fix := fmt.Sprintf("add workers, or raise the limit: rowlock queue set %s --max-%s N", advice.ShellWord(queue), advice.ShellWord(unit))
 		d.add(Warning, "limit", "queue "+queue, fix, "%d of at most %d %s; new tasks are refused at the limit", used, limit, unit)
 	}
 }

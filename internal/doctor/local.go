@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/store/disk"
 )
 
@@ -98,10 +99,10 @@ func (d *Doctor) permissions(dir string, user int) {
 	case err != nil:
 		d.add(Bad, "files", dir, "run the doctor as the server's user", "%s", innermostMessage(err))
 	case open != "" && open != "-":
-		d.add(Warning, "files", dir, "chmod -R go= "+dir, "other users can read %s", open)
+		d.add(Warning, "files", dir, "chmod -R go= "+advice.ShellWord(dir), "other users can read %s", open)
 	case foreign != "":
 		d.add(Warning, "files", dir, "run the doctor as the server's user, "+
-			"or give the files to that user: chown -R USER: "+dir, "%s belongs to another user", foreign)
+			"or give the files to that user: chown -R USER: "+advice.ShellWord(dir), "%s belongs to another user", foreign)
 	default:
 		d.good("files", dir, "readable only by their owner")
 	}
@@ -117,7 +118,7 @@ func (d *Doctor) files() {
 		case isMountedSecret(info):
 			d.good("files", path, "readable only by its owner and this user's group")
 		case info.Mode().Perm()&0o077 != 0:
-			d.add(Bad, "files", path, "chmod go= "+path, "other users can read it: its mode is %04o", info.Mode().Perm())
+			d.add(Bad, "files", path, "chmod go= "+advice.ShellWord(path), "other users can read it: its mode is %04o", info.Mode().Perm())
 		default:
 			d.good("files", path, "readable only by its owner")
 		}

@@ -7,6 +7,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
 	"github.com/rowlock/rowlock/raftfsm"
 )
@@ -92,7 +93,7 @@ func (d *Doctor) cutErrors() {
 		if named <= maxNamed {
 			queue := series.GetLabel()[0].GetValue()
 			fix := "if its tasks still fail, find the cause, and then retry or delete them " +
-				"('rowlock dlq groups --queue " + queue + "'); this warning ends a day after the last cut"
+				"('rowlock dlq groups --queue " + advice.ShellWord(queue) + "'); this warning ends a day after the last cut"
 			d.add(Warning, "memory", queue, fix,
 				"memory was short, so the oldest errors in queue %s were cut, most recently %s ago",
 				queue, formatSpan(age.Round(time.Second)))

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -20,7 +21,7 @@ func (w *queueWarnings) add(d *Doctor, q *rowlockv1.Queue) {
 	if text := h.GetFailingWarning(); text != "" {
 		w.failing++
 		if w.failing <= maxNamed {
-			d.add(Warning, "queue", name, "see the errors: rowlock dlq groups, and rowlock task list --queue "+name+
+			d.add(Warning, "queue", name, "see the errors: rowlock dlq groups, and rowlock task list --queue "+advice.ShellWord(name)+
 				` --where 'error != ""'. The warning ends with a success, or when the failed tasks are gone`,
 				"failing: %s", asFindingText(text))
 		}
@@ -28,20 +29,20 @@ func (w *queueWarnings) add(d *Doctor, q *rowlockv1.Queue) {
 	if text := h.GetHungWarning(); text != "" {
 		w.hung++
 		if w.hung <= maxNamed {
-			d.add(Warning, "queue", name, "see the tasks, and reset them if they hang: rowlock stuck list --queue "+name, "hung: %s", asFindingText(text))
+			d.add(Warning, "queue", name, "see the tasks, and reset them if they hang: rowlock stuck list --queue "+advice.ShellWord(name), "hung: %s", asFindingText(text))
 		}
 	}
 	if text := h.GetBatchWarning(); text != "" {
 		w.batch++
 		if w.batch <= maxNamed {
-			d.add(Warning, "queue", name, "fix the cause and retry the dead letters (rowlock dlq list --queue "+name+
+			d.add(Warning, "queue", name, "fix the cause and retry the dead letters (rowlock dlq list --queue "+advice.ShellWord(name)+
 				"), or give the batch up: rowlock batch cancel ID", "batch: %s", asFindingText(text))
 		}
 	}
 	if text := h.GetBreakerWarning(); text != "" {
 		w.breaker++
 		if w.breaker <= maxNamed {
-			d.add(Warning, "queue", name, "fix the service that its tasks call, and see: rowlock queue get "+name,
+			d.add(Warning, "queue", name, "fix the service that its tasks call, and see: rowlock queue get "+advice.ShellWord(name),
 				"breaker: %s", asFindingText(text))
 		}
 	} else {

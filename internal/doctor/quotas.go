@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -45,7 +46,7 @@ func (d *Doctor) quota(q *rowlockv1.Quota, budget uint64) {
 		{"queues", "--max-queues", use.GetQueues(), limits.GetQueues()},
 		{"schedules", "--max-schedules", use.GetSchedules(), limits.GetSchedules()},
 	} {
-		set := fmt.Sprintf("rowlock quota set '%s' %s N", q.GetPattern(), l.flag)
+		set := fmt.Sprintf("rowlock quota set %s %s N", advice.ShellWord(q.GetPattern()), advice.ShellWord(l.flag))
 		switch {
 		case l.max != 0 && float64(l.used) >= nearLimit*float64(l.max):
 			d.add(Warning, "quota", q.GetPattern(), "free what 'rowlock quota get' lists, or have an administrator raise the limit: "+set,

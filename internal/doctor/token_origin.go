@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -29,12 +30,12 @@ func (d *Doctor) checkTokenOrigin(token *rowlockv1.Token) {
 
 	hasGrant := token.GetSubject() != "" || token.GetGroup() != ""
 	if hasGrant && isAnonymousAndValid(token.GetCreatedBy(), token.GetExpiresAt()) {
-		fix := "rowlock token revoke " + name +
+		fix := "rowlock token revoke " + advice.ShellWord(name) +
 			"; if you created it, create it again with an admin token"
 		d.add(Warning, "token", name, fix, "its OIDC grant was created without authentication")
 	}
 
-	revoke := "unless you created it: rowlock token revoke " + name
+	revoke := "unless you created it: rowlock token revoke " + advice.ShellWord(name)
 	for _, secret := range token.GetSecrets() {
 		if secret.GetSession() {
 			continue
@@ -42,7 +43,7 @@ func (d *Doctor) checkTokenOrigin(token *rowlockv1.Token) {
 		if isAnonymousAndValid(secret.GetCreatedBy(), secret.GetExpiresAt()) {
 			fix := fmt.Sprintf(
 				"%s; otherwise, with an admin token: rowlock token rotate %s --overlap 0 --out FILE",
-				revoke, name)
+				revoke, advice.ShellWord(name))
 			d.add(Warning, "token", name, fix,
 				"its token %s was created without authentication", secret.GetId())
 		}

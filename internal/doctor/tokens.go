@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -59,7 +60,7 @@ func (d *Doctor) tokenExpiry(ctx context.Context, _ *grpc.ClientConn) error {
 		for _, s := range t.GetSecrets() {
 			if !s.GetSession() {
 				end = s.GetExpiresAt()
-				fix = fmt.Sprintf("if it is still needed: rowlock token rotate %s --out FILE", t.GetName())
+				fix = fmt.Sprintf("if it is still needed: rowlock token rotate %s --out FILE", advice.ShellWord(t.GetName()))
 			}
 		}
 		switch left := end.AsTime().Sub(d.Now()); {
@@ -128,7 +129,7 @@ func (d *Doctor) checkToken(t *rowlockv1.Token) {
 			used = s.GetLastUsedAt().AsTime()
 		}
 	}
-	revoke := "if it is not needed: rowlock token revoke " + name
+	revoke := "if it is not needed: rowlock token revoke " + advice.ShellWord(name)
 	switch {
 	case used.IsZero() && now.Sub(made) > unusedTokenGrace:
 		d.add(Warning, check, name, revoke, "it was created %s ago and has never been used", formatSpan(now.Sub(made)))
@@ -137,7 +138,7 @@ func (d *Doctor) checkToken(t *rowlockv1.Token) {
 		d.add(Warning, check, name, revoke, "it was last used %s ago", formatSpan(now.Sub(used)))
 		return
 	}
-	rotate := fmt.Sprintf("rotate it without downtime: rowlock token rotate %s --ttl 90d --out FILE", name)
+	rotate := fmt.Sprintf("rotate it without downtime: rowlock token rotate %s --ttl 90d --out FILE", advice.ShellWord(name))
 	switch {
 	case now.Sub(made) > maxTokenAge:
 		d.add(Warning, check, name, rotate, "it is %s old", formatSpan(now.Sub(made)))
@@ -146,10 +147,10 @@ func (d *Doctor) checkToken(t *rowlockv1.Token) {
 	}
 	if broad := broadRoles(t.GetGrants()); broad != "" && (life == 0 || life > maxBroadTokenLifetime) {
 		fix := fmt.Sprintf("restrict its queues: rowlock token grant %s --role %s --queues 'QUEUE,…'; "+
-			"or make it expire within 90 days", name, broad)
+			"or make it expire within 90 days", advice.ShellWord(name), advice.ShellWord(broad))
 		if broad == "admin" {
 			fix = fmt.Sprintf("use a narrower role for daily work: rowlock token grant %s --role operator; "+
-				"or make it expire within 90 days", name)
+				"or make it expire within 90 days", advice.ShellWord(name))
 		}
 		d.add(Warning, check, name, fix, "it grants %s on all queues, for %s", broad, lifetime(life))
 	}

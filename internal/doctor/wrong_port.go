@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/cert"
+	"github.com/rowlock/rowlock/internal/base/advice"
 )
 
 // maxResponseBytes limits how much of an HTTP response from an unidentified server is read.
@@ -133,12 +134,12 @@ func (d *Doctor) apiAddressFix(ctx context.Context, addr, id string) string {
 	if code, text := d.get(ctx, addr, "/v1/members"); code == http.StatusOK && json.Unmarshal([]byte(text), &list) == nil {
 		for _, m := range list.Members {
 			if m.Member.ID == id && m.API != "" {
-				return "use its API port: --addr " + dialableAddr(m.API, addr)
+				return "use its API port: --addr " + advice.ShellWord(dialableAddr(m.API, addr))
 			}
 		}
 	}
 	host, _, _ := net.SplitHostPort(addr) // addr is valid, because it was dialed.
-	return fmt.Sprintf("use its API port (default 7300): --addr %s", net.JoinHostPort(host, "7300"))
+	return fmt.Sprintf("use its API port (default 7300): --addr %s", advice.ShellWord(net.JoinHostPort(host, "7300")))
 }
 
 // get sends an HTTP GET request and returns the status code and the body. The code is 0 if the

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/importer/asynq"
 	"github.com/rowlock/rowlock/internal/taskfile"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -72,7 +73,7 @@ func (m *Asynq) Find(ctx context.Context) (places []asynq.Place, err error) {
 	for _, queue := range queues {
 		if m.Queue == "" && !message.ValidQueue(queue) {
 			return nil, fmt.Errorf("asynq queue %q is not a valid Rowlock queue name: import it separately under a new name, "+
-				"as in --from %q --queue mail", queue, queue)
+				"as in --from %s --queue mail", queue, advice.ShellWord(queue))
 		}
 		found, err := m.Source.Find(ctx, queue)
 		if err != nil {

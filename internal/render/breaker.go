@@ -55,6 +55,6 @@ func (o *OpenBreakers) Table(t *Table, queue string, limit int, now time.Time) {
 	}
 	if more := int(o.Count) - len(shown); more > 0 {
 		t.Pair("open breaker",
-			fmt.Sprintf("%d more; 'rowlock queue keys %s --breaker' lists them", more, queue))
+			fmt.Sprintf("%d more; 'rowlock queue keys %s --breaker' lists them", more, advice.ShellWord(queue)))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -229,7 +230,7 @@ func (q Queue) addHolds(table *Table, now time.Time) {
 		table.Pair("hold", hold.Summary(now))
 	}
 	if q.MoreHolds {
-		hint := fmt.Sprintf("more keys; 'rowlock queue keys %s --held' lists them", q.Name)
+		hint := fmt.Sprintf("more keys; 'rowlock queue keys %s --held' lists them", advice.ShellWord(q.Name))
 		table.Pair("hold", hint)
 	}
 	if q.Held != nil {

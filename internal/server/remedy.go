@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/manual"
 	"github.com/rowlock/rowlock/store"
 )
@@ -21,9 +22,10 @@ func (c Config) explainDamage(err error) error {
 
 	dir := c.Node.DataDir
 	id := c.Node.NodeID
-	rebuild := fmt.Sprintf("run 'rowlock cluster rebuild --data-dir %s --node-id %s --addr OTHER_MEMBER'", dir, id)
-	salvage := fmt.Sprintf("run 'rowlock check --repair --data-dir %s --node-id %s', "+
-		"which reports what is lost, or restore a backup", dir, id)
+	rebuild := fmt.Sprintf("run: rowlock cluster rebuild --data-dir %s --node-id %s --addr OTHER_MEMBER",
+		advice.ShellWord(dir), advice.ShellWord(id))
+	salvage := fmt.Sprintf("restore a backup, or repair it and see what is lost: rowlock check --repair --data-dir %s --node-id %s",
+		advice.ShellWord(dir), advice.ShellWord(id))
 
 	var remedy string
 	switch members := storedMembers(dir); members {
@@ -35,7 +37,7 @@ func (c Config) explainDamage(err error) error {
 		remedy = "the other members have the data, so " + rebuild
 	}
 	if storedMembers(dir) > 1 && len(c.Membership.Join) == 0 {
-		remedy += ", or start the member with --join, so that it can repair itself"
+		remedy += "; or start the member with --join, so that it can repair itself"
 	}
 	if errors.Is(err, syscall.EIO) {
 		remedy = "the disk has failed, so repair or replace it. If the error remains: " + remedy

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/metadata"
+
+	"github.com/rowlock/rowlock/internal/base/advice"
 )
 
 // An OIDC token proves an identity, which is a subject and its groups (issuer.go), but it carries
@@ -92,16 +94,15 @@ func (d *directory) match(all Issuers, issuer *Issuer, who identity, now time.Ti
 // run.
 func noGrant(all Issuers, issuer *Issuer, who identity) error {
 	subject := all.subjects(issuer, who.subject)[0]
-	return unauthenticated(
-		"subject %q has no valid grant: an admin can run 'rowlock token create NAME --role ROLE --subject %s'%s",
-		who.subject, subject, groupsHint(all, issuer, who))
+	command := "rowlock token create NAME --role ROLE --subject " + advice.ShellWord(subject)
+	return unauthenticated("subject %q has no valid grant; an admin can run: %s%s", who.subject, command, groupsHint(all, issuer, who))
 }
 
 // groupsHint returns the end of the message of noGrant, which says what is known about the user's
 // groups.
 func groupsHint(all Issuers, issuer *Issuer, who identity) string {
 	if who.groupsOmitted {
-		return " (the issuer left the groups out of the token, as Entra ID does above 200 groups)"
+		return "; the issuer left the groups out of the token, as Entra ID does above 200 groups"
 	}
 	if len(who.groups) == 0 {
 		return ""
@@ -110,9 +111,9 @@ func groupsHint(all Issuers, issuer *Issuer, who identity) string {
 	const maxListed = 10
 	var names []string
 	for _, group := range who.groups[:min(len(who.groups), maxListed)] {
-		names = append(names, all.subjects(issuer, group)[0])
+		names = append(names, advice.ShellWord(all.subjects(issuer, group)[0]))
 	}
-	return ", or use --group with one of: " + strings.Join(names, ", ")
+	return "; or use --group with one of: " + strings.Join(names, ", ")
 }
 
 // SubjectRecord returns the name of the record for an OIDC subject, written with or without its

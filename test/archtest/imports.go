@@ -145,6 +145,9 @@ func Imports(packages []Package) []string {
 			if !ours || slices.Contains(testTools, target) && !slices.Contains(p.Imports, path) {
 				continue
 			}
+			if target == "internal/base/advice" { // a leaf with which any component suggests a command
+				continue
+			}
 			if rel == "worker/workertest" && target == "task" { // tests of handlers run on the servers' state machine, which is pure
 				continue
 			}

@@ -19,7 +19,7 @@ func load(t *testing.T, dir string) []Package {
 func check(t *testing.T, packages []Package) []string {
 	t.Helper()
 	broken := append(Imports(packages), Links(packages)...)
-	for _, source := range []func([]Package) ([]string, error){Purity, Smells, OldGates} {
+	for _, source := range []func([]Package) ([]string, error){Purity, Smells, OldGates, Suggestions} {
 		found, err := source(packages)
 		if err != nil {
 			t.Fatal(err)
@@ -63,6 +63,8 @@ func TestEveryRuleCanFail(t *testing.T) {
 		"suite_test.go:11:6: long variants are opt-in",
 		"m/task/machine imports os: the core is pure",
 		"machine.go:10:9: time.Now: the core reads no clock",
+		"advice.go:11:9: a suggested command has step without",
+		"advice.go:15:9: a suggested command has dir without",
 		"level.go:9:19: task.LevelOld: every cluster has reached this level",
 		"level.go:10:19: levelOwn: every cluster",
 		"level.go:11:19: 2: every cluster",

@@ -239,7 +239,7 @@ func TestProgramsAndEndpointsDoNotQuoteEncryptedPayloads(t *testing.T) {
 
 	workers := []*process.Process{
 		work(t, s.Node, "--payload-keys", s.keyFile, "--queues", "http", "--http", endpoint.URL),
-		work(t, s.Node, "--payload-keys", s.keyFile, "--queues", "cron", "--crontab"),
+		work(t, s.Node, "--payload-keys", s.keyFile, "--queues", "cron", "--crontab", "--crontab-without-tokens"),
 		work(t, s.Node, "--payload-keys", s.keyFile, "--queues", "exec", "--exec", script(t, `
 p=$(cat)
 cd /

@@ -248,7 +248,7 @@ func TestRebuiltMemberNeverBootstraps(t *testing.T) {
 }
 
 func TestRefusalToStartNamesTheRemedy(t *testing.T) {
-	for members, remedy := range map[int]string{1: "only copy of its data, so run 'rowlock check --repair", 3: "have the data, so run 'rowlock cluster rebuild"} {
+	for members, remedy := range map[int]string{1: "only copy of its data, so restore a backup, or repair it", 3: "have the data, so run: rowlock cluster rebuild"} {
 		t.Run(remedy[:4], func(t *testing.T) {
 			withoutRepair(t, members, func(t *testing.T, c *sim.Cluster) {
 				m := c.Members[0]

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { brief, formatRates } from "./format";
+import { brief, formatRates, shellWord } from "./format";
 
 test("rates that are shown together have the same unit", () => {
   expect(formatRates([57.5, 147])).toEqual(["58/s", "147/s"]);
@@ -16,3 +16,9 @@ test("a brief duration is rounded, and is never off by more than a quarter", () 
     expect(Math.abs((Number(n) * (sizes[unit] ?? 0)) / seconds - 1)).toBeLessThan(0.25);
   }
 });
+
+test.each([
+  ["mail.eu-1", "mail.eu-1"],
+  ["", "''"],
+  ["it's $(id)", "'it'\\''s $(id)'"],
+])("a shell reads %j as one word", (text, word) => expect(shellWord(text)).toBe(word));

@@ -126,3 +126,8 @@ export const words: Record<string, string> = {
 export const word = (code: string) => words[code] ?? code.replaceAll("_", " ");
 /** The reason of a dead letter in words. If the task is at hand, whyDead is more exact. */
 export const died = (reason: string) => (reason === "failed" ? "Failed permanently" : word(reason));
+
+/** Quotes text as one word of a command that the user copies into a shell. */
+export function shellWord(text: string): string {
+  return /^[\w/.:,@+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/store/archive"
@@ -216,8 +217,8 @@ func (l *logShipper) findChainEnd(ctx context.Context) (end logarchive.Link, err
 	}
 
 	return end, cli.Exitf(cli.ExitRefused,
-		"there is no full backup of cluster %s on timeline %s at %s to start from: create one with 'rowlock backup save --to %s'",
-		l.result.ClusterID, l.result.Timeline, l.destination, l.destination)
+		"there is no full backup of cluster %s on timeline %s at %s to start from; create one: rowlock backup save --to %s",
+		l.result.ClusterID, l.result.Timeline, l.destination, advice.ShellWord(l.destination.String()))
 }
 
 // warnOfNewRecipients warns if no full backup is encrypted for the same recipients, or public keys,

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/rowlock/rowlock/internal/base/advice"
 )
 
 // CallFlags are the flags that apply to an enqueue request as a whole, rather than to its tasks.
@@ -76,7 +78,7 @@ func (e *CallFlags) Unsure(err error) error {
 	if code != ExitUnavailable && code != ExitFailed {
 		return err
 	}
-	return Exitf(code, "%s; to retry without duplicates, repeat the command with --request-id %s", text, e.RequestID)
+	return Exitf(code, "%s; to retry without duplicates, repeat the command with --request-id %s", text, advice.ShellWord(e.RequestID))
 }
 
 // RequestIDVar registers --request-id for a command that changes state. If the flag is not set, the

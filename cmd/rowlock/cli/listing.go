@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -173,7 +174,7 @@ func (s *search) timeoutError(cursor string) error {
 	}
 	return Exitf(ExitUnavailable, "the search timed out after %s (--call-timeout)%s; to continue, repeat the command with --cursor %s, "+
 		"or use --all instead of --limit",
-		s.listing.timeout, among, cursor)
+		s.listing.timeout, among, advice.ShellWord(cursor))
 }
 
 // withCursorHint adds the cursor for resuming to err, unless the first page failed.
@@ -182,7 +183,7 @@ func (s *search) withCursorHint(err error, cursor string) error {
 		return err
 	}
 	code, text := Explain(s.listing.cmd.Context(), err)
-	return Exitf(code, "%s; to continue the search, repeat the command with --cursor %s", text, cursor)
+	return Exitf(code, "%s; to continue the search, repeat the command with --cursor %s", text, advice.ShellWord(cursor))
 }
 
 // ParseStates parses the names of task states.

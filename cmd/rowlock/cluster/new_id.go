@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 )
@@ -61,7 +62,7 @@ cluster recover', which also assigns a new ID. If the command is interrupted, ru
 			t.Pair("member", done.ID)
 			t.Pair("cluster", done.ClusterID)
 			t.Pair("was of", done.OldClusterID)
-			t.Pair("next", "assign the same ID to the other members of the copy: --id "+done.ClusterID)
+			t.Pair("next", "assign the same ID to the other members of the copy: --id "+advice.ShellWord(done.ClusterID))
 		})
 	}
 	return cmd

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/manual"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/raftfsm/offline"
@@ -125,8 +126,8 @@ func compareArchives(ctx context.Context, w io.Writer, r offline.Recovery, desti
 	}
 	switch {
 	case newer != "":
-		fmt.Fprintf(w, "The archive is newer. Restore it into a new cluster instead: rowlock backup restore --from '%s' --cluster-id %s --to-index %d\n",
-			newer, r.ClusterID, newest.Index)
+		fmt.Fprintf(w, "The archive is newer. Restore it into a new cluster instead: rowlock backup restore --from %s --cluster-id %s --to-index %d\n",
+			advice.ShellWord(newer), advice.ShellWord(r.ClusterID), newest.Index)
 	case compared:
 		fmt.Fprintf(w, "No archive is newer than %s.\n", r.NodeID)
 	default:

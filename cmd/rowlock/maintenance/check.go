@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/raftfsm/setaside"
@@ -246,7 +247,7 @@ func checkStopped(ctx context.Context, p *cli.Program, dataDir string) (*checkRe
 	}
 	for i := range report.Findings {
 		f := &report.Findings[i]
-		x := checkFinding{File: f.File, Part: f.Part, Text: f.Text, Mend: fmt.Sprintf(fixStoppedMember, dataDir)}
+		x := checkFinding{File: f.File, Part: f.Part, Text: f.Text, Mend: fmt.Sprintf(fixStoppedMember, advice.ShellWord(dataDir))}
 		if f.Part == store.PartReplay && panicked != nil {
 			x.Mend = setaside.Remedy
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -100,7 +101,7 @@ func atMember(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, m 
 			return fn(ctx, m.id, rowlockv1.NewMaintenanceServiceClient(c.Conn()))
 		}
 		return cli.Exitf(cli.ExitUnavailable, "this host cannot reach member %s at %s: if it is running, use a host or pod in the members' "+
-			"network, or select the member at --addr with --member %s", m.id, m.addr, status.GetNodeId())
+			"network, or select the member at --addr with --member %s", m.id, m.addr, advice.ShellWord(status.GetNodeId()))
 	}
 	if err != nil {
 		return err

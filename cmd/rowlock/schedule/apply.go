@@ -15,6 +15,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -207,8 +208,8 @@ func (a *applier) planDeletions(
 		}
 		fmt.Fprintf(a.p.Stderr,
 			"Warning: schedule %[1]s is kept, but its command is not in the crontab: "+
-				"to delete it, run 'rowlock schedule delete %[1]s'.\n",
-			name)
+				"to delete it, run 'rowlock schedule delete %[2]s'.\n",
+			name, advice.ShellWord(name))
 	}
 	return deletions, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/input/fields"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/cronfile"
 	"github.com/rowlock/rowlock/internal/taskfile"
 	"github.com/rowlock/rowlock/internal/yamlfile"
@@ -85,7 +86,7 @@ func parseFile(path string, text []byte, words *booleanWords) (entries []entry, 
 		return entries, nil
 	}
 	if format := cronfile.Detect(text[:min(len(text), detectedBytes)]); format != "" && !scheduleKey.Match(text) {
-		return nil, fmt.Errorf("this looks like a %s: convert it with 'rowlock schedule import %s > schedules.json'", format, path)
+		return nil, fmt.Errorf("this looks like a %s; convert it: rowlock schedule import %s > schedules.json", format, advice.ShellWord(path))
 	}
 	if _, syntax := errors.AsType[*input.JSONError](err); syntax && jsonStart.Match(text) {
 		return nil, fmt.Errorf("%w (a file that starts with [ or { is read as JSON; start YAML with a line of ---)", err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -52,5 +53,6 @@ func describeReplacedRun(schedule string, tick *rowlockv1.ScheduleTick) string {
 	if tick.GetOrigin() == "trigger" {
 		return text
 	}
-	return fmt.Sprintf("%s If no other run does its work, backfill it: rowlock schedule backfill %s --from %s --to %s", text, schedule, at, at)
+	return fmt.Sprintf("%s If no other run does its work, backfill it: rowlock schedule backfill %s --from %s --to %[3]s",
+		text, advice.ShellWord(schedule), advice.ShellWord(at))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/worker"
@@ -77,9 +78,9 @@ func devName(dataDir string) (string, error) {
 	}
 	name, err := offline.OnlyMember(dataDir)
 	if err == nil && name == "" {
-		return "", cli.Exitf(cli.ExitRefused, "data directory %s belongs to %q, whose cluster may have other members: "+
-			"start it with 'rowlock server --data-dir %s --node-id %s'",
-			dataDir, id.NodeID, dataDir, id.NodeID)
+		return "", cli.Exitf(cli.ExitRefused, "data directory %s belongs to %q, whose cluster may have other members; "+
+			"start it as a server: rowlock server --data-dir %s --node-id %s",
+			dataDir, id.NodeID, advice.ShellWord(dataDir), advice.ShellWord(id.NodeID))
 	}
 	return name, err
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/server"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/worker/exec"
@@ -62,18 +63,18 @@ func runMember(ctx context.Context, p *cli.Program, flags *serveFlags, member me
 
 // greet prints the server's addresses and some commands to try.
 func greet(w io.Writer, api, dashboard string, embedded *embeddedWorker) {
-	addr := ""
+	shellFlag := ""
 	queue := "hello"
 	if api != client.DefaultAddr {
-		addr = " --addr " + api
+		shellFlag = " --addr " + advice.ShellWord(api)
 	}
 	fmt.Fprintf(w, "\nRowlock is ready: %s for commands and workers. Ctrl-C stops it.\n\n  Dashboard: %s\n\nTry in other terminals:\n", api, dashboard)
 	if embedded == nil {
-		fmt.Fprintf(w, "  rowlock worker --queues %s --exec 'tr a-z A-Z'%s\n", queue, addr)
+		fmt.Fprintf(w, "  rowlock worker --queues %s --exec 'tr a-z A-Z'%s\n", advice.ShellWord(queue), shellFlag)
 	} else {
 		queue = slices.Min(slices.Collect(maps.Keys(embedded.config.Queues)))
 	}
-	fmt.Fprintf(w, "  rowlock enqueue %s --payload '{\"name\":\"ada\"}' --wait%s\n\n", queue, addr)
+	fmt.Fprintf(w, "  rowlock enqueue %s --payload '{\"name\":\"ada\"}' --wait%s\n\n", advice.ShellWord(queue), shellFlag)
 }
 
 // listener is a listen address and the name of its flag.

@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/cmd/rowlock/operation"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/manual"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -195,7 +196,7 @@ func noteDeadLetterQueue(ctx context.Context, p *cli.Program, c *cli.Connection,
 		return nil
 	}
 	if other := resp.GetQueue().GetSettings().GetDeadLetterQueue(); other != "" {
-		fmt.Fprintf(p.Stderr, "Dead letters from queue %s are moved to queue %s: see 'rowlock dlq list --queue %s'.\n", queue, other, other)
+		fmt.Fprintf(p.Stderr, "Dead letters from queue %s are moved to queue %s: see 'rowlock dlq list --queue %s'.\n", queue, other, advice.ShellWord(other))
 	}
 	return err
 }

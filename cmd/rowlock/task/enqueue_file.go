@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/internal/taskfile"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -153,7 +154,7 @@ func (s *fileSender) send(ctx context.Context, batch taskfile.Batch) error {
 	if isFirstOfSeveral {
 		fmt.Fprintf(s.p.Stderr,
 			"To resume after an interruption, repeat the command with --request-id %s\n",
-			s.call.RequestID)
+			advice.ShellWord(s.call.RequestID))
 	}
 
 	request := s.request(s.batchesSent)
@@ -210,7 +211,7 @@ func (s *fileSender) summarize(err error) error {
 		code, text := cli.Explain(context.Background(), err)
 		return cli.Exitf(code,
 			"%s; %d of %s are known to be enqueued; to resume without duplicates, repeat the command with --request-id %s",
-			text, s.accepted, render.Count(s.total, "task"), s.call.RequestID)
+			text, s.accepted, render.Count(s.total, "task"), advice.ShellWord(s.call.RequestID))
 	}
 
 	fmt.Fprintf(s.p.Stderr, "Enqueued %d of %s.\n", s.accepted, render.Count(s.total, "task"))

@@ -14,6 +14,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/cmd/rowlock/operation"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/manual"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -126,8 +127,9 @@ func (e *export) withResumeHint(ctx context.Context, err error) error {
 	if e.to != "" {
 		how = "repeat the command with"
 	}
-	return cli.Exitf(code, "%s; %s written; to continue, %s --cursor %s:%d:%s",
-		text, render.Count(e.lines.Count, "task"), how, e.passes[e.passIndex].name, e.lines.Bytes, e.cursor)
+	cursor := fmt.Sprintf("%s:%d:%s", e.passes[e.passIndex].name, e.lines.Bytes, e.cursor)
+	return cli.Exitf(code, "%s; %s written; to continue, %s --cursor %s",
+		text, render.Count(e.lines.Count, "task"), how, advice.ShellWord(cursor))
 }
 
 // export writes the selected tasks as JSON lines. It lists live and finished tasks in separate

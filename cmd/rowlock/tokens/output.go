@@ -12,6 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -106,8 +107,8 @@ func (o *tokenOutput) generate(p *cli.Program, register registerFunc) (created, 
 	}
 	if err != nil {
 		return created{}, fmt.Errorf(
-			"%w; the new token may be active: if 'rowlock token whoami --token-file %s' succeeds, move that file to %s",
-			err, staged.Temp, o.file)
+			"%w; the new token may be active: move its file to %s if this succeeds: rowlock token whoami --token-file %s",
+			err, o.file, advice.ShellWord(staged.Temp))
 	}
 	if err := staged.Commit(); err != nil {
 		return created{}, cli.Exitf(cli.ExitFailed, "the new token is active and saved in %s, but replacing %s failed: %s",

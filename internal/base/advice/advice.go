@@ -15,17 +15,17 @@ func LiftKind(queue, kind string) string { return lift(queue, "--kind", "--no-ki
 func LiftKey(queue, key string) string { return lift(queue, "--fair-key", "--no-fair-key", key) }
 
 func lift(queue, flag, ifEmpty, name string) string {
-	target := flag + " " + ShellWord(name)
+	shellTarget := flag + " " + ShellWord(name)
 	if name == "" {
-		target = ifEmpty
+		shellTarget = ifEmpty
 	}
-	return "rowlock queue lift " + queue + " " + target
+	return "rowlock queue lift " + ShellWord(queue) + " " + shellTarget
 }
 
 // ListScheduled returns the command that lists a queue's scheduled tasks, or only those of a fair
 // key if key is not empty.
 func ListScheduled(queue, key string) string {
-	command := "rowlock task list --queue " + queue + " --state scheduled"
+	command := "rowlock task list --queue " + ShellWord(queue) + " --state scheduled"
 	if key == "" {
 		return command
 	}

@@ -1,5 +1,7 @@
 package nodeerror
 
+import "github.com/rowlock/rowlock/internal/base/advice"
+
 // HeapRemedy is the advice for a member whose heap is nearly full although the state fits in its
 // budget.
 const HeapRemedy = "wait for running checks and backups; if it persists, restart the member with more memory (--memory-limit)"
@@ -25,5 +27,6 @@ func MemoryRemedy(part, queue string) string {
 	if queue == "" {
 		return "tasks need the most: start workers, or purge tasks and dead letters ('rowlock queue list')"
 	}
-	return "start workers for " + queue + ", or delete tasks ('rowlock queue purge " + queue + "', 'rowlock dlq purge --queue " + queue + "')"
+	return "start workers for " + queue + ", or delete tasks ('rowlock queue purge " + advice.ShellWord(queue) + "', " +
+		"'rowlock dlq purge --queue " + advice.ShellWord(queue) + "')"
 }

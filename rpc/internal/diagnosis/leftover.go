@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -158,7 +159,7 @@ func (x *scheduleExam) remedy(run *period, drift task.Drift) string {
 		command = "rowlock task edit " + drift.ID.String()
 	}
 	if drift.NewQueue != "" {
-		command += " --queue " + drift.NewQueue
+		command += " --queue " + advice.ShellWord(drift.NewQueue)
 	}
 	if drift.Payload {
 		return fmt.Sprintf("run '%s --payload JSON' with the new payload, and fill in its placeholders for that time", command)
@@ -174,7 +175,8 @@ func (x *scheduleExam) replacement(run *period) string {
 		return fmt.Sprintf("let a worker finish it as it is, or run '%s' and enqueue its work yourself", cancelCommand(run))
 	}
 	tick := time.UnixMicro(run.Nominal).UTC().Format(time.RFC3339)
-	return fmt.Sprintf("start it over with '%s' and 'rowlock schedule backfill %s --from %s --to %s'", cancelCommand(run), x.schedule.Name, tick, tick)
+	return fmt.Sprintf("start it over with '%s' and 'rowlock schedule backfill %s --from %s --to %[3]s'",
+		cancelCommand(run), advice.ShellWord(x.schedule.Name), advice.ShellWord(tick))
 }
 
 func cancelCommand(run *period) string {

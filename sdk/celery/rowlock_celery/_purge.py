@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 
 from rowlock import errors
@@ -30,5 +31,7 @@ def _delete_pending(cluster: Cluster, queue: str) -> int:
         operation = cluster.get(f"/v1/operations/{operation['id']}")["operation"]
 
     if operation["state"] != "done":
-        raise errors.StateError(f"the purge of queue {queue} ended early: see 'rowlock operation get {operation['id']}'")
+        raise errors.StateError(
+            f"the purge of queue {queue} ended early: see 'rowlock operation get {shlex.quote(operation['id'])}'"
+        )
     return int(operation["changed"])

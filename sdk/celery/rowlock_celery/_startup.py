@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import logging
+import shlex
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
 from typing import Any
@@ -107,8 +108,10 @@ def _set_once(cluster: Cluster, name: str, settings: Message) -> None:
             return
         except errors.DeniedError:
             problem = "the token lacks the operator role"
-    flags = " ".join(f"--{key.removesuffix('_seconds').replace('_', '-')} {value:.0f}s" for key, value in settings.items())
-    log.warning("queue %s keeps dead letters forever, because %s: run 'rowlock queue set %s %s'", name, problem, name, flags)
+    command = ["rowlock", "queue", "set", name]
+    for key, value in settings.items():
+        command += [f"--{key.removesuffix('_seconds').replace('_', '-')}", f"{value:.0f}s"]
+    log.warning("queue %s keeps dead letters forever, because %s: run '%s'", name, problem, shlex.join(command))
 
 
 def warn_of_ignored_options(connection: Any) -> None:

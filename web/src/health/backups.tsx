@@ -1,6 +1,6 @@
 // The health of the cluster's backups. The leader reports it, so every member shows the same.
 
-import { bytes, duration, num } from "../format";
+import { bytes, duration, num, shellWord } from "../format";
 import { useGet } from "../query";
 import type { BackupHealth } from "../schema";
 import { Fact, Facts, Panel, Pending, Tag, When } from "../ui/basics";
@@ -36,7 +36,7 @@ function Part({ title, last, flag, of: b }: { title: string; last: string; flag:
         <Explanation text={b?.reason ?? ""} />
       </p>
       {b?.verdict === "not_configured" ? (
-        <Command text={`rowlock server ${flag} PLACE …`} />
+        <Command text={`rowlock server ${shellWord(flag)} PLACE …`} />
       ) : (
         b && (
           <Facts>

@@ -3,7 +3,7 @@
 import { Hand, SlidersHorizontal } from "lucide";
 import { useState } from "preact/hooks";
 import { showTasks } from "../filter";
-import { count, quote } from "../format";
+import { count, quote, shellWord } from "../format";
 import { useGet } from "../query";
 import { rateText } from "../queue-marks";
 import type { Route } from "../route";
@@ -75,7 +75,7 @@ export function KeysPanel({ queue, route }: { queue: Queue; route: Route }) {
           {data.keys.length === 0 && <p class="none">No keys match.</p>}
           {data.next_cursor && (
             <p class="none">
-              Showing the first {count(shownKeys)}. For all, run <code>rowlock queue keys {name}</code>.
+              Showing the first {count(shownKeys)}. For all, run <code>rowlock queue keys {shellWord(name)}</code>.
             </p>
           )}
           <BackoffNote queue={name} fairKey={fair_key} />
