@@ -176,7 +176,7 @@ func TestActionsApplyOnce(t *testing.T) {
 		s.fill(t, "Wait time (minutes)", "15")
 		call(t, http.MethodPut, s.url+"v1/alerts/slow", "", `{"failure_rate": 0.5, "dead_letters": 0, "queue_warnings": true}`, "")
 		s.confirm(t, "Save")
-		s.see(t, "Failure rate above 50%\nA task pending for over 15 min\nAny dead letter\nAll attempts fail, handlers hang, or a breaker stays open")
+		s.see(t, "Failure rate above 50%\nA task pending for over 15 min\nAny dead letter\nAll attempts fail, handlers hang, a breaker stays open, or a batch fails")
 		s.gone(t, "confidential")
 		s.inspect(t, "alerts")
 		s.click(t, "Delete slow")

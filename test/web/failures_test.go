@@ -171,7 +171,7 @@ func TestFailures(t *testing.T) {
 
 	t.Run("batch", func(t *testing.T) {
 		for _, name := range []string{"north", "south"} {
-			batch, err := s.client.Batches().Create(t.Context(), client.NewBatch{Name: name})
+			batch, err := s.client.Batches().Create(t.Context(), client.NewBatch{Name: name, OnSuccess: &client.NewTask{Args: client.Raw("close", nil)}})
 			must(t, err)
 			post(t, "tasks", `{"tasks": [{"batch_id": "`+batch.ID+`", "queue": "shop"}, {"batch_id": "`+batch.ID+`", `+broken+`}]}`, "")
 			post(t, "batches/"+batch.ID+":close", `{}`, "")
@@ -182,6 +182,13 @@ func TestFailures(t *testing.T) {
 		s.until(t, "the batch's outcome", `document.querySelector("tbody .state.is-failed")`)
 		s.see(t, "1 failed")
 		s.picture(t, "failed-batches")
+
+		s.click(t, "north")
+		s.see(t, "on_success is held up by 1 dead letter")
+		s.until(t, "the link to the waiting tasks", `document.querySelector('a[href*="scheduled"]')`)
+		s.click(t, "Cancel")
+		s.confirm(t, "Cancel the batch")
+		s.see(t, "Will never run")
 	})
 
 	t.Run("a replaced task links to the new one", func(t *testing.T) {

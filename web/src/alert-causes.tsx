@@ -9,7 +9,8 @@ import { When } from "./ui/basics";
 export const percent = (rate: number) => `${Number((100 * rate).toFixed(2))}%`;
 
 function describe({ condition, value, reason }: AlertCause): string {
-  if (["backup", "archive", "failing_seconds", "hung_seconds", "breaker_open_seconds"].includes(condition)) return reason;
+  const warnings = ["failing_seconds", "hung_seconds", "breaker_open_seconds", "failed_batch_seconds"];
+  if (["backup", "archive", ...warnings].includes(condition)) return reason;
   if (condition === "omitted") return `${plural(value, "more cause")}. ${reason}`;
   if (condition === "failure_rate") return `failure rate ${percent(value)}`;
   if (condition === "clock_offset_seconds") return `clock off by ${duration(Math.abs(value))}`;

@@ -90,7 +90,7 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
       <Field
         label="Queue warnings"
         name="queue_warnings"
-        hint="All attempts fail or a kind's breaker is open for 15 minutes, or handlers hang for 30"
+        hint="A batch fails, all attempts fail or a kind's breaker is open for 15 minutes, or handlers hang for 30"
       >
         <select {...bind("warnings")}>
           <option value="off">Off</option>

@@ -24,6 +24,7 @@ const verdicts: Record<string, [name: string, tone: Tone]> = {
   attempts_fail: ["All attempts fail", "warn"],
   handlers_hang: ["Handlers may hang", "warn"],
   breaker_stays_open: ["Breaker stays open", "warn"],
+  batch_failed: ["A batch has failed", "warn"],
   not_configured: ["Not configured", "warn"],
   nearly_used: ["Nearly used", "warn"],
   throttling: ["Throttling", "bad"],

@@ -14,7 +14,7 @@ function conditions({ failure_rate, age_seconds, dead_letters, schedules, queue_
     failure_rate === undefined ? "" : `Failure rate above ${percent(failure_rate)}`,
     age_seconds === undefined ? "" : `A task pending for over ${duration(age_seconds)}`,
     dead_letters === undefined ? "" : dead_letters === "0" ? "Any dead letter" : `More than ${plural(dead_letters, "dead letter")}`,
-    queue_warnings ? "All attempts fail, handlers hang, or a breaker stays open" : "",
+    queue_warnings ? "All attempts fail, handlers hang, a breaker stays open, or a batch fails" : "",
     schedules.length === 0 ? "" : `An unhealthy schedule: ${schedules.join(", ")}`,
   ].filter(Boolean);
 }

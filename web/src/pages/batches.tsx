@@ -3,7 +3,6 @@ import { post } from "../api";
 import { showTasks } from "../filter";
 import { count, duration, num, quote, word } from "../format";
 import { matchesWords, useListing } from "../listing";
-import { batchOutcome } from "../outcome";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
 import type { Batch, BatchCallback, TaskState } from "../schema";
@@ -30,7 +29,7 @@ export function Batches({ route }: { route: Route }) {
 
 function All({ route }: { route: Route }) {
   const query = route.query.get("q") ?? "";
-  const match = query ? (b: Batch) => matchesWords(query, b.name, b.id, batchOutcome(b)) : undefined;
+  const match = query ? (b: Batch) => matchesWords(query, b.name, b.id, b.outcome ?? b.state) : undefined;
   const { items, error, ...footer } = useListing("batches", (page) => page.batches, { match, reversed: true });
   return (
     <Page title="Batches" actions={<SearchField route={route} label="Find a batch" />}>
@@ -61,7 +60,7 @@ function All({ route }: { route: Route }) {
                       <a href={href(["batches", b.id])}>{b.name || b.id}</a>
                     </th>
                     <td>
-                      <State of={batchOutcome(b)} />
+                      <State of={b.outcome ?? b.state} />
                     </td>
                     <td>
                       <Share counts={counts(b)} total={num(b.total)} />
@@ -86,21 +85,23 @@ function One({ id }: { id: string }) {
   if (!data)
     return (
       <Unavailable error={error} what="batch" list="batches">
-        A batch is kept for a day after it has ended.
+        A batch is kept for a day after it has ended, unless dead letters hold it up.
       </Unavailable>
     );
   const b = data.batch;
-  const show = (state: TaskState) => showTasks({ state, where: [`batch_id == ${quote(b.id)}`] });
+  const members = `batch_id == ${quote(b.id)}`;
+  const show = (state: TaskState) => showTasks({ state, where: [members] });
+  const waiting = showTasks({ state: "", where: [members, `state in ["scheduled", "blocked", "pending"]`] });
   return (
     <Page
       above={<a href={href("batches")}>Batches</a>}
       title={
         <>
-          {b.name || b.id} <State of={batchOutcome(b)} />
+          {b.name || b.id} <State of={b.outcome ?? b.state} />
         </>
       }
       actions={
-        b.state !== "ended" && (
+        (b.state !== "ended" || b.outcome === "failed") && (
           <>
             {b.state === "open" && (
               <ActionButton
@@ -118,7 +119,10 @@ function One({ id }: { id: string }) {
               onClick={() =>
                 ask({
                   title: "Cancel this batch?",
-                  text: "The batch will be closed and its unfinished tasks cancelled. Dead letters are kept.",
+                  text:
+                    b.outcome === "failed"
+                      ? "Its warning ends, and retrying its dead letters will no longer enqueue its success callback. They are kept."
+                      : "The batch will be closed and its unfinished tasks cancelled. Dead letters are kept.",
                   action: "Cancel the batch",
                   danger: true,
                   run: (request_id) => post("batches/{id}:cancel", { id, request_id }),
@@ -138,7 +142,9 @@ function One({ id }: { id: string }) {
       <div class="columns panels">
         <Panel title="Tasks">
           <Facts>
-            <Fact name="Not started">{count(b.waiting)}</Fact>
+            <Fact name="Waiting">
+              <a href={waiting}>{count(b.waiting)}</a>
+            </Fact>
             <Fact name="Running">
               <a href={show("running")}>{count(b.running)}</a>
             </Fact>
@@ -156,6 +162,9 @@ function One({ id }: { id: string }) {
         </Panel>
         <Panel title="Details">
           <Facts>
+            <Fact name="Reason">
+              {b.failed_task_id ? <a href={href(["tasks", b.failed_task_id])}>{b.outcome_reason}</a> : b.outcome_reason}
+            </Fact>
             <Callback name="On success" of={b.on_success} />
             <Callback name="On first dead letter" of={b.on_death} />
             <Callback name="On completion" of={b.on_complete} />

@@ -5,7 +5,6 @@ import { useRef, useState } from "preact/hooks";
 import { get } from "../api";
 import { duration, plural, word } from "../format";
 import { Failure } from "../http";
-import { batchOutcome } from "../outcome";
 import { useGet, usePoll } from "../query";
 import { href } from "../route";
 import type { Schedule, ScheduleTick } from "../schema";
@@ -47,14 +46,14 @@ async function readOutcome([page, id]: Target, signal: AbortSignal): Promise<Out
       return outcomeOf(workflow.state, workflow.created_at, workflow.ended_at);
     }
     const { batch } = await get("batches/{id}", { id }, signal);
-    return outcomeOf(batchOutcome(batch), batch.created_at, batch.ended_at);
+    return outcomeOf(batch.outcome ?? batch.state, batch.created_at, batch.ended_at);
   } catch (e) {
     if (!(e instanceof Failure) || e.transient) throw e;
     return { state: e.status === 404 ? "not_kept" : "unknown" };
   }
 }
 
-const final = ["completed", "cancelled", "not_kept", "unknown"];
+const final = ["completed", "succeeded", "cancelled", "not_kept", "unknown"];
 
 /** Returns the outcomes by ID. Final ones are requested only once. */
 function useOutcomes(targets: Target[]): Record<string, Outcome> {

@@ -3,7 +3,7 @@
 import { RotateCcw } from "lucide";
 import { isScoped } from "../access";
 import { get } from "../api";
-import { plural, quote } from "../format";
+import { num, plural, quote } from "../format";
 import { Explanation } from "../health/verdict";
 import { isSuspended } from "../journal/entries";
 import { operate } from "../operate";
@@ -97,11 +97,21 @@ function retry(s: Schedule, runs: Run[], queue: string, remark = "", failed?: Ta
   });
 }
 
+/** Returns the callback of a batch that has failed because of it, and otherwise the run. */
+async function failedPart(run: Run): Promise<Run> {
+  // If the batch is no longer kept, its dead letters can still be retried.
+  const batch = run.batch_id ? (await get("batches/{id}", { id: run.batch_id }).catch(() => undefined))?.batch : undefined;
+  return batch?.failed_task_id && num(batch.dead_letter) === 0 ? { ...run, batch_id: "", task_id: batch.failed_task_id } : run;
+}
+
 /** The overlap policy does not apply to retries, so this starts one run. It stays the oldest until its retry has succeeded. */
 async function retryOldest(s: Schedule) {
   const { tasks, complete } = await readFailedTasks(s);
   const runs = tasks.map(runOf);
   const [oldest] = runs;
+  const batches = oldest ? [] : failedRuns(s).filter((r) => r.batch_id);
+  const [callback] = (await Promise.all(batches.reverse().map(failedPart))).filter((r) => !r.batch_id);
+  if (callback) return retry(s, [callback], "");
   if (!oldest && !complete) return note(`${s.name} has too many tasks to search. Retry the run from the schedule's history.`, true);
   if (!oldest) return note(`No failed run of ${s.name} has a task left to retry.`, true);
   const own = tasks.filter((t) => idOf(runOf(t)) === idOf(oldest));
@@ -132,7 +142,7 @@ export function RetryButton({ of: s, run, small = false }: { of: Schedule; run?:
       small={small}
       icon={RotateCcw}
       aria-label={small ? `Retry ${what}: ${run ? timeOf(s, run) : s.name}` : undefined}
-      run={async () => (oldestOnly ? retryOldest(s) : retry(s, runs, queue))}
+      run={async () => (oldestOnly ? retryOldest(s) : retry(s, await Promise.all(runs.map(failedPart)), queue))}
     >
       {run ? "Retry" : `Retry ${what}`}
     </ActionButton>
