@@ -32,7 +32,7 @@ func ExampleBatches() {
 		fmt.Println(err)
 		return
 	}
-	fmt.Println(batch.Name, batch.State, batch.Waiting, "of", batch.Total, "wait, the callback is", batch.OnSuccess.State)
+	fmt.Println(batch.Name, batch.State, batch.Waiting, "of", batch.Total, "wait, the callback's state is", batch.OnSuccess.State)
 
 	if _, err = batches.Cancel(ctx, batch.ID); err != nil { // or let workers complete them
 		fmt.Println(err)
@@ -42,8 +42,8 @@ func ExampleBatches() {
 		fmt.Println(err)
 		return
 	}
-	fmt.Println(batch.State, batch.Cancelled, "cancelled, the callback is", batch.OnSuccess.State)
+	fmt.Println(batch.State, batch.Cancelled, "cancelled, the callback's state is", batch.OnSuccess.State)
 	// Output:
-	// newsletter closed 2 of 2 wait, the callback is waiting
-	// ended 2 cancelled, the callback is waiting
+	// newsletter closed 2 of 2 wait, the callback's state is waiting
+	// ended 2 cancelled, the callback's state is never
 }

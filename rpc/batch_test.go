@@ -64,7 +64,7 @@ func TestBatchLifecycle(t *testing.T) {
 			b = out.GetBatch()
 		}
 		if b.GetState() != pb.Batch_ended || b.GetCompleted() != 2 || b.GetEndedAt() == nil || b.GetOnSuccess().GetState() != pb.BatchCallback_enqueued ||
-			b.GetOnDeath().GetState() != pb.BatchCallback_waiting {
+			b.GetOnDeath().GetState() != pb.BatchCallback_never {
 			t.Errorf("in the end: %v", b)
 		}
 		call := m.Get(b.GetOnSuccess().GetTaskId())
@@ -100,7 +100,7 @@ func TestCancelBatch(t *testing.T) {
 		}
 		m.Until("all are cancelled", func() bool { return m.batch(b.GetId()).GetState() == pb.Batch_ended })
 		b = m.batch(b.GetId())
-		if b.GetCancelled() != 50 || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting {
+		if b.GetCancelled() != 50 || b.GetOnSuccess().GetState() != pb.BatchCallback_never {
 			t.Errorf("got %v", b)
 		}
 		if c := b.GetOnComplete(); c.GetState() != pb.BatchCallback_retrying || c.GetError().GetReason() != "draining" || c.GetTaskId() != "" {
@@ -280,7 +280,7 @@ func TestBatchExpires(t *testing.T) {
 		}
 		m.Until("it has expired", func() bool { return m.batch(b.GetId()).GetExpired() })
 		b = m.batch(b.GetId())
-		if b.GetState() != pb.Batch_ended || b.GetExpiresAt() != nil || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting ||
+		if b.GetState() != pb.Batch_ended || b.GetExpiresAt() != nil || b.GetOnSuccess().GetState() != pb.BatchCallback_never ||
 			b.GetOnComplete().GetState() != pb.BatchCallback_enqueued {
 			t.Errorf("in the end: %v", b)
 		}

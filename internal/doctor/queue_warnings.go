@@ -36,7 +36,7 @@ func (w *queueWarnings) add(d *Doctor, q *rowlockv1.Queue) {
 		w.batch++
 		if w.batch <= maxNamed {
 			d.add(Warning, "queue", name, "fix the cause and retry the dead letters (rowlock dlq list --queue "+advice.ShellWord(name)+
-				"), or give the batch up: rowlock batch cancel ID", "batch: %s", asFindingText(text))
+				"), or give the batch up: rowlock batch cancel ID", "%s", asFindingText(text))
 		}
 	}
 	if text := h.GetBreakerWarning(); text != "" {

@@ -95,7 +95,7 @@ func TestBatchThroughRestarts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info.Total != 100 || info.Completed != 100 || info.OnSuccess.State != "enqueued" || info.OnDeath.State != "waiting" || info.OnComplete.State != "enqueued" {
+	if info.Total != 100 || info.Completed != 100 || info.OnSuccess.State != "enqueued" || info.OnDeath.State != "never" || info.OnComplete.State != "enqueued" {
 		t.Errorf("in the end: %+v, %+v, %+v, %+v", info, info.OnSuccess, info.OnDeath, info.OnComplete)
 	}
 	stop(t, n.Process)

@@ -70,7 +70,7 @@ class Outcomes(Case):
 
         self.start(good, bad, alert)
         for group in (graph, batch):
-            self.assertEqual(self.client.batches.wait(group(good.new(), good.new()), 60).on_death.state, "waiting")
+            self.assertEqual(self.client.batches.wait(group(good.new(), good.new()), 60).on_death.state, "never")
             for members in ([good.new(), bad.new("other")], [bad.new("other"), bad.new("other"), good.new()]):
                 self.assertTrue(self.client.result(self.client.batches.wait(group(*members), 60).on_death.task_id, 60))
         self.assertEqual(len(list(self.client.list(queue=self.queue, kind="alert", states="completed"))), 4)
