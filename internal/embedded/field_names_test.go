@@ -25,9 +25,10 @@ import (
 
 // notEmbedded lists the files whose messages only a separate server or a command can produce.
 var notEmbedded = []string{
-	"internal/repair/cluster.go", // an embedded server does not repair itself
-	"internal/repair/stopped.go",
-	"raftfsm/damage.go",         // --join is the remedy only if there are other members
+	"internal/repair/cluster.go", // an embedded server has no other members to repair itself from
+	"internal/repair/running.go",
+	"internal/server/remedy.go", // --join is the remedy only if there are other members
+	"raftfsm/damage.go",
 	"internal/server/memory.go", // an embedded server does not tune the runtime
 	"raftfsm/leadership.go",     // --hold-timers
 	"raftfsm/members.go",        // an embedded server has no other members
