@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -167,8 +168,13 @@ func TestNoSpaceForARepair(t *testing.T) {
 	}
 	must(t, errors.Join(s.Commit(&large, Position{Index: 1, Term: 1}), s.Close()))
 
+	// The disk fills while the records are salvaged.
 	resize(32 << 20)
-	if _, err := Repair(t.Context(), testOptions(dir)); !errors.Is(err, ErrNoSpace) || errors.Is(err, ErrBeyondRepair) {
+	quarantine, err := newQuarantine(Dir(dir), time.Now())
+	must(t, err)
+	defer quarantine.discard()
+	r := &repair{options: testOptions(dir), dir: Dir(dir), quarantine: quarantine, ctx: t.Context(), source: Dir(dir).State()}
+	if err := r.build(r.dir.temporaryPath("repaired.db")); !errors.Is(err, ErrNoSpace) || errors.Is(err, ErrBeyondRepair) {
 		t.Errorf("got %v, want only ErrNoSpace", err)
 	}
 }
