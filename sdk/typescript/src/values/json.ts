@@ -138,5 +138,5 @@ export function isDropped(bytes: unknown): boolean {
 
 /** Returns the error for reading a dropped result. */
 export function droppedError(task: string): RowlockError {
-  return new RowlockError("task_failed", `the result of ${task} was dropped, because the worker could not encode it`);
+  return new RowlockError("task_failed", `the result of ${task} was dropped, because it was too large or could not be encoded`);
 }
