@@ -227,6 +227,13 @@ func TestProgramsAndEndpointsDoNotQuoteEncryptedPayloads(t *testing.T) {
 			return
 		}
 		body, _ := io.ReadAll(r.Body)
+		if r.Header.Get("X-Rowlock-Kind") == "garbled" {
+			if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+				fmt.Fprintf(conn, "%s\r\n", body)
+				conn.Close()
+			}
+			return
+		}
 		http.Error(w, "no customer "+string(body), http.StatusUnprocessableEntity)
 	}))
 	defer endpoint.Close()
@@ -259,6 +266,9 @@ esac
 	must(t, s.Node, "schedule", "trigger", "nightly")
 
 	s.wantError(t, s.run(t, "http", "k", marker), "webhook: 422 Unprocessable Entity")
+	for range 5 { // enough to pause the worker, which reports the reason
+		s.wantError(t, s.run(t, "http", "garbled", marker), "webhook: POST to "+endpoint.URL+": errors.errorString")
+	}
 	s.wantError(t, s.run(t, "cron", "command", `{"command":"echo `+marker+` >&2; exit 4"}`), "exit status 4")
 	s.wantError(t, s.run(t, "cron", "command", `{"command":"true","dir":"/`+marker+`"}`), "the working directory does not exist")
 	s.wantError(t, s.run(t, "exec", "stderr", marker), "exit status 3")

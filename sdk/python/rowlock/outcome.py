@@ -302,7 +302,9 @@ def why_no_retry(running: RunningTask, e: BaseException) -> str:
     try:
         return "" if control(running).retrying.retries(e) else "it is not retried, because retry_on does not include it"
     except Exception:
-        log.exception("retry_on of %s failed, so the task is retried", running.kind)
+        store = control(running).steps.store
+        has_keys = store is not None and store.has_keys(running.id)  # the traceback would include the handler's error
+        log.error("retry_on of %s failed, so the task is retried", running.kind, exc_info=not has_keys)
         return ""
 
 

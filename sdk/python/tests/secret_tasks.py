@@ -41,6 +41,11 @@ def passed(secret: str) -> None:
     raise Permanent(KeyError(secret))
 
 
+@task(retry_on=lambda e: e.status == 503)
+def misjudged(secret: str) -> None:
+    look_up(secret)
+
+
 @task
 def mistyped(secret: dict[str, int]) -> None:
     pass

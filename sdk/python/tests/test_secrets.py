@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from rowlock import Client
+from rowlock import Client, outcome
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
 from tests.test_failure_handlers import keyring
@@ -19,6 +19,7 @@ STORED = {
     "later": "the bank is closed",
     "caused": "KeyError",
     "passed": "KeyError",
+    "misjudged": "KeyError",
     "mistyped": "invalid payload for mistyped",
     "step": "step 'look up' failed: KeyError",
 }
@@ -40,6 +41,8 @@ class Secrets(CommandTest):
         for kind in STORED:
             eventually(f"the full error of {kind} in its output", lambda kind=kind: MARKER in client.output(tasks[kind].id))
         self.assertEqual((self.directory / "caught").read_text(), f"KeyError '{MARKER}'\n" * 2)
+        unknown = client.enqueue("unexpected", {"secret": "", MARKER: ""}, queue=self.queue)
+        eventually("the task with an unknown argument is postponed", lambda: client.get(unknown.id).state == "scheduled")
 
         files = b"".join(path.read_bytes() for path in Path(self.server.dir).rglob("*") if path.is_file())
         self.assertTrue(b"Your card has expired" in files)
@@ -53,6 +56,11 @@ class Secrets(CommandTest):
 
     def test_processes(self) -> None:
         self.check_concealed("1")
+
+    def test_django_keeps_the_path_of_the_class(self) -> None:
+        error = KeyError(MARKER)
+        vars(error)[outcome.CLASS_PATH] = "builtins.KeyError"
+        self.assertEqual(outcome.disclose(error), "builtins.KeyError")
 
     def test_combined_call(self) -> None:
         self.worker("--processes", "0", "--concurrency", "2", target="tests.secret_tasks")

@@ -72,7 +72,7 @@ async function enqueueCases(client: Client): Promise<Record<string, unknown[]>> 
   await client.schedules.trigger("yearly");
   await client.enqueue(charge, { name: "batch", day }, { inBatch: (await client.batches.create()).id });
   await client.enqueue(order);
-  const exhausted = ["attempts_exhausted", "down"];
+  const exhausted = ["attempts_exhausted", "Error"];
   return {
     ...{ exhausted, schedule: exhausted, batch: exhausted, child: exhausted },
     failed: ["failed", "declined"],

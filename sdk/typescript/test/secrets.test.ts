@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { it, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { type Client, type Codec, combine, handle, keyringOf, Permanent, sandboxed, task } from "@rowlock/sdk";
+import { TestClient } from "@rowlock/sdk/testing";
 import leak, { type Case } from "./secrets-handler.js";
 import { serverForFile } from "./server.js";
 
@@ -94,6 +95,13 @@ it("does not store a schema's message", async (t) => {
   );
   const { errors } = await client.wait((await client.enqueue(task<string>("strict"), MARKER, { queue: "schema" })).id);
   assert.equal(errors.at(-1)?.message, "the payload does not match its schema");
+});
+
+it("stores the class in the test client too", async () => {
+  const client = new TestClient({ codec: keys, logger: null });
+  const { id } = await client.enqueue(leaking, { name: "passed", secret: MARKER, notes: "" });
+  await client.run(places.process);
+  assert.equal((await client.wait(id)).errors.at(-1)?.message, "RangeError");
 });
 
 it("stores the message if the codec does not encrypt", async (t) => {
