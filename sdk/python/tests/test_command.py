@@ -37,7 +37,7 @@ DECIMAL_APP = """
 import decimal, rowlock
 
 decimal.getcontext().prec = 5
-decimal.DefaultContext.rounding = decimal.ROUND_HALF_UP
+decimal.getcontext().rounding = decimal.ROUND_HALF_UP
 
 @rowlock.task
 def context():
@@ -116,10 +116,10 @@ class Command(CommandTest):
             )
         self.open_gate()
 
-    def test_handlers_get_the_default_decimal_context(self):
+    def test_handlers_get_the_decimal_context_of_the_import(self):
         (self.directory / "money.py").write_text(DECIMAL_APP)
         self.worker("--concurrency", "1", target="money")
-        self.assertEqual(self.client.enqueue("context", queue=self.queue).result(LONGEST), ["ROUND_HALF_UP", 28])
+        self.assertEqual(self.client.enqueue("context", queue=self.queue).result(LONGEST), ["ROUND_HALF_UP", 5])
 
     def test_a_signal_to_every_process_keeps_the_grace_period(self):
         supervisor = self.worker("--grace-period", "10m", *HOOKS)
