@@ -59,7 +59,7 @@ async function check(client: Client, scenario: string, id: string, log: string):
     [error ? "dead_letter" : cancelAfter ? "cancelled" : "completed", failures, result],
     messages || undefined,
   );
-  if (error && client.codec !== codec) assert.match(messages, error); // with keys, only classes are stored
+  if (error && t.queue !== "sandbox") assert.match(messages, error); // that queue is encrypted, and stores classes
   assert.deepEqual(readFileSync(log, "utf8").split("\n").slice(0, -1), ran);
   if (journal) assert.deepEqual((await client.steps(id)).map((e) => `${e.kind} ${e.name} ${e.state}`).sort(), journal);
 }
