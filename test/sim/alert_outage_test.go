@@ -68,7 +68,7 @@ func TestFailureIsReportedDuringASharedOutage(t *testing.T) {
 	scenario(t, func(t *testing.T, c *sim.Cluster) {
 		app, pager := c.Program("app"), &incidentLog{open: map[string]string{}}
 		url := c.Program("pager").Serve(pager.receive)
-		put := &rowlockv1.PutAlertRequest{Name: "cron", Schedules: []string{"*"}, Format: "pagerduty", Url: url + "?routing_key=k"}
+		put := &rowlockv1.PutAlertRequest{Name: "cron", Schedules: []string{"*"}, Format: "pagerduty", Url: url + "?routing_key=k", OmitOutput: new(false)}
 		if _, err := rowlockv1.NewAlertServiceClient(app.Conn()).PutAlert(t.Context(), put); err != nil {
 			t.Fatal(err)
 		}
