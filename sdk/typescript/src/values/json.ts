@@ -33,6 +33,7 @@ export function callToJSON(key: string, value: unknown): unknown {
  * for a part whose data would be lost.
  */
 export function stringify(value: unknown, refuseLoss = false): string | undefined {
+  if (isPlain(value)) return JSON.stringify(value);
   // The library would follow a cycle until the stack overflows, and write everything beside it at each level.
   const ancestors: unknown[] = [];
   const path: string[] = [];
@@ -51,6 +52,16 @@ export function stringify(value: unknown, refuseLoss = false): string | undefine
     return json;
   }
   return lossless.stringify(value, replace, undefined, [EXACT_FORM]);
+}
+
+/** Reports whether a value is data that the runtime's much faster JSON.stringify writes exactly. The depth limit ends cycles. */
+function isPlain(value: unknown, depth = 0): boolean {
+  if (typeof value === "number") return Number.isFinite(value) && !needsExactForm(value);
+  if (typeof value !== "object") return typeof value === "string" || typeof value === "boolean" || value === undefined;
+  if (value === null) return true;
+  const prototype = Object.getPrototypeOf(value);
+  if (depth > 16 || (prototype !== Object.prototype && prototype !== Array.prototype) || hasToJSON(value)) return false;
+  return Object.values(value).every((field) => isPlain(field, depth + 1));
 }
 
 /** Throws for a value that JSON writes as `null` or `{}` although it holds data. */
