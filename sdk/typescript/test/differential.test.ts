@@ -52,6 +52,7 @@ class Index extends Map<string, number> {
   }
 }
 
+const MANY_DATES = Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`key${i}`, new Date(i)]));
 const VALUES: unknown[] = [
   ...[
     undefined,
@@ -82,12 +83,15 @@ const VALUES: unknown[] = [
   ],
   ...[{ toJSON: () => new Row() }, { toJSON: () => undefined }, { toJSON: 1 }, { id: 1, save() {} }, () => {}],
   ...[user, Object("a"), Object(1), Object(false), runInNewContext("({ at: [new Date(5)] })")],
-  Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`key${i}`, new Date(i)])),
+  MANY_DATES,
   JSON.parse(`${"[".repeat(1010)}${"]".repeat(1010)}`),
 ];
+/** As results, these are dropped. */
+const DROPPED: unknown[] = [new Map([[1, 2]]), new Set([1]), NaN, Infinity, { toJSON: () => new Map([[1, 2]]) }];
 const LOSSY: unknown[] = [
-  ...[new Map([[1, 2]]), new Set([1]), new Error("a"), /a/, Promise.resolve(), new ArrayBuffer(1), new Secret()],
-  ...[new URLSearchParams("a=1"), NaN, Infinity, new Date(NaN), Symbol("a"), { toJSON: () => new Map([[1, 2]]) }],
+  ...DROPPED,
+  ...[new Error("a"), /a/, Promise.resolve(), new ArrayBuffer(1), new Secret()],
+  ...[new URLSearchParams("a=1"), new Date(NaN), Symbol("a")],
 ];
 const PLACES: Record<string, (value: unknown) => unknown> = {
   whole: (value) => value,
@@ -165,13 +169,22 @@ describe("a call that ran on the last release", () => {
       let delivered = 0;
       for (const [place, wrap] of Object.entries(PLACES)) {
         for (const value of [...VALUES, ...LOSSY]) {
-          const want = await deliver(use, wrap(value), released);
+          const old = await deliver(use, wrap(value), released);
           for (const producer of [released, CURRENT]) {
+            let want = old;
+            if (use === "result") {
+              if (DROPPED.includes(value)) want = { value: undefined };
+            } else if (producer === CURRENT) {
+              // A payload arrives as one with type hints did, or is refused if they do not fit.
+              want = await deliver("payload", wrap(value), released);
+              const hasNoRoom = use === "payload with 32 labels" && !isDeepStrictEqual(want, old);
+              if (hasNoRoom || value === MANY_DATES) want = undefined;
+            }
             const got = await deliver(use, wrap(value), producer, CURRENT);
             if (!isDeepStrictEqual(got, want))
-              problems.push(`${inspect(value)} as ${place}: got ${inspect(got)}, want ${inspect(want)}`);
+              problems.push(`${inspect(value)} as ${place}: got ${inspect(got)}, want ${inspect(want)}`.slice(0, 200));
           }
-          if (want) delivered++;
+          if (old) delivered++;
         }
       }
       assert.deepEqual(problems, []);
