@@ -39,7 +39,7 @@ type Postgres struct {
 // file and the number of rows.
 func (s *Postgres) Tasks(ctx context.Context, db *pgconn.PgConn) (*taskfile.File, int, error) {
 	read, into := io.Pipe()
-	file, err := taskfile.Open("-", read, s.Queue)
+	file, err := taskfile.Open(ctx, "-", read, s.Queue)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -1,6 +1,7 @@
 package taskfile
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -46,8 +47,9 @@ type File struct {
 }
 
 // Open opens a task file, or stdin for "-". Stdin and pipes are copied while they are first read
-// (spool.go). Tasks without a queue go to defaultQueue. The caller must close the File.
-func Open(path string, stdin io.Reader, defaultQueue string) (*File, error) {
+// (spool.go), until ctx is done. Tasks without a queue go to defaultQueue. The caller must close
+// the File.
+func Open(ctx context.Context, path string, stdin io.Reader, defaultQueue string) (*File, error) {
 	f := &File{name: path, defaultQueue: defaultQueue}
 
 	pipe := stdin
@@ -72,7 +74,7 @@ func Open(path string, stdin io.Reader, defaultQueue string) (*File, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	f.spool = &spool{pipe: pipe, copy: temp, room: maxSpoolBytes}
+	f.spool = &spool{pipe: interruptible(ctx, pipe), copy: temp, room: maxSpoolBytes}
 	return f, nil
 }
 
@@ -91,7 +93,7 @@ func (f *File) fromStart() io.Reader {
 func (f *File) Close() (err error) {
 	f.cache.close()
 	if f.spool != nil {
-		err = f.spool.copy.Close()
+		err = errors.Join(f.spool.pipe.Close(), f.spool.copy.Close())
 	}
 	if f.file != nil {
 		err = errors.Join(err, f.file.Close())

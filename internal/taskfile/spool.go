@@ -1,6 +1,7 @@
 package taskfile
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +14,7 @@ const maxSpoolBytes = 4 << 30
 // spool lets a pipe be read more than once. It copies only what its readers ask for, so the copy
 // ends at the first invalid line.
 type spool struct {
-	pipe io.Reader
+	pipe io.ReadCloser
 	copy *os.File
 	size int64 // of the copy
 	room int64 // the limit of size
@@ -30,6 +31,19 @@ func createNameless() (*os.File, error) {
 		return nil, errors.Join(err, file.Close())
 	}
 	return file, nil
+}
+
+// interruptible returns a reader of source that fails as soon as ctx is done, although a read of
+// source itself cannot be interrupted. After Close, its goroutine ends with the next such read.
+func interruptible(ctx context.Context, source io.Reader) io.ReadCloser {
+	read, write := io.Pipe()
+	stop := context.AfterFunc(ctx, func() { write.CloseWithError(ctx.Err()) })
+	go func() {
+		defer stop()
+		_, err := io.Copy(write, source)
+		write.CloseWithError(err)
+	}()
+	return read
 }
 
 // fromStart returns a reader of the whole input. It ends the use of earlier readers.

@@ -1,6 +1,7 @@
 package taskfile
 
 import (
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -11,7 +12,7 @@ import (
 
 func openPiped(t *testing.T, source io.Reader) *File {
 	t.Helper()
-	f, err := Open("-", source, "default")
+	f, err := Open(t.Context(), "-", source, "default")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,13 +39,13 @@ func TestPipedTasksAreReadAgainFromANamelessCopy(t *testing.T) {
 }
 
 func TestPipeIsNotReadBeyondAnInvalidLine(t *testing.T) {
-	source := strings.NewReader("{}\n" + strings.Repeat("y\n", 4<<20))
-	_, err := openPiped(t, source).Check()
+	f := openPiped(t, strings.NewReader("{}\n"+strings.Repeat("y\n", 4<<20)))
+	_, err := f.Check()
 	if line, ok := errors.AsType[*LineError](err); !ok || line.Line != 2 {
 		t.Errorf("got %v, want an error in line 2", err)
 	}
-	if read := source.Size() - int64(source.Len()); read > 1<<20 {
-		t.Errorf("%d bytes were read", read)
+	if f.spool.size > 1<<20 {
+		t.Errorf("%d bytes were copied", f.spool.size)
 	}
 }
 
@@ -62,5 +63,23 @@ func TestEndlessPipeIsRefused(t *testing.T) {
 	f.spool.room = 100_000
 	if _, err := f.Check(); err == nil || !strings.Contains(err.Error(), "piped input is limited") || f.spool.size > f.spool.room {
 		t.Errorf("got %v after %d bytes, want an error about the limit", err, f.spool.size)
+	}
+}
+
+func TestIdlePipeCanBeInterrupted(t *testing.T) {
+	read, write := io.Pipe()
+	defer write.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	f, err := Open(ctx, "-", read, "default")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	go func() {
+		_, _ = io.WriteString(write, "{}\n")
+		cancel()
+	}()
+	if _, err := f.Check(); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want the context's error", err)
 	}
 }

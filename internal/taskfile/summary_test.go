@@ -20,7 +20,7 @@ func TestDigestDependsOnlyOnTheTasks(t *testing.T) {
 		strings.Replace(a, "x y", "xy", 1) + "\n" + b: false,
 	} {
 		for _, defaults := range []*rowlockv1.NewTask{nil, {DelaySeconds: 5}} {
-			f, err := Open("-", strings.NewReader(text), "q")
+			f, err := Open(t.Context(), "-", strings.NewReader(text), "q")
 			if err != nil {
 				t.Fatal(err)
 			}

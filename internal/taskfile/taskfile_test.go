@@ -28,7 +28,7 @@ func write(t testing.TB, text string) *File {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f, err := Open(path, nil, "default")
+	f, err := Open(t.Context(), path, nil, "default")
 	if err != nil {
 		t.Fatal(err)
 	}

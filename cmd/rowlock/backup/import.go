@@ -113,7 +113,7 @@ func (i *importer) check() error {
 
 // importFile imports tasks from a file of JSON lines.
 func (i *importer) importFile(cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Output, path string) (err error) {
-	file, err := taskfile.Open(path, i.p.Stdin, "")
+	file, err := taskfile.Open(cmd.Context(), path, i.p.Stdin, "")
 	if err != nil {
 		return cli.Usagef("%s", err)
 	}

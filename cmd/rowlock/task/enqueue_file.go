@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,7 @@ func enqueueFile(
 		return err
 	}
 
-	file, err := taskfile.Open(call.FromFile, p.Stdin, queue)
+	file, err := taskfile.Open(cmd.Context(), call.FromFile, p.Stdin, queue)
 	if err != nil {
 		return cli.Usagef("--from-file: %s", err)
 	}
@@ -50,9 +51,12 @@ func enqueueFile(
 
 	file.Default(defaults)
 	if err := csv.configure(p, cmd.Flags(), file); err != nil {
-		return err
+		return cmp.Or(cmd.Context().Err(), err)
 	}
 	total, err := file.Check()
+	if cmd.Context().Err() != nil {
+		return cli.Exitf(cli.ExitFailed, "interrupted; nothing was enqueued")
+	}
 	if err != nil {
 		return cli.Usagef("%s: %s%s; nothing was enqueued", call.FromFile, err, tableAdvice(err))
 	}
