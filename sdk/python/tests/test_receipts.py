@@ -50,6 +50,6 @@ class Receipts(Case):
         for _ in range(500):
             name = rng.choice(["A", "_Z"]) + "".join(rng.choices("aZ_9é", k=rng.randrange(9)))
             error = type(name, (Exception,), {})("".join(rng.choices(["B", ": ", "\n", ".", "' failed: "], k=rng.randrange(6))))
-            of_step = failures.decode("pay", failures.summary(error), failures.encode(error))
-            for message in (outcome.describe(error, "note"), failures.summary(error), outcome.describe(of_step)):
+            of_step = failures.decode("pay", failures.summary(error, has_keys=False), failures.encode(error))
+            for message in (outcome.describe(error, "note"), failures.summary(error, has_keys=False), outcome.describe(of_step)):
                 self.assertEqual(_text.error_type(message), name, message)
