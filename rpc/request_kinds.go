@@ -10,12 +10,7 @@ import (
 // kindsOf returns the digest of the kinds of the tasks that a command creates. It is 0 if the
 // request has no ID, or the cluster's feature level cannot record a digest.
 func kindsOf(n node.Inspector, requestID string, cmd task.Command) task.KindDigest {
-	if requestID == "" {
-		return 0
-	}
-	var level uint32
-	n.Machine(func(m *task.Machine) { level = m.FeatureLevel() })
-	if level < task.LevelKeysHaveKinds {
+	if requestID == "" || n.FeatureLevel() < task.LevelKeysHaveKinds {
 		return 0
 	}
 	return task.KindsOf(cmd)

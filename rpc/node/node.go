@@ -63,6 +63,7 @@ type Inspector interface {
 	// Machine runs fn under the state's read lock, so fn must be quick.
 	Machine(fn func(*task.Machine))
 	Status() raftfsm.Status
+	FeatureLevel() uint32
 }
 
 // Lagger reports how far this member's state may be behind the leader's.
@@ -91,7 +92,6 @@ type Lessor interface {
 type StepKeeper interface {
 	State
 	AdmitStep(id task.ID) (pause time.Duration, err error)
-	FeatureLevel() uint32
 }
 
 // Locator finds the leader.
