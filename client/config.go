@@ -148,7 +148,7 @@ func completeAddr(addr string) (string, error) {
 
 	// Behind a reverse proxy, the address can end in a path prefix. The port belongs before that
 	// prefix.
-	if target, prefix := splitPrefix(addr); target != addr {
+	if target, prefix := unixsocket.SplitPrefix(addr); target != addr {
 		full, err := completeAddr(target)
 		return full + prefix, err
 	}

@@ -91,7 +91,7 @@ func (c *enqueueConn) open(ctx context.Context, authorization func() (string, er
 // dial connects to the destination of the endpoint's gRPC connection.
 func (c *enqueueConn) dial(ctx context.Context) (net.Conn, error) {
 	if dial := c.pool.config.Dial; dial != nil { // the remote address of a tunnel need not be one that Dial understands
-		target, _ := splitPrefix(c.endpoint.addr)
+		target, _ := unixsocket.SplitPrefix(c.endpoint.addr)
 		return dial(ctx, target)
 	}
 	if network, path := unixsocket.Split(c.endpoint.addr); network == "unix" { // the remote address is where the socket was created

@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"google.golang.org/grpc/credentials"
 
@@ -65,12 +64,12 @@ func ConfigFromEnv() (Config, error) {
 		config.TransportCredentials = rotating{opened.Credentials(), opened}
 	}
 	if tokenFile != "" || token != "" {
-		if config.TransportCredentials == nil && !local(addrs) {
+		if config.TransportCredentials == nil && !unixsocket.AllLocal(addrs) {
 			return config, errors.New("client: a token cannot be sent without TLS: specify the servers' CA with ROWLOCK_TLS_CA")
 		}
 		read := func() (string, error) { return token, nil }
 		if tokenFile != "" {
-			read = func() (string, error) { return tokenIn(tokenFile) }
+			read = func() (string, error) { return input.ReadToken(tokenFile) }
 		}
 		if _, err := read(); err != nil {
 			return config, fmt.Errorf("client: ROWLOCK_TOKEN_FILE: %w", err)
@@ -96,44 +95,6 @@ func existing(dir, name string) string {
 		return ""
 	}
 	return path // other errors are reported when the file is read
-}
-
-// tokenIn returns the first token in a file. A server's token file may also contain hashes, and has
-// two tokens during a rotation.
-func tokenIn(path string) (string, error) {
-	file, err := input.ReadFile(path)
-	if err != nil {
-		return "", err
-	}
-	text, err := input.Text(file)
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", path, err)
-	}
-	for line := range strings.Lines(string(text)) {
-		line = input.Trim(line)
-		if line != "" && !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, "sha256:") {
-			return line, nil
-		}
-	}
-	return "", fmt.Errorf("%s has no token", path)
-}
-
-// local reports whether all addresses are loopback addresses or sockets.
-func local(addrs []string) bool {
-	for _, addr := range addrs {
-		if unixsocket.Is(addr) {
-			continue
-		}
-		addr, _ = splitPrefix(addr)
-		host, _, err := net.SplitHostPort(addr)
-		if err != nil {
-			host = addr
-		}
-		if ip := net.ParseIP(strings.Trim(host, "[]")); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-			return false
-		}
-	}
-	return true
 }
 
 // rotating wraps credentials to reload their files before each handshake.

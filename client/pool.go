@@ -120,7 +120,7 @@ func (p *pool) add(addr string) (*endpoint, error) {
 func (p *pool) dial(addr string) (*endpoint, error) {
 	e := &endpoint{addr: addr}
 	options := append([]grpc.DialOption{grpc.WithTransportCredentials(observingCredentials{p.transport, e})}, p.options...)
-	target, prefix := splitPrefix(addr)
+	target, prefix := unixsocket.SplitPrefix(addr)
 	conn, err := grpc.NewClient(unixsocket.Target(target), append(options, withPrefix(prefix)...)...)
 	if err != nil {
 		return nil, fmt.Errorf("client: address %q: %w", addr, err)

@@ -5,12 +5,9 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
-	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-
-	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
 // gRPC reports a proxy's HTTP response and a stream that a proxy broke off only in the text of an
@@ -73,15 +70,6 @@ func (p *pool) ofProxy(status int, original *Error) *Error {
 		e.Code = original.Code
 	}
 	return e
-}
-
-// splitPrefix separates host:port from the path under which a reverse proxy serves the API.
-func splitPrefix(addr string) (target, prefix string) {
-	i := strings.IndexByte(addr, '/')
-	if i <= 0 || addr[i-1] == ':' || unixsocket.Is(addr) {
-		return addr, ""
-	}
-	return addr[:i], strings.TrimRight(addr[i:], "/")
 }
 
 // withPrefix prepends a path to every method. These options come last, so that the program's

@@ -1,6 +1,10 @@
 package client
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
+)
 
 // The transport scenarios in sdk/conformance test the rest of proxy.go behind nginx.
 func TestAddressWithPrefix(t *testing.T) {
@@ -16,7 +20,7 @@ func TestAddressWithPrefix(t *testing.T) {
 			t.Errorf("completeAddr(%q) = %q, %v; want %q", addr, got, err, want)
 		}
 	}
-	if !local([]string{"localhost/tasks"}) || local([]string{"n1/localhost"}) {
+	if !unixsocket.AllLocal([]string{"localhost/tasks"}) || unixsocket.AllLocal([]string{"n1/localhost"}) {
 		t.Error("a prefix changes whether an address is local")
 	}
 }

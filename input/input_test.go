@@ -3,6 +3,7 @@ package input
 import (
 	"archive/zip"
 	"errors"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -258,4 +259,19 @@ func FuzzValues(f *testing.F) {
 			}
 		}
 	})
+}
+
+// TestReadToken checks that a client can use a server's token file, even during a rotation.
+func TestReadToken(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "token")
+	for file, want := range map[string]string{
+		"one\n": "one", "\ufeffone\r\n": "one", "# bootstrap\nsha256:00\n\nnew\nold\n": "new", "": "", "sha256:00": "",
+	} {
+		if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := ReadToken(path); got != want || (err == nil) != (want != "") {
+			t.Errorf("%q: %q, %v, want %q", file, got, err, want)
+		}
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"time"
 
@@ -68,7 +67,7 @@ func (f *ClientFlags) credentials(config *client.Config) error {
 		return Usagef("--token-file: %s", err)
 	}
 	plaintext := files == nil
-	if plaintext && !allLoopback(f.addrs) {
+	if plaintext && !unixsocket.AllLocal(f.addrs) {
 		return Usagef("a token cannot be sent without TLS: specify the servers' CA with --tls-ca")
 	}
 	config.CallCredentials = client.Token(token, plaintext)
@@ -103,50 +102,12 @@ func (f *ClientFlags) findCredentials() error {
 // rereads the token file on each call, so that a rotated token takes effect immediately.
 func (f *ClientFlags) token() func() (string, error) {
 	if f.tokenFile != "" {
-		return func() (string, error) {
-			text, err := input.ReadFile(f.tokenFile)
-			if err != nil {
-				return "", fmt.Errorf("reading the token: %w", err)
-			}
-			return firstToken(text)
-		}
+		return func() (string, error) { return input.ReadToken(f.tokenFile) }
 	}
 	if token := input.Trim(f.p.Getenv("ROWLOCK_TOKEN")); token != "" {
 		return func() (string, error) { return token, nil }
 	}
 	return nil
-}
-
-// firstToken returns the first token in a file, skipping comments and hashes. A server's token file
-// can contain hashes, and has two tokens during a rotation.
-func firstToken(file []byte) (string, error) {
-	text, err := input.Text(file)
-	if err != nil {
-		return "", err
-	}
-	for line := range strings.Lines(string(text)) {
-		line = input.Trim(line)
-		if line != "" && !strings.HasPrefix(line, "#") && !strings.HasPrefix(line, "sha256:") {
-			return line, nil
-		}
-	}
-	return "", errors.New("the file contains no token")
-}
-
-func allLoopback(addrs []string) bool {
-	for _, addr := range addrs {
-		if unixsocket.Is(addr) {
-			continue
-		}
-		host, _, err := net.SplitHostPort(addr)
-		if err != nil {
-			host = addr
-		}
-		if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-			return false
-		}
-	}
-	return true
 }
 
 // diagnose probes the server after a transport error. It returns a message if the server requires

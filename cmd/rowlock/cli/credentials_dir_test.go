@@ -34,14 +34,3 @@ func TestCredentialsDir(t *testing.T) {
 		t.Error("a file was accepted as the directory")
 	}
 }
-
-// TestFirstToken checks that a client can use a server's token file, even during a rotation.
-func TestFirstToken(t *testing.T) {
-	for file, want := range map[string]string{
-		"one\n": "one", "\ufeffone\r\n": "one", "# bootstrap\nsha256:00\n\nnew\nold\n": "new", "": "", "sha256:00": "",
-	} {
-		if got, err := firstToken([]byte(file)); got != want || (err == nil) != (want != "") {
-			t.Errorf("%q: %q, %v, want %q", file, got, err, want)
-		}
-	}
-}

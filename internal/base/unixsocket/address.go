@@ -3,6 +3,7 @@
 package unixsocket
 
 import (
+	"net"
 	"net/url"
 	"strings"
 )
@@ -43,4 +44,31 @@ func Target(addr string) string {
 		return (&url.URL{Scheme: "unix", Path: "/" + strings.TrimLeft(addr[len(Scheme):], "/")}).String()
 	}
 	return addr
+}
+
+// SplitPrefix separates host:port from the path under which a reverse proxy serves the API.
+func SplitPrefix(addr string) (target, prefix string) {
+	i := strings.IndexByte(addr, '/')
+	if i <= 0 || addr[i-1] == ':' || Is(addr) {
+		return addr, ""
+	}
+	return addr[:i], strings.TrimRight(addr[i:], "/")
+}
+
+// AllLocal reports whether all addresses are loopback addresses or sockets.
+func AllLocal(addrs []string) bool {
+	for _, addr := range addrs {
+		if Is(addr) {
+			continue
+		}
+		addr, _ = SplitPrefix(addr)
+		host, _, err := net.SplitHostPort(addr)
+		if err != nil {
+			host = addr
+		}
+		if ip := net.ParseIP(strings.Trim(host, "[]")); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+			return false
+		}
+	}
+	return true
 }
