@@ -1,10 +1,8 @@
 package store
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/rowlock/rowlock/store/pages"
 )
@@ -29,34 +27,16 @@ func checkPages(path string, v pages.Visitor) error {
 	if !errors.Is(err, ErrCorrupt) {
 		return err
 	}
-	if newer := checkFormat(salvageMeta(path).get(keyFormat)); errors.Is(newer, ErrFormat) {
+	if newer := checkFormat(salvageMeta(path).Get(keyFormat)); errors.Is(newer, ErrFormat) {
 		return fmt.Errorf("%s: %w", path, newer)
 	}
 	return err
 }
 
-// metaRecords is a pages.Visitor that collects the unverified records of the meta bucket.
-type metaRecords map[string][]byte
-
-// salvageMeta returns the records of the meta bucket that can be found in a damaged state file.
-func salvageMeta(path string) metaRecords {
-	found := metaRecords{}
-	_ = pages.Salvage(path, found, func(string, error) {}) // the caller handles missing records
+// salvageMeta returns the unverified records of the meta bucket that can be found in a damaged
+// state file.
+func salvageMeta(path string) metaValues {
+	found := metaValues{}
+	_ = pages.Salvage(path, bucketCopy{bucketMeta, found}, func(string, error) {}) // the caller handles missing records
 	return found
-}
-
-func (m metaRecords) get(key []byte) []byte { return m[string(key)] }
-
-func (m metaRecords) Bucket(name string) (int, error) {
-	if name != bucketMeta {
-		return 0, nil
-	}
-	return math.MaxInt32, nil
-}
-
-func (m metaRecords) Leaf(bucket string, key, value []byte, _ int) error {
-	if bucket == bucketMeta {
-		m[string(key)] = bytes.Clone(value)
-	}
-	return nil
 }

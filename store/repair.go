@@ -138,9 +138,9 @@ func (r *repair) refuseNewer() error {
 	pagesErr := checkPages(r.dir.State(), nil /* visitor */)
 
 	meta := salvageMeta(r.dir.State())
-	formatErr := checkFormat(meta.get(keyFormat))
+	formatErr := checkFormat(meta.Get(keyFormat))
 	// The garbage list names the keys that an interrupted checkpoint has left to delete.
-	list, garbageErr := unframe(bucketMeta, keyGarbage, meta.get(keyGarbage))
+	list, garbageErr := unframe(bucketMeta, keyGarbage, meta.Get(keyGarbage))
 	if garbageErr == nil {
 		_, garbageErr = decodeGarbage(list)
 	}

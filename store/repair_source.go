@@ -25,7 +25,7 @@ func (r *repair) chooseSource() (string, error) {
 		return r.dir.State(), err
 	}
 	var goal *Position
-	if p, err := decodePosition(salvageMeta(r.dir.State()).get(keyPosition)); err == nil {
+	if p, err := decodePosition(salvageMeta(r.dir.State()).Get(keyPosition)); err == nil {
 		goal = &p
 	}
 
