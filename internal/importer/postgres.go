@@ -15,6 +15,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/internal/base/outbound"
 	"github.com/rowlock/rowlock/internal/taskfile"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -55,7 +56,7 @@ func (s *Postgres) Tasks(ctx context.Context, db *pgconn.PgConn) (*taskfile.File
 	if problem := <-written; problem != nil && !errors.Is(problem, io.ErrClosedPipe) {
 		err = problem // The reader's error only repeats the writer's.
 	}
-	if line, ok := errors.AsType[*taskfile.LineError](err); ok {
+	if line, ok := errors.AsType[*input.LineError](err); ok {
 		err = fmt.Errorf("row %d: %w", line.Line, line.Err)
 	}
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -183,9 +182,6 @@ func (f *File) Batches(fn func(Batch) error) error {
 	}
 	return fn(batch)
 }
-
-// LineError is an error in the task that starts on a given line.
-type LineError = input.LineError
 
 // eachTask calls fn with each task and the line on which it starts. It takes the tasks from the
 // cache as far as that reaches, and parses the rest of the file.

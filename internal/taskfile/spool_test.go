@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"github.com/rowlock/rowlock/input"
 )
 
 func openPiped(t *testing.T, source io.Reader) *File {
@@ -41,7 +43,7 @@ func TestPipedTasksAreReadAgainFromANamelessCopy(t *testing.T) {
 func TestPipeIsNotReadBeyondAnInvalidLine(t *testing.T) {
 	f := openPiped(t, strings.NewReader("{}\n"+strings.Repeat("y\n", 4<<20)))
 	_, err := f.Check()
-	if line, ok := errors.AsType[*LineError](err); !ok || line.Line != 2 {
+	if line, ok := errors.AsType[*input.LineError](err); !ok || line.Line != 2 {
 		t.Errorf("got %v, want an error in line 2", err)
 	}
 	if f.spool.size > 1<<20 {

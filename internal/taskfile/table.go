@@ -78,7 +78,7 @@ func (t *Table) scan(r io.Reader, fn func(line int, text []byte) error) error {
 	}
 	fields, err := t.locate(rows.Columns)
 	if err != nil {
-		return &LineError{Line: rows.HeaderLine, Err: err}
+		return &input.LineError{Line: rows.HeaderLine, Err: err}
 	}
 	if t.Found != nil {
 		t.Found(rows)

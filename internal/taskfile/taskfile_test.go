@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -67,7 +68,7 @@ func TestBadLines(t *testing.T) {
 		{"\x00\xff", "line 2: it contains NUL bytes"},
 	} {
 		tasks, err := write(t, "{}\n"+c.text+"\n{}\n").Check()
-		var line *LineError
+		var line *input.LineError
 		if !errors.As(err, &line) || line.Line != 2 || !strings.HasPrefix(err.Error(), c.want) {
 			t.Errorf("%.60s: got %d tasks, %v, want %q", c.text, tasks, err, c.want)
 		}

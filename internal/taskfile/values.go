@@ -10,14 +10,14 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// InLine wraps an error in a LineError for a value that starts on the given line. A syntax error in
+// InLine wraps an error in an input.LineError for a value that starts on the given line. A syntax error in
 // a multi-line value gets the line on which it occurs.
 func InLine(number int, err error) error {
 	var syntax *input.JSONError
 	if errors.As(err, &syntax) && syntax.Line > 0 {
-		return &LineError{Line: number + syntax.Line - 1, Err: &input.JSONError{Character: syntax.Character, Problem: syntax.Problem}}
+		return &input.LineError{Line: number + syntax.Line - 1, Err: &input.JSONError{Character: syntax.Character, Problem: syntax.Problem}}
 	}
-	return &LineError{Line: number, Err: err}
+	return &input.LineError{Line: number, Err: err}
 }
 
 // Values calls fn with each JSON value of a file of tasks or schedules, and adds the line to fn's
@@ -43,14 +43,14 @@ func values(r io.Reader, longest int, fn func(line int, text []byte) error) erro
 		switch {
 		case errors.Is(err, io.EOF):
 			if list > 0 && !closed {
-				return &LineError{Line: s.line, Err: fmt.Errorf("the array that starts on line %d is not closed: "+
+				return &input.LineError{Line: s.line, Err: fmt.Errorf("the array that starts on line %d is not closed: "+
 					"the file is truncated", list)}
 			}
 			return nil
 		case err != nil:
 			return err
 		case closed:
-			return &LineError{Line: s.line, Err: errors.New("unexpected data after the array")}
+			return &input.LineError{Line: s.line, Err: errors.New("unexpected data after the array")}
 		case c == '[' && first:
 			list = s.line
 		case c == ']' && list > 0:
@@ -105,7 +105,7 @@ func (s *splitter) value(c byte) ([]byte, error) {
 	for depth > 0 {
 		chunk, err := s.in.Peek(max(s.in.Buffered(), 1))
 		if errors.Is(err, io.EOF) {
-			return nil, &LineError{Line: begin, Err: input.ErrCutOff}
+			return nil, &input.LineError{Line: begin, Err: input.ErrCutOff}
 		} else if err != nil {
 			return nil, err
 		}
@@ -116,9 +116,9 @@ func (s *splitter) value(c byte) ([]byte, error) {
 			case escaped:
 				escaped = false
 			case quoted && c == '\n', c == '{' && !quoted && s.line > begin && last != ':' && last != ',' && last != '[':
-				return nil, &LineError{Line: begin, Err: input.ErrCutOff}
+				return nil, &input.LineError{Line: begin, Err: input.ErrCutOff}
 			case len(s.text)+n >= s.maxBytes:
-				return nil, &LineError{Line: begin, Err: fmt.Errorf("the line is longer than %d bytes", s.maxBytes)}
+				return nil, &input.LineError{Line: begin, Err: fmt.Errorf("the line is longer than %d bytes", s.maxBytes)}
 			case quoted:
 				quoted = c != '"'
 				escaped = c == '\\'

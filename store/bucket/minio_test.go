@@ -17,6 +17,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/rowlock/rowlock/internal/base/bucket"
 	"github.com/rowlock/rowlock/internal/test/process"
 )
 
@@ -101,7 +102,7 @@ func exercise(ctx context.Context, b *s3) error {
 		_, read = o.ReadAt(make([]byte, 1), 0)
 		o.Close()
 	}
-	return errors.Join(b.Probe(ctx), putLarge, putSmall, list, locate, read, b.Remove(ctx, "large"), Discard(ctx, b, "small"))
+	return errors.Join(b.Probe(ctx), putLarge, putSmall, list, locate, read, b.Remove(ctx, "large"), bucket.Discard(ctx, b, "small"))
 }
 
 // TestMinIO checks the guide's policy, and that discarded objects take no space.
@@ -124,7 +125,7 @@ func TestMinIO(t *testing.T) {
 	}
 	b := m.with(strings.Replace(policy, `"s3:DeleteObject"`, `"s3:DeleteObject", "s3:DeleteObjectVersion"`, 1))
 	_, err = b.Put(t.Context(), "merged", strings.NewReader("x"))
-	must(t, errors.Join(err, Discard(t.Context(), b, "merged")))
+	must(t, errors.Join(err, bucket.Discard(t.Context(), b, "merged")))
 	for o := range m.as("root").client().ListObjects(t.Context(), "backups", minio.ListObjectsOptions{Prefix: "rowlock/merged", WithVersions: true}) {
 		t.Errorf("got the version %+v of a discarded object, want none", o)
 	}

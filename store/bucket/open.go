@@ -8,7 +8,6 @@ package bucket
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/url"
 	"strings"
 
@@ -79,16 +78,3 @@ func openPath(path string) (Bucket, error) {
 
 // Same reports whether a and b are the same destination.
 func Same(a, b Bucket) bool { return bucket.Same(a, b) }
-
-// Discard removes an object and, if possible, frees its space in a versioned bucket.
-func Discard(ctx context.Context, b Bucket, name string) error {
-	return bucket.Discard(ctx, b, name)
-}
-
-// Stream calls write, stores the bytes that write produces as the object name, and returns the
-// object's size in bytes.
-func Stream(
-	ctx context.Context, to Bucket, name string, write func(ctx context.Context, w io.Writer) error,
-) (size int64, err error) {
-	return bucket.Stream(ctx, to, name, write)
-}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/rowlock/rowlock/internal/base/bucket"
 	"github.com/rowlock/rowlock/store/bucket/buckettest"
 )
 
@@ -47,7 +48,7 @@ func TestBrokenSourceKeepsPreviousObject(t *testing.T) {
 				t.Run(fmt.Sprint(kind, " ", end, " after ", size), func(t *testing.T) {
 					_, err := b.Put(t.Context(), "backup", strings.NewReader("good"))
 					must(t, err)
-					_, err = Stream(t.Context(), b, "backup", func(_ context.Context, w io.Writer) error {
+					_, err = bucket.Stream(t.Context(), b, "backup", func(_ context.Context, w io.Writer) error {
 						_, _ = w.Write(noise(size))
 						return end
 					})

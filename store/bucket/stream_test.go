@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"testing"
+
+	"github.com/rowlock/rowlock/internal/base/bucket"
 )
 
 // failingBucket is a Bucket whose Put fails after reading one byte.
@@ -24,7 +26,7 @@ func (d *failingBucket) Put(_ context.Context, _ string, r io.Reader) (int64, er
 func TestStream(t *testing.T) {
 	for name, b := range all(t) {
 		want := noise(200_000)
-		n, err := Stream(t.Context(), b, "x/one", func(_ context.Context, w io.Writer) error {
+		n, err := bucket.Stream(t.Context(), b, "x/one", func(_ context.Context, w io.Writer) error {
 			_, err := w.Write(want)
 			return err
 		})
@@ -32,7 +34,7 @@ func TestStream(t *testing.T) {
 			t.Errorf("%s: %d bytes: %v", name, n, err)
 		}
 		failed := errors.New("the writer failed")
-		if _, err := Stream(t.Context(), b, "x/one", func(_ context.Context, w io.Writer) error {
+		if _, err := bucket.Stream(t.Context(), b, "x/one", func(_ context.Context, w io.Writer) error {
 			_, err := w.Write([]byte("part"))
 			return errors.Join(err, failed)
 		}); !errors.Is(err, failed) {
@@ -63,7 +65,7 @@ func TestStreamStopsWriterWhenDestinationFails(t *testing.T) {
 			}
 		},
 	} {
-		if _, err := Stream(t.Context(), &failingBucket{err: broken}, "x", write); !errors.Is(err, broken) {
+		if _, err := bucket.Stream(t.Context(), &failingBucket{err: broken}, "x", write); !errors.Is(err, broken) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
