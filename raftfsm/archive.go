@@ -132,10 +132,7 @@ func (a *archiver) lag(replicatedAt task.Time) time.Duration {
 }
 
 // newArchiver returns nil if archiving is not configured. It creates the counters in either case.
-// hold keeps the entries from index onward in this member's log until release is called.
-func (n *Node) newArchiver(
-	stateClock *clock.Clock, hold func(index uint64) (release func(linger bool)),
-) *archiver {
+func (n *Node) newArchiver(stateClock *clock.Clock) *archiver {
 	config := n.config.Archive
 	counters := n.metrics.archive()
 	if config == nil {
@@ -158,7 +155,6 @@ func (n *Node) newArchiver(
 		clock:          stateClock,
 		now:            n.Now,
 		full:           n.saveFull,
-		hold:           hold,
 		logger:         n.config.Logger,
 		metrics:        counters,
 		calls:          newBoundedCall(),

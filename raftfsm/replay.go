@@ -77,7 +77,6 @@ type Replayed struct {
 	StateTime time.Time
 	Hash      uint64 // state hash
 	LiveTasks uint64
-	Level     uint32 // feature level
 	Entries   uint64 // number of entries applied after the full backup
 	// Verified is the last index at which the replayed state's hash matched the hash of the
 	// cluster's majority. It is 0 if the log had no such hash.
@@ -499,7 +498,6 @@ func (p *replayer) finish() (Replayed, error) {
 
 	result := p.reachedState()
 	result.Path = store.Dir(p.config.Dir).State()
-	result.Level = p.machine.FeatureLevel()
 	result.Audit = p.machine.AuditBefore(0, math.MaxInt32) // all records
 	return result, nil
 }

@@ -20,12 +20,11 @@ import (
 // configuration are read from the file's position, so raft and the file cannot disagree about the
 // file's contents.
 type snapshots struct {
-	sending     *atomic.Int32 // number of snapshots being sent
-	store       *store.Store
-	checkpoints *checkpointer
-	compactor   *compactor
-	metrics     *metrics
-	dir         string
+	sending   *atomic.Int32 // number of snapshots being sent
+	store     *store.Store
+	compactor *compactor
+	metrics   *metrics
+	dir       string
 
 	mu       sync.Mutex // guards received
 	received *image     // verified snapshot from the leader that is not installed yet

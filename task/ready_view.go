@@ -119,11 +119,10 @@ func (m *Machine) isLeasedBefore(a, b *record, ageOf func(*record) Duration) boo
 	return priorityA > priorityB
 }
 
-// Hold lists the conditions that prevent a pending task from being leased, other than an ActiveHold
-// or an OpenBreaker.
+// Hold lists the conditions that prevent a pending task from being leased, other than an ActiveHold,
+// an OpenBreaker or the cluster's suspension.
 type Hold struct {
-	Suspended bool // the cluster is suspended
-	Paused    bool // the queue is paused
+	Paused bool // the queue is paused
 
 	// Running is the number of running tasks in the queue if that has reached MaxRunning, and
 	// otherwise 0.
@@ -158,7 +157,6 @@ func (m *Machine) Hold(id ID) (h Hold) {
 	}
 	rec := m.tasks.at(slot)
 	queue := m.queueOf(rec)
-	h.Suspended = m.isClusterSuspended()
 	h.Paused = queue.mode == QueuePaused
 
 	if limit := uint64(queue.settings.MaxRunning); limit > 0 && queue.live[Running] >= limit {

@@ -97,7 +97,7 @@ func (t *Tree) Around(id string) *Tree {
 // Write draws the tree and marks the task with the given ID. A task with several parents appears
 // under each of them, but its children appear only under the first.
 func (t *Tree) Write(w io.Writer, id string) error {
-	d := drawing{tree: t, children: map[string][]Edge{}, nodes: map[string]Node{}, drawn: map[string]bool{}, id: id, list: list.NewWriter()}
+	d := drawing{children: map[string][]Edge{}, nodes: map[string]Node{}, drawn: map[string]bool{}, id: id, list: list.NewWriter()}
 	d.list.SetStyle(list.StyleConnectedLight)
 	isChild := map[string]bool{}
 	for _, n := range t.Nodes {
@@ -117,7 +117,6 @@ func (t *Tree) Write(w io.Writer, id string) error {
 }
 
 type drawing struct {
-	tree     *Tree
 	children map[string][]Edge
 	nodes    map[string]Node
 	drawn    map[string]bool

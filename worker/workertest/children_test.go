@@ -105,9 +105,9 @@ func TestEveryFieldIsKnown(t *testing.T) {
 		noEffect = "task_id token backoff ttl_seconds batch_id on_parent_failure debounce_max_seconds max_worker_deaths"
 	)
 	known := strings.Fields(converted + " " + neverSent + " " + noEffect)
-	for _, o := range taskoption.All() {
-		if view.Field(o.Name, &pb.LeasedTask{}) == nil {
-			known = append(known, o.Name)
+	for _, option := range taskoption.All() {
+		if view.Field(option, &pb.LeasedTask{}) == nil {
+			known = append(known, option)
 		}
 	}
 	for _, message := range []proto.Message{&pb.JournalWrite{}, &pb.NewTask{}} {

@@ -21,19 +21,13 @@ import (
 // notOptions are the fields of both messages that each kind of copy handles in its own way.
 var notOptions = []string{"payload", "run_at", "depends_on", "dependencies", "on_parent_failure", "ref", "batch_id"}
 
-// Option names a task option.
-type Option struct {
-	Name   string // in protobuf and JSON
-	GoName string // in the generated structs
-}
-
-// All returns the options in the order in which NewTask declares them.
-func All() (options []Option) {
+// All returns the options' names in protobuf and JSON, in the order in which NewTask declares them.
+func All() (options []string) {
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[rowlockv1.NewTask]()) {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		_, stored := reflect.TypeFor[rowlockv1.Task]().FieldByName(field.Name)
 		if stored && field.IsExported() && !slices.Contains(notOptions, name) {
-			options = append(options, Option{Name: name, GoName: field.Name})
+			options = append(options, name)
 		}
 	}
 	return options

@@ -91,8 +91,8 @@ func Copy[To, From any](r *Rules, to *To, from From) {
 // no rule converts its type.
 func Options[To, From any](r *Rules) func(*To, *From) {
 	var steps []step
-	for _, o := range taskoption.All() {
-		name := strings.TrimSuffix(o.Name, "_seconds")
+	for _, option := range taskoption.All() {
+		name := strings.TrimSuffix(option, "_seconds")
 		to := find(reflect.TypeFor[To](), name)
 		from := find(reflect.TypeFor[From](), name)
 		steps = append(steps, newStep(to, from, r.plan(to.Type, from.Type)))
