@@ -146,8 +146,8 @@ func checkPayloads(t *testing.T, v *View, live []task.Task, payloads map[task.ID
 func checkCallbackPanics(t *testing.T, v *View, queue uint32) {
 	t.Helper()
 	for name, read := range map[string]func() error{
-		"PassEncoded": func() error {
-			return v.PassEncoded(queue, 0, math.MaxInt64, false, func(uint64, task.EncodedTask) bool { panic("bug") })
+		"PassHeadlines": func() error {
+			return v.PassHeadlines(queue, 0, math.MaxInt64, false, func(uint64, task.Headline) bool { panic("bug") })
 		},
 		"Sift": func() error {
 			_, err := v.Sift(queue, 0, math.MaxInt64, Prefilter{Payload: func(_, _ []byte) bool { panic("bug") }})
@@ -177,8 +177,7 @@ func checkFinished(t *testing.T, v *View, m *task.Machine, finished []task.ID, p
 	checkCallbackPanics(t, v, queue.Number)
 	for _, backwards := range []bool{false, true} {
 		var passed []task.ID
-		must(t, v.PassEncoded(queue.Number, queue.History.First+1, queue.History.Next, backwards, func(_ uint64, encoded task.EncodedTask) bool {
-			h := encoded.Headline
+		must(t, v.PassHeadlines(queue.Number, queue.History.First+1, queue.History.Next, backwards, func(_ uint64, h task.Headline) bool {
 			if h.State != task.Completed || h.Kind != from[slices.Index(finished, h.ID)].Kind {
 				t.Errorf("task %v begins with %+v", h.ID, h)
 			}

@@ -393,13 +393,6 @@ type Headline struct {
 	Kind     string
 }
 
-// EncodedTask is a finished task in its stored form, for filtering by a search. The payload's
-// checksum is not verified.
-type EncodedTask struct {
-	Headline
-	Record, Payload []byte
-}
-
 // ReadHeadline decodes only the start of a history record, which is enough for a search to reject
 // most records.
 func ReadHeadline(b []byte) (headline Headline, err error) {
