@@ -14,7 +14,7 @@ import (
 
 // withQuota puts the queue of a turnsFixture under a quota, and returns a guard that uses the fixture's clock.
 func (f *turnsFixture) withQuota(limits task.QuotaLimits) *quotaGuard {
-	f.apply(task.PutQuota("q*", limits, task.AnyRevision))
+	f.apply(task.PutQuota("q*", limits, "", task.AnyRevision))
 	f.guard.replica.metered.Store(true)
 	g := f.guard.quotas
 	g.now = f.guard.steps.now
@@ -164,7 +164,7 @@ func TestEveryFullLimitIsPaced(t *testing.T) {
 func TestChildrenDoNotWaitForTheirParents(t *testing.T) {
 	f := newTurnsFixture(t, 0)
 	g := f.withQuota(task.QuotaLimits{PayloadBytes: 1})
-	f.apply(task.PutQuota("q.child", task.QuotaLimits{Schedules: 1}, task.AnyRevision)) // does not cover the parents
+	f.apply(task.PutQuota("q.child", task.QuotaLimits{Schedules: 1}, "", task.AnyRevision)) // does not cover the parents
 	spawn := func(id task.ID, name string, want bool) {
 		t.Helper()
 		child := &task.NewTask{Queue: "q.child", Payload: make([]byte, 100_000)} // more than paceBurst

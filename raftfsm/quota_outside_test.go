@@ -18,7 +18,7 @@ func newOutsideFixture(t *testing.T, pattern string, limits task.QuotaLimits) ou
 	f := newTurnsFixture(t, 0)
 	f.now = time.Unix(1, 0)
 	g := f.withQuota(task.QuotaLimits{Schedules: 9})
-	f.apply(task.PutQuota(pattern, limits, task.AnyRevision),
+	f.apply(task.PutQuota(pattern, limits, "", task.AnyRevision),
 		&task.PutSchedule{Name: "s", Spec: task.ScheduleSpec{Expression: "* * * * *"}, Template: task.NewTask{Queue: "b.cron"}, Next: 60e6})
 	return outsideFixture{f, g}
 }

@@ -119,7 +119,7 @@ func (r random) putDocument() task.Command {
 	c := &task.PutDocument{Body: []byte(some(r, "body", "", "x", "quite long a body"))}
 	c.Space, c.Name = r.documentName()
 	if c.Space == task.SpaceQuota { // only the leader enforces these limits, but Check recounts their use
-		c = task.PutQuota(c.Name, task.QuotaLimits{MemoryBytes: 1, PayloadBytes: 1, Schedules: 1}, 0)
+		c = task.PutQuota(c.Name, task.QuotaLimits{MemoryBytes: 1, PayloadBytes: 1, Schedules: 1}, "", 0)
 	}
 	c.If = r.expectation(r.m.document(c.Space, c.Name))
 	if r.number("good name", 0, 20) == 20 {

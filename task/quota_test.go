@@ -18,7 +18,7 @@ func newWithQuotas(t *testing.T) *direct {
 }
 
 func (d *direct) setQuota(pattern string, limits task.QuotaLimits) {
-	d.do(task.PutQuota(pattern, limits, task.AnyRevision))
+	d.do(task.PutQuota(pattern, limits, "", task.AnyRevision))
 }
 
 func (d *direct) quotaUse(pattern string) task.QuotaUse {
@@ -150,7 +150,7 @@ func TestQuotasApplyAlikeAfterRestarts(t *testing.T) {
 		}
 		switch random.IntN(20) {
 		case 0:
-			cs = append(cs, task.PutQuota(pattern, task.QuotaLimits{HistoryBytes: random.Uint64N(3000), Queues: random.Uint64N(8)}, 0))
+			cs = append(cs, task.PutQuota(pattern, task.QuotaLimits{HistoryBytes: random.Uint64N(3000), Queues: random.Uint64N(8)}, "", 0))
 		case 1:
 			cs = append(cs, &task.DeleteDocument{Space: task.SpaceQuota, Name: pattern})
 		case 2, 3:
@@ -198,7 +198,7 @@ func BenchmarkQuotas(b *testing.B) {
 				if i > 0 {
 					pattern = fmt.Sprintf("team%d.*", i)
 				}
-				apply(b, m, g, task.PutQuota(pattern, task.QuotaLimits{MemoryBytes: 1 << 30, HistoryBytes: 64 << 20}, task.AnyRevision))
+				apply(b, m, g, task.PutQuota(pattern, task.QuotaLimits{MemoryBytes: 1 << 30, HistoryBytes: 64 << 20}, "", task.AnyRevision))
 			}
 			for n := 0; b.Loop(); n++ {
 				if n%perEntry != 0 {

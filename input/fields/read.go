@@ -157,8 +157,7 @@ type Reader struct {
 	// sets that field.
 	Short map[protoreflect.Name]protoreflect.Name
 
-	// EmptyLists accepts [] for an empty object or map, because PHP encodes both alike. ReadOver does
-	// not support it.
+	// EmptyLists accepts [] for an empty object or map, because PHP encodes both alike.
 	EmptyLists bool
 
 	// Ignore, if set, selects the unknown fields of the outermost object that are skipped instead of
@@ -206,29 +205,6 @@ func (r Reader) Read(text []byte, m proto.Message) error {
 		return err
 	}
 	return r.readObject(trimSpace(text), m.ProtoReflect())
-}
-
-// ReadOver decodes a JSON object into a message that contains defaults. The object's non-null
-// fields replace the defaults, except that map entries are merged.
-func (r Reader) ReadOver(text []byte, defaults proto.Message) error {
-	message := defaults.ProtoReflect()
-	decoded := message.New().Interface()
-	if err := r.Read(text, decoded); err != nil {
-		return err
-	}
-
-	// Merge would append to lists, merge nested messages and skip zero values, so the fields that the
-	// text replaces are cleared first.
-	object, _ := value(text)
-	err := members(object, func(name string, raw []byte) error {
-		field := r.findField(message.Descriptor().Fields(), name)
-		if !isNull(raw) && !field.IsMap() {
-			message.Clear(field)
-		}
-		return nil
-	})
-	proto.Merge(defaults, decoded)
-	return err
 }
 
 // findField returns the field with the given name in this format, or nil if there is none.

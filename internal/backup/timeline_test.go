@@ -78,7 +78,7 @@ func (s *shelf) rewrite(edit func(entries []logarchive.Entry) [][]logarchive.Ent
 	must(s.t, err)
 	chain := logarchive.NewChain(s, line.Segments, logarchive.LinkOf(m), archive.Keys{})
 	var entries []logarchive.Entry
-	for last, _ := line.Reach(m.Index); chain.End().Index < last; {
+	for last, _ := line.Reach(m.Index); m.Index+uint64(len(entries)) < last; {
 		some, _, err := chain.Next(s.t.Context())
 		must(s.t, err)
 		entries = append(entries, some...)

@@ -2,6 +2,8 @@ package taskfile
 
 import (
 	"bufio"
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -50,11 +52,36 @@ func randomDefaults(r *rand.Rand) *rowlockv1.NewTask {
 	)
 }
 
+// readOver decodes a JSON object into a task that contains defaults. The object's non-null fields
+// replace the defaults, except that map entries are merged.
+func readOver(text []byte, defaults *rowlockv1.NewTask) error {
+	decoded := &rowlockv1.NewTask{}
+	if err := reader.Read(text, decoded); err != nil {
+		return err
+	}
+	var given map[string]any
+	if err := json.Unmarshal(text, &given); err != nil {
+		return err
+	}
+
+	// Merge would append to lists, merge nested messages and skip zero values.
+	message := defaults.ProtoReflect()
+	all := message.Descriptor().Fields()
+	for name, value := range given {
+		field := cmp.Or(all.ByTextName(cmp.Or(reader.Names[name], name)), all.ByJSONName(name))
+		if value != nil && !field.IsMap() {
+			message.Clear(field)
+		}
+	}
+	proto.Merge(defaults, decoded)
+	return nil
+}
+
 // modelParse merges each text into its own copy of the defaults.
 func modelParse(text string, defaults *rowlockv1.NewTask) (*rowlockv1.NewTask, error) {
 	t := &rowlockv1.NewTask{Queue: "default"}
 	proto.Merge(t, defaults)
-	if err := reader.ReadOver([]byte(text), t); err != nil {
+	if err := readOver([]byte(text), t); err != nil {
 		return nil, explainFieldError(err)
 	}
 	if t.GetQueue() == "" {

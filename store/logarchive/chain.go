@@ -50,9 +50,6 @@ func NewChain(b bucket.Bucket, segments []Segment, full Link, keys archive.Keys)
 	return &Chain{bucket: b, keys: keys, segments: segments, at: full}
 }
 
-// End returns the position after the entries read so far.
-func (c *Chain) End() Link { return c.at }
-
 // Next reads the next archive, and returns its manifest and the entries that have not been returned
 // before. The caller may retain them. Next returns io.EOF at the end of the chain.
 //

@@ -74,17 +74,3 @@ func PrintOf(text string) Print {
 	var buffer [512]byte
 	return Print(xxhash.Sum64(normalize(buffer[:0], text)))
 }
-
-// Normalize returns the text from which a fingerprint is computed. It masks the details that vary
-// between failures:
-//
-//   - Quoted text becomes <text>.
-//   - A path or URL becomes <path>.
-//   - A UUID, a 0x number, or a word of at least eight hexadecimal digits becomes <id>. So does a
-//     word whose part after the last underscore, if any, has at least twelve characters and mixes
-//     letters and digits.
-//   - A word that begins with a digit, such as a number, time, address or duration, becomes <n>.
-//   - Digits within other words become #.
-//
-// Each run of white space becomes one space.
-func Normalize(text string) string { return string(normalize(nil, text)) }

@@ -7,6 +7,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+func normalized(text string) string { return string(normalize(nil, text)) }
+
 // TestNormalize uses error messages typical of Go, Python and Java programs.
 func TestNormalize(t *testing.T) {
 	for text, want := range map[string]string{
@@ -50,7 +52,7 @@ func TestNormalize(t *testing.T) {
 		`id_7 and 0x1f, 12e4 of a1b2c3d4e5`:           `id_# and <id>, <n> of <id>`,
 		``:                                            ``,
 	} {
-		if got := Normalize(text); got != want {
+		if got := normalized(text); got != want {
 			t.Errorf("%s\n got %s\nwant %s", text, got, want)
 		}
 	}
@@ -66,7 +68,7 @@ func TestFingerprintGroupsSimilarErrors(t *testing.T) {
 	}
 	for _, x := range same {
 		if PrintOf(x[0]) != PrintOf(x[1]) {
-			t.Errorf("%q and %q differ: %q, %q", x[0], x[1], Normalize(x[0]), Normalize(x[1]))
+			t.Errorf("%q and %q differ: %q, %q", x[0], x[1], normalized(x[0]), normalized(x[1]))
 		}
 	}
 	if PrintOf("connection refused") == PrintOf("connection reset") {
@@ -87,13 +89,13 @@ func TestFingerprintGroupsSimilarErrors(t *testing.T) {
 	}
 }
 
-// FuzzNormalize checks that Normalize never panics, and that its output grows only by the size of the masks.
+// FuzzNormalize checks that normalize never panics, and that its output grows only by the size of the masks.
 func FuzzNormalize(f *testing.F) {
 	for _, text := range []string{`dial "x" /a/b 12.5`, `'`, `\\\\a`, "a://b", "0x", "\xff\xfe1"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if got := Normalize(text); len(got) > 6*len(text) {
+		if got := normalized(text); len(got) > 6*len(text) {
 			t.Errorf("%d bytes of %d", len(got), len(text))
 		}
 	})

@@ -9,8 +9,18 @@ import "strings"
 //	before  open /tmp/a.csv: user "bob" timed out after 30s
 //	after   open <path>: user <text> timed out after <n>
 //
-// Normalize lists the rules. A word is a run of letters, digits and underscores, and every byte
-// outside ASCII counts as a letter.
+// A word is a run of letters, digits and underscores, and every byte outside ASCII counts as a
+// letter. The rules are:
+//
+//   - Quoted text becomes <text>.
+//   - A path or URL becomes <path>.
+//   - A UUID, a 0x number, or a word of at least eight hexadecimal digits becomes <id>. So does a
+//     word whose part after the last underscore, if any, has at least twelve characters and mixes
+//     letters and digits.
+//   - A word that begins with a digit, such as a number, time, address or duration, becomes <n>.
+//   - Digits within other words become #.
+//
+// Each run of white space becomes one space.
 
 const (
 	// maxQuoted is the maximum length of quoted text that is masked. If the closing quote is
@@ -22,7 +32,7 @@ const (
 	minID = 12
 )
 
-// normalize appends the normalized text to b; see Normalize. It must be fast, because grouping dead
+// normalize appends the normalized text to b. It must be fast, because grouping dead
 // letters by cause fingerprints all of them. It makes a single pass, stops only at characters that
 // can start a mask, and copies the rest in chunks.
 func normalize(b []byte, text string) []byte {
