@@ -18,7 +18,6 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
 	"github.com/rowlock/rowlock/rpc/members"
-	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -55,9 +54,6 @@ type Config struct {
 	// and the rest share one label. The same number limits the labels of schedules and of kinds.
 	// The default is 100.
 	MetricQueues int
-
-	// Limits are the size limits of a request.
-	Limits message.Limits
 
 	// MemoryLimit is the member's memory in bytes, from which the limits on requests are derived. The
 	// default is the Go memory limit.
@@ -185,7 +181,6 @@ func (c Config) withDefaults() (Config, error) {
 		c.concurrency = defaultConcurrencyLimits().fitToMemory(c.MemoryLimit)
 	}
 	c.Network = network.Or(c.Network, network.TCP{})
-	c.Limits = c.Limits.WithDefaults()
 	return c, c.validate()
 }
 
@@ -209,7 +204,7 @@ func (c Config) validate() error {
 			return errors.New("api: the " + l.name + " address must be host:port: " + err.Error())
 		}
 	}
-	return c.Limits.Validate()
+	return nil
 }
 
 // CheckAllowedHosts validates a value for Config.AllowedHosts.

@@ -119,7 +119,7 @@ func TestPartlyAppliedRequestIsNotRepeated(t *testing.T) {
 		w.Until(func() bool { return len(w.Acked) == 1 })
 
 		for queue, why := range map[string]error{"deposed": &raftfsm.NotLeaderError{}, "stopped": raftfsm.ErrStopped} {
-			tasks := &taskService{node: &deposedNode{Node: m.Node, why: why}, limits: m.server.cfg.Limits, now: time.Now}
+			tasks := &taskService{node: &deposedNode{Node: m.Node, why: why}, now: time.Now}
 			list := rpctest.Some(message.PartTasks+1, queue)
 			list[message.PartTasks].DependsOn = []string{parent} // the parent has finished, so the second part reads the history
 			info := &grpc.UnaryServerInfo{FullMethod: pb.TaskService_Enqueue_FullMethodName}

@@ -117,7 +117,6 @@ const callWorkers = 64
 func (s *Server) newTaskService() *taskService {
 	return &taskService{
 		node:    s.cfg.Node,
-		limits:  s.cfg.Limits,
 		now:     s.cfg.AgreedNow,
 		workers: s.workers,
 	}
@@ -177,10 +176,10 @@ func (s *Server) newBaseGRPC(interceptor *interceptor, more ...grpc.ServerOption
 func (s *Server) registerServices(server registrar) {
 	cfg := &s.cfg
 	pb.RegisterTaskServiceServer(server, s.newTaskService())
-	pb.RegisterWorkflowServiceServer(server, &workflowService{node: cfg.Node, limits: cfg.Limits})
+	pb.RegisterWorkflowServiceServer(server, &workflowService{node: cfg.Node})
 	pb.RegisterQueueServiceServer(server, &queueService{node: cfg.Node, now: cfg.AgreedNow})
 	pb.RegisterScheduleServiceServer(server, s.schedules)
-	pb.RegisterBatchServiceServer(server, &batchService{node: cfg.Node, limits: cfg.Limits})
+	pb.RegisterBatchServiceServer(server, &batchService{node: cfg.Node})
 	pb.RegisterClusterServiceServer(server, &clusterService{
 		node:      cfg.Node,
 		version:   cfg.Version,
@@ -196,7 +195,6 @@ func (s *Server) registerServices(server registrar) {
 		node:    cfg.Node,
 		workers: s.workers,
 		streams: s.streams,
-		limits:  cfg.Limits,
 		now:     cfg.AgreedNow,
 	})
 	pb.RegisterOperationServiceServer(server, &operationService{node: cfg.Node, now: cfg.AgreedNow})

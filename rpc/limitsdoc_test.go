@@ -21,10 +21,10 @@ func TestLimitsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, r := message.Limits{}.WithDefaults(), defaultConcurrencyLimits()
+	r := defaultConcurrencyLimits()
 	for _, row := range []string{
-		fmt.Sprintf("| payload | %d MiB;", l.PayloadBytes>>20),
-		fmt.Sprintf("| result | %d MiB |", l.ResultBytes>>20),
+		fmt.Sprintf("| payload | %d MiB;", message.MaxValueBytes>>20),
+		fmt.Sprintf("| result | %d MiB |", message.MaxValueBytes>>20),
 		fmt.Sprintf("| step value, checkpoint or signal payload | %d MiB |", task.MaxEntryValue>>20),
 		fmt.Sprintf("| [journal](guides/steps.md) | %s entries, ", thousands(task.MaxJournalEntries)),
 		fmt.Sprintf("| error text | %d KiB, ", message.MaxErrorText>>10),
@@ -40,7 +40,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		fmt.Sprintf("| a queue's rate | %d million tasks, in a period of up to %d h |", maxRateTasks/1_000_000, maxRateSeconds/3600),
 		fmt.Sprintf("| a row of a CSV file | %d MiB |", table.MaxRowBytes>>20),
 		fmt.Sprintf("| dependencies | %d |", message.MaxParents),
-		fmt.Sprintf("| tasks per enqueue | %s, or %d MiB |", thousands(l.BatchTasks), l.BatchBytes>>20),
+		fmt.Sprintf("| tasks per enqueue | %s, or %d MiB |", thousands(message.MaxBatchTasks), message.MaxBatchBytes>>20),
 		fmt.Sprintf("| task IDs per change | %s |", thousands(message.MaxIDs)),
 		fmt.Sprintf("| tasks per page | %s, ", thousands(message.MaxPage)),
 		fmt.Sprintf("| one step of a bulk operation | %d tasks, or about %d MiB |", task.MaxOperationStep, task.WorkBytes>>20),
@@ -51,7 +51,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 			thousands(task.MaxSchedules), task.MaxScheduleBytes>>20, thousands(task.MaxScheduleLive)),
 		fmt.Sprintf("| unfinished [bulk operations](guides/operations.md) | %d |", task.MaxOperations),
 		fmt.Sprintf("| quotas | %s |", thousands(task.MaxQuotas)),
-		fmt.Sprintf("| leases per worker | %s |", thousands(l.Held)),
+		fmt.Sprintf("| leases per worker | %s |", thousands(message.MaxHeld)),
 		fmt.Sprintf("| queues per worker | %d |", message.MaxSessionQueues),
 		fmt.Sprintf("| kinds per worker | %s.", thousands(message.MaxSessionKinds)),
 		fmt.Sprintf("| Watch streams per member | %d |", watch.MaxStreams),

@@ -27,9 +27,9 @@ func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest)
 		return err
 	}
 	if b == nil {
-		g.Tasks, err = s.limits.NewGraph(in)
-	} else if g.Tasks, err = s.limits.NewMembers(in); err == nil {
-		g.Callbacks, err = s.limits.Callbacks(b)
+		g.Tasks, err = message.NewGraph(in)
+	} else if g.Tasks, err = message.NewMembers(in); err == nil {
+		g.Callbacks, err = message.Callbacks(b)
 	}
 	if err != nil {
 		return fault.Invalid("%s%v", holder, err)
@@ -38,7 +38,7 @@ func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest)
 		if err := checkRepeatable(&g.Tasks[i]); err != nil {
 			return fault.Invalid("%s%v", holder, err)
 		}
-		if err := checkExpanded(holder+"tasks.", c.Name, &g.Tasks[i], s.limits.PayloadBytes); err != nil {
+		if err := checkExpanded(holder+"tasks.", c.Name, &g.Tasks[i], message.MaxValueBytes); err != nil {
 			return err
 		}
 	}

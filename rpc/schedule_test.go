@@ -306,7 +306,7 @@ func TestResumeDuringPutUsesNewSpec(t *testing.T) {
 		}
 		put("0 0 29 2 *")
 		puts := 0
-		service := &scheduleService{limits: m.server.cfg.Limits, now: time.Now, waits: m.server.schedules.waits, node: &busyNode{Node: m.Node, meanwhile: func() {
+		service := &scheduleService{now: time.Now, waits: m.server.schedules.waits, node: &busyNode{Node: m.Node, meanwhile: func() {
 			if puts++; puts == 1 {
 				put("* * * * *")
 			}

@@ -10,7 +10,6 @@ func TestInvalidConfigIsRejected(t *testing.T) {
 			"no node":      func(c *Config) { c.Node = nil },
 			"no logger":    func(c *Config) { c.Logger = nil },
 			"bad address":  func(c *Config) { c.APIAddr = "nowhere" },
-			"bad limits":   func(c *Config) { c.Limits.Held = 1 << 20 },
 			"port in use":  func(c *Config) { c.HTTPAddr = m.Server.HTTPAddr() },
 			"same metrics": func(c *Config) { c.Registerer = m.Registry },
 		} {

@@ -23,13 +23,12 @@ type stepService struct {
 	node    node.StepKeeper
 	workers *work.Service
 	streams *stepstream.Service
-	limits  message.Limits
 	now     func() time.Time
 }
 
 // SignalTask sends a signal to a task.
 func (s *stepService) SignalTask(ctx context.Context, req *pb.SignalTaskRequest) (*pb.SignalTaskResponse, error) {
-	c, err := s.limits.Signal(req)
+	c, err := message.Signal(req)
 	if err != nil {
 		return nil, err
 	}

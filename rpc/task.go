@@ -15,7 +15,6 @@ import (
 type taskService struct {
 	pb.UnimplementedTaskServiceServer
 	node    node.Lessor
-	limits  message.Limits
 	now     func() time.Time
 	workers *work.Service
 }

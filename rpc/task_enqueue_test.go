@@ -219,7 +219,7 @@ func TestPartlyAppliedEnqueueIsNotRefused(t *testing.T) {
 			for earlierParts, want := range []string{reason, "unknown_outcome"} {
 				req.Tasks = append(rpctest.Some(earlierParts*message.PartTasks, reason), child)
 				refusing := &refusingNode{Node: m.Node, accepts: earlierParts + 1, refusal: refusal}
-				tasks := &taskService{limits: m.server.cfg.Limits, now: time.Now, node: refusing}
+				tasks := &taskService{now: time.Now, node: refusing}
 				_, err := tasks.Enqueue(node.BeginCall(m.Ctx(), m.Node.Timeline()), req)
 				if got := fault.Reason(fault.Status(err)); got != want {
 					t.Errorf("%s after %d parts: got the reason %q, want %s", reason, earlierParts, got, want)

@@ -199,7 +199,7 @@ func (m *Asynq) convert(t asynq.Task) (*rowlockv1.NewTask, error) {
 	}
 	// Validate the task now, because a task that the servers would reject must not be taken from
 	// Redis.
-	return next, message.Limits{}.WithDefaults().NewTask(&task.NewTask{}, next)
+	return next, message.NewTask(&task.NewTask{}, next)
 }
 
 // send enqueues tasks, and converts the archived ones to dead letters. The servers reject a whole

@@ -131,7 +131,6 @@ func (f *File) Check() (tasks int, err error) { return f.checkWithCache(newCache
 func (f *File) checkWithCache(cache *cache) (tasks int, err error) {
 	parser := newParser(f.defaults, f.defaultQueue)
 	parsed := &rowlockv1.NewTask{} // reused for every line
-	limits := message.Limits{}.WithDefaults()
 	batches := newSummarizer()
 	parser.onRead = batches.read
 
@@ -140,7 +139,7 @@ func (f *File) checkWithCache(cache *cache) (tasks int, err error) {
 			return InLine(number, err)
 		}
 		// A server rejects a whole request for one invalid task, which would stop the load part-way.
-		if err := limits.NewTask(&task.NewTask{}, parsed); err != nil {
+		if err := message.NewTask(&task.NewTask{}, parsed); err != nil {
 			return InLine(number, err)
 		}
 

@@ -7,7 +7,7 @@ import (
 )
 
 // NewBatch validates and converts a request to create a batch.
-func (l Limits) NewBatch(req *pb.CreateBatchRequest) (*task.CreateBatch, error) {
+func NewBatch(req *pb.CreateBatchRequest) (*task.CreateBatch, error) {
 	if err := CheckLength("", "name", req.GetName(), MaxName); err != nil {
 		return nil, err
 	}
@@ -16,14 +16,14 @@ func (l Limits) NewBatch(req *pb.CreateBatchRequest) (*task.CreateBatch, error) 
 		return nil, err
 	}
 	cmd := &task.CreateBatch{Name: req.GetName(), IdleTimeout: idle}
-	if cmd.Callbacks, err = l.Callbacks(req); err != nil {
+	if cmd.Callbacks, err = Callbacks(req); err != nil {
 		return nil, err
 	}
 	return cmd, nil
 }
 
 // Callbacks checks and converts the callbacks of a batch.
-func (l Limits) Callbacks(req interface {
+func Callbacks(req interface {
 	GetOnSuccess() *pb.NewTask
 	GetOnDeath() *pb.NewTask
 	GetOnComplete() *pb.NewTask
@@ -41,7 +41,7 @@ func (l Limits) Callbacks(req interface {
 			continue
 		}
 		t := &task.NewTask{}
-		if err := l.newCallback(t, c.from); err != nil {
+		if err := newCallback(t, c.from); err != nil {
 			return out, fault.Invalid("%s.%v", c.field, err)
 		}
 		out[k] = t
@@ -55,8 +55,7 @@ func (l Limits) Callbacks(req interface {
 }
 
 // newCallback checks and converts the template of a callback.
-func (l Limits) newCallback(out *task.NewTask, t *pb.NewTask) error {
-	l.PayloadBytes = min(l.PayloadBytes, MaxCallbackPayload)
+func newCallback(out *task.NewTask, t *pb.NewTask) error {
 	switch {
 	case t.GetBatchId() != "":
 		return fault.Invalid("batch_id is not allowed: a callback cannot belong to a batch")
@@ -67,7 +66,10 @@ func (l Limits) newCallback(out *task.NewTask, t *pb.NewTask) error {
 	case t.GetOnParentFailure() != pb.ParentFailure_parent_failure_default:
 		return fault.Invalid("on_parent_failure is not allowed: a callback depends only on its batch")
 	}
-	return l.NewTask(out, t)
+	if _, err := bytesOrJSON("payload", t.GetPayload(), t.GetPayloadJson(), MaxCallbackPayload); err != nil {
+		return err
+	}
+	return NewTask(out, t)
 }
 
 // idleTimeout validates a batch's idle timeout. Zero selects the state machine's default.

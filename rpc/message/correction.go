@@ -7,7 +7,7 @@ import (
 )
 
 // Correction validates and converts the changes to the task with the given ID.
-func (l Limits) Correction(id task.ID, c *pb.Correction) (out task.Correct, err error) {
+func Correction(id task.ID, c *pb.Correction) (out task.Correct, err error) {
 	out = task.Correct{
 		ID: id, Queue: c.GetQueue(), Priority: task.KeepPriority,
 		SetPayload: c.Payload != nil || c.PayloadJson != nil, SetTimeout: c.TimeoutSeconds != nil,
@@ -15,7 +15,7 @@ func (l Limits) Correction(id task.ID, c *pb.Correction) (out task.Correct, err 
 	if !out.SetPayload && !out.SetTimeout && c.Priority == nil && out.Queue == "" {
 		return out, fault.Invalid("corrections has nothing to change for task %s: set payload, queue, priority or timeout_seconds", id)
 	}
-	if out.Payload, err = l.Payload(c.GetPayload(), c.GetPayloadJson()); err != nil {
+	if out.Payload, err = Payload(c.GetPayload(), c.GetPayloadJson()); err != nil {
 		return out, err
 	}
 	if out.Queue != "" && !ValidQueue(out.Queue) {

@@ -3,28 +3,19 @@ package message
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
-	"fmt"
 	"strconv"
 
 	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/task"
 )
 
-// Limits are the configurable limits of a request. A zero field takes its default, which is also
-// its maximum.
-type Limits struct {
-	PayloadBytes int // size of one task's payload; default 1 MiB
-	ResultBytes  int // size of one task's result; default 1 MiB
-	BatchTasks   int // tasks in one Enqueue request; default 10,000
-	BatchBytes   int // total size of those tasks; default 4 MiB
-	Held         int // leases that one worker may hold; default 4,096
-}
-
-// Fixed limits. They come from the state machine, or prevent one request from delaying others.
+// The limits of a request. They come from the state machine, or prevent one request from delaying
+// others.
 const (
 	MaxValueBytes    = 1 << 20 // payload or result
-	MaxHeld          = 4096    // the state machine's limit
+	MaxBatchTasks    = 10_000  // tasks in one request
+	MaxBatchBytes    = 4 << 20 // total size of those tasks
+	MaxHeld          = 4096    // leases of one worker; the state machine's limit
 	MaxKind          = 128
 	MaxUniqueKey     = 256
 	MaxFairKey       = 128
@@ -55,41 +46,6 @@ const (
 
 // newTaskOverhead is the fixed size that SizeOf adds for each task.
 const newTaskOverhead = 64
-
-// WithDefaults returns l with zero fields set to their defaults.
-func (l Limits) WithDefaults() Limits {
-	for _, f := range []struct {
-		value    *int
-		standard int
-	}{
-		{&l.PayloadBytes, MaxValueBytes}, {&l.ResultBytes, MaxValueBytes}, {&l.BatchTasks, 10_000}, {&l.BatchBytes, 4 << 20},
-		{&l.Held, MaxHeld},
-	} {
-		if *f.value == 0 {
-			*f.value = f.standard
-		}
-	}
-	return l
-}
-
-// Validate checks that the limits are in range. Call WithDefaults first.
-func (l Limits) Validate() error {
-	for _, f := range []struct {
-		name       string
-		value, max int
-	}{
-		{"PayloadBytes", l.PayloadBytes, MaxValueBytes}, {"ResultBytes", l.ResultBytes, MaxValueBytes},
-		{"BatchTasks", l.BatchTasks, 10_000}, {"BatchBytes", l.BatchBytes, 4 << 20}, {"Held", l.Held, MaxHeld},
-	} {
-		if f.value < 1 || f.value > f.max {
-			return fmt.Errorf("limit %s must be 1 to %d, not %d", f.name, f.max, f.value)
-		}
-	}
-	if l.BatchBytes < l.PayloadBytes {
-		return errors.New("limit BatchBytes must not be below PayloadBytes")
-	}
-	return nil
-}
 
 // SizeOf estimates the size of a task in a log entry.
 func SizeOf(t *task.NewTask) int {

@@ -33,24 +33,24 @@ const defaultPriority = 5
 // NewTasks validates and converts the tasks of an Enqueue request. One invalid task rejects the
 // whole request. The result shares the request's strings and payloads. The caller may pass it to
 // Reuse when it is no longer needed.
-func (l Limits) NewTasks(in []*pb.NewTask) ([]task.NewTask, error) {
+func NewTasks(in []*pb.NewTask) ([]task.NewTask, error) {
 	if len(in) == 0 {
 		return nil, fault.Invalid("tasks is required: at least one task")
 	}
-	if len(in) > l.BatchTasks {
-		return nil, fault.OverLimit("tasks", len(in), "tasks", l.BatchTasks, fault.SplitRequest)
+	if len(in) > MaxBatchTasks {
+		return nil, fault.OverLimit("tasks", len(in), "tasks", MaxBatchTasks, fault.SplitRequest)
 	}
 
 	out := newTaskList(len(in))
 	size := 0
 	for i, t := range in {
-		if err := l.NewTask(&out[i], t); err != nil {
+		if err := NewTask(&out[i], t); err != nil {
 			return nil, InTask(err, i, len(in))
 		}
 		size += SizeOf(&out[i]) - newTaskOverhead // the limit excludes the fixed cost per task
 	}
-	if size > l.BatchBytes {
-		return nil, fault.OverLimit("tasks", size, "bytes", l.BatchBytes, fault.SplitRequest)
+	if size > MaxBatchBytes {
+		return nil, fault.OverLimit("tasks", size, "bytes", MaxBatchBytes, fault.SplitRequest)
 	}
 	return out, nil
 }
@@ -66,8 +66,8 @@ func InTask(err error, i, n int) error {
 
 // NewTask validates t and converts it into out. It is not for the tasks of a graph (EnqueueGraph),
 // which can depend on each other by name.
-func (l Limits) NewTask(out *task.NewTask, t *pb.NewTask) error {
-	if err := l.checkAndConvert(out, t); err != nil {
+func NewTask(out *task.NewTask, t *pb.NewTask) error {
+	if err := checkAndConvert(out, t); err != nil {
 		return err
 	}
 	return setDependencies(out, t, nil)
@@ -75,11 +75,11 @@ func (l Limits) NewTask(out *task.NewTask, t *pb.NewTask) error {
 
 // checkAndConvert calls CheckWords and then convertFields. Imports skip CheckWords, because earlier
 // versions accepted control characters.
-func (l Limits) checkAndConvert(out *task.NewTask, t *pb.NewTask) error {
+func checkAndConvert(out *task.NewTask, t *pb.NewTask) error {
 	if err := CheckWords(t); err != nil {
 		return err
 	}
-	return l.convertFields(out, t)
+	return convertFields(out, t)
 }
 
 // CheckWords rejects control characters in a task's kind, keys, trace context and labels. They
@@ -133,7 +133,7 @@ func hasControl(s string) bool {
 }
 
 // convertFields validates and converts all fields of a task except its dependencies.
-func (l Limits) convertFields(out *task.NewTask, t *pb.NewTask) error {
+func convertFields(out *task.NewTask, t *pb.NewTask) error {
 	if t == nil {
 		return fault.Invalid("queue is required: the queue's name")
 	}
@@ -143,7 +143,7 @@ func (l Limits) convertFields(out *task.NewTask, t *pb.NewTask) error {
 	out.Queue = t.GetQueue()
 	out.Kind = t.GetKind()
 
-	payload, err := l.Payload(t.GetPayload(), t.GetPayloadJson())
+	payload, err := Payload(t.GetPayload(), t.GetPayloadJson())
 	if err != nil {
 		return err
 	}

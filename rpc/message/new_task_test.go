@@ -29,11 +29,11 @@ func manyLabels(n int) map[string]string {
 func TestGrownAttemptLimitIsImportedAndCopied(t *testing.T) {
 	var out ImportItem
 	run := &pb.Task{Id: task.ID(1).String(), Queue: "q", State: pb.Task_pending, MaxAttempts: 40_000}
-	if err := (Limits{}).WithDefaults().ImportedTask(&out, run); err == nil {
+	if err := ImportedTask(&out, run); err == nil {
 		t.Error("a task without a schedule was imported with 40,000 attempts")
 	}
 	run.Schedule = "poll"
-	if err := (Limits{}).WithDefaults().ImportedTask(&out, run); err != nil || out.MaxAttempts != maxAttempts {
+	if err := ImportedTask(&out, run); err != nil || out.MaxAttempts != maxAttempts {
 		t.Errorf("got the limit %d and the error %v, want %d", out.MaxAttempts, err, maxAttempts)
 	}
 	if got := RetryOf(&task.Task{Schedule: "poll", MaxAttempts: 40_000}, 0).MaxAttempts; got != maxAttempts {
@@ -44,7 +44,7 @@ func TestGrownAttemptLimitIsImportedAndCopied(t *testing.T) {
 // A task that an earlier version accepted can still be imported.
 func TestImportAcceptsControlCharacters(t *testing.T) {
 	var out ImportItem
-	err := Limits{}.WithDefaults().ImportedTask(&out, &pb.Task{Id: "0000000000001", Queue: "q", Kind: "a\nb", State: pb.Task_pending, Labels: map[string]string{"k": "a\nb"}, MaxAttempts: 1, EnqueuedAt: timestamppb.Now()})
+	err := ImportedTask(&out, &pb.Task{Id: "0000000000001", Queue: "q", Kind: "a\nb", State: pb.Task_pending, Labels: map[string]string{"k": "a\nb"}, MaxAttempts: 1, EnqueuedAt: timestamppb.Now()})
 	if err != nil || out.Kind != "a\nb" {
 		t.Errorf("kind %q, %v", out.Kind, err)
 	}
@@ -106,12 +106,12 @@ func TestInvalidTasksAreRejected(t *testing.T) {
 		"bad parent":           {&pb.NewTask{Queue: "q", DependsOn: []string{"nope"}}, `depends_on[0] "nope" is not a task ID`},
 		"many parents":         {&pb.NewTask{Queue: "q", DependsOn: make([]string, 101)}, "depends_on has 101 IDs"},
 	} {
-		_, err := Limits{}.WithDefaults().NewTasks([]*pb.NewTask{c.task})
+		_, err := NewTasks([]*pb.NewTask{c.task})
 		s := fault.Status(err)
 		if s.Code() != codes.InvalidArgument || !strings.Contains(s.Message(), c.want) || strings.Contains(s.Message(), "\n") {
 			t.Errorf("%s: %v", name, err)
 		}
-		_, err = Limits{}.WithDefaults().NewTasks([]*pb.NewTask{{Queue: "good"}, c.task})
+		_, err = NewTasks([]*pb.NewTask{{Queue: "good"}, c.task})
 		if err == nil || !strings.HasPrefix(err.Error(), "tasks[1].") {
 			t.Errorf("%s, as the second: %v", name, err)
 		}
@@ -119,7 +119,6 @@ func TestInvalidTasksAreRejected(t *testing.T) {
 }
 
 func TestBatchBounds(t *testing.T) {
-	l := Limits{}.WithDefaults()
 	for name, c := range map[string]struct {
 		tasks []*pb.NewTask
 		want  string
@@ -134,7 +133,7 @@ func TestBatchBounds(t *testing.T) {
 			return list
 		}(), "tasks has 4352034 bytes, but may have at most 4194304"},
 	} {
-		if _, err := l.NewTasks(c.tasks); err == nil || err.Error() != c.want && !strings.HasPrefix(err.Error(), c.want) {
+		if _, err := NewTasks(c.tasks); err == nil || err.Error() != c.want && !strings.HasPrefix(err.Error(), c.want) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -155,7 +154,7 @@ func TestNewTask(t *testing.T) {
 		Labels: []task.Label{{Key: "a", Value: "1"}, {Key: "b", Value: "2"}}, TraceContext: "t",
 		Backoff: task.Backoff{Initial: 1_000_000, Maximum: 10_000_000, Multiplier: 1500, Delays: []task.Duration{1_000_000, 2_000_000}},
 	}
-	got, err := Limits{}.WithDefaults().NewTasks([]*pb.NewTask{in})
+	got, err := NewTasks([]*pb.NewTask{in})
 	if err != nil || fmt.Sprintf("%+v", got[0]) != fmt.Sprintf("%+v", want) {
 		t.Errorf("%v\n got %+v\nwant %+v", err, got[0], want)
 	}
@@ -163,26 +162,9 @@ func TestNewTask(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err = Limits{}.WithDefaults().NewTasks([]*pb.NewTask{{Queue: "q", PayloadJson: value}})
+	got, err = NewTasks([]*pb.NewTask{{Queue: "q", PayloadJson: value}})
 	if err != nil || string(got[0].Payload) != `{"a":true,"b":[1,2.5,null,"<&>"],"big":1e+21}` || got[0].Priority != defaultPriority {
 		t.Errorf("JSON payload: %v, %s", err, got[0].Payload)
-	}
-}
-
-func TestLimits(t *testing.T) {
-	for name, l := range map[string]Limits{
-		"payload":  {PayloadBytes: MaxValueBytes + 1},
-		"negative": {ResultBytes: -1},
-		"batch":    {BatchTasks: 10_001},
-		"held":     {Held: 5000},
-		"unequal":  {BatchBytes: 10, PayloadBytes: 11},
-	} {
-		if err := l.WithDefaults().Validate(); err == nil {
-			t.Errorf("%s: accepted", name)
-		}
-	}
-	if err := (Limits{}).WithDefaults().Validate(); err != nil {
-		t.Error(err)
 	}
 }
 

@@ -16,13 +16,13 @@ import (
 
 // Payload returns a task's payload, given as either bytes or a JSON value, and checks its size.
 // A JSON value is encoded compactly.
-func (l Limits) Payload(payload []byte, value *structpb.Value) ([]byte, error) {
-	return bytesOrJSON("payload", payload, value, l.PayloadBytes)
+func Payload(payload []byte, value *structpb.Value) ([]byte, error) {
+	return bytesOrJSON("payload", payload, value, MaxValueBytes)
 }
 
 // Result is like Payload for a task's result.
-func (l Limits) Result(result []byte, value *structpb.Value) ([]byte, error) {
-	return bytesOrJSON("result", result, value, l.ResultBytes)
+func Result(result []byte, value *structpb.Value) ([]byte, error) {
+	return bytesOrJSON("result", result, value, MaxValueBytes)
 }
 
 // bytesOrJSON returns data, or the encoding of value if that is set instead. The result has at

@@ -9,7 +9,6 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/internal/slots"
-	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -19,7 +18,6 @@ type Service struct {
 	pb.UnimplementedWorkerServiceServer
 	node     node.Lessor
 	nodeID   string
-	limits   message.Limits
 	now      func() time.Time
 	dispatch *dispatcher
 	metrics  *sessionMetrics
@@ -40,9 +38,9 @@ type Service struct {
 
 // New returns a member's worker service. At most waiting unary requests can wait for tasks at a
 // time. memory is the budget in bytes for payloads that are being sent.
-func New(n node.Lessor, limits message.Limits, waiting int, memory int64, now func() time.Time, log *slog.Logger) *Service {
+func New(n node.Lessor, waiting int, memory int64, now func() time.Time, log *slog.Logger) *Service {
 	s := &Service{
-		node: n, nodeID: n.Status().NodeID, limits: limits, now: now, waiting: slots.New(waiting),
+		node: n, nodeID: n.Status().NodeID, now: now, waiting: slots.New(waiting),
 		metrics: newSessionMetrics(), turns: newTurns(memory), unlisted: map[uint64]*unlisted{},
 	}
 	s.dispatch = newDispatcher(n, log, newDispatchMetrics(), s.forget)

@@ -185,7 +185,6 @@ func FuzzGatewayJSON(f *testing.F) {
 	f.Add([]byte(`{"tasks": [{"queue": "q", "payload_json": {"a": [1, null]}}]}`))
 	f.Add([]byte(`{"tasks": [{"queue": "q", "run_at": "2030-01-01T00:00:00Z", "labels": {"a": "b"}}]}`))
 	f.Add([]byte(`{"tasks": 5}`))
-	limits := message.Limits{}.WithDefaults()
 	f.Fuzz(func(t *testing.T, body []byte) {
 		var req pb.EnqueueRequest
 		if err := decodeBody(string(body), &req); err != nil {
@@ -194,7 +193,7 @@ func FuzzGatewayJSON(f *testing.F) {
 			}
 			return
 		}
-		tasks, err := limits.NewTasks(req.GetTasks())
+		tasks, err := message.NewTasks(req.GetTasks())
 		if err != nil {
 			return
 		}
