@@ -281,7 +281,7 @@ func (s Step) raceText() string {
 		parts = append(parts, fmt.Sprintf("won by %s %q", kind, name))
 	}
 	if len(s.Candidates) > 0 {
-		parts = append(parts, "among entries "+abridged(s.Candidates))
+		parts = append(parts, "among entries "+Abridged(s.Candidates))
 	}
 	return strings.Join(parts, " ")
 }
@@ -295,8 +295,8 @@ func (s Step) winner() (kind, name string) {
 	return winner.Kind, winner.Name
 }
 
-// abridged joins the first items of a list, and counts the others.
-func abridged[T any](items []T) string {
+// Abridged joins the first items of a list, and counts the others.
+func Abridged[T any](items []T) string {
 	const shown = 5
 	var parts []string
 	for _, item := range items[:min(len(items), shown)] {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/render"
@@ -36,17 +35,9 @@ func warnOfFailedDependents(ctx context.Context, c *cli.Connection, w io.Writer,
 		}
 	}
 	if dead := steps[task.DeadLetter.String()]; len(dead) > 0 {
-		fmt.Fprintf(w, "Warning: these dependents are still dead letters: %s. Retry them after their other parents.\n", firstFew(dead))
+		fmt.Fprintf(w, "Warning: these dependents are still dead letters: %s. Retry them after their other parents.\n", render.Abridged(dead))
 	}
 	if cancelled := steps[task.Cancelled.String()]; len(cancelled) > 0 {
-		fmt.Fprintf(w, "Warning: these dependents were cancelled by the failure and will not run: %s.\n", firstFew(cancelled))
+		fmt.Fprintf(w, "Warning: these dependents were cancelled by the failure and will not run: %s.\n", render.Abridged(cancelled))
 	}
-}
-
-func firstFew(list []string) string {
-	const most = 5
-	if len(list) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(list[:most], ", "), len(list)-most)
-	}
-	return strings.Join(list, ", ")
 }
