@@ -25,7 +25,7 @@ const (
 	Pending    State = "pending"     // ready to be leased
 	Running    State = "running"     // leased by a worker
 	Completed  State = "completed"   // finished successfully
-	Cancelled  State = "cancelled"   // cancelled by a request, or replaced through its unique key
+	Cancelled  State = "cancelled"   // cancelled by a request, or replaced through its unique key or by a backfill
 	DeadLetter State = "dead_letter" // failed permanently; kept until it is retried or deleted
 )
 
