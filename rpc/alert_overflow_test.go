@@ -56,7 +56,8 @@ func TestNewFailuresAreReportedBeyondTheLimits(t *testing.T) {
 			fail(fmt.Sprint("customer-", 100+i), "sync", fmt.Sprintf("account %d has revoked the access", i))
 		}
 		for format, url := range map[string]string{"pagerduty": pager.URL + "?routing_key=k", "slack": chat.URL} {
-			m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: format, Schedules: []string{"*"}, Format: format, Url: url}))
+			put := &pb.PutAlertRequest{Name: format, Schedules: []string{"*"}, Format: format, Url: url, OmitOutput: new(false)}
+			m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), put))
 		}
 		expect("an outage", 51, "sync: 5 more causes with the same error")
 		restart()
