@@ -177,7 +177,7 @@ func (c *Cause) listItem() string {
 	// A cause counts as recovered when an evaluation no longer finds it. For these conditions, that
 	// proves that the problem has ended. For any other condition, the value may just be unknown, so
 	// the line does not say "ended".
-	definite := []string{Schedule, Failing, Hung, BreakerOpen, FailedBatch, omitted}
+	definite := []string{Schedule, Failing, Hung, BreakerOpen, FailedBatch, DeadLetters, omitted}
 
 	switch {
 	case c.Acknowledgement != nil: // the problem continues, so the line keeps its details

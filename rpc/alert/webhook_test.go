@@ -109,7 +109,7 @@ func TestSendThroughProxy(t *testing.T) {
 }
 
 func TestEndedQueueWarningsAreMarked(t *testing.T) {
-	for _, condition := range []string{Failing, Hung, BreakerOpen, FailedBatch} {
+	for _, condition := range []string{Failing, Hung, BreakerOpen, FailedBatch, DeadLetters} {
 		ended := Cause{ID: condition + "/a", Queue: "a", Condition: condition}
 		current := Cause{ID: condition + "/b", Queue: "b", Condition: condition}
 		r := Record{Causes: []Cause{ended, current}}
