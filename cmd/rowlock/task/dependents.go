@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -35,7 +36,9 @@ func warnOfFailedDependents(ctx context.Context, c *cli.Connection, w io.Writer,
 		}
 	}
 	if dead := steps[task.DeadLetter.String()]; len(dead) > 0 {
-		fmt.Fprintf(w, "Warning: these dependents are still dead letters: %s. Retry them after their other parents.\n", render.Abridged(dead))
+		fmt.Fprintf(w, "Warning: these dependents are still dead letters: %s.\n", render.Abridged(dead))
+		fmt.Fprintf(w, "To retry all of the workflow's dead letters in order, run: rowlock dlq retry --where %s\n",
+			advice.ShellWord(fmt.Sprintf("workflow_id == %q", workflowID)))
 	}
 	if cancelled := steps[task.Cancelled.String()]; len(cancelled) > 0 {
 		fmt.Fprintf(w, "Warning: these dependents were cancelled by the failure and will not run: %s.\n", render.Abridged(cancelled))
