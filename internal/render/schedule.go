@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -301,16 +302,20 @@ func (k *Tick) WorkflowEnded(w *rowlockv1.Workflow) {
 }
 
 // BatchEnded sets State from the tick's batch, which may be nil. It uses the names of the workflow
-// states.
-func (k *Tick) BatchEnded(b *rowlockv1.Batch) {
+// states. The recent runs of the schedule's health remember a failure whose dead letters are gone.
+func (k *Tick) BatchEnded(b *rowlockv1.Batch, recent []*rowlockv1.ScheduleRun) {
+	runFailed := slices.ContainsFunc(recent, func(run *rowlockv1.ScheduleRun) bool {
+		return run.GetBatchId() == b.GetId() && run.GetOutcome() == "failed"
+	})
+
 	state := rowlockv1.Workflow_running
 	switch {
 	case b == nil:
 		return
 	case b.GetState() != rowlockv1.Batch_ended:
-	case b.GetDeadLetter() > 0:
+	case runFailed, b.GetOutcome() == "failed", b.GetDeadLetter() > 0 && !b.GetCancelRequested():
 		state = rowlockv1.Workflow_failed
-	case b.GetCancelRequested():
+	case b.GetCancelRequested(), b.GetExpired(), b.GetCompleted() < b.GetTotal():
 		state = rowlockv1.Workflow_cancelled
 	default:
 		state = rowlockv1.Workflow_completed

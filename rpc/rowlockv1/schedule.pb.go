@@ -781,7 +781,7 @@ type ScheduleTick struct {
 	LateSeconds float64 `protobuf:"fixed64,5,opt,name=late_seconds,json=lateSeconds,proto3" json:"late_seconds,omitempty"`
 	// A machine-readable reason for skipping, such as schedule_overlap, draining or unique_taken.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	// A human-readable form of reason. For a fired tick, why its task is a dead letter, and whether it replaced an outdated run.
+	// A human-readable form of reason. For a fired tick, why its task or batch did not succeed, and whether it replaced an outdated run.
 	Message string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
 	// For missed, the number of consecutive ticks from nominal_at to last_nominal_at. A value above 1,000 is a lower bound.
 	MissedTicks   uint32                 `protobuf:"varint,8,opt,name=missed_ticks,json=missedTicks,proto3" json:"missed_ticks,omitempty"`

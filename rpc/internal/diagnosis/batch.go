@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"fmt"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -19,7 +20,46 @@ func BatchReason(batch *task.Batch) string {
 	case batch.Expired:
 		return "it expired without being closed, so tasks may be missing"
 	}
-	return fmt.Sprintf("%d of %s completed", batch.Counts.Completed, CountOf(batch.Counts.Total(), "task"))
+
+	text := fmt.Sprintf("%d of %s completed", batch.Counts.Completed, CountOf(batch.Counts.Total(), "task"))
+	if n := batch.Counts.Cancelled; n > 0 {
+		text += fmt.Sprintf(", %d cancelled", n)
+	}
+	if n := batch.Counts.Deleted; n > 0 {
+		text += fmt.Sprintf(", %d deleted", n)
+	}
+	return text
+}
+
+// batchProblem names a batch that has failed or is incomplete, with the reason. It returns "" for
+// any other batch, and for one that is no longer kept.
+func (e *Examiner) batchProblem(id task.ID) string {
+	batch, _ := e.View.Batch(id)
+	switch batch.Outcome {
+	case task.BatchFailed:
+		return fmt.Sprintf("batch %s has failed: %s", id, BatchReason(&batch))
+	case task.BatchIncomplete:
+		return fmt.Sprintf("batch %s is incomplete: %s", id, BatchReason(&batch))
+	default:
+		return ""
+	}
+}
+
+// currentState returns the state of a recorded run. A run is recorded when its tasks end, but a
+// batch's callback can fail later, and the batch can then be cancelled.
+func (e *Examiner) currentState(run *task.Run) task.State {
+	if run.Group != task.BatchGroup {
+		return run.State
+	}
+	batch, _ := e.View.Batch(run.ID)
+	givenUp := batch.Outcome == task.BatchCancelled || batch.Outcome == task.BatchIncomplete
+	switch {
+	case batch.Outcome == task.BatchFailed:
+		return task.DeadLetter
+	case givenUp && run.State == task.Completed:
+		return task.Cancelled
+	}
+	return run.State
 }
 
 // failureText says why a batch has failed.
@@ -104,8 +144,19 @@ func (e *Examiner) batchSymptom(queue *task.Queue) (Symptom, uint64) {
 	case id != 0:
 		example = fmt.Sprintf(" (task %s)", id)
 	}
-	warning := capitalized(failures.text()) + example + "."
+	warning := capitalized(failures.text()) + example + "." + e.suggestJoinedRetry(&failures.latest)
 	return Symptom{Since: failures.since, Task: id, Warning: warning}, failures.count
+}
+
+// suggestJoinedRetry continues a warning whose dead letter belongs to another batch, and has joined
+// the failed one through its unique key. A filter for the failed batch does not select that task.
+func (e *Examiner) suggestJoinedRetry(failure *task.BatchFailure) string {
+	own := e.liveTask(failure.Task).Batch
+	if failure.DeadLetters == 0 || own == 0 || own == failure.Batch {
+		return ""
+	}
+	where := fmt.Sprintf("batch_id in [%q, %q]", own, failure.Batch)
+	return " That task has joined it from another batch, so retry both: rowlock dlq retry --where " + advice.ShellWord(where)
 }
 
 // judgeBatches judges the failed batches that the schedule or its tasks have created. It returns nil

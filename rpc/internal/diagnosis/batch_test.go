@@ -179,3 +179,29 @@ func TestHandlerCreatesABatchAtThePreviousLevel(t *testing.T) {
 		n.warns("billing", "held up")
 	})
 }
+
+func TestAdviceCoversTheDeadLettersThatJoinedABatch(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		n := startNightly(t, nil)
+		var ids []string
+		for _, keys := range [][]string{{"a"}, {"a", "b"}} { // two attempts of a handler
+			out, err := n.batches.CreateBatch(n.Ctx(), &pb.CreateBatchRequest{OnSuccess: &pb.NewTask{Queue: "ledger"}})
+			n.Check(err)
+			id := out.GetBatch().GetId()
+			ids = append(ids, id)
+			for _, key := range keys {
+				n.Enqueue(&pb.NewTask{Queue: "billing", BatchId: id, UniqueKey: key, UniqueMode: pb.UniqueMode_return})
+			}
+		}
+		n.Must(n.batches.CloseBatch(n.Ctx(), &pb.CloseBatchRequest{Id: ids[1]}))
+		n.kill("billing")
+		n.kill("billing")
+
+		where := `batch_id in ["` + ids[0] + `", "` + ids[1] + `"]`
+		n.warns("billing", "rowlock dlq retry --where '"+where+"'")
+		list, err := n.Tasks.ListTasks(n.Ctx(), &pb.ListTasksRequest{Where: where})
+		if err != nil || len(list.GetTasks()) != 2 {
+			t.Errorf("the filter selects %v, error %v, want both dead letters", list, err)
+		}
+	})
+}

@@ -73,14 +73,10 @@ func (e *Examiner) past(s *task.Schedule) *pastRuns {
 	r := runReader{Examiner: e, of: s}
 	r.recorded, p.success = e.View.ScheduleRuns(s.Name)
 
-	// A run is recorded when its tasks end, but its callback can fail later.
-	failed := e.failedBatches().ofSchedules
 	for i := range r.recorded {
-		if failed[r.recorded[i].ID] {
-			r.recorded[i].State = task.DeadLetter
-		}
+		r.recorded[i].State = e.currentState(&r.recorded[i])
 	}
-	if failed[p.success.ID] {
+	if e.currentState(&p.success) != task.Completed {
 		p.success = task.Run{}
 	}
 

@@ -508,6 +508,9 @@ func (x *scheduleExam) judgeFailed(verdict string, run *task.Run, effects ...str
 	if run.Group != task.NoGroup {
 		id = tasks.Dead
 	}
+	if run.Group == task.BatchGroup {
+		effects = append(effects, cmp.Or(x.batchProblem(run.ID), "batch "+run.ID.String()+" had dead letters"))
+	}
 	dead := x.liveTask(id)
 	problem := problemOf(verdict, run.Ended, id, failureCause(dead), effects...)
 
@@ -565,8 +568,12 @@ func (x *scheduleExam) judgeWithoutProblem() *finding {
 		return findingOf(verdictUnknown, 0, "The run of %s was cancelled by the overlap policy",
 			timeText(last.Nominal))
 	case last.State == task.Cancelled:
-		return findingOf(verdictUnknown, 0, "The run of %s was cancelled or deleted",
-			timeText(last.Nominal))
+		why := x.batchProblem(last.ID)
+		if why != "" {
+			why = " (" + why + ")"
+		}
+		return findingOf(verdictUnknown, 0, "The run of %s was cancelled or deleted%s",
+			timeText(last.Nominal), why)
 	case last.State != task.Completed:
 		return findingOf(verdictUnknown, 0, "The outcome of the run of %s is no longer known",
 			timeText(last.Nominal))

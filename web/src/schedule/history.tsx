@@ -7,7 +7,7 @@ import { duration, plural, word } from "../format";
 import { Failure } from "../http";
 import { useGet, usePoll } from "../query";
 import { href } from "../route";
-import type { Schedule, ScheduleTick } from "../schema";
+import type { Schedule, ScheduleRun, ScheduleTick } from "../schema";
 import { dateTime, dayTime, unix } from "../time";
 import { Button, Pending, State, Tag } from "../ui/basics";
 import { ListFooter } from "../ui/listing";
@@ -67,6 +67,12 @@ function useOutcomes(targets: Target[]): Record<string, Outcome> {
   return usePoll(["outcomes", targets], load).data ?? known.current;
 }
 
+/** The state to show for a run. The health knows whether an incomplete batch had failed, and whether a callback has failed since. */
+export function shownState(state: string, run?: Pick<ScheduleRun, "batch_id" | "outcome">): string {
+  const batchEnded = run?.batch_id && ["succeeded", "incomplete"].includes(state);
+  return batchEnded && ["failed", "cancelled"].includes(run.outcome) ? run.outcome : state;
+}
+
 const pageSize = 20;
 const tones: Record<string, "warn" | "bad"> = { skipped: "warn", missed: "bad" };
 
@@ -123,7 +129,7 @@ function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule:
         {t.missed_ticks > 1 && <div class="faint">{plural(t.missed_ticks, "consecutive tick")}</div>}
         {fired && t.late_seconds >= 1 && <span class="faint"> {duration(t.late_seconds)} late</span>}
       </td>
-      <td>{outcome && <State of={outcome.state} />}</td>
+      <td>{outcome && <State of={shownState(outcome.state, run)} />}</td>
       <td class="n">{seconds !== undefined && <span data-is="Duration">{duration(seconds)}</span>}</td>
       <td>
         {fired && link} {failed && <RetryButton of={s} run={t} small />}
