@@ -159,6 +159,7 @@ func TestNoSpaceToOpen(t *testing.T) {
 }
 
 func TestNoSpaceForARepair(t *testing.T) {
+	suite.System(t)
 	dir, resize := disktest.Small(t, 64<<20)
 	s, err := Open(testOptions(dir))
 	must(t, err)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
 )
@@ -32,6 +33,7 @@ func scrubsOf(t *testing.T, dir string) map[string]func() error {
 }
 
 func TestScrubReadsTheDiskBelowTheCache(t *testing.T) {
+	suite.System(t)
 	device := disktest.New(t, 128<<20)
 	for text, scrub := range scrubsOf(t, filepath.Join(device.Dir, "data")) {
 		must(t, scrub())
@@ -43,6 +45,7 @@ func TestScrubReadsTheDiskBelowTheCache(t *testing.T) {
 }
 
 func TestScrubWorksWithoutDirectReads(t *testing.T) {
+	suite.System(t)
 	tmpfs, _ := disktest.Small(t, 128<<20)
 	for _, dir := range []string{tmpfs, disktest.InMemory(t)} {
 		scrubs := scrubsOf(t, dir)

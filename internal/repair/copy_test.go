@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/test/suite"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 )
@@ -36,6 +37,7 @@ func TestCopyMustListTheMemberAndReachItsLog(t *testing.T) {
 }
 
 func TestCopyGivesWayWhenTheDiskFills(t *testing.T) {
+	suite.System(t)
 	dir, _ := disktest.Small(t, 8*roomStep)
 	r := &Repairer{Config: Config{Dir: dir, MinFree: 2 * roomStep, Now: time.Now}}
 	file, err := os.Create(filepath.Join(dir, "copy"))

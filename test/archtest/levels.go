@@ -15,11 +15,12 @@ import (
 
 // mayUseOldGates lists the code outside Apply that runs on a state below task.MinLevel: files, and exported functions of package task.
 var mayUseOldGates = []string{
-	"raftfsm/flusher.go",          // writes the entries that precede the raise
-	"raftfsm/offline/recover.go",  // writes entries for a stopped member
-	"task.JournalWrite.Level",     // Apply calls it
-	"task.Machine.Kept",           // a restore entry calls it
-	"task.Machine.PrepareRestore", // runs on the state of a backup
+	"raftfsm/flusher.go",           // writes the entries that precede the raise
+	"raftfsm/offline/recover.go",   // writes entries for a stopped member
+	"task.JournalWrite.Level",      // Apply calls it
+	"task.Machine.Kept",            // a restore entry calls it
+	"task.Machine.PrepareRecovery", // runs on the state of a stopped member
+	"task.Machine.PrepareRestore",  // runs on the state of a backup
 }
 
 var (
