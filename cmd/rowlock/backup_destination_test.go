@@ -442,3 +442,36 @@ func TestVerifyChecksEveryCluster(t *testing.T) {
 	id := filepath.Base(filepath.Dir(filepath.Dir(newer.fulls[0])))
 	d.want(0, "sound", "backup", "verify", "--from", d.dir, "--cluster-id", id)
 }
+
+func TestVerifyFailsIfAClusterHasLostItsBackups(t *testing.T) {
+	t.Parallel()
+	d, other := newDamagedDestination(t), newDamagedDestination(t)
+	id := filepath.Base(filepath.Dir(filepath.Dir(other.fulls[0])))
+	remove := func(name string) {
+		if err := os.RemoveAll(filepath.Join(d.dir, id, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.CopyFS(d.dir, os.DirFS(other.dir)); err != nil {
+		t.Fatal(err)
+	}
+
+	remove("full")
+	d.want(1, "cluster "+id+" has lost all its full backups", "backup", "verify", "--from", d.dir)
+	remove("verified") // as at a destination that has only ever had its log
+	d.want(0, "cluster "+id+" has only a log archive", "backup", "verify", "--from", d.dir)
+}
+
+func TestVerifyIgnoresARetiredCluster(t *testing.T) {
+	t.Parallel()
+	d := newDamagedDestination(t)
+	retired := filepath.Base(filepath.Dir(filepath.Dir(d.fulls[0])))
+	server := started(t, "dev", "--data-dir", t.TempDir())
+	defer server.stop()
+	d.addr = server.API
+	d.want(0, "", "backup", "save", "--to", d.dir)
+	d.want(0, "removed", "backup", "prune", "--from", d.dir, "--cluster-id", retired, "--all", "--yes")
+	if code, out, errs := call(d.addr, "backup", "verify", "--from", d.dir); code != 0 || strings.Contains(out+errs, retired) {
+		t.Errorf("got exit code %d:\n%s%s", code, out, errs)
+	}
+}

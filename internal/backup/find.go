@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"os"
 	"path"
@@ -55,6 +56,9 @@ type Opened struct {
 	// Clusters lists the clusters that have full backups at the destination. It is set only if the
 	// latest backup was requested.
 	Clusters []string
+	// Lost lists the other clusters that have no full backup, although the destination records the
+	// verification of one. LogOnly lists those that have only a log archive. Both are set with Clusters.
+	Lost, LogOnly []string
 	// Skipped describes the later backups that could not be opened. It is set only if the latest
 	// backup was requested.
 	Skipped error
@@ -167,6 +171,7 @@ func latest(ctx context.Context, b bucket.Bucket, objects []bucket.Info, keys ar
 			o, err := OpenAt(ctx, b, newest.Name, keys)
 			if err == nil {
 				o.Clusters = clusters
+				o.Lost, o.LogOnly = withoutBackups(objects, clusters)
 				o.Skipped = problemsAfter(list, newest)
 			}
 			return o, err
@@ -176,6 +181,28 @@ func latest(ctx context.Context, b bucket.Bucket, objects []bucket.Info, keys ar
 		return nil, fmt.Errorf("no backup at %s is usable; the last one failed with: %w", b, list[n-1].Err)
 	}
 	return nil, fmt.Errorf("%w: there is none at %s", ErrNone, b)
+}
+
+// withoutBackups returns Opened.Lost and Opened.LogOnly, given the clusters that have full backups.
+func withoutBackups(objects []bucket.Info, clusters []string) (lost, logOnly []string) {
+	hadBackup := map[string]bool{}
+	for _, o := range objects {
+		name, isMark := markOf(o.Name)
+		if !isMark {
+			name = o.Name
+		}
+		if n, ok := archive.ParseName(name); ok && !slices.Contains(clusters, n.ClusterID) {
+			hadBackup[n.ClusterID] = hadBackup[n.ClusterID] || isMark
+		}
+	}
+	for _, cluster := range slices.Sorted(maps.Keys(hadBackup)) {
+		if hadBackup[cluster] {
+			lost = append(lost, cluster)
+		} else {
+			logOnly = append(logOnly, cluster)
+		}
+	}
+	return lost, logOnly
 }
 
 // problemsAfter returns the errors of the backups that follow e in its cluster.

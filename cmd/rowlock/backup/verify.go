@@ -33,7 +33,8 @@ all later entries, checking the hashes in the log and in later backups. After a 
 and resumes from the next full backup. Finally, it prints the latest restorable point. This needs as much
 memory and disk space as a member and takes longer than restoring the latest state.
 
-The exit code is 1 if a backup is unusable or log entries are missing.`,
+The exit code is 1 if a backup is unusable, log entries are missing, or a cluster that had a verified backup
+at the destination has no full backup left.`,
 		Example: "  rowlock backup verify --from /var/backups/rowlock\n" +
 			"  rowlock backup verify --from s3://backups/rowlock latest --identity backup.agekey --verify-key backup-sign.pub\n" +
 			"  rowlock backup verify --from s3://backups/rowlock --log -o json",
@@ -79,6 +80,13 @@ The exit code is 1 if a backup is unusable or log entries are missing.`,
 			other, otherErr := job.runNewest(w, id, args, keys)
 			view.Others = append(view.Others, other)
 			err = errors.Join(err, otherErr)
+		}
+		for _, id := range o.LogOnly {
+			fmt.Fprintf(p.Stderr, "rowlock: cluster %s has only a log archive here, so no backup of it was verified\n", id)
+		}
+		for _, id := range o.Lost {
+			err = errors.Join(err, fmt.Errorf("cluster %[1]s has lost all its full backups at %[2]s: save one, or, "+
+				"if they were removed on purpose, delete %[1]s/verified too", id, o.Bucket))
 		}
 		if err != nil {
 			return err
