@@ -4,8 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/store"
 )
@@ -49,10 +53,11 @@ type damageMark struct {
 	dir    string
 	logger *slog.Logger
 
-	current atomic.Pointer[Damage] // without its Remedy; nil if the files are believed to be intact
-	repair  atomic.Pointer[string] // see Node.ReportRepair
-	scrub   chan struct{}          // requests a scrub
-	marked  chan struct{}          // wakes leaderHealth
+	current    atomic.Pointer[Damage]    // without its Remedy; nil if the files are believed to be intact
+	repair     atomic.Pointer[string]    // see Node.ReportRepair
+	repairedAt atomic.Pointer[time.Time] // see Condition.RepairedAt
+	scrub      chan struct{}             // requests a scrub
+	marked     chan struct{}             // wakes leaderHealth
 }
 
 // newDamageMark returns the mark that dir has stored, if any.
@@ -63,11 +68,21 @@ func newDamageMark(dir string, logger *slog.Logger) *damageMark {
 		scrub:  make(chan struct{}, 1),
 		marked: make(chan struct{}, 1),
 	}
+	m.loadRepair()
 	if stored := store.ReadDamageMark(dir); stored != nil {
 		m.current.Store(&Damage{Problem: stored.Problem, Confirmed: true})
 		m.requestScrub()
 	}
 	return m
+}
+
+// loadRepair reads the time of the last repair, which ends with a restart or with a scrub that passes.
+func (m *damageMark) loadRepair() {
+	var at time.Time
+	if note := store.LastRepair(m.dir); note != nil {
+		at = note.At
+	}
+	m.repairedAt.Store(&at)
 }
 
 // suspect marks the member until a scrub has decided. It never blocks.
@@ -91,6 +106,7 @@ func (m *damageMark) confirm(err error, files DamagedFiles) {
 
 // clear removes the mark after a scrub has passed. before is the mark at the start of that scrub.
 func (m *damageMark) clear(before *Damage) {
+	m.loadRepair()
 	if before == nil || !m.current.CompareAndSwap(before, nil) {
 		return
 	}
@@ -160,5 +176,10 @@ func (n *Node) remedy() string {
 	return "stop the damaged member and run 'rowlock cluster rebuild'"
 }
 
-// hasOnlyCopy reports whether the cluster has no other voter or standby.
-func (n *Node) hasOnlyCopy() bool { return len(n.servers()) <= 1 }
+// hasOnlyCopy reports whether every other member, if any, is known never to have received the state.
+func (n *Node) hasOnlyCopy() bool {
+	return !slices.ContainsFunc(n.servers(), func(s raft.Server) bool {
+		peer := n.peerMonitor.status(s.ID)
+		return !n.isSelf(s.ID) && (s.Suffrage == raft.Voter || peer.at.IsZero() || peer.AppliedIndex > 0)
+	})
+}

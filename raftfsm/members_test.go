@@ -251,11 +251,11 @@ func TestRecoverFormsNewCluster(t *testing.T) {
 		g.stopAll()
 		dir := m.config.DataDir
 		refused := errors.New("no")
-		if err := offline.Recover(dir, "", testLogger(t), func(offline.Recovery) error { return refused }); !errors.Is(err, refused) {
+		if err := offline.Recover(t.Context(), dir, "", testLogger(t), func(offline.Recovery) error { return refused }); !errors.Is(err, refused) {
 			t.Fatalf("not confirmed: %v", err)
 		}
 		var recovery offline.Recovery
-		if err := offline.Recover(dir, "", testLogger(t), func(r offline.Recovery) error { recovery = r; return nil }); err != nil {
+		if err := offline.Recover(t.Context(), dir, "", testLogger(t), func(r offline.Recovery) error { recovery = r; return nil }); err != nil {
 			t.Fatal(err)
 		}
 		if len(recovery.Members) != 3 || recovery.LiveTasks != 7 || recovery.NewClusterID == recovery.ClusterID || recovery.LastIndex == 0 {
@@ -278,7 +278,7 @@ func TestRecoverFormsNewCluster(t *testing.T) {
 		if _, err := g.restart(other).network.Dial(m.addr, testTimeout); !errors.Is(err, stream.ErrForeignCluster) {
 			t.Errorf("an old member reaches the new cluster: got %v, want stream.ErrForeignCluster", err)
 		}
-		if err := offline.Recover(t.TempDir(), "", testLogger(t), func(offline.Recovery) error { return nil }); !errors.Is(err, offline.ErrRefused) {
+		if err := offline.Recover(t.Context(), t.TempDir(), "", testLogger(t), func(offline.Recovery) error { return nil }); !errors.Is(err, offline.ErrRefused) {
 			t.Errorf("recover nothing: got %v, want offline.ErrRefused", err)
 		}
 	})
@@ -306,7 +306,7 @@ func TestRecoverAfterInterruptedSnapshotInstall(t *testing.T) {
 				}
 			}
 		})
-		if err := offline.Recover(dir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
+		if err := offline.Recover(t.Context(), dir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		m = startReady(t, testConfig(t, dir))
@@ -336,7 +336,7 @@ func TestRecoverDoesNotReuseIDs(t *testing.T) {
 			t.Fatalf("leased %+v", stale)
 		}
 		g.stopAll()
-		if err := offline.Recover(m.config.DataDir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
+		if err := offline.Recover(t.Context(), m.config.DataDir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		m = g.restart(m, anyCluster)
@@ -378,7 +378,7 @@ func withoutCheckpoint(t *testing.T) (c Config, last task.ID) {
 func TestRecoverWithoutCheckpoint(t *testing.T) {
 	c, last := withoutCheckpoint(t)
 	var recovery offline.Recovery
-	if err := offline.Recover(c.DataDir, "", testLogger(t), func(r offline.Recovery) error { recovery = r; return nil }); err != nil {
+	if err := offline.Recover(t.Context(), c.DataDir, "", testLogger(t), func(r offline.Recovery) error { recovery = r; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if recovery.LiveTasks != 7 {

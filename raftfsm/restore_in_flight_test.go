@@ -216,7 +216,7 @@ func TestRecoverAfterRestore(t *testing.T) {
 	g.restore(b, OnlineRestore{})
 	last := g.mustApply(enqueue("q", 1)).Items[0].ID
 	l.close(t)
-	if err := offline.Recover(l.config.DataDir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
+	if err := offline.Recover(t.Context(), l.config.DataDir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	m := g.restart(l, anyCluster)

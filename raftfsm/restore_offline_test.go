@@ -145,7 +145,7 @@ func TestInterruptedOfflineRestoreCanBeRepeated(t *testing.T) {
 		if _, err := Open(c); !errors.Is(err, offline.ErrUnfinished) {
 			t.Fatalf("a member starts from an unfinished restore: got %v, want offline.ErrUnfinished", err)
 		}
-		if err := offline.Recover(r.Members[1].Dir, "", testLogger(t), func(offline.Recovery) error { return nil }); !errors.Is(err, offline.ErrUnfinished) {
+		if err := offline.Recover(t.Context(), r.Members[1].Dir, "", testLogger(t), func(offline.Recovery) error { return nil }); !errors.Is(err, offline.ErrUnfinished) {
 			t.Errorf("recover from an unfinished restore: got %v, want offline.ErrUnfinished", err)
 		}
 		if _, err := r.Run(); err != nil {

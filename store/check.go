@@ -73,6 +73,18 @@ type CheckReport struct {
 // Sound reports whether the check found no problems.
 func (r *CheckReport) Sound() bool { return r.Total == 0 }
 
+// Damage returns the first finding of damage to the state file or the log, or nil. A divergence, an
+// entry that cannot be applied and the absent log of a restored directory are not damage.
+func (r *CheckReport) Damage() *Finding {
+	for i := range r.Findings {
+		f := &r.Findings[i]
+		if f.File != "identity.json" && f.File != "diverged" && f.Part != PartReplay && f.Text != noLog {
+			return f
+		}
+	}
+	return nil
+}
+
 // check holds the state of one check.
 type check struct {
 	CheckOptions

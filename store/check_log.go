@@ -26,6 +26,9 @@ const (
 	segmentsDir = "raft-log"
 )
 
+const noLog = "there is no log: this is normal for a restored directory that has never been started, which needs no repair; " +
+	"otherwise votes and entries are lost"
+
 // EntriesFile returns the name of the file or directory, within the data directory, that holds the
 // log's entries.
 func (l *LogStore) EntriesFile() string {
@@ -52,8 +55,7 @@ func (c *check) log(dir Dir) error {
 	case errors.As(err, new(segmentsError)):
 		return c.addIfStructural(segmentsDir, err)
 	case errors.Is(err, fs.ErrNotExist):
-		c.addGrave(logFile, partStructure,
-			"there is no log: this is normal for a restored directory that has never been started, which needs no repair; otherwise votes and entries are lost")
+		c.addGrave(logFile, partStructure, noLog)
 		return nil
 	case err != nil:
 		return c.addIfStructural(logFile, err)

@@ -81,6 +81,8 @@ func (r *Repairer) findDonors(
 		case member.NodeID == r.NodeID:
 		case member.Condition != nil && member.Condition.Damage != nil:
 			problems = append(problems, member.NodeID+" is damaged too")
+		case member.AppliedIndex == 0:
+			problems = append(problems, member.NodeID+" has not received the state")
 		case member.LastContact == 0: // the leader
 			donors = append(donors, member)
 		default:

@@ -28,15 +28,16 @@ func (c Config) explainDamage(err error) error {
 		advice.ShellWord(dir), advice.ShellWord(id))
 
 	var remedy string
-	switch members := storedMembers(dir); members {
-	case 0:
-		remedy = fmt.Sprintf("if the cluster has other members, %s; otherwise %s", rebuild, salvage)
-	case 1:
+	members, voters := storedMembers(dir)
+	switch {
+	case members == 1:
 		remedy = "this server has the only copy of its data, so " + salvage
-	default:
+	case voters > 1:
 		remedy = "the other members have the data, so " + rebuild
+	default: // a standby may never have received the state
+		remedy = fmt.Sprintf("if another member has the data, %s; otherwise %s", rebuild, salvage)
 	}
-	if storedMembers(dir) > 1 && len(c.Membership.Join) == 0 {
+	if members > 1 && len(c.Membership.Join) == 0 {
 		remedy += "; or start the member with --join, so that it can repair itself"
 	}
 	if errors.Is(err, syscall.EIO) {
@@ -54,11 +55,17 @@ func (c Config) explainExit(err error) error {
 	return c.explainDamage(err)
 }
 
-// storedMembers returns the number of members that the state file lists, or 0 if it cannot be read.
-func storedMembers(dir string) int {
+// storedMembers returns the numbers of members and voters that the state file lists, or 0 if it cannot be read.
+func storedMembers(dir string) (members, voters int) {
 	position, err := store.StoredPosition(dir)
 	if err != nil || len(position.Configuration) == 0 {
-		return 0
+		return 0, 0
 	}
-	return len(raft.DecodeConfiguration(position.Configuration).Servers)
+	servers := raft.DecodeConfiguration(position.Configuration).Servers
+	for _, server := range servers {
+		if server.Suffrage == raft.Voter {
+			voters++
+		}
+	}
+	return len(servers), voters
 }

@@ -90,7 +90,11 @@ func (c Config) isRepairable(err error) bool {
 		interrupted, _ := store.SettingAside(c.Node.DataDir) // a rebuild leaves the same marker
 		return interrupted
 	}
-	return store.IsDamage(err) && storedMembers(c.Node.DataDir) != 1
+	if !store.IsDamage(err) {
+		return false
+	}
+	members, _ := storedMembers(c.Node.DataDir)
+	return members != 1
 }
 
 // repairAfterExit repairs a damaged state file that has ended the member's last run. The member may

@@ -31,6 +31,24 @@ func Check(ctx context.Context, dataDir string, o store.CheckOptions) (*store.Ch
 	return report, panicked, err
 }
 
+// MarkDamage records the damage that a check has found, if any, so that the member reports it and
+// scrubs its files at its next start. An existing mark is kept.
+func MarkDamage(dataDir string, report *store.CheckReport) (err error) {
+	damage := report.Damage()
+	if damage == nil {
+		return nil
+	}
+	release, err := store.Hold(dataDir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, release()) }()
+	if store.ReadDamageMark(dataDir) != nil {
+		return nil
+	}
+	return store.SetDamageMark(dataDir, &store.DamageMark{Problem: store.ProblemOf(errors.New(damage.String()))})
+}
+
 // refusePanic returns the error for an operation after which the member still could not start,
 // because its log has an entry that panics.
 func refusePanic(p *setaside.PanicError) error {

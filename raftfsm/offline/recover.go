@@ -2,6 +2,7 @@ package offline
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/setaside"
 	"github.com/rowlock/rowlock/store"
@@ -33,14 +35,27 @@ const unfinishedRecovery = "its recovery was interrupted: repeat 'rowlock cluste
 
 // Recover makes a stopped member the only member of a new cluster, which keeps the member's state.
 // It is for use after a majority of the old cluster has been lost permanently. confirm is called
-// before the change, and an error from confirm cancels the recovery.
+// before the change, and an error from confirm cancels the recovery. Damaged files are refused,
+// because no member could copy them.
 //
 // The new cluster has a new cluster ID, so an old member that returns cannot connect until the old
 // member's data directory is removed. Acknowledged writes that had not reached this member are
 // lost, and uncommitted entries at the end of its log are kept. Task IDs and fencing tokens advance
 // past any value that the lost members could have issued. The new cluster is suspended, because
 // tasks that have finished may be pending again.
-func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery) error) error {
+func Recover(ctx context.Context, dataDir, address string, logger *slog.Logger, confirm func(Recovery) error) error {
+	if err := Finished(dataDir); err != nil {
+		return err
+	}
+	report, err := store.CheckDir(ctx, dataDir, store.CheckOptions{})
+	if err != nil {
+		return err
+	}
+	if damage := report.Damage(); damage != nil {
+		return fmt.Errorf("%w: this member's files are damaged (%s): recover another survivor, restore a backup, "+
+			"or recover what is readable: rowlock check --repair --data-dir %s", ErrRefused, damage, advice.ShellWord(dataDir))
+	}
+
 	return newCluster(dataDir, address, logger, func(r *Recovery) error {
 		r.Suspension = "recovered from member " + r.NodeID
 		return confirm(*r)

@@ -56,7 +56,7 @@ func Repair(ctx context.Context, dataDir, nodeID, address string, logger *slog.L
 		return report, done, fmt.Errorf("the state is repaired, but is not yet a new cluster: %w", err)
 	}
 	report.LiveTasks = done.LiveTasks // as of the end of the log, rather than the checkpoint
-	return report, done, errors.Join(store.ClearDiverged(dataDir), report.Save())
+	return report, done, errors.Join(store.ClearDiverged(dataDir), store.SetDamageMark(dataDir, nil), report.Save())
 }
 
 // applyLog applies the log to a repaired state file. The member could not do that at its next

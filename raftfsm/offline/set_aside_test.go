@@ -128,7 +128,7 @@ func records(t *testing.T, dir string) (all []setaside.Record) {
 
 func TestOfflineCommandsReportPanic(t *testing.T) {
 	dir := stopped(t, "", failing())
-	recoverErr := Recover(dir, "", quiet(), func(Recovery) error { return nil })
+	recoverErr := Recover(t.Context(), dir, "", quiet(), func(Recovery) error { return nil })
 	_, _, repairErr := Repair(t.Context(), dir, "", "", quiet())
 	for _, err := range []error{recoverErr, repairErr} {
 		if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "cluster set-aside") {

@@ -641,7 +641,9 @@ type Condition struct {
 	// When the member last completed a scrub of its files. Unset if it never has.
 	ScrubbedAt *timestamppb.Timestamp `protobuf:"bytes,22,opt,name=scrubbed_at,json=scrubbedAt,proto3" json:"scrubbed_at,omitempty"`
 	// Whether the member is about to stop, or to restart in order to repair itself. Other members then wait with their repairs.
-	Restarting    bool `protobuf:"varint,23,opt,name=restarting,proto3" json:"restarting,omitempty"`
+	Restarting bool `protobuf:"varint,23,opt,name=restarting,proto3" json:"restarting,omitempty"`
+	// When the member last repaired its own damaged files. Unset if it never has.
+	RepairedAt    *timestamppb.Timestamp `protobuf:"bytes,24,opt,name=repaired_at,json=repairedAt,proto3" json:"repaired_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -765,6 +767,13 @@ func (x *Condition) GetRestarting() bool {
 		return x.Restarting
 	}
 	return false
+}
+
+func (x *Condition) GetRepairedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RepairedAt
+	}
+	return nil
 }
 
 // Damage describes a member whose files differ from what it has written. The member keeps running and voting, but avoids leadership.
@@ -2887,7 +2896,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\fhttp_address\x18\x1f \x01(\tR\vhttpAddress\x127\n" +
 	"\twall_time\x18  \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\x123\n" +
 	"\tcondition\x18! \x01(\v2\x15.rowlock.v1.ConditionR\tconditionB\x14\n" +
-	"\x12_max_feature_level\"\xfa\x03\n" +
+	"\x12_max_feature_level\"\xb7\x04\n" +
 	"\tCondition\x12\x1a\n" +
 	"\bdegraded\x18\x01 \x01(\tR\bdegraded\x12\x14\n" +
 	"\x05unfit\x18\x02 \x01(\tR\x05unfit\x12\x12\n" +
@@ -2904,7 +2913,9 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"scrubbedAt\x12\x1e\n" +
 	"\n" +
 	"restarting\x18\x17 \x01(\bR\n" +
-	"restarting\"X\n" +
+	"restarting\x12;\n" +
+	"\vrepaired_at\x18\x18 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"repairedAt\"X\n" +
 	"\x06Damage\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\bR\tconfirmed\x12\x16\n" +
@@ -3149,66 +3160,67 @@ var file_rpc_rowlockv1_cluster_proto_depIdxs = []int32{
 	8,  // 11: rowlock.v1.Condition.clock:type_name -> rowlock.v1.ClockStatus
 	7,  // 12: rowlock.v1.Condition.damage:type_name -> rowlock.v1.Damage
 	45, // 13: rowlock.v1.Condition.scrubbed_at:type_name -> google.protobuf.Timestamp
-	45, // 14: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
-	48, // 15: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
-	48, // 16: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
-	16, // 17: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
-	11, // 18: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
-	6,  // 19: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
-	11, // 20: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
-	11, // 21: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
-	45, // 22: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
-	45, // 23: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
-	11, // 24: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
-	33, // 25: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
-	6,  // 26: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
-	44, // 27: rowlock.v1.DescribeResponse.reaches:type_name -> rowlock.v1.DescribeResponse.ReachesEntry
-	45, // 28: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
-	11, // 29: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
-	11, // 30: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
-	4,  // 31: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
-	14, // 32: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
-	17, // 33: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
-	19, // 34: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
-	21, // 35: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
-	23, // 36: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
-	25, // 37: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
-	27, // 38: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
-	12, // 39: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
-	29, // 40: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
-	31, // 41: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
-	34, // 42: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
-	36, // 43: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
-	40, // 44: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
-	42, // 45: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
-	38, // 46: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
-	2,  // 47: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
-	0,  // 48: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
-	49, // 49: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
-	5,  // 50: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
-	15, // 51: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
-	18, // 52: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
-	20, // 53: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
-	22, // 54: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
-	24, // 55: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
-	26, // 56: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
-	28, // 57: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
-	13, // 58: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
-	30, // 59: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
-	32, // 60: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
-	35, // 61: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
-	37, // 62: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
-	41, // 63: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
-	43, // 64: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
-	39, // 65: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
-	3,  // 66: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
-	1,  // 67: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
-	50, // 68: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
-	50, // [50:69] is the sub-list for method output_type
-	31, // [31:50] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	45, // 14: rowlock.v1.Condition.repaired_at:type_name -> google.protobuf.Timestamp
+	45, // 15: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
+	48, // 16: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
+	48, // 17: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
+	16, // 18: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
+	11, // 19: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
+	6,  // 20: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
+	11, // 21: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
+	11, // 22: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
+	45, // 23: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
+	45, // 24: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
+	11, // 25: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
+	33, // 26: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
+	6,  // 27: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
+	44, // 28: rowlock.v1.DescribeResponse.reaches:type_name -> rowlock.v1.DescribeResponse.ReachesEntry
+	45, // 29: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
+	11, // 30: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
+	11, // 31: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
+	4,  // 32: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
+	14, // 33: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
+	17, // 34: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
+	19, // 35: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
+	21, // 36: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
+	23, // 37: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
+	25, // 38: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
+	27, // 39: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
+	12, // 40: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
+	29, // 41: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
+	31, // 42: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
+	34, // 43: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
+	36, // 44: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
+	40, // 45: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
+	42, // 46: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
+	38, // 47: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
+	2,  // 48: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
+	0,  // 49: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
+	49, // 50: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
+	5,  // 51: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
+	15, // 52: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
+	18, // 53: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
+	20, // 54: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
+	22, // 55: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
+	24, // 56: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
+	26, // 57: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
+	28, // 58: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
+	13, // 59: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
+	30, // 60: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
+	32, // 61: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
+	35, // 62: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
+	37, // 63: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
+	41, // 64: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
+	43, // 65: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
+	39, // 66: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
+	3,  // 67: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
+	1,  // 68: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
+	50, // 69: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
+	51, // [51:70] is the sub-list for method output_type
+	32, // [32:51] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_cluster_proto_init() }

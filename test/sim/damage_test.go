@@ -294,7 +294,36 @@ func TestAlertReportsDamageUntilItIsGone(t *testing.T) {
 		await("member " + others[0].Name + ": its files are damaged")
 		others[1].Start()
 		awaitRepaired(c, others[0])
-		time.Sleep(alert.ResolveDelay)
+		time.Sleep(alert.RepairedFor + alert.ResolveDelay)
 		await(`"status":"resolved"`)
 	})
+}
+
+func TestAlertReportsAQuickRepairOnce(t *testing.T) {
+	for _, file := range []string{"state.db", "raft-log/*.wal"} {
+		t.Run(file, func(t *testing.T) {
+			withRepair(t, sim.Config{}, func(t *testing.T, c *sim.Cluster) {
+				p := c.Program("app")
+				plantNeedle(t, c, p)
+				m := c.Others(c.Leader())[0]
+				flipNeedle(t, m, file)
+				awaitRepaired(c, m) // before any alert has seen the damage
+
+				var reports atomic.Int32
+				url := c.Program("chat").Serve(func(_ http.ResponseWriter, r *http.Request) {
+					if body, _ := io.ReadAll(r.Body); strings.Contains(string(body), m.Name+": it has repaired") {
+						reports.Add(1)
+					}
+				})
+				put := &rowlockv1.PutAlertRequest{Name: "all", QueueWarnings: true, Url: url}
+				if _, err := rowlockv1.NewAlertServiceClient(p.Conn()).PutAlert(t.Context(), put); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(3 * alert.LookEvery)
+				if n := reports.Load(); n != 1 {
+					t.Errorf("got %d notifications, want 1", n)
+				}
+			})
+		})
+	}
 }

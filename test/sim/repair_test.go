@@ -309,6 +309,30 @@ func TestOnlyVoterRepairsItselfFromAStandby(t *testing.T) {
 	})
 }
 
+func TestStandbyWithoutTheStateIsNoCopy(t *testing.T) {
+	withRepair(t, sim.Config{Members: 1}, func(t *testing.T, c *sim.Cluster) {
+		p, voter := c.Program("app"), c.Members[0]
+		plantNeedle(t, c, p)
+		erase := &rowlockv1.VacuumMemberRequest{Erase: true} // so that a new member needs the state file
+		stream, err := rowlockv1.NewMaintenanceServiceClient(p.Conn()).VacuumMember(t.Context(), erase)
+		for err == nil {
+			_, err = stream.Recv()
+		}
+		if !errors.Is(err, io.EOF) {
+			t.Fatal(err)
+		}
+		flipNeedle(t, voter, "state.db")
+		awaitDamaged(c, voter)
+
+		c.Add().Start()
+		c.Await("the standby", func() bool { return len(voter.Status().Members) == 2 })
+		awaitWaiting(c, voter, "has not received the state")
+		if remedy := voter.Status().Damage.Remedy; !strings.Contains(remedy, "check --repair") {
+			t.Errorf("the remedy is %q, although the standby is empty", remedy)
+		}
+	})
+}
+
 func TestOneOfTwoVotersDoesNotRestart(t *testing.T) {
 	withRepair(t, sim.Config{Members: 2}, func(t *testing.T, c *sim.Cluster) {
 		plantNeedle(t, c, c.Program("app"))

@@ -41,6 +41,7 @@ func recoverCommand(p *cli.Program) *cobra.Command {
 Use this only if you cannot restart a majority of the voters. The command prints the member's last log entry
 and its term before it asks for confirmation. Choose the survivor with the highest term, and among those the one
 with the highest entry. Writes that only the lost members stored are lost, so some completed tasks may run again.
+A member whose files are damaged is refused.
 
 With the servers' --archive-to or --backup-to, the command compares the member with those destinations, and
 recommends the newest state. It never changes them, so you can also restore a newer archive afterward.
@@ -77,7 +78,7 @@ dispatches none until you run 'rowlock cluster resume'.`,
 			return err
 		}
 		var done recovery
-		err = offline.Recover(dataDir, address, logger, func(r offline.Recovery) error {
+		err = offline.Recover(cmd.Context(), dataDir, address, logger, func(r offline.Recovery) error {
 			others := slices.DeleteFunc(slices.Clone(r.Members), func(id string) bool { return id == r.NodeID })
 			done = recovery{ID: r.NodeID, ClusterID: r.NewClusterID, OldClusterID: r.ClusterID, LastIndex: r.LastIndex, LiveTasks: r.LiveTasks}
 			fmt.Fprintf(p.Stderr, "%s has the log up to entry %d of term %d. Entries stored only on other members will be lost: %s.\n",

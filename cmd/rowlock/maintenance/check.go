@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -47,10 +48,12 @@ type checkFinding struct {
 const (
 	fixMember        = "stop this member and rebuild it from the others: rowlock cluster rebuild --data-dir DIR" + orIfAlone
 	fixStoppedMember = "rebuild this member from the others: rowlock cluster rebuild --data-dir %[1]s; " +
-		"only if there is no other member and no backup: rowlock check --repair --data-dir %[1]s"
+		"only if no other member has the data and there is no backup: rowlock check --repair --data-dir %[1]s"
 	fixTasks = "some tasks are damaged and cannot be read; restore them from the other members: rowlock cluster rebuild --data-dir DIR" +
 		orIfAlone
-	orIfAlone = "; if it is the only member, restore a backup, or run: rowlock check --repair --data-dir DIR"
+	orIfAlone   = "; if no other member has the data, " + salvage
+	fixOnlyCopy = "no other member has the data, so " + salvage
+	salvage     = "restore a backup, or stop this member and run: rowlock check --repair --data-dir DIR"
 )
 
 // CheckCommand returns the 'rowlock check' command.
@@ -61,7 +64,8 @@ func CheckCommand(p *cli.Program) *cobra.Command {
 		Long: `Verify data integrity and consistency between members.
 
 Every page, checksum, index and invariant is verified. Running members check a copy of their state file and
-keep serving requests. --data-dir checks a stopped member and replays its log, without modifying its files.
+keep serving requests. --data-dir checks a stopped member and replays its log, without modifying its data.
+If that finds damage, the member is marked, so that it reports and repairs the damage when it starts.
 Members with equal hashes can have different numbers of records and log entries, because each writes and trims
 its files independently.
 
@@ -116,6 +120,9 @@ The exit code is 1 if a problem is found.`,
 		if err != nil {
 			return err
 		}
+		if members.all {
+			adviseOnlyCopy(all)
+		}
 		compareHashes(all)
 		return printChecks(p, out, all)
 	}
@@ -160,6 +167,17 @@ func checkMember(ctx context.Context, p *cli.Program, id string, s rowlockv1.Mai
 			return r, nil
 		}
 		show.Show(strings.TrimSpace("checking "+id)+": "+m.GetPhase(), 0, 0)
+	}
+}
+
+// adviseOnlyCopy replaces the fixes of a member whose peers, if any, have never received the state.
+func adviseOnlyCopy(all []*checkResult) {
+	copies := slices.DeleteFunc(slices.Clone(all), func(r *checkResult) bool { return r.Index == 0 && r.Total == 0 })
+	if len(copies) != 1 {
+		return
+	}
+	for i := range copies[0].Findings {
+		copies[0].Findings[i].Mend = fixOnlyCopy
 	}
 }
 
@@ -236,6 +254,9 @@ func checkStopped(ctx context.Context, p *cli.Program, dataDir string) (*checkRe
 	report, panicked, err := offline.Check(ctx, dataDir, options)
 	if err != nil {
 		return nil, cli.DataDirError(dataDir, err)
+	}
+	if err := offline.MarkDamage(dataDir, report); err != nil {
+		fmt.Fprintf(p.Stderr, "rowlock: the member will not know of the damage when it starts: %s\n", cli.OneLine(err.Error()))
 	}
 	id, _, _ := store.LoadIdentity(dataDir) // The report includes any problem with the identity file.
 	r := &checkResult{
