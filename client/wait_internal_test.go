@@ -2,7 +2,10 @@ package client
 
 import (
 	"errors"
+	"strings"
 	"testing"
+
+	"github.com/rowlock/rowlock/internal/base/largevalue"
 )
 
 func TestResultAsBytes(t *testing.T) {
@@ -19,6 +22,17 @@ func TestResultAsBytes(t *testing.T) {
 	}
 	if (&TaskInfo{State: Completed}).DecodeResult(new([]byte)) == nil {
 		t.Error("an omitted result was read as empty")
+	}
+}
+
+func TestDroppedResultIsAnError(t *testing.T) {
+	data := []byte(largevalue.Dropped)
+	for _, decode := range []func(any) error{(&TaskInfo{Result: data}).DecodeResult, Step{Value: data}.Decode} {
+		for _, into := range []any{new(any), new(Bytes), new([]byte)} {
+			if err := decode(into); err == nil || !strings.Contains(err.Error(), "was dropped") {
+				t.Errorf("decoding into %T returned %v", into, err)
+			}
+		}
 	}
 }
 

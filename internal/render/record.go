@@ -36,7 +36,9 @@ func NewRecord(t *rowlockv1.Task) Task {
 		}
 	}
 	r.Payload, r.PayloadBase64 = exact(t.GetPayload())
-	r.Result, r.ResultBase64 = exact(t.GetResult())
+	if !r.ResultDropped {
+		r.Result, r.ResultBase64 = exact(t.GetResult())
+	}
 	for i, e := range t.GetJournal().GetEntries() {
 		r.Journal.Entries[i].Value, r.Journal.Entries[i].ValueBase64 = exact(e.GetValue())
 		if e.GetBackoff() {
@@ -62,6 +64,9 @@ func (t Task) Proto() (*rowlockv1.Task, error) {
 	}
 	p := new(rowlockv1.Task)
 	view.Copy(rules, p, &t)
+	if t.ResultDropped {
+		p.Result = []byte(largevalue.Dropped)
+	}
 	p.PayloadBytes = 0 // users who edit a payload need not update its length
 	p.HeartbeatAt = nil
 	p.NominalAt = nil
@@ -137,11 +142,17 @@ func (b Bytes) asBase64() []byte {
 	return b
 }
 
+// droppedText is what a table shows for a dropped value.
+const droppedText = "dropped, because it was too large or could not be encoded"
+
 // text formats b for a table. The parameter most is the number of characters after which it is
 // truncated.
 func (b Bytes) text(most int) string {
 	if len(b) == 0 {
 		return ""
+	}
+	if largevalue.IsDropped(b) {
+		return droppedText
 	}
 	if largevalue.IsReference(b) {
 		return "stored elsewhere as " + largevalue.Name(b)

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -39,6 +40,27 @@ func TestTaskAsJSON(t *testing.T) {
 	for _, not := range []string{"payload_base64", `"result":`, "finished_at"} {
 		if strings.Contains(b.String(), not) {
 			t.Errorf("%s is in %s", not, b.String())
+		}
+	}
+}
+
+func TestDroppedResult(t *testing.T) {
+	stored := &rowlockv1.Task{State: rowlockv1.Task_completed, Result: []byte(largevalue.Dropped)}
+	for _, task := range []Task{NewTask(stored), NewRecord(stored)} {
+		data, err := json.Marshal(task)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text := string(data); !strings.Contains(text, `"result_dropped":true`) || strings.Count(text, "result") != 1 {
+			t.Errorf("got %s, want only the flag", text)
+		}
+
+		var read Task
+		if err := json.Unmarshal(data, &read); err != nil {
+			t.Fatal(err)
+		}
+		if back, err := read.Proto(); err != nil || !largevalue.IsDropped(back.GetResult()) {
+			t.Errorf("read back %v, %v", back, err)
 		}
 	}
 }
