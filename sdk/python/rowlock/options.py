@@ -242,7 +242,7 @@ class NewTask:
         if isinstance(self.payload, (bytes, bytearray)):
             return bytes(self.payload)
         try:
-            return _values.dumps(self.payload)
+            return _values.dump_payload(self.payload)
         except (TypeError, ValueError) as e:
             raise InvalidError(f"cannot enqueue {self.kind}: {_values.advise(self.payload, e)}") from None
 

@@ -201,15 +201,16 @@ class TaskInfo:
         return max(candidates, key=lambda error: error.at.timestamp() if error.at else 0, default=None)
 
     def decode_payload(self, into: Any = Any) -> Any:
-        """Read the payload as JSON, into a type if one is given. Raise `ValueError` if it was omitted."""
+        """Read the payload into a type, or else as a handler without annotations gets it. Raise `ValueError` if it was omitted."""
         if self.payload_bytes and not self.payload:
             self._require_values()
         return _values.load_payload(self.payload, into)
 
     def decode_result(self, into: Any = Any) -> Any:
-        """Read the result as JSON, into a type if one is given. Return None if there is none, and raise if it was omitted."""
+        """Read the result as JSON, into a type if one is given. Return None if there is none. Raise if omitted or dropped."""
         if self.state == "completed":
             self._require_values()
+        _values.refuse_dropped(f"task {self.id}", self.result)
         return _values.loads(self.result, into)
 
     def _require_values(self) -> None:
@@ -261,6 +262,7 @@ class StepInfo:
                 f"the value of {self.kind} {self.name!r} was not requested, is not kept or may not be read; "
                 "a finished task keeps large values only with its queue's keep_step_values, and up to 1 MiB in total"
             )
+        _values.refuse_dropped(f"{self.kind} {self.name!r}", self.value)
         return _values.loads(self.value, into)
 
 

@@ -341,6 +341,12 @@ class Backend(unittest.TestCase):
             result.refresh()
             self.assertEqual(json.dumps(result.return_value), json.dumps(json.loads(json.dumps(want))))
 
+    def test_a_result_with_keys_that_collide_is_dropped(self):
+        from rowlock.django import _json
+
+        self.assertEqual(_json.result([{1: "a", "1": "b"}]), rowlock._values.DROPPED)
+        self.assertEqual(_json.result({1: float("nan")}), b'{"1":NaN}')
+
     def test_keys_keep_their_types(self):
         seen, value = [], {7: {None: [1.5]}, "8": {True: 1}}
         with rowlock.testing.memory() as tasks:

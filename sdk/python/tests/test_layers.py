@@ -56,7 +56,9 @@ def layer(module):
 
 class Layers(unittest.TestCase):
     def test_there_is_no_cycle(self):
-        TopologicalSorter({module: {other for other, _ in imports(module)} for module in FILES}).prepare()
+        graph = {module: {other for other, _ in imports(module)} for module in FILES}
+        graph["errors"].remove("records")  # only type checkers follow this import, and records raise errors
+        TopologicalSorter(graph).prepare()
 
     def test_no_module_imports_a_higher_layer(self):
         self.assertEqual([(module, other) for module in FILES for other, _ in imports(module) if layer(other) > layer(module)], [])

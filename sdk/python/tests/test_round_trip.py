@@ -16,8 +16,8 @@ import pydantic
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from rowlock import InvalidError, Permanent, Task, steps, testing
-from rowlock._values import dumps, loads
+from rowlock import InvalidError, NewTask, Permanent, Task, steps, testing
+from rowlock._values import dumps, load_payload, loads
 from tests.samples import Charge, Color, Level, Point, Refund, task_of
 
 deterministic = settings(derandomize=True, database=None, deadline=None, max_examples=200, suppress_health_check=list(HealthCheck))
@@ -89,7 +89,7 @@ def calls(leaves, extend):
 
 STANDARD_KEYS = st.one_of(
     *(values for hint, values in LEAVES if hint not in (Color, Level, IPv4Address, Point, Charge | Refund, timedelta)),
-    st.timedeltas(timedelta(days=-9999), timedelta(days=9999)),
+    st.timedeltas(),
     st.none(),
     st.sampled_from([Path("a/b"), Path("/")]),
 )
@@ -206,6 +206,14 @@ class RoundTrip(unittest.TestCase):
 
         run(handler)
         self.assertEqual(seen, [value] * 2)
+
+    @deterministic
+    @given(untyped(STANDARD_KEYS))
+    def test_standard_types_arrive_by_kind_and_survive_decoding(self, value):
+        first = NewTask("k", {"value": value}).data()
+        again = NewTask("k", load_payload(first)).data()
+        for data in (first, again):
+            self.assertEqual(typed(Task(lambda value: None).arguments(data).args[0]), typed(value))
 
     @deterministic
     @given(JSON, JSON)

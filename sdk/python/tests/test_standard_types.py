@@ -1,16 +1,19 @@
 """Standard types that no annotation restores: in arguments on every path, and in the values of steps."""
 
 import dataclasses
+import enum
 import json
 import os
 import subprocess
 import sys
 import tempfile
 import threading
+import time
 import unittest
 from base64 import b64decode, b64encode
+from collections import defaultdict, deque, namedtuple
 from collections.abc import Hashable, Sequence
-from datetime import date
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -18,16 +21,23 @@ from typing import Any
 import pydantic
 
 from rowlock import Client, Graph, NewBatch, NewTask, Permanent, Task, Worker, failure_handler, hooks, outbox, steps, task, testing
+from rowlock._values import DROPPED
 from rowlock._values.stored import MAX_VALUE
+from rowlock.errors import InvalidError
 from rowlock.keyring import Keyring
+from rowlock.records import StepInfo, TaskInfo
 from tests import released
-from tests.samples import task_of
+from tests.samples import Level, task_of
 from tests.server import Server
 from tests.test_languages import KEY
 
 PRICE = Decimal("9.99")
 DAY = date(2030, 1, 31)
 ORDER = {42: (PRICE, DAY)}
+COLLIDING = {1: "a", "1": "b"}
+
+Pair = namedtuple("Pair", "a b")
+Word = enum.Enum("Word", {"A": "a"}, type=str)
 
 WITHOUT_TYPES = "0.11.0"
 """A release that knows only the JSON of a value."""
@@ -84,6 +94,7 @@ class Arguments(unittest.TestCase):
             client = tasks.client
             for path, send in {
                 "enqueue": lambda: note.options(priority=1).enqueue(ORDER),
+                "kind": lambda: client.enqueue("typed", {"order": ORDER}),
                 "bulk": lambda: client.enqueue_many([note.new(ORDER)]),
                 "child": parent.enqueue,
                 "batch": lambda: client.batches.enqueue(NewBatch(), [note.new(ORDER)]),
@@ -162,7 +173,102 @@ class Arguments(unittest.TestCase):
         with testing.memory() as tasks:
             info = tasks.client.get(Task(lambda data: None).enqueue({"price": PRICE}).id)
         self.assertEqual(info.decode_payload(Note), Note(data={"price": "9.99"}))
-        self.assertIn("$types", info.decode_payload())
+        self.assertEqual(info.decode_payload(dict), {"data": {"price": "9.99"}})
+
+    def test_a_subclass_arrives_equal_unless_it_has_named_fields(self):
+        for value in (Level.LOW, Word.A, defaultdict(list, {1: [2]}), deque([1], maxlen=3), datetime(2030, 1, 31, fold=1)):
+            self.assertEqual(read(value, lambda value: None), value)
+        for value in (Pair(1, 2), {"a": [Pair(1, 2)]}, {Pair(1, 2)}, time.gmtime(0)):
+            with self.subTest(value):
+                self.assertRaisesRegex(InvalidError, "would arrive as tuple", read, value, lambda value: None)
+        for hint in (Pair, tuple, tuple[int, int], Any):
+            task_of(hint).new(Pair(1, 2))
+
+
+class ByKind(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        server = Server()
+        cls.addClassCleanup(server.remove)
+        cls.client = Client(server.address)
+        cls.addClassCleanup(cls.client.close)
+
+    def test_a_dictionary_is_sent_like_arguments(self):
+        self.assertEqual(NewTask("k", {"a": ORDER, "b": 1}).data(), Task(lambda a, b: None).new(ORDER, 1).data())
+
+    def test_other_payloads_are_plain_json(self):
+        for payload, want in [
+            ({"a": [1, {"b": None}], "é": 1.5}, '{"a":[1,{"b":null}],"é":1.5}'),
+            ({"$types": "own"}, '{"$types":"own"}'),
+            ({1: Level.LOW}, '{"1":1}'),
+            (Event(PRICE), '{"data":"9.99"}'),
+            (Note(data={"price": PRICE}), '{"data":{"price":"9.99"}}'),
+            ({"event": Event(PRICE)}, '{"event":{"data":"9.99"}}'),
+            ([PRICE], '["9.99"]'),
+        ]:
+            self.assertEqual(NewTask("k", payload).data().decode(), want)
+
+    def test_a_model_reads_a_dictionary(self):
+        self.assertEqual(task_of(Note).arguments(NewTask("k", {"data": {"n": (1,)}}).data()).args, (Note(data={"n": [1]}),))
+
+    def test_a_decoded_payload_can_be_edited(self):
+        def function(order, place: str | Path, count): ...
+
+        handler = Task(function)
+        for place in ("a", Path("a")):
+            ident = self.client.enqueue(handler.new(ORDER, place, 1)).id
+            self.client.edit(ident, payload=self.client.get(ident).decode_payload() | {"count": PRICE})
+            self.assertEqual(handler.arguments(self.client.get(ident).payload).args, (ORDER, place, PRICE))
+
+    def test_a_decoded_payload_is_as_it_was_sent(self):
+        self.assertEqual(self.client.get(self.client.enqueue("k", {"order": ORDER}).id).decode_payload(), {"order": ORDER})
+        misfit = {"price": "9,99", "$types": {"price": [{"type": "decimal"}]}}
+        self.assertEqual(self.client.get(self.client.enqueue("k", misfit).id).decode_payload(), misfit)
+
+    def test_a_call_refuses_keys_that_collide(self):
+        ident = self.client.enqueue("k").id
+        for name, call in {
+            "enqueue": lambda value: self.client.enqueue("k", value),
+            "edit": lambda value: self.client.edit(ident, payload=value),
+            "signal": lambda value: self.client.signal(ident, "go", value),
+            "message": lambda value: self.client.send(ident, "box", value),
+            "step": lambda value: self.client.complete_step(ident, "a", value),
+        }.items():
+            for value in (COLLIDING, [Event({None: 1, "null": 2})]):
+                with self.subTest(name):
+                    self.assertRaisesRegex(InvalidError, "same in JSON", call, value)
+        self.assertRaisesRegex(InvalidError, "is reserved", NewTask, "k", {"$types": "own", "price": PRICE})
+
+
+class Results(unittest.TestCase):
+    def test_keys_that_collide_drop_the_result(self):
+        def annotated() -> dict[int, str]:
+            return COLLIDING
+
+        for function in (lambda: COLLIDING, lambda: [Event(COLLIDING)], annotated):
+            with self.subTest(function), testing.memory() as tasks:
+                receipt = task(kind="collides")(function).enqueue()
+                with self.assertLogs("rowlock", "WARNING"):
+                    tasks.run()
+                self.assertRaisesRegex(InvalidError, "was dropped", receipt.result)
+        self.assertEqual(Task(lambda: None).encode_result({1: "a", "2": {1: PRICE}}), b'{"1":"a","2":{"1":"9.99"}}')
+
+    def test_a_deep_result(self):
+        value = json.loads("[" * 600 + "]" * 600)
+        self.assertEqual(len(Task(lambda: None).encode_result(value)), 1200)
+
+    def test_every_reader_reports_a_dropped_result(self):
+        self.assertRaisesRegex(InvalidError, "task 7 was dropped", TaskInfo(id="7", result=DROPPED).decode_result)
+        self.assertRaisesRegex(InvalidError, "child 'a' was dropped", StepInfo(kind="child", name="a", value=DROPPED).decode)
+
+    def test_a_step_keeps_a_timedelta_that_a_float_cannot_hold(self):
+        long = timedelta(days=400000, microseconds=1)
+        for value, hint in [(long, Any), (long, timedelta), ({-long: [timedelta.max, timedelta.min, long]}, Any)]:
+            with self.subTest(value=value, hint=hint), testing.memory() as tasks:
+                handler = task(kind="long")(lambda value=value, hint=hint: steps.run("a", lambda: value, into=hint) == value)
+                receipt = handler.enqueue()
+                tasks.run()
+                self.assertIs(receipt.result(), True)
 
 
 RELEASED_WORKER = """

@@ -122,7 +122,7 @@ class _Comparison:
     def _effect(self, sent: Any, received: Any, path: _Path) -> Effect:
         """Return the effect of a change of class. The items of containers are compared separately."""
         if _equal(sent, received):
-            return Effect.EQUAL
+            return Effect.CHANGED if _has_named_items(sent) else Effect.EQUAL
         if _are_containers(sent, received):
             return Effect.CHANGED
         if _is_masked(sent):
@@ -232,6 +232,11 @@ def _both(a: Any, b: Any, cls: Any) -> bool:
 
 def _are_containers(a: Any, b: Any) -> bool:
     return _both(a, b, Mapping) or _both(a, b, _COLLECTIONS)
+
+
+def _has_named_items(value: Any) -> bool:
+    """Report whether a value is a named tuple, or one of the built-in kind such as `time.struct_time`."""
+    return hints.is_namedtuple(type(value)) or (isinstance(value, tuple) and hasattr(value, "n_fields"))
 
 
 def _json(value: Any) -> bytes | None:

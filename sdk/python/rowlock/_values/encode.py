@@ -135,3 +135,44 @@ ENCODERS = (Encoder(by_alias=True), Encoder(by_alias=True, round_trip=True), Enc
 """The standard encoder, then alternatives for models that cannot read their own output (computed fields, one-way aliases)."""
 
 dumps = ENCODERS[0].dumps
+
+
+class KeyCollision(ValueError):
+    """A value's JSON has a key twice, so that its reader would lose an entry."""
+
+
+def is_plain(value: Any) -> bool:
+    """Report whether a value consists of JSON's own types, with strings as keys. It must not contain itself."""
+    scalars, pending = hints.SCALARS, [value]
+    for part in pending:  # it grows, because recursion would fail for values that the encoder accepts
+        if type(part) is dict:
+            for key, item in part.items():
+                if type(key) is not str:
+                    return False
+                if type(item) not in scalars:
+                    pending.append(item)
+        elif type(part) is list:
+            if not scalars.issuperset(map(type, part)):
+                pending.extend(part)
+        elif type(part) not in scalars:
+            return False
+    return True
+
+
+def parse_distinct(data: bytes) -> Any:
+    """Parse JSON, or raise KeyCollision."""
+    return json.loads(data, object_pairs_hook=_distinct)
+
+
+def _distinct(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    if len(members := dict(pairs)) < len(pairs):
+        raise KeyCollision('a dictionary has keys that are the same in JSON, as 1 and "1" are')
+    return members
+
+
+def dumps_distinct(value: Any) -> bytes:
+    """Like `dumps`, but raise KeyCollision instead of losing an entry."""
+    data = dumps(value)
+    if not is_plain(value):
+        parse_distinct(data)
+    return data

@@ -6,6 +6,7 @@ A shape is a JSON object that describes one value. This format is stored with ta
     items  the shapes of its items, by key, field or index
     each   the shape of all its items, in place of `items`
     keys   the shapes of a dictionary's keys, as an object with `items` or `each`
+    micros the microseconds of a timedelta that is too long for a float to hold them
 
 For example, `[(1, Decimal(2))]` has the shape `{"each": {"type": "tuple", "items": {"1": {"type": "decimal"}}}}`.
 """
@@ -41,6 +42,7 @@ _LEAVES: dict[str, Any] = {
 _SCALAR_KEYS: dict[str, Any] = {"bool": bool, "int": int, "float": float, "none": hints.NoneType}
 _SEQUENCES = (list, *_COLLECTIONS.values())
 
+_INEXACT_DAYS = 2**32 // 86400  # from here on, a float of seconds may lose a microsecond
 _LARGEST_RECORD = 16  # a dictionary up to this size names its items, so that an operator can add one of another type
 
 
@@ -54,7 +56,7 @@ def shape_of(sent: Any, received: Any) -> Shape:
     if isinstance(sent, Mapping):
         return _mapping_shape(sent, received) if isinstance(received, dict) else {}
 
-    shape = {} if type(sent) is type(received) else _class_shape(sent, _COLLECTIONS, _LEAVES)
+    shape = _class_shape(sent, received, _COLLECTIONS)
     if isinstance(sent, _SEQUENCES) and isinstance(received, _SEQUENCES):
         shape |= _shared([(str(i), shape_of(a, b)) for i, (a, b) in enumerate(zip(sent, received, strict=False))])
     return shape
@@ -64,14 +66,18 @@ def _mapping_shape(sent: Mapping[Any, Any], received: dict[Any, Any]) -> Shape:
     keys, items = [], []
     for (key, item), (received_key, received_item) in zip(sent.items(), received.items(), strict=False):
         text = _text_of(received_key)
-        keys.append((text, {} if type(key) is type(received_key) else _class_shape(key, _SCALAR_KEYS, _LEAVES)))
+        keys.append((text, _class_shape(key, received_key, _SCALAR_KEYS)))
         items.append((text, shape_of(item, received_item)))
     shape = _shared(items) if len(items) > _LARGEST_RECORD else _named(items)
     return shape | {"keys": key_shapes} if (key_shapes := _shared(keys)) else shape
 
 
-def _class_shape(value: Any, *tables: dict[str, Any]) -> Shape:
-    return next(({"type": name} for table in tables for name, cls in table.items() if isinstance(value, cls)), {})
+def _class_shape(sent: Any, received: Any, classes: dict[str, Any]) -> Shape:
+    if type(sent) is timedelta and sent.microseconds and abs(sent.days) >= _INEXACT_DAYS:
+        return {"type": "timedelta", "micros": sent.microseconds}
+    if type(sent) is type(received):
+        return {}
+    return next(({"type": name} for table in (classes, _LEAVES) for name, cls in table.items() if isinstance(sent, cls)), {})
 
 
 def _named(items: Iterable[tuple[str, Shape]]) -> Shape:
@@ -96,7 +102,7 @@ def restore(value: Any, shape: Shape, hint: Any, read: Callable[[Any, Any], Any]
     """
     try:
         return _Restorer(read).value(value, shape, hints.members(hint))
-    except (TypeError, AttributeError, LookupError, RecursionError):
+    except (TypeError, AttributeError, LookupError, OverflowError, RecursionError):
         raise ValueError("it does not fit the types with which it was sent") from None
 
 
@@ -111,8 +117,8 @@ class _Restorer:
         if value is None:
             return value
         name = None if _is_declared(value, options) else shape.get("type")
-        if name in _LEAVES:
-            return self._leaf(value, name)
+        if name in _LEAVES or ("micros" in shape and isinstance(value, timedelta)):
+            return self._leaf(value, shape)
         if hints.is_model(type(value)):
             return self._model(value, shape, options)
         if isinstance(value, (set, frozenset)) and "items" in shape and Any in self._inside(options, value, 0):
@@ -135,7 +141,11 @@ class _Restorer:
             self._options[place] = hints.inside(options, parent, key)
         return self._options[place]
 
-    def _leaf(self, value: Any, name: str) -> Any:
+    def _leaf(self, value: Any, shape: Shape) -> Any:
+        name = shape["type"]
+        if micros := shape.get("micros"):
+            seconds = value.total_seconds() if isinstance(value, timedelta) else value
+            return timedelta(seconds=round(seconds - micros / 1e6), microseconds=micros)
         try:
             return self._read(value, Path if name == "path" else _LEAVES[name])
         except ValueError as e:
@@ -155,8 +165,8 @@ class _Restorer:
         restored = {}
         for key, item in mapping.items():
             text = _text_of(key)
-            name = (_part(shape.get("keys", {}), text) or {}).get("type")
-            typed_key = self._key(key, name) if name and not _is_declared(key, key_options) else key
+            key_shape = _part(shape.get("keys", {}), text) or {}
+            typed_key = self._key(key, key_shape) if key_shape.get("type") and not _is_declared(key, key_options) else key
             restored[typed_key] = self._item(mapping, key, item, _part(shape, text), options)
         if len(restored) < len(mapping):
             raise ValueError("two of its keys are equal in the type with which they were sent")
@@ -166,9 +176,9 @@ class _Restorer:
         mapping.update(restored)
         return mapping
 
-    def _key(self, text: str, name: str) -> Any:
-        if name not in _SCALAR_KEYS:
-            return self._leaf(json.loads(text) if name == "timedelta" else text, name)
+    def _key(self, text: str, shape: Shape) -> Any:
+        if (name := shape["type"]) not in _SCALAR_KEYS:
+            return self._leaf(json.loads(text) if name == "timedelta" else text, shape)
         if not isinstance(key := json.loads(text), _SCALAR_KEYS[name]):
             raise TypeError(name)
         return key

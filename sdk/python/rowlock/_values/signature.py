@@ -21,7 +21,7 @@ from typing import Any
 from rowlock._disclosure import quoting
 from rowlock._values import compare, fallback, hints, layout, orm, stored
 from rowlock._values.compare import Difference, Effect
-from rowlock._values.encode import DROPPED, dumps
+from rowlock._values.encode import DROPPED, KeyCollision, dumps, dumps_distinct, parse_distinct
 from rowlock._values.once import Warnings
 from rowlock._values.typed import MarksByName, Trial, Type, best_encoding, is_record
 from rowlock.errors import InvalidError
@@ -175,20 +175,28 @@ class Signature:
 
     def encode_result(self, value: Any) -> bytes:
         """Return a result as JSON. A result that its annotation would change is only logged, because the task has already run."""
-        result = self._resolve().result
         try:
             orm.load(value)
         except orm.NotLoaded as e:
-            advice = "return its primary key, or refresh it before its session is closed"
-            self._warnings.warn("dropped", f"the result of {self._kind} is dropped: {e}: {advice}")
-            return DROPPED
+            return self._drop(f"{e}: return its primary key, or refresh it before its session is closed")
+        try:
+            return self._encode_result(value, self._resolve().result)
+        except KeyCollision as e:
+            return self._drop(str(e))
+
+    def _drop(self, why: str) -> bytes:
+        self._warnings.warn("dropped", f"the result of {self._kind} is dropped: {why}")
+        return DROPPED
+
+    def _encode_result(self, value: Any, result: Type) -> bytes:
         if result.is_any or type(value) in result.unchanged:
-            return dumps(value)
+            return dumps_distinct(value)
         try:
             (data, _), difference = stored.encode_json("result", value, result.hint, with_types=False)
         except Exception as e:  # including those of the program's own validators
             data, difference = dumps(value), Difference(Effect.LOST, str(e))
         if difference.effect > Effect.EQUAL:
+            parse_distinct(data)
             self._warnings.warn("return", f"the result of {self._kind} does not match its annotation: {difference.message}")
         return data
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from rowlock import InvalidError
 from rowlock._values import compare, layout, shapes
-from rowlock._values.encode import ENCODERS
+from rowlock._values.encode import DROPPED, ENCODERS, KeyCollision, is_plain, parse_distinct
 from rowlock._values.hints import signature_of
 from rowlock._values.typed import read
 
@@ -29,7 +29,15 @@ def dumps(value: Any) -> bytes:
 
 def result(value: Any) -> bytes | None:
     """Encode a normalized return value. A worker stores bytes unchanged."""
-    return None if value is None else dumps(value)
+    if value is None:
+        return None
+    data = dumps(value)
+    try:
+        if not is_plain(value):
+            parse_distinct(data)
+    except KeyCollision:
+        return DROPPED
+    return data
 
 
 def payload(task: Task, args: list[Any], kwargs: dict[str, Any], using: dict[str, Any]) -> bytes:
