@@ -94,9 +94,7 @@ class FailureHandlers(unittest.TestCase):
         client.schedules.trigger("yearly")
         client.batches.enqueue(NewBatch(), [charge.new("batch", DAY)])
         client.enqueue(order.new())
-        exhausted = dict.fromkeys(
-            ("attempts_exhausted", "schedule", "batch", "child"), ("attempts_exhausted", "ConnectionError")
-        )
+        exhausted = dict.fromkeys(("attempts_exhausted", "schedule", "batch", "child"), ("attempts_exhausted", "ConnectionError"))
         return exhausted | {
             "failed": ("failed", "declined"),
             "expired": ("expired", ""),
