@@ -53,7 +53,10 @@ func isAsStored(ctx context.Context) bool { return ctx.Value(asStored{}) != nil 
 // encodePayload encodes the payload of a new task in place.
 func encodePayload(ctx context.Context, codec Codec, t *rowlockv1.NewTask) (err error) {
 	t.Payload, err = encodeData(ctx, codec, PayloadSubject(t.GetKind()), t.GetPayload())
-	return err
+	if err != nil {
+		return err
+	}
+	return encryptTypes(ctx, codec, t.GetPayload(), t.GetLabels())
 }
 
 func encodeData(ctx context.Context, codec Codec, subject string, data []byte) ([]byte, error) {

@@ -411,6 +411,9 @@ func (c *codecConn) encodeImports(ctx context.Context, tasks []*rowlockv1.Task) 
 				return fmt.Errorf("task %s: %w", task.GetId(), err)
 			}
 		}
+		if err := encryptTypes(ctx, c.codec, task.GetPayload(), task.GetLabels()); err != nil {
+			return fmt.Errorf("task %s: %w", task.GetId(), err)
+		}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"encoding/base64"
 	"errors"
 	"os"
 	"path/filepath"
@@ -62,6 +63,44 @@ func sealed(t *testing.T, bare *client.Client, id string, key *keyring.Key) *cli
 		t.Errorf("task %s: the servers have %q (%v), want it encrypted with %s", id, info.Payload, err, key)
 	}
 	return info
+}
+
+// TestCodecEncryptsTypeHints sends the labels of a TypeScript task, as the outbox's relay does.
+func TestCodecEncryptsTypeHints(t *testing.T) {
+	path, list := keys(t, 2)
+	swapped := path + ".swapped"
+	if err := os.WriteFile(swapped, keyring.Format([]*keyring.Key{list[1], list[0]}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	send := func(c *client.Client, hints string) string {
+		t.Helper()
+		task := &rowlockv1.NewTask{Queue: "hints", Kind: "pay", Payload: []byte("{}"), Labels: map[string]string{"rowlock.types": hints}}
+		req := &rowlockv1.PutScheduleRequest{Name: "hints", Spec: &rowlockv1.ScheduleSpec{Expression: "@yearly"}, Task: task}
+		resp, err := rowlockv1.NewScheduleServiceClient(c.Conn()).PutSchedule(t.Context(), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp.GetSchedule().GetTask().GetLabels()["rowlock.types"]
+	}
+
+	const hints = `{"bigint":[["paid","DE89"]]}`
+	label := hints
+	for i, c := range []*client.Client{connectWith(t, path), connectWith(t, swapped)} {
+		label = send(c, label)
+		data, _ := base64.StdEncoding.DecodeString(label)
+		plain, err := c.Codec().Decode(t.Context(), "payload:rowlock.types", data)
+		if keyring.KeyID(data) != list[i].ID() || string(plain) != hints {
+			t.Fatalf("the label %q has %q (%v), want the hints under key %s", label, plain, err, list[i])
+		}
+		for _, kept := range []string{label, `{"date":[[0]],"bigint":[[1]]}`} {
+			if got := send(c, kept); got != kept {
+				t.Errorf("the label %q became %q", kept, got)
+			}
+		}
+	}
+	if got := send(connectWith(t, ""), hints); got != hints {
+		t.Errorf("without keys, the label became %q", got)
+	}
 }
 
 // TestCodecEncryptsEveryPayload checks that the servers store ciphertext however a task is created or changed, and that a client with the
