@@ -5,7 +5,7 @@ import type { DebounceCheck } from "./level.js";
 import { apiOptions, mergeOptions } from "./options.js";
 import type { NewTask } from "./task.js";
 import { currentTrace } from "./trace.js";
-import { type Hints, hintLabels } from "./values/hints.js";
+import { type Hints, hintLabels, sealHints } from "./values/hints.js";
 import { decodePayload, type Encoded } from "./values/payload.js";
 import { snapshot, type ValuePolicy } from "./values/policy.js";
 import { restoresTypes, validate, validateDecoded } from "./values/schema.js";
@@ -47,7 +47,6 @@ export async function encodeTask(
   if (!encoding.template) task.trace_context ??= currentTrace(); // a new trace would change the schedule
   const { bytes, hints, change } = snapshot(encoding, t.payload, what);
   const own = task.labels as object | undefined;
-  const labels = hints && hintLabels(hints, what, own);
   let hasHints = hints !== undefined;
   if (task.unique_mode === "debounce") {
     // Below level 14, hints alone would replace the labels of the waiting task. They are omitted if the schema can do their work.
@@ -59,10 +58,12 @@ export async function encodeTask(
       if (hasHints && refusal) throw refusal;
     }
   }
-  if (hasHints) task.labels = { ...own, ...labels };
   // What the worker will decode is validated, rather than what the caller passed.
   if (schema) await (change ? validateDecoded : validate)(schema, decodePayload({ bytes, hints }), what, bytes);
-  if (bytes.length > 0) task.payload = await seal(encoding, kind, bytes);
+  const payload = bytes.length > 0 ? await seal(encoding, kind, bytes) : "";
+  if (payload) task.payload = payload;
+  const sealedHints = await sealHints(encoding.codec, hints, payload);
+  if (hints && hasHints) task.labels = { ...own, ...hintLabels(hints, what, own, sealedHints) };
   return task;
 }
 

@@ -3,7 +3,7 @@ import { type Codec, payloadSubject, resultSubject } from "./codec.js";
 import { RowlockError } from "./errors.js";
 import { isReference } from "./keyring.js";
 import { isUnfetched } from "./unfetched.js";
-import { type Hints, splitLabels } from "./values/hints.js";
+import { readHints, splitLabels } from "./values/hints.js";
 import { droppedError, isDropped } from "./values/json.js";
 import { failOnRead, failOnReadOrCopy } from "./values/omitted.js";
 import { decodePayload } from "./values/payload.js";
@@ -48,7 +48,7 @@ export interface TaskInfo<Result = unknown> {
   payload?: unknown;
   /** The handler's result, in the same forms. */
   result?: Result;
-  /** The result could not be encoded, so `client.result` rejects. */
+  /** The result could not be encoded, so reading `result` throws, and `client.result` rejects. */
   resultDropped?: boolean;
   /** The token has only the viewer role on the queue, so reading `payload` or `result` throws a `denied` error. */
   redacted?: boolean;
@@ -196,8 +196,10 @@ export async function taskInfo(codec: Codec, t: ApiTask, omitted = false): Promi
   if (result) {
     const { value, bytes, error, unfetched } = await read(codec, resultSubject(t.id), result);
     if (unfetched) failOnReadOrCopy(info, "result", error);
-    else if (isDropped(bytes)) info.resultDropped = true;
-    else {
+    else if (isDropped(bytes)) {
+      info.resultDropped = true;
+      failOnRead(info, "result", () => droppedError(`task ${t.id}`));
+    } else {
       info.result = value;
       rawResults.set(info, bytes);
     }
@@ -243,12 +245,12 @@ async function read(
   codec: Codec,
   subject: string,
   base64: string,
-  hints?: Hints,
+  hints = "",
 ): Promise<{ value: unknown; bytes: Uint8Array; error?: unknown; unfetched?: boolean }> {
   const data = new Uint8Array(Buffer.from(base64, "base64"));
   try {
     const bytes = await codec.decode(subject, data);
-    return { value: decodePayload({ bytes, hints }), bytes };
+    return { value: decodePayload({ bytes, hints: hints ? await readHints(codec, hints) : undefined }), bytes };
   } catch (error) {
     return { value: data, bytes: data, error, unfetched: isUnfetched(data, error) };
   }

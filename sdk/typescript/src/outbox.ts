@@ -45,7 +45,7 @@ export class Outbox {
 
   constructor(private readonly config: OutboxConfig = {}) {
     checkOptions(config);
-    this.#policy = valuePolicy(config.strictValues, console);
+    this.#policy = valuePolicy(config.strictValues, console, emptyKeyring());
     const parts = (config.table ?? "rowlock_outbox").split(".");
     if (parts.includes("")) throw new RowlockError("invalid", `${JSON.stringify(config.table)} is not a table name`);
     this.#table = parts.map((part) => `"${part.replaceAll('"', '""')}"`).join(".");

@@ -2,8 +2,9 @@ import { part } from "./api.js";
 import type { ApiClient } from "./api-client.js";
 import { type Codec, payloadSubject } from "./codec.js";
 import { headerOf } from "./keyring.js";
+import { HINTS_SUBJECT, splitLabels } from "./values/hints.js";
 
-type Template = { kind?: string; payload?: string } | null | undefined;
+type Template = { kind?: string; payload?: string; labels?: Record<string, string> } | null | undefined;
 
 /** The parts of a schedule, in the API's form, that contain tasks. */
 interface Templates {
@@ -28,7 +29,19 @@ async function plainOf(codec: Codec, t: Template): Promise<Buffer | undefined> {
   }
 }
 
-/** Reuses the stored encoding of a schedule's unchanged payloads. A random nonce would otherwise make every put a change. */
+/** Reports whether two tasks have the same type hints, encrypted with the same key. */
+async function haveSameSealedHints(codec: Codec, a: Template, b: Template): Promise<boolean> {
+  const sealedOf = (t: Template): Buffer => Buffer.from(splitLabels(t?.labels).hints, "base64");
+  const header = headerOf(sealedOf(a));
+  if (!header || header !== headerOf(sealedOf(b))) return false;
+  const open = async (t: Template): Promise<Uint8Array> => codec.decode(HINTS_SUBJECT, sealedOf(t));
+  return Promise.all([open(a), open(b)]).then(
+    (plain) => Buffer.compare(...plain) === 0,
+    () => false,
+  );
+}
+
+/** Reuses the stored encoding of a schedule's unchanged payloads and hints. A random nonce would otherwise make every put a change. */
 export async function keepEncoding(
   client: ApiClient,
   name: string,
@@ -47,5 +60,9 @@ export async function keepEncoding(
     if (!task || !bytes || !old?.payload || old.kind !== task.kind) continue;
     const sameKey = headerOf(payloadOf(old)) === headerOf(payloadOf(task));
     if (sameKey && (await plainOf(client.codec, old))?.equals(bytes)) task.payload = old.payload;
+    if (!(await haveSameSealedHints(client.codec, task, old))) continue;
+    const ofOld = splitLabels(old.labels).labels;
+    const hints = Object.entries(old.labels ?? {}).filter(([label]) => !Object.hasOwn(ofOld, label));
+    task.labels = { ...task.labels, ...Object.fromEntries(hints) };
   }
 }

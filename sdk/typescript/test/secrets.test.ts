@@ -5,7 +5,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { it, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { type Client, type Codec, combine, handle, keyringOf, Permanent, sandboxed, task } from "@rowlock/sdk";
+import {
+  type Client,
+  type Codec,
+  combine,
+  failureHandler,
+  handle,
+  keyringOf,
+  Permanent,
+  sandboxed,
+  task,
+} from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import leak, { type Case } from "./secrets-handler.js";
 import { serverForFile } from "./server.js";
@@ -31,6 +41,7 @@ function start(t: TestContext, type: Parameters<Client["worker"]>[0], queue: str
   const logger = { info: (line: string) => log.push(line), warn: (line: string) => log.push(line) };
   const client = server.client({ logger, ...(codec && { codec }) });
   const worker = client.worker(type, { queues: [queue], concurrency: 2, stopOn: [] });
+  worker.on("completed", () => assert.fail(MARKER));
   const end = worker.run();
   t.after(async () => {
     await worker.stop();
@@ -49,6 +60,12 @@ async function outputOf(client: Client, id: string): Promise<string> {
     await pause(20);
   }
   return "";
+}
+
+/** Returns the contents of the server's data directory. */
+function storedFiles(): Buffer {
+  const paths = readdirSync(server.dir, { recursive: true }).map((name) => join(server.dir, String(name)));
+  return Buffer.concat(paths.filter((path) => statSync(path).isFile()).map((path) => readFileSync(path)));
 }
 
 const leaking = task<Case>("leak", { maxAttempts: 1, maxWorkerDeaths: 1 });
@@ -75,14 +92,68 @@ for (const [queue, type] of Object.entries(places)) {
     await run("replayed");
     assert.equal(readFileSync(notes, "utf8"), `RangeError ${MARKER}\n`.repeat(2));
 
-    const paths = readdirSync(server.dir, { recursive: true }).map((name) => join(server.dir, String(name)));
-    const files = Buffer.concat(paths.filter((path) => statSync(path).isFile()).map((path) => readFileSync(path)));
+    for (const name of ["invalid result", "lossy result", "changed step", "changed child"])
+      assert.equal((await run(name)).state, "completed");
+    assert.match(log.join("\n"), /step "link" is an instance of URL/);
+    assert.doesNotMatch(log.join("\n"), new RegExp(MARKER));
+
+    const files = storedFiles();
     assert.ok(files.includes("Your card has expired"));
     assert.ok(!files.includes(MARKER));
     assert.match(log.join("\n"), /RangeError/);
-    assert.doesNotMatch(log.join("\n"), new RegExp(MARKER));
   });
 }
+
+it("encrypts the keys under which a payload has dates and bigints", async (t) => {
+  const secret = "planted-key".repeat(140); // several labels
+  const paid = (amount: bigint) => ({ paid: { [secret]: amount }, at: new Date(5) });
+  const received: unknown[] = [];
+  const failed = failureHandler("unpaid", (payload: unknown) => void received.push(payload));
+  const pay = task("pay", { queue: "hints", onFailure: failed }, (payload: object): void => {
+    received.push(payload);
+    throw new Permanent("declined");
+  });
+  const client = server.client({ codec: keys });
+  t.after(() => client.close());
+
+  const debounce = { debounce: { key: "k", delay: "2s" } } as const;
+  const { id } = await client.enqueue(pay, { old: 1n }, { ...debounce, labels: { team: "a" } });
+  await client.enqueue(pay, paid(1n), debounce);
+  const { payload, labels } = await client.get(id);
+  assert.deepEqual([payload, labels], [paid(1n), { team: "a" }]);
+  const corrected = { added: 7, ...paid(2n) };
+  await client.edit([{ id, payload: corrected }]);
+  start(t, [pay, failed], "hints", keys);
+  await client.wait(id);
+  for await (const handler of client.list({ queue: "hints", kind: "unpaid" })) await client.wait(handler.id);
+  assert.deepEqual(received, [corrected, corrected]);
+
+  const put = (payload: object) => client.schedules.put("pay", "@yearly", pay.of(payload));
+  await put(paid(3n));
+  const stored = async () =>
+    (await client.call<{ schedule: { task: unknown } }>("GET", "/schedules/pay")).schedule.task;
+  const first = await stored();
+  await put(paid(3n));
+  assert.deepEqual(await stored(), first);
+  await put({ ...paid(3n), at: new Date(5).toISOString() }); // the same JSON
+  assert.notDeepEqual(await stored(), first);
+
+  assert.ok(!storedFiles().includes("planted-key"));
+});
+
+it("reads both stored forms of type hints, and keeps those that name no key plain", async (t) => {
+  const client = server.client({ codec: keys });
+  t.after(() => client.close());
+  const plain = '{"bigint":[["n"]]}';
+  const relayed = Buffer.from(keys.encode("payload:rowlock.types", Buffer.from(plain))).toString("base64");
+  for (const hints of [plain, relayed]) {
+    const stored = await client.enqueue("stored", { n: 1 }, { labels: { "rowlock.types": hints } });
+    assert.deepEqual((await client.get(stored.id)).payload, { n: 1n });
+  }
+  const { id } = await client.enqueue("list", [1n]);
+  const { task } = await client.call<{ task: { labels: object } }>("GET", `/tasks/${id}`);
+  assert.deepEqual(task.labels, { "rowlock.types": '{"bigint":[[null]]}' });
+});
 
 it("does not store a schema's message", async (t) => {
   const validate = (value: unknown) => ({ issues: [{ message: `received ${value}` }] });
@@ -111,15 +182,18 @@ it("stores the message if the codec does not encrypt", async (t) => {
   assert.equal((await client.wait(id)).errors.at(-1)?.message, "readable");
 });
 
-it("stores the class of a combined call's error, and logs its text", async (t) => {
-  const insert = combine({ size: 2, wait: "1m" }, (rows: string[]): void => {
-    throw new Permanent(new RangeError(`duplicate rows ${rows}`));
+for (const codec of [undefined, keys]) {
+  it(`stores the class of a combined call's error, and logs its ${codec ? "class" : "text"}`, async (t) => {
+    const insert = combine({ size: 2, wait: "1m" }, (rows: string[]): void => {
+      throw new Permanent(new RangeError(`duplicate rows ${rows}`));
+    });
+    const type = task("insert", { queue: "combined", maxAttempts: 1 }, (row: string) => insert(row));
+    const { client, log } = start(t, type, "combined", codec);
+    for (const { id } of [await client.enqueue(type, "customer-a"), await client.enqueue(type, "customer-b")]) {
+      assert.equal((await client.wait(id)).errors.at(-1)?.message, "a call shared by 2 items failed: RangeError");
+      assert.doesNotMatch(await outputOf(client, id), /customer-/);
+    }
+    assert.match(log.join("\n"), /a combined call of 2 items failed: /);
+    assert.equal(log.join("\n").includes("duplicate rows customer-"), !codec);
   });
-  const type = task("insert", { queue: "combined", maxAttempts: 1 }, (row: string) => insert(row));
-  const { client, log } = start(t, type, "combined");
-  for (const { id } of [await client.enqueue(type, "customer-a"), await client.enqueue(type, "customer-b")]) {
-    assert.equal((await client.wait(id)).errors.at(-1)?.message, "a call shared by 2 items failed: RangeError");
-    assert.doesNotMatch(await outputOf(client, id), /customer-/);
-  }
-  assert.match(log.join("\n"), /duplicate rows customer-/);
-});
+}

@@ -79,6 +79,11 @@ describe("payloads", () => {
     for (const { id } of failing) await assert.rejects(client.result(id), /dead_letter.*was dropped/);
     assert.equal(await client.result(following), true);
     assert.equal((await client.get(sent)).resultDropped, true);
+    const listed = [await client.get(sent.id), await client.wait(sent.id)];
+    for await (const t of client.list({ queue: "default", states: ["completed"] }))
+      if (t.id === sent.id) listed.push(t);
+    assert.equal(listed.length, 3);
+    for (const t of listed) assert.throws(() => Number(t.result), /was dropped/);
   });
 
   it("complete a task without a result that cannot be encoded, and log why", async () => {
@@ -104,6 +109,7 @@ describe("payloads", () => {
     const lossy = [
       NaN,
       -Infinity,
+      new Date(Number.NaN),
       new Map([["a", 1]]),
       new Set([1]),
       foreign,

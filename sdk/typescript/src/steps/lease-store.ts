@@ -12,8 +12,8 @@ import { entrySubject, valueSubject } from "../codec.js";
 import { type Encoding, encodeTask } from "../encode.js";
 import { isOverload, RowlockError } from "../errors.js";
 import type { NewTask } from "../task.js";
+import { hasKeys } from "../values/secrecy.js";
 import { checkSize } from "../values/size.js";
-import { hasKeys } from "../worker/disclosure.js";
 import { decodeStored, type LeasedTask } from "../worker/leased-task.js";
 import type { StopCause } from "../worker/outcome.js";
 import type { JournalCache } from "./cache.js";
@@ -74,9 +74,10 @@ export class LeaseStore implements JournalStore {
     return isLastAttempt(this.lease);
   }
 
-  warn(key: string, message: string): void {
+  warn(key: string, message: string, disclosed?: string): void {
     const { kind } = this.lease.given;
-    this.access.encoding.warn(`${kind} ${key}`, `in a task of kind ${JSON.stringify(kind)}, ${message}`);
+    const where = `in a task of kind ${JSON.stringify(kind)}`;
+    this.access.encoding.warn(`${kind} ${key}`, `${where}, ${message}`, disclosed && `${where}, ${disclosed}`);
   }
 
   load(): Promise<Page> {

@@ -1,6 +1,9 @@
 // A payload is plain JSON or raw bytes, so that filters and workers in other languages can read it. Type hints say which of its values
-// were dates, bigints or bytes. They travel in the task's labels. This format is stored with tasks: extend it, but never change it.
+// were dates, bigints or bytes. They travel in the task's labels: as JSON, or encrypted and in base64 if they name keys of an encrypted
+// payload. This format is stored with tasks: extend it, but never change it. The Go client encrypts hints too, for the outbox.
+import { type Codec, payloadSubject } from "../codec.js";
 import { RowlockError } from "../errors.js";
+import { headerOf } from "../keyring.js";
 
 /** The types that JSON lacks and that hints restore. */
 export type HintType = "date" | "bigint" | "bytes" | "buffer";
@@ -11,6 +14,8 @@ export type Path = readonly (string | number | null)[];
 export type Hints = Partial<Record<HintType, Path[]>>;
 
 const LABEL = "rowlock.types";
+/** The subject of encrypted hints. It omits the kind, because the task of a failure handler inherits the labels. */
+export const HINTS_SUBJECT: string = payloadSubject(LABEL);
 /** The server's limit for the value of one label. Longer hints continue in `rowlock.types.1`, and so on. */
 const LABEL_BYTES = 256;
 const MAX_LABELS = 8;
@@ -22,11 +27,12 @@ function labelName(index: number): string {
   return index === 0 ? LABEL : `${LABEL}.${index}`;
 }
 
-/** Returns the labels that carry hints. It throws `invalid` if the hints do not fit beside the task's own labels. */
-export function hintLabels(hints: Hints, what: string, own: object = {}): Record<string, string> {
+/** Returns the labels that carry hints, or their `sealed` form. It throws `invalid` if they do not fit beside the task's own labels. */
+export function hintLabels(hints: Hints, what: string, own: object = {}, sealed?: string): Record<string, string> {
   // Escaped to ASCII, the text can be split anywhere.
-  const text = JSON.stringify(hints).replace(/[^ -~]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
-  if (text.length > Math.min(MAX_LABELS, TASK_LABELS - Object.keys(own).length) * LABEL_BYTES) {
+  const json = JSON.stringify(hints).replace(/[^ -~]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  const text = sealed ?? json;
+  if (json.length > MAX_LABELS * LABEL_BYTES || text.length > (TASK_LABELS - Object.keys(own).length) * LABEL_BYTES) {
     const problem = `${what} has dates, bigints or bytes under too many different keys to keep their types`;
     throw new RowlockError("invalid", `${problem}: use an array, strings or fewer labels`);
   }
@@ -36,23 +42,45 @@ export function hintLabels(hints: Hints, what: string, own: object = {}): Record
   return labels;
 }
 
-/** Separates a task's labels into the user's labels and the hints. Malformed hints are ignored. */
+/**
+ * Returns hints encrypted and in base64, if they name keys of a payload that is encrypted. `payload` is in base64 too. It takes equally
+ * many turns either way, so that concurrent enqueues keep their order.
+ */
+export async function sealHints(codec: Codec, hints: Hints | undefined, payload: string): Promise<string | undefined> {
+  const isKey = (step: unknown): boolean => typeof step === "string";
+  const isSecret = hints && isEncrypted(payload) && Object.values(hints).flat(2).some(isKey);
+  const encoded = await (isSecret && codec.encode(HINTS_SUBJECT, Buffer.from(JSON.stringify(hints))));
+  const sealed = encoded && Buffer.from(encoded).toString("base64");
+  return sealed && isEncrypted(sealed) ? sealed : undefined;
+}
+
+function isEncrypted(base64: string): boolean {
+  return headerOf(Buffer.from(base64.slice(0, 16), "base64")) !== "";
+}
+
+/** Separates a task's labels into the user's labels and the text of the hints, which `readHints` reads. */
 export function splitLabels(all: Readonly<Record<string, string>> = {}): {
   labels: Record<string, string>;
-  hints?: Hints;
+  hints: string;
 } {
   const labels = { ...all };
-  let text = "";
+  let hints = "";
   for (let i = 0; labels[labelName(i)] !== undefined; i++) {
-    text += labels[labelName(i)];
+    hints += labels[labelName(i)];
     delete labels[labelName(i)];
   }
-  if (text === "") return { labels };
+  return { labels, hints };
+}
+
+/** Parses hints, and ignores malformed ones. It throws the codec's error if it cannot decrypt them. */
+export async function readHints(codec: Codec, text: string): Promise<Hints | undefined> {
+  if (text === "") return undefined;
+  const plain = isEncrypted(text) && (await codec.decode(HINTS_SUBJECT, Buffer.from(text, "base64")));
   try {
-    const hints = JSON.parse(text) as Hints;
-    return Object.values(hints).every((paths) => paths.every(Array.isArray)) ? { labels, hints } : { labels };
+    const hints = JSON.parse(plain ? Buffer.from(plain).toString() : text) as Hints;
+    return Object.values(hints).every((paths) => paths.every(Array.isArray)) ? hints : undefined;
   } catch {
-    return { labels };
+    return undefined;
   }
 }
 

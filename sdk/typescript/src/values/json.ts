@@ -43,7 +43,7 @@ export function stringify(value: unknown, refuseLoss = false): string | undefine
       return field;
     }
     const json = callToJSON(key, field);
-    if (refuseLoss) checkLoss(key, json);
+    if (refuseLoss) checkLoss(key, types.isDate(field) && json === null ? field : json);
     const depth = ancestors.lastIndexOf(this) + 1;
     while (ancestors.length > depth) ancestors.pop();
     path[depth] = key;
@@ -69,6 +69,8 @@ function checkLoss(key: string, value: unknown): void {
   let found: string | undefined;
   if (typeof value === "number") {
     if (!Number.isFinite(value)) found = String(value);
+  } else if (types.isDate(value)) {
+    if (Number.isNaN(value.getTime())) found = "an invalid Date";
   } else if (typeof value === "object" && value !== null && "size" in value) {
     if (types.isMap(value) && value.size > 0) found = "a Map";
     if (types.isSet(value) && value.size > 0) found = "a Set";
@@ -107,7 +109,7 @@ type FieldsAsJson<T> = { [K in keyof T]: AsJson<T[K]> };
 
 /**
  * Encodes a result by the rules of JSON.stringify, which may change its type. Bytes are copied, and undefined is empty. It throws
- * `invalid` for NaN, Infinity, and a Map or Set that is not empty.
+ * `invalid` for NaN, Infinity, an invalid Date, and a Map or Set that is not empty.
  */
 export function bytesOf(value: unknown, what: string): Uint8Array {
   if (value === undefined) return new Uint8Array();
@@ -149,5 +151,8 @@ export function isDropped(bytes: unknown): boolean {
 
 /** Returns the error for reading a dropped result. */
 export function droppedError(task: string): RowlockError {
-  return new RowlockError("task_failed", `the result of ${task} was dropped, because it was too large or could not be encoded`);
+  return new RowlockError(
+    "task_failed",
+    `the result of ${task} was dropped, because it was too large or could not be encoded`,
+  );
 }

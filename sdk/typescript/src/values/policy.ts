@@ -1,8 +1,10 @@
 // Decides whether a value that would arrive in another form is accepted, logged or refused.
 
 import type { Logger } from "../call.js";
+import type { Codec } from "../codec.js";
 import { RowlockError } from "../errors.js";
 import { type Encoded, encodePayload } from "./payload.js";
+import { logDisclosed } from "./secrecy.js";
 
 /** Bounds the memory for warnings that were already given. */
 const MAX_WARNINGS = 1000;
@@ -10,19 +12,23 @@ const MAX_WARNINGS = 1000;
 export interface ValuePolicy {
   /** As in `ClientConfig`. */
   readonly strictValues: boolean | undefined;
-  /** Logs a message, unless one with the same key has been logged. */
-  warn(key: string, message: string): void;
+  /** Logs a message, unless one with the same key has been logged. With payload keys, it logs `disclosed` instead. */
+  warn(key: string, message: string, disclosed?: string): void;
 }
 
 /** Returns a policy that logs to a logger. */
-export function valuePolicy(strictValues: boolean | undefined, logger: Pick<Logger, "warn">): ValuePolicy {
+export function valuePolicy(
+  strictValues: boolean | undefined,
+  logger: Pick<Logger, "warn">,
+  codec: Codec,
+): ValuePolicy {
   const logged = new Set<string>();
   return {
     strictValues,
-    warn(key, message) {
+    warn(key, message, disclosed) {
       if (logged.has(key) || logged.size >= MAX_WARNINGS) return;
       logged.add(key);
-      logger.warn(`rowlock: ${message}`);
+      logDisclosed(logger, codec, message, disclosed);
     },
   };
 }
@@ -35,6 +41,9 @@ export function snapshot(policy: ValuePolicy, value: unknown, what: string, grou
   const encoded = encodePayload(value, what);
   const { change } = encoded;
   if (change && policy.strictValues) throw new RowlockError("invalid", change.message);
-  if (change) policy.warn(group ? `${group} ${change.found}` : what, change.message);
+  if (change) {
+    const disclosed = `a part of ${what} is ${change.found}, which JSON does not preserve`;
+    policy.warn(group ? `${group} ${change.found}` : what, change.message, disclosed);
+  }
   return encoded;
 }

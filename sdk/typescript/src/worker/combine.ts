@@ -144,6 +144,7 @@ function sharedError(error: unknown, members: number, warn: Surroundings["warn"]
   const outcome = failed(error);
   if (outcome.kind !== "failed") return error;
   const message = `a call shared by ${members} items failed: ${classOf(error)}`;
-  warn?.(`a combined call of ${members} items failed: ${traceOf(error)}`);
+  const what = `a combined call of ${members} items failed`;
+  warn?.(`${what}: ${traceOf(error)}`, `${what}: ${classOf(error)}`);
   return outcome.retryAfter > 0 ? new RetryAfter(message, outcome.retryAfter) : disclosing(new Error(message));
 }

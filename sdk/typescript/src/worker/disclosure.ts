@@ -1,22 +1,11 @@
 // Stored errors are not encrypted, and any error can quote a payload. A worker with payload keys therefore stores and logs only the class
 // of an error, unless the error or one of its causes names a text to disclose. All SDKs follow this rule.
-import { type Codec, outputSubject } from "../codec.js";
 import { RowlockError } from "../errors.js";
-import { headerOf } from "../keyring.js";
 import { errorTypeOf } from "./error-type.js";
 import { chainOf, DISCLOSED } from "./outcome.js";
 
 /** The reasons of the SDK's own errors that end a task, and cannot quote a value. */
 const HARMLESS = new Set<string | undefined>(["altered", "plain", "journal_full"]);
-
-/** Reports whether a codec encrypts with payload keys, itself or through a keyring that it wraps. One that fails is assumed to. */
-export async function hasKeys(codec: Codec, taskId: string): Promise<boolean> {
-  try {
-    return headerOf(Buffer.from(await codec.encode(outputSubject(taskId), Buffer.from("{}")))) !== "";
-  } catch {
-    return true;
-  }
-}
 
 /** Returns the text that an error itself names for disclosure. */
 export function ownDisclosure(error: unknown): string | undefined {

@@ -5,7 +5,7 @@ import { type Codec, payloadSubject, resultSubject } from "../codec.js";
 import { messageOf, RowlockError } from "../errors.js";
 import { payloadKind } from "../info.js";
 import type { Terms } from "../steps/store.js";
-import { splitLabels } from "../values/hints.js";
+import { readHints, splitLabels } from "../values/hints.js";
 import { contentOf, isDropped } from "../values/json.js";
 import { retryDelayOf } from "./outcome.js";
 import { connect, type Parent, type RunningTask, type Surroundings, type TaskData } from "./running.js";
@@ -81,7 +81,7 @@ export async function runningTask(
       parents.push(parent);
     }
   }
-  return connect(data, hints, surroundings);
+  return connect(data, hints ? await readHints(codec, hints) : undefined, surroundings);
 }
 
 /** Ignores a result that is gone or forbidden, because the handler may not need it. */

@@ -121,8 +121,8 @@ export interface Surroundings {
   log(level: keyof TaskLog, message: string): void;
   /** Like `log`, but with payload keys, the worker's log gets `disclosed` in place of the trace. */
   logError?(what: string, trace: string, disclosed: string): void;
-  /** Writes to the worker's log, and not to the task's output. It does not refer to the task. */
-  readonly warn?: ((message: string) => void) | undefined;
+  /** Writes to the worker's log only, which gets `disclosed` with payload keys. It does not refer to the task. */
+  readonly warn?: ((message: string, disclosed: string) => void) | undefined;
   output(text: string | Uint8Array): void;
   progress(percent: number, message: string): void;
   /** Reports an unexpected error of the handler or of a step. */

@@ -20,7 +20,7 @@ type Call =
   | { step: true }
   | { write: Write }
   | { open: Entry }
-  | { warn: string; message: string }
+  | { warn: Parameters<JournalStore["warn"]> }
   | { child: { kind: string; payload: Encoded; options: TaskOptions } };
 
 export interface JournalRequest {
@@ -74,8 +74,8 @@ export class SandboxStore implements JournalStore {
     return stoppedBy(this.signal);
   }
 
-  warn(key: string, message: string): void {
-    this.send({ id: ++lastId, call: { warn: key, message } });
+  warn(...warn: Parameters<JournalStore["warn"]>): void {
+    this.send({ id: ++lastId, call: { warn } });
   }
 
   load(): Promise<Page> {
@@ -137,7 +137,7 @@ export async function serveJournal(store: JournalStore, { id, call }: JournalReq
       return { id, value, isLastAttempt: store.isLastAttempt };
     }
     if ("open" in call) return { id, value: await store.open(call.open) };
-    if ("warn" in call) return { id, value: store.warn(call.warn, call.message) };
+    if ("warn" in call) return { id, value: store.warn(...call.warn) };
     const { kind, payload, options } = call.child;
     return { id, value: await store.encodeChild(task<unknown>(kind).of(decodePayload(payload), options)) };
   } catch (e) {

@@ -6,8 +6,10 @@ import { RowlockError } from "../errors.js";
 import { onAbort } from "../signals.js";
 import type { AnyHandledTask } from "../task.js";
 import { checkNone, isRecord } from "../unknown-options.js";
+import { logDisclosed } from "../values/secrecy.js";
 import { type Settings, settingsOf, type WorkerConfig } from "./config.js";
 import { captureConsole } from "./console.js";
+import { classOf } from "./disclosure.js";
 import { Dispatcher } from "./dispatcher.js";
 import { Executor } from "./executor.js";
 import { Handlers } from "./handlers.js";
@@ -466,7 +468,12 @@ export class Worker extends EventEmitter<WorkerEvents> {
     if (this.listenerCount(event) === 0) return;
     for (const listener of (this as EventEmitter).rawListeners(event)) {
       (async () => listener.apply(this, args))().catch((e) =>
-        this.#warn(`a listener for "${event}" failed: ${traceOf(e)}`),
+        logDisclosed(
+          this.client.link.logger,
+          this.client.codec,
+          `a listener for "${event}" failed: ${traceOf(e)}`,
+          `a listener for "${event}" failed: ${classOf(e)}`,
+        ),
       );
     }
   }
