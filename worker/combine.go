@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/rowlock/rowlock/worker/internal/disclose"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 const (
@@ -98,7 +98,7 @@ func (c *combiner[Item, Value]) call(ctx context.Context, members []*member[Item
 		err = fmt.Errorf("the combined function returned %d results for %d items", len(results), len(items))
 	}
 	if err != nil && len(items) > 1 {
-		err = sharedError(err, len(items), members[0].host.Logger)
+		err = sharedError(err, len(items), members[0].journal)
 	}
 
 	for i, m := range members {
@@ -113,13 +113,17 @@ func (c *combiner[Item, Value]) call(ctx context.Context, members []*member[Item
 // sharedError returns the error for the members of a shared call that failed. Any one item may be
 // the cause, so it wraps nothing that could end the attempts of the others, such as a Permanent
 // error or one that a step lists as final. The text can quote any item, so only the log gets it.
-func sharedError(err error, members int, log *slog.Logger) error {
+func sharedError(err error, members int, j *journal.Journal) error {
 	err = readable(err)
 	outcome := classify(context.Background(), &RawTask{}, err)
 	if outcome.Kind == Snoozed {
 		return err
 	}
-	log.Warn("a combined call failed", "items", members, "error", textOf(err))
+	text := textOf(err)
+	if j.HasKeys() {
+		text = disclose.Type(err)
+	}
+	j.Host().Logger.Warn("a combined call failed", "items", members, "error", text)
 	shared := disclose.Whole(fmt.Errorf("a call shared by %d items failed: %s", members, disclose.Type(err)))
 	if outcome.Delay > 0 {
 		return RetryAfter(shared, outcome.Delay)

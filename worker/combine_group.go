@@ -49,11 +49,11 @@ type group[Item, Value any] struct {
 }
 
 type member[Item, Value any] struct {
-	item   Item
-	host   *journal.Host // nil only for a caller that shares with nobody
-	group  *group[Item, Value]
-	result ItemResult[Value] // valid once ended is closed
-	ended  chan struct{}
+	item    Item
+	journal *journal.Journal // has no host only for a caller that shares with nobody
+	group   *group[Item, Value]
+	result  ItemResult[Value] // valid once ended is closed
+	ended   chan struct{}
 }
 
 // submit adds an item to a call, and returns its result.
@@ -71,7 +71,7 @@ func (c *combiner[Item, Value]) submit(ctx context.Context, item Item) (none Val
 		lateAt = lateTime(ctx)
 	}
 
-	m := &member[Item, Value]{item: item, host: journal.From(ctx).Host(), ended: make(chan struct{})}
+	m := &member[Item, Value]{item: item, journal: journal.From(ctx), ended: make(chan struct{})}
 	c.join(m, key, lateAt)
 	select {
 	case <-m.ended:

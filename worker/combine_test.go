@@ -7,11 +7,14 @@ import (
 	"log/slog"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/client/keyring"
 	"github.com/rowlock/rowlock/internal/test/eventually"
 	"github.com/rowlock/rowlock/internal/test/process"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -54,6 +57,29 @@ func TestCombinedCallersHoldSlots(t *testing.T) {
 			t.Errorf("got %d warnings, want 1:\n%s", warnings, log)
 		}
 	})
+}
+
+func TestCombinedCallLogsItsTextOnlyWithoutKeys(t *testing.T) {
+	keys, err := keyring.Parse(keyring.Format([]*keyring.Key{keyring.NewKey(time.Now())}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for hasKeys, codec := range map[bool]client.Codec{false: nil, true: keys} {
+		submit := worker.CombineExec(worker.CombineConfig[int]{Size: 2, Wait: time.Hour}, func(context.Context, []int) error {
+			return errors.New("planted")
+		})
+		log := process.NewLog()
+		host := &journal.Host{Concurrency: 2, Logger: slog.New(slog.NewTextHandler(log, nil))}
+		var members sync.WaitGroup
+		for item := range 2 {
+			attempt := journal.Attempt{Host: host, Codec: codec, Task: &rowlockv1.LeasedTask{Attempt: 1}}
+			members.Go(func() { _ = submit(new(journal.Journal).Start(t.Context(), attempt), item) })
+		}
+		members.Wait()
+		if text := log.String(); !strings.Contains(text, "a combined call failed") || strings.Contains(text, "planted") == hasKeys {
+			t.Errorf("with keys: %v, the log is\n%s", hasKeys, text)
+		}
+	}
 }
 
 func TestHungCombinedCallIsOneStuckHandler(t *testing.T) {

@@ -55,16 +55,17 @@ def results_of(returned: Any, count: int) -> list[Result]:
     return results
 
 
-def _failures_of(error: BaseException, count: int) -> list[Result]:
-    """Convert what the function raised for `count` items.
+def _failures_of(error: BaseException, members: list[Member]) -> list[Result]:
+    """Convert what the function raised for the items of its members.
 
     Any one item may be the cause. `RetryAfter` without a `__cause__` keeps `Permanent`, `retry_on` and a step's `final` from ending
     the attempts of the others. The error's text can quote any item, so only the log gets it.
     """
+    count = len(members)
     if count == 1 or isinstance(error, Snooze):
         return [Result(error, error.__traceback__)] * count
     delay = error.delay if isinstance(error, RetryAfter) else 0.0
-    log.warning("a combined call of %d items failed", count, exc_info=error)
+    log.warning("a combined call of %d items failed", count, exc_info=None if members[0].has_keys() else error)
     message = f"a call shared by {count} items failed: {_disclosure.class_of(error)}"
     return [Result(RetryAfter(delay, message)) for _ in range(count)]
 
@@ -78,6 +79,7 @@ class Member:
     late_at: float = math.inf  # when a last retry stops waiting for its own call, by `monotonic`
     new_context: Callable[[], Context] = Context
     """Creates the context variables of a call, as for a handler."""
+    has_keys: Callable[[], bool] = bool
     result: Result = Result()
     group: Group = field(init=False)
 
@@ -134,7 +136,7 @@ class ThreadGroup(Group):
             with _django.connections(None) if _django.in_use() else nullcontext():
                 return results_of(self.combiner.fn([m.item for m in members]), len(members))
         except BaseException as e:
-            return _failures_of(e, len(members))
+            return _failures_of(e, members)
 
 
 class AsyncGroup(Group):
@@ -162,11 +164,11 @@ class AsyncGroup(Group):
             async with _django.async_connections(None) if _django.in_use() else nullcontext():
                 return results_of(await self.combiner.fn([m.item for m in members]), len(members))
         except BaseException as e:
-            return _failures_of(e, len(members))
+            return _failures_of(e, members)
 
     def _end_task(self, members: list[Member], task: asyncio.Task[list[Result]]) -> None:
         # A task that is cancelled before it begins never enters `_call`.
-        results = _failures_of(asyncio.CancelledError(), len(members)) if task.cancelled() else task.result()
+        results = _failures_of(asyncio.CancelledError(), members) if task.cancelled() else task.result()
         self._end(members, results)
 
 

@@ -14,7 +14,7 @@ from typing import Any, Protocol, TypeVar, overload
 
 from rowlock import _fork
 from rowlock._combiner import AsyncGroup, Combiner, Lane, Member, ThreadGroup, results_of
-from rowlock._control import control, step_limit
+from rowlock._control import control, has_keys, step_limit
 from rowlock.errors import Duration, InvalidError, seconds
 from rowlock.running import RunningTask, current, now
 
@@ -102,7 +102,7 @@ class _Combined:
 
         state = control(task)
         lane, key = self._place(task, item)
-        member = Member(item, state.stopping.wake, _late_time(task, lane), new_context=state.worker.new_context)
+        member = Member(item, state.stopping.wake, _late_time(task, lane), state.worker.new_context, lambda: has_keys(task))
         combiner = self._combiner.get()
         combiner.join(ThreadGroup, member, lane, key)
         try:
@@ -123,7 +123,7 @@ class _Combined:
 
         ended = asyncio.Event()
         lane, key = self._place(task, item)
-        member = Member(item, ended.set, _late_time(task, lane), new_context=control(task).worker.new_context)
+        member = Member(item, ended.set, _late_time(task, lane), control(task).worker.new_context, lambda: has_keys(task))
         combiner = self._combiner.get()
         combiner.join(AsyncGroup, member, lane, (key, asyncio.get_running_loop()))
         try:

@@ -9,10 +9,12 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
 from rowlock import _declaration, _kind_warnings, _kinds, _options, _switches, _trace
+from rowlock._control import has_keys
 from rowlock._values.signature import Signature
 from rowlock.client import Client, Receipt, default_client
 from rowlock.errors import InvalidError
 from rowlock.options import NewTask, OptionChanges, TaskOptions, merge
+from rowlock.running import current
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -135,7 +137,7 @@ class Task(Generic[P, C, R]):
 
     def encode_result(self, value: Any) -> bytes:
         """Encode the function's return value as JSON, or raise TypeError or ValueError."""
-        return self._signature.encode_result(value)
+        return self._signature.encode_result(value, lambda: has_keys(current.get()))
 
 
 def define(made: Task[..., Any, Any]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import make_dataclass
 from pathlib import Path
 
 from rowlock import Permanent, RetryAfter, StepFailed, combine, steps, task
@@ -59,6 +60,16 @@ def step(secret: str) -> None:
 @task
 def step_value(secret: str) -> None:
     steps.run("count", lambda: secret, into=int)
+
+
+@task
+def changed_step(secret: str) -> None:
+    steps.run("find", lambda: {secret: make_dataclass("Row", ["id"])(1)})
+
+
+@task
+def changed_result(secret: str) -> dict[str, int]:
+    return {secret: secret}  # type: ignore[dict-item]
 
 
 @task

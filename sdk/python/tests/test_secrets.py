@@ -34,7 +34,9 @@ class Secrets(CommandTest):
         client = Client(self.server.address, codec=keys)
         self.addCleanup(client.close)
         self.worker("--processes", processes, target="tests.secret_tasks", ROWLOCK_PAYLOAD_KEYS=keys.path)
-        receipts = {kind: self.enqueue(client, kind) for kind in (*STORED, "step_value", "replayed")}
+        receipts = {
+            kind: self.enqueue(client, kind) for kind in (*STORED, "step_value", "changed_step", "changed_result", "replayed")
+        }
         tasks = {kind: receipt.wait(LONGEST) for kind, receipt in receipts.items()}
 
         self.assertEqual({kind: tasks[kind].errors[-1].message for kind in STORED}, STORED)
@@ -48,7 +50,8 @@ class Secrets(CommandTest):
         self.assertTrue(b"Your card has expired" in files)
         self.assertFalse(MARKER.encode() in files)
         log = (self.directory / "log").read_text()
-        self.assertIn("KeyError", log)
+        for logged in ("KeyError", "step 'find' of task changed_step", "the result of changed_result does not match"):
+            self.assertIn(logged, log)
         self.assertNotIn(MARKER, log)
 
     def test_threads(self) -> None:
@@ -61,6 +64,14 @@ class Secrets(CommandTest):
         error = KeyError(MARKER)
         vars(error)[outcome.CLASS_PATH] = "builtins.KeyError"
         self.assertEqual(outcome.disclose(error), "builtins.KeyError")
+
+    def test_combined_call_with_keys(self) -> None:
+        self.worker("--processes", "0", "--concurrency", "2", target="tests.secret_tasks", ROWLOCK_PAYLOAD_KEYS=keyring(self).path)
+        for receipt in [self.enqueue(self.client, "combined", "customer") for _ in range(2)]:
+            receipt.wait(LONGEST)
+        log = (self.directory / "log").read_text()
+        self.assertIn("a combined call of 2 items failed", log)
+        self.assertNotIn("customer", log)
 
     def test_combined_call(self) -> None:
         self.worker("--processes", "0", "--concurrency", "2", target="tests.secret_tasks")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 
 log = logging.getLogger("rowlock")
 
@@ -14,8 +14,8 @@ class Warnings:
     def __init__(self) -> None:
         self._logged: set[Hashable] = set()
 
-    def warn(self, key: Hashable, message: str) -> None:
-        """Log a message once for each key. There must be a bounded number of keys."""
+    def warn(self, key: Hashable, message: str, detail: str = "", has_keys: Callable[[], bool] = bool) -> None:
+        """Log a message once for each key, of which there must be few. `detail` may quote a value, so payload keys conceal it."""
         if key not in self._logged:
             self._logged.add(key)
-            log.warning("%s", message)
+            log.warning("%s", f"{message}: {detail}" if detail and not has_keys() else message)

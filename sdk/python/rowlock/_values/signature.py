@@ -173,14 +173,14 @@ class Signature:
             return dict(zip(self._names, (*args, *kwargs.values()), strict=True))
         return self._signature.bind(*args, **kwargs).arguments
 
-    def encode_result(self, value: Any) -> bytes:
+    def encode_result(self, value: Any, has_keys: Callable[[], bool] = bool) -> bytes:
         """Return a result as JSON. A result that its annotation would change is only logged, because the task has already run."""
         try:
             orm.load(value)
         except orm.NotLoaded as e:
             return self._drop(f"{e}: return its primary key, or refresh it before its session is closed")
         try:
-            return self._encode_result(value, self._resolve().result)
+            return self._encode_result(value, self._resolve().result, has_keys)
         except KeyCollision as e:
             return self._drop(str(e))
 
@@ -188,7 +188,7 @@ class Signature:
         self._warnings.warn("dropped", f"the result of {self._kind} is dropped: {why}")
         return DROPPED
 
-    def _encode_result(self, value: Any, result: Type) -> bytes:
+    def _encode_result(self, value: Any, result: Type, has_keys: Callable[[], bool]) -> bytes:
         if result.is_any or type(value) in result.unchanged:
             return dumps_distinct(value)
         try:
@@ -197,7 +197,7 @@ class Signature:
             data, difference = dumps(value), Difference(Effect.LOST, str(e))
         if difference.effect > Effect.EQUAL:
             parse_distinct(data)
-            self._warnings.warn("return", f"the result of {self._kind} does not match its annotation: {difference.message}")
+            self._warnings.warn("return", f"the result of {self._kind} does not match its annotation", difference.message, has_keys)
         return data
 
     def decode(self, payload: bytes, sender: Signature | None = None) -> inspect.BoundArguments:
