@@ -49,6 +49,7 @@ linters:
         # Closing what was only read can't lose anything, and writing to a terminal has nobody to tell.
         - (io.Closer).Close
         - (*os.File).Close
+        - (*github.com/rowlock/rowlock/store/disk.Uncached).Close
         - (*github.com/rowlock/rowlock/client.Client).Close
         - (net.Conn).Close
         - (net.Listener).Close

@@ -45,5 +45,5 @@ func dieOf(sig os.Signal) {
 	if self, err := os.FindProcess(os.Getpid()); err == nil && self.Signal(sig) == nil {
 		<-time.After(deliveryTime)
 	}
-	os.Exit(cli.ExitFailed) // the process was started with the signal ignored
+	os.Exit(cli.ExitFailed) //nolint:forbidigo // the process was started with the signal ignored
 }

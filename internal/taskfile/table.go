@@ -49,7 +49,7 @@ func (f *File) LooksLikeTable() (bool, error) {
 	}
 	rows, err := table.NewReader(bytes.NewReader(start), table.Options{})
 	if err != nil {
-		return bytes.ContainsAny(start, ",;\t"), nil // reading the table reports the error
+		return bytes.ContainsAny(start, ",;\t"), nil //nolint:nilerr // reading the table reports the error
 	}
 	if len(rows.Columns) > 1 {
 		return true, nil

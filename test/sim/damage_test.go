@@ -263,7 +263,7 @@ func TestRefusalToStartNamesTheRemedy(t *testing.T) {
 				// Without the state file, the members are unknown.
 				breakStateFile(m)
 				m.Start()
-				if err := m.AwaitReady(t.Context()); err == nil || !strings.Contains(err.Error(), "otherwise run 'rowlock check --repair") {
+				if err := m.AwaitReady(t.Context()); err == nil || !strings.Contains(err.Error(), "see what is lost: rowlock check --repair") {
 					t.Errorf("got %v", err)
 				}
 			})

@@ -21,8 +21,11 @@ type discloser interface {
 
 // Text returns what may be disclosed of an error.
 func Text(err error) (text string) {
-	text = strings.TrimPrefix(fmt.Sprintf("%T", err), "*")
-	defer func() { _ = recover() }() // the error's methods are the program's code
+	defer func() {
+		if recover() != nil { // the error's methods are the program's code
+			text = strings.TrimPrefix(fmt.Sprintf("%T", err), "*")
+		}
+	}()
 	if d, ok := errors.AsType[discloser](err); ok {
 		return d.Disclosed()
 	}

@@ -16,8 +16,7 @@ func (j *Journal) HasKeys() (has bool) {
 	if j == nil || j.attempt.Codec == nil {
 		return false
 	}
-	has = true
-	defer func() { _ = recover() }() // the codec is the program's code
+	defer func() { has = recover() != nil || has }() // the codec is the program's code
 	subject := client.OutputSubject(j.attempt.Task.GetId())
 	encoded, err := j.attempt.Codec.Encode(context.WithoutCancel(j.ctx), subject, []byte("{}"))
 	return err != nil || keyring.KeyID(encoded) != ""
