@@ -29,10 +29,11 @@ var notEmbedded = []string{
 	"internal/repair/running.go",
 	"internal/server/remedy.go", // --join is the remedy only if there are other members
 	"raftfsm/damage.go",
-	"internal/server/memory.go", // an embedded server does not tune the runtime
-	"raftfsm/leadership.go",     // --hold-timers
-	"raftfsm/members.go",        // an embedded server has no other members
-	"raftfsm/second_cluster.go", // nothing can dial an embedded server as a member
+	"raftfsm/offline/recover.go", // only the command line recovers a cluster
+	"internal/server/memory.go",  // an embedded server does not tune the runtime
+	"raftfsm/leadership.go",      // --hold-timers
+	"raftfsm/members.go",         // an embedded server has no other members
+	"raftfsm/second_cluster.go",  // nothing can dial an embedded server as a member
 	"rpc/founding/form.go",
 }
 

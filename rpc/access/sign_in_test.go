@@ -200,7 +200,7 @@ func TestIssuersHaveSeparateSubjects(t *testing.T) {
 		{"of the first", pods.Issue("one", "rowlock"), "pod"},
 		{"of the first, by its long name", pods.Issue("two", "rowlock"), "second"},
 		{"of the second", people.Issue("one", "jobs"), "ada"},
-		{"a subject that the second doesn't have", people.Issue("two", "jobs"), "--subject " + people.URL + "#two"},
+		{"a subject that the second doesn't have", people.Issue("two", "jobs"), "--subject '" + people.URL + "#two'"},
 		{"a subject that looks like another's", pods.Issue(people.URL+"#one", "rowlock"), "no valid grant"},
 		{"for the other's audience", people.Issue("one", "rowlock"), "its audience is"},
 		{"a stranger's", stranger.Issue("one", "rowlock"), "not configured with --oidc-issuer"},
