@@ -18,7 +18,7 @@ import (
 // writeMethods are the methods of Machine that need the write lock. Every other exported method is tested as a read.
 var writeMethods = []string{
 	"Apply", "BeginEntry", "KeepEvents", "PrepareRestore", "Hash", "Check", "Prepare", "Freeze", "Capture", "Frozen", "Shed", "Committed",
-	"ApplyIntercepted", "Skip",
+	"ApplyIntercepted", "Skip", "PrepareRecovery",
 	"TakeTally", "ShareTally", // the exceptions: they have a single caller and write only what no other read touches, so the read lock is enough
 }
 
