@@ -149,10 +149,9 @@ check_memory() {
 }
 
 check_host_name() {
-  hostname renamed && systemctl restart rowlock
-  check 'after a change of host name, the error gives the remedy' await logged rowlock '--node-id n1'
-  echo 'node-id: n1' >>$settings
-  check 'the server starts with that node ID' restart
+  hostname renamed
+  check 'the server starts after a change of host name' restart
+  check 'the server has kept its name' prints n1 field id cluster members
 }
 
 check_removal() {
