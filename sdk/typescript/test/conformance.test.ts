@@ -349,7 +349,7 @@ class Player {
     };
     for (const name of ["kind", "payload", "labels"] as const) want(name, t[name]);
     want("state", t.state);
-    want("result", t.result);
+    want("result", t.resultDropped ? undefined : t.result);
     want("attempt", t.attempt);
     want("retry_count", t.retryCount);
     want("reason", t.reason);

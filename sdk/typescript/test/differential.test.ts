@@ -87,11 +87,18 @@ const VALUES: unknown[] = [
   JSON.parse(`${"[".repeat(1010)}${"]".repeat(1010)}`),
 ];
 /** As results, these are dropped. */
-const DROPPED: unknown[] = [new Map([[1, 2]]), new Set([1]), NaN, Infinity, { toJSON: () => new Map([[1, 2]]) }];
+const DROPPED: unknown[] = [
+  new Map([[1, 2]]),
+  new Set([1]),
+  NaN,
+  Infinity,
+  new Date(NaN),
+  { toJSON: () => new Map([[1, 2]]) },
+];
 const LOSSY: unknown[] = [
   ...DROPPED,
   ...[new Error("a"), /a/, Promise.resolve(), new ArrayBuffer(1), new Secret()],
-  ...[new URLSearchParams("a=1"), new Date(NaN), Symbol("a")],
+  ...[new URLSearchParams("a=1"), Symbol("a")],
 ];
 const PLACES: Record<string, (value: unknown) => unknown> = {
   whole: (value) => value,
@@ -148,7 +155,7 @@ async function deliver(
     await to.call("POST", "/tasks", { tasks: [{ kind: "t", queue: "default", payload, labels }] });
     const [ran] = await to.run(type);
     if (ran?.state !== "completed") return undefined;
-    return use === "result" ? { value: ran.result } : received;
+    return use === "result" ? { value: ran.resultDropped ? undefined : ran.result } : received;
   } catch (e) {
     if ((e as { code?: string }).code !== "invalid") throw e;
     return undefined;
