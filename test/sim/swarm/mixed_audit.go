@@ -151,7 +151,16 @@ func (x *mixedLoad) checkDeaths(t *mixedTask, got *pb.Task, began moment) error 
 		least, most = count(!trimmed), count(expired)
 		x.counts[expiredDeadLetter] += int(least)
 	}
-	least += count(t.retry.acked.precedes(began))
+	// A workflow's step that is to be cancelled with its parent reports no death for that cause, and a step that has died for it is
+	// cancelled once it cannot run any more.
+	isStep := t.request.GetRef() != ""
+	mayDieUnreported := isStep && t.request.GetOnParentFailure() == pb.ParentFailure_cancel
+	if mayDieUnreported && got.GetReason() == "dependency_failed" {
+		least = 0
+	}
+	most += count(isStep && got.GetState() == pb.Task_cancelled && got.GetAttempt() == 0)
+
+	least += count(t.retry.acked.precedes(began) && !mayDieUnreported)
 	most += count(t.retry.sent && !t.retry.refused)
 	switch {
 	case handler == nil:
