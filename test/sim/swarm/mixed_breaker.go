@@ -69,7 +69,7 @@ func (x *mixedLoad) checkBreakers(tasks map[string]*pb.Task) error {
 func closes(t *pb.Task, breaker *pb.Breaker) bool {
 	covered := t.GetKind() == breaker.GetTarget().GetKind()
 	if key := breaker.GetTarget().GetFairKey(); key != "" {
-		covered = t.GetFairKey() == key
+		covered = t.GetFairKey() == key && t.GetFailure() == nil // a failure task says nothing about the service
 	}
 	later := t.GetFinishedAt().AsTime().After(breaker.GetOpenedAt().AsTime())
 	return covered && later && t.GetState() == pb.Task_completed
