@@ -19,7 +19,7 @@ var programs = children{reaped: make(chan struct{}, 1)}
 type children struct {
 	// starting is held for reading until a new child is in own, and for writing while an orphan is
 	// reaped. A program that exits at once is therefore never taken for an orphan. KillPrograms
-	// holds it for good, so that no handler starts or reaps a program afterwards.
+	// never releases it, so that no handler starts or reaps a program afterward.
 	starting sync.RWMutex
 	own      sync.Map      // *exec.Cmd by process ID
 	reaped   chan struct{} // signalled when a handler has reaped its program
