@@ -4,8 +4,9 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net/url"
-	"regexp"
 	"strings"
+
+	"github.com/rowlock/rowlock/internal/base/names"
 )
 
 // MemberURI is the URI that identifies a member certificate. The Raft port accepts no other
@@ -15,8 +16,8 @@ const MemberURI = "urn:rowlock:member"
 // clientURI is the prefix of the URI in a client certificate. The client's name follows it.
 const clientURI = "urn:rowlock:client:"
 
-// clientName matches valid client names.
-var clientName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
+// validClient reports whether name is a valid client name.
+func validClient(name string) bool { return names.Valid(name, 128) }
 
 // Identity identifies the holder of a certificate. The zero value means that the certificate has no
 // Rowlock identity.
@@ -35,7 +36,7 @@ func Of(c *x509.Certificate) (Identity, error) {
 		switch name, client := strings.CutPrefix(text, clientURI); {
 		case text == MemberURI:
 			id.Member = true
-		case client && clientName.MatchString(name):
+		case client && validClient(name):
 			id.Client = name
 		case strings.HasPrefix(strings.ToLower(text), "urn:rowlock:"):
 			return Identity{}, fmt.Errorf("the certificate has the URI %q, which is neither %s nor %sNAME", text, MemberURI, clientURI)
@@ -56,7 +57,7 @@ func (id Identity) uris() ([]*url.URL, error) {
 		return nil, fmt.Errorf("a member certificate cannot have a client name")
 	case id.Member:
 		return []*url.URL{{Scheme: "urn", Opaque: strings.TrimPrefix(MemberURI, "urn:")}}, nil
-	case clientName.MatchString(id.Client):
+	case validClient(id.Client):
 		return []*url.URL{{Scheme: "urn", Opaque: strings.TrimPrefix(clientURI, "urn:") + id.Client}}, nil
 	}
 	return nil, fmt.Errorf("invalid client name %q: use up to 128 letters, digits, '.', '_' and '-'", id.Client)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/names"
 	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -22,7 +22,7 @@ import (
 
 const maxSeconds = 100 * 365 * 24 * 3600
 
-var queueName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,127}$`)
+const maxQueueName = 128
 
 // require returns the error of a direct enqueue unless ok is true.
 func require(ok bool, format string, args ...any) error {
@@ -35,7 +35,7 @@ func require(ok bool, format string, args ...any) error {
 // validate returns an error if any server would refuse the task as invalid.
 func validate(t *rowlockv1.NewTask) error {
 	return cmp.Or(
-		require(queueName.MatchString(t.GetQueue()), "queue %.80q is not a valid queue name: 1 to 128 letters, digits, dots, underscores "+
+		require(names.Valid(t.GetQueue(), maxQueueName), "queue %.80q is not a valid queue name: 1 to 128 letters, digits, dots, underscores "+
 			"and hyphens, starting with a letter or digit", t.GetQueue()),
 		atMost("the size of payload", len(t.GetPayload()), 1<<20), atMost("priority", t.GetPriority(), 9),
 		atMost("max_attempts", t.GetMaxAttempts(), 10_000), atMost("max_worker_deaths", t.GetMaxWorkerDeaths(), 100),
@@ -71,7 +71,7 @@ func failureHandler(t *rowlockv1.NewTask) error {
 	return cmp.Or(
 		require(h.GetKind() != "", "on_failure.kind is required"), word("on_failure.kind", h.GetKind(), 128),
 		require(h.GetKind() != t.GetKind(), "on_failure.kind must differ from kind: the task's own handler would run again"),
-		require(h.GetQueue() == "" || queueName.MatchString(h.GetQueue()), "on_failure.queue %.80q is not a valid queue name", h.GetQueue()),
+		require(h.GetQueue() == "" || names.Valid(h.GetQueue(), maxQueueName), "on_failure.queue %.80q is not a valid queue name", h.GetQueue()),
 	)
 }
 

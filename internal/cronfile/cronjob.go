@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/rowlock/rowlock/internal/base/names"
 	"github.com/rowlock/rowlock/task/cron"
 )
 
@@ -81,7 +82,6 @@ var (
 		"imagePullPolicy",
 	}
 	zonePrefix = regexp.MustCompile(`^(?:CRON_)?TZ=(\S+)\s+(.*)$`)
-	objectName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9.-]{0,62}$`)
 )
 
 func (c *Converter) addManifests(file string, text []byte) error {
@@ -140,7 +140,7 @@ func (c *Converter) addCronJob(o *object) error {
 		qualifier: o.Metadata.Namespace,
 	}
 	switch {
-	case !objectName.MatchString(s.Name):
+	case !names.Valid(s.Name, 63) || strings.Contains(s.Name, "_"):
 		return errors.New("metadata.name is missing or invalid")
 	case s.Spec.Expression == "":
 		return errors.New("spec.schedule is missing")

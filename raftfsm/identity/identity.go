@@ -9,11 +9,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/names"
 	"github.com/rowlock/rowlock/store"
 )
 
@@ -21,10 +21,8 @@ import (
 // cluster.
 var ErrOtherNode = errors.New("the data directory belongs to another member")
 
-var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
-
 // ValidNodeID reports whether name is a valid node ID.
-func ValidNodeID(name string) bool { return nodeID.MatchString(name) }
+func ValidNodeID(name string) bool { return names.Valid(name, 64) }
 
 // NewClusterID returns a random cluster ID.
 func NewClusterID() (string, error) { return randomName(16) }

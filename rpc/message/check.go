@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/base/names"
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -20,22 +21,8 @@ import (
 // QueueRule describes valid queue and schedule names, for error messages.
 const QueueRule = "1 to 128 letters, digits, dots, underscores and hyphens, starting with a letter or digit"
 
-// ValidQueue reports whether a name matches [A-Za-z0-9][A-Za-z0-9._-]{0,127}.
-func ValidQueue(name string) bool {
-	if len(name) == 0 || len(name) > 128 {
-		return false
-	}
-	for i := range len(name) {
-		c := name[i]
-		switch {
-		case c >= 'a' && c <= 'z', c >= 'A' && c <= 'Z', c >= '0' && c <= '9':
-		case i > 0 && (c == '.' || c == '_' || c == '-'):
-		default:
-			return false
-		}
-	}
-	return true
-}
+// ValidQueue reports whether a name follows QueueRule.
+func ValidQueue(name string) bool { return names.Valid(name, 128) }
 
 // CheckQueue checks a queue's name.
 func CheckQueue(at, field, name string) error {

@@ -7,7 +7,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"strings"
 	"time"
+
+	"github.com/rowlock/rowlock/internal/base/names"
 )
 
 // An archive is a backup object: a body, which holds a state file or a range of log entries,
@@ -128,11 +131,10 @@ type Body struct {
 // Encrypted reports whether an age identity (a private key) is needed to read the body.
 func (b Body) Encrypted() bool { return b.Encryption != "" }
 
-var (
-	timelineForm = regexp.MustCompile(`^[0-9a-f]{16}$`)
-	// Cluster IDs are restricted because they are part of object names.
-	clusterForm = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,127}$`)
-)
+var timelineForm = regexp.MustCompile(`^[0-9a-f]{16}$`)
+
+// validClusterID restricts cluster IDs, because they are part of object names.
+func validClusterID(id string) bool { return names.Valid(id, 128) && !strings.Contains(id, ".") }
 
 // validate rejects a manifest that a Writer could not have produced.
 func (m Manifest) validate() error {
@@ -142,7 +144,7 @@ func (m Manifest) validate() error {
 			ErrFormat, m.Format, Format)
 	case m.Kind != Full && m.Kind != Log:
 		return damaged("manifest: kind %q is neither %q nor %q", m.Kind, Full, Log)
-	case !clusterForm.MatchString(m.ClusterID):
+	case !validClusterID(m.ClusterID):
 		return damaged("manifest: %q is not a cluster ID", m.ClusterID)
 	case !timelineForm.MatchString(m.Timeline):
 		return damaged("manifest: timeline %q isn't 16 hex digits", m.Timeline)

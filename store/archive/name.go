@@ -44,7 +44,7 @@ var (
 func ParseName(s string) (Name, bool) {
 	if p := fullName.FindStringSubmatch(s); p != nil {
 		index, err := strconv.ParseUint(p[3], 10, 64)
-		return Name{ClusterID: p[1], Kind: Full, Timeline: p[2], Index: index}, err == nil && clusterForm.MatchString(p[1])
+		return Name{ClusterID: p[1], Kind: Full, Timeline: p[2], Index: index}, err == nil && validClusterID(p[1])
 	}
 	p := logName.FindStringSubmatch(s)
 	if p == nil {
@@ -53,7 +53,7 @@ func ParseName(s string) (Name, bool) {
 	first, err1 := strconv.ParseUint(p[3], 10, 64)
 	last, err2 := strconv.ParseUint(p[4], 10, 64)
 	n := Name{ClusterID: p[1], Kind: Log, Timeline: p[2], First: first, Index: last}
-	return n, err1 == nil && err2 == nil && clusterForm.MatchString(p[1])
+	return n, err1 == nil && err2 == nil && validClusterID(p[1])
 }
 
 // Prefix returns the common name prefix of a cluster's archives of one kind, or of all kinds if

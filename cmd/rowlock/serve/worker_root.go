@@ -11,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -40,9 +41,6 @@ func requireTokens(ctx context.Context, config client.Config) (err error) {
 		}
 
 		config.Logger.Warn("cannot check that the server requires tokens; retrying", "error", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(askAgainAfter):
-		}
+		_ = sleep.For(ctx, askAgainAfter) // The next turn sees that ctx has ended.
 	}
 }
