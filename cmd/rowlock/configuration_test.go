@@ -40,7 +40,7 @@ func TestConfigurationPage(t *testing.T) {
 	} else {
 		file := filepath.Join(t.TempDir(), "rowlock.yaml")
 		write(t, file, example[1])
-		if _, err := cli.ReadConfigFile(file, cli.KnownSettings(root)); err != nil {
+		if _, err := cli.ReadConfigFile(file, cli.KnownSettings(root), func() []string { return nil }); err != nil {
 			t.Error(err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 
+	"github.com/spf13/cobra"
 	"google.golang.org/grpc/experimental"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
@@ -27,15 +28,19 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	stdout = render.NewGuard(stdout)
 	stderr = render.NewGuard(stderr)
 	p := &cli.Program{Stdin: stdin, Stdout: stdout, Stderr: stderr, Env: env, Now: wallClock, Version: version().Version}
-	root := rootCommand(p)
+	return execute(ctx, p, rootCommand(p, args...), args)
+}
+
+// execute runs the command below root that args name, and returns the exit code.
+func execute(ctx context.Context, p *cli.Program, root *cobra.Command, args []string) int {
 	if args == nil {
 		args = []string{} // With nil, cobra would read os.Args.
 	}
 	root.SetArgs(args)
-	root.SetIn(stdin)
-	root.SetOut(stdout)
-	root.SetErr(stderr)
-	cmd, err := root.ExecuteContextC(outbound.WithLogger(ctx, slog.New(slog.NewTextHandler(stderr, nil))))
+	root.SetIn(p.Stdin)
+	root.SetOut(p.Stdout)
+	root.SetErr(p.Stderr)
+	cmd, err := root.ExecuteContextC(outbound.WithLogger(ctx, slog.New(slog.NewTextHandler(p.Stderr, nil))))
 	return exit(ctx, p, inFlags(cmd, err))
 }
 

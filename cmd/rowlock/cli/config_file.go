@@ -23,9 +23,10 @@ type Setting struct {
 	source string // origin of the value, for error messages
 }
 
-// ReadConfigFile returns the file's values by flag name. A key that is not in known is an error.
+// ReadConfigFile returns the file's values by flag name. A key that no command knows is an error:
+// own has the running command's settings, and all is called only for a key that is not among them.
 // Values keep their original text, so labels such as 01234 and 1.10 are not converted to numbers.
-func ReadConfigFile(path string, known []string) (map[string]Setting, error) {
+func ReadConfigFile(path string, own []string, all func() []string) (map[string]Setting, error) {
 	if path == "" {
 		return nil, nil
 	}
@@ -50,8 +51,12 @@ func ReadConfigFile(path string, known []string) (map[string]Setting, error) {
 		return nil, wrong("%s", err)
 	}
 	values := map[string]Setting{}
+	known := own
 	for _, entry := range entries {
 		name := flagName(entry.Key)
+		if !slices.Contains(known, name) {
+			known = all()
+		}
 		if !slices.Contains(known, name) || name == "config" {
 			if near := input.Nearest(name, known); near != "" {
 				return nil, wrong("unknown setting %q: did you mean %q?", entry.Key, near)

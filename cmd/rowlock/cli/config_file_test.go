@@ -30,7 +30,7 @@ kinds: [send, "a,b", 007]
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		got, err := ReadConfigFile(path, known)
+		got, err := ReadConfigFile(path, nil, func() []string { return known })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ kinds: [send, "a,b", 007]
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := ReadConfigFile(path, known); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+		if _, err := ReadConfigFile(path, nil, func() []string { return known }); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
@@ -69,7 +69,7 @@ func readLabels(t *testing.T, value string) (string, error) {
 	if err := os.WriteFile(path, []byte("labels: "+value), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	got, err := ReadConfigFile(path, []string{"labels"})
+	got, err := ReadConfigFile(path, []string{"labels"}, nil)
 	return got["labels"].text, err
 }
 

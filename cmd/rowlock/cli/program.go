@@ -23,6 +23,9 @@ type Program struct {
 	Env     []string // KEY=value
 	Now     func() time.Time
 	Version string // of this build
+
+	// KnownSettings returns the settings of all commands, which it has to build.
+	KnownSettings func() []string
 }
 
 // IsTerminal reports whether a reader or writer is a terminal.

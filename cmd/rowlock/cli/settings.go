@@ -54,8 +54,7 @@ func flagName(key string) string {
 // ResolveSettings sets each of cmd's settings that is not on the command line from the environment
 // or, failing that, from the config file. Commands therefore only need to read their flags.
 func (p *Program) ResolveSettings(cmd *cobra.Command) error {
-	known := KnownSettings(cmd.Root())
-	fromEnv := p.environment(known)
+	fromEnv := p.environment()
 	path, err := cmd.Flags().GetString("config")
 	if err != nil {
 		return err
@@ -63,7 +62,7 @@ func (p *Program) ResolveSettings(cmd *cobra.Command) error {
 	if path == "" {
 		path = input.Trim(fromEnv["config"].text)
 	}
-	fromFile, err := ReadConfigFile(path, known)
+	fromFile, err := ReadConfigFile(path, KnownSettings(cmd.Root()), p.KnownSettings)
 	if err != nil {
 		return err
 	}
@@ -87,22 +86,22 @@ func (p *Program) ResolveSettings(cmd *cobra.Command) error {
 	return problem
 }
 
-// environment returns the non-empty ROWLOCK_ variables that correspond to settings. Unknown
+// environment returns the non-empty ROWLOCK_ variables by flag name. Unknown
 // variables are ignored rather than rejected, because Kubernetes, for example, sets
 // ROWLOCK_SERVICE_HOST for a service named rowlock.
-func (p *Program) environment(known []string) map[string]Setting {
+func (p *Program) environment() map[string]Setting {
 	values := map[string]Setting{}
 	for _, variable := range p.Env {
 		key, value, _ := strings.Cut(variable, "=")
 		name := flagName(key)
-		if input.Trim(value) != "" && EnvName(name) == key && slices.Contains(known, name) {
+		if input.Trim(value) != "" && EnvName(name) == key {
 			values[name] = Setting{text: value, source: key}
 		}
 	}
 	return values
 }
 
-// KnownSettings returns the sorted setting names of all commands, because several commands can
+// KnownSettings returns the sorted setting names of the commands below root, because several commands can
 // share a config file or an environment.
 func KnownSettings(root *cobra.Command) []string {
 	names := map[string]bool{"config": true}
