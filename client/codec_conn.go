@@ -433,6 +433,10 @@ func (c *codecConn) decodeResponse(ctx context.Context, reply any) {
 	case *rowlockv1.WaitTaskResponse:
 		c.decodeTasks(ctx, resp.GetTask())
 		c.entries(ctx, resp.GetCheckpoint())
+	case *rowlockv1.PollTasksResponse:
+		for _, status := range resp.GetStatuses() {
+			c.decodeResponse(ctx, status.GetResponse())
+		}
 	case *rowlockv1.GetWorkerResponse:
 		c.decodeTasks(ctx, resp.GetTasks()...)
 	case *rowlockv1.GetWorkflowResponse:

@@ -196,7 +196,7 @@ func (f *outcomeTracker) wrap(err error) error {
 // reads reports whether calls of a method change nothing.
 func reads(method string) bool {
 	verb := method[strings.LastIndexByte(method, '/')+1:]
-	for _, v := range []string{"Get", "List", "Search", "Count", "Explain", "Wait", "Watch", "Read", "Describe", "Check", "Judge"} {
+	for _, v := range []string{"Get", "List", "Search", "Count", "Explain", "Wait", "Poll", "Watch", "Read", "Describe", "Check", "Judge"} {
 		if strings.HasPrefix(verb, v) {
 			return true
 		}

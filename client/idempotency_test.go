@@ -186,7 +186,7 @@ func TestRefusalHasKnownOutcome(t *testing.T) {
 // TestOnlyWritesHaveUnknownOutcomes checks that every API method is classified correctly as a read or a write.
 func TestOnlyWritesHaveUnknownOutcomes(t *testing.T) {
 	read := strings.Fields(`GetTask ListTasks SearchTasks ExplainTask WaitTask ListQueues GetQueue ListWorkers GetWorker GetStatus ListMembers
-		GetBackupHealth
+		GetBackupHealth PollTasks
 		Describe Judge ReadIndex ReadLog ListSchedules GetSchedule ListScheduleHistory CountOperation GetOperation ListOperations
 		ListDeadLetterGroups GetWorkflow ListWorkflows GetBatch ListBatches ListTokens ListAudit GetActivity GetSecurity GetQuota ListQuotas ListAlerts GetOutput ReadOutput
 		ReadActivity ReadJournal ListSteps ListKeys ReadStream`)

@@ -144,8 +144,9 @@ var rules = map[string]rule{
 	pb.OperationService_AbortOperation_FullMethodName:       {Operate, named},
 	pb.OperationService_ListDeadLetterGroups_FullMethodName: {Observe, listed},
 
-	pb.WatchService_Watch_FullMethodName:    {Observe, listed},
-	pb.WatchService_WaitTask_FullMethodName: {Observe, named},
+	pb.WatchService_Watch_FullMethodName:     {Observe, listed},
+	pb.WatchService_WaitTask_FullMethodName:  {Observe, named},
+	pb.WatchService_PollTasks_FullMethodName: {Observe, listed},
 
 	pb.WorkerService_Work_FullMethodName:         {Work, named},
 	pb.WorkerService_OpenSession_FullMethodName:  {Work, named},

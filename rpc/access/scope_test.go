@@ -110,6 +110,7 @@ func TestViewerCannotSeeContents(t *testing.T) {
 		for _, id := range mail["task"] {
 			requests = append(requests, `GetTask {"id":"`+id+`"}`, `WaitTask {"wait_seconds":0.001, "id":"`+id+`"}`)
 		}
+		requests = append(requests, `PollTasks {"waits":[{"id":"`+strings.Join(mail["task"], `"}, {"id":"`)+`"}]}`)
 		for _, name := range mail["schedule"] {
 			requests = append(requests, `GetSchedule {"name":"`+name+`"}`)
 		}
@@ -188,6 +189,21 @@ func TestLimitedTokenFindsItsWorkerBySessionID(t *testing.T) {
 	})
 }
 
+func TestPollTasksAnswersOnlyForTheCallersQueues(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		enqueue := func(queue string) string {
+			return c.do(c.root, "Enqueue", `{"tasks":[{"queue":%q}]}`, queue).at("results", 0, "task_id")
+		}
+		pending, ended, own := enqueue("mail"), enqueue("mail"), enqueue("billing")
+		c.do(c.root, "CancelTasks", `{"ids":[%q]}`, ended)
+		out := c.do(c.grant("billing", "reader:billing"), "PollTasks", `{"waits":[{"id":%q}, {"id":%q}, {"id":%q}]}`, pending, ended, own)
+		if out.at("statuses", 2, "state") != "pending" || strings.Count(string(out), "pending") != 1 || strings.Contains(string(out), "cancelled") {
+			t.Errorf("got %s, want only the state of the last task", out)
+		}
+	})
+}
+
 func TestViewerCannotSeeCheckpointsOrStepErrors(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := start(t)
@@ -200,6 +216,7 @@ func TestViewerCannotSeeCheckpointsOrStepErrors(t *testing.T) {
 		reader, viewer := c.grant("reader", "reader:mail"), c.grant("viewer", "viewer:mail")
 		for method, body := range map[string]string{
 			"WaitTask": `{"id":"` + id + `", "checkpoint":"status"}`, "ExplainTask": `{"id":"` + id + `"}`, "ListWorkers": `{}`,
+			"PollTasks": `{"waits":[{"id":"` + id + `", "checkpoint":"status"}]}`,
 		} {
 			if out := string(c.do(reader, method, "%s", body)); !reveals(out, contentMarker) {
 				t.Errorf("%s as a reader: %s", method, out)

@@ -353,3 +353,6 @@ http:
         - post: /v1/tasks/{id}:wait
           body: "*"
         - get: /v1/tasks:wait
+    - selector: rowlock.v1.WatchService.PollTasks
+      post: /v1/tasks:poll
+      body: "*"

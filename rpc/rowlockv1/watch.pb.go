@@ -583,6 +583,220 @@ func (x *WaitTaskResponse) GetCheckpointJson() *structpb.Value {
 	return nil
 }
 
+type PollTasksRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Up to 1,000 waits.
+	Waits         []*TaskWait `protobuf:"bytes,1,rep,name=waits,proto3" json:"waits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PollTasksRequest) Reset() {
+	*x = PollTasksRequest{}
+	mi := &file_rpc_rowlockv1_watch_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PollTasksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PollTasksRequest) ProtoMessage() {}
+
+func (x *PollTasksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_watch_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PollTasksRequest.ProtoReflect.Descriptor instead.
+func (*PollTasksRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_watch_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PollTasksRequest) GetWaits() []*TaskWait {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+// TaskWait is a wait for the end of a task, or for its checkpoint. The fields are those of WaitTaskRequest.
+type TaskWait struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	OmitPayload   bool                   `protobuf:"varint,2,opt,name=omit_payload,json=omitPayload,proto3" json:"omit_payload,omitempty"`
+	Checkpoint    string                 `protobuf:"bytes,3,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	After         uint32                 `protobuf:"varint,4,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskWait) Reset() {
+	*x = TaskWait{}
+	mi := &file_rpc_rowlockv1_watch_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskWait) ProtoMessage() {}
+
+func (x *TaskWait) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_watch_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskWait.ProtoReflect.Descriptor instead.
+func (*TaskWait) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_watch_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *TaskWait) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TaskWait) GetOmitPayload() bool {
+	if x != nil {
+		return x.OmitPayload
+	}
+	return false
+}
+
+func (x *TaskWait) GetCheckpoint() string {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return ""
+}
+
+func (x *TaskWait) GetAfter() uint32 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+type PollTasksResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each wait, in the order of the request. The list ends early once it exceeds 2 MiB: ask again for the remaining waits.
+	Statuses      []*TaskWaitStatus `protobuf:"bytes,1,rep,name=statuses,proto3" json:"statuses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PollTasksResponse) Reset() {
+	*x = PollTasksResponse{}
+	mi := &file_rpc_rowlockv1_watch_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PollTasksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PollTasksResponse) ProtoMessage() {}
+
+func (x *PollTasksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_watch_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PollTasksResponse.ProtoReflect.Descriptor instead.
+func (*PollTasksResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_watch_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PollTasksResponse) GetStatuses() []*TaskWaitStatus {
+	if x != nil {
+		return x.Statuses
+	}
+	return nil
+}
+
+// TaskWaitStatus says whether a wait is over.
+type TaskWaitStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The task's state. It is unspecified if WaitTask would fail; call WaitTask to get the error.
+	State Task_State `protobuf:"varint,1,opt,name=state,proto3,enum=rowlock.v1.Task_State" json:"state,omitempty"`
+	// Set if the wait is over: the response of WaitTask, without the fields that only HTTP has.
+	Response      *WaitTaskResponse `protobuf:"bytes,2,opt,name=response,proto3,oneof" json:"response,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskWaitStatus) Reset() {
+	*x = TaskWaitStatus{}
+	mi := &file_rpc_rowlockv1_watch_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskWaitStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskWaitStatus) ProtoMessage() {}
+
+func (x *TaskWaitStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_watch_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskWaitStatus.ProtoReflect.Descriptor instead.
+func (*TaskWaitStatus) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_watch_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TaskWaitStatus) GetState() Task_State {
+	if x != nil {
+		return x.State
+	}
+	return Task_unspecified
+}
+
+func (x *TaskWaitStatus) GetResponse() *WaitTaskResponse {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
 var File_rpc_rowlockv1_watch_proto protoreflect.FileDescriptor
 
 const file_rpc_rowlockv1_watch_proto_rawDesc = "" +
@@ -648,10 +862,26 @@ const file_rpc_rowlockv1_watch_proto_rawDesc = "" +
 	"checkpoint\x88\x01\x01\x12D\n" +
 	"\x0fcheckpoint_json\x18\a \x01(\v2\x16.google.protobuf.ValueH\x01R\x0echeckpointJson\x88\x01\x01B\r\n" +
 	"\v_checkpointB\x12\n" +
-	"\x10_checkpoint_json2\x95\x01\n" +
+	"\x10_checkpoint_json\">\n" +
+	"\x10PollTasksRequest\x12*\n" +
+	"\x05waits\x18\x01 \x03(\v2\x14.rowlock.v1.TaskWaitR\x05waits\"s\n" +
+	"\bTaskWait\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
+	"\fomit_payload\x18\x02 \x01(\bR\vomitPayload\x12\x1e\n" +
+	"\n" +
+	"checkpoint\x18\x03 \x01(\tR\n" +
+	"checkpoint\x12\x14\n" +
+	"\x05after\x18\x04 \x01(\rR\x05after\"K\n" +
+	"\x11PollTasksResponse\x126\n" +
+	"\bstatuses\x18\x01 \x03(\v2\x1a.rowlock.v1.TaskWaitStatusR\bstatuses\"\x8a\x01\n" +
+	"\x0eTaskWaitStatus\x12,\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\x12=\n" +
+	"\bresponse\x18\x02 \x01(\v2\x1c.rowlock.v1.WaitTaskResponseH\x00R\bresponse\x88\x01\x01B\v\n" +
+	"\t_response2\xdf\x01\n" +
 	"\fWatchService\x12>\n" +
 	"\x05Watch\x12\x18.rowlock.v1.WatchRequest\x1a\x19.rowlock.v1.WatchResponse0\x01\x12E\n" +
-	"\bWaitTask\x12\x1b.rowlock.v1.WaitTaskRequest\x1a\x1c.rowlock.v1.WaitTaskResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
+	"\bWaitTask\x12\x1b.rowlock.v1.WaitTaskRequest\x1a\x1c.rowlock.v1.WaitTaskResponse\x12H\n" +
+	"\tPollTasks\x12\x1c.rowlock.v1.PollTasksRequest\x1a\x1d.rowlock.v1.PollTasksResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
 
 var (
 	file_rpc_rowlockv1_watch_proto_rawDescOnce sync.Once
@@ -666,7 +896,7 @@ func file_rpc_rowlockv1_watch_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_watch_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_rpc_rowlockv1_watch_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_rpc_rowlockv1_watch_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_rpc_rowlockv1_watch_proto_goTypes = []any{
 	(Event_Type)(0),               // 0: rowlock.v1.Event.Type
 	(*WatchRequest)(nil),          // 1: rowlock.v1.WatchRequest
@@ -674,34 +904,44 @@ var file_rpc_rowlockv1_watch_proto_goTypes = []any{
 	(*Event)(nil),                 // 3: rowlock.v1.Event
 	(*WaitTaskRequest)(nil),       // 4: rowlock.v1.WaitTaskRequest
 	(*WaitTaskResponse)(nil),      // 5: rowlock.v1.WaitTaskResponse
-	(Task_State)(0),               // 6: rowlock.v1.Task.State
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
-	(*Task)(nil),                  // 8: rowlock.v1.Task
-	(*structpb.Value)(nil),        // 9: google.protobuf.Value
-	(*JournalEntry)(nil),          // 10: rowlock.v1.JournalEntry
+	(*PollTasksRequest)(nil),      // 6: rowlock.v1.PollTasksRequest
+	(*TaskWait)(nil),              // 7: rowlock.v1.TaskWait
+	(*PollTasksResponse)(nil),     // 8: rowlock.v1.PollTasksResponse
+	(*TaskWaitStatus)(nil),        // 9: rowlock.v1.TaskWaitStatus
+	(Task_State)(0),               // 10: rowlock.v1.Task.State
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*Task)(nil),                  // 12: rowlock.v1.Task
+	(*structpb.Value)(nil),        // 13: google.protobuf.Value
+	(*JournalEntry)(nil),          // 14: rowlock.v1.JournalEntry
 }
 var file_rpc_rowlockv1_watch_proto_depIdxs = []int32{
-	6,  // 0: rowlock.v1.WatchRequest.states:type_name -> rowlock.v1.Task.State
+	10, // 0: rowlock.v1.WatchRequest.states:type_name -> rowlock.v1.Task.State
 	3,  // 1: rowlock.v1.WatchResponse.events:type_name -> rowlock.v1.Event
 	0,  // 2: rowlock.v1.Event.type:type_name -> rowlock.v1.Event.Type
-	7,  // 3: rowlock.v1.Event.at:type_name -> google.protobuf.Timestamp
-	6,  // 4: rowlock.v1.Event.from_state:type_name -> rowlock.v1.Task.State
-	6,  // 5: rowlock.v1.Event.to_state:type_name -> rowlock.v1.Task.State
-	6,  // 6: rowlock.v1.WaitTaskRequest.leaves_state:type_name -> rowlock.v1.Task.State
-	8,  // 7: rowlock.v1.WaitTaskResponse.task:type_name -> rowlock.v1.Task
-	9,  // 8: rowlock.v1.WaitTaskResponse.payload_json:type_name -> google.protobuf.Value
-	9,  // 9: rowlock.v1.WaitTaskResponse.result_json:type_name -> google.protobuf.Value
-	10, // 10: rowlock.v1.WaitTaskResponse.checkpoint:type_name -> rowlock.v1.JournalEntry
-	9,  // 11: rowlock.v1.WaitTaskResponse.checkpoint_json:type_name -> google.protobuf.Value
-	1,  // 12: rowlock.v1.WatchService.Watch:input_type -> rowlock.v1.WatchRequest
-	4,  // 13: rowlock.v1.WatchService.WaitTask:input_type -> rowlock.v1.WaitTaskRequest
-	2,  // 14: rowlock.v1.WatchService.Watch:output_type -> rowlock.v1.WatchResponse
-	5,  // 15: rowlock.v1.WatchService.WaitTask:output_type -> rowlock.v1.WaitTaskResponse
-	14, // [14:16] is the sub-list for method output_type
-	12, // [12:14] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	11, // 3: rowlock.v1.Event.at:type_name -> google.protobuf.Timestamp
+	10, // 4: rowlock.v1.Event.from_state:type_name -> rowlock.v1.Task.State
+	10, // 5: rowlock.v1.Event.to_state:type_name -> rowlock.v1.Task.State
+	10, // 6: rowlock.v1.WaitTaskRequest.leaves_state:type_name -> rowlock.v1.Task.State
+	12, // 7: rowlock.v1.WaitTaskResponse.task:type_name -> rowlock.v1.Task
+	13, // 8: rowlock.v1.WaitTaskResponse.payload_json:type_name -> google.protobuf.Value
+	13, // 9: rowlock.v1.WaitTaskResponse.result_json:type_name -> google.protobuf.Value
+	14, // 10: rowlock.v1.WaitTaskResponse.checkpoint:type_name -> rowlock.v1.JournalEntry
+	13, // 11: rowlock.v1.WaitTaskResponse.checkpoint_json:type_name -> google.protobuf.Value
+	7,  // 12: rowlock.v1.PollTasksRequest.waits:type_name -> rowlock.v1.TaskWait
+	9,  // 13: rowlock.v1.PollTasksResponse.statuses:type_name -> rowlock.v1.TaskWaitStatus
+	10, // 14: rowlock.v1.TaskWaitStatus.state:type_name -> rowlock.v1.Task.State
+	5,  // 15: rowlock.v1.TaskWaitStatus.response:type_name -> rowlock.v1.WaitTaskResponse
+	1,  // 16: rowlock.v1.WatchService.Watch:input_type -> rowlock.v1.WatchRequest
+	4,  // 17: rowlock.v1.WatchService.WaitTask:input_type -> rowlock.v1.WaitTaskRequest
+	6,  // 18: rowlock.v1.WatchService.PollTasks:input_type -> rowlock.v1.PollTasksRequest
+	2,  // 19: rowlock.v1.WatchService.Watch:output_type -> rowlock.v1.WatchResponse
+	5,  // 20: rowlock.v1.WatchService.WaitTask:output_type -> rowlock.v1.WaitTaskResponse
+	8,  // 21: rowlock.v1.WatchService.PollTasks:output_type -> rowlock.v1.PollTasksResponse
+	19, // [19:22] is the sub-list for method output_type
+	16, // [16:19] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_watch_proto_init() }
@@ -712,13 +952,14 @@ func file_rpc_rowlockv1_watch_proto_init() {
 	file_rpc_rowlockv1_journal_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_watch_proto_msgTypes[4].OneofWrappers = []any{}
+	file_rpc_rowlockv1_watch_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_watch_proto_rawDesc), len(file_rpc_rowlockv1_watch_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

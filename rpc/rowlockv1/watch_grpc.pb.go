@@ -19,8 +19,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	WatchService_Watch_FullMethodName    = "/rowlock.v1.WatchService/Watch"
-	WatchService_WaitTask_FullMethodName = "/rowlock.v1.WatchService/WaitTask"
+	WatchService_Watch_FullMethodName     = "/rowlock.v1.WatchService/Watch"
+	WatchService_WaitTask_FullMethodName  = "/rowlock.v1.WatchService/WaitTask"
+	WatchService_PollTasks_FullMethodName = "/rowlock.v1.WatchService/PollTasks"
 )
 
 // WatchServiceClient is the client API for WatchService service.
@@ -41,6 +42,9 @@ type WatchServiceClient interface {
 	// WaitTask returns when the task is completed, cancelled or dead-lettered, or when the wait times out. It can also wait for a checkpoint.
 	// It fails with NOT_FOUND if the task does not exist or is deleted during the wait.
 	WaitTask(ctx context.Context, in *WaitTaskRequest, opts ...grpc.CallOption) (*WaitTaskResponse, error)
+	// PollTasks checks up to 1,000 waits at once, and returns without waiting. It is for a client that has too many waits to hold a WaitTask
+	// request open for each. A wait that is invalid, or whose task is missing or inaccessible, does not affect the others.
+	PollTasks(ctx context.Context, in *PollTasksRequest, opts ...grpc.CallOption) (*PollTasksResponse, error)
 }
 
 type watchServiceClient struct {
@@ -80,6 +84,16 @@ func (c *watchServiceClient) WaitTask(ctx context.Context, in *WaitTaskRequest, 
 	return out, nil
 }
 
+func (c *watchServiceClient) PollTasks(ctx context.Context, in *PollTasksRequest, opts ...grpc.CallOption) (*PollTasksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PollTasksResponse)
+	err := c.cc.Invoke(ctx, WatchService_PollTasks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // WatchServiceServer is the server API for WatchService service.
 // All implementations must embed UnimplementedWatchServiceServer
 // for forward compatibility.
@@ -98,6 +112,9 @@ type WatchServiceServer interface {
 	// WaitTask returns when the task is completed, cancelled or dead-lettered, or when the wait times out. It can also wait for a checkpoint.
 	// It fails with NOT_FOUND if the task does not exist or is deleted during the wait.
 	WaitTask(context.Context, *WaitTaskRequest) (*WaitTaskResponse, error)
+	// PollTasks checks up to 1,000 waits at once, and returns without waiting. It is for a client that has too many waits to hold a WaitTask
+	// request open for each. A wait that is invalid, or whose task is missing or inaccessible, does not affect the others.
+	PollTasks(context.Context, *PollTasksRequest) (*PollTasksResponse, error)
 	mustEmbedUnimplementedWatchServiceServer()
 }
 
@@ -113,6 +130,9 @@ func (UnimplementedWatchServiceServer) Watch(*WatchRequest, grpc.ServerStreaming
 }
 func (UnimplementedWatchServiceServer) WaitTask(context.Context, *WaitTaskRequest) (*WaitTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WaitTask not implemented")
+}
+func (UnimplementedWatchServiceServer) PollTasks(context.Context, *PollTasksRequest) (*PollTasksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PollTasks not implemented")
 }
 func (UnimplementedWatchServiceServer) mustEmbedUnimplementedWatchServiceServer() {}
 func (UnimplementedWatchServiceServer) testEmbeddedByValue()                      {}
@@ -164,6 +184,24 @@ func _WatchService_WaitTask_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _WatchService_PollTasks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PollTasksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WatchServiceServer).PollTasks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: WatchService_PollTasks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WatchServiceServer).PollTasks(ctx, req.(*PollTasksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // WatchService_ServiceDesc is the grpc.ServiceDesc for WatchService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -174,6 +212,10 @@ var WatchService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WaitTask",
 			Handler:    _WatchService_WaitTask_Handler,
+		},
+		{
+			MethodName: "PollTasks",
+			Handler:    _WatchService_PollTasks_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -105,6 +105,7 @@ var All = []Route{
 	{"GET", "/v1/tasks:get", "rowlock.v1.TaskService", "GetTask", false},
 	{"POST", "/v1/tasks:import", "rowlock.v1.TaskService", "ImportTasks", true},
 	{"POST", "/v1/tasks:move", "rowlock.v1.TaskService", "MoveTasks", true},
+	{"POST", "/v1/tasks:poll", "rowlock.v1.WatchService", "PollTasks", true},
 	{"POST", "/v1/tasks:reschedule", "rowlock.v1.TaskService", "RescheduleTask", true},
 	{"POST", "/v1/tasks:reset", "rowlock.v1.TaskService", "ResetTasks", true},
 	{"POST", "/v1/tasks:retry", "rowlock.v1.TaskService", "RetryTasks", true},

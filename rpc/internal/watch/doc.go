@@ -1,3 +1,4 @@
-// Package watch implements rowlock.v1.WatchService: streams of task events, and requests that wait
-// for one task. Both read the ring of events that a member fills as it applies the log.
+// Package watch implements rowlock.v1.WatchService: streams of task events, requests that wait for
+// one task, and polls of many. The first two read the ring of events that a member fills as it
+// applies the log.
 package watch
