@@ -1,17 +1,17 @@
 // The dialog that creates or edits an alert.
 
 import { get, put } from "./api";
+import { readName } from "./name";
 import type { Alert } from "./schema";
 import { Form, show } from "./ui/dialog";
-import { nameInput, namesIn, useDraft } from "./ui/draft";
-import { useEdit } from "./ui/edit";
-import { Field } from "./ui/field";
+import { namesIn, optionalNumber, optionalText, useDraft } from "./ui/draft";
+import { inUse, useEdit } from "./ui/edit";
+import { NameField, NumberField, SelectField, TextField } from "./ui/field";
 
 export const newAlert = () => show((close) => <AlertForm close={close} />);
 export const editAlert = (alert: Alert) => show((close) => <AlertForm alert={alert} close={close} />);
 
-const toText = (n: number | undefined, scale: number) => (n === undefined ? "" : String(Number((n * scale).toPrecision(12))));
-const toNumber = (text: string, scale: number) => (text === "" ? undefined : Number(text) * scale);
+const formats = { json: "JSON", slack: "Slack", alertmanager: "Alertmanager", pagerduty: "PagerDuty" };
 
 async function findAlert(name: string, cursor = ""): Promise<Alert | undefined> {
   const { alerts, next_cursor } = await get("alerts", { limit: 1000, cursor });
@@ -21,25 +21,27 @@ async function findAlert(name: string, cursor = ""): Promise<Alert | undefined> 
 const fieldsOf = (alert: Alert | undefined) => ({
   queues: alert?.queues.join(", ") ?? "",
   schedules: alert?.schedules.join(", ") ?? "",
-  rate: toText(alert?.failure_rate, 100),
-  age: toText(alert?.age_seconds, 1 / 60),
+  rate: optionalText(alert?.failure_rate, 0.01),
+  age: optionalText(alert?.age_seconds, 60),
   dead: alert?.dead_letters ?? "",
   warnings: alert?.queue_warnings ? "on" : "off",
   output: alert?.omit_output === false ? "send" : "omit",
   format: alert?.format ?? "json",
   url: "",
+  host: URL.parse(alert?.webhook ?? "")?.hostname, // all that the API tells of the URL
 });
 
 const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
   queues: namesIn(f.queues),
   schedules: namesIn(f.schedules),
-  failure_rate: toNumber(f.rate, 1 / 100),
-  age_seconds: toNumber(f.age, 60),
-  dead_letters: f.dead || undefined,
+  failure_rate: optionalNumber(f.rate, 0.01),
+  age_seconds: optionalNumber(f.age, 60),
+  dead_letters: optionalNumber(f.dead)?.toString(),
   queue_warnings: f.warnings === "on",
   omit_output: f.output === "omit",
   format: f.format,
-  url: f.url,
+  url: readName(f.url),
+  host: f.host,
 });
 
 /** PutAlert replaces the whole alert, so what was not changed is sent as it is stored. */
@@ -49,11 +51,11 @@ function storedSettings({ queues, schedules, failure_rate, age_seconds, dead_let
 
 function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
   const named = useDraft({ name: alert?.name ?? "" });
-  const { name } = named.values;
+  const name = readName(named.values.name);
   const read = () => findAlert(name);
-  const { bind, changes, merge } = useEdit(alert, { what: "alert", read, fieldsOf, settingsOf });
+  const { bind, changes, merge, claim } = useEdit(alert, { what: "alert", read, fieldsOf, settingsOf });
   const run = async () => {
-    if (!alert && (await read())) throw new Error(`name ${JSON.stringify(name)} is already in use`);
+    if (!alert) await claim({ queues: [], schedules: [], ...changes, webhook: changes.url } as Alert, inUse(name));
     const stored = alert && storedSettings((await merge()).current);
     await put("alerts/{name}", { name, ...stored, ...changes });
   };
@@ -66,61 +68,44 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
       done={`Saved ${name}`}
     >
       <div class="columns">
-        {!alert && (
-          <Field label="Name" name="name">
-            <input {...nameInput} autofocus {...named.bind("name")} />
-          </Field>
-        )}
-        <Field label="Queues" name="queues">
-          <input autocomplete="off" placeholder="All, or billing.*, mail" {...bind("queues")} />
-        </Field>
+        {!alert && <NameField {...named.bind("name")} />}
+        <TextField label="Queues" name="queues" placeholder="All, or billing.*, mail" {...bind("queues")} />
       </div>
       <p>The alert fires for any of these conditions. Set at least one.</p>
       <div class="columns">
-        <Field label="Failure rate (%)" name="failure_rate" hint="Over ten minutes">
-          <input type="number" min="0" max="100" step="any" {...bind("rate")} />
-        </Field>
-        <Field label="Wait time (minutes)" name="age_seconds" hint="Of a pending task">
-          <input type="number" min="0" step="any" {...bind("age")} />
-        </Field>
-        <Field label="Dead letters" name="dead_letters" hint="0 fires on the first">
-          <input type="number" min="0" {...bind("dead")} />
-        </Field>
+        <NumberField label="Failure rate (%)" name="failure_rate" scale={0.01} hint="Over ten minutes" fractions zero {...bind("rate")} />
+        <NumberField label="Wait time (minutes)" name="age_seconds" scale={60} hint="Of a pending task" fractions zero {...bind("age")} />
+        <NumberField label="Dead letters" name="dead_letters" hint="0 fires on the first" zero {...bind("dead")} />
       </div>
-      <Field
+      <SelectField
         label="Queue warnings"
         name="queue_warnings"
         hint="A batch fails, all attempts fail or a kind's breaker is open for 15 minutes, or handlers hang for 30"
-      >
-        <select {...bind("warnings")}>
-          <option value="off">Off</option>
-          <option value="on">On</option>
-        </select>
-      </Field>
-      <Field label="Schedules" name="schedules" hint="Names or patterns; * means all">
-        <input autocomplete="off" placeholder="None, or nightly-*" {...bind("schedules")} />
-      </Field>
-      <Field
+        options={{ off: "Off", on: "On" }}
+        {...bind("warnings")}
+      />
+      <TextField
+        label="Schedules"
+        name="schedules"
+        hint="Names or patterns; * means all"
+        placeholder="None, or nightly-*"
+        {...bind("schedules")}
+      />
+      <TextField
         label="Webhook URL"
         name="url"
         hint={alert ? `Leave empty to keep ${alert.webhook}` : "The URL is a secret and is not shown again."}
-      >
-        <input type="url" required={!alert} autocomplete="off" {...bind("url")} />
-      </Field>
-      <Field label="Format" name="format">
-        <select {...bind("format")}>
-          <option value="json">JSON</option>
-          <option value="slack">Slack</option>
-          <option value="alertmanager">Alertmanager</option>
-          <option value="pagerduty">PagerDuty</option>
-        </select>
-      </Field>
-      <Field label="Errors and output of tasks" name="omit_output" hint="They can contain secrets">
-        <select {...bind("output")}>
-          <option value="omit">Omit</option>
-          <option value="send">Send to the webhook</option>
-        </select>
-      </Field>
+        required={!alert}
+        {...bind("url")}
+      />
+      <SelectField label="Format" name="format" options={formats} {...bind("format")} />
+      <SelectField
+        label="Errors and output of tasks"
+        name="omit_output"
+        hint="They can contain secrets"
+        options={{ omit: "Omit", send: "Send to the webhook" }}
+        {...bind("output")}
+      />
     </Form>
   );
 }

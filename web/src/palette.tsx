@@ -4,6 +4,7 @@ import { Bookmark, Boxes, CalendarClock, Hash, type IconNode, Layers, Plus, Sear
 import { useState } from "preact/hooks";
 import { may } from "./access";
 import { isExpression, showTasks, toSearchText } from "./filter";
+import { trim } from "./name";
 import type { Place } from "./place";
 import { useGet } from "./query";
 import { go, href } from "./route";
@@ -28,7 +29,7 @@ function Palette({ places, close }: { places: Place[]; close: () => void }) {
   const batches = useGet("batches", all, once).data;
   const views = useViews();
 
-  const text = typed.trim();
+  const text = trim(typed);
   const position = (name: string) => name.toLowerCase().indexOf(text.toLowerCase());
   const link = (icon: IconNode, label: string, value: string | undefined, url: string): Option => ({
     icon,

@@ -2,7 +2,7 @@
 
 import { get, post } from "./api";
 import { finished } from "./filter";
-import { numberText } from "./keys/rate";
+import { nameText, readName } from "./name";
 import { aboutPayload, editedPayload, payloadText } from "./payload-text";
 import { go, href } from "./route";
 import type { Task } from "./schema";
@@ -11,9 +11,9 @@ import { onlyResult } from "./task/result";
 import { DependencyWarning, useRetryGuard } from "./task/retry-guard";
 import { taskOptions } from "./task-options";
 import { Form, show } from "./ui/dialog";
-import { nameInput, optionalNumber } from "./ui/draft";
+import { numberText, optionalNumber } from "./ui/draft";
 import { useEdit } from "./ui/edit";
-import { Field } from "./ui/field";
+import { NumberField, TextField } from "./ui/field";
 
 type Use = "new" | "like" | "correct";
 
@@ -29,19 +29,19 @@ export const correctTask = (task: Task) => show((close) => <TaskForm use="correc
 
 const fieldsOf = (task: Task | undefined, queue: string) => ({
   queue: task ? task.origin_queue || task.queue : queue,
-  kind: task?.kind ?? "",
+  kind: nameText(task?.kind ?? ""),
   payload: payloadText(task?.payload ?? ""),
   priority: String(task?.priority ?? 5),
   timeout: numberText(task?.timeout_seconds),
   delay: "",
-  uniqueKey: task?.unique_key ?? "",
+  uniqueKey: nameText(task?.unique_key ?? ""),
   giveUp: numberText(task?.give_up_after_seconds),
   cost: numberText(task?.cost),
 });
 
 /** The settings that can be changed in an existing task. */
 const settingsOf = (f: ReturnType<typeof fieldsOf>, task: Task | undefined) => ({
-  queue: f.queue,
+  queue: readName(f.queue),
   payload: editedPayload(task?.payload ?? "", f.payload),
   priority: Number(f.priority),
   timeout_seconds: Number(f.timeout),
@@ -67,17 +67,20 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
       open(result?.new_id);
       return;
     }
+    const unique_key = readName(values.uniqueKey);
     const made = {
       ...(task && Object.fromEntries(taskOptions.map((name) => [name, task[name]]))),
       ...settingsOf(values, task),
-      kind: values.kind,
+      kind: readName(values.kind),
       delay_seconds: Number(values.delay),
       give_up_after_seconds: optionalNumber(values.giveUp),
       cost: optionalNumber(values.cost),
-      unique_key: values.uniqueKey,
-      ...(!values.uniqueKey && { unique_window_seconds: 0 }),
+      unique_key,
+      ...(!unique_key && { unique_window_seconds: 0 }),
     };
-    open(onlyResult(await post("tasks", { tasks: [made], request_id: request }))?.task_id);
+    const result = onlyResult(await post("tasks", { tasks: [made], request_id: request }));
+    if (result?.existing) throw new Error(`unique_key is held by task ${result.task_id}, so nothing was enqueued.`);
+    open(result?.task_id);
   };
   const open = (id: string | undefined) => {
     if (id) go(href(["tasks", id]));
@@ -95,28 +98,14 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
     >
       {anyway && task && <DependencyWarning task={task} />}
       <div class="columns">
-        <Field label="Queue" name="queue">
-          <input {...nameInput} maxLength={128} {...bind("queue")} />
-        </Field>
-        <Field label="Kind">
-          <input disabled={use === "correct"} maxLength={128} autocomplete="off" {...bind("kind")} />
-        </Field>
+        <TextField label="Queue" name="queue" required {...bind("queue")} />
+        <TextField label="Kind" name="kind" disabled={use === "correct"} {...bind("kind")} />
       </div>
-      <Field label="Payload" name="payload" hint={aboutPayload(task?.payload ?? "", values.payload)}>
-        <textarea rows={10} spellcheck={false} {...bind("payload")} />
-      </Field>
+      <TextField label="Payload" name="payload" hint={aboutPayload(task?.payload ?? "", values.payload)} rows={10} {...bind("payload")} />
       <div class="columns">
-        <Field label="Priority" name="priority" hint="0 to 9; 9 runs first">
-          <input type="number" min="0" max="9" required {...bind("priority")} />
-        </Field>
-        <Field label="Timeout (seconds)" name="timeout_seconds" hint="Default: the queue's setting">
-          <input type="number" min="0" step="any" {...bind("timeout")} />
-        </Field>
-        {use !== "correct" && (
-          <Field label="Delay (seconds)">
-            <input type="number" min="0" step="any" {...bind("delay")} />
-          </Field>
-        )}
+        <NumberField label="Priority" name="priority" hint="0 to 9; 9 runs first" required zero {...bind("priority")} />
+        <NumberField label="Timeout (seconds)" name="timeout_seconds" hint="Default: the queue's setting" fractions {...bind("timeout")} />
+        {use !== "correct" && <NumberField label="Delay (seconds)" name="delay_seconds" fractions zero {...bind("delay")} />}
       </div>
       {use !== "correct" && <GiveUpAndCostFields bind={bind} />}
       {use === "correct" && (
@@ -128,9 +117,12 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
       )}
       {unedited && <p>Change a field first. To run the task unchanged, close this dialog and retry it.</p>}
       {use === "like" && task?.unique_key && (
-        <Field label="Unique key" hint="Change or clear it if the original task still holds the key">
-          <input autocomplete="off" {...bind("uniqueKey")} />
-        </Field>
+        <TextField
+          label="Unique key"
+          name="unique_key"
+          hint="Change or clear it if the original task still holds the key"
+          {...bind("uniqueKey")}
+        />
       )}
       {use === "like" && <p class="faint">Options are copied. The run time, expiry, dependencies, workflow and batch are not.</p>}
     </Form>

@@ -1,16 +1,19 @@
 // The dialogs that create and change tokens. A secret is shown only once.
 
 import { Plus, X } from "lucide";
-import { useRef, useState } from "preact/hooks";
+import { useRef } from "preact/hooks";
 import { get, post, put } from "./api";
+import { toFailure } from "./http";
+import { readName } from "./name";
 import type { Grant, RotateTokenResponse } from "./schema";
+import { newSecret } from "./secret";
 import { showStillValid } from "./still-valid";
 import { Button } from "./ui/basics";
 import { Command } from "./ui/command";
 import { Form, show } from "./ui/dialog";
-import { nameInput, namesIn } from "./ui/draft";
-import { useEdit } from "./ui/edit";
-import { Field } from "./ui/field";
+import { namesIn, useDraft } from "./ui/draft";
+import { inUse, useEdit } from "./ui/edit";
+import { NameField, NumberField, SelectField, TextField } from "./ui/field";
 import "./token-form.css";
 
 interface Named {
@@ -23,24 +26,15 @@ export const rotateToken = (of: Named) => show((close) => <Rotate of={of} close=
 export const changeGrants = (of: Named) => show((close) => <Change of={of} close={close} />);
 
 const day = 86400;
-const lives: [seconds: number, name: string][] = [
-  [30 * day, "30 days"],
-  [90 * day, "90 days"],
-  [365 * day, "1 year"],
-  [0, "Never"],
-];
-const overlaps: [seconds: number, name: string][] = [
-  [0, "Immediately"],
-  [3600, "After an hour"],
-  [day, "After a day"],
-  [7 * day, "After a week"],
-];
+const lives = { [30 * day]: "30 days", [90 * day]: "90 days", [365 * day]: "1 year", never: "Never" };
+const overlaps = { 0: "Immediately", 3600: "After an hour", [day]: "After a day", [7 * day]: "After a week" };
 
 type Made = Pick<RotateTokenResponse, "secret"> & Partial<RotateTokenResponse>;
 
 /** Closes a form, or replaces it with the secret that it created, and then with the tokens that a revocation left valid. */
 function useSecret(name: string, close: () => void) {
   const made = useRef<Made>({ secret: "" });
+  const generated = useRef(new Map<string, ReturnType<typeof newSecret>>()).current; // by request ID
   const once = (done: () => void) => (
     <Once
       name={name}
@@ -52,8 +46,11 @@ function useSecret(name: string, close: () => void) {
     />
   );
   return {
-    keep: (response: Made) => {
-      made.current = response;
+    /** Generates a token and stores its hash. A repeated request has the same token, so the server recognizes it. */
+    async store(request: string, send: (stored: { id: string; hash: string }) => Promise<Made>) {
+      const token = generated.get(request) ?? newSecret();
+      generated.set(request, token);
+      made.current = { ...(await send(token.stored)), secret: token.secret };
     },
     close: () => (made.current.secret ? show(once, true) : close()),
   };
@@ -85,59 +82,45 @@ function Once({ name, secret, close }: { name: string; secret: string; close: ()
 }
 
 function Create({ close }: { close: () => void }) {
-  const [name, setName] = useState("");
-  const [description, setDescription] = useState("");
-  const [grants, setGrants] = useState<Typed[]>([{ role: "producer", queues: "" }]);
-  const [life, setLife] = useState(90 * day);
-  const [rate, setRate] = useState("");
+  const producer: Typed[] = [{ role: "producer", queues: "" }];
+  const { values, set, bind } = useDraft({ name: "", description: "", grants: producer, life: String(90 * day), rate: "" });
+  const name = readName(values.name);
   const made = useSecret(name, close);
-  const run = async () =>
-    made.keep(
-      await post("tokens", { name: name.trim(), description, grants: grants.map(granted), ttl_seconds: life, max_rate: Number(rate) || 0 }),
-    );
+  const token = {
+    name,
+    description: values.description,
+    grants: values.grants.map(granted),
+    ttl_seconds: Number(values.life) || 0,
+    max_rate: Number(values.rate),
+  };
+  const run = (request: string) =>
+    made
+      .store(request, (stored) => post("tokens", { ...token, ...stored }))
+      .catch((e) => Promise.reject(toFailure(e).reason === "token_exists" ? inUse(name) : e));
   return (
     <Form title="New token" action="Create" close={made.close} run={run}>
       <div class="columns">
-        <Field label="Name">
-          <input {...nameInput} maxLength={64} placeholder="billing" value={name} onInput={(e) => setName(e.currentTarget.value)} />
-        </Field>
-        <Field label="Description">
-          <input
-            maxLength={256}
-            autocomplete="off"
-            placeholder="Invoice service"
-            value={description}
-            onInput={(e) => setDescription(e.currentTarget.value)}
-          />
-        </Field>
+        <NameField placeholder="billing" {...bind("name")} />
+        <TextField label="Description" name="description" placeholder="Invoice service" {...bind("description")} />
       </div>
-      <Grants of={grants} change={setGrants} />
+      <Grants of={values.grants} change={(grants) => set("grants", grants)} />
       <div class="columns">
-        <Choice label="Expires after" of={lives} at={life} choose={setLife} />
-        <Field label="Requests per second">
-          <input
-            type="number"
-            min="0"
-            max="1000000"
-            step="any"
-            placeholder="Unlimited"
-            value={rate}
-            onInput={(e) => setRate(e.currentTarget.value)}
-          />
-        </Field>
+        <SelectField label="Expires after" options={lives} {...bind("life")} />
+        <NumberField label="Requests per second" name="max_rate" placeholder="Unlimited" fractions {...bind("rate")} />
       </div>
     </Form>
   );
 }
 
 function Rotate({ of: t, close }: { of: Named; close: () => void }) {
-  const [overlap, setOverlap] = useState(day);
+  const { values, bind } = useDraft({ overlap: String(day) });
   const made = useSecret(t.name, close);
-  const run = async () => made.keep(await post("tokens/{name}:rotate", { name: t.name, overlap_seconds: overlap }));
+  const run = (request: string) =>
+    made.store(request, (stored) => post("tokens/{name}:rotate", { name: t.name, overlap_seconds: Number(values.overlap), ...stored }));
   return (
     <Form title={`Rotate ${t.name}`} action="Rotate" close={made.close} run={run}>
       <p>The new token has the same grants and lifetime as the old one.</p>
-      <Choice label="The old token expires" of={overlaps} at={overlap} choose={setOverlap} />
+      <SelectField label="The old token expires" options={overlaps} {...bind("overlap")} />
     </Form>
   );
 }
@@ -216,29 +199,5 @@ function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }
         </Button>
       )}
     </fieldset>
-  );
-}
-
-function Choice({
-  label,
-  of,
-  at,
-  choose,
-}: {
-  label: string;
-  of: [seconds: number, name: string][];
-  at: number;
-  choose: (seconds: number) => void;
-}) {
-  return (
-    <Field label={label}>
-      <select value={at} onChange={(e) => choose(Number(e.currentTarget.value))}>
-        {of.map(([seconds, name]) => (
-          <option key={seconds} value={seconds}>
-            {name}
-          </option>
-        ))}
-      </select>
-    </Field>
   );
 }

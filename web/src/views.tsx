@@ -1,7 +1,6 @@
 // Saved views are named filters of the tasks page. They are stored in this browser; their URLs can be shared.
 
 import { Bookmark, Pencil, Trash2 } from "lucide";
-import { useState } from "preact/hooks";
 import { type Filter, showTasks } from "./filter";
 import { word } from "./format";
 import { pageDirectory } from "./http";
@@ -10,7 +9,8 @@ import { Store, useStore } from "./store";
 import { presets } from "./time-range";
 import { Button, CopyButton } from "./ui/basics";
 import { ask, Form, show } from "./ui/dialog";
-import { Field } from "./ui/field";
+import { useDraft } from "./ui/draft";
+import { TextField } from "./ui/field";
 import { Icon } from "./ui/icon";
 import { note } from "./ui/notes";
 import "./views.css";
@@ -121,18 +121,18 @@ const describe = (f: Filter) =>
     .slice(0, 60);
 
 function ViewName({ view, suggested = view.name, close }: { view: View; suggested?: string; close: () => void }) {
-  const [name, setName] = useState(suggested);
-  const text = name.trim();
+  const { values, bind } = useDraft({ name: suggested });
+  const text = values.name.trim();
   const other = views.value.some((v) => v.name === text && v.name !== view.name);
   const run = async () => store([...views.value.filter((v) => v.name !== text && v.name !== view.name), { name: text, to: view.to }]);
   return (
     <Form title={view.name ? `Rename ${view.name}` : "Save this view"} action="Save" blocked={!text} close={close} run={run}>
-      <Field
+      <TextField
         label="Name"
         hint={other ? "This replaces the view with the same name." : "The view is stored in this browser. Its URL works for anyone."}
-      >
-        <input required maxLength={60} autocomplete="off" autofocus value={name} onInput={(e) => setName(e.currentTarget.value)} />
-      </Field>
+        problem={text.length > 60 && "must have at most 60 characters."}
+        {...bind("name")}
+      />
     </Form>
   );
 }

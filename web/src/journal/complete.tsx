@@ -1,14 +1,14 @@
 // The button and dialog that supply the result of a failing step, like 'rowlock task complete-step'.
 
 import { Check } from "lucide";
-import { useState } from "preact/hooks";
 import { may } from "../access";
 import { post } from "../api";
 import { encode, isEncrypted } from "../format";
 import type { Task } from "../schema";
 import { Button } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
-import { Field } from "../ui/field";
+import { useDraft } from "../ui/draft";
+import { TextField } from "../ui/field";
 import { isJSON } from "../viewer/json";
 
 interface Props {
@@ -28,8 +28,8 @@ export function CompleteButton({ task, name }: Props) {
 }
 
 function CompleteForm({ task, name, close }: Props & { close: () => void }) {
-  const [text, setText] = useState("");
-  const result = text.trim();
+  const { values, bind } = useDraft({ result: "" });
+  const result = values.result.trim();
   const run = async (request_id: string) => {
     if (!isJSON(result)) throw new Error("result is not valid JSON. Check for missing double quotes and trailing commas.");
     // Bytes keep large numbers exact, unlike result_json.
@@ -49,9 +49,7 @@ function CompleteForm({ task, name, close }: Props & { close: () => void }) {
         The task continues without running “{name}”, and its handler receives this result. Do the step's work yourself first.
         {task.state === "dead_letter" && " The dead letter is retried, unless another of its steps can be completed too."}
       </p>
-      <Field label="Result" name="result" hint={hint}>
-        <textarea autofocus rows={6} spellcheck={false} value={text} onInput={(e) => setText(e.currentTarget.value)} />
-      </Field>
+      <TextField label="Result" name="result" hint={hint} rows={6} {...bind("result")} />
     </Form>
   );
 }

@@ -1,14 +1,15 @@
 // The button and dialog that send a signal to a task.
 
 import { Send } from "lucide";
-import { useState } from "preact/hooks";
-import { post } from "../api";
+import { get, post } from "../api";
 import { finished } from "../filter";
 import { encode, isEncrypted } from "../format";
+import { nameText, readName } from "../name";
 import type { JournalEntry, Task } from "../schema";
 import { Button, type ButtonProps } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
-import { Field } from "../ui/field";
+import { useDraft } from "../ui/draft";
+import { TextField } from "../ui/field";
 import { note } from "../ui/notes";
 import { isJSON } from "../viewer/json";
 import { isMailbox } from "./entries";
@@ -30,28 +31,27 @@ export function SignalButton({ task, entries, name, ...rest }: Props & Pick<Butt
 }
 
 function SignalForm({ task, entries, name: initialName, close }: Props & { close: () => void }) {
-  const [name, setName] = useState(initialName);
-  const [text, setText] = useState("");
-  const payload = text.trim();
+  const { values, bind } = useDraft({ name: nameText(initialName), payload: "" });
+  const name = readName(values.name);
+  const payload = values.payload.trim();
   const mailbox = isMailbox(entries, name);
   const run = async (request_id: string) => {
     if (payload && !isJSON(payload)) throw new Error("payload is not valid JSON. Check for missing double quotes and trailing commas.");
     // Bytes keep large numbers exact, unlike payload_json.
     const signal = { task_id: task.id, name, payload: encode(payload), message_id: mailbox ? request_id : undefined, request_id };
-    const { duplicate, queued } = await post("tasks/{task_id}:signal", signal);
+    const awaited = (await get("tasks/{id}", { id: task.id, omit_payload: true })).task.waiting_for ?? [];
+    const { duplicate, queued, replayed } = await post("tasks/{task_id}:signal", signal);
     if (duplicate && !queued && !mailbox)
       throw new Error(`The task already has a signal “${name}” and keeps it; this one was not delivered.`);
-    note(queued ? `The task already had a signal “${name}”. This one is queued for the next wait with that name.` : "Sent the signal");
+    if (queued) note(`The task already had a signal “${name}”. This one is queued for the next wait with that name.`);
+    else if (replayed || mailbox || awaited.includes(name)) note("Sent the signal");
+    else note(`The task is not waiting for “${name}”, and keeps the signal for a later wait.`, true);
   };
   const hint = isEncrypted(task.payload ?? "") ? "JSON, or empty. The dashboard does not encrypt it." : "JSON, or empty.";
   return (
     <Form title="Send a signal" action={payload ? "Send" : "Send without a payload"} blocked={!name} run={run} close={close}>
-      <Field label="Name" name="name" hint="The task keeps a signal that it does not wait for yet.">
-        <input autofocus={!initialName} spellcheck={false} value={name} onInput={(e) => setName(e.currentTarget.value)} />
-      </Field>
-      <Field label="Payload" name="payload" hint={hint}>
-        <textarea autofocus={!!initialName} rows={6} spellcheck={false} value={text} onInput={(e) => setText(e.currentTarget.value)} />
-      </Field>
+      <TextField label="Name" name="name" hint="The task keeps a signal that it does not wait for yet." {...bind("name")} />
+      <TextField label="Payload" name="payload" hint={hint} rows={6} {...bind("payload")} />
       <p>
         {!payload && <strong>The payload is empty, so a handler that expects a value may fail. </strong>}
         {mailbox

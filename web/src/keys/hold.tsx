@@ -1,59 +1,71 @@
 // Holding tasks, and lifting a hold or a circuit breaker.
 
 import { Play } from "lucide";
-import { post } from "../api";
+import { get, post } from "../api";
+import { num } from "../format";
+import { nameText, readName } from "../name";
 import { href } from "../route";
 import type { Breaker, Hold, HoldTarget } from "../schema";
 import { ActionButton } from "../ui/action";
 import { Tag, When } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
-import { useDraft } from "../ui/draft";
-import { Field } from "../ui/field";
+import { optionalNumber, useDraft } from "../ui/draft";
+import { NumberField, SelectField, TextField } from "../ui/field";
+import { note } from "../ui/notes";
 
 export function targetText({ fair_key, kind }: HoldTarget): string {
-  if (fair_key !== undefined) return fair_key ? `key ${fair_key}` : "the tasks without a key";
-  if (kind !== undefined) return kind ? `kind ${kind}` : "the tasks without a kind";
+  if (fair_key !== undefined) return fair_key ? `key ${nameText(fair_key)}` : "the tasks without a key";
+  if (kind !== undefined) return kind ? `kind ${nameText(kind)}` : "the tasks without a kind";
   return "the whole queue";
 }
 
 /** Without a target, the dialog asks for one. */
 export const holdTasks = (queue: string, target?: HoldTarget) => show((close) => <HoldForm queue={queue} target={target} close={close} />);
 
+const scopes = { fair_key: "With a fair key", kind: "Of a kind", whole_queue: "Of the whole queue" };
+
+/** Whether no pending or running task has the target's key or kind, which may then be mistyped. */
+async function matchesNothing(queue: string, { fair_key, kind }: HoldTarget): Promise<boolean> {
+  if (fair_key) return (await get("queues/{name}/keys", { name: queue, fair_key })).keys.every((k) => !num(k.pending) && !num(k.running));
+  if (!kind) return false;
+  const { tasks, next_cursor } = await get("tasks", { queue, kind, states: ["pending", "running"], limit: 1, omit_payload: true });
+  return tasks.length === 0 && !next_cursor;
+}
+
 function HoldForm({ queue, target, close }: { queue: string; target: HoldTarget | undefined; close: () => void }) {
   const { values, bind } = useDraft({ scope: "fair_key", name: "", minutes: "", reason: "" });
   const isNamed = values.scope !== "whole_queue";
-  const chosen = target ?? (isNamed ? { [values.scope]: values.name } : { whole_queue: true });
-  const for_seconds = values.minutes ? Number(values.minutes) * 60 : undefined;
+  const chosen = target ?? (isNamed ? { [values.scope]: readName(values.name) } : { whole_queue: true });
+  const run = async (request_id: string) => {
+    const for_seconds = optionalNumber(values.minutes, 60);
+    await post("queues/{name}:hold", { name: queue, target: chosen, for_seconds, reason: values.reason, request_id });
+    const idle = await matchesNothing(queue, chosen).catch(() => false);
+    note(`Holding ${targetText(chosen)}${idle ? ", but no pending or running task has it." : ""}`, idle);
+  };
   return (
-    <Form
-      title={target ? `Hold ${targetText(target)}` : `Hold tasks of ${queue}`}
-      action="Hold"
-      close={close}
-      run={(request_id) => post("queues/{name}:hold", { name: queue, target: chosen, for_seconds, reason: values.reason, request_id })}
-      done={`Holding ${targetText(chosen)}`}
-    >
+    <Form title={target ? `Hold ${targetText(target)}` : `Hold tasks of ${queue}`} action="Hold" close={close} run={run}>
       {!target && (
         <div class="columns">
-          <Field label="Tasks">
-            <select {...bind("scope")}>
-              <option value="fair_key">With a fair key</option>
-              <option value="kind">Of a kind</option>
-              <option value="whole_queue">Of the whole queue</option>
-            </select>
-          </Field>
-          {isNamed && (
-            <Field label={values.scope === "kind" ? "Kind" : "Fair key"}>
-              <input required autocomplete="off" spellcheck={false} {...bind("name")} />
-            </Field>
-          )}
+          <SelectField label="Tasks" options={scopes} {...bind("scope")} />
+          <TextField
+            label={values.scope === "kind" ? "Kind" : "Fair key"}
+            name="fair_key kind"
+            required
+            conditional
+            needs={!isNamed && "a choice of tasks by key or kind"}
+            {...bind("name")}
+          />
         </div>
       )}
-      <Field label="Duration (minutes)" name="for_seconds" hint="Default: until it is lifted">
-        <input type="number" min="0" step="any" {...bind("minutes")} />
-      </Field>
-      <Field label="Reason" name="reason">
-        <input autocomplete="off" {...bind("reason")} />
-      </Field>
+      <NumberField
+        label="Duration (minutes)"
+        name="for_seconds"
+        scale={60}
+        hint="Default: until it is lifted"
+        fractions
+        {...bind("minutes")}
+      />
+      <TextField label="Reason" name="reason" {...bind("reason")} />
       <p class="faint">Held tasks keep their order, and running tasks continue. A hold never shortens an earlier one.</p>
     </Form>
   );
@@ -69,16 +81,12 @@ export interface Restriction {
 /** One request ends both the hold and the breaker of a target, so the button names what it ends. */
 export function LiftButton({ queue, of: { target, hold, breaker } }: { queue: string; of: Restriction }) {
   const ended = [breaker && "the breaker", hold && "the hold"].filter(Boolean).join(" and ");
+  const run = async (request_id: string) => {
+    const { lifted } = await post("queues/{name}:lift", { name: queue, target, request_id });
+    note(`${lifted ? `Lifted ${ended}` : "There is no hold or open breaker"} on ${targetText(target)}`, !lifted);
+  };
   return (
-    <ActionButton
-      needs="LiftHold"
-      queue={queue}
-      small
-      icon={Play}
-      aria-label={`Lift ${ended} on ${targetText(target)}`}
-      run={(request_id) => post("queues/{name}:lift", { name: queue, target, request_id })}
-      done={`Lifted ${ended} on ${targetText(target)}`}
-    >
+    <ActionButton needs="LiftHold" queue={queue} small icon={Play} aria-label={`Lift ${ended} on ${targetText(target)}`} run={run}>
       {breaker ? `Lift ${ended}` : "Lift"}
     </ActionButton>
   );

@@ -2,12 +2,14 @@
 
 import { get, post } from "../api";
 import { count } from "../format";
+import { nameText } from "../name";
 import { rateText } from "../queue-marks";
 import type { FairKey, Queue } from "../schema";
 import { Form, show } from "../ui/dialog";
+import { numberText } from "../ui/draft";
 import { useEdit } from "../ui/edit";
-import { Field } from "../ui/field";
-import { draftOf, joinRate, numberText, rateSettings } from "./rate";
+import { NumberField } from "../ui/field";
+import { draftOf, joinRate, rateSettings } from "./rate";
 import { RateFields } from "./rate-fields";
 
 export const limitKey = (queue: Queue, key: FairKey) => show((close) => <LimitForm queue={queue} of={key} close={close} />);
@@ -25,10 +27,13 @@ function LimitForm({ queue: { name, settings: s }, of: key, close }: { queue: Qu
     if (edited) await post("queues/{name}:limit", { name, keys: [{ fair_key: key.key, ...limits, rate }], request_id });
   };
   return (
-    <Form title={`Limits of ${key.key}`} action="Save" close={close} run={run} done="Saved">
-      <Field label="Concurrency limit" name="max_running" hint={`Default: ${s.key_max_running ? count(s.key_max_running) : "unlimited"}`}>
-        <input type="number" min="0" step="1" {...bind("max_running")} />
-      </Field>
+    <Form title={`Limits of ${nameText(key.key)}`} action="Save" close={close} run={run} done="Saved">
+      <NumberField
+        label="Concurrency limit"
+        name="max_running"
+        hint={`Default: ${s.key_max_running ? count(s.key_max_running) : "unlimited"}`}
+        {...bind("max_running")}
+      />
       <RateFields values={values} bind={bind} otherwise={s.key_rate?.tasks ? rateText(s.key_rate) : "unlimited"} />
       <p class="faint">The limits on the whole queue still apply.</p>
     </Form>

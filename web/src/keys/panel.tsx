@@ -4,6 +4,7 @@ import { Hand, SlidersHorizontal } from "lucide";
 import { useState } from "preact/hooks";
 import { showTasks } from "../filter";
 import { count, quote, shellWord } from "../format";
+import { nameText, readName } from "../name";
 import { useGet } from "../query";
 import { rateText } from "../queue-marks";
 import type { Route } from "../route";
@@ -28,7 +29,7 @@ const shownKeys = 20;
 /** It is omitted for a queue that has no fair keys, holds or open breakers. */
 export function KeysPanel({ queue, route }: { queue: Queue; route: Route }) {
   const [only, setOnly] = useState("");
-  const fair_key = route.query.get("key") ?? "";
+  const fair_key = readName(route.query.get("key") ?? "");
   const { name } = queue;
   const all = useGet("queues/{name}/keys", { name, limit: shownKeys, only: "" }, { every: 2000 });
   const narrowed = useGet("queues/{name}/keys", fair_key ? { name, fair_key } : only ? { name, limit: shownKeys, only } : null, {
@@ -142,7 +143,7 @@ function KeyRow({ queue, of: k }: { queue: Queue; of: FairKey }) {
   const rate = k.key ? [k.rate, settings.key_rate].find((r) => r?.tasks) : undefined;
   return (
     <tr>
-      <th scope="row">{k.key || <span class="faint">Without a key</span>}</th>
+      <th scope="row">{nameText(k.key) || <span class="faint">Without a key</span>}</th>
       <td class="n" data-is="Pending">
         <a href={tasks("pending")}>{count(k.pending)}</a>
       </td>
@@ -174,7 +175,7 @@ function KeyRow({ queue, of: k }: { queue: Queue; of: FairKey }) {
             queue={name}
             small
             icon={SlidersHorizontal}
-            aria-label={`Limits of ${k.key}`}
+            aria-label={`Limits of ${nameText(k.key)}`}
             title="Limits"
             onClick={() => limitKey(queue, k)}
           />

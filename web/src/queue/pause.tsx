@@ -1,7 +1,6 @@
 // Pausing and resuming a queue. Only the audit log knows who paused it and why.
 
 import { Pause, Play } from "lucide";
-import { useState } from "preact/hooks";
 import { may } from "../access";
 import { post, postWithReason } from "../api";
 import { Finding } from "../health/verdict";
@@ -10,7 +9,8 @@ import type { AuditRecord, Queue } from "../schema";
 import { ActionButton } from "../ui/action";
 import { Button, When } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
-import { Field } from "../ui/field";
+import { useDraft } from "../ui/draft";
+import { TextField } from "../ui/field";
 import { pauseRecords } from "./pause-records";
 import "./pause.css";
 
@@ -45,18 +45,18 @@ export function PauseButton({ of: { name, paused, draining }, small = false }: {
 }
 
 function PauseForm({ name, close }: { name: string; close: () => void }) {
-  const [reason, setReason] = useState("");
+  const { values, bind } = useDraft({ reason: "" });
+  const reason = values.reason.trim();
+  const problem = new Blob([reason]).size > 256 && "must have at most 256 bytes."; // the audit log would cut it
   return (
     <Form
       title={`Pause ${name}`}
       action="Pause"
       close={close}
-      run={(request_id) => postWithReason("queues/{name}:pause", { name, request_id }, reason.trim())}
+      run={(request_id) => postWithReason("queues/{name}:pause", { name, request_id }, reason)}
       done={`Paused ${name}. It still accepts tasks.`}
     >
-      <Field label="Reason" name="reason" hint="Optional. The queue's operators and admins can read it.">
-        <input autofocus autocomplete="off" value={reason} maxLength={256} onInput={(e) => setReason(e.currentTarget.value)} />
-      </Field>
+      <TextField label="Reason" hint="Optional. The queue's operators and admins can read it." problem={problem} {...bind("reason")} />
     </Form>
   );
 }

@@ -1,29 +1,26 @@
 // The dialog that creates a quota or changes its limits.
 
 import { get, put } from "../api";
-import { num } from "../format";
 import { draftOf, joinRate, rateSettings } from "../keys/rate";
 import { RateFields } from "../keys/rate-fields";
+import { readName } from "../name";
 import type { Quota } from "../schema";
 import { Form, show } from "../ui/dialog";
-import { useDraft } from "../ui/draft";
-import { useEdit } from "../ui/edit";
-import { Field } from "../ui/field";
+import { numberText, useDraft } from "../ui/draft";
+import { inUse, useEdit } from "../ui/edit";
+import { NumberField, TextField } from "../ui/field";
 import { parseSize, sizeText } from "./size";
 
 export const editQuota = (quota?: Quota) => show((close) => <QuotaForm quota={quota} close={close} />);
 
 export const managedNote = (q: Quota | undefined) => (q?.managed_by ? `It is managed by ${q.managed_by}, which may undo this change.` : "");
 
-const sizes = ["memory_bytes", "payload_bytes", "history_bytes"] as const;
-const text = (n: string | number | undefined) => (num(n) ? String(n) : "");
-
 const fieldsOf = (quota: Quota | undefined) => ({
   memory_bytes: sizeText(quota?.limits.memory_bytes ?? "0"),
   payload_bytes: sizeText(quota?.limits.payload_bytes ?? "0"),
   history_bytes: sizeText(quota?.limits.history_bytes ?? "0"),
-  queues: text(quota?.limits.queues),
-  schedules: text(quota?.limits.schedules),
+  queues: numberText(quota?.limits.queues),
+  schedules: numberText(quota?.limits.schedules),
   ...draftOf(quota?.limits.rate),
 });
 
@@ -38,41 +35,32 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
 
 function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => void }) {
   const named = useDraft({ pattern: quota?.pattern ?? "" });
-  const { pattern } = named.values;
-  const read = async () => (await get("quotas/{pattern}", { pattern })).quota;
-  const { values, bind, changes, edited, merge } = useEdit(quota, { what: "quota", read, fieldsOf, settingsOf });
+  const pattern = readName(named.values.pattern);
+  const read = async () => (await get("quotas", { limit: 1000 })).quotas.find((q) => q.pattern === pattern);
+  const { values, bind, changes, edited, merge, claim } = useEdit(quota, { what: "quota", read, fieldsOf, settingsOf });
   const run = async () => {
-    const invalid = sizes.find((key) => !parseSize(values[key]));
-    if (invalid) throw new Error(`${invalid} must be a size such as 256 MiB or 10 GB.`);
+    if (!quota && !edited) throw new Error("Enter at least one limit.");
     const limits = joinRate(changes, quota ? (await merge()).settings : settingsOf(values));
+    if (!quota) await claim({ limits } as Quota, inUse(pattern, "pattern"));
     if (edited) await put("quotas/{pattern}", { pattern, limits, fields: Object.keys(limits) });
-    else if (!quota) throw new Error("Enter at least one limit.");
   };
-  const size = (key: (typeof sizes)[number], label: string, hint: string) => (
-    <Field label={label} name={key} hint={hint}>
-      <input autocomplete="off" {...bind(key)} />
-    </Field>
-  );
-  const number = (key: "queues" | "schedules", label: string) => (
-    <Field label={label} name={key}>
-      <input type="number" min="0" step="1" {...bind(key)} />
-    </Field>
-  );
+  const size = (key: `${"memory" | "payload" | "history"}_bytes`, label: string, hint: string) => {
+    const problem =
+      values[key] !== "" && !Number(parseSize(values[key])) && "must be a size such as 256 MiB or 10 GB, or empty for no limit.";
+    return <TextField label={label} name={key} hint={hint} problem={problem} {...bind(key)} />;
+  };
+  const invalid = !/^[A-Za-z0-9*][\w.*-]*$/.test(pattern) && "must be a queue's name, or a pattern such as billing.*";
   return (
     <Form title={quota ? `Quota ${pattern}` : "New quota"} action="Save" close={close} run={run} done="Saved">
-      {!quota && (
-        <Field label="Pattern" name="pattern" hint="Such as billing.*. If it has a quota, only the limits that you enter change.">
-          <input required autofocus autocomplete="off" pattern="[A-Za-z0-9*][A-Za-z0-9._*\-]*" {...named.bind("pattern")} />
-        </Field>
-      )}
+      {!quota && <TextField label="Pattern" name="pattern" hint="Such as billing.*" problem={invalid} {...named.bind("pattern")} />}
       <div class="columns">
         {size("memory_bytes", "Memory", "Such as 256 MiB")}
         {size("payload_bytes", "Payloads", "Of live tasks and dead letters")}
       </div>
       {size("history_bytes", "History", "Finished tasks beyond this size are permanently deleted, oldest first.")}
       <div class="columns">
-        {number("queues", "Queues")}
-        {number("schedules", "Schedules")}
+        <NumberField label="Queues" name="queues" {...bind("queues")} />
+        <NumberField label="Schedules" name="schedules" {...bind("schedules")} />
       </div>
       <RateFields values={values} bind={bind} otherwise="unlimited" verb="be enqueued" />
       <p class="faint">An empty field is unlimited. {managedNote(quota)}</p>

@@ -6,9 +6,10 @@ import { count, plural } from "../format";
 import { usePoll } from "../query";
 import type { BackfillResult, BackfillScheduleResponse, Schedule } from "../schema";
 import { dayTime, fromInput, supportedZone, toInput } from "../time";
-import { Problem, Tag } from "../ui/basics";
+import { Tag } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
-import { Field } from "../ui/field";
+import { useDraft } from "../ui/draft";
+import { TextField } from "../ui/field";
 import { note } from "../ui/notes";
 
 /** The API's limit for one request. */
@@ -30,8 +31,8 @@ function Backfill({
   const { name } = schedule;
   const zone = supportedZone(schedule.spec.time_zone || "UTC");
   const [opened] = useState(() => Date.now() / 1000);
-  const [first, setFirst] = useState(toInput(period?.[0] ?? opened - 86400, zone));
-  const [last, setLast] = useState(toInput(period?.[1] ?? opened, zone));
+  const { values, bind } = useDraft({ first: toInput(period?.[0] ?? opened - 86400, zone), last: toInput(period?.[1] ?? opened, zone) });
+  const { first, last } = values;
   const [rerun, setRerun] = useState(false);
   // A period that comes from the history is exact until it is edited.
   const exact = period && first === toInput(period[0], zone) && last === toInput(period[1], zone) ? period : undefined;
@@ -59,6 +60,7 @@ function Backfill({
       title={`Backfill ${name}`}
       action={runs ? `Enqueue ${plural(runs, "run")}` : "Enqueue"}
       blocked={runs === 0 || !!refusal}
+      refused={found.error?.message.replace(/, or raise max_ticks.*/, "")}
       close={close}
       run={run}
     >
@@ -67,23 +69,11 @@ function Backfill({
         {zone === (schedule.spec.time_zone || "UTC") && ", the time zone of the schedule"}.
       </p>
       <div class="columns">
-        <Field label="From">
-          <input
-            type="datetime-local"
-            required
-            max={toInput(opened, zone)}
-            value={first}
-            onInput={(e) => setFirst(e.currentTarget.value)}
-          />
-        </Field>
-        <Field label="To">
-          <input type="datetime-local" required max={toInput(opened, zone)} value={last} onInput={(e) => setLast(e.currentTarget.value)} />
-        </Field>
+        <TextField label="From" name="from" type="datetime-local" required max={toInput(opened, zone)} {...bind("first")} />
+        <TextField label="To" name="to" type="datetime-local" required max={toInput(opened, zone)} {...bind("last")} />
       </div>
       <div class="preview" aria-live="polite">
-        {found.error ? (
-          <Problem error={found.error} />
-        ) : found.loading ? (
+        {found.error ? null : found.loading ? (
           <p class="faint">Loading…</p>
         ) : ticks.length === 0 ? (
           <p>The schedule has no ticks in this period.</p>

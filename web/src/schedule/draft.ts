@@ -1,10 +1,10 @@
 // Converts between a schedule and the fields of its form.
 
 import { decode } from "../format";
-import { numberText } from "../keys/rate";
+import { nameText, readName } from "../name";
 import { editedPayload, payloadText } from "../payload-text";
 import type { Schedule } from "../schema";
-import { optionalNumber } from "../ui/draft";
+import { numberText, optionalNumber } from "../ui/draft";
 
 export const blank = {
   name: "",
@@ -32,7 +32,7 @@ export const toFields = (s: Schedule) => ({
   ...splitExpression(s.spec.expression),
   zone: s.spec.time_zone,
   queue: s.task?.queue ?? "",
-  kind: s.task?.kind ?? "",
+  kind: nameText(s.task?.kind ?? ""),
   payload: payloadText(s.task?.payload ?? ""),
   attempts: numberText(s.task?.max_attempts),
   timeout: numberText(s.task?.timeout_seconds),
@@ -43,9 +43,9 @@ export const toFields = (s: Schedule) => ({
   catchUp: numberText(s.misfire?.catch_up_ticks),
   jitter: numberText(s.spec.jitter_seconds),
   runs: numberText(s.max_runs),
-  deadline: numberText(s.deadline_seconds && s.deadline_seconds / 60),
+  deadline: numberText(s.deadline_seconds, 60),
 });
-export type ScheduleFields = ReturnType<typeof toFields>;
+type ScheduleFields = ReturnType<typeof toFields>;
 
 /** The settings that the fields stand for, by their names in the API. */
 export const toSettings = (f: ScheduleFields, s: Schedule) => ({
@@ -53,8 +53,8 @@ export const toSettings = (f: ScheduleFields, s: Schedule) => ({
   excluded: f.excluded.trim(),
   "spec.time_zone": f.zone.trim(),
   "spec.jitter_seconds": Number(f.jitter),
-  "task.queue": f.queue.trim(),
-  "task.kind": f.kind.trim(),
+  "task.queue": readName(f.queue),
+  "task.kind": readName(f.kind),
   "task.payload": editedPayload(s.task?.payload ?? "", f.payload),
   "task.max_attempts": Number(f.attempts),
   "task.timeout_seconds": Number(f.timeout),
@@ -63,7 +63,7 @@ export const toSettings = (f: ScheduleFields, s: Schedule) => ({
   overlap: f.overlap,
   misfire: { policy: f.misfire, catch_up_ticks: f.misfire === "catch_up" ? Number(f.catchUp) : 0 },
   max_runs: Number(f.runs),
-  deadline_seconds: Math.round(Number(f.deadline) * 60),
+  deadline_seconds: optionalNumber(f.deadline, 60) ?? 0,
 });
 type ScheduleSettings = ReturnType<typeof toSettings>;
 

@@ -1,19 +1,19 @@
 // The dialog that creates or edits a schedule.
 
-import { useState } from "preact/hooks";
 import { get, put } from "../api";
+import { readName } from "../name";
 import { aboutPayload } from "../payload-text";
 import { useGet } from "../query";
 import { go, href } from "../route";
 import type { Schedule } from "../schema";
 import { GiveUpAndCostFields } from "../task/option-fields";
 import { Form, show } from "../ui/dialog";
-import { nameInput } from "../ui/draft";
-import { conflict, useEdit } from "../ui/edit";
-import { Field } from "../ui/field";
+import { useDraft } from "../ui/draft";
+import { conflict, inUse, useEdit } from "../ui/edit";
+import { NameField, NumberField, SelectField, TextField } from "../ui/field";
 import { note } from "../ui/notes";
-import { applyChanges, blank, type ScheduleFields, toFields, toSettings } from "./draft";
-import { nameConflict, SchedulePreview, usePreview } from "./preview";
+import { applyChanges, blank, toFields, toSettings } from "./draft";
+import { SchedulePreview, usePreview } from "./preview";
 
 export const newSchedule = () => show((close) => <ScheduleForm close={close} />);
 export const editSchedule = (schedule: Schedule) => show((close) => <ScheduleForm of={schedule} close={close} />);
@@ -39,17 +39,26 @@ const examples = {
 };
 const zones = ["UTC", ...Intl.supportedValuesOf("timeZone").filter((z) => z !== "UTC")];
 
+/** It asks the list first, because a name that is free is no error. */
+async function findSchedule(name: string): Promise<Schedule | undefined> {
+  const { schedules } = await get("schedules", { prefix: name, limit: 1 });
+  return schedules[0]?.name === name ? (await get("schedules/{name}", { name })).schedule : undefined;
+}
+
 function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
-  const [name, setName] = useState(of?.name ?? "");
+  const named = useDraft({ name: of?.name ?? "" });
+  const name = readName(named.values.name);
   const {
     initial: first,
     values: form,
     bind,
     changes,
     merge,
+    isTaken,
+    claim,
   } = useEdit(of ?? blank, {
     what: "schedule",
-    read: async () => (await get("schedules/{name}", { name })).schedule,
+    read: () => findSchedule(name),
     fieldsOf: toFields,
     settingsOf: toSettings,
     dependsOn: { "spec.expression": "spec.time_zone", "spec.time_zone": "spec.expression", "task.payload": "task.kind" },
@@ -57,25 +66,16 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
   const queues = useGet("queues", { limit: 1000 }, { every: 60_000 });
   const isTask = !of || of.task !== undefined;
   const draft = applyChanges(of ?? blank, changes);
-  const read = usePreview(draft, of ? "" : name);
+  const read = usePreview(draft, of ? "" : name, isTaken);
   const run = async (request: string) => {
-    const refused = of ? "" : await nameConflict(name);
-    if (refused) throw new Error(refused);
+    if (!of) await claim((await put("schedules/{name}", { name, schedule: draft, dry_run: true })).schedule, inUse(name));
     const now = of ? (await merge()).current : blank;
     if (isTask && !now.task) throw conflict("task.queue"); // it enqueues a workflow or a batch now
     const { warnings = [] } = await put("schedules/{name}", { name, schedule: applyChanges(now, changes), request_id: request });
     for (const warning of warnings) note(`Warning: ${warning}.`, true);
     if (!of) go(href(["schedules", name]));
   };
-  const choice = (key: keyof ScheduleFields, names: Record<string, string>) => (
-    <select {...bind(key)}>
-      {Object.entries(names).map(([value, name]) => (
-        <option key={value} value={value}>
-          {name}
-        </option>
-      ))}
-    </select>
-  );
+  const lines = first.expression.split("\n").length;
   return (
     <Form
       title={of ? `Edit ${of.name}` : "New schedule"}
@@ -85,62 +85,46 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
       done={of ? "Saved" : `Created ${name}`}
       refused={read.refused}
     >
-      {!of && (
-        <Field label="Name" name="name">
-          <input
-            {...nameInput}
-            autofocus
-            maxLength={128}
-            placeholder="nightly-report"
-            value={name}
-            onInput={(e) => setName(e.currentTarget.value)}
-          />
-        </Field>
-      )}
+      {!of && <NameField placeholder="nightly-report" {...named.bind("name")} />}
       <div class="columns">
-        <Field label="Cron expression" name="spec.expression" hint="Minute, hour, day, month, weekday. Or a dialect, as in “quartz: …”">
-          {first.expression.includes("\n") ? (
-            <textarea required rows={first.expression.split("\n").length} spellcheck={false} {...bind("expression")} />
-          ) : (
-            <input
-              required
-              class="code"
-              list="cron-examples"
-              autocomplete="off"
-              spellcheck={false}
-              placeholder="30 9 * * mon-fri"
-              {...bind("expression")}
-            />
-          )}
-        </Field>
-        <Field label="Time zone" name="spec.time_zone">
-          <input list="time-zones" autocomplete="off" spellcheck={false} placeholder="UTC" {...bind("zone")} />
-        </Field>
+        <TextField
+          label="Cron expression"
+          name="spec.expression"
+          hint="Minute, hour, day, month, weekday. Or a dialect, as in “quartz: …”"
+          required
+          rows={lines > 1 ? lines : undefined}
+          class="code"
+          list="cron-examples"
+          placeholder="30 9 * * mon-fri"
+          {...bind("expression")}
+        />
+        <TextField label="Time zone" name="spec.time_zone" list="time-zones" placeholder="UTC" {...bind("zone")} />
       </div>
-      <Field label="Excluded dates" name="excluded" hint="Dates and ranges; * means every year">
-        <input class="code" autocomplete="off" spellcheck={false} placeholder="2030-04-19, *-12-24..*-01-01" {...bind("excluded")} />
-      </Field>
+      <TextField
+        label="Excluded dates"
+        name="excluded"
+        hint="Dates and ranges; * means every year"
+        class="code"
+        placeholder="2030-04-19, *-12-24..*-01-01"
+        {...bind("excluded")}
+      />
       <SchedulePreview expression={draft.spec.expression} read={read} />
       {isTask ? (
         <>
           <div class="columns">
-            <Field label="Queue" name="task.queue">
-              <input required list="known-queues" maxLength={128} autocomplete="off" spellcheck={false} {...bind("queue")} />
-            </Field>
-            <Field label="Kind" name="task.kind">
-              <input maxLength={128} autocomplete="off" spellcheck={false} {...bind("kind")} />
-            </Field>
+            <TextField label="Queue" name="task.queue" required list="known-queues" {...bind("queue")} />
+            <TextField label="Kind" name="task.kind" {...bind("kind")} />
           </div>
-          <Field
+          <TextField
             label="Payload"
             name="task.payload"
             hint={
               aboutPayload(of?.task?.payload ?? "", form.payload) ||
               "{{nominal_time}} and {{nominal_date}} expand to the time and date of the tick"
             }
-          >
-            <textarea rows={4} spellcheck={false} {...bind("payload")} />
-          </Field>
+            rows={4}
+            {...bind("payload")}
+          />
         </>
       ) : (
         <p class="faint">
@@ -148,44 +132,50 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
         </p>
       )}
       <div class="columns">
-        <Field label="If the previous run is unfinished" name="overlap">
-          {choice("overlap", overlaps)}
-        </Field>
-        <Field label="Ticks missed during an outage" name="misfire">
-          {choice("misfire", misfires)}
-        </Field>
-        {form.misfire === "catch_up" && (
-          <Field label="Maximum ticks to catch up" name="misfire.catch_up_ticks">
-            <input type="number" required min="1" max="1000" {...bind("catchUp")} />
-          </Field>
-        )}
+        <SelectField label="If the previous run is unfinished" name="overlap" options={overlaps} {...bind("overlap")} />
+        <SelectField label="Ticks missed during an outage" name="misfire" options={misfires} {...bind("misfire")} />
+        <NumberField
+          label="Maximum ticks to catch up"
+          name="misfire.catch_up_ticks"
+          required
+          conditional
+          needs={form.misfire !== "catch_up" && "“Catch up”"}
+          {...bind("catchUp")}
+        />
       </div>
-      <Field
+      <NumberField
         label="Deadline (minutes)"
         name="deadline_seconds"
+        scale={60}
         hint="The schedule is overdue if no run succeeds this soon after a tick. Setting a deadline also delays the report that no worker has started a run, which otherwise comes after a minute."
-      >
-        <input type="number" min="0" step="any" placeholder="Default" {...bind("deadline")} />
-      </Field>
+        fractions
+        placeholder="Default"
+        {...bind("deadline")}
+      />
       <details open={Boolean(first.attempts || first.timeout || first.jitter || first.runs || first.giveUp || first.cost)}>
         <summary>More options</summary>
         <div class="columns">
           {isTask && (
             <>
-              <Field label="Attempts" name="task.max_attempts" hint="Default: the queue's setting">
-                <input type="number" min="0" max="65535" {...bind("attempts")} />
-              </Field>
-              <Field label="Timeout (seconds)" name="task.timeout_seconds" hint="Default: the queue's setting">
-                <input type="number" min="0" step="any" {...bind("timeout")} />
-              </Field>
+              <NumberField label="Attempts" name="task.max_attempts" hint="Default: the queue's setting" {...bind("attempts")} />
+              <NumberField
+                label="Timeout (seconds)"
+                name="task.timeout_seconds"
+                hint="Default: the queue's setting"
+                fractions
+                {...bind("timeout")}
+              />
             </>
           )}
-          <Field label="Jitter (seconds)" name="spec.jitter_seconds" hint="Spreads out simultaneous schedules">
-            <input type="number" min="0" max="86400" step="any" {...bind("jitter")} />
-          </Field>
-          <Field label="Maximum runs" name="max_runs" hint="Default: unlimited">
-            <input type="number" min="0" {...bind("runs")} />
-          </Field>
+          <NumberField
+            label="Jitter (seconds)"
+            name="spec.jitter_seconds"
+            hint="Spreads out simultaneous schedules"
+            fractions
+            zero
+            {...bind("jitter")}
+          />
+          <NumberField label="Maximum runs" name="max_runs" hint="Default: unlimited" {...bind("runs")} />
         </div>
         {isTask && <GiveUpAndCostFields bind={bind} prefix="task." />}
       </details>

@@ -1,14 +1,14 @@
 // Pausing and acknowledging a schedule. Both record who did it and why.
 
 import { BellOff, Pause, Play } from "lucide";
-import { useState } from "preact/hooks";
 import { post } from "../api";
 import { Explanation } from "../health/verdict";
 import type { Schedule } from "../schema";
 import { ActionButton } from "../ui/action";
 import { Button } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
-import { Field } from "../ui/field";
+import { useDraft } from "../ui/draft";
+import { TextField } from "../ui/field";
 import { note } from "../ui/notes";
 import { zoneOf } from "./zone";
 
@@ -19,23 +19,17 @@ interface Props {
 
 const named = (label: string, name: string, small: boolean) => (small ? { "aria-label": `${label} ${name}`, title: label } : {});
 
-function Reason({ value, set }: { value: string; set: (text: string) => void }) {
-  return (
-    <Field label="Reason" name="reason" hint="Optional. Everyone who can see the schedule can read it.">
-      <input value={value} maxLength={256} onInput={(e) => set(e.currentTarget.value)} />
-    </Field>
-  );
-}
+const reasonField = { label: "Reason", name: "reason", hint: "Optional. Everyone who can see the schedule can read it." };
 
 function PauseForm({ name, close }: { name: string; close: () => void }) {
-  const [reason, setReason] = useState("");
+  const { values, bind } = useDraft({ reason: "" });
   const run = async (request_id: string) => {
-    const { warning } = await post("schedules/{name}:pause", { name, request_id, reason: reason.trim() });
+    const { warning } = await post("schedules/{name}:pause", { name, request_id, reason: values.reason.trim() });
     if (warning) note(`Warning: ${warning}.`, true);
   };
   return (
     <Form title={`Pause ${name}`} action="Pause" close={close} run={run} done={`Paused ${name}`}>
-      <Reason value={reason} set={setReason} />
+      <TextField {...reasonField} {...bind("reason")} />
     </Form>
   );
 }
@@ -71,16 +65,16 @@ export function PauseButton({ of: { name, paused, ended, task }, small = false }
 
 /** The form keeps the schedule as it was when the form opened, so the server refuses it if there has been another failure since. */
 function AcknowledgeForm({ of: s, close }: { of: Schedule; close: () => void }) {
-  const [reason, setReason] = useState("");
+  const { values, bind } = useDraft({ reason: "" });
   const run = (request_id: string) =>
-    post("schedules/{name}:acknowledge", { name: s.name, request_id, reason: reason.trim(), seen_at: s.health?.latest_problem_at });
+    post("schedules/{name}:acknowledge", { name: s.name, request_id, reason: values.reason.trim(), seen_at: s.health?.latest_problem_at });
   return (
     <Form title={`Acknowledge ${s.name}`} action="Acknowledge" close={close} run={run} done={`Acknowledged ${s.name}`}>
       <p class="wrap">
         <Explanation text={s.health?.reason ?? ""} zone={zoneOf(s)} />
       </p>
       <p>The schedule's alerts stop until its next problem. The retries of a failing run do not count, but its dead letter does.</p>
-      <Reason value={reason} set={setReason} />
+      <TextField {...reasonField} {...bind("reason")} />
     </Form>
   );
 }

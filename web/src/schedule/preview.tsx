@@ -2,13 +2,13 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { anyQueue } from "../access";
-import { get, put } from "../api";
+import { put } from "../api";
 import { usePoll } from "../query";
 import type { Schedule } from "../schema";
 import { dayTime } from "../time";
 import { When } from "../ui/basics";
-import { nameInput } from "../ui/draft";
-import { about } from "../ui/field";
+import { inUse } from "../ui/edit";
+import { isName } from "../ui/field";
 import "./preview.css";
 
 /** Debounces a value. */
@@ -21,14 +21,6 @@ function useSettled<T>(value: T): T {
   return settled;
 }
 
-const isName = (text: string) => new RegExp(`^${nameInput.pattern}$`).test(text);
-
-/** Returns an error message if the name is in use: the API would replace that schedule. */
-export async function nameConflict(name: string, signal?: AbortSignal): Promise<string> {
-  const { schedules } = await get("schedules", { prefix: name, limit: 1 }, signal);
-  return schedules[0]?.name === name ? `name ${JSON.stringify(name)} is already in use` : "";
-}
-
 interface Preview {
   schedule: Schedule | undefined; // the latest that the server accepted
   warnings: string[];
@@ -37,7 +29,7 @@ interface Preview {
 }
 
 /** Validates the schedule with a dry run. Fields that are still empty are not errors. */
-export function usePreview(s: Schedule, newName: string): Preview {
+export function usePreview(s: Schedule, newName: string, isTaken: () => Promise<boolean>): Preview {
   const name = isName(newName) ? newName : "";
   const schedule = s.task && !s.task.queue ? { ...s, task: { ...s.task, queue: anyQueue("PutSchedule") } } : s;
   const draft = s.spec.expression && JSON.stringify({ name, schedule });
@@ -47,7 +39,7 @@ export function usePreview(s: Schedule, newName: string): Preview {
     async (signal) => {
       const { name, schedule } = JSON.parse(settled) as { name: string; schedule: Schedule };
       const read = await put("schedules/{name}", { name: schedule.name || name || "new", schedule, dry_run: true }, signal);
-      return { schedule: read.schedule, warnings: read.warnings, refused: name && (await nameConflict(name, signal)) };
+      return { schedule: read.schedule, warnings: read.warnings, refused: name && (await isTaken()) ? inUse(name).message : "" };
     },
     { every: 600_000 },
   );
@@ -64,16 +56,11 @@ export function usePreview(s: Schedule, newName: string): Preview {
 
 export function SchedulePreview({ expression, read }: { expression: string; read: Preview }) {
   const { schedule } = read;
-  const isAbout = (...fields: string[]) => fields.some((f) => about(read.refused, f) !== undefined);
-  const bad = isAbout("spec.expression", "spec.time_zone");
-  const elsewhere = read.refused && !bad && !isAbout("name", "task.queue", "task.kind", "task.payload", "misfire.catch_up_ticks");
   return (
     <div class={`preview firing ${read.fresh ? "" : "stale"}`} aria-live="polite">
       {!expression.trim() ? (
         <p class="faint">The next run times appear here.</p>
-      ) : elsewhere ? (
-        <p class="error">{read.refused}</p>
-      ) : bad ? (
+      ) : /^spec\.(expression|time_zone)/.test(read.refused) ? (
         <p class="faint">No preview: the expression or time zone is invalid.</p>
       ) : (
         schedule && (

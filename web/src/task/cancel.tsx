@@ -1,11 +1,11 @@
 // The dialog that cancels a task, at once or after a grace period.
 
-import { useState } from "preact/hooks";
 import { post } from "../api";
 import { isSuspended } from "../journal/entries";
 import type { Task } from "../schema";
 import { Form, show } from "../ui/dialog";
-import { Field } from "../ui/field";
+import { useDraft } from "../ui/draft";
+import { NumberField } from "../ui/field";
 import { onlyResult } from "./result";
 
 export const cancelTask = (task: Task) => show((close) => <CancelForm task={task} close={close} />);
@@ -19,9 +19,9 @@ function effect(task: Task, graceful: boolean): string {
 }
 
 function CancelForm({ task, close }: { task: Task; close: () => void }) {
-  const [grace, setGrace] = useState("");
+  const { values, bind } = useDraft({ grace: "" });
   const canCompensate = task.state === "running" || (task.state !== "dead_letter" && Boolean(task.journal?.total));
-  const seconds = Number(grace);
+  const seconds = Number(values.grace);
   const run = async (request_id: string) => {
     onlyResult(await post("tasks:cancel", { ids: [task.id], grace_seconds: seconds || undefined, request_id }));
   };
@@ -30,9 +30,14 @@ function CancelForm({ task, close }: { task: Task; close: () => void }) {
     <Form title="Cancel this task?" action="Cancel the task" danger done={done} run={run} close={close}>
       <p class="wrap">{effect(task, seconds > 0)}</p>
       {canCompensate && (
-        <Field label="Grace period (seconds)" name="grace_seconds" hint="Time to undo recorded steps. Leave empty to cancel at once.">
-          <input type="number" min="0" step="any" value={grace} onInput={(e) => setGrace(e.currentTarget.value)} />
-        </Field>
+        <NumberField
+          label="Grace period (seconds)"
+          name="grace_seconds"
+          hint="Time to undo recorded steps. Leave empty to cancel at once."
+          fractions
+          zero
+          {...bind("grace")}
+        />
       )}
     </Form>
   );

@@ -5,8 +5,9 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useMutation } from "../mutation";
 import { Store, useStore } from "../store";
 import { Button } from "./basics";
-import { about, Refused } from "./field";
+import { FormErrors } from "./field";
 import { note } from "./notes";
+import { restate, type Wording } from "./refusal";
 import "./dialog.css";
 
 type Content = (close: () => void) => ComponentChildren;
@@ -16,6 +17,20 @@ let nextID = 0;
 
 /** Shows a dialog until its content or the user closes it. Only its content can close a firm dialog. */
 export const show = (content: Content, firm = false) => current.set({ id: nextID++, content, firm });
+
+/** Shows the top of a dialog and focuses its first field, which may appear only when data has loaded. Call the result to stop waiting. */
+function focusFirstField(dialog: HTMLDialogElement): () => void {
+  const focus = () => {
+    const first = dialog.querySelector<HTMLElement>(":is(input, select, textarea):enabled");
+    first?.focus({ preventScroll: true });
+    if (first) changes.disconnect();
+  };
+  const changes = new MutationObserver(focus);
+  changes.observe(dialog, { childList: true, subtree: true });
+  focus();
+  dialog.scrollTop = 0;
+  return () => changes.disconnect();
+}
 
 export function Dialogs() {
   const shown = useStore(current);
@@ -27,7 +42,9 @@ export function Dialogs() {
     const dialog = box.current;
     edited.current = false;
     dialog?.showModal();
+    const unwatch = dialog && focusFirstField(dialog);
     return () => {
+      unwatch?.();
       dialog?.close();
       if (before instanceof HTMLElement) before.focus();
     };
@@ -97,24 +114,36 @@ export function Form({ title, action, danger, blocked, close, run, done, refused
       if (done) note(done);
     },
   });
-  const error = mutation.error?.message ?? "";
-  const [fields] = useState(() => new Set<string>());
   const box = useRef<HTMLFormElement>(null);
-  const placed = [...fields].some((f) => about(error, f) !== undefined);
+  const [fields] = useState(() => new Map<string, Wording>());
+  const [stopped, setStopped] = useState<{ at: Element }>(); // a new object for each attempt to submit
+  const refusal = restate(mutation.error?.message ?? refused, fields);
   useLayoutEffect(() => {
-    if (placed) box.current?.querySelector<HTMLElement>("[aria-invalid]")?.focus();
-  }, [placed]);
+    const wrong = (stopped || mutation.error) && box.current?.querySelector<HTMLElement>("[aria-invalid]");
+    wrong?.closest("details")?.setAttribute("open", "");
+    wrong?.focus();
+  }, [stopped, mutation.error]);
+  const stop = (e: Event) => {
+    const at = box.current?.querySelector(".field :invalid");
+    if (!at) return;
+    e.preventDefault(); // the field shows the error, instead of the browser
+    setStopped({ at });
+  };
+  const edit = () => {
+    setStopped(undefined);
+    mutation.reset();
+  };
   const submit = (e: Event) => {
     e.preventDefault();
     mutation.mutate();
   };
   return (
-    <form ref={box} onSubmit={submit} onInput={mutation.reset}>
+    <form ref={box} onSubmit={submit} onInput={edit} onInvalidCapture={stop}>
       <h2 id="dialog-title">{title}</h2>
-      <Refused.Provider value={{ text: error || refused, fields }}>{children}</Refused.Provider>
-      {error && !placed && (
+      <FormErrors.Provider value={{ fields, refusal, invalid: stopped?.at }}>{children}</FormErrors.Provider>
+      {refusal.text && !refusal.field && (
         <p class="error" role="alert">
-          {error}
+          {refusal.text}
         </p>
       )}
       <footer>

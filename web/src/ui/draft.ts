@@ -18,16 +18,17 @@ export function useDraft<T extends object>(initial: T) {
   };
 }
 
-/** The value of a number input whose field must be omitted for the default, because 0 is invalid. */
-export const optionalNumber = (text: string) => (text ? Number(text) : undefined);
+// A scale is the API's value for 1 in the form. Rounding hides the error of binary fractions.
+const rounded = (n: number) => Number(n.toPrecision(15));
+
+/** The text of a number field, which is empty if the API omits the value. */
+export const optionalText = (n: number | string | undefined, scale = 1) => (n === undefined ? "" : String(rounded(Number(n) / scale)));
+
+/** The text of a number field whose default is 0 in the API. */
+export const numberText = (n: number | string | undefined, scale = 1) => optionalText(Number(n) || undefined, scale);
+
+/** The value of a number field, which is omitted if the field is empty. */
+export const optionalNumber = (text: string, scale = 1) => (text ? rounded(Number(text) * scale) : undefined);
 
 /** The names or patterns in an input that lists them. */
-export const namesIn = (text: string) => text.split(/[\s,]+/).filter(Boolean);
-
-/** The attributes of an input for the name of a queue, schedule, token or alert. */
-export const nameInput = {
-  required: true,
-  pattern: "[A-Za-z0-9][A-Za-z0-9._\\-]*",
-  title: "Letters, digits, dots, underscores and hyphens",
-  autocomplete: "off",
-} as const;
+export const namesIn = (text: string) => text.split(/[\s\u200b,]+/).filter(Boolean);

@@ -1,5 +1,6 @@
 // How a form saves a resource that others can change too. It sends only the settings that the user has changed, and saves nothing if
-// someone else has changed one of them, or one that it depends on, or has deleted the resource.
+// someone else has changed one of them, or one that it depends on, or has deleted the resource. Nor does a new resource
+// replace one that someone else has created.
 
 import { useMemo, useState } from "preact/hooks";
 import { Failure } from "../http";
@@ -26,6 +27,8 @@ export const overwrites = <T>(shown: T, edited: T, current: T) => !same(current,
 export const conflict = (name: string) =>
   new Error(`${name}: this has changed since you opened the dialog, so nothing was saved. Cancel and open it again.`);
 
+export const inUse = (name: string, field = "name") => new Error(`${field} ${JSON.stringify(name)} is already in use`);
+
 export function useEdit<Resource, Fields extends object, Settings extends object>(
   resource: Resource,
   { what, read, fieldsOf, settingsOf, dependsOn }: Editable<Resource, Fields, Settings>,
@@ -38,9 +41,24 @@ export function useEdit<Resource, Fields extends object, Settings extends object
   const changed = (Object.keys(after) as (keyof Settings & string)[]).filter((name) => !same(before[name], after[name]));
   const changes = Object.fromEntries(changed.map((name) => [name, after[name]])) as Partial<Settings>;
 
+  const find = () => read().catch((e) => (e instanceof Failure && e.status === 404 ? undefined : Promise.reject(e)));
+
+  const [sent] = useState(() => new Set<string>());
+  const summary = (r: Resource) => JSON.stringify(settingsOf(fieldsOf(r), r));
+  /** Whether someone else has the name of a new resource. What this form has sent is its own, although the response was lost. */
+  const isTaken = async () => {
+    const current = await find();
+    return current !== undefined && !sent.has(summary(current));
+  };
+  /** Call it before creating a resource, with what the server will store. It throws the error if the name is taken. */
+  const claim = async (created: Resource, error: Error) => {
+    if (await isTaken()) throw error;
+    sent.add(summary(created));
+  };
+
   /** Returns the current version, and its settings with the changes. It throws on a conflict. */
   const merge = async () => {
-    const current = await read().catch((e) => (e instanceof Failure && e.status === 404 ? undefined : Promise.reject(e)));
+    const current = await find();
     if (!current) throw new Error(`This ${what} has been deleted since you opened the dialog, so nothing was saved.`);
     const now = settingsOf(fieldsOf(current), current);
     for (const name of changed.flatMap((name) => [name, dependsOn?.[name] ?? name])) {
@@ -48,5 +66,5 @@ export function useEdit<Resource, Fields extends object, Settings extends object
     }
     return { current, settings: { ...now, ...changes } };
   };
-  return { ...draft, initial, changes, edited: changed.length > 0, merge };
+  return { ...draft, initial, changes, edited: changed.length > 0, merge, isTaken, claim };
 }

@@ -2,6 +2,7 @@ import { Code, Cpu, Hash, Layers, ListFilter, Plus, Search, Send, X } from "luci
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Filter, isExpression, toSearchText } from "../filter";
 import { quote } from "../format";
+import { nameText, readName, trim } from "../name";
 import { useGet, usePoll } from "../query";
 import { go, href } from "../route";
 import { taskID } from "../task-id";
@@ -37,9 +38,9 @@ interface Chip {
 function chipsOf(f: Filter): Chip[] {
   const chips: Chip[] = [
     { name: "Queue", value: f.queue, set: (queue) => ({ queue }) },
-    { name: "Kind", value: f.kind, set: (kind) => ({ kind }) },
+    { name: "Kind", value: nameText(f.kind), set: (kind) => ({ kind: readName(kind) }) },
     { name: "Worker", value: f.worker, set: (worker) => ({ worker }) },
-    { name: "Signal", value: f.signal, set: (signal) => ({ signal }) },
+    { name: "Signal", value: nameText(f.signal), set: (signal) => ({ signal: readName(signal) }) },
     ...f.where.map((value) => ({
       name: "Where",
       value,
@@ -56,7 +57,7 @@ export function FilterBar({ filter: f, change }: { filter: Filter; change: (next
   const [used, setUsed] = useState(false);
   const [typed, setTyped] = useState("");
   const [editing, setEditing] = useState<Chip>();
-  const text = typed.trim();
+  const text = trim(typed);
   const queues = useGet("queues", used ? { limit: 1000 } : null, { every: 30_000 }).data?.queues ?? [];
   const workers = useGet("workers", used ? {} : null, { every: 30_000 }).data?.workers ?? [];
   const kindLike = /^(?=.*[a-z])[\w.:/-]{2,}$/i.test(text);
@@ -98,12 +99,12 @@ export function FilterBar({ filter: f, change }: { filter: Filter; change: (next
         ? [{ icon: Plus, label: "Add to the search", value: text, run: () => change({ text: `${f.text} ${search.value}` }) }]
         : []),
       ...queueOptions,
-      ...kinds.map((kind) => ({ icon: ListFilter, label: "Kind", value: kind, run: () => change({ kind }) })),
+      ...kinds.map((kind) => ({ icon: ListFilter, label: "Kind", value: nameText(kind), run: () => change({ kind }) })),
       ...matching(
         workers.flatMap((w) => w.info?.worker_id ?? []),
         3,
       ).map((worker) => ({ icon: Cpu, label: "Worker", value: worker, run: () => change({ worker }) })),
-      { icon: Send, label: "Waiting for signal", value: text, run: () => change({ signal: text }) },
+      { icon: Send, label: "Waiting for signal", value: text, run: () => change({ signal: readName(text) }) },
       expression(text),
     ];
   };

@@ -2,6 +2,7 @@
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import { count } from "../format";
+import { trim } from "../name";
 import { go, href, type Route } from "../route";
 import { Button } from "./basics";
 
@@ -20,10 +21,10 @@ export function SearchField({ route, label, param = "q" }: { route: Route; label
     latest.sent = value;
   }, [value]);
   useEffect(() => {
-    if (text === value) return;
+    if (trim(text) === value) return;
     const timer = setTimeout(() => {
-      latest.sent = text;
-      setParams(latest.route, { [param]: text });
+      latest.sent = trim(text);
+      setParams(latest.route, { [param]: latest.sent });
     }, 200);
     return () => clearTimeout(timer);
   }, [text, value]);

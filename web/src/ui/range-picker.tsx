@@ -1,9 +1,9 @@
-import { useState } from "preact/hooks";
 import type { Filter } from "../filter";
 import { dayTime, displayZone, fromInput, toInput, unix } from "../time";
 import { presets, type Range } from "../time-range";
 import { Form, show } from "./dialog";
-import { Field } from "./field";
+import { useDraft } from "./draft";
+import { TextField } from "./field";
 
 interface Props {
   filter: Filter;
@@ -54,18 +54,16 @@ export function RangePicker({ filter: f, range, change, events }: Props & { even
 }
 
 function CustomRange({ range, change, close }: Props & { close: () => void }) {
-  const [from, setFrom] = useState(toInput(unix(range.since) || Date.now() / 1000 - 3600));
-  const [to, setTo] = useState(unix(range.until) ? toInput(range.until) : "");
-  const next = { from: fromInput(from), to: fromInput(to, displayZone(), "later") };
+  const { values, bind } = useDraft({
+    from: toInput(unix(range.since) || Date.now() / 1000 - 3600),
+    to: unix(range.until) ? toInput(range.until) : "",
+  });
+  const next = { from: fromInput(values.from), to: fromInput(values.to, displayZone(), "later") };
   const refused = next.to && next.to <= next.from ? "to must be after the start" : "";
   return (
     <Form title="Time range" action="Apply" blocked={refused !== ""} refused={refused} close={close} run={async () => change(next)}>
-      <Field label="From" hint={`Times are in ${displayZone()}.`}>
-        <input type="datetime-local" value={from} onInput={(e) => setFrom(e.currentTarget.value)} />
-      </Field>
-      <Field label="To" name="to" hint="Leave empty for now.">
-        <input type="datetime-local" value={to} onInput={(e) => setTo(e.currentTarget.value)} />
-      </Field>
+      <TextField label="From" hint={`Times are in ${displayZone()}.`} type="datetime-local" {...bind("from")} />
+      <TextField label="To" name="to" hint="Leave empty for now." type="datetime-local" {...bind("to")} />
     </Form>
   );
 }
