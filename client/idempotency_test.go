@@ -189,7 +189,7 @@ func TestOnlyWritesHaveUnknownOutcomes(t *testing.T) {
 		GetBackupHealth PollTasks
 		Describe Judge ReadIndex ReadLog ListSchedules GetSchedule ListScheduleHistory CountOperation GetOperation ListOperations
 		ListDeadLetterGroups GetWorkflow ListWorkflows GetBatch ListBatches ListTokens ListAudit GetActivity GetSecurity GetQuota ListQuotas ListAlerts GetOutput ReadOutput
-		ReadActivity ReadJournal ListSteps ListKeys ReadStream`)
+		ReadActivity ReadTokenUses ReadJournal ListSteps ListKeys ReadStream`)
 	f := startForgetful(t)
 	c := newClient(t, client.Config{Addrs: []string{f.addr}, RetryFor: -1})
 	protoregistry.GlobalFiles.RangeFilesByPackage("rowlock.v1", func(file protoreflect.FileDescriptor) bool {

@@ -227,6 +227,8 @@ var rules = map[string]rule{
 	pb.PeerService_ReadOutput_FullMethodName:   {Administer, membership},
 	pb.PeerService_ReadActivity_FullMethodName: {Administer, membership},
 
+	pb.PeerService_ReadTokenUses_FullMethodName: {Administer, membership},
+
 	// KEDA, the Kubernetes autoscaler, sends no authorization header, so its token is in the
 	// request message.
 	externalscaler.ExternalScaler_IsActive_FullMethodName:       {Observe, tokenInRequest},

@@ -207,7 +207,7 @@ type TokenSecret struct {
 	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	// Unset if the token never expires.
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
-	// Accurate to the hour. Unset if the token has never been used.
+	// The latest request at any member. An open stream counts as use. Unset if the token has never been used.
 	LastUsedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last_used_at,json=lastUsedAt,proto3" json:"last_used_at,omitempty"`
 	// Whether this is a session that SignIn created.
 	Session bool `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"`
@@ -1334,7 +1334,7 @@ type AuditRecord struct {
 	From string `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
 	// For example, "purge queue".
 	Action string `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
-	// The request's resources in words. ", ids:" and a packed list of all its task IDs may follow.
+	// The request's resources in words. ", changes: " and the changes may follow, and then ", ids:" and a packed list of all its task IDs.
 	Target string `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
 	// The reason that the caller provided.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -1351,7 +1351,10 @@ type AuditRecord struct {
 	Outcome string `protobuf:"bytes,13,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// Set only on a record that was kept when the records around it were evicted: the hash of its predecessor. The newest "trim audit log"
 	// record has a digest of all kept records.
-	PreviousHash  []byte `protobuf:"bytes,14,opt,name=previous_hash,json=previousHash,proto3,oneof" json:"previous_hash,omitempty"`
+	PreviousHash []byte `protobuf:"bytes,14,opt,name=previous_hash,json=previousHash,proto3,oneof" json:"previous_hash,omitempty"`
+	// What the action changed, such as "max_running: 5 → 10", or else its options, such as "priority: 3". Secrets, payloads, labels and
+	// filters appear without their values. Empty if the action failed.
+	Changes       []string `protobuf:"bytes,15,rep,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1480,6 +1483,13 @@ func (x *AuditRecord) GetOutcome() string {
 func (x *AuditRecord) GetPreviousHash() []byte {
 	if x != nil {
 		return x.PreviousHash
+	}
+	return nil
+}
+
+func (x *AuditRecord) GetChanges() []string {
+	if x != nil {
+		return x.Changes
 	}
 	return nil
 }
@@ -1776,7 +1786,7 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
-	"created_by\x18\x03 \x01(\tR\tcreatedBy\"\x8e\x03\n" +
+	"created_by\x18\x03 \x01(\tR\tcreatedBy\"\xa8\x03\n" +
 	"\vAuditRecord\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1792,7 +1802,8 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x04hash\x18\v \x01(\fR\x04hash\x12\x12\n" +
 	"\x04code\x18\f \x01(\rR\x04code\x12\x18\n" +
 	"\aoutcome\x18\r \x01(\tR\aoutcome\x12(\n" +
-	"\rprevious_hash\x18\x0e \x01(\fH\x00R\fpreviousHash\x88\x01\x01B\x10\n" +
+	"\rprevious_hash\x18\x0e \x01(\fH\x00R\fpreviousHash\x88\x01\x01\x12\x18\n" +
+	"\achanges\x18\x0f \x03(\tR\achangesB\x10\n" +
 	"\x0e_previous_hash\"\xfc\x01\n" +
 	"\x10ListAuditRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x19\n" +

@@ -309,6 +309,87 @@ func (*RecordActionResponse) Descriptor() ([]byte, []int) {
 	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
+type ReadTokenUsesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadTokenUsesRequest) Reset() {
+	*x = ReadTokenUsesRequest{}
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadTokenUsesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadTokenUsesRequest) ProtoMessage() {}
+
+func (x *ReadTokenUsesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadTokenUsesRequest.ProtoReflect.Descriptor instead.
+func (*ReadTokenUsesRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{4}
+}
+
+type ReadTokenUsesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The Unix time of each token's last use, by its name and ID, as in "ci/a1b2c3d4e5".
+	UsedAt        map[string]int64 `protobuf:"bytes,1,rep,name=used_at,json=usedAt,proto3" json:"used_at,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadTokenUsesResponse) Reset() {
+	*x = ReadTokenUsesResponse{}
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadTokenUsesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadTokenUsesResponse) ProtoMessage() {}
+
+func (x *ReadTokenUsesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadTokenUsesResponse.ProtoReflect.Descriptor instead.
+func (*ReadTokenUsesResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ReadTokenUsesResponse) GetUsedAt() map[string]int64 {
+	if x != nil {
+		return x.UsedAt
+	}
+	return nil
+}
+
 type GetStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -317,7 +398,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[4]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -329,7 +410,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[4]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -342,7 +423,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 type GetStatusResponse struct {
@@ -391,7 +472,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[5]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -403,7 +484,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[5]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -416,7 +497,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetStatusResponse) GetClusterId() string {
@@ -650,7 +731,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[6]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +743,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[6]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +756,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Condition) GetDegraded() string {
@@ -791,7 +872,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +884,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +897,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Damage) GetProblem() string {
@@ -857,7 +938,7 @@ type ClockStatus struct {
 
 func (x *ClockStatus) Reset() {
 	*x = ClockStatus{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -869,7 +950,7 @@ func (x *ClockStatus) String() string {
 func (*ClockStatus) ProtoMessage() {}
 
 func (x *ClockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -882,7 +963,7 @@ func (x *ClockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClockStatus.ProtoReflect.Descriptor instead.
 func (*ClockStatus) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClockStatus) GetOffsetSeconds() float64 {
@@ -932,7 +1013,7 @@ type MemoryStatus struct {
 
 func (x *MemoryStatus) Reset() {
 	*x = MemoryStatus{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1025,7 @@ func (x *MemoryStatus) String() string {
 func (*MemoryStatus) ProtoMessage() {}
 
 func (x *MemoryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1038,7 @@ func (x *MemoryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryStatus.ProtoReflect.Descriptor instead.
 func (*MemoryStatus) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MemoryStatus) GetUsedBytes() uint64 {
@@ -1010,7 +1091,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1103,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1116,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Timeline) GetId() string {
@@ -1082,7 +1163,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1175,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1188,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Member) GetId() string {
@@ -1153,7 +1234,7 @@ type GetBackupHealthRequest struct {
 
 func (x *GetBackupHealthRequest) Reset() {
 	*x = GetBackupHealthRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1246,7 @@ func (x *GetBackupHealthRequest) String() string {
 func (*GetBackupHealthRequest) ProtoMessage() {}
 
 func (x *GetBackupHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1259,7 @@ func (x *GetBackupHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupHealthRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupHealthRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 type GetBackupHealthResponse struct {
@@ -1198,7 +1279,7 @@ type GetBackupHealthResponse struct {
 
 func (x *GetBackupHealthResponse) Reset() {
 	*x = GetBackupHealthResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1210,7 +1291,7 @@ func (x *GetBackupHealthResponse) String() string {
 func (*GetBackupHealthResponse) ProtoMessage() {}
 
 func (x *GetBackupHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1223,7 +1304,7 @@ func (x *GetBackupHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupHealthResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupHealthResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetBackupHealthResponse) GetVerdict() string {
@@ -1269,7 +1350,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1362,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1375,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 type ListMembersResponse struct {
@@ -1306,7 +1387,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1318,7 +1399,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1331,7 +1412,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberState {
@@ -1371,7 +1452,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1464,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1477,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MemberState) GetMember() *Member {
@@ -1502,7 +1583,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1595,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +1608,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *JoinClusterRequest) GetMember() *Member {
@@ -1560,7 +1641,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1572,7 +1653,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1585,7 +1666,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *JoinClusterResponse) GetMember() *Member {
@@ -1605,7 +1686,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1698,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1711,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -1648,7 +1729,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1741,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1754,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 type PromoteMemberRequest struct {
@@ -1685,7 +1766,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1697,7 +1778,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1710,7 +1791,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PromoteMemberRequest) GetId() string {
@@ -1728,7 +1809,7 @@ type PromoteMemberResponse struct {
 
 func (x *PromoteMemberResponse) Reset() {
 	*x = PromoteMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +1821,7 @@ func (x *PromoteMemberResponse) String() string {
 func (*PromoteMemberResponse) ProtoMessage() {}
 
 func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +1834,7 @@ func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*PromoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 type DemoteMemberRequest struct {
@@ -1765,7 +1846,7 @@ type DemoteMemberRequest struct {
 
 func (x *DemoteMemberRequest) Reset() {
 	*x = DemoteMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1858,7 @@ func (x *DemoteMemberRequest) String() string {
 func (*DemoteMemberRequest) ProtoMessage() {}
 
 func (x *DemoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +1871,7 @@ func (x *DemoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*DemoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DemoteMemberRequest) GetId() string {
@@ -1808,7 +1889,7 @@ type DemoteMemberResponse struct {
 
 func (x *DemoteMemberResponse) Reset() {
 	*x = DemoteMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +1901,7 @@ func (x *DemoteMemberResponse) String() string {
 func (*DemoteMemberResponse) ProtoMessage() {}
 
 func (x *DemoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +1914,7 @@ func (x *DemoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*DemoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 type TransferLeadershipRequest struct {
@@ -1846,7 +1927,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +1939,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +1952,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -1890,7 +1971,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1902,7 +1983,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1915,7 +1996,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1933,7 +2014,7 @@ type ResumeClusterRequest struct {
 
 func (x *ResumeClusterRequest) Reset() {
 	*x = ResumeClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1945,7 +2026,7 @@ func (x *ResumeClusterRequest) String() string {
 func (*ResumeClusterRequest) ProtoMessage() {}
 
 func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1958,7 +2039,7 @@ func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterRequest.ProtoReflect.Descriptor instead.
 func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 type ResumeClusterResponse struct {
@@ -1971,7 +2052,7 @@ type ResumeClusterResponse struct {
 
 func (x *ResumeClusterResponse) Reset() {
 	*x = ResumeClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2064,7 @@ func (x *ResumeClusterResponse) String() string {
 func (*ResumeClusterResponse) ProtoMessage() {}
 
 func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2077,7 @@ func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterResponse.ProtoReflect.Descriptor instead.
 func (*ResumeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ResumeClusterResponse) GetResumed() bool {
@@ -2016,7 +2097,7 @@ type RewindTimeRequest struct {
 
 func (x *RewindTimeRequest) Reset() {
 	*x = RewindTimeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2028,7 +2109,7 @@ func (x *RewindTimeRequest) String() string {
 func (*RewindTimeRequest) ProtoMessage() {}
 
 func (x *RewindTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2041,7 +2122,7 @@ func (x *RewindTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewindTimeRequest.ProtoReflect.Descriptor instead.
 func (*RewindTimeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RewindTimeRequest) GetDryRun() bool {
@@ -2067,7 +2148,7 @@ type RewindTimeResponse struct {
 
 func (x *RewindTimeResponse) Reset() {
 	*x = RewindTimeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2160,7 @@ func (x *RewindTimeResponse) String() string {
 func (*RewindTimeResponse) ProtoMessage() {}
 
 func (x *RewindTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2173,7 @@ func (x *RewindTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RewindTimeResponse.ProtoReflect.Descriptor instead.
 func (*RewindTimeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RewindTimeResponse) GetClusterTime() *timestamppb.Timestamp {
@@ -2138,7 +2219,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2231,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2244,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 type DescribeResponse struct {
@@ -2197,7 +2278,7 @@ type DescribeResponse struct {
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2209,7 +2290,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2222,7 +2303,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DescribeResponse) GetSelf() *Member {
@@ -2348,7 +2429,7 @@ type Checksum struct {
 
 func (x *Checksum) Reset() {
 	*x = Checksum{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +2441,7 @@ func (x *Checksum) String() string {
 func (*Checksum) ProtoMessage() {}
 
 func (x *Checksum) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +2454,7 @@ func (x *Checksum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checksum.ProtoReflect.Descriptor instead.
 func (*Checksum) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Checksum) GetIndex() uint64 {
@@ -2406,7 +2487,7 @@ type SendImageRequest struct {
 
 func (x *SendImageRequest) Reset() {
 	*x = SendImageRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2418,7 +2499,7 @@ func (x *SendImageRequest) String() string {
 func (*SendImageRequest) ProtoMessage() {}
 
 func (x *SendImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2431,7 +2512,7 @@ func (x *SendImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendImageRequest.ProtoReflect.Descriptor instead.
 func (*SendImageRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SendImageRequest) GetTerm() uint64 {
@@ -2477,7 +2558,7 @@ type SendImageResponse struct {
 
 func (x *SendImageResponse) Reset() {
 	*x = SendImageResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2489,7 +2570,7 @@ func (x *SendImageResponse) String() string {
 func (*SendImageResponse) ProtoMessage() {}
 
 func (x *SendImageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2502,7 +2583,7 @@ func (x *SendImageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendImageResponse.ProtoReflect.Descriptor instead.
 func (*SendImageResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 type SetStandbyRequest struct {
@@ -2514,7 +2595,7 @@ type SetStandbyRequest struct {
 
 func (x *SetStandbyRequest) Reset() {
 	*x = SetStandbyRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2526,7 +2607,7 @@ func (x *SetStandbyRequest) String() string {
 func (*SetStandbyRequest) ProtoMessage() {}
 
 func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2539,7 +2620,7 @@ func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyRequest.ProtoReflect.Descriptor instead.
 func (*SetStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetStandbyRequest) GetStandby() bool {
@@ -2557,7 +2638,7 @@ type SetStandbyResponse struct {
 
 func (x *SetStandbyResponse) Reset() {
 	*x = SetStandbyResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2650,7 @@ func (x *SetStandbyResponse) String() string {
 func (*SetStandbyResponse) ProtoMessage() {}
 
 func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2663,7 @@ func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyResponse.ProtoReflect.Descriptor instead.
 func (*SetStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 type FormClusterRequest struct {
@@ -2596,7 +2677,7 @@ type FormClusterRequest struct {
 
 func (x *FormClusterRequest) Reset() {
 	*x = FormClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2608,7 +2689,7 @@ func (x *FormClusterRequest) String() string {
 func (*FormClusterRequest) ProtoMessage() {}
 
 func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2621,7 +2702,7 @@ func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterRequest.ProtoReflect.Descriptor instead.
 func (*FormClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FormClusterRequest) GetClusterId() string {
@@ -2647,7 +2728,7 @@ type FormClusterResponse struct {
 
 func (x *FormClusterResponse) Reset() {
 	*x = FormClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2659,7 +2740,7 @@ func (x *FormClusterResponse) String() string {
 func (*FormClusterResponse) ProtoMessage() {}
 
 func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2672,7 +2753,7 @@ func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterResponse.ProtoReflect.Descriptor instead.
 func (*FormClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FormClusterResponse) GetSelf() *Member {
@@ -2690,7 +2771,7 @@ type JudgeRequest struct {
 
 func (x *JudgeRequest) Reset() {
 	*x = JudgeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2702,7 +2783,7 @@ func (x *JudgeRequest) String() string {
 func (*JudgeRequest) ProtoMessage() {}
 
 func (x *JudgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2715,7 +2796,7 @@ func (x *JudgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JudgeRequest.ProtoReflect.Descriptor instead.
 func (*JudgeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 type JudgeResponse struct {
@@ -2726,7 +2807,7 @@ type JudgeResponse struct {
 
 func (x *JudgeResponse) Reset() {
 	*x = JudgeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2819,7 @@ func (x *JudgeResponse) String() string {
 func (*JudgeResponse) ProtoMessage() {}
 
 func (x *JudgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2832,7 @@ func (x *JudgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JudgeResponse.ProtoReflect.Descriptor instead.
 func (*JudgeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 type ReadIndexRequest struct {
@@ -2762,7 +2843,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2774,7 +2855,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2787,7 +2868,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 type ReadIndexResponse struct {
@@ -2799,7 +2880,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[43]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2811,7 +2892,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[43]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2824,7 +2905,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -2860,7 +2941,13 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\aoutcome\x18\x06 \x01(\tR\aoutcome\x12\x12\n" +
 	"\x04team\x18\a \x01(\tR\x04team\x12\x16\n" +
 	"\x06queues\x18\b \x01(\tR\x06queues\"\x16\n" +
-	"\x14RecordActionResponse\"\x12\n" +
+	"\x14RecordActionResponse\"\x16\n" +
+	"\x14ReadTokenUsesRequest\"\x9a\x01\n" +
+	"\x15ReadTokenUsesResponse\x12F\n" +
+	"\aused_at\x18\x01 \x03(\v2-.rowlock.v1.ReadTokenUsesResponse.UsedAtEntryR\x06usedAt\x1a9\n" +
+	"\vUsedAtEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x12\n" +
 	"\x10GetStatusRequest\"\xdf\b\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +
 	"\n" +
@@ -3065,7 +3152,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\rResumeCluster\x12 .rowlock.v1.ResumeClusterRequest\x1a!.rowlock.v1.ResumeClusterResponse\x12Z\n" +
 	"\x0fGetBackupHealth\x12\".rowlock.v1.GetBackupHealthRequest\x1a#.rowlock.v1.GetBackupHealthResponse\x12K\n" +
 	"\n" +
-	"RewindTime\x12\x1d.rowlock.v1.RewindTimeRequest\x1a\x1e.rowlock.v1.RewindTimeResponse2\xb8\x05\n" +
+	"RewindTime\x12\x1d.rowlock.v1.RewindTimeRequest\x1a\x1e.rowlock.v1.RewindTimeResponse2\x8e\x06\n" +
 	"\vPeerService\x12E\n" +
 	"\bDescribe\x12\x1b.rowlock.v1.DescribeRequest\x1a\x1c.rowlock.v1.DescribeResponse\x12J\n" +
 	"\tSendImage\x12\x1c.rowlock.v1.SendImageRequest\x1a\x1d.rowlock.v1.SendImageResponse(\x01\x12K\n" +
@@ -3077,7 +3164,8 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\fRecordAction\x12\x1f.rowlock.v1.RecordActionRequest\x1a .rowlock.v1.RecordActionResponse\x12K\n" +
 	"\n" +
 	"ReadOutput\x12\x1d.rowlock.v1.ReadOutputRequest\x1a\x1e.rowlock.v1.ReadOutputResponse\x12Q\n" +
-	"\fReadActivity\x12\x1f.rowlock.v1.ReadActivityRequest\x1a .rowlock.v1.ReadActivityResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
+	"\fReadActivity\x12\x1f.rowlock.v1.ReadActivityRequest\x1a .rowlock.v1.ReadActivityResponse\x12T\n" +
+	"\rReadTokenUses\x12 .rowlock.v1.ReadTokenUsesRequest\x1a!.rowlock.v1.ReadTokenUsesResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
 
 var (
 	file_rpc_rowlockv1_cluster_proto_rawDescOnce sync.Once
@@ -3091,136 +3179,142 @@ func file_rpc_rowlockv1_cluster_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_cluster_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*ReadOutputRequest)(nil),          // 0: rowlock.v1.ReadOutputRequest
 	(*ReadOutputResponse)(nil),         // 1: rowlock.v1.ReadOutputResponse
 	(*RecordActionRequest)(nil),        // 2: rowlock.v1.RecordActionRequest
 	(*RecordActionResponse)(nil),       // 3: rowlock.v1.RecordActionResponse
-	(*GetStatusRequest)(nil),           // 4: rowlock.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),          // 5: rowlock.v1.GetStatusResponse
-	(*Condition)(nil),                  // 6: rowlock.v1.Condition
-	(*Damage)(nil),                     // 7: rowlock.v1.Damage
-	(*ClockStatus)(nil),                // 8: rowlock.v1.ClockStatus
-	(*MemoryStatus)(nil),               // 9: rowlock.v1.MemoryStatus
-	(*Timeline)(nil),                   // 10: rowlock.v1.Timeline
-	(*Member)(nil),                     // 11: rowlock.v1.Member
-	(*GetBackupHealthRequest)(nil),     // 12: rowlock.v1.GetBackupHealthRequest
-	(*GetBackupHealthResponse)(nil),    // 13: rowlock.v1.GetBackupHealthResponse
-	(*ListMembersRequest)(nil),         // 14: rowlock.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 15: rowlock.v1.ListMembersResponse
-	(*MemberState)(nil),                // 16: rowlock.v1.MemberState
-	(*JoinClusterRequest)(nil),         // 17: rowlock.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),        // 18: rowlock.v1.JoinClusterResponse
-	(*RemoveMemberRequest)(nil),        // 19: rowlock.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 20: rowlock.v1.RemoveMemberResponse
-	(*PromoteMemberRequest)(nil),       // 21: rowlock.v1.PromoteMemberRequest
-	(*PromoteMemberResponse)(nil),      // 22: rowlock.v1.PromoteMemberResponse
-	(*DemoteMemberRequest)(nil),        // 23: rowlock.v1.DemoteMemberRequest
-	(*DemoteMemberResponse)(nil),       // 24: rowlock.v1.DemoteMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 25: rowlock.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 26: rowlock.v1.TransferLeadershipResponse
-	(*ResumeClusterRequest)(nil),       // 27: rowlock.v1.ResumeClusterRequest
-	(*ResumeClusterResponse)(nil),      // 28: rowlock.v1.ResumeClusterResponse
-	(*RewindTimeRequest)(nil),          // 29: rowlock.v1.RewindTimeRequest
-	(*RewindTimeResponse)(nil),         // 30: rowlock.v1.RewindTimeResponse
-	(*DescribeRequest)(nil),            // 31: rowlock.v1.DescribeRequest
-	(*DescribeResponse)(nil),           // 32: rowlock.v1.DescribeResponse
-	(*Checksum)(nil),                   // 33: rowlock.v1.Checksum
-	(*SendImageRequest)(nil),           // 34: rowlock.v1.SendImageRequest
-	(*SendImageResponse)(nil),          // 35: rowlock.v1.SendImageResponse
-	(*SetStandbyRequest)(nil),          // 36: rowlock.v1.SetStandbyRequest
-	(*SetStandbyResponse)(nil),         // 37: rowlock.v1.SetStandbyResponse
-	(*FormClusterRequest)(nil),         // 38: rowlock.v1.FormClusterRequest
-	(*FormClusterResponse)(nil),        // 39: rowlock.v1.FormClusterResponse
-	(*JudgeRequest)(nil),               // 40: rowlock.v1.JudgeRequest
-	(*JudgeResponse)(nil),              // 41: rowlock.v1.JudgeResponse
-	(*ReadIndexRequest)(nil),           // 42: rowlock.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 43: rowlock.v1.ReadIndexResponse
-	nil,                                // 44: rowlock.v1.DescribeResponse.ReachesEntry
-	(*timestamppb.Timestamp)(nil),      // 45: google.protobuf.Timestamp
-	(*OutputChunk)(nil),                // 46: rowlock.v1.OutputChunk
-	(*ArchiveStatus)(nil),              // 47: rowlock.v1.ArchiveStatus
-	(*BackupHealth)(nil),               // 48: rowlock.v1.BackupHealth
-	(*ReadActivityRequest)(nil),        // 49: rowlock.v1.ReadActivityRequest
-	(*ReadActivityResponse)(nil),       // 50: rowlock.v1.ReadActivityResponse
+	(*ReadTokenUsesRequest)(nil),       // 4: rowlock.v1.ReadTokenUsesRequest
+	(*ReadTokenUsesResponse)(nil),      // 5: rowlock.v1.ReadTokenUsesResponse
+	(*GetStatusRequest)(nil),           // 6: rowlock.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),          // 7: rowlock.v1.GetStatusResponse
+	(*Condition)(nil),                  // 8: rowlock.v1.Condition
+	(*Damage)(nil),                     // 9: rowlock.v1.Damage
+	(*ClockStatus)(nil),                // 10: rowlock.v1.ClockStatus
+	(*MemoryStatus)(nil),               // 11: rowlock.v1.MemoryStatus
+	(*Timeline)(nil),                   // 12: rowlock.v1.Timeline
+	(*Member)(nil),                     // 13: rowlock.v1.Member
+	(*GetBackupHealthRequest)(nil),     // 14: rowlock.v1.GetBackupHealthRequest
+	(*GetBackupHealthResponse)(nil),    // 15: rowlock.v1.GetBackupHealthResponse
+	(*ListMembersRequest)(nil),         // 16: rowlock.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 17: rowlock.v1.ListMembersResponse
+	(*MemberState)(nil),                // 18: rowlock.v1.MemberState
+	(*JoinClusterRequest)(nil),         // 19: rowlock.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),        // 20: rowlock.v1.JoinClusterResponse
+	(*RemoveMemberRequest)(nil),        // 21: rowlock.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 22: rowlock.v1.RemoveMemberResponse
+	(*PromoteMemberRequest)(nil),       // 23: rowlock.v1.PromoteMemberRequest
+	(*PromoteMemberResponse)(nil),      // 24: rowlock.v1.PromoteMemberResponse
+	(*DemoteMemberRequest)(nil),        // 25: rowlock.v1.DemoteMemberRequest
+	(*DemoteMemberResponse)(nil),       // 26: rowlock.v1.DemoteMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 27: rowlock.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 28: rowlock.v1.TransferLeadershipResponse
+	(*ResumeClusterRequest)(nil),       // 29: rowlock.v1.ResumeClusterRequest
+	(*ResumeClusterResponse)(nil),      // 30: rowlock.v1.ResumeClusterResponse
+	(*RewindTimeRequest)(nil),          // 31: rowlock.v1.RewindTimeRequest
+	(*RewindTimeResponse)(nil),         // 32: rowlock.v1.RewindTimeResponse
+	(*DescribeRequest)(nil),            // 33: rowlock.v1.DescribeRequest
+	(*DescribeResponse)(nil),           // 34: rowlock.v1.DescribeResponse
+	(*Checksum)(nil),                   // 35: rowlock.v1.Checksum
+	(*SendImageRequest)(nil),           // 36: rowlock.v1.SendImageRequest
+	(*SendImageResponse)(nil),          // 37: rowlock.v1.SendImageResponse
+	(*SetStandbyRequest)(nil),          // 38: rowlock.v1.SetStandbyRequest
+	(*SetStandbyResponse)(nil),         // 39: rowlock.v1.SetStandbyResponse
+	(*FormClusterRequest)(nil),         // 40: rowlock.v1.FormClusterRequest
+	(*FormClusterResponse)(nil),        // 41: rowlock.v1.FormClusterResponse
+	(*JudgeRequest)(nil),               // 42: rowlock.v1.JudgeRequest
+	(*JudgeResponse)(nil),              // 43: rowlock.v1.JudgeResponse
+	(*ReadIndexRequest)(nil),           // 44: rowlock.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 45: rowlock.v1.ReadIndexResponse
+	nil,                                // 46: rowlock.v1.ReadTokenUsesResponse.UsedAtEntry
+	nil,                                // 47: rowlock.v1.DescribeResponse.ReachesEntry
+	(*timestamppb.Timestamp)(nil),      // 48: google.protobuf.Timestamp
+	(*OutputChunk)(nil),                // 49: rowlock.v1.OutputChunk
+	(*ArchiveStatus)(nil),              // 50: rowlock.v1.ArchiveStatus
+	(*BackupHealth)(nil),               // 51: rowlock.v1.BackupHealth
+	(*ReadActivityRequest)(nil),        // 52: rowlock.v1.ReadActivityRequest
+	(*ReadActivityResponse)(nil),       // 53: rowlock.v1.ReadActivityResponse
 }
 var file_rpc_rowlockv1_cluster_proto_depIdxs = []int32{
-	45, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
-	46, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
-	45, // 2: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
-	11, // 3: rowlock.v1.GetStatusResponse.members:type_name -> rowlock.v1.Member
-	11, // 4: rowlock.v1.GetStatusResponse.self:type_name -> rowlock.v1.Member
-	45, // 5: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
-	10, // 6: rowlock.v1.GetStatusResponse.timeline:type_name -> rowlock.v1.Timeline
-	47, // 7: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
-	45, // 8: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
-	6,  // 9: rowlock.v1.GetStatusResponse.condition:type_name -> rowlock.v1.Condition
-	9,  // 10: rowlock.v1.Condition.memory:type_name -> rowlock.v1.MemoryStatus
-	8,  // 11: rowlock.v1.Condition.clock:type_name -> rowlock.v1.ClockStatus
-	7,  // 12: rowlock.v1.Condition.damage:type_name -> rowlock.v1.Damage
-	45, // 13: rowlock.v1.Condition.scrubbed_at:type_name -> google.protobuf.Timestamp
-	45, // 14: rowlock.v1.Condition.repaired_at:type_name -> google.protobuf.Timestamp
-	45, // 15: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
-	48, // 16: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
-	48, // 17: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
-	16, // 18: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
-	11, // 19: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
-	6,  // 20: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
-	11, // 21: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
-	11, // 22: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
-	45, // 23: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
-	45, // 24: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
-	11, // 25: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
-	33, // 26: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
-	6,  // 27: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
-	44, // 28: rowlock.v1.DescribeResponse.reaches:type_name -> rowlock.v1.DescribeResponse.ReachesEntry
-	45, // 29: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
-	11, // 30: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
-	11, // 31: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
-	4,  // 32: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
-	14, // 33: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
-	17, // 34: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
-	19, // 35: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
-	21, // 36: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
-	23, // 37: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
-	25, // 38: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
-	27, // 39: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
-	12, // 40: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
-	29, // 41: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
-	31, // 42: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
-	34, // 43: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
-	36, // 44: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
-	40, // 45: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
-	42, // 46: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
-	38, // 47: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
-	2,  // 48: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
-	0,  // 49: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
-	49, // 50: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
-	5,  // 51: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
-	15, // 52: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
-	18, // 53: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
-	20, // 54: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
-	22, // 55: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
-	24, // 56: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
-	26, // 57: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
-	28, // 58: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
-	13, // 59: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
-	30, // 60: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
-	32, // 61: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
-	35, // 62: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
-	37, // 63: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
-	41, // 64: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
-	43, // 65: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
-	39, // 66: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
-	3,  // 67: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
-	1,  // 68: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
-	50, // 69: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
-	51, // [51:70] is the sub-list for method output_type
-	32, // [32:51] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	48, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
+	49, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
+	46, // 2: rowlock.v1.ReadTokenUsesResponse.used_at:type_name -> rowlock.v1.ReadTokenUsesResponse.UsedAtEntry
+	48, // 3: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
+	13, // 4: rowlock.v1.GetStatusResponse.members:type_name -> rowlock.v1.Member
+	13, // 5: rowlock.v1.GetStatusResponse.self:type_name -> rowlock.v1.Member
+	48, // 6: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
+	12, // 7: rowlock.v1.GetStatusResponse.timeline:type_name -> rowlock.v1.Timeline
+	50, // 8: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
+	48, // 9: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
+	8,  // 10: rowlock.v1.GetStatusResponse.condition:type_name -> rowlock.v1.Condition
+	11, // 11: rowlock.v1.Condition.memory:type_name -> rowlock.v1.MemoryStatus
+	10, // 12: rowlock.v1.Condition.clock:type_name -> rowlock.v1.ClockStatus
+	9,  // 13: rowlock.v1.Condition.damage:type_name -> rowlock.v1.Damage
+	48, // 14: rowlock.v1.Condition.scrubbed_at:type_name -> google.protobuf.Timestamp
+	48, // 15: rowlock.v1.Condition.repaired_at:type_name -> google.protobuf.Timestamp
+	48, // 16: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
+	51, // 17: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
+	51, // 18: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
+	18, // 19: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
+	13, // 20: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
+	8,  // 21: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
+	13, // 22: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
+	13, // 23: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
+	48, // 24: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
+	48, // 25: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
+	13, // 26: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
+	35, // 27: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
+	8,  // 28: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
+	47, // 29: rowlock.v1.DescribeResponse.reaches:type_name -> rowlock.v1.DescribeResponse.ReachesEntry
+	48, // 30: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
+	13, // 31: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
+	13, // 32: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
+	6,  // 33: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
+	16, // 34: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
+	19, // 35: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
+	21, // 36: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
+	23, // 37: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
+	25, // 38: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
+	27, // 39: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
+	29, // 40: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
+	14, // 41: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
+	31, // 42: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
+	33, // 43: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
+	36, // 44: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
+	38, // 45: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
+	42, // 46: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
+	44, // 47: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
+	40, // 48: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
+	2,  // 49: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
+	0,  // 50: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
+	52, // 51: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
+	4,  // 52: rowlock.v1.PeerService.ReadTokenUses:input_type -> rowlock.v1.ReadTokenUsesRequest
+	7,  // 53: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
+	17, // 54: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
+	20, // 55: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
+	22, // 56: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
+	24, // 57: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
+	26, // 58: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
+	28, // 59: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
+	30, // 60: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
+	15, // 61: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
+	32, // 62: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
+	34, // 63: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
+	37, // 64: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
+	39, // 65: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
+	43, // 66: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
+	45, // 67: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
+	41, // 68: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
+	3,  // 69: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
+	1,  // 70: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
+	53, // 71: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
+	5,  // 72: rowlock.v1.PeerService.ReadTokenUses:output_type -> rowlock.v1.ReadTokenUsesResponse
+	53, // [53:73] is the sub-list for method output_type
+	33, // [33:53] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_cluster_proto_init() }
@@ -3232,14 +3326,14 @@ func file_rpc_rowlockv1_cluster_proto_init() {
 	file_rpc_rowlockv1_archive_proto_init()
 	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_output_proto_init()
-	file_rpc_rowlockv1_cluster_proto_msgTypes[5].OneofWrappers = []any{}
+	file_rpc_rowlockv1_cluster_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_cluster_proto_rawDesc), len(file_rpc_rowlockv1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   45,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

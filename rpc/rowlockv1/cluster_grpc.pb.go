@@ -497,15 +497,16 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	PeerService_Describe_FullMethodName     = "/rowlock.v1.PeerService/Describe"
-	PeerService_SendImage_FullMethodName    = "/rowlock.v1.PeerService/SendImage"
-	PeerService_SetStandby_FullMethodName   = "/rowlock.v1.PeerService/SetStandby"
-	PeerService_Judge_FullMethodName        = "/rowlock.v1.PeerService/Judge"
-	PeerService_ReadIndex_FullMethodName    = "/rowlock.v1.PeerService/ReadIndex"
-	PeerService_FormCluster_FullMethodName  = "/rowlock.v1.PeerService/FormCluster"
-	PeerService_RecordAction_FullMethodName = "/rowlock.v1.PeerService/RecordAction"
-	PeerService_ReadOutput_FullMethodName   = "/rowlock.v1.PeerService/ReadOutput"
-	PeerService_ReadActivity_FullMethodName = "/rowlock.v1.PeerService/ReadActivity"
+	PeerService_Describe_FullMethodName      = "/rowlock.v1.PeerService/Describe"
+	PeerService_SendImage_FullMethodName     = "/rowlock.v1.PeerService/SendImage"
+	PeerService_SetStandby_FullMethodName    = "/rowlock.v1.PeerService/SetStandby"
+	PeerService_Judge_FullMethodName         = "/rowlock.v1.PeerService/Judge"
+	PeerService_ReadIndex_FullMethodName     = "/rowlock.v1.PeerService/ReadIndex"
+	PeerService_FormCluster_FullMethodName   = "/rowlock.v1.PeerService/FormCluster"
+	PeerService_RecordAction_FullMethodName  = "/rowlock.v1.PeerService/RecordAction"
+	PeerService_ReadOutput_FullMethodName    = "/rowlock.v1.PeerService/ReadOutput"
+	PeerService_ReadActivity_FullMethodName  = "/rowlock.v1.PeerService/ReadActivity"
+	PeerService_ReadTokenUses_FullMethodName = "/rowlock.v1.PeerService/ReadTokenUses"
 )
 
 // PeerServiceClient is the client API for PeerService service.
@@ -533,6 +534,8 @@ type PeerServiceClient interface {
 	ReadOutput(ctx context.Context, in *ReadOutputRequest, opts ...grpc.CallOption) (*ReadOutputResponse, error)
 	// ReadActivity returns the parts of this member's activity history that are more complete than the caller's.
 	ReadActivity(ctx context.Context, in *ReadActivityRequest, opts ...grpc.CallOption) (*ReadActivityResponse, error)
+	// ReadTokenUses returns the uses of tokens that this member has seen, and that are not stored yet.
+	ReadTokenUses(ctx context.Context, in *ReadTokenUsesRequest, opts ...grpc.CallOption) (*ReadTokenUsesResponse, error)
 }
 
 type peerServiceClient struct {
@@ -636,6 +639,16 @@ func (c *peerServiceClient) ReadActivity(ctx context.Context, in *ReadActivityRe
 	return out, nil
 }
 
+func (c *peerServiceClient) ReadTokenUses(ctx context.Context, in *ReadTokenUsesRequest, opts ...grpc.CallOption) (*ReadTokenUsesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadTokenUsesResponse)
+	err := c.cc.Invoke(ctx, PeerService_ReadTokenUses_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServiceServer is the server API for PeerService service.
 // All implementations must embed UnimplementedPeerServiceServer
 // for forward compatibility.
@@ -661,6 +674,8 @@ type PeerServiceServer interface {
 	ReadOutput(context.Context, *ReadOutputRequest) (*ReadOutputResponse, error)
 	// ReadActivity returns the parts of this member's activity history that are more complete than the caller's.
 	ReadActivity(context.Context, *ReadActivityRequest) (*ReadActivityResponse, error)
+	// ReadTokenUses returns the uses of tokens that this member has seen, and that are not stored yet.
+	ReadTokenUses(context.Context, *ReadTokenUsesRequest) (*ReadTokenUsesResponse, error)
 	mustEmbedUnimplementedPeerServiceServer()
 }
 
@@ -697,6 +712,9 @@ func (UnimplementedPeerServiceServer) ReadOutput(context.Context, *ReadOutputReq
 }
 func (UnimplementedPeerServiceServer) ReadActivity(context.Context, *ReadActivityRequest) (*ReadActivityResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadActivity not implemented")
+}
+func (UnimplementedPeerServiceServer) ReadTokenUses(context.Context, *ReadTokenUsesRequest) (*ReadTokenUsesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadTokenUses not implemented")
 }
 func (UnimplementedPeerServiceServer) mustEmbedUnimplementedPeerServiceServer() {}
 func (UnimplementedPeerServiceServer) testEmbeddedByValue()                     {}
@@ -870,6 +888,24 @@ func _PeerService_ReadActivity_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PeerService_ReadTokenUses_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadTokenUsesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServiceServer).ReadTokenUses(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: PeerService_ReadTokenUses_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServiceServer).ReadTokenUses(ctx, req.(*ReadTokenUsesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // PeerService_ServiceDesc is the grpc.ServiceDesc for PeerService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -908,6 +944,10 @@ var PeerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadActivity",
 			Handler:    _PeerService_ReadActivity_Handler,
+		},
+		{
+			MethodName: "ReadTokenUses",
+			Handler:    _PeerService_ReadTokenUses_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

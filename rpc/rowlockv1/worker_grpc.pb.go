@@ -67,7 +67,7 @@ type WorkerServiceClient interface {
 	// Release requeues a task immediately without counting the attempt. A task that allows one worker death becomes a dead letter instead
 	// if its start was reported, unless the request has unstarted.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
-	// ListWorkers lists the open sessions.
+	// ListWorkers lists the open sessions and, on request, the lost ones.
 	ListWorkers(ctx context.Context, in *ListWorkersRequest, opts ...grpc.CallOption) (*ListWorkersResponse, error)
 	// GetWorker returns a worker and its running tasks.
 	GetWorker(ctx context.Context, in *GetWorkerRequest, opts ...grpc.CallOption) (*GetWorkerResponse, error)
@@ -263,7 +263,7 @@ type WorkerServiceServer interface {
 	// Release requeues a task immediately without counting the attempt. A task that allows one worker death becomes a dead letter instead
 	// if its start was reported, unless the request has unstarted.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
-	// ListWorkers lists the open sessions.
+	// ListWorkers lists the open sessions and, on request, the lost ones.
 	ListWorkers(context.Context, *ListWorkersRequest) (*ListWorkersResponse, error)
 	// GetWorker returns a worker and its running tasks.
 	GetWorker(context.Context, *GetWorkerRequest) (*GetWorkerResponse, error)
