@@ -37,6 +37,7 @@ func main() {
 		{"combine-worker", "the Go worker that combine starts", combineWorker{}},
 		{"dashboards", "server CPU time used by open dashboards", &dashboards{}},
 		{"failover", "downtime after the leader is killed or frozen", &failover{}},
+		{"features", "CPU time of each feature through each interface, at a usual size and at ten times that", &featureCosts{}},
 		{"figures", "regenerate the \"Rowlock alone\" tables of bench/README.md, and the headlines of README.md", &figures{}},
 		{"fleet", "cost of 500 and of 5,000 workers, with many queues, runs and connections", &fleet{}},
 		{"flood", "a million failures in one queue, and their effect on another", &flood{}},
