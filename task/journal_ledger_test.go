@@ -68,6 +68,9 @@ func (m *ruleModel) checkEntries(id task.ID, before []task.JournalEntry, may fun
 		if now != nil && now.Kind == task.EntryRace && old.State == task.EntryPending && now.State == task.EntryDone {
 			m.checkWinner(id, now)
 		}
+		if now != nil && now.Kind == task.EntryRace {
+			m.checkCandidates(id, before, old, now)
+		}
 	}
 	for i := range m.journals[id] {
 		e := &m.journals[id][i]
@@ -99,7 +102,7 @@ func (m *ruleModel) checkWinner(id task.ID, race *task.JournalEntry) {
 		switch {
 		case e == nil:
 			return // the same write has forgotten it
-		case string(race.Value) == fmt.Sprintf(`{"kind":%q,"name":%q}`, entryKindNames[e.Kind], e.Name):
+		case namesWinner(race, e):
 			winner = e
 		case e.State == task.EntryPending && !race.Keep:
 			m.t.Fatalf("task %v: loser %+v of race %+v is pending", id, *e, *race)
@@ -111,6 +114,31 @@ func (m *ruleModel) checkWinner(id task.ID, race *task.JournalEntry) {
 	if winner == nil || winner.State == task.EntryPending || winner.FinishedAt > earliest && winner.Kind != task.EntrySignal {
 		m.t.Fatalf("task %v: race %+v was won by %+v, want the candidate that ended at %d", id, *race, winner, earliest)
 	}
+}
+
+func namesWinner(race, e *task.JournalEntry) bool {
+	return string(race.Value) == fmt.Sprintf(`{"kind":%q,"name":%q}`, entryKindNames[e.Kind], e.Name)
+}
+
+// checkCandidates checks that the list of a race changes only when another race is added, and then
+// loses exactly the kept losers that a later race lists.
+func (m *ruleModel) checkCandidates(id task.ID, before []task.JournalEntry, old, now *task.JournalEntry) {
+	journal := m.journals[id]
+	addsRace := slices.ContainsFunc(journal, func(e task.JournalEntry) bool {
+		return e.Kind == task.EntryRace && entryNumbered(before, e.Number) == nil
+	})
+	want := slices.Clone(old.Candidates)
+	if addsRace && old.Keep && old.State == task.EntryDone && m.group.replicas[0].machine.FeatureLevel() >= 14 {
+		want = slices.DeleteFunc(want, func(number uint32) bool {
+			isListedLater := slices.ContainsFunc(journal, func(e task.JournalEntry) bool {
+				return e.Number > old.Number && slices.Contains(e.Candidates, number)
+			})
+			candidate := entryNumbered(journal, number)
+			return isListedLater && candidate != nil && !namesWinner(old, candidate)
+		})
+	}
+	same(m.t, "candidates of "+old.Name, now.Candidates, want)
+	m.observed["shortened race"] += btoi(len(want) < len(old.Candidates))
 }
 
 // checkMessages checks that each accepted message is in exactly one entry.
@@ -140,6 +168,16 @@ func (m *ruleModel) someEntries(id task.ID, most int) (numbers []uint32) {
 	for range m.random.IntN(most + 1) {
 		if j := m.journals[id]; len(j) > 0 {
 			numbers = append(numbers, j[m.random.IntN(len(j))].Number)
+		}
+	}
+	return numbers
+}
+
+// waits returns the numbers of a task's sleeps, signals and children.
+func (m *ruleModel) waits(id task.ID) (numbers []uint32) {
+	for _, e := range m.journals[id] {
+		if e.Kind == task.EntrySleep || e.Kind == task.EntrySignal || e.Kind == task.EntryChild {
+			numbers = append(numbers, e.Number)
 		}
 	}
 	return numbers
@@ -186,6 +224,9 @@ func (m *ruleModel) randomWrite() task.JournalWrite {
 		w.Child = &task.NewTask{Queue: "q"}
 	case task.EntryRace:
 		w.Candidates, w.Keep = m.someEntries(l.ID, 2), m.oneIn(3)
+		if m.oneIn(3) { // a loop that takes all that it waits for, one after another
+			w.Candidates, w.Keep = m.waits(l.ID), true
+		}
 	default:
 		w.Forget, w.ForgetPrefix = m.someEntries(l.ID, 3), m.name()
 		w.Cancel = append(m.someEntries(l.ID, 1), w.Forget[:len(w.Forget)/2]...)
@@ -355,7 +396,7 @@ func TestStepRulesModel(t *testing.T) {
 	t.Parallel()
 	seeds, observed := uint64(500), map[string]int{}
 	if !suite.Long() {
-		seeds = 25
+		seeds = 40
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -385,7 +426,7 @@ func TestStepRulesModel(t *testing.T) {
 	for _, want := range []string{
 		"provisional", "reopened", "interrupted", "race", "write: " + task.JournalChanged.Error(), "write: " + task.JournalFull.Error(),
 		"send: existing", "send: " + task.MailboxFull.Error(), "send: " + task.SignalTooLate.Error(), "complete: ok",
-		"complete: " + task.FailureHandled.Error(), "rewind: refused", "rewind: discarded", "types",
+		"complete: " + task.FailureHandled.Error(), "rewind: refused", "rewind: discarded", "types", "shortened race",
 	} {
 		if observed[want] == 0 {
 			t.Errorf("no history reached %q", want)

@@ -16,7 +16,8 @@ import (
 //
 // A race entry's extension, the data that only some kinds of entry have, lists the numbers of its
 // candidates. Its ref, a field whose meaning depends on the kind, is 1 if the race keeps the
-// losers. Once the race is decided, its value names the winner.
+// losers. Once the race is decided, its value names the winner, and its list can become shorter
+// (journal_race_losers.go).
 //
 // An entry can be a candidate of several races, so one decision can affect the next. decideRaces
 // therefore first decides all races on a model, in which a race is a contest and a candidate is a
@@ -63,7 +64,12 @@ func (k EntryKind) canRace() bool { return k == EntrySleep || k == EntrySignal |
 
 // won reports whether e is the winner of a decided race.
 func (e entry) won(race entry) bool {
-	return e.mark() == markConfirmed && e.kind().canRace() && race.hasValue(winnerValue(e))
+	return e.mark() == markConfirmed && race.namesWinner(e)
+}
+
+// namesWinner reports whether the value of the race e names the candidate.
+func (e entry) namesWinner(candidate entry) bool {
+	return candidate.kind().canRace() && e.hasValue(winnerValue(candidate))
 }
 
 // endBy returns when an entry ended or reached its deadline, or 0 if it has done neither by now.
@@ -359,7 +365,7 @@ func (m *Machine) finishWinner(slot slot, rec *record, j journal, offset int) jo
 }
 
 // raceResult copies the candidates of a decided race. Only the winner and the failed candidates
-// have their values.
+// have their values. Losers that the race has kept are omitted, because it has not changed them.
 func (m *Machine) raceResult(rec *record, race entry) (candidates []JournalEntry) {
 	if race.kind() != EntryRace || race.state() == EntryPending {
 		return nil
@@ -367,8 +373,9 @@ func (m *Machine) raceResult(rec *record, race entry) (candidates []JournalEntry
 
 	journal := m.journalOf(rec)
 	numbers := slices.Sorted(slices.Values(race.candidates()))
+	onlyWinner := race.hasKeptLosers() && m.level >= levelShortRaces
 	for _, e := range journal.all() {
-		if !containsSorted(numbers, e.number()) {
+		if !containsSorted(numbers, e.number()) || (onlyWinner && !race.namesWinner(e)) {
 			continue
 		}
 		candidate := journal.view(e)

@@ -101,6 +101,8 @@ type change struct {
 	position uint32
 	// changesValue is set by createEntry, unless the write saves a checkpoint's stored value again.
 	changesValue bool
+	// shortLists is set by admitEntry, if the write adds a race.
+	shortLists shortLists
 }
 
 // applyWrite applies one write of the lease holder, and returns its entry.
@@ -244,6 +246,9 @@ func (m *Machine) createEntry(slot slot, rec *record, change *change) (entry, Co
 	}
 
 	m.updateExistingEntries(slot, rec, change)
+	if len(change.shortLists) > 0 {
+		m.shortenRaces(rec, change.shortLists)
+	}
 	if change.changesValue {
 		// A worker that does not list its confirmations may have based this write on a child's
 		// failure that was undone during its lease. That failure must then stand after all.
@@ -344,6 +349,12 @@ func (m *Machine) admitEntry(rec *record, change *change) (child Item, code Code
 	journal := m.journalOf(rec)
 	size := entryHeader + len(change.Name) + extensionSize(len(change.extension(journal)))
 	valueSize := len(change.Value) + len(change.Detail)
+	if change.Kind == EntryRace && m.level >= levelShortRaces {
+		var freed int
+		change.shortLists, freed = journal.shortListsAfter(change)
+		size -= freed
+	}
+
 	switch {
 	case change.Kind == EntryRace && !journal.admitsRace(change.Candidates):
 		return child, Invalid

@@ -277,10 +277,12 @@ func (s Step) detail(now time.Time) string {
 // raceText describes the candidates of a race, and its winner.
 func (s Step) raceText() string {
 	var parts []string
-	if kind, name := s.winner(); kind != "" {
+	kind, name := s.winner()
+	if kind != "" {
 		parts = append(parts, fmt.Sprintf("won by %s %q", kind, name))
 	}
-	if len(s.Candidates) > 0 {
+	listsOnlyWinner := kind != "" && len(s.Candidates) == 1
+	if len(s.Candidates) > 0 && !listsOnlyWinner {
 		parts = append(parts, "among entries "+Abridged(s.Candidates))
 	}
 	return strings.Join(parts, " ")

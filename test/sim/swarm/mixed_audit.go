@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -103,8 +104,9 @@ func (x *mixedLoad) auditIfDrained() error {
 		if !t.acked.precedes(began) {
 			continue
 		}
-		if err := cmp.Or(x.checkDeaths(t, found[id], began), x.checkStepValues(t, found[id]), x.checkGiveUp(t, found[id])); err != nil {
-			x.violation("%s: %v; it was enqueued as {%v}, and is {%v}", id, err, t.request, found[id])
+		got := found[id]
+		if err := cmp.Or(x.checkDeaths(t, got, began), x.checkStepValues(t, got), checkRaces(got), x.checkGiveUp(t, got)); err != nil {
+			x.violation("%s: %v; it was enqueued as {%v}, and is {%v}", id, err, t.request, got)
 		}
 	}
 	return nil
@@ -192,6 +194,28 @@ func (x *mixedLoad) checkStepValues(t *mixedTask, got *pb.Task) error {
 		}
 		if !bytes.Equal(entry.GetValue(), want) {
 			return fmt.Errorf("its step has the value %q, want %q", entry.GetValue(), want)
+		}
+	}
+	return nil
+}
+
+// checkRaces checks that each race of raceSleeps lists its winner, and that it or a later race lists each of its losers.
+func checkRaces(got *pb.Task) error {
+	entries := got.GetJournal().GetEntries()
+	listed := map[uint32]bool{}
+	for _, race := range slices.Backward(entries) {
+		if race.GetKind() != pb.JournalEntry_race {
+			continue
+		}
+		for _, number := range race.GetCandidates() {
+			listed[number] = true
+		}
+		for _, sleep := range entries {
+			isCandidate := sleep.GetKind() == pb.JournalEntry_sleep && sleep.GetName() >= race.GetName()
+			lacksWinner := sleep.GetName() == race.GetName() && !slices.Contains(race.GetCandidates(), sleep.GetNumber())
+			if isCandidate && (lacksWinner || !listed[sleep.GetNumber()]) {
+				return fmt.Errorf("its race %s lists %v, and has lost the sleep %s", race.GetName(), race.GetCandidates(), sleep.GetName())
+			}
 		}
 	}
 	return nil

@@ -71,8 +71,27 @@ func (x *mixedLoad) handle(conn grpc.ClientConnInterface, given *pb.LeasedTask) 
 		}
 	case 9, 10:
 		x.writeJournal(conn, given, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "step", Value: stepValue(given.GetId())})
+	case 11:
+		x.raceSleeps(conn, given)
 	}
 	return o
+}
+
+// raceSleeps takes sleeps that are already over one after another, with races that keep their losers. Each race has the name of the
+// sleep that must win it.
+func (x *mixedLoad) raceSleeps(conn grpc.ClientConnInterface, given *pb.LeasedTask) {
+	names := []string{"a", "b", "c"}
+	var sleeps []uint32
+	for _, name := range names {
+		entry := x.writeJournal(conn, given, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: name}).GetEntry()
+		if entry == nil {
+			return
+		}
+		sleeps = append(sleeps, entry.GetNumber())
+	}
+	for i, name := range names {
+		x.writeJournal(conn, given, &pb.JournalWrite{Kind: pb.JournalEntry_race, Name: name, Candidates: sleeps[i:], Keep: true})
+	}
 }
 
 // spawn returns the entry of a new child, or nil if there is none.

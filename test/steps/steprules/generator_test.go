@@ -188,7 +188,8 @@ func (g *generator) spawn(s scope) op {
 	return o
 }
 
-// race returns handles and a race between them. Sometimes a second race follows, with a handle that the first has cancelled.
+// race returns handles and a race between them. Sometimes a race that keeps its losers precedes it, and sometimes another follows, with
+// a handle that it has cancelled.
 func (g *generator) race(s scope) []op {
 	never := op{Op: "message", Name: g.name(s, "never"), Mailbox: silent}
 	ops := []op{{Op: "timer", Name: g.name(s, "timer"), MS: pick(g, 0, 50, 300)}, never}
@@ -199,7 +200,14 @@ func (g *generator) race(s scope) []op {
 		ops = append(ops, g.spawn(s))
 	}
 	g.Shuffle(len(ops), func(i, k int) { ops[i], ops[k] = ops[k], ops[i] })
-	ops = append(ops, g.raceOf(s, ops))
+	handles := slices.Clone(ops)
+	if g.chance(30) {
+		kept := g.raceOf(s, handles)
+		kept.Keep = true
+		kept.Then = nil
+		ops = append(ops, kept)
+	}
+	ops = append(ops, g.raceOf(s, handles))
 	if g.chance(40) {
 		timer := op{Op: "timer", Name: g.name(s, "timer"), MS: 20}
 		ops = append(ops, timer, g.raceOf(s, []op{never, timer}))
