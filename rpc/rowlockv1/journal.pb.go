@@ -348,7 +348,7 @@ type JournalEntry struct {
 	Interrupted bool `protobuf:"varint,19,opt,name=interrupted,proto3" json:"interrupted,omitempty"`
 	// The mailbox from which a signal entry receives, if that is not its name.
 	Mailbox string `protobuf:"bytes,20,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
-	// The numbers of the entries that take part in a race.
+	// The numbers of the entries that take part in a race. Once a race with keep is done, it omits the losers that a later race lists.
 	Candidates []uint32 `protobuf:"varint,21,rep,packed,name=candidates,proto3" json:"candidates,omitempty"`
 	// The failure stands. A step that a worker recorded without confirms_failures is neither confirmed nor provisional.
 	Confirmed *bool `protobuf:"varint,22,opt,name=confirmed,proto3,oneof" json:"confirmed,omitempty"`

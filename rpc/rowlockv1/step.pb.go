@@ -594,7 +594,7 @@ type JournalWriteResult struct {
 	// The reasons are stale_token and not_found (the lease is lost), journal_full, invalid, denied, and those of Enqueue for a child.
 	// After the code UNAVAILABLE, repeat the write.
 	Error *Status `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	// For a race that is decided, its candidates as they are now. Only the winner has its value.
+	// For a race that is decided, its candidates as they are now. Only the winner has its value. Losers that it has kept can be omitted.
 	Candidates []*JournalEntry `protobuf:"bytes,4,rep,name=candidates,proto3" json:"candidates,omitempty"`
 	// The current iteration of forget_prefix.
 	Iteration uint32 `protobuf:"varint,5,opt,name=iteration,proto3" json:"iteration,omitempty"`
