@@ -50,6 +50,8 @@ type Alert struct {
 	OmitOutput bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
 	// Fire when a queue's health has a failing_warning, hung_warning, breaker_warning or batch_warning.
 	QueueWarnings *bool `protobuf:"varint,22,opt,name=queue_warnings,json=queueWarnings,proto3,oneof" json:"queue_warnings,omitempty"`
+	// The causes that have ended while notifications cannot be delivered. They are not in causes.
+	EndedCauses   []*AlertCause `protobuf:"bytes,23,rep,name=ended_causes,json=endedCauses,proto3" json:"ended_causes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,7 +184,14 @@ func (x *Alert) GetQueueWarnings() bool {
 	return false
 }
 
-// AlertCause is a condition for which an alert is firing.
+func (x *Alert) GetEndedCauses() []*AlertCause {
+	if x != nil {
+		return x.EndedCauses
+	}
+	return nil
+}
+
+// AlertCause is a condition for which an alert fires.
 type AlertCause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for a condition of the members or the backups.
@@ -753,7 +762,7 @@ var File_rpc_rowlockv1_alert_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/alert.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xc5\x04\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\x80\x05\n" +
 	"\x05Alert\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queues\x18\x02 \x03(\tR\x06queues\x12&\n" +
@@ -772,7 +781,8 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\tschedules\x18\x14 \x03(\tR\tschedules\x12\x1f\n" +
 	"\vomit_output\x18\x15 \x01(\bR\n" +
 	"omitOutput\x12*\n" +
-	"\x0equeue_warnings\x18\x16 \x01(\bH\x03R\rqueueWarnings\x88\x01\x01B\x0f\n" +
+	"\x0equeue_warnings\x18\x16 \x01(\bH\x03R\rqueueWarnings\x88\x01\x01\x129\n" +
+	"\fended_causes\x18\x17 \x03(\v2\x16.rowlock.v1.AlertCauseR\vendedCausesB\x0f\n" +
 	"\r_failure_rateB\x0e\n" +
 	"\f_age_secondsB\x0f\n" +
 	"\r_dead_lettersB\x11\n" +
@@ -860,23 +870,24 @@ var file_rpc_rowlockv1_alert_proto_depIdxs = []int32{
 	1,  // 0: rowlock.v1.Alert.causes:type_name -> rowlock.v1.AlertCause
 	10, // 1: rowlock.v1.Alert.changed_at:type_name -> google.protobuf.Timestamp
 	10, // 2: rowlock.v1.Alert.sent_at:type_name -> google.protobuf.Timestamp
-	10, // 3: rowlock.v1.AlertCause.since:type_name -> google.protobuf.Timestamp
-	0,  // 4: rowlock.v1.PutAlertResponse.alert:type_name -> rowlock.v1.Alert
-	0,  // 5: rowlock.v1.ListAlertsResponse.alerts:type_name -> rowlock.v1.Alert
-	11, // 6: rowlock.v1.ListAlertsResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 7: rowlock.v1.AlertService.PutAlert:input_type -> rowlock.v1.PutAlertRequest
-	4,  // 8: rowlock.v1.AlertService.ListAlerts:input_type -> rowlock.v1.ListAlertsRequest
-	6,  // 9: rowlock.v1.AlertService.DeleteAlert:input_type -> rowlock.v1.DeleteAlertRequest
-	8,  // 10: rowlock.v1.AlertService.TestAlert:input_type -> rowlock.v1.TestAlertRequest
-	3,  // 11: rowlock.v1.AlertService.PutAlert:output_type -> rowlock.v1.PutAlertResponse
-	5,  // 12: rowlock.v1.AlertService.ListAlerts:output_type -> rowlock.v1.ListAlertsResponse
-	7,  // 13: rowlock.v1.AlertService.DeleteAlert:output_type -> rowlock.v1.DeleteAlertResponse
-	9,  // 14: rowlock.v1.AlertService.TestAlert:output_type -> rowlock.v1.TestAlertResponse
-	11, // [11:15] is the sub-list for method output_type
-	7,  // [7:11] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	1,  // 3: rowlock.v1.Alert.ended_causes:type_name -> rowlock.v1.AlertCause
+	10, // 4: rowlock.v1.AlertCause.since:type_name -> google.protobuf.Timestamp
+	0,  // 5: rowlock.v1.PutAlertResponse.alert:type_name -> rowlock.v1.Alert
+	0,  // 6: rowlock.v1.ListAlertsResponse.alerts:type_name -> rowlock.v1.Alert
+	11, // 7: rowlock.v1.ListAlertsResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 8: rowlock.v1.AlertService.PutAlert:input_type -> rowlock.v1.PutAlertRequest
+	4,  // 9: rowlock.v1.AlertService.ListAlerts:input_type -> rowlock.v1.ListAlertsRequest
+	6,  // 10: rowlock.v1.AlertService.DeleteAlert:input_type -> rowlock.v1.DeleteAlertRequest
+	8,  // 11: rowlock.v1.AlertService.TestAlert:input_type -> rowlock.v1.TestAlertRequest
+	3,  // 12: rowlock.v1.AlertService.PutAlert:output_type -> rowlock.v1.PutAlertResponse
+	5,  // 13: rowlock.v1.AlertService.ListAlerts:output_type -> rowlock.v1.ListAlertsResponse
+	7,  // 14: rowlock.v1.AlertService.DeleteAlert:output_type -> rowlock.v1.DeleteAlertResponse
+	9,  // 15: rowlock.v1.AlertService.TestAlert:output_type -> rowlock.v1.TestAlertResponse
+	12, // [12:16] is the sub-list for method output_type
+	8,  // [8:12] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_alert_proto_init() }

@@ -391,7 +391,9 @@ func (x *ReadTokenUsesResponse) GetUsedAt() map[string]int64 {
 }
 
 type GetStatusRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If the member knows no leader, call the other members, and set the problem of those that do not respond. That takes up to 2 s.
+	Probe         bool `protobuf:"varint,1,opt,name=probe,proto3" json:"probe,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -424,6 +426,13 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
 	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *GetStatusRequest) GetProbe() bool {
+	if x != nil {
+		return x.Probe
+	}
+	return false
 }
 
 type GetStatusResponse struct {
@@ -1156,7 +1165,9 @@ type Member struct {
 	Role   string `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
 	Leader bool   `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"`
 	// The node ID and incarnation that identify the member in Raft. A member whose disk was wiped gets a new server ID.
-	ServerId      string `protobuf:"bytes,5,opt,name=server_id,json=serverId,proto3" json:"server_id,omitempty"`
+	ServerId string `protobuf:"bytes,5,opt,name=server_id,json=serverId,proto3" json:"server_id,omitempty"`
+	// Why the responding member cannot reach this one. Only GetStatusRequest.probe sets it.
+	Problem       *string `protobuf:"bytes,6,opt,name=problem,proto3,oneof" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1222,6 +1233,13 @@ func (x *Member) GetLeader() bool {
 func (x *Member) GetServerId() string {
 	if x != nil {
 		return x.ServerId
+	}
+	return ""
+}
+
+func (x *Member) GetProblem() string {
+	if x != nil && x.Problem != nil {
+		return *x.Problem
 	}
 	return ""
 }
@@ -2947,8 +2965,9 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\aused_at\x18\x01 \x03(\v2-.rowlock.v1.ReadTokenUsesResponse.UsedAtEntryR\x06usedAt\x1a9\n" +
 	"\vUsedAtEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x12\n" +
-	"\x10GetStatusRequest\"\xdf\b\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"(\n" +
+	"\x10GetStatusRequest\x12\x14\n" +
+	"\x05probe\x18\x01 \x01(\bR\x05probe\"\xdf\b\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -3024,13 +3043,16 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\tR\x06parent\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12.\n" +
-	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"{\n" +
+	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xa6\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\tR\x04role\x12\x16\n" +
 	"\x06leader\x18\x04 \x01(\bR\x06leader\x12\x1b\n" +
-	"\tserver_id\x18\x05 \x01(\tR\bserverId\"\x18\n" +
+	"\tserver_id\x18\x05 \x01(\tR\bserverId\x12\x1d\n" +
+	"\aproblem\x18\x06 \x01(\tH\x00R\aproblem\x88\x01\x01B\n" +
+	"\n" +
+	"\b_problem\"\x18\n" +
 	"\x16GetBackupHealthRequest\"\xd1\x01\n" +
 	"\x17GetBackupHealthResponse\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\tR\averdict\x12\x16\n" +
@@ -3327,6 +3349,7 @@ func file_rpc_rowlockv1_cluster_proto_init() {
 	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_output_proto_init()
 	file_rpc_rowlockv1_cluster_proto_msgTypes[7].OneofWrappers = []any{}
+	file_rpc_rowlockv1_cluster_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
