@@ -40,10 +40,6 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 			return &fault.Task{ID: id, Code: task.NotLive}
 		}
 		out.Task = message.ViewTask(&t, true)
-		if !permit.From(ctx).Reads(t.Queue) {
-			found.Errors = nil
-			found.Unreached = task.Unreached{} // explanations would quote them
-		}
 		out.Reasons = diagnosis.Task(v, s.node.Sessions(), &found, permit.From(ctx).Reads)
 		ahead = diagnosis.OperationsAhead(v, &t)
 		return nil

@@ -38,7 +38,7 @@ func (s *queueService) ListQueues(ctx context.Context, req *pb.ListQueuesRequest
 		add: func(item *task.Queue) bool {
 			q := viewQueue(item, workers.Serving(exam.View.Machine, item.Name))
 			q.Health = exam.QueueHealth(item)
-			q.OpenBreakers = viewOpenBreakers(ctx, exam.View, item)
+			q.OpenBreakers = viewOpenBreakers(exam.View, item)
 			out.Queues = append(out.Queues, q)
 			return true
 		},
@@ -76,7 +76,7 @@ func (s *queueService) read(ctx context.Context, name string, stale bool) (out *
 			out.JournalBytes = &n
 		}
 		out.HistoryLimitBytes = new(v.HistoryLimit(&q.Settings))
-		out.OpenBreakers = viewOpenBreakers(ctx, v, &q)
+		out.OpenBreakers = viewOpenBreakers(v, &q)
 		out.Health = diagnosis.NewExaminer(v, workers, s.now(), permit.From(ctx).Reads).QueueHealth(&q)
 		return nil
 	})

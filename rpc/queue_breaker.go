@@ -1,10 +1,7 @@
 package rpc
 
 import (
-	"context"
-
 	"github.com/rowlock/rowlock/raftfsm"
-	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -18,44 +15,39 @@ const (
 	breakersWithKeys  = 1000 // the limit of ListKeysResponse.breakers
 )
 
-// viewBreaker converts a breaker, and returns nil for nil. It redacts the error itself, because
-// Permit.Release cannot tell the queue from the message.
-func viewBreaker(ctx context.Context, v *raftfsm.View, queue string, breaker *task.OpenBreaker) *pb.Breaker {
+// viewBreaker converts a breaker, and returns nil for nil.
+func viewBreaker(v *raftfsm.View, queue string, breaker *task.OpenBreaker) *pb.Breaker {
 	if breaker == nil {
 		return nil
 	}
 
-	out := &pb.Breaker{
+	return &pb.Breaker{
 		Target:      viewTarget(breaker.Target),
 		OpenedAt:    message.Timestamp(breaker.OpenedAt),
 		NextProbeAt: message.Timestamp(breaker.NextProbe),
 		LastError:   filter.ErrorSummary(v.BreakerError(*breaker)),
 		TaskId:      breaker.LastTask.String(),
 	}
-	if !permit.From(ctx).Reads(queue) {
-		out.LastError = permit.Redacted
-	}
-	return out
 }
 
 // viewOpenBreakers summarizes the open breakers of a queue. It returns nil if there are none.
-func viewOpenBreakers(ctx context.Context, v *raftfsm.View, queue *task.Queue) *pb.OpenBreakers {
+func viewOpenBreakers(v *raftfsm.View, queue *task.Queue) *pb.OpenBreakers {
 	if queue.OpenBreakers == 0 {
 		return nil
 	}
 
 	out := &pb.OpenBreakers{Count: uint32(queue.OpenBreakers)}
 	for _, breaker := range v.OpenBreakers(queue.Name, "", breakersWithQueue) {
-		out.First = append(out.First, viewBreaker(ctx, v, queue.Name, &breaker))
+		out.First = append(out.First, viewBreaker(v, queue.Name, &breaker))
 	}
 	return out
 }
 
 // viewKindBreakers returns the open breakers of a queue's kinds.
-func viewKindBreakers(ctx context.Context, v *raftfsm.View, queue string) (out []*pb.Breaker) {
+func viewKindBreakers(v *raftfsm.View, queue string) (out []*pb.Breaker) {
 	for _, breaker := range v.OpenBreakers(queue, "", breakersWithKeys) {
 		if breaker.Target.Scope == task.HoldKind {
-			out = append(out, viewBreaker(ctx, v, queue, &breaker))
+			out = append(out, viewBreaker(v, queue, &breaker))
 		}
 	}
 	return out

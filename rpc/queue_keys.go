@@ -79,6 +79,7 @@ func (s *queueService) ListKeys(ctx context.Context, req *pb.ListKeysRequest) (o
 	if err := permit.From(ctx).Queue(req.GetName()); err != nil {
 		return nil, err
 	}
+	permit.From(ctx).RespondsAbout(req.GetName())
 	out = &pb.ListKeysResponse{Lag: node.Lag(s.node, req)}
 	query := queryHash(nil, req.GetName(), req.GetOnly())
 	out.NextCursor, err = readPage(ctx, s.node, req, listKeys, query, req.GetStale(), func(v *raftfsm.View, at *cursor, limit int) (bool, error) {
@@ -87,14 +88,14 @@ func (s *queueService) ListKeys(ctx context.Context, req *pb.ListKeysRequest) (o
 		}
 		if req.GetCursor() == "" {
 			out.Holds = viewQueueHolds(v, req.GetName())
-			out.Breakers = viewKindBreakers(ctx, v, req.GetName())
+			out.Breakers = viewKindBreakers(v, req.GetName())
 		}
 		var keys []task.FairKey
 		keys, out.Approximate = keysFrom(v, req, at, limit+1) // the cursor is the first key of the next page
 		for _, k := range keys[:min(len(keys), limit)] {
 			out.Keys = append(out.Keys, &pb.FairKey{
 				Key: k.Key, Pending: k.Pending, Running: k.Running, MaxRunning: k.Limits.MaxRunning, Rate: viewRate(k.Limits.Rate), Hold: viewHold(k.Hold),
-				Breaker: viewBreaker(ctx, v, req.GetName(), k.Breaker),
+				Breaker: viewBreaker(v, req.GetName(), k.Breaker),
 			})
 		}
 		if len(keys) <= limit {

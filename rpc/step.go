@@ -119,10 +119,7 @@ func (s *stepService) ListSteps(ctx context.Context, req *pb.ListStepsRequest) (
 				e.ErrorDetail = nil
 			}
 		}
-		if !p.Reads(queue) {
-			permit.RedactJournal(out.GetJournal())
-			out.Redacted = new(true)
-		}
+		p.RespondsAbout(queue)
 		return err
 	})
 	if err != nil {

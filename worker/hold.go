@@ -14,7 +14,7 @@ const maxHoldReason = 256
 // key. Return it when a third party limits one customer.
 //
 // The task keeps its place ahead of the key's other tasks. Running tasks continue. The hold never
-// shortens an earlier one. Everyone who may observe the queue can read the reason, which is
+// shortens an earlier one. A viewer cannot read the reason, which is
 // truncated to 256 bytes.
 //
 // If d is not positive, it is a plain snooze.

@@ -302,6 +302,7 @@ func (g *Guard) permit(caller *Principal, method string) *permit.Permit {
 		Read:    caller.right(Read),
 		Produce: caller.right(forNewTasks),
 		Link:    caller.right(Produce),
+		Works:   required.action == Work,
 		State:   memberState{&g.cfg},
 	}
 }

@@ -27,11 +27,8 @@ func viewOutcomes(p *permit.Permit, v *raftfsm.View, session uint64) *pb.WorkerO
 			continue
 		}
 		out.LastError = message.ViewError(&e)
-		out.LastError.Message = ""
+		out.LastError.Message = filter.ErrorSummary(e.Message)
 		out.LastError.Summary = nil
-		if p.Reads(t.Queue) {
-			out.LastError.Message = filter.ErrorSummary(e.Message)
-		}
 	}
 	return out
 }

@@ -75,14 +75,10 @@ func NewExaminer(
 	}
 }
 
-// liveTask returns a copy of a live task, or a zero task if id is not live. The copy has no errors
-// if reasons may not quote the errors of its queue.
+// liveTask returns a quotable copy of a live task, or a zero task if id is not live.
 func (e *Examiner) liveTask(id task.ID) *task.Task {
 	subject, _ := e.View.Machine.Task(id)
-	if !e.mayQuoteErrors(subject.Queue) {
-		subject.Errors = nil
-	}
-	return &subject
+	return e.quotable(&subject)
 }
 
 // mainReason returns the main reason that ExplainTask gives for a live task. For a pending task, it

@@ -31,6 +31,9 @@ func (e explainer) holdReasons(t *task.Task) []*pb.Reason {
 		end = timeText(h.Until)
 	}
 	text := fmt.Sprintf("%s until %s, because %s held %s at %s", subject, end, authorText(&h), targetText(h.Target, t.Queue), timeText(h.SetAt))
+	if h.Task != 0 {
+		h.Reason = e.quote(t.Queue, h.Reason)
+	}
 	if h.Reason != "" {
 		text += fmt.Sprintf(" with the reason %q", h.Reason)
 	}

@@ -7,13 +7,11 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 // A task's journal records the steps of its handler. The worker that runs the task writes to it,
-// and a write may spawn a child task. This file authorizes those writes, and redacts a journal for
-// a caller who may not read the task's contents.
+// and a write may spawn a child task. This file authorizes those writes.
 
 // Leases reports whether a task is live (unfinished) and in a queue that the caller may work on. If
 // not, the handler returns "not found" rather than a denial, because workers stop when they are
@@ -87,15 +85,4 @@ func (p *Permit) journalWrite(v *raftfsm.View, write *task.JournalWrite) error {
 		}
 	}
 	return p.checkTaskQueues(child)
-}
-
-// RedactJournal removes the values and error texts from a journal, which may be nil.
-func RedactJournal(journal *pb.Journal) {
-	for _, entry := range journal.GetEntries() {
-		entry.Value = nil
-		entry.ValueTypes = nil
-		entry.ErrorDetail = nil
-		entry.ValueOmitted = entry.GetValueBytes() > 0
-		hide(&entry.Error)
-	}
 }

@@ -64,7 +64,7 @@ type State interface {
 // it stands for a caller whom the guard has authorized for all queues, or for the server's own
 // background work.
 //
-// Its methods may be called concurrently, except for Commands and Tasks.
+// Its methods may be called concurrently, except for Commands, Tasks and RespondsAbout.
 type Permit struct {
 	Caller  string
 	Method  Right // what the requested method does
@@ -72,11 +72,13 @@ type Permit struct {
 	Read    Right // seeing payloads, results, output and error messages
 	Produce Right // enqueueing with the requested method
 	Link    Right // enqueueing a task that changes or depends on other tasks
+	Works   bool  // the method is for workers
 	State   State
 
 	consulted atomic.Bool
 	denial    atomic.Pointer[error]
 	tasks     map[task.ID]bool // authorized for Method by an earlier step of this request
+	queue     string           // see RespondsAbout
 }
 
 type contextKey struct{}
