@@ -244,3 +244,39 @@ func (f *fixedProblems) Unhealthy(ctx context.Context) ([]alert.ScheduleProblem,
 }
 
 func (*fixedProblems) Evidence(context.Context, string) (lastError, output string) { return "", "" }
+
+// TestEndedCauseIsNotFiringWhileItsWebhookFails also checks that the receiver is still told of the cause.
+func TestEndedCauseIsNotFiringWhileItsWebhookFails(t *testing.T) {
+	h := rpctest.NewHook(t)
+	simulateMember(t, func(t *testing.T, m *member) {
+		alerts := pb.NewAlertServiceClient(m.Conn)
+		expect := func(step string, firing, ended int) {
+			t.Helper()
+			m.AwaitAlerts()
+			list, err := alerts.ListAlerts(m.Ctx(), &pb.ListAlertsRequest{})
+			m.Check(err)
+			if a := list.GetAlerts()[0]; len(a.GetCauses()) != firing || len(a.GetEndedCauses()) != ended {
+				t.Fatalf("%s: got %v, want %d firing and %d ended causes", step, a, firing, ended)
+			}
+		}
+		h.Broken.Store(true)
+		m.Must(alerts.PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: "dead", DeadLetters: new(uint64(0)), Url: h.URL}))
+		ids := m.DeadLetter("mail", m.Session("mail"), "x")
+		expect("a dead letter", 1, 0)
+		m.Delete(ids...)
+		expect("it is deleted", 0, 1)
+		ids = m.DeadLetter("mail", m.Session("mail"), "x")
+		expect("another one", 1, 0)
+		m.Delete(ids...)
+		time.Sleep(2 * rpctest.ResolveDelay)
+		expect("long after", 0, 1)
+
+		_, failed := h.Last()
+		h.Broken.Store(false)
+		time.Sleep(2 * rpctest.ResolveDelay)
+		expect("delivered", 0, 0)
+		if got := h.Got()[failed:]; len(got) != 2 || got[0]["status"] != "firing" || got[1]["status"] != "resolved" {
+			t.Errorf("the receiver got %v, want the cause and its resolution", got)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -25,9 +26,11 @@ type Alert struct {
 	OmitOutput  bool         `json:"omit_output"`
 
 	QueueWarnings bool `json:"queue_warnings,omitempty"`
+
+	EndedCauses []AlertCause `json:"ended_causes,omitempty"`
 }
 
-// AlertCause is a condition for which an alert is firing.
+// AlertCause is a condition for which an alert fires.
 type AlertCause struct {
 	Queue     string     `json:"queue"`
 	Member    string     `json:"member,omitempty"`
@@ -75,11 +78,19 @@ func (a *Alert) when() string {
 
 // state describes whether the alert is firing, and for which queues.
 func (a *Alert) state() string {
-	if len(a.Causes) == 0 {
-		return "quiet"
+	var parts []string
+	if len(a.Causes) > 0 {
+		parts = append(parts, "fires: "+causeNames(a.Causes))
 	}
+	if len(a.EndedCauses) > 0 {
+		parts = append(parts, "ended, not delivered: "+causeNames(a.EndedCauses))
+	}
+	return cmp.Or(strings.Join(parts, "; "), "quiet")
+}
+
+func causeNames(causes []AlertCause) string {
 	var queues []string
-	for _, c := range a.Causes {
+	for _, c := range causes {
 		name := c.Queue
 		switch {
 		case c.Schedule != "":
@@ -103,7 +114,7 @@ func (a *Alert) state() string {
 			queues = append(queues, name)
 		}
 	}
-	return "fires: " + strings.Join(queues, ", ")
+	return strings.Join(queues, ", ")
 }
 
 // Table adds the alert's details to table.

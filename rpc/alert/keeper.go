@@ -75,6 +75,9 @@ type Keeper struct {
 	// overflows has, by alert name, the members of the alert's aggregates, which do not fit into its
 	// record. It is reset when leadership is lost.
 	overflows map[string]*overflow
+	// ended has, by alert name, the IDs of the causes that did not hold at the last Look. Requests
+	// read it without lookMu. It is reset when leadership is lost.
+	ended sync.Map
 
 	openMu sync.Mutex // guards openIncidents
 	// openIncidents has copies of the alerts that may have open incidents, so that the next Look can
@@ -128,12 +131,14 @@ func (k *Keeper) Look(ctx context.Context) {
 	if !k.node.Serving() {
 		k.lastHeld = nil
 		k.overflows = nil
+		k.ended.Clear()
 		return
 	}
 
 	k.lookAtSchedules(ctx, documents)
 	k.lookAtBackups(ctx)
 	records := k.loadRecords(documents, now)
+	k.forgetDeleted(records)
 	k.lookAtWarnings(ctx, records, queues)
 
 	// Resolve the incidents of deleted or changed alerts before processAlert runs. An alert that was
@@ -225,6 +230,7 @@ func (k *Keeper) processAlert(
 	// Compare them with the stored causes. A change gets a new notification ID. Otherwise, a
 	// notification that is still undelivered is retried with the same ID.
 	changed := k.updateCauses(record, seen, found, now)
+	k.noteEnded(record, found, now)
 	repeat := record.repeat(found, now)
 	isNew := func(c Cause) bool { return c.New }
 	hasNews := repeat || slices.ContainsFunc(record.Causes, isNew)
@@ -345,12 +351,10 @@ func (k *Keeper) updateCauses(
 			return other.Schedule == cause.Schedule && other.ID != cause.ID
 		})
 		acknowledged := k.acknowledged[cause.Schedule] && findCause(found, cause.ID) == nil
-		rateUnknown := cause.Condition == FailureRate && k.samples.incomplete(now)
-		unknown := rateUnknown || k.backupVerdicts[cause.Condition].Unknown
 		delayPassed := now.Sub(seen[cause.ID]) >= ResolveDelay
 
 		switch {
-		case cause.New || unknown:
+		case cause.New || k.isUnknown(cause, now):
 			seen[cause.ID] = now
 		case !cause.Over && (replaced || acknowledged || delayPassed):
 			cause.Over = true
@@ -358,6 +362,12 @@ func (k *Keeper) updateCauses(
 		}
 	}
 	return changed
+}
+
+// isUnknown reports whether the condition of a cause cannot be measured now.
+func (k *Keeper) isUnknown(cause *Cause, now time.Time) bool {
+	rateUnknown := cause.Condition == FailureRate && k.samples.incomplete(now)
+	return rateUnknown || k.backupVerdicts[cause.Condition].Unknown
 }
 
 // findCauses returns the conditions that hold now, sorted by queue name.

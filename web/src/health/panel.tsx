@@ -16,7 +16,7 @@ import type { Alert, Queue } from "../schema";
 import { Tag, When } from "../ui/basics";
 import { useBackupHealth } from "./backups";
 import { warningsOf } from "./queue-warnings";
-import { Explanation, type Health, Verdict } from "./verdict";
+import { AllClear, Explanation, type Health, Verdict } from "./verdict";
 import "./panel.css";
 
 const maxAlerts = 3;
@@ -32,6 +32,7 @@ const atLeast = (complete: boolean | undefined) => (complete ? "" : "At least ")
 export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: boolean }) {
   const alerts = useGet("alerts", isAdmin() ? { limit: 1000 } : null);
   const firing = alerts.data?.alerts.filter((a) => a.causes.length > 0) ?? [];
+  const undelivered = alerts.data?.alerts.filter((a) => a.problem && a.causes.length === 0) ?? [];
   const found = useUnhealthySchedules();
   const backups = useBackupHealth();
   const schedules = found.data?.schedules ?? [];
@@ -52,6 +53,11 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
         {(alerts.error || Boolean(alerts.data?.alerts.length)) && (
           <a href={href("alerts")}>
             Alerts <Amount of={firing.length} known={!alerts.error && !alerts.data?.next_cursor} word="firing" />
+          </a>
+        )}
+        {undelivered.length > 0 && (
+          <a href={href("alerts")}>
+            <Tag tone="warn">{`${plural(undelivered.length, "alert")} not delivered`}</Tag>
           </a>
         )}
         <a href={schedules.length ? unhealthySchedules : href("schedules")}>
@@ -142,7 +148,7 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
 
 function Amount({ of: n, known, word = "unhealthy" }: { of: number; known: boolean; word?: string }) {
   if (n > 0) return <Tag tone="bad">{`${count(n)}${known ? "" : "+"} ${word}`}</Tag>;
-  return known ? <Tag>None {word}</Tag> : <Verdict of={undefined} />;
+  return known ? <AllClear>None {word}</AllClear> : <Verdict of={undefined} />;
 }
 
 function FiringAlert({ of: { name, causes, problem } }: { of: Alert }) {

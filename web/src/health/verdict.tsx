@@ -2,7 +2,9 @@
 
 import { CircleQuestionMark, TriangleAlert } from "lucide";
 import type { ComponentChildren } from "preact";
+import { outage } from "../query";
 import { href } from "../route";
+import { useStore } from "../store";
 import { dayTime, unix } from "../time";
 import { Tag, type Tone } from "../ui/basics";
 import { Icon } from "../ui/icon";
@@ -39,7 +41,13 @@ const verdicts: Record<string, [name: string, tone: Tone]> = {
 
 export function Verdict({ of: health }: { of: Health | undefined }) {
   const [name, tone] = verdicts[health?.verdict ?? ""] ?? [health?.unhealthy ? "Unhealthy" : "Unknown", "warn"];
+  if (tone === "good" && !health?.unhealthy) return <AllClear tone={tone}>{name}</AllClear>;
   return <Tag tone={health?.unhealthy ? "bad" : tone}>{name}</Tag>;
+}
+
+/** A tag that says that nothing is wrong. While the page cannot be refreshed, that is unknown. */
+export function AllClear({ tone = "", children }: { tone?: Tone; children: ComponentChildren }) {
+  return useStore(outage) ? <Tag tone="warn">Unknown</Tag> : <Tag tone={tone}>{children}</Tag>;
 }
 
 const references = /((?<=\btask,? )[0-9A-HJKMNP-TV-Z]{13}\b|\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC)/;

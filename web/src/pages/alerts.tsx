@@ -3,6 +3,7 @@ import { AlertCauses, percent } from "../alert-causes";
 import { editAlert, newAlert } from "../alert-form";
 import { del, post } from "../api";
 import { count, duration, plural } from "../format";
+import { AllClear } from "../health/verdict";
 import { useGet } from "../query";
 import type { Alert } from "../schema";
 import { ActionButton } from "../ui/action";
@@ -66,7 +67,7 @@ export function Alerts() {
 }
 
 function Row({ alert: a }: { alert: Alert }) {
-  const { name } = a;
+  const { name, ended_causes: ended = [] } = a;
   const remove = () =>
     ask({
       title: `Delete alert ${name}?`,
@@ -83,8 +84,11 @@ function Row({ alert: a }: { alert: Alert }) {
         <div class="faint">{a.queues.join(", ") || "All queues"}</div>
       </th>
       <td class="prose">
-        {a.causes.length ? <Tag tone="bad">Firing</Tag> : <Tag>Not firing</Tag>}
+        {a.causes.length + ended.length === 0 && <AllClear>Not firing</AllClear>}
+        {a.causes.length > 0 && <Tag tone="bad">Firing</Tag>}
         <AlertCauses of={a.causes} />
+        {ended.length > 0 && <Tag tone="warn">Ended, not delivered</Tag>}
+        <AlertCauses of={ended} />
       </td>
       <td class="prose">
         {conditions(a).map((text) => (
