@@ -42,7 +42,7 @@ type clusterService struct {
 }
 
 // GetStatus returns this member's view of the cluster. It does not need a leader.
-func (s *clusterService) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
+func (s *clusterService) GetStatus(ctx context.Context, req *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
 	st := s.node.Status()
 	out := &pb.GetStatusResponse{
 		ClusterId: st.ClusterID, NodeId: st.NodeID, Role: st.State, LeaderAddress: st.LeaderAddress,
@@ -65,6 +65,9 @@ func (s *clusterService) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.G
 			out.Self = member
 		}
 	}
+	if req.GetProbe() && out.GetLeaderId() == "" {
+		s.probe(ctx, &st, out.GetMembers())
+	}
 	s.node.Machine(func(m *task.Machine) {
 		out.LiveTasks = m.LiveTasks()
 		out.Timeline = viewTimeline(m.Timeline())
@@ -75,6 +78,21 @@ func (s *clusterService) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.G
 	})
 	out.Archive = archiveStatus(s.node)
 	return out, nil
+}
+
+// probe calls the other members, and sets the problem of those that do not respond. views are the
+// messages of st.Members.
+func (s *clusterService) probe(ctx context.Context, st *raftfsm.Status, views []*pb.Member) {
+	list := make([]raftfsm.MemberState, len(st.Members))
+	for i, m := range st.Members {
+		list[i].Member = m
+	}
+	s.peers.Confirm(ctx, list, st.ServerID)
+	for i := range list {
+		if list[i].Problem != "" {
+			views[i].Problem = &list[i].Problem
+		}
+	}
 }
 
 func viewMember(m raftfsm.Member) *pb.Member {
@@ -91,9 +109,9 @@ func (s *clusterService) ListMembers(ctx context.Context, _ *pb.ListMembersReque
 	if err != nil {
 		return nil, err
 	}
-	s.peers.Confirm(ctx, list)
-	out := &pb.ListMembersResponse{}
 	own := s.node.Describe().ServerID
+	s.peers.Confirm(ctx, list, own)
+	out := &pb.ListMembersResponse{}
 	for i := range list {
 		m := &list[i]
 		if m.Member.ServerID == own {

@@ -16,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/internal/base/advice"
 	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/internal/manual"
+	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -363,11 +364,37 @@ func (d *Doctor) surveyVoters(ctx context.Context) voterSurvey {
 	return survey
 }
 
+// checkUnresponsive reports those of the given voters that a responding member cannot reach. A
+// process that hangs keeps its Raft port open.
+func (d *Doctor) checkUnresponsive(ctx context.Context, ids []string) {
+	if len(ids) == 0 {
+		return
+	}
+	witness := d.members[0]
+	conn, err := d.dial(witness.addr)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+
+	ctx, cancel := context.WithTimeout(ctx, d.timeout()+members.LeaderPatience)
+	defer cancel()
+	// After an error, the finding about the leader still names the voters.
+	resp, _ := rowlockv1.NewClusterServiceClient(conn).GetStatus(ctx, &rowlockv1.GetStatusRequest{Probe: true})
+	for _, m := range resp.GetMembers() {
+		if m.GetProblem() != "" && slices.Contains(ids, m.GetId()) {
+			fix := "restart it if it hangs; otherwise check its log, and the network between the members"
+			d.add(Bad, "member", m.GetId(), fix, "%s cannot reach it: %s", resp.GetNodeId(), m.GetProblem())
+		}
+	}
+}
+
 // diagnoseNoLeader reports why the cluster has no leader.
 func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
 	d.causeReported = true
 	voters := d.surveyVoters(ctx)
 	quorum := quorumOf(voters.total)
+	d.checkUnresponsive(ctx, voters.unchecked)
 
 	// The intact voters are those that are reachable and known to have their data.
 	intact := voters.reachable - len(voters.unchecked)

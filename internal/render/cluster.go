@@ -107,6 +107,7 @@ type Member struct {
 	Address  string `json:"address"`
 	Role     string `json:"role"`
 	Leader   bool   `json:"leader"`
+	Problem  string `json:"problem,omitempty"`
 }
 
 // NewCluster converts a status response.
@@ -133,6 +134,10 @@ func (c Cluster) Table(t *Table, now time.Time) {
 		if m.Leader {
 			role += ", leader"
 		}
-		t.Pair("member", fmt.Sprintf("%s at %s (%s)", m.ID, orDash(m.Address), role))
+		line := fmt.Sprintf("%s at %s (%s)", m.ID, orDash(m.Address), role)
+		if m.Problem != "" {
+			line += ": " + m.Problem
+		}
+		t.Pair("member", line)
 	}
 }

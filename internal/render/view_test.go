@@ -46,7 +46,7 @@ func TestNoFieldIsLost(t *testing.T) {
 	checkJSON(t, NewWorkflow, nil)
 	checkJSON(t, one[AuditRecord, pb.AuditRecord], nil)
 	checkJSON(t, one[Backfilled, pb.BackfillResult], nil)
-	checkJSON(t, one[MemberState, pb.MemberState], nil)
+	checkJSON(t, one[MemberState, pb.MemberState], omitted{"only a status has it": "Member.problem"})
 	checkJSON(t, one[Result, pb.TaskResult], nil)
 	checkJSON(t, one[Tick, pb.ScheduleTick], nil)
 }

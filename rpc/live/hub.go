@@ -20,8 +20,11 @@ import (
 const (
 	// refreshInterval is how often a response is refreshed.
 	refreshInterval = time.Second
-	// delayFactor times the duration of a call is the minimum delay before it is repeated, so that
-	// an expensive call uses about 1% of a CPU. The delay is at most maxDelay.
+	// delayFactor times the cost of a call is the minimum delay before it is repeated, so that an
+	// expensive call uses about 1% of a CPU. The delay is at most maxDelay.
+	//
+	// The cost is the shorter of the call's last two durations, because one slow call has probably
+	// waited for an election. A call that finds the cluster unavailable costs nothing.
 	delayFactor = 100
 	maxDelay    = 30 * time.Second
 	// callTimeout limits the duration of one call.
@@ -37,6 +40,8 @@ type Call struct {
 	Body string // empty for a GET request
 	// Sight is equal for callers who get the same response. See access.Visit.Sight.
 	Sight string
+	// Cheap is set if the call is slow only while it waits for other members. It costs nothing.
+	Cheap bool
 }
 
 // Caller is a client that follows calls.
@@ -171,6 +176,7 @@ func (f *Follower) Changed() map[int]Answer {
 
 // run refreshes a call until ctx is done.
 func (h *Hub) run(ctx context.Context, c Call, s *callState, team task.Team) {
+	var previous time.Duration
 	for {
 		begun := time.Now()
 		if h.slots.Wait(ctx, team) != nil {
@@ -183,8 +189,15 @@ func (h *Hub) run(ctx context.Context, c Call, s *callState, team task.Team) {
 		}
 		h.publish(s, answer)
 		now := time.Now()
+		took := now.Sub(begun)
+		if c.Cheap || answer.Status == http.StatusServiceUnavailable {
+			took = 0
+		}
+		cost := min(took, previous)
+		previous = took
+
 		// Aligned to the second, so that a stream can batch updates.
-		rest := max(min(delayFactor*now.Sub(begun), maxDelay), now.Truncate(refreshInterval).Add(refreshInterval).Sub(now))
+		rest := max(min(delayFactor*cost, maxDelay), now.Truncate(refreshInterval).Add(refreshInterval).Sub(now))
 		timer := time.NewTimer(rest)
 		select {
 		case <-timer.C:

@@ -174,6 +174,39 @@ func TestSlowCallsAreRefreshedLessOften(t *testing.T) {
 	})
 }
 
+// TestWaitingForTheClusterDelaysNoRefresh makes calls take three seconds for a while, as they do during an election or without a quorum.
+func TestWaitingForTheClusterDelaysNoRefresh(t *testing.T) {
+	for name, c := range map[string]struct {
+		call   Call
+		status int
+		lasts  time.Duration
+	}{
+		"an election":     {Call{Path: "queues"}, http.StatusOK, 2 * time.Second},
+		"no quorum":       {Call{Path: "queues"}, http.StatusServiceUnavailable, 12 * time.Second},
+		"a frozen member": {Call{Path: "status", Cheap: true}, http.StatusOK, 12 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				end := time.Now().Add(c.lasts)
+				h := New(func(context.Context, Call, *Caller) Answer {
+					if time.Now().After(end) {
+						return Answer{Status: http.StatusOK, Body: []byte("new")}
+					}
+					time.Sleep(3 * time.Second) // fixed wait: the simulated duration of the request
+					return Answer{Status: c.status, Body: []byte("old")}
+				})
+				defer h.Stop()
+				f := h.Follow(named("a"), []Call{c.call})
+				defer f.Close()
+				time.Sleep(c.lasts + 5*time.Second)
+				if got := updates(f); got != "200 new;" {
+					t.Errorf("five seconds later: got %q, want the new response", got)
+				}
+			})
+		})
+	}
+}
+
 func TestSlowCallsOfOneTeamDoNotDelayAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := New(func(ctx context.Context, c Call, _ *Caller) Answer {

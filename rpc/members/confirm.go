@@ -12,15 +12,15 @@ import (
 // leader's own polls.
 const confirmTimeout = 2 * time.Second
 
-// Confirm calls the followers that the leader lists as responding, and corrects the entries of
-// those that have failed since its last poll.
-func (p *Peers) Confirm(ctx context.Context, list []raftfsm.MemberState) {
+// Confirm calls the members that have no known problem, and corrects the entries of those that have
+// failed. It skips the member whose server ID is own.
+func (p *Peers) Confirm(ctx context.Context, list []raftfsm.MemberState, own string) {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
 	for i := range list {
 		m := &list[i]
-		if m.Leader || m.Problem != "" {
+		if m.Member.ServerID == own || m.Problem != "" {
 			continue
 		}
 		calls.Go(func() {

@@ -4,24 +4,22 @@ import { TriangleAlert, Unplug } from "lucide";
 import type { ComponentChildren } from "preact";
 import { duration } from "./format";
 import { useBackupHealth } from "./health/backups";
+import { useMembers, useStatus } from "./health/members";
 import { Explanation } from "./health/verdict";
-import { type Outage, outage, useGet } from "./query";
+import { type Outage, outage } from "./query";
 import { href } from "./route";
 import { useStore } from "./store";
 import { dateTime, moment, useNow } from "./time";
 import { Icon } from "./ui/icon";
 import "./banners.css";
 
-/** The status of the member that serves the page. It is cheap, so its short timeout detects a server that hangs. */
-export const useStatus = () => useGet("status", {}, { every: 5000, timeout: 8000, frame: true });
-
 export function Banners() {
   const current = useStore(outage);
   const status = useStatus().data;
-  const members = useGet("members", {}, { every: 10_000, frame: true }).data?.members ?? [];
+  const members = useMembers().members ?? [];
   const backups = useBackupHealth().health;
-  const down = members.filter((m) => !m.reachable).map((m) => m.member);
-  const damaged = members.filter((m) => m.reachable && m.condition?.damage?.confirmed).map((m) => m.member.id);
+  const down = members.filter((m) => m.reachable === false).map((m) => m.member);
+  const damaged = members.filter((m) => m.reachable && m.state?.condition?.damage?.confirmed).map((m) => m.member.id);
   const voters = members.filter((m) => m.member.role !== "standby");
   return (
     <div class="banners" role="status">

@@ -1,5 +1,5 @@
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { outage, useGet } from "./query";
+import { outage, useGet, usePoll } from "./query";
 import { useTaskSearch } from "./task-search";
 import { renderHook, stubFetch } from "./testing";
 
@@ -136,4 +136,12 @@ test("data is dropped when the server rejects the request", async () => {
   await pass(6);
   expect(hook.current).toMatchObject({ data: undefined, error: { status: 404 } });
   expect(outage.value).toBeUndefined();
+});
+
+test("one slow request, as during an election, does not slow down polling", async () => {
+  let polls = 0;
+  const load = () => new Promise((resolve) => setTimeout(resolve, ++polls === 2 ? 3000 : 0, polls));
+  const hook = renderHook(() => usePoll(["election"], load, { every: 1000 }));
+  await pass(6.5);
+  expect(hook.current.data).toBeGreaterThan(2);
 });

@@ -13,9 +13,9 @@ const client = new QueryClient({ defaultOptions: { queries: { retry: false, netw
 client.mount();
 const cache = client.getQueryCache();
 
-/** When the stream last confirmed a query's data, and how long its last request took, in milliseconds. */
+/** When the stream last confirmed a query's data, and how long its last two requests took, in milliseconds. */
 const confirmedAt = new WeakMap<Query, number>();
-const latency = new WeakMap<Query, number>();
+const latency = new WeakMap<Query, [last: number, previous: number]>();
 
 const stream = new LiveStream({
   requests: () => new Map(cache.findAll({ queryKey: ["live"], type: "active" }).map((q) => [q.queryHash, q.queryKey[1] as ApiRequest])),
@@ -138,14 +138,15 @@ function useCached<T>(queryKey: unknown[] | null, load: (signal: AbortSignal) =>
         const start = performance.now();
         const data = await load(signal).catch((e) => Promise.reject(toFailure(e)));
         const query = cache.get(hash ?? "");
-        if (query) latency.set(query, performance.now() - start);
+        if (query) latency.set(query, [performance.now() - start, latency.get(query)?.[0] ?? 0]);
         return data;
       },
       refetchInterval({ queryHash, state }) {
         if (stream.delivers(queryHash)) return false;
         if (state.error) return state.error.transient ? 2000 : 30_000;
         const query = cache.get(queryHash);
-        return Math.max(every, Math.min(5 * ((query && latency.get(query)) ?? 0), 10_000)); // expensive requests are made less often
+        const cost = Math.min(...((query && latency.get(query)) ?? [0])); // one slow request has probably waited for an election
+        return Math.max(every, Math.min(5 * cost, 10_000)); // expensive requests are made less often
       },
     },
     client,

@@ -29,6 +29,7 @@ func statusCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status",
 		Short:   "Show one member's view of the leader, membership and log",
+		Long:    "Show one member's view of the leader, membership and log. Without a leader, it also shows which members are down.",
 		Example: "  rowlock cluster status -o json | jq .leader_id",
 		Args:    cli.Args(0, 0),
 	}
@@ -36,7 +37,7 @@ func statusCommand(p *cli.Program) *cobra.Command {
 	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			resp, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+			resp, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{Probe: true})
 			if err != nil {
 				return err
 			}

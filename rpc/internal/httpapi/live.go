@@ -84,7 +84,8 @@ func (r *liveRequest) read() ([]live.Call, error) {
 		case (address.Path == "/v1/"+countPath) != (len(c.Body) > 0):
 			return nil, fault.Invalid("calls[%d]: %s: a body is required for %s and not allowed otherwise", i, message.Clip(c.Path), countPath)
 		}
-		calls[i] = live.Call{Path: path, Body: string(c.Body)}
+		asksMembers := address.Path == "/v1/status" || address.Path == "/v1/members"
+		calls[i] = live.Call{Path: path, Body: string(c.Body), Cheap: asksMembers}
 	}
 	return calls, nil
 }

@@ -2,9 +2,9 @@
 
 import { useState } from "preact/hooks";
 import { post } from "../api";
-import { useStatus } from "../banners";
 import { finished } from "../filter";
 import { plural } from "../format";
+import { useStatus } from "../health/members";
 import { toFailure } from "../http";
 import { go, href } from "../route";
 import type { JournalEntry, Task } from "../schema";

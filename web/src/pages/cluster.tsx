@@ -2,24 +2,23 @@ import { Crown } from "lucide";
 import { bytes, count, duration, num } from "../format";
 import { BackupPanels } from "../health/backups";
 import { MemberVerdict, problemsOf } from "../health/member";
-import { useGet } from "../query";
-import type { MemberState } from "../schema";
+import { type KnownMember, useMembers, useStatus } from "../health/members";
 import { dateTime } from "../time";
 import { Fact, Facts, Page, Panel, Pending, Tag } from "../ui/basics";
 import { Icon } from "../ui/icon";
 import "./cluster.css";
 
 export function Cluster() {
-  const status = useGet("status", {}, { every: 3000 });
-  const members = useGet("members", {}, { every: 3000 });
+  const status = useStatus(false);
+  const { members, error } = useMembers(false);
   const s = status.data;
   return (
     <Page title="Cluster">
-      {!members.data ? (
-        <Pending error={members.error} rows={3} />
+      {!members ? (
+        <Pending error={error} rows={3} />
       ) : (
         <div class="members">
-          {members.data.members.map((m) => (
+          {members.map((m) => (
             <MemberCard key={m.member.server_id} of={m} commit={num(s?.commit_index)} />
           ))}
         </div>
@@ -47,14 +46,15 @@ export function Cluster() {
   );
 }
 
-function MemberCard({ of: m, commit }: { of: MemberState; commit: number }) {
-  const c = m.condition;
+function MemberCard({ of: m, commit }: { of: KnownMember; commit: number }) {
+  const { state } = m;
+  const c = state?.condition;
   const free = num(c?.disk_free_bytes);
   const size = num(c?.disk_size_bytes);
-  const behind = commit - num(m.applied_index);
+  const behind = commit - num(state?.applied_index);
   const lag = c && c.behind_seconds > 1 ? duration(c.behind_seconds) : behind > 1000 && `${count(behind)} entries`;
   return (
-    <section class={`panel member ${m.reachable ? "" : "gone"}`}>
+    <section class={`panel member ${m.reachable === false ? "gone" : ""}`}>
       <header>
         <h2>{m.member.id}</h2>
         {m.member.leader ? (
@@ -72,10 +72,10 @@ function MemberCard({ of: m, commit }: { of: MemberState; commit: number }) {
         </p>
       ))}
       <Facts>
-        <Fact name="Address">{m.api_address || m.member.address}</Fact>
-        <Fact name="Version">{m.version}</Fact>
-        <Fact name="No contact for">{m.silent_seconds > 0 && duration(m.silent_seconds)}</Fact>
-        <Fact name="Replication lag">{m.reachable && (lag || (m.healthy ? "None" : "Unknown"))}</Fact>
+        <Fact name="Address">{state?.api_address || m.member.address}</Fact>
+        <Fact name="Version">{state?.version}</Fact>
+        <Fact name="No contact for">{state && state.silent_seconds > 0 && duration(state.silent_seconds)}</Fact>
+        <Fact name="Replication lag">{state?.reachable && (lag || (state.healthy ? "None" : "Unknown"))}</Fact>
         <Fact name="Disk">
           {size > 0 && (
             <>
