@@ -24,9 +24,10 @@ import {
 } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { isAdmin, know, scope, signedIn, signOut } from "./access";
-import { Banners, useStatus } from "./banners";
+import { Banners } from "./banners";
 import { useCounted } from "./counted";
 import { num, plural } from "./format";
+import { useStatus } from "./health/members";
 import { Access } from "./pages/access";
 import { Alerts } from "./pages/alerts";
 import { Batches } from "./pages/batches";
@@ -51,6 +52,7 @@ import type { Selection, WhoAmIResponse } from "./schema";
 import { session } from "./session";
 import { useStore } from "./store";
 import { localZone, utc } from "./time";
+import { TokenNotice } from "./token-notice";
 import { Button, Empty } from "./ui/basics";
 import { Dialogs } from "./ui/dialog";
 import { Icon } from "./ui/icon";
@@ -79,7 +81,12 @@ export function App() {
   const route = useRoute();
   const prompt = useStore(session.prompt);
   useStore(utc);
-  return prompt ? <SignIn why={prompt} /> : <Frame route={route} />;
+  return (
+    <>
+      {prompt ? <SignIn why={prompt} /> : <Frame route={route} />}
+      <TokenNotice />
+    </>
+  );
 }
 
 function Frame({ route }: { route: Route }) {

@@ -83,8 +83,10 @@ async function sendForText(request: ApiRequest, signal?: AbortSignal): Promise<s
   const token = session.token;
   const response = await open(request, signal);
   const text = await response.text().catch((e) => Promise.reject(networkFailure(e, signal)));
-  if (!response.ok) throw failureOf(response.status, parse(text), token);
-  return text;
+  if (response.ok) return text;
+  const failure = failureOf(response.status, parse(text), token);
+  const rotated = failure.status === 401 && token && session.token && session.token !== token;
+  return rotated ? sendForText(request, signal) : Promise.reject(failure);
 }
 
 /** Returns the JSON object of a successful response. Anything else, such as a proxy's sign-in page, is a failure. */

@@ -2,7 +2,7 @@
 
 import { session } from "./session";
 
-type Message = { type: "request" } | { type: "offer" | "sign-out"; token: string };
+type Message = { type: "request" } | { type: "offer" | "sign-out"; token: string } | { type: "rotate"; token: string; next: string };
 
 // The path distinguishes clusters that one proxy serves under different prefixes.
 const channel = new BroadcastChannel(`rowlock ${location.pathname}`);
@@ -14,6 +14,8 @@ channel.onmessage = ({ data }: MessageEvent<Message>) => {
     if (session.token && !session.prompt.value) broadcast({ type: "offer", token: session.token });
   } else if (data.type === "sign-out") {
     if (data.token === session.token) session.signOut("You signed out in another tab.");
+  } else if (data.type === "rotate") {
+    if (data.token === session.token) session.expect(data.next);
   } else if (requested && !session.token && session.prompt.value) {
     requested = false;
     session.signIn(data.token);
@@ -33,4 +35,10 @@ export function requestToken() {
 export function announceSignOut() {
   mayRequest = false;
   if (session.token) broadcast({ type: "sign-out", token: session.token });
+}
+
+/** Prepares all tabs that use this tab's token for its rotation. */
+export function announceRotation(next: string) {
+  broadcast({ type: "rotate", token: session.token, next });
+  session.expect(next);
 }

@@ -96,6 +96,7 @@ export class LiveStream {
         for (const { call, status, answer } of events) {
           const key = keys[call];
           if (key === undefined) continue;
+          if (status === 401) return this.suspend(0); // polling finds out whether the token was rotated or revoked
           this.failures = 0;
           this.delivered.add(key);
           answered.add(key);

@@ -1,15 +1,13 @@
-// The dialogs that create and change tokens. A secret is shown only once.
+// The dialogs that create and change tokens. token-notice.tsx shows their secrets.
 
 import { Plus, X } from "lucide";
-import { useRef } from "preact/hooks";
 import { get, post, put } from "./api";
 import { toFailure } from "./http";
 import { readName } from "./name";
-import type { Grant, RotateTokenResponse } from "./schema";
-import { newSecret } from "./secret";
-import { showStillValid } from "./still-valid";
+import type { Grant, Token } from "./schema";
+import { session } from "./session";
+import { useNewToken } from "./token-notice";
 import { Button } from "./ui/basics";
-import { Command } from "./ui/command";
 import { Form, show } from "./ui/dialog";
 import { namesIn, useDraft } from "./ui/draft";
 import { inUse, useEdit } from "./ui/edit";
@@ -22,70 +20,18 @@ interface Named {
 }
 
 export const newToken = () => show((close) => <Create close={close} />);
-export const rotateToken = (of: Named) => show((close) => <Rotate of={of} close={close} />);
+export const rotateToken = (of: Token) => show((close) => <Rotate of={of} close={close} />);
 export const changeGrants = (of: Named) => show((close) => <Change of={of} close={close} />);
 
 const day = 86400;
 const lives = { [30 * day]: "30 days", [90 * day]: "90 days", [365 * day]: "1 year", never: "Never" };
 const overlaps = { 0: "Immediately", 3600: "After an hour", [day]: "After a day", [7 * day]: "After a week" };
 
-type Made = Pick<RotateTokenResponse, "secret"> & Partial<RotateTokenResponse>;
-
-/** Closes a form, or replaces it with the secret that it created, and then with the tokens that a revocation left valid. */
-function useSecret(name: string, close: () => void) {
-  const made = useRef<Made>({ secret: "" });
-  const generated = useRef(new Map<string, ReturnType<typeof newSecret>>()).current; // by request ID
-  const once = (done: () => void) => (
-    <Once
-      name={name}
-      secret={made.current.secret}
-      close={() => {
-        done();
-        showStillValid(name, made.current.still_valid);
-      }}
-    />
-  );
-  return {
-    /** Generates a token and stores its hash. A repeated request has the same token, so the server recognizes it. */
-    async store(request: string, send: (stored: { id: string; hash: string }) => Promise<Made>) {
-      const token = generated.get(request) ?? newSecret();
-      generated.set(request, token);
-      made.current = { ...(await send(token.stored)), secret: token.secret };
-    },
-    close: () => (made.current.secret ? show(once, true) : close()),
-  };
-}
-
-function Once({ name, secret, close }: { name: string; secret: string; close: () => void }) {
-  return (
-    <form
-      onSubmit={(e) => {
-        e.preventDefault();
-        close();
-      }}
-    >
-      <h2 id="dialog-title">Token for {name}</h2>
-      <p>Copy the token now. It is shown only once, and the cluster stores only its hash.</p>
-      <div class="secret">
-        <Command text={secret} />
-      </div>
-      <p class="faint">
-        Programs read it from the file that <code>--token-file</code> names, or from <code>ROWLOCK_TOKEN</code>.
-      </p>
-      <footer>
-        <Button type="submit" look="main">
-          Done
-        </Button>
-      </footer>
-    </form>
-  );
-}
-
 function Create({ close }: { close: () => void }) {
   const producer: Typed[] = [{ role: "producer", queues: "" }];
   const { values, set, bind } = useDraft({ name: "", description: "", grants: producer, life: String(90 * day), rate: "" });
   const name = readName(values.name);
-  const made = useSecret(name, close);
+  const register = useNewToken(name);
   const token = {
     name,
     description: values.description,
@@ -94,11 +40,11 @@ function Create({ close }: { close: () => void }) {
     max_rate: Number(values.rate),
   };
   const run = (request: string) =>
-    made
-      .store(request, (stored) => post("tokens", { ...token, ...stored }))
-      .catch((e) => Promise.reject(toFailure(e).reason === "token_exists" ? inUse(name) : e));
+    register(request, (stored) => post("tokens", { ...token, ...stored })).catch((e) =>
+      Promise.reject(toFailure(e).reason === "token_exists" ? inUse(name) : e),
+    );
   return (
-    <Form title="New token" action="Create" close={made.close} run={run}>
+    <Form title="New token" action="Create" close={close} run={run}>
       <div class="columns">
         <NameField placeholder="billing" {...bind("name")} />
         <TextField label="Description" name="description" placeholder="Invoice service" {...bind("description")} />
@@ -112,13 +58,14 @@ function Create({ close }: { close: () => void }) {
   );
 }
 
-function Rotate({ of: t, close }: { of: Named; close: () => void }) {
+function Rotate({ of: t, close }: { of: Token; close: () => void }) {
   const { values, bind } = useDraft({ overlap: String(day) });
-  const made = useSecret(t.name, close);
+  const own = t.secrets.some(({ id }) => session.token.startsWith(`rowlock_${id}_`));
+  const register = useNewToken(t.name, own);
   const run = (request: string) =>
-    made.store(request, (stored) => post("tokens/{name}:rotate", { name: t.name, overlap_seconds: Number(values.overlap), ...stored }));
+    register(request, (stored) => post("tokens/{name}:rotate", { name: t.name, overlap_seconds: Number(values.overlap), ...stored }));
   return (
-    <Form title={`Rotate ${t.name}`} action="Rotate" close={made.close} run={run}>
+    <Form title={`Rotate ${t.name}`} action="Rotate" close={close} run={run}>
       <p>The new token has the same grants and lifetime as the old one.</p>
       <SelectField label="The old token expires" options={overlaps} {...bind("overlap")} />
     </Form>

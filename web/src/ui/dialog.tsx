@@ -12,11 +12,11 @@ import "./dialog.css";
 
 type Content = (close: () => void) => ComponentChildren;
 
-const current = new Store<{ id: number; content: Content; firm: boolean } | null>(null);
+const current = new Store<{ id: number; content: Content } | null>(null);
 let nextID = 0;
 
-/** Shows a dialog until its content or the user closes it. Only its content can close a firm dialog. */
-export const show = (content: Content, firm = false) => current.set({ id: nextID++, content, firm });
+/** Shows a dialog until its content or the user closes it. */
+export const show = (content: Content) => current.set({ id: nextID++, content });
 
 /** Shows the top of a dialog and focuses its first field, which may appear only when data has loaded. Call the result to stop waiting. */
 function focusFirstField(dialog: HTMLDialogElement): () => void {
@@ -50,7 +50,7 @@ export function Dialogs() {
     };
   }, [shown]);
   useEffect(() => {
-    const navigated = () => current.value?.firm || current.set(null); // a dialog belongs to its page
+    const navigated = () => current.set(null); // a dialog belongs to its page
     addEventListener("hashchange", navigated);
     return () => {
       removeEventListener("hashchange", navigated);
@@ -65,13 +65,12 @@ export function Dialogs() {
     <dialog
       ref={box}
       aria-labelledby="dialog-title"
-      onCancel={(e) => shown.firm && e.preventDefault()}
       onClose={() => !box.current?.open && close()} // the event is late: the next dialog may be open by then
       onInput={(e) => {
         edited.current ||= e.target instanceof Element && e.target.closest("form") !== null;
       }}
       // A stray click on the backdrop must not discard input, and the second click of a double click is not meant for it.
-      onMouseDown={(e) => e.target === box.current && e.detail < 2 && !shown.firm && !edited.current && close()}
+      onMouseDown={(e) => e.target === box.current && e.detail < 2 && !edited.current && close()}
     >
       <div class="sheet" key={shown.id}>
         {shown.content(close)}
