@@ -51,7 +51,7 @@ func TestJobsAreNamed(t *testing.T) {
 	s.see(t, "1 task with 1 cause")
 	s.clickInCause(t, "rotate-logs", "Delete")
 	s.confirm(t, "Delete 1 task")
-	s.closed(t)
+	s.inState(t, "Done")
 	s.expectAPI(t, "dead-letter-groups?by_schedule=true", "r.groups.map((g) => g.schedule).join()", "dump-database")
 	s.quiet(t)
 }

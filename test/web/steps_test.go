@@ -107,6 +107,7 @@ func TestDurableSteps(t *testing.T) {
 	s.fill(t, "Payload", "1")
 	signal("early", "queued for the next wait")
 
+	s.until(t, "the signal in the journal", `document.querySelector(".journal").innerText.includes("early")`)
 	s.click(t, "Retry from this step: notify")
 	s.see(t, "received signals after this step: “early”")
 	s.click(t, "Discard them")
