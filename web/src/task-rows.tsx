@@ -15,6 +15,7 @@ import { took } from "./task/took";
 import { changedAt, previewBytes, searchPage } from "./task-search";
 import { unix, useNow } from "./time";
 import { Panel, Pending, When } from "./ui/basics";
+import { readable } from "./viewer/json";
 import "./task-rows.css";
 
 interface RowProps {
@@ -48,7 +49,11 @@ export function TaskRow({ task: t, queue = true, held, focused, children, ...res
         </a>
         {job && <small>{t.id}</small>}
       </td>
-      {queue && <td class="where">{t.queue}</td>}
+      {queue && (
+        <td class="where" title={t.queue}>
+          {t.queue}
+        </td>
+      )}
       <td class="how" data-suspended={isSuspended(t)}>
         <TaskState task={t} />
       </td>
@@ -57,6 +62,7 @@ export function TaskRow({ task: t, queue = true, held, focused, children, ...res
           {contents}
         </div>
         <div class="status">
+          {t.origin_queue && `Failed in ${t.origin_queue} · `}
           <Status task={t} held={held} />
         </div>
       </td>
@@ -74,7 +80,8 @@ export function payloadPreview(t: Task): string {
   if (isEncrypted(t.payload)) return "Encrypted payload";
   const raw = fromBase64(t.payload).subarray(0, previewBytes);
   try {
-    const text = new TextDecoder("utf-8", { fatal: true }).decode(raw, { stream: true }).replace(/[\s\p{Cc}]+/gu, " ");
+    const stored = new TextDecoder("utf-8", { fatal: true }).decode(raw, { stream: true });
+    const text = (/^\s*[[{"]/.test(stored) ? readable(stored) : stored).replace(/[\s\p{Cc}]+/gu, " ");
     return raw.length < t.payload_bytes ? `${text}…` : text;
   } catch {
     return `Binary payload, ${bytes(t.payload_bytes)}`;

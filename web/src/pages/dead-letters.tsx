@@ -2,7 +2,7 @@ import { Download, PartyPopper, Pencil, RotateCcw, SearchX, Trash2 } from "lucid
 import { editTasks } from "../bulk/edit";
 import { exportTasks } from "../bulk/export";
 import { CauseSchedules, schedulesOf } from "../cause-schedules";
-import { CauseVariants } from "../cause-variants";
+import { CauseOrigins, CauseVariants } from "../cause-variants";
 import { type Filter, filterURL, needsScan, readFilter, searchParams, selection, showTasks, useRange } from "../filter";
 import { count, died, plural, quote } from "../format";
 import { operate } from "../operate";
@@ -150,7 +150,11 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
     <div class="about-cause">
       <div class="error-text">{message}</div>
       {variants}
-      <small>{[g.queue, g.kind, schedulesOf(g)].filter(Boolean).join(" · ")}</small>
+      <small>
+        {g.queue}
+        <CauseOrigins search={search} />
+        {[g.kind, schedulesOf(g)].filter(Boolean).map((part) => ` · ${part}`)}
+      </small>
     </div>
   );
   const start = (action: "retry" | "delete") => () =>
@@ -168,6 +172,7 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
         {variants}
         <small>
           <a href={href(["queues", g.queue])}>{g.queue}</a>
+          {sampled && <CauseOrigins search={search} />}
           {g.kind && ` · ${g.kind}`}
           {g.example_error && ` · ${died(g.example_reason)}`} · last <When at={g.last_at} />
           {g.tasks !== "1" && (

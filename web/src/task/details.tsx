@@ -20,6 +20,14 @@ export function TaskDetails({ task: t }: { task: Task }) {
       <Fact name="Queue">
         <a href={href(["queues", t.queue])}>{t.queue}</a>
       </Fact>
+      <Fact name="Failed in">
+        {t.origin_queue && (
+          <>
+            <a href={href(["queues", t.origin_queue])}>{t.origin_queue}</a>
+            {t.state === "dead_letter" && <span class="faint"> (a retry runs there)</span>}
+          </>
+        )}
+      </Fact>
       <Fact name="Kind">{t.kind && <a href={showTasks({ kind: t.kind, queue: t.queue })}>{t.kind}</a>}</Fact>
       <Fact name="Attempts">
         {t.attempt} of {t.max_attempts}

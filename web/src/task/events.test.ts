@@ -101,6 +101,17 @@ test("an interrupted run is shown once, with or without output", () => {
   }
 });
 
+test("a task that was requeued and then cancelled has no attempt 0, and did not run until the cancellation", () => {
+  const events = (more: Partial<Task>) => {
+    const task = { ...base, state: "cancelled", started_at: at(30), finished_at: at(40), ...more } as Task;
+    return taskEvents({ task }, 1.8e9 + 1000).flatMap((e) => (e.tone === "cancelled" ? [e.remark] : [e.title]));
+  };
+  expect(events({})).toEqual(["Enqueued", "Attempt 1 started", undefined]);
+  expect(events({ attempt: 2, errors: [error(10, 2)] }).slice(2)).toEqual(["Attempt 3 started", undefined]);
+  expect(events({ attempt: 1, errors: [error(10, 1)] }).slice(2)).toEqual(["Started", undefined]);
+  expect(events({ attempt: 1 })).toEqual(["Enqueued", "Attempt 1 started", "ran for 10 s"]);
+});
+
 test("a cancellation says why", () => {
   expect(titles({ state: "cancelled", reason: "replaced" })).toEqual(["Cancelled: replaced by another task"]);
 });

@@ -315,12 +315,26 @@ function lastStart(task: Task, changes: AuditRecord[], waits: JournalEntry[]): T
   return events;
 }
 
+/**
+ * Whether the last lease counts as an attempt, or undefined if that is uncertain. One that ended in a requeue, a snooze or a suspension
+ * does not. A task that has ended since does not say so, so this compares the attempts.
+ */
+function lastLeaseCounted({ state, attempt, errors }: Task): boolean | undefined {
+  if (state === "running" || state === "completed") return true;
+  if (state !== "cancelled" && state !== "dead_letter") return false;
+  const lastError = errors.at(-1);
+  const used = lastError ? lastError.attempt - Number(lastError.cause === "worker_lost") : 0;
+  if (attempt === 1 && used === 1) return undefined; // a manual retry starts again at 1
+  return attempt > 0 && attempt !== used;
+}
+
 /** The attempt to which the last lease belonged, or undefined if that is uncertain. */
 function attemptOfLastLease(task: Task, waits: JournalEntry[]): number | undefined {
-  // A lease that ends in a suspension is not counted. A cancelled task does not say whether it was suspended.
+  // A cancelled task does not say whether it was suspended.
   if (task.state === "cancelled" && waits.length > 0) return undefined;
-  const uncounted = task.state === "scheduled" || task.state === "blocked" || task.state === "pending";
-  return uncounted ? task.attempt + 1 : task.attempt;
+  const counted = lastLeaseCounted(task);
+  if (counted === undefined) return undefined;
+  return counted ? task.attempt : task.attempt + 1;
 }
 
 function startTitle(task: Task, attempt: number | undefined, waits: JournalEntry[]): string {
@@ -344,9 +358,9 @@ function started(task: Task, title: string): TaskEvent {
   };
 }
 
-/** How long the last lease of a finished task ran, unless a failure or an interruption ended it. */
+/** How long the last lease of a finished task ran, unless it ended before the task did. */
 function runTime(task: Task): string | undefined {
-  if (!task.finished_at || !startedAfterErrors(task) || lastWasInterrupted(task)) return undefined;
+  if (!task.finished_at || !startedAfterErrors(task) || lastWasInterrupted(task) || !lastLeaseCounted(task)) return undefined;
   const took = between(task.started_at, task.finished_at);
   return task.journal?.total ? `the last run took ${took}` : `ran for ${took}`;
 }

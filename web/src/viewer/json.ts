@@ -62,6 +62,16 @@ function toSpan(token: string): Span {
   return /^[-\w]/.test(token) ? { text: token, style: "json-literal" } : { text: token.replace(/\s/g, "") };
 }
 
+const escapePattern = /\\ud[89ab][\da-f]{2}\\ud[c-f][\da-f]{2}|\\u[\da-f]{4}|\\./gi;
+
+/** Replaces escapes such as \u00fc in JSON by their characters. It keeps those that JSON requires, and those of invisible characters. */
+export function readable(json: string): string {
+  return json.replace(escapePattern, (escaped) => {
+    const character: string = isJSON(`"${escaped}"`) ? JSON.parse(`"${escaped}"`) : "\\";
+    return /["\\\p{C}\p{Z}]/u.test(character) ? escaped : character;
+  });
+}
+
 export const textOf = (spans: Span[]) => spans.map((s) => s.text).join("");
 
 /** Indentation is limited, so that deep nesting does not take quadratic space. */

@@ -5,7 +5,7 @@ import { useMemo, useState } from "preact/hooks";
 import { bytes, decode, fromBase64, isEncrypted, isStoredElsewhere, plural } from "../format";
 import { Button, CopyButton } from "../ui/basics";
 import { Icon } from "../ui/icon";
-import { findLines, isJSON, type JSONLine, jsonLines, margin } from "./json";
+import { findLines, isJSON, type JSONLine, jsonLines, margin, readable } from "./json";
 import { Spans } from "./spans";
 import { DownloadButton, linesPerPage, Viewer } from "./viewer";
 
@@ -50,11 +50,12 @@ const large = 100;
 
 function Text({ text, base64, what, owner }: Props & { text: string }) {
   const json = useMemo(() => isJSON(text), [text]);
-  const lines = useMemo(() => (json ? jsonLines(text) : text.split("\n").map(plainLine)), [text]);
+  const lines = useMemo(() => (json ? jsonLines(readable(text)) : text.split("\n").map(plainLine)), [text]);
   const [toggled, setToggled] = useState<ReadonlySet<number>>(new Set());
   const [query, setQuery] = useState("");
   const [limit, setLimit] = useState(linesPerPage);
-  const found = useMemo(() => (query ? findLines(lines, query) : undefined), [lines, query]);
+  const wanted = json ? readable(query) : query;
+  const found = useMemo(() => (wanted ? findLines(lines, wanted) : undefined), [lines, wanted]);
   const folded = (i: number) => !found && (i > 0 && (lines[i]?.end ?? i) - i > large) !== toggled.has(i);
   const toggle = (i: number) => setToggled(new Set(toggled.has(i) ? [...toggled].filter((other) => other !== i) : [...toggled, i]));
   const shown = found?.shown ?? [];
@@ -73,7 +74,7 @@ function Text({ text, base64, what, owner }: Props & { text: string }) {
                 </button>
               )}
               {margin(depth)}
-              <Spans of={spans} query={query} />
+              <Spans of={spans} query={wanted} />
               {folded(i) && (
                 <>
                   <button type="button" class="link more" onClick={() => toggle(i)}>

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { encode } from "../format";
 import type { OutputChunk } from "../schema";
 import { seeded } from "../testing";
-import { findLines, indent, jsonLines, textOf } from "./json";
+import { findLines, indent, jsonLines, readable, textOf } from "./json";
 import { toRuns } from "./log";
 import { highlight } from "./spans";
 
@@ -30,6 +30,21 @@ test("indent agrees with JSON.stringify, whatever the whitespace", () => {
 
 test("indent keeps numbers and duplicate keys as they are", () => {
   expect(indent('{"a":9007199254740993,"a":1.10,"b":[ ]}')).toBe('{\n  "a": 9007199254740993,\n  "a": 1.10,\n  "b": []\n}');
+});
+
+test("escapes are shown as their characters, unless they are invisible or needed", () => {
+  expect(readable(String.raw`"M\u00fcller \ud83d\ude00 \u003cb\/"`)).toBe('"Müller 😀 <b/"');
+  const kept = String.raw`"\\u00fc \u0022 \n \u202e \u00a0 \ud83d \u00f`;
+  expect(readable(kept)).toBe(kept);
+});
+
+test("readable JSON has the same value", () => {
+  const random = seeded(11);
+  const parts = ["\\u00FC", "\\\\", "u0041", "\\u005c", "\\u0022", '\\"', "\\ud83d", "\\ude00", "\\u000a", "\\/", "n"];
+  for (let i = 0; i < 500; i++) {
+    const json = `"${Array.from({ length: random(6) }, () => parts[random(parts.length)]).join("")}"`;
+    expect(JSON.parse(readable(json))).toBe(JSON.parse(json));
+  }
 });
 
 test("a search shows a match with the lines that enclose it", () => {
