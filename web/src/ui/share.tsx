@@ -17,7 +17,12 @@ export function Share({ counts, total }: { counts: Record<string, number>; total
       <span>
         {count(counts.completed ?? 0)} / {count(total)}
         <span class="hidden"> completed: {text}</span>
-        {Boolean(counts.dead_letter) && <span class="error"> · {count(counts.dead_letter)} failed</span>}
+        {Boolean(counts.dead_letter) && (
+          <>
+            {" · "}
+            <span class="error unbroken">{count(counts.dead_letter)} failed</span>
+          </>
+        )}
       </span>
     </div>
   );
