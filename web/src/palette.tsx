@@ -4,6 +4,7 @@ import { Bookmark, Boxes, CalendarClock, Hash, type IconNode, Layers, Plus, Sear
 import { useState } from "preact/hooks";
 import { may } from "./access";
 import { isExpression, showTasks, toSearchText } from "./filter";
+import { useQueues, useWholeList } from "./listing";
 import { trim } from "./name";
 import type { Place } from "./place";
 import { useGet } from "./query";
@@ -22,8 +23,8 @@ const perGroup = 5;
 function Palette({ places, close }: { places: Place[]; close: () => void }) {
   const [typed, setTyped] = useState("");
   const [all, once] = [{ limit: 1000 }, { paused: true, keep: 0 }];
-  const queues = useGet("queues", all, { every: 30_000 }).data?.queues ?? [];
-  const schedules = useGet("schedules", all, once).data?.schedules ?? [];
+  const queues = useQueues().items;
+  const schedules = useWholeList("schedules", (page) => page.schedules).items ?? [];
   const cronJobs = schedules.map((s) => ({ id: s.name, name: commandOf(s) ?? "" })).filter((job) => job.name);
   const workflows = useGet("workflows", all, once).data;
   const batches = useGet("batches", all, once).data;

@@ -5,6 +5,7 @@ import { exportTasks } from "../bulk/export";
 import { useCounted } from "../counted";
 import { type Filter, finished, needsScan, readFilter, searchParams, selection, showTasks, states, useRange } from "../filter";
 import { count, num, word } from "../format";
+import { useQueues } from "../listing";
 import { useGet } from "../query";
 import { holds } from "../queue-marks";
 import { go, type Route } from "../route";
@@ -22,10 +23,10 @@ export function Tasks({ route }: { route: Route }) {
   const filter = readFilter(route);
   const range = useRange(filter);
   const change = (next: Partial<Filter>) => go(showTasks({ ...filter, ...next }));
-  const list = useGet("queues", filter.queue ? null : { limit: 1000 }, { every: 3000 }).data;
+  const list = useQueues({ every: 3000, needed: !filter.queue });
   const one = useGet("queues/{name}", filter.queue ? { name: filter.queue } : null, { every: 3000 }).data;
-  const queues = one ? [one.queue] : list?.queues;
-  const counts = useCounts(filter, range, list?.next_cursor ? undefined : queues);
+  const queues = one ? [one.queue] : list.items;
+  const counts = useCounts(filter, range, one || list.complete ? queues : undefined);
   const search = searchParams(filter, range);
   const omission = peakOmission(route.query);
   return (

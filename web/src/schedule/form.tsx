@@ -1,9 +1,9 @@
 // The dialog that creates or edits a schedule.
 
 import { get, put } from "../api";
+import { useQueues } from "../listing";
 import { readName } from "../name";
 import { aboutPayload } from "../payload-text";
-import { useGet } from "../query";
 import { go, href } from "../route";
 import type { Schedule } from "../schema";
 import { GiveUpAndCostFields } from "../task/option-fields";
@@ -63,7 +63,7 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
     settingsOf: toSettings,
     dependsOn: { "spec.expression": "spec.time_zone", "spec.time_zone": "spec.expression", "task.payload": "task.kind" },
   });
-  const queues = useGet("queues", { limit: 1000 }, { every: 60_000 });
+  const queues = useQueues().items;
   const isTask = !of || of.task !== undefined;
   const draft = applyChanges(of ?? blank, changes);
   const read = usePreview(draft, of ? "" : name, isTaken);
@@ -190,7 +190,7 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
         ))}
       </datalist>
       <datalist id="known-queues">
-        {queues.data?.queues.map((q) => (
+        {queues?.map((q) => (
           <option key={q.name} value={q.name} />
         ))}
       </datalist>

@@ -2,6 +2,7 @@ import { Code, Cpu, Hash, Layers, ListFilter, Plus, Search, Send, X } from "luci
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Filter, isExpression, toSearchText } from "../filter";
 import { quote } from "../format";
+import { useQueues } from "../listing";
 import { nameText, readName, trim } from "../name";
 import { useGet, usePoll } from "../query";
 import { go, href } from "../route";
@@ -58,7 +59,7 @@ export function FilterBar({ filter: f, change }: { filter: Filter; change: (next
   const [typed, setTyped] = useState("");
   const [editing, setEditing] = useState<Chip>();
   const text = trim(typed);
-  const queues = useGet("queues", used ? { limit: 1000 } : null, { every: 30_000 }).data?.queues ?? [];
+  const queues = useQueues({ needed: used }).items ?? [];
   const workers = useGet("workers", used ? {} : null, { every: 30_000 }).data?.workers ?? [];
   const kindLike = /^(?=.*[a-z])[\w.:/-]{2,}$/i.test(text);
   const kinds = usePoll(kindLike ? ["kinds", text] : null, (signal) => findKinds(text, signal), { paused: true }).data ?? [];
