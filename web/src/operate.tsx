@@ -3,6 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { post } from "./api";
+import { SkippedByGuard } from "./bulk/forecast";
 import { StateCounts } from "./bulk/state-counts";
 import { useCounted } from "./counted";
 import { count, num, plural } from "./format";
@@ -84,21 +85,22 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
             <ul>
               {n.examples.slice(0, 3).map((t) => (
                 <li key={t.id}>
-                  <code>{t.id}</code> {t.queue} {jobOf(t) && `· ${jobOf(t)}`} <TaskState task={t} />
+                  <code>{t.id}</code>{" "}
+                  <span class="grow">
+                    {t.queue} {jobOf(t) && `· ${jobOf(t)}`}
+                  </span>{" "}
+                  <TaskState task={t} />
                 </li>
               ))}
             </ul>
           </>
         )}
       </div>
-      {skipped > 0 && (
-        <p>
-          <b>{plural(skipped, "task is", "tasks are")} skipped</b> because a dependency failed and is not part of this retry, one that had
-          to fail has completed, or the failure was compensated. Retry a failed dependency first, or run a task from its own page.
-        </p>
-      )}
+      <SkippedByGuard tasks={skipped} />
       {action === "retry" && !selection.states?.length && <p>Delayed tasks that have never failed are left out.</p>}
-      {action === "retry" && selection.states?.includes("scheduled") && <p>Delayed tasks run now, even if they have never failed.</p>}
+      {action === "retry" && selection.states?.includes("scheduled") && (
+        <p>Delayed tasks run now, even if they have never failed. Sleeping runs are left out.</p>
+      )}
       {action === "delete" && <p>The tasks and their payloads are deleted permanently.</p>}
       {action === "delete" && !selection.states?.length && <p>Running, completed and cancelled tasks are left out.</p>}
       {action === "cancel" && <p>Workers are told to stop the tasks that are running.</p>}

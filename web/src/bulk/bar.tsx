@@ -35,8 +35,8 @@ export function BulkBar({ filter, range, tasks, clear, changed }: Props) {
         {name}
       </Button>
     );
-  const action = (name: ActionName, icon: IconNode, needs: Method) => {
-    const { verb, states } = actions[name];
+  const action = (name: ActionName, icon: IconNode) => {
+    const { verb, states, needs } = actions[name];
     if (!all) return button(verb, icon, needs, states, () => changeSelected(name, target));
     const run = () => operate({ action: name, selection: selection(filter, range), what: "all matching tasks" });
     const covered = states.filter((s) => name === "delete" || !finished(s));
@@ -48,15 +48,15 @@ export function BulkBar({ filter, range, tasks, clear, changed }: Props) {
       <label>
         <input type="checkbox" checked={all} onChange={(e) => setAll(e.currentTarget.checked)} /> All that match
       </label>
-      {action("retry", RotateCcw, "RetryTasks")}
+      {action("retry", RotateCcw)}
       {button("Edit", Pencil, "EditTasks", editable, () => editTasks(target))}
       {button("Move", FolderInput, "MoveTasks", editable, () => moveTasks(target))}
       {button("Reschedule", CalendarClock, "RescheduleTask", ["scheduled", "pending"], () => rescheduleTasks(target))}
       <Button small icon={Download} onClick={() => exportTasks(target)}>
         Export
       </Button>
-      {action("cancel", Ban, "CancelTasks")}
-      {action("delete", Trash2, "DeleteTasks")}
+      {action("cancel", Ban)}
+      {action("delete", Trash2)}
       <Button small look="quiet" icon={X} aria-label="Clear the selection" onClick={clear} />
     </div>
   );

@@ -5,6 +5,7 @@ import { useMemo, useState } from "preact/hooks";
 import { post } from "../api";
 import { count, decodeExactly, encode, plural } from "../format";
 import type { Task } from "../schema";
+import { keepsWaiting } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import { conflict, overwrites } from "../ui/edit";
 import { Field } from "../ui/field";
@@ -20,7 +21,8 @@ import {
   typeChange,
   typedJSON,
 } from "./payload-fields";
-import { chunks, editable, loadTarget, parentsFirst, type Step, type Target, unchanged } from "./target";
+import type { Step } from "./run";
+import { editable, inChunks, loadTarget, parentsFirst, type Target, unchanged } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 import { ValueInput } from "./value-input";
 import "./edit.css";
@@ -73,14 +75,16 @@ function Edit(dialog: DialogProps) {
   const retry = choice ?? (parsed.length > 0 && parsed.every((p) => p.task.state === "dead_letter"));
   const changed = useMemo(() => changes(parsed, edit), [parsed, edit]);
 
-  const plan = async (shown: Task[]): Promise<Step[]> => {
+  const plan = async (shown: Task[], signal: AbortSignal): Promise<Step[]> => {
     // The tasks are read again, so that the edit keeps what others have changed since the dialog opened.
-    const current = parentsFirst(unchanged(shown, await loadTarget(target, { states: editable, payloads: true }))).map(parse);
+    const current = parentsFirst(unchanged(shown, await loadTarget(target, { states: editable, payloads: true, signal }))).map(parse);
     checkConflicts(parsed, current, edit);
     const all = changes(current, edit).map((p) => ({ id: p.task.id, payload: encode(replace(p.text, p.replacements)) }));
     const guard = retry && { keep_dependencies: true, unfinished_only: true };
-    return chunks(all, (c) => c.payload.length).map(
-      (corrections) => (request_id) => post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id, ...guard }),
+    return inChunks(
+      all,
+      (corrections, request_id, signal) => post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id, ...guard }, signal),
+      (c) => c.payload.length,
     );
   };
   const type = (field: PayloadField, text: string | undefined) => {
@@ -90,17 +94,21 @@ function Edit(dialog: DialogProps) {
     setTyped(next);
   };
   const [example] = changed;
+  const waiting = retry ? changed.filter((p) => keepsWaiting(p.task)).length : 0;
+  const retriesAll = retry && waiting === 0;
   const unaffected = parsed.length - changed.length;
   const unreadable = parsed.filter((p) => p.leaves.length === 0).length;
   return (
     <TargetForm
       {...dialog}
       title="Edit payloads"
-      verb={retry ? "Edit and retry" : "Edit"}
-      done={retry ? "Edited and retried" : "Edited"}
+      verb={retriesAll ? "Edit and retry" : "Edit"}
+      done={retriesAll ? "Edited and retried" : "Edited"}
       blocked={edit.values.size < typed.size}
       loaded={loaded}
       tasks={changed.map((p) => p.task)}
+      needs={retry ? "CorrectTasks" : "EditTasks"}
+      retries={retry}
       plan={plan}
     >
       {unreadable > 0 && (
@@ -146,6 +154,7 @@ function Edit(dialog: DialogProps) {
           <small>Otherwise each task keeps its state and run time. The previous payload is not kept.</small>
         </span>
       </label>
+      {waiting > 0 && <p>{plural(waiting, "task is", "tasks are")} edited but not run now: a retry does not end a sleep or a wait.</p>}
     </TargetForm>
   );
 }

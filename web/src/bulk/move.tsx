@@ -1,9 +1,10 @@
 import { useId, useState } from "preact/hooks";
+import { may } from "../access";
 import { post } from "../api";
-import { useGet } from "../query";
+import { useQueues } from "../listing";
 import { show } from "../ui/dialog";
 import { Field } from "../ui/field";
-import { chunks, editable, type Target } from "./target";
+import { editable, inChunks, type Target } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 
 export const moveTasks = (target: Target) => show((close) => <Move target={target} close={close} />);
@@ -12,9 +13,10 @@ function Move(dialog: DialogProps) {
   const loaded = useTarget(dialog.target, editable);
   const [typed, setTyped] = useState("");
   const queue = typed.trim();
-  const queues = useGet("queues", { limit: 1000 }, { every: 30_000 }).data?.queues;
+  const { items: queues, complete } = useQueues();
   const list = useId();
-  const isNew = queue && queues && !queues.some((q) => q.name === queue);
+  // The list has only the queues that the user may see.
+  const isNew = queue && complete && may("MoveTasks", queue) && !queues?.some((q) => q.name === queue);
   return (
     <TargetForm
       {...dialog}
@@ -23,7 +25,14 @@ function Move(dialog: DialogProps) {
       done="Moved"
       blocked={!queue}
       loaded={loaded}
-      plan={(tasks) => chunks(tasks.map((t) => t.id)).map((ids) => (request_id) => post("tasks:move", { ids, queue, request_id }))}
+      needs="MoveTasks"
+      leaveOut={[{ applies: (t) => t.queue === queue, why: "already in this queue" }]}
+      plan={(tasks) =>
+        inChunks(
+          tasks.map((t) => t.id),
+          (ids, request_id, signal) => post("tasks:move", { ids, queue, request_id }, signal),
+        )
+      }
     >
       <Field label="Queue" name="queue" hint={isNew ? "This creates a new queue." : "Each task keeps its ID, state and run time."}>
         <input required autofocus autocomplete="off" list={list} value={typed} onInput={(e) => setTyped(e.currentTarget.value)} />

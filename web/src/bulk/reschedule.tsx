@@ -1,11 +1,14 @@
 import { useState } from "preact/hooks";
 import { post } from "../api";
+import { plural } from "../format";
 import { toFailure } from "../http";
+import { isSuspended } from "../journal/entries";
 import type { Task } from "../schema";
 import { displayZone, fromInput, unix } from "../time";
 import { show } from "../ui/dialog";
 import { Field } from "../ui/field";
-import { chunks, mapParallel, type Step, type Target } from "./target";
+import type { Step } from "./run";
+import { parallel, type Target } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 
 export const rescheduleTasks = (target: Target) => show((close) => <Reschedule target={target} close={close} />);
@@ -16,17 +19,20 @@ function Reschedule(dialog: DialogProps) {
   const [priority, setPriority] = useState("");
   const run_at = fromInput(time);
   const change = { ...(run_at && { run_at }), ...(priority && { priority: Number(priority) }) };
-  // The API reschedules one task per request.
-  const one = (id: string, request_id: string) =>
-    post("tasks/{id}:reschedule", { id, ...change, request_id }).then(
-      () => ({}),
-      (e) => {
-        const failure = toFailure(e);
-        return failure.transient ? Promise.reject(failure) : { error: { code: failure.status, message: failure.message, reason: "" } };
-      },
-    );
-  const plan = (tasks: Task[]): Step[] =>
-    chunks(tasks).map((chunk) => async (request) => ({ results: await mapParallel(chunk, (t) => one(t.id, `${request}-${t.id}`)) }));
+  // The API reschedules one task per request, so it reports the refusal of a task as the failure of the request.
+  const step = ({ id }: Task): Step => ({
+    tasks: 1,
+    send: (request_id, signal) =>
+      post("tasks/{id}:reschedule", { id, ...change, request_id }, signal).then(
+        () => ({ results: [{}] }),
+        (e) => {
+          const { transient, status, message, reason } = toFailure(e);
+          if (transient || status === 401 || status === 403) throw e;
+          return { results: [{ error: { code: status, message, reason } }] };
+        },
+      ),
+  });
+  const sleeping = loaded.data?.filter(isSuspended).length ?? 0;
   const past = run_at && unix(run_at) < Date.now() / 1000;
   return (
     <TargetForm
@@ -36,8 +42,16 @@ function Reschedule(dialog: DialogProps) {
       done="Rescheduled"
       blocked={!run_at && !priority}
       loaded={loaded}
-      plan={plan}
+      needs="RescheduleTask"
+      leaveOut={[{ applies: (t) => !run_at && t.priority === change.priority, why: "the priority is the same" }]}
+      plan={(tasks) => tasks.map(step)}
+      parallel={parallel}
     >
+      {sleeping > 0 && (
+        <p>
+          <b>{plural(sleeping, "task is", "tasks are")} sleeping.</b> A new run time ends the sleep at that time, and the next step runs.
+        </p>
+      )}
       <Field label="Run at" hint={past ? "This time is in the past: the tasks run now." : `In ${displayZone()}. Leave empty to keep it.`}>
         <input type="datetime-local" autofocus value={time} onInput={(e) => setTime(e.currentTarget.value)} />
       </Field>

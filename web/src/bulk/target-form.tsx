@@ -1,13 +1,18 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import { type Method, may } from "../access";
 import { requestID } from "../api";
-import { plural, word } from "../format";
-import { type Loaded, usePoll } from "../query";
+import { count, plural, word } from "../format";
+import { usePoll } from "../query";
 import type { Task, TaskState } from "../schema";
 import { Problem } from "../ui/basics";
 import { Form } from "../ui/dialog";
+import { SkippedByGuard, useRetryForecast } from "./forecast";
+import { BulkRun, type Step } from "./run";
 import { countByState, StateCounts } from "./state-counts";
-import { loadTarget, planRunner, report, type Step, type Target } from "./target";
+import { loadTarget, type Target } from "./target";
+import { useRun } from "./use-run";
+import "./target-form.css";
 
 export interface DialogProps {
   target: Target;
@@ -16,10 +21,35 @@ export interface DialogProps {
   close: () => void;
 }
 
-/** Loads a target once, for a dialog. */
-export function useTarget(target: Target, states: TaskState[], payloads = false): Loaded<Task[]> & { states: TaskState[] } {
+/** Loads a target once, for a dialog. Closing the dialog stops the loading. */
+export function useTarget(target: Target, states: TaskState[], payloads = false) {
   const [key] = useState(requestID);
-  return { ...usePoll(["target", key], (signal) => loadTarget(target, { states, payloads, signal }), { paused: true }), states };
+  const [read, progressed] = useState(0);
+  const loaded = usePoll(["target", key], (signal) => loadTarget(target, { states, payloads, signal, progressed }), { paused: true });
+  return { ...loaded, states, read };
+}
+
+type LoadedTarget = ReturnType<typeof useTarget>;
+
+export const LoadingTarget = ({ of: { error, read } }: { of: LoadedTarget }) =>
+  error ? <Problem error={error} /> : <p class="faint">Loading tasks…{read > 0 && ` ${count(read)} so far.`}</p>;
+
+/** Tasks that a change would not affect, and why. The reason follows "3 tasks are left out:". */
+export interface Exclusion {
+  applies: (task: Task) => boolean;
+  why: string;
+}
+
+/** Returns the tasks to which no exclusion applies, and a sentence for each exclusion that took some. */
+function exclude(tasks: Task[], exclusions: Exclusion[]) {
+  const remarks: string[] = [];
+  let rest = tasks;
+  for (const { applies, why } of exclusions) {
+    const kept = rest.filter((t) => !applies(t));
+    if (kept.length < rest.length) remarks.push(`${plural(rest.length - kept.length, "task is", "tasks are")} left out: ${why}.`);
+    rest = kept;
+  }
+  return { tasks: rest, remarks };
 }
 
 interface Props extends DialogProps {
@@ -27,43 +57,70 @@ interface Props extends DialogProps {
   verb: string;
   /** The past tense of the verb. */
   done: string;
+  /** The method that the steps call. Tasks in queues for which the user may not call it are left out. */
+  needs: Method;
   danger?: boolean;
   blocked?: boolean;
-  loaded: ReturnType<typeof useTarget>;
+  loaded: LoadedTarget;
   /** The tasks to change, if not all that were loaded. */
   tasks?: Task[];
-  plan: (tasks: Task[]) => Promise<Step[]> | Step[];
+  leaveOut?: Exclusion[];
+  /** Whether the change is subject to the retry guard. */
+  retries?: boolean;
+  plan: (tasks: Task[], signal: AbortSignal) => Promise<Step[]> | Step[];
+  /** How many steps may be in flight, if their order does not matter. */
+  parallel?: number;
   children?: ComponentChildren;
 }
 
-/** A dialog that counts tasks by state, changes them, and reports the outcome. */
-export function TargetForm({ target, about, loaded, tasks = loaded.data, verb, done, blocked, plan, children, ...form }: Props) {
-  const [runPlan] = useState(planRunner);
-  const run = async (id: string) => {
-    const shown = tasks ?? [];
-    report(done, shown.length, await runPlan(id, () => plan(shown)));
-    target.changed?.();
-  };
+/** A dialog that counts tasks by state, changes them, shows its progress and reports the outcome. */
+export function TargetForm(props: Props) {
+  const { target, about, loaded, verb, done, needs, leaveOut = [], plan, parallel = 1 } = props;
+  const forbidden = { applies: (t: Task) => !may(needs, t.queue), why: "your access does not allow this change in their queue" };
+  const { tasks, remarks } = exclude(props.tasks ?? loaded.data ?? [], [forbidden, ...leaveOut]);
+  const { submit, busy, run } = useRun({
+    prepare: async (signal) => new BulkRun(done, tasks.length, await plan(tasks, signal)),
+    parallel,
+    changed: target.changed,
+  });
+  const started = busy || run !== undefined;
+  const { skipped, exact } = useRetryForecast(props.retries && !started ? tasks : []);
+  const expected = tasks.length - skipped;
+  const counted = expected > 0 ? `${verb} ${exact ? "" : "up to "}${plural(expected, "task")}` : verb;
   const omitted = "tasks" in target && loaded.data ? target.tasks.length - loaded.data.length : 0;
   return (
-    <Form {...form} action={tasks?.length ? `${verb} ${plural(tasks.length, "task")}` : verb} blocked={blocked || !tasks?.length} run={run}>
+    <Form
+      title={props.title}
+      action={busy ? verb : run ? "Continue" : counted}
+      danger={props.danger}
+      blocked={!run && (props.blocked || expected === 0)}
+      run={submit}
+      close={props.close}
+    >
       {about}
       <div aria-live="polite">
-        {loaded.data ? (
-          <StateCounts of={countByState(tasks?.length ? tasks : loaded.data)} />
-        ) : loaded.error ? (
-          <Problem error={loaded.error} />
-        ) : (
-          <p class="faint">Loading tasks…</p>
-        )}
+        {loaded.data ? <StateCounts of={countByState(tasks.length ? tasks : loaded.data)} /> : <LoadingTarget of={loaded} />}
         {(omitted > 0 || loaded.data?.length === 0) && (
           <p>
             {omitted > 0 ? `${plural(omitted, "selected task is", "selected tasks are")} left out.` : "No tasks match."} This action applies
             to these states: {loaded.states.map((s) => word(s).toLowerCase()).join(", ")}.
           </p>
         )}
+        {remarks.map((remark) => (
+          <p key={remark}>{remark}</p>
+        ))}
+        <SkippedByGuard tasks={skipped} />
       </div>
-      {children}
+      {/* The rest of the tasks must get the same change as the first. */}
+      <fieldset class="bulk-fields" disabled={started}>
+        {props.children}
+      </fieldset>
+      {started && (
+        <div class="wide-progress bulk-progress">
+          <progress max={run?.total} value={run ? run.changed + run.refused : 0} aria-label="Progress" />
+          <p>{run?.summary() ?? "Checking the tasks…"}</p>
+        </div>
+      )}
     </Form>
   );
 }

@@ -3,24 +3,7 @@ import { decode, encode } from "../format";
 import type { Task } from "../schema";
 import { seeded } from "../testing";
 import { exportLine, exportRefusal } from "./export";
-import { chunks, planRunner, report } from "./target";
-
-test("a retry repeats the requests of the first attempt", async () => {
-  const sent: string[] = [];
-  const run = planRunner();
-  const plan = (name: string) => () =>
-    [1, 2].map(() => async (id: string) => {
-      if (sent.push(`${name} ${id}`) === 2) throw new Error("502");
-      return { results: [{}] };
-    });
-  await expect(run("r", plan("first"))).rejects.toThrow("502");
-  expect(await run("r", plan("second"))).toHaveLength(2);
-  expect(sent).toEqual(["first r-0", "first r-1", "first r-0", "first r-1"]);
-});
-
-test("a change that was refused is not reported as a success", () => {
-  expect(() => report("Deleted", 1, [{ error: { code: 9, message: "it is running", reason: "" } }])).toThrow("it is running");
-});
+import { chunks } from "./target";
 
 test("requests are bounded by count and size", () => {
   expect(chunks(Array(1001).fill(0)).map((c) => c.length)).toEqual([500, 500, 1]);

@@ -1,13 +1,12 @@
-// Changes that the browser makes task by task, because the server has no bulk operation for them.
+// The tasks of a change that the browser makes itself, because the server has no bulk operation for it.
 
 import { get } from "../api";
 import type { SearchParams } from "../filter";
-import { count, plural } from "../format";
+import { count } from "../format";
 import { Failure } from "../http";
-import type { Task, TaskResult, TaskState } from "../schema";
-import { isUnmetDependency, unmetDependency } from "../task/retry-guard";
+import type { Task, TaskState } from "../schema";
 import { searchPage } from "../task-search";
-import { note } from "../ui/notes";
+import type { Step } from "./run";
 
 /** The tasks that the user has selected, or all that match a search. */
 export type Target = ({ tasks: Task[] } | { search: SearchParams }) & { changed?: () => void };
@@ -17,24 +16,21 @@ export const editable: TaskState[] = ["scheduled", "blocked", "pending", "dead_l
 
 export const maxTasks = 50_000;
 const maxPayloadBytes = 128 << 20;
-const parallel = 4;
 
-/** Maps items with a few requests in flight at a time. */
-export async function mapParallel<T, R>(items: T[], map: (item: T) => Promise<R>): Promise<R[]> {
-  const results: R[] = [];
-  for (let i = 0; i < items.length; i += parallel) results.push(...(await Promise.all(items.slice(i, i + parallel).map(map))));
-  return results;
-}
+/** How many requests for single tasks are in flight at a time. */
+export const parallel = 4;
 
 interface LoadOptions {
   /** The states that the change applies to. */
   states: TaskState[];
   payloads?: boolean;
-  signal?: AbortSignal;
+  signal: AbortSignal;
+  /** Receives the number of tasks that have been read. */
+  progressed?: (tasks: number) => void;
 }
 
 /** Reads the current version of a target's tasks. */
-export async function loadTarget(target: Target, { states, payloads, signal }: LoadOptions): Promise<Task[]> {
+export async function loadTarget(target: Target, { states, payloads, signal, progressed }: LoadOptions): Promise<Task[]> {
   const omit_payload = !payloads;
   if ("tasks" in target) {
     const read = ({ id }: Task) =>
@@ -42,7 +38,12 @@ export async function loadTarget(target: Target, { states, payloads, signal }: L
         ({ task }) => (states.includes(task.state) ? [task] : []),
         (e) => (e instanceof Failure && e.status === 404 ? [] : Promise.reject(e)),
       );
-    return (await mapParallel(target.tasks, read)).flat();
+    const found: Task[] = [];
+    for (let i = 0; i < target.tasks.length; i += parallel) {
+      found.push(...(await Promise.all(target.tasks.slice(i, i + parallel).map(read))).flat());
+      progressed?.(found.length);
+    }
+    return found;
   }
   const named = target.search.states ?? [];
   const wanted = states.filter((s) => named.length === 0 || named.includes(s));
@@ -55,6 +56,7 @@ export async function loadTarget(target: Target, { states, payloads, signal }: L
     }
     if (tasks.size > maxTasks || bytes > maxPayloadBytes)
       throw new Error(`The browser handles up to ${count(maxTasks)} tasks or 96 MiB at once. Narrow the filter, or use the CLI.`);
+    progressed?.(tasks.size);
     cursor = page.next_cursor;
   }
   return [...tasks.values()];
@@ -85,27 +87,11 @@ export function chunks<T>(items: T[], size: (item: T) => number = () => 0): T[][
   return all;
 }
 
-/** A request for some of the tasks. */
-export type Step = (requestID: string) => Promise<{ results: Pick<TaskResult, "error">[] }>;
-
-/** Returns a function that runs a plan. A retry with the same request ID sends the same requests, so that each is applied once. */
-export function planRunner() {
-  let last: { requestID: string; steps: Step[] } | undefined;
-  return async (requestID: string, plan: () => Promise<Step[]> | Step[]) => {
-    if (last?.requestID !== requestID) last = { requestID, steps: await plan() };
-    const results: Pick<TaskResult, "error">[] = [];
-    for (const [i, step] of last.steps.entries()) results.push(...(await step(`${requestID}-${i}`)).results);
-    return results;
-  };
-}
-
-/** Reports what happened to the tasks that were shown. It throws if none of them was changed. */
-export function report(done: string, shown: number, results: Pick<TaskResult, "error">[]) {
-  const errors = results.flatMap((r) => (r.error?.code ? [isUnmetDependency(r.error) ? unmetDependency : r.error.message] : []));
-  const changed = results.length - errors.length;
-  const reason = errors[0] ?? "the state has changed since the list was loaded";
-  if (changed === 0) throw new Error(`No task was changed: ${reason}.`);
-  const summary = `${done} ${plural(changed, "task")}`;
-  if (changed < shown) note(`${summary}. ${plural(shown - changed, "task was", "tasks were")} not changed: ${reason}.`, true);
-  else note(summary);
+/** Returns the steps that send the items in chunks. */
+export function inChunks<T>(
+  items: T[],
+  send: (chunk: T[], ...rest: Parameters<Step["send"]>) => ReturnType<Step["send"]>,
+  size?: (item: T) => number,
+): Step[] {
+  return chunks(items, size).map((chunk) => ({ tasks: chunk.length, send: (id, signal) => send(chunk, id, signal) }));
 }

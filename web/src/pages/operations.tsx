@@ -2,6 +2,7 @@ import { OctagonX, SquareStack } from "lucide";
 import { post } from "../api";
 import { and, showTasks } from "../filter";
 import { count, duration, num, plural, quote, word } from "../format";
+import { useListing } from "../listing";
 import { startedHere, verbs } from "../operate";
 import { useGet, usePoll } from "../query";
 import { href, type Route } from "../route";
@@ -10,6 +11,7 @@ import { FewTasks, fewTasks } from "../task-rows";
 import { unix } from "../time";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, State, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
+import { ListFooter } from "../ui/listing";
 import { Unavailable } from "../ui/unavailable";
 
 export function Operations({ route }: { route: Route }) {
@@ -24,11 +26,17 @@ function scope({ selection: s }: Operation): string {
   return [states, s.kind && `of kind ${s.kind}`, s.queue && `in ${s.queue}`, s.where && `where ${s.where}`].filter(Boolean).join(" ");
 }
 
-/** The expected count includes the tasks that a retry skips, and their number is known only once it is done. */
+/** The expected count includes the tasks that are skipped, and their number is known only once the operation is done. */
 function amount(o: Operation): string {
-  const matching = Math.max(num(o.expected), num(o.matched));
-  if (!o.selection.keep_dependencies) return plural(matching, "task");
-  return o.state === "done" ? plural(num(o.matched) - num(o.dependency_failed), "task") : `up to ${plural(matching, "task")}`;
+  if (o.state === "done") return plural(o.changed, "task");
+  return `up to ${plural(Math.max(num(o.expected), num(o.matched)), "task")}`;
+}
+
+/** The state `done` means only that the operation has visited all tasks. */
+function Outcome({ of: o }: { of: Operation }) {
+  if (o.state !== "done") return <State of={o.state} />;
+  if (num(o.changed) === 0) return <State of="incomplete" label="Nothing changed" />;
+  return num(o.failed) > 0 ? <State of="incomplete" label={`${count(o.failed)} failed`} /> : <State of="done" />;
 }
 
 function Progress({ of: o }: { of: Operation }) {
@@ -39,12 +47,12 @@ function Progress({ of: o }: { of: Operation }) {
 }
 
 function OperationList() {
-  const { data, error } = useGet("operations", { limit: 200 }, { every: 3000 });
+  const { items, error, ...footer } = useListing("operations", (page) => page.operations, {});
   return (
     <Page title="Operations">
-      {!data ? (
+      {!items ? (
         <Pending error={error} />
-      ) : data.operations.length === 0 ? (
+      ) : items.length === 0 ? (
         <Empty icon={SquareStack} title="No operations">
           <p>An operation retries, cancels or deletes all tasks that match a filter. It is listed here for a week.</p>
         </Empty>
@@ -62,13 +70,13 @@ function OperationList() {
                 </tr>
               </thead>
               <tbody>
-                {data.operations.map((o) => (
+                {items.map((o) => (
                   <tr key={o.id}>
                     <th scope="row" class="long">
                       <a href={href(["operations", o.id])}>{verbs[o.action]}</a> <span class="faint">{scope(o)}</span>
                     </th>
                     <td>
-                      <State of={o.state} />
+                      <Outcome of={o} />
                     </td>
                     <td>
                       <Progress of={o} />
@@ -84,6 +92,7 @@ function OperationList() {
           </div>
         </Panel>
       )}
+      <ListFooter {...footer} />
     </Page>
   );
 }
@@ -111,7 +120,7 @@ function OperationPage({ id }: { id: string }) {
       above={<a href={href("operations")}>Operations</a>}
       title={
         <>
-          {verbs[o.action]} {amount(o)} <State of={o.state} />
+          {verbs[o.action]} {amount(o)} <Outcome of={o} />
         </>
       }
       actions={

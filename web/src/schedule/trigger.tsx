@@ -10,6 +10,7 @@ import { go, href } from "../route";
 import type { Schedule } from "../schema";
 import { dayTime } from "../time";
 import { ActionButton } from "../ui/action";
+import { useClosed } from "../ui/closed";
 import { Form, show } from "../ui/dialog";
 import { note } from "../ui/notes";
 import { targetOf } from "./history";
@@ -61,8 +62,10 @@ export function TriggerButton({ of: schedule, small = false }: { of: Schedule; s
 }
 
 function ReplaceForm({ of: s, trigger, close }: { of: Schedule; trigger: (requestID: string) => Promise<void>; close: () => void }) {
+  const closed = useClosed();
   const run = async (request_id: string) => {
-    await cancelRuns(s, request_id);
+    await cancelRuns(s, request_id, closed);
+    if (closed.aborted) return note(`Stopped. The earlier run of ${s.name} was told to cancel, and no new run was triggered.`, true);
     if (s.queued_at) return note(`Started the held tick of ${s.name}`);
     await trigger(request_id).catch((e) => {
       if (toFailure(e).reason !== "schedule_overlap") throw e;
@@ -91,7 +94,7 @@ function ReplaceForm({ of: s, trigger, close }: { of: Schedule; trigger: (reques
 const patience = 15_000;
 
 /** Cancels the runs that the user has seen, and no later ones. It waits for them to end, which takes a while for a large workflow. */
-async function cancelRuns(s: Schedule, requestID: string) {
+async function cancelRuns(s: Schedule, requestID: string, stop: AbortSignal) {
   const ids = s.live_task_ids;
   const requests = [
     ...(ids.length ? [post("tasks:cancel", { ids, request_id: `${requestID}-tasks` })] : []),
@@ -101,7 +104,7 @@ async function cancelRuns(s: Schedule, requestID: string) {
   // A refusal does not matter if the run has ended by itself.
   const refused = (await Promise.allSettled(requests)).find((r) => r.status === "rejected");
   const deadline = Date.now() + patience;
-  while (unfinished(await read(s.name)).some((id) => unfinished(s).includes(id))) {
+  while (!stop.aborted && unfinished(await read(s.name)).some((id) => unfinished(s).includes(id))) {
     if (refused) throw refused.reason;
     if (Date.now() > deadline) throw new Error("The earlier run has not ended yet. Try again in a moment.");
     await new Promise((resolve) => setTimeout(resolve, 250));

@@ -3,6 +3,7 @@
 import { useState } from "preact/hooks";
 import { finished } from "../filter";
 import { toFailure } from "../http";
+import { isSuspended } from "../journal/entries";
 import type { Task } from "../schema";
 import { Warning } from "../ui/basics";
 import { listSteps } from "../workflow/steps";
@@ -12,6 +13,9 @@ export const unmetDependency =
   "a task that it depends on did not complete, one whose failure it handles is no longer failed, or its failure was compensated";
 
 export const isUnmetDependency = (refusal: { reason: string }) => refusal.reason === "dependency_failed";
+
+/** A retry does not end a sleep or a wait. It runs such a task only if the task is also retrying a step. */
+export const keepsWaiting = (t: Task) => (t.state === "blocked" || isSuspended(t)) && !t.failing_step;
 
 /**
  * A task that was shown as completed runs again, and a cancelled one does unless it has been retried already. One that was shown as

@@ -1,0 +1,37 @@
+// Predicts how many tasks the retry guard will refuse, so that a button does not count them.
+
+import { post } from "../api";
+import { finished } from "../filter";
+import { num, plural } from "../format";
+import { usePoll } from "../query";
+import type { Task } from "../schema";
+
+/** As many IDs as fit in a filter. */
+const maxIDs = 240;
+
+const parentsOf = (t: Task) => [...t.dependencies.map((d) => d.task_id), ...(t.failure ? [t.failure.task_id] : [])];
+
+const dependsOnOthers = (t: Task) => parentsOf(t).length > 0 || Boolean(t.workflow_id) || t.reason === "dependency_failed";
+
+/** The server counts only dead letters. `exact` is false if it may refuse more than `skipped`. */
+export function useRetryForecast(tasks: Task[]): { skipped: number; exact: boolean } {
+  const dead = tasks.filter((t) => t.state === "dead_letter");
+  const parents = new Set(dead.flatMap(parentsOf));
+  const ids = dead.some(dependsOnOthers) ? dead.filter((t) => dependsOnOthers(t) || parents.has(t.id)).map((t) => t.id) : [];
+  const countable = ids.length > 0 && ids.length <= maxIDs;
+  const { data } = usePoll(countable ? ["retry forecast", ids] : null, (signal) =>
+    post("operations:count", { action: "retry", selection: { states: ["dead_letter"], where: `id in ${JSON.stringify(ids)}` } }, signal),
+  );
+  const counted = ids.length === 0 || Boolean(data?.complete);
+  // A cancelled task is also refused if it has been retried already, which the task does not show.
+  const guardsCopy = tasks.some((t) => t.state === "cancelled" || (finished(t.state) && dependsOnOthers(t)));
+  return { skipped: data?.complete ? num(data.dependency_failed) : 0, exact: counted && !guardsCopy };
+}
+
+export const SkippedByGuard = ({ tasks }: { tasks: number }) =>
+  tasks > 0 ? (
+    <p>
+      <b>{plural(tasks, "task is", "tasks are")} skipped</b> because a dependency failed and is not part of this retry, one that had to fail
+      has completed, or the failure was compensated. Retry a failed dependency first, or run a task from its own page.
+    </p>
+  ) : null;
