@@ -30,7 +30,11 @@ type route struct {
 // know. A route that was released without query fields ignores them, and must keep doing so after
 // it gains a field.
 func (rt *route) refusesUnknownQuery() bool {
-	return rt.declaresQuery() && rt.method != pb.WorkerService_ListWorkers_FullMethodName
+	switch rt.method {
+	case pb.WorkerService_ListWorkers_FullMethodName, pb.WorkerService_GetWorker_FullMethodName, pb.ClusterService_GetStatus_FullMethodName:
+		return false
+	}
+	return rt.declaresQuery()
 }
 
 // declaresQuery reports whether the description puts any field in the query.
