@@ -17,11 +17,8 @@ TAG_SIZE = 16
 
 _NONCE_PREFIX_SIZE = 16
 _WORD_MASK = 0xFFFFFFFF
-_DOUBLE_ROUNDS = 10
-
-# The indexes of the words that each quarter round mixes, in a state of four rows and four columns (RFC 8439, section 2.3).
-_COLUMNS = ((0, 4, 8, 12), (1, 5, 9, 13), (2, 6, 10, 14), (3, 7, 11, 15))
-_DIAGONALS = ((0, 5, 10, 15), (1, 6, 11, 12), (2, 7, 8, 13), (3, 4, 9, 14))
+_BLOCK_SIZE = 64
+_CONSTANT = b"expand 32-byte k"  # the first row of ChaCha20's state; the key fills the next two, and the nonce the last
 
 
 def encrypt(key: bytes, nonce: bytes, data: bytes, associated: bytes) -> bytes:
@@ -39,10 +36,13 @@ def decrypt(key: bytes, nonce: bytes, ciphertext: bytes, associated: bytes) -> b
 def _cipher(key: bytes, nonce: bytes) -> Any:
     """Return the ChaCha20-Poly1305 cipher for a nonce. Raise `InvalidError` if the cryptography package is missing."""
     try:
+        from cryptography.hazmat.primitives.ciphers import Cipher, algorithms
         from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
     except ImportError:
         raise InvalidError("payload keys require the cryptography package: pip install cryptography") from None
-    return ChaCha20Poly1305(_hchacha20(key, nonce[:_NONCE_PREFIX_SIZE]))
+    prefix = nonce[:_NONCE_PREFIX_SIZE]
+    block = Cipher(algorithms.ChaCha20(key, prefix), None).encryptor().update(bytes(_BLOCK_SIZE))
+    return ChaCha20Poly1305(_hchacha20(block, prefix))
 
 
 def _short_nonce(nonce: bytes) -> bytes:
@@ -50,18 +50,11 @@ def _short_nonce(nonce: bytes) -> bytes:
     return b"\0\0\0\0" + nonce[_NONCE_PREFIX_SIZE:]
 
 
-def _hchacha20(key: bytes, nonce_prefix: bytes) -> bytes:
-    """Derive a subkey, as in section 2.2 of the draft."""
-    state = list(struct.unpack("<16I", b"expand 32-byte k" + key + nonce_prefix))
-    for _ in range(_DOUBLE_ROUNDS):
-        for indexes in _COLUMNS + _DIAGONALS:
-            _quarter_round(state, *indexes)
-    return struct.pack("<8I", *state[:4], *state[12:])
+def _hchacha20(block: bytes, nonce_prefix: bytes) -> bytes:
+    """Derive a subkey, as in section 2.2 of the draft, from ChaCha20's block for the same key and nonce.
 
-
-def _quarter_round(state: list[int], a: int, b: int, c: int, d: int) -> None:
-    """Mix four words of the state. The indexes are named as in RFC 8439, section 2.1."""
-    for total, addend, rotated, bits in ((a, b, d, 16), (c, d, b, 12), (a, b, d, 8), (c, d, b, 7)):
-        state[total] = (state[total] + state[addend]) & _WORD_MASK
-        mixed = state[rotated] ^ state[total]
-        state[rotated] = (mixed << bits | mixed >> (32 - bits)) & _WORD_MASK
+    The subkey is the first and last row of the state after the rounds. A block is that state plus the initial one, word by word.
+    """
+    final = struct.unpack("<4I32x4I", block)
+    initial = struct.unpack("<8I", _CONSTANT + nonce_prefix)
+    return struct.pack("<8I", *[(total - word) & _WORD_MASK for total, word in zip(final, initial, strict=True)])

@@ -1,9 +1,9 @@
 import { createHmac, randomBytes } from "node:crypto";
-import { xchacha20poly1305 } from "@noble/ciphers/chacha";
 import { performance } from "./clock.js";
 import type { Codec } from "./codec.js";
 import { LARGE_VALUES, RowlockError } from "./errors.js";
 import { readText } from "./text-file.js";
+import { decrypt, encrypt, TAG } from "./xchacha.js";
 
 // The format, which docs/INTERNALS.md specifies:
 // mark (8) | version (1) | key ID (8) | nonce (24) | XChaCha20-Poly1305 of the data, with its tag (16)
@@ -11,7 +11,6 @@ const MARK = Buffer.from("f5726f776c6f636b", "hex");
 const VERSION = 1;
 const HEADER = MARK.length + 1 + 8;
 const NONCE = 24;
-const TAG = 16;
 /** The number of bytes that encryption adds. */
 export const OVERHEAD = HEADER + NONCE + TAG;
 
@@ -31,6 +30,11 @@ export function isReference(data: Uint8Array): boolean {
 /** Reports whether a value above the size limit may fit once a codec has encoded it. */
 export function mayShrink(codec: Codec): boolean {
   return !(codec instanceof Ring);
+}
+
+/** Reports whether a keyring has keys. Any other codec yields undefined. */
+export function ringHasKeys(codec: Codec): boolean | undefined {
+  return codec instanceof Ring ? codec.hasKeys : undefined;
 }
 
 const SECRET = "rowlock-payload-key-";
@@ -78,14 +82,18 @@ class Ring implements Keyring {
     private readonly path: string | undefined,
   ) {}
 
+  get hasKeys(): boolean {
+    return this.keys.length > 0;
+  }
+
   encode(subject: string, data: Uint8Array): Uint8Array {
     this.#refresh(FRESH);
     const key = this.keys[0];
     if (!key) return data;
     const header = Buffer.concat([MARK, Buffer.of(VERSION), Buffer.from(key.id, "hex")]);
     const nonce = randomBytes(NONCE);
-    const cipher = xchacha20poly1305(key.secret, nonce, Buffer.concat([header, Buffer.from(subject)]));
-    return Buffer.concat([header, nonce, cipher.encrypt(data)]);
+    const associated = Buffer.concat([header, Buffer.from(subject)]);
+    return Buffer.concat([header, nonce, ...encrypt(key.secret, nonce, data, associated)]);
   }
 
   decode(subject: string, data: Uint8Array): Uint8Array {
@@ -108,9 +116,9 @@ class Ring implements Keyring {
       throw new RowlockError("invalid", message, { reason: "missing_key" });
     }
     const nonce = all.subarray(HEADER, HEADER + NONCE);
-    const cipher = xchacha20poly1305(key.secret, nonce, Buffer.concat([all.subarray(0, HEADER), Buffer.from(subject)]));
+    const associated = Buffer.concat([all.subarray(0, HEADER), Buffer.from(subject)]);
     try {
-      return Buffer.from(cipher.decrypt(all.subarray(HEADER + NONCE)));
+      return decrypt(key.secret, nonce, all.subarray(HEADER + NONCE), associated);
     } catch {
       throw altered();
     }

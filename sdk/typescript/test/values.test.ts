@@ -1,5 +1,6 @@
 // Tests that need no server: payloads, options, settings, keys and schemas.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -25,6 +26,7 @@ import {
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import { type } from "arktype";
+import fc from "fast-check";
 import * as v from "valibot";
 import { z } from "zod";
 
@@ -298,6 +300,25 @@ describe("payload keys", () => {
       '{"to":"ada@example.com"}',
     );
     assert.equal(Buffer.from(keys.decode(subject, keys.encode(subject, Buffer.from("Grüße")))).toString(), "Grüße");
+  });
+
+  it("agree with the cipher in JavaScript, which runtimes without a native one use", () => {
+    const file = new URL("keys", data).pathname;
+    const keys = openKeyring(file);
+    const values = fc.sample(fc.uint8Array({ maxLength: 300, size: "max" }), { seed: 1, numRuns: 100 });
+    values.push(new Uint8Array(0), new Uint8Array(100_000));
+    const reseal = `
+      const crypto = require("node:crypto");
+      crypto.createCipheriv = crypto.createDecipheriv = () => { throw new Error("Unknown cipher"); };
+      const keys = require("@rowlock/sdk").openKeyring(process.argv[1]);
+      for (const line of require("node:fs").readFileSync(0, "utf8").split("\\n"))
+        console.log(keys.encode("back", keys.decode("forth", Buffer.from(line, "hex"))).toString("hex"));`;
+    const input = values.map((value) => Buffer.from(keys.encode("forth", value)).toString("hex")).join("\n");
+    const lines = execFileSync(process.execPath, ["-e", reseal, file], { input, encoding: "utf8" }).trim().split("\n");
+    assert.deepEqual(
+      lines.map((line) => Uint8Array.from(keys.decode("back", Buffer.from(line, "hex")))),
+      values,
+    );
   });
 
   it("refuse what was changed, and name a missing key", () => {
