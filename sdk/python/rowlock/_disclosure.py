@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import TypeVar
 
 from rowlock.errors import Permanent, RetryAfter
-from rowlock.keyring import Codec, header_of
+from rowlock.keyring import Codec, Keyring, header_of
 
 E = TypeVar("E", bound=BaseException)
 
@@ -19,6 +19,8 @@ _DISCLOSED = "_rowlock_disclosed"
 
 def has_keys(codec: Codec, task_id: str) -> bool:
     """Report whether a codec encrypts with payload keys, itself or through a keyring. One that fails is assumed to."""
+    if type(codec) is Keyring:
+        return bool(codec.path)  # a file without keys is refused
     try:
         return bool(header_of(codec.encode(f"output:{task_id}", b"{}")))
     except Exception:

@@ -16,6 +16,9 @@ func (j *Journal) HasKeys() (has bool) {
 	if j == nil || j.attempt.Codec == nil {
 		return false
 	}
+	if keys := j.attempt.Keyring; keys != nil {
+		return !keys.IsEmpty()
+	}
 	defer func() { has = recover() != nil || has }() // the codec is the program's code
 	subject := client.OutputSubject(j.attempt.Task.GetId())
 	encoded, err := j.attempt.Codec.Encode(context.WithoutCancel(j.ctx), subject, []byte("{}"))
