@@ -10,6 +10,7 @@ import functools
 import types
 import typing
 from base64 import b64decode
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from typing import Any, Literal, TypeVar
@@ -632,34 +633,37 @@ class WorkerInfo:
 
 
 @functools.cache
-def _fields(cls: Any) -> dict[str, Any]:
+def _readers(cls: Any) -> dict[str, Callable[[Any], Any]]:
+    """Return the converter of each field. Inspecting an annotation costs much more than converting a value."""
     hints = typing.get_type_hints(cls)
-    return {f.name: hints[f.name] for f in dataclasses.fields(cls)}
+    return {f.name: _reader(hints[f.name]) for f in dataclasses.fields(cls)}
 
 
 def read(cls: type[T], message: dict[str, Any]) -> T:
     """Convert an API message to a record, ignoring unknown fields."""
-    hints = _fields(typing.cast("Any", cls))
-    return cls(**{name: _read(hints[name], value) for name, value in message.items() if name in hints and value is not None})
+    readers = _readers(typing.cast("Any", cls))
+    # The names of the fields are interned, so the call matches them to its parameters faster than those of the message.
+    return cls(**{name: convert(value) for name, convert in readers.items() if (value := message.get(name)) is not None})
 
 
-def _read(hint: Any, value: Any) -> Any:
+def _reader(hint: Any) -> Callable[[Any], Any]:
     origin, args = typing.get_origin(hint), typing.get_args(hint)
     if origin in (typing.Union, types.UnionType):
-        return _read(args[0], value)
+        return _reader(args[0])
     if origin is list:
-        return [_read(args[0], v) for v in value]
+        read_item = _reader(args[0])
+        return lambda items: [read_item(item) for item in items]
     if hint is int:
-        return int(value)  # 64 bits are text in JSON
+        return int  # 64 bits are text in JSON
     if hint is float:
-        return float(value)
+        return float
     if hint is bytes:
-        return b64decode(value)
+        return b64decode
     if isinstance(hint, type) and issubclass(hint, datetime):  # a test library may have replaced either class
-        return read_time(value)
+        return read_time
     if dataclasses.is_dataclass(hint) and isinstance(hint, type):
-        return read(hint, value)
-    return value
+        return functools.partial(read, hint)
+    return lambda value: value
 
 
 def read_time(text: str) -> datetime:
