@@ -15,6 +15,7 @@ type Client struct {
 	warnings *slog.Logger // Config.Logger, or else the default logger
 	pool     *pool
 	producer *producer
+	waits    *waits
 	enqueue  EnqueueFunc // enqueueMany wrapped in the middleware
 	tasks    rowlockv1.TaskServiceClient
 	workers  rowlockv1.WorkerServiceClient
@@ -60,6 +61,7 @@ func New(config Config) (*Client, error) {
 		journals:  rowlockv1.NewStepServiceClient(own),
 	}
 	c.producer = newProducer(config, p)
+	c.waits = newWaits(p, c.tasks, c.watch)
 	c.enqueue = around(config.Middleware, c.enqueueMany)
 	return c, nil
 }

@@ -127,8 +127,10 @@ func setTasks(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) int {
 // checkText rejects a message with a string that is not valid UTF-8, which protobuf cannot encode.
 func checkText(m proto.Message) error {
 	// For many tasks, a trial encoding is much faster than the search that names the field.
-	if r, ok := m.(*rowlockv1.EnqueueRequest); ok && len(r.GetTasks()) > 1 {
-		if _, err := proto.Marshal(r); err == nil {
+	enqueue, _ := m.(*rowlockv1.EnqueueRequest)
+	poll, _ := m.(*rowlockv1.PollTasksRequest)
+	if len(enqueue.GetTasks()) > 1 || len(poll.GetWaits()) > 1 {
+		if _, err := proto.Marshal(m); err == nil {
 			return nil
 		}
 	}

@@ -130,6 +130,16 @@ func (p *pool) dial(addr string) (*endpoint, error) {
 	return e, nil
 }
 
+// inBackground starts a goroutine that close waits for. It returns false if the pool is closed.
+func (p *pool) inBackground(work func()) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.closed {
+		p.background.Go(work)
+	}
+	return !p.closed
+}
+
 // close closes the connections and waits for background goroutines.
 func (p *pool) close() error {
 	defer p.background.Wait()

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"strings"
@@ -91,7 +90,7 @@ func (c *Client) readStream(
 	req *rowlockv1.ReadStreamRequest,
 ) (*rowlockv1.ReadStreamResponse, error) {
 	resp, err := c.journals.ReadStream(ctx, req)
-	if refusal, ok := errors.AsType[*Error](err); ok && refusal.Reason == reasonTooManyWaiters {
+	if hasTooManyWaiters(err) {
 		return nil, nil
 	}
 	return resp, err
