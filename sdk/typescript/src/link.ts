@@ -28,6 +28,8 @@ export interface Call {
   text?: string | undefined;
   /** The servers apply it once, however often it is sent: it has a request_id or a lease token. */
   once?: boolean | undefined;
+  /** It changes nothing, although its method is not GET. */
+  reads?: boolean | undefined;
   signal?: AbortSignal | undefined;
   /** How long the server may hold the request, in milliseconds. */
   wait?: number | undefined;
@@ -127,7 +129,7 @@ export class Link implements Caller {
       }
 
       doubts ??= new Set();
-      if (result.uncertain && method !== "GET") doubts.add(member);
+      if (result.uncertain && method !== "GET" && !call.reads) doubts.add(member);
       else if (result.source === "api" && isFinal(result.error)) doubts.clear();
       else if (result.error.reason === "too_large") doubts.delete(member); // its earlier attempts were just as large
       if (this.#closed || signal?.aborted) continue; // #checkOpen throws
