@@ -14,7 +14,7 @@ from datetime import datetime, timedelta, timezone
 from unittest import mock
 
 import rowlock
-from rowlock import Client, Graph, InvalidError, NewBatch, NewTask, TaskOptions, Worker, _aio, outbox, steps, task
+from rowlock import Client, Graph, InvalidError, NewBatch, NewTask, TaskOptions, Worker, outbox, steps, task
 from tests.application import Case
 
 # A value for each option, and the fields of the API that it must become.
@@ -301,5 +301,5 @@ class WithServer(Case):
             other.cancel()
 
         # The only long poll does not end, so a call that queued behind it would not either.
-        with mock.patch.object(_aio, "MAX_LONG_POLLS", 1), mock.patch("rowlock.client.PATIENCE", 50.0):
+        with mock.patch.multiple("rowlock._waits", MAX_LONG_POLLS=1, PATIENCE=50.0):
             asyncio.run(asyncio.wait_for(main(), 40))
