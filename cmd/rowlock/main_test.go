@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -162,6 +163,16 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	"capture": captureCommand,
 	"await":   awaitCommand,
 	"oneline": oneLineCommand,
+	"metrics": metricsCommand,
+}
+
+// metricsCommand implements 'metrics', which prints the server's metrics.
+func metricsCommand(ts *testscript.TestScript, _ bool, _ []string) {
+	response, err := http.Get("http://" + ts.Getenv("HTTP_ADDR") + "/metrics")
+	ts.Check(err)
+	defer response.Body.Close()
+	_, err = io.Copy(ts.Stdout(), response.Body)
+	ts.Check(err)
 }
 
 // codeCommand implements 'code N program args…', which runs a program that must exit with code N.

@@ -94,8 +94,16 @@ func waitForTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *c
 	defer cancel()
 	page := cli.NewList(out, render.Tasks(p.Now()))
 	var failed error
-	for _, id := range ids {
-		t, err := awaitEnd(waiting, p, c, out, id)
+	ahead := &lookahead{c: c, ended: map[string]*rowlockv1.Task{}}
+	for i, id := range ids {
+		t, err := ahead.take(waiting, ids[i:])
+		switch {
+		case err != nil:
+		case t == nil:
+			t, err = awaitEnd(waiting, p, c, out, id)
+		case t.GetJournal() != nil && !out.People(): // a poll omits the entries, and so does the table
+			t, err = readEnded(waiting, c, id)
+		}
 		if err != nil {
 			code, text := cli.Explain(ctx, err)
 			if ctx.Err() == nil && waiting.Err() != nil {
@@ -138,6 +146,11 @@ func awaitEnd(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.O
 	if err != nil {
 		return nil, cli.AboutTask(id, err)
 	}
+	return readEnded(ctx, c, id)
+}
+
+// readEnded returns a task that has finished, with its journal.
+func readEnded(ctx context.Context, c *cli.Connection, id string) (*rowlockv1.Task, error) {
 	resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id})
 	if errors.Is(err, client.ErrNotFound) {
 		return nil, fmt.Errorf("task %s has finished and is no longer kept: %w", id, err)
