@@ -117,11 +117,6 @@ export function Form({ title, action, danger, blocked, close, run, done, refused
   const [fields] = useState(() => new Map<string, Wording>());
   const [stopped, setStopped] = useState<{ at: Element }>(); // a new object for each attempt to submit
   const refusal = restate(mutation.error?.message ?? refused, fields);
-  useLayoutEffect(() => {
-    const wrong = (stopped || mutation.error) && box.current?.querySelector<HTMLElement>("[aria-invalid]");
-    wrong?.closest("details")?.setAttribute("open", "");
-    wrong?.focus();
-  }, [stopped, mutation.error]);
   const stop = (e: Event) => {
     const at = box.current?.querySelector(".field :invalid");
     if (!at) return;
@@ -139,7 +134,7 @@ export function Form({ title, action, danger, blocked, close, run, done, refused
   return (
     <form ref={box} onSubmit={submit} onInput={edit} onInvalidCapture={stop}>
       <h2 id="dialog-title">{title}</h2>
-      <FormErrors.Provider value={{ fields, refusal, invalid: stopped?.at }}>{children}</FormErrors.Provider>
+      <FormErrors.Provider value={{ fields, refusal, invalid: stopped?.at, failure: stopped ?? mutation.error }}>{children}</FormErrors.Provider>
       {refusal.text && !refusal.field && (
         <p class="error" role="alert">
           {refusal.text}

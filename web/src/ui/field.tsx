@@ -11,6 +11,7 @@ export const FormErrors = createContext<{
   fields: Map<string, Wording>; // by their names in the API
   refusal?: Refusal;
   invalid?: Element; // the control that kept the form from being submitted
+  failure?: object; // is another one after each failed attempt to submit
 }>({ fields: new Map() });
 
 interface FieldProps extends Wording {
@@ -22,7 +23,7 @@ interface FieldProps extends Wording {
 }
 
 export function Field({ label, scale, name, hint, problem, children }: FieldProps & { children: ComponentChildren }) {
-  const { fields, refusal, invalid } = useContext(FormErrors);
+  const { fields, refusal, invalid, failure } = useContext(FormErrors);
   const box = useRef<HTMLLabelElement>(null);
   const control = () => box.current?.control as HTMLInputElement | undefined;
   useLayoutEffect(() => {
@@ -40,6 +41,11 @@ export function Field({ label, scale, name, hint, problem, children }: FieldProp
     if (error) control()?.setAttribute("aria-invalid", "true");
     else control()?.removeAttribute("aria-invalid");
   });
+  useLayoutEffect(() => {
+    if (!failure || (invalid ? invalid !== control() : !error)) return;
+    box.current?.closest("details")?.setAttribute("open", "");
+    control()?.focus();
+  }, [failure]);
   return (
     // biome-ignore lint/a11y/noLabelWithoutControl: the control is one of the children
     <label class="field" ref={box}>
