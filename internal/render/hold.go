@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -116,7 +117,7 @@ func FairKeys(now time.Time) func(*Table, []FairKey) {
 				held = k.Hold.remaining(now)
 				reason = k.Hold.Reason
 			}
-			t.Row(cmp.Or(k.Key, "(no key)"), k.Pending, k.Running, orDash(most), orDash(k.Rate.text()), orDash(held), orDash(reason))
+			t.Row(cmp.Or(input.FormatIdentifier(k.Key), "(no key)"), k.Pending, k.Running, orDash(most), orDash(k.Rate.text()), orDash(held), orDash(reason))
 		}
 	}
 }

@@ -21,7 +21,7 @@ var (
 	verb     = regexp.MustCompile(`%[-+#0-9.]*(?:\[(\d+)\])?([a-zA-Z%])`)
 	// safe matches a quoted value, a variable whose name says that it is fit for a shell, and the IDs
 	// of tasks, batches, workflows and operations, which the servers generate.
-	safe = regexp.MustCompile(`^(advice\.)?ShellWord\(|^shell[A-Z]\w*$|(^id|\.(Task|Workflow|Batch)?ID|\.Get(Task|Workflow|Batch)?Id\(\))(\.String\(\))?$`)
+	safe = regexp.MustCompile(`^(advice\.)?ShellWord\(|^advice\.Identifier\(|^shell[A-Z]\w*$|(^id|\.(Task|Workflow|Batch)?ID|\.Get(Task|Workflow|Batch)?Id\(\))(\.String\(\))?$`)
 	// ownSyntax matches the variables that hold a subcommand or its usage line.
 	ownSyntax = regexp.MustCompile(`^(op|req\.Op|usage|cmd\.Use)$`)
 )

@@ -19,6 +19,12 @@ var verbatimFlags = []string{"payload", "start-payload", "exec", "initial", "sav
 // enumFlags are flags whose value is one of a few lowercase words.
 var enumFlags = []string{"log-format", "log-level", "mode", "on-conflict", "output", "raft-profile"}
 
+// identifierFlags are flags whose value is a name that may begin or end with a space.
+var identifierFlags = []string{
+	"kind", "on-failure", "fair-key", "unique-key", "singleton-key", "sticky-key",
+	"waiting-for", "message-id", "from-step", "only-step",
+}
+
 // notRepeatable are flags for which keeping only the last value would silently lose tasks or widen
 // a selection.
 var notRepeatable = map[string]string{
@@ -62,6 +68,9 @@ func ReadAsTyped(cmd *cobra.Command) {
 			read := readers[flag.Value.Type()]
 			if slices.Contains(enumFlags, flag.Name) {
 				read = func(s string) (string, error) { return strings.ToLower(input.Trim(s)), nil }
+			}
+			if slices.Contains(identifierFlags, flag.Name) {
+				read = func(s string) (string, error) { return input.Identifier(s), nil }
 			}
 			if read == nil {
 				return

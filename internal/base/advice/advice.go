@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/rowlock/rowlock/input"
 )
 
 // LiftKind returns the command that closes the circuit breaker of a kind.
@@ -15,7 +17,7 @@ func LiftKind(queue, kind string) string { return lift(queue, "--kind", "--no-ki
 func LiftKey(queue, key string) string { return lift(queue, "--fair-key", "--no-fair-key", key) }
 
 func lift(queue, flag, ifEmpty, name string) string {
-	shellTarget := flag + " " + ShellWord(name)
+	shellTarget := flag + " " + Identifier(name)
 	if name == "" {
 		shellTarget = ifEmpty
 	}
@@ -31,6 +33,10 @@ func ListScheduled(queue, key string) string {
 	}
 	return command + " --where " + ShellWord("fair_key == "+strconv.Quote(key))
 }
+
+// Identifier is ShellWord for a key, a kind or the name of a step, which the command line reads with
+// input.Identifier.
+func Identifier(name string) string { return ShellWord(input.FormatIdentifier(name)) }
 
 var plainWord = regexp.MustCompile(`^[\w/.:,@+-]+$`)
 

@@ -37,3 +37,9 @@ func TestShellReadsWordsBack(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestLiftKeepsTheSpaceInAName(t *testing.T) {
+	if got, want := LiftKey("sync", "acme "), `rowlock queue lift sync --fair-key '"acme "'`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
