@@ -47,7 +47,7 @@ export function PauseButton({ of: { name, paused, draining }, small = false }: {
 function PauseForm({ name, close }: { name: string; close: () => void }) {
   const { values, bind } = useDraft({ reason: "" });
   const reason = values.reason.trim();
-  const problem = new Blob([reason]).size > 256 && "must have at most 256 bytes."; // the audit log would cut it
+  const problem = new Blob([reason]).size > 1024 && "must have at most 1,024 bytes."; // the audit log would cut it
   return (
     <Form
       title={`Pause ${name}`}

@@ -134,7 +134,9 @@ export function Form({ title, action, danger, blocked, close, run, done, refused
   return (
     <form ref={box} onSubmit={submit} onInput={edit} onInvalidCapture={stop}>
       <h2 id="dialog-title">{title}</h2>
-      <FormErrors.Provider value={{ fields, refusal, invalid: stopped?.at, failure: stopped ?? mutation.error }}>{children}</FormErrors.Provider>
+      <FormErrors.Provider value={{ fields, refusal, invalid: stopped?.at, failure: stopped ?? mutation.error }}>
+        {children}
+      </FormErrors.Provider>
       {refusal.text && !refusal.field && (
         <p class="error" role="alert">
           {refusal.text}

@@ -18,5 +18,6 @@ test.each([
   ["rate must be at most 9, or 0 for no limit", "Rate must be at most 9, or empty for no limit"],
   ['tasks[0].queue "age_seconds x" is not a queue name', 'Queue "age_seconds x" is not a queue name'],
   ["a condition is required: failure_rate or age_seconds", "a condition is required: Failures (%) or Wait (minutes)"],
+  ["invalid request body: settings.rate 99999999999: out of range", "Rate 99999999999: out of range"],
   ["queues has 3 names", "queues has 3 names"],
 ])("%s", (message, text) => expect(restate(message, fields).text).toBe(text));

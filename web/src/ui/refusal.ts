@@ -33,7 +33,8 @@ function inUnit(text: string, scale: number): string {
 }
 
 /** An error is about the field with whose name it begins: spec.time_zone "Berln" is unknown. */
-export function restate(message: string, fields: Map<string, Wording>): Refusal {
+export function restate(error: string, fields: Map<string, Wording>): Refusal {
+  const message = error.replace(/^invalid request body: /, "");
   const [first = ""] = leadingPath.exec(message) ?? [];
   const field = fieldAt(first, fields);
   let rest = field ? message.slice(first.length).replace(", or 0 for ", ", or empty for ") : message;
