@@ -14,7 +14,8 @@ import { jobOf } from "./task/name";
 import { TaskState } from "./task/state";
 import { Problem } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
-import { Field } from "./ui/field";
+import { useDraft } from "./ui/draft";
+import { NumberField } from "./ui/field";
 import "./operate.css";
 
 interface Change {
@@ -38,7 +39,7 @@ export const operate = (change: Change) => show((close) => <Operate {...change} 
 
 function Operate({ action, selection: chosen, what, about, close }: Change & { close: () => void }) {
   const selection = action === "retry" ? { ...chosen, keep_dependencies: true } : chosen;
-  const [rate, setRate] = useState("");
+  const { values, bind } = useDraft({ rate: "" });
   const [canary, setCanary] = useState(true);
   const who = useGet("whoami", {}, { every: 60_000 }).data;
   const { data: n, error, counting } = useCounted(action, selection, 60_000);
@@ -53,7 +54,7 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
       action,
       selection: n?.selection ?? selection, // the count of a retry leaves out the tasks that have not failed
       name: who?.access_control && who.name ? clip(who.name) + startedHere : "dashboard",
-      rate: Number(rate) || 0,
+      rate: Number(values.rate),
       expected: n?.complete ? n.matched : "0",
       request_id,
       ...(action === "retry" && canary && (matched > 1 || !n?.complete) && { canary: {} }),
@@ -113,9 +114,7 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
           </span>
         </label>
       )}
-      <Field label="Tasks per second" hint="Leave empty for no limit.">
-        <input type="number" min="1" max="1000000" inputMode="numeric" value={rate} onInput={(e) => setRate(e.currentTarget.value)} />
-      </Field>
+      <NumberField label="Tasks per second" name="rate" hint="Leave empty for no limit." {...bind("rate")} />
     </Form>
   );
 }

@@ -133,7 +133,11 @@ function Edit(dialog: DialogProps) {
       {fields.length > 0 && (
         <details class="add-field">
           <summary>Add a field</summary>
-          <Field label="Field name" hint="It is added to the payloads that lack it.">
+          <Field
+            label="Field name"
+            hint="It is added to the payloads that lack it."
+            problem={added.value !== "" && !added.name && "is required for the value."}
+          >
             <input class="code" value={added.name} onInput={(e) => setAdded({ ...added, name: e.currentTarget.value })} />
           </Field>
           <Field label="Field value" hint="JSON, or text.">

@@ -1,9 +1,11 @@
-import { useId, useState } from "preact/hooks";
+import { useId } from "preact/hooks";
 import { may } from "../access";
 import { post } from "../api";
 import { useQueues } from "../listing";
+import { readName } from "../name";
 import { show } from "../ui/dialog";
-import { Field } from "../ui/field";
+import { useDraft } from "../ui/draft";
+import { TextField } from "../ui/field";
 import { editable, inChunks, type Target } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 
@@ -11,8 +13,8 @@ export const moveTasks = (target: Target) => show((close) => <Move target={targe
 
 function Move(dialog: DialogProps) {
   const loaded = useTarget(dialog.target, editable);
-  const [typed, setTyped] = useState("");
-  const queue = typed.trim();
+  const { values, bind } = useDraft({ queue: "" });
+  const queue = readName(values.queue);
   const { items: queues, complete } = useQueues();
   const list = useId();
   // The list has only the queues that the user may see.
@@ -34,9 +36,13 @@ function Move(dialog: DialogProps) {
         )
       }
     >
-      <Field label="Queue" name="queue" hint={isNew ? "This creates a new queue." : "Each task keeps its ID, state and run time."}>
-        <input required autofocus autocomplete="off" list={list} value={typed} onInput={(e) => setTyped(e.currentTarget.value)} />
-      </Field>
+      <TextField
+        label="Queue"
+        name="queue"
+        hint={isNew ? "This creates a new queue." : "Each task keeps its ID, state and run time."}
+        list={list}
+        {...bind("queue")}
+      />
       <datalist id={list}>
         {queues?.map((q) => (
           <option key={q.name} value={q.name} />

@@ -1,4 +1,3 @@
-import { useState } from "preact/hooks";
 import { post } from "../api";
 import { plural } from "../format";
 import { toFailure } from "../http";
@@ -6,7 +5,8 @@ import { isSuspended } from "../journal/entries";
 import type { Task } from "../schema";
 import { displayZone, fromInput, unix } from "../time";
 import { show } from "../ui/dialog";
-import { Field } from "../ui/field";
+import { useDraft } from "../ui/draft";
+import { NumberField, TextField } from "../ui/field";
 import type { Step } from "./run";
 import { parallel, type Target } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
@@ -15,8 +15,8 @@ export const rescheduleTasks = (target: Target) => show((close) => <Reschedule t
 
 function Reschedule(dialog: DialogProps) {
   const loaded = useTarget(dialog.target, ["scheduled", "pending"]);
-  const [time, setTime] = useState("");
-  const [priority, setPriority] = useState("");
+  const { values, bind } = useDraft({ time: "", priority: "" });
+  const { time, priority } = values;
   const run_at = fromInput(time);
   const change = { ...(run_at && { run_at }), ...(priority && { priority: Number(priority) }) };
   // The API reschedules one task per request, so it reports the refusal of a task as the failure of the request.
@@ -52,12 +52,19 @@ function Reschedule(dialog: DialogProps) {
           <b>{plural(sleeping, "task is", "tasks are")} sleeping.</b> A new run time ends the sleep at that time, and the next step runs.
         </p>
       )}
-      <Field label="Run at" hint={past ? "This time is in the past: the tasks run now." : `In ${displayZone()}. Leave empty to keep it.`}>
-        <input type="datetime-local" autofocus value={time} onInput={(e) => setTime(e.currentTarget.value)} />
-      </Field>
-      <Field label="Priority" hint="From 0 (lowest) to 9 (highest). Leave empty to keep it.">
-        <input type="number" min="0" max="9" value={priority} onInput={(e) => setPriority(e.currentTarget.value)} />
-      </Field>
+      <TextField
+        label="Run at"
+        hint={past ? "This time is in the past: the tasks run now." : `In ${displayZone()}. Leave empty to keep it.`}
+        type="datetime-local"
+        {...bind("time")}
+      />
+      <NumberField
+        label="Priority"
+        hint="From 0 (lowest) to 9 (highest). Leave empty to keep it."
+        zero
+        problem={Number(priority) > 9 && "must be 0 to 9."}
+        {...bind("priority")}
+      />
     </TargetForm>
   );
 }
