@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -47,6 +48,8 @@ func checkIdempotencyFields(req *pb.EnqueueRequest) error {
 		return fault.Invalid("digest requires request_id, with which it is remembered")
 	case req.GetAckedBelow() > req.GetSequence():
 		return fault.Invalid("acked_below must not be above sequence")
+	case len(req.GetRequestIds()) > 0:
+		return checkRequestIDs(req)
 	}
 	return nil
 }
@@ -66,20 +69,28 @@ func (s *taskService) checkRetryAge(ctx context.Context, req *pb.EnqueueRequest)
 	if firstSent == 0 {
 		return nil
 	}
-	if req.GetRequestId() == "" {
+	ids := req.GetRequestIds()
+	if req.GetRequestId() != "" {
+		ids = []string{req.GetRequestId()}
+	}
+	if len(ids) == 0 {
 		return fault.Invalid(
 			"first_sent_at requires request_id, which identifies a retried request")
 	}
 
 	// Request IDs are recorded per caller. Scope adds the caller to the ID that is looked up.
-	request := &task.Request{ID: req.GetRequestId(), Command: &task.Enqueue{}}
-	if err := node.Scope(ctx, s.node, request); err != nil {
-		return err
+	requests := make([]*task.Request, len(ids))
+	for i, id := range ids {
+		requests[i] = &task.Request{ID: id, Command: &task.Enqueue{}}
+		if err := node.Scope(ctx, s.node, requests[i]); err != nil {
+			return err
+		}
 	}
 
 	earliest := firstSent - maxClockSkew.Microseconds()
 	return s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
-		if v.HasResponse(request) || !v.MayHaveForgotten(request.ID, earliest) {
+		isForgotten := func(r *task.Request) bool { return v.MayHaveForgotten(r.ID, earliest) && !v.HasResponse(r) }
+		if !slices.ContainsFunc(requests, isForgotten) {
 			return nil
 		}
 		return fault.New(codes.FailedPrecondition, "request_forgotten",

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// recentRecords is the number of requests after which all counts are halved.
+	// recentRecords is the number of records after which all counts are halved.
 	recentRecords = 1 << 16
-	// A team floods if it has sent at least minFlood of the recent requests, and one in floodShare.
+	// A team floods if it has created at least minFlood of the recent records, and one in floodShare.
 	minFlood, floodShare = 1000, 4
 )
 
@@ -32,28 +32,32 @@ type teamRecords struct {
 	total  int
 }
 
-// admit counts a request that would create a record, and refuses it if memory is short and its team
+// admit counts the records that a request would create, and refuses it if memory is short and its team
 // floods.
 func (r *teamRecords) admit(team task.Team, req any) error {
-	if createsRecord(req) && r.count(team) && r.crowded() {
+	if n := recordsOf(req); n > 0 && r.count(team, n) && r.crowded() {
 		return errRecordFlood
 	}
 	return nil
 }
 
-func createsRecord(req any) bool {
+// recordsOf returns how many request IDs and producers a request would create.
+func recordsOf(req any) int {
 	switch req := req.(type) {
 	case *pb.OpenProducerRequest:
-		return true
+		return 1
 	case *pb.ExchangeRequest: // its ID is not replicated
-		return false
+		return 0
 	case interface{ GetRequestId() string }:
-		return req.GetRequestId() != ""
+		if req.GetRequestId() != "" {
+			return 1
+		}
 	}
-	return false
+	enqueue, _ := req.(*pb.EnqueueRequest)
+	return len(enqueue.GetRequestIds())
 }
 
-func (r *teamRecords) count(team task.Team) (floods bool) {
+func (r *teamRecords) count(team task.Team, records int) (floods bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.total >= recentRecords {
@@ -66,7 +70,7 @@ func (r *teamRecords) count(team task.Team) (floods bool) {
 			}
 		}
 	}
-	r.counts[team]++
-	r.total++
+	r.counts[team] += records
+	r.total += records
 	return r.counts[team] >= max(minFlood, r.total/floodShare)
 }

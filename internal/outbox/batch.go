@@ -11,7 +11,7 @@ import (
 // Rows that share a singleton key or a unique key must be enqueued in the table's order, so a row
 // waits for the earlier rows with its keys. A head is a row that is due and waits for no earlier
 // row. A batch consists of chains: each is a head, followed by rows that wait only for it and for
-// each other. A chain is sent in order, and different chains are sent concurrently (send.go).
+// each other. A chain is sent in order, and different chains share requests (send.go).
 //
 // The heads of each queue wait in a lane (lane.go), which keeps the relay from flooding a full
 // queue with requests. The lane's room is the number of rows that one batch may take from it. The

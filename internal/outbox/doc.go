@@ -7,7 +7,7 @@
 // Every request for a row has the same request ID, also after a rejection, because a request of a
 // frozen relay can arrive at any time. The servers apply the first request that they accept, replay
 // its response to the others, and do not record rejections. A row is deleted only after such a
-// response.
+// response. Rows that share a request each have their own ID in it, so the grouping is irrelevant.
 //
 // The servers forget a request ID after a day, so sent_at records the earliest time at which a
 // request for the row can have been applied. It is committed before the first request. If the

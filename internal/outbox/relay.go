@@ -29,6 +29,8 @@ const (
 	maxBatchRows = 500
 	// maxConcurrentRequests is the maximum number of concurrent enqueue requests.
 	maxConcurrentRequests = 64
+	// maxGroupBytes limits the encoded tasks of the rows that share a request.
+	maxGroupBytes = 1 << 20
 	// maxChainRows is the maximum number of rows of one key in a batch. They are sent one after the
 	// other, while the next batch waits.
 	maxChainRows = 64

@@ -18,7 +18,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// This file sends one row, and turns the response into an update of the table.
+// This file sends one row alone, and turns any response into an update of the table.
 //
 // Two questions decide the update. The first is whether a rejection is temporary, such as a full
 // queue, or lasting, such as an invalid task. Later rows with the same singleton key or unique key
@@ -50,6 +50,8 @@ type outboxRow struct {
 	sentAt     time.Time // no request for this row was applied before this time
 	inDoubt    bool      // a request for this row may have been applied, or may still be on its way
 	edited     bool      // the task changed after the relay read its keys, so it must be read again
+
+	newTask *rowlockv1.NewTask // nil until the row's turn comes, and if task is malformed
 
 	enqueued   bool
 	refusal    string // why the row was not enqueued
@@ -122,18 +124,29 @@ func (l *outboxRow) toUpdate() update {
 	}
 }
 
-// send enqueues the row's task. It returns an error only if the failure affects all rows. A failure
-// that is specific to this row is recorded in l.refusal.
-func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient) error {
+// parse sets newTask. It rejects the row and returns false if the task is malformed.
+func (l *outboxRow) parse() bool {
 	newTask, err := taskfile.Parse([]byte(l.task))
 	if err != nil {
-		l.recordRefusal(nil, &client.Error{Code: codes.InvalidArgument, Message: err.Error()})
-		return nil //nolint:nilerr // the error concerns only this row
+		l.recordRefusal(&client.Error{Code: codes.InvalidArgument, Message: err.Error()})
+		return false
 	}
+	l.newTask = newTask
+	return true
+}
 
+// requestID is the same for every request for the row, from any relay.
+func (l *outboxRow) requestID() string { return "outbox/" + l.id }
+
+// isAnswered reports whether the row was enqueued or rejected, or waits for an operator.
+func (l *outboxRow) isAnswered() bool { return l.enqueued || l.refusal != "" }
+
+// send enqueues the row's task in a request of its own. It returns an error only if the failure
+// affects all rows. A failure that is specific to this row is recorded in l.refusal.
+func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient) error {
 	req := &rowlockv1.EnqueueRequest{
-		Tasks:     []*rowlockv1.NewTask{newTask},
-		RequestId: "outbox/" + l.id,
+		Tasks:     []*rowlockv1.NewTask{l.newTask},
+		RequestId: l.requestID(),
 	}
 	if l.inDoubt {
 		// With this time, the servers respond with request_forgotten if they may have forgotten an
@@ -142,13 +155,17 @@ func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient)
 	}
 	resp, err := tasks.Enqueue(ctx, req)
 	if err != nil {
-		return l.recordFailure(newTask, err)
+		return l.recordFailure(err)
 	}
+	l.recordResult(resp.GetResults()[0].GetError())
+	return nil
+}
 
-	result := resp.GetResults()[0].GetError()
+// recordResult records the servers' result for the row's task, which is nil if they accepted it.
+func (l *outboxRow) recordResult(result *rowlockv1.Status) {
 	l.enqueued = codes.Code(result.GetCode()) == codes.OK
 	if !l.enqueued {
-		l.recordRefusal(newTask, &client.Error{
+		l.recordRefusal(&client.Error{
 			Code:    codes.Code(result.GetCode()),
 			Reason:  result.GetReason(),
 			Message: result.GetMessage(),
@@ -156,14 +173,19 @@ func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient)
 		// If an earlier request had succeeded, the servers would have replayed its response.
 		l.notApplied = true
 	}
-	return nil
+}
+
+// mayBeApplied reports whether a request that failed with err may nevertheless have been applied.
+func mayBeApplied(err error) bool {
+	_, answered := errors.AsType[*client.Error](err)
+	return !answered || errors.Is(err, client.ErrUnknownOutcome)
 }
 
 // recordFailure records what a failed request shows about the row. It returns err only if the
 // failure affects all rows.
-func (l *outboxRow) recordFailure(newTask *rowlockv1.NewTask, err error) error {
+func (l *outboxRow) recordFailure(err error) error {
 	failure, answered := errors.AsType[*client.Error](err)
-	l.inDoubt = l.inDoubt || !answered || errors.Is(err, client.ErrUnknownOutcome)
+	l.inDoubt = l.inDoubt || mayBeApplied(err)
 	if answered && (failure.Reason == "no_memory" || failure.Reason == "quota_exceeded") {
 		// The servers exempt the retry of an applied request from these limits, so the rejection
 		// proves that no earlier request was applied.
@@ -176,14 +198,13 @@ func (l *outboxRow) recordFailure(newTask *rowlockv1.NewTask, err error) error {
 	case failure.Reason == "request_forgotten":
 		l.markUnknown()
 	default:
-		l.recordRefusal(newTask, failure)
+		l.recordRefusal(failure)
 	}
 	return nil
 }
 
-// recordRefusal records why the row's task was not enqueued. newTask is nil if it could not be
-// parsed.
-func (l *outboxRow) recordRefusal(newTask *rowlockv1.NewTask, failure *client.Error) {
+// recordRefusal records why the row's task was not enqueued.
+func (l *outboxRow) recordRefusal(failure *client.Error) {
 	l.refusal = cmp.Or(failure.Message, failure.Code.String())
 	l.noRoom = failure.Reason == "queue_full" || failure.Reason == "draining" ||
 		failure.Reason == "quota_exceeded"
@@ -204,7 +225,7 @@ func (l *outboxRow) recordRefusal(newTask *rowlockv1.NewTask, failure *client.Er
 		l.holdsKeys = true
 	}
 
-	hasKey := newTask.GetSingletonKey() != "" || newTask.GetUniqueKey() != ""
+	hasKey := l.newTask.GetSingletonKey() != "" || l.newTask.GetUniqueKey() != ""
 	if l.retry && !l.holdsKeys && hasKey {
 		l.refusal += noWaitSuffix
 	}

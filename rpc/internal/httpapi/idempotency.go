@@ -23,7 +23,7 @@ func applyIdempotencyKey(key string, request proto.Message) {
 	if key == "" {
 		return
 	}
-	if enqueue, ok := request.(*pb.EnqueueRequest); ok && enqueue.GetProducerId() != 0 {
+	if enqueue, ok := request.(*pb.EnqueueRequest); ok && (enqueue.GetProducerId() != 0 || len(enqueue.GetRequestIds()) > 0) {
 		return
 	}
 	m := request.ProtoReflect()
