@@ -74,6 +74,74 @@ func TestOutbox(t *testing.T) {
 	}
 }
 
+// TestOutboxAcrossReleases lets one relay send rows without deleting them, and another repeat them. The relays, the member that
+// they call and its leader are of this version or the last release, and the leader is killed in between.
+func TestOutboxAcrossReleases(t *testing.T) {
+	released, _ := buildRelease(t, 0)
+	db := postgres.Start(t)
+	db.Run(outbox.Default.Schema())
+	db.Run(`CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''the rows are kept''; END'`)
+	c := newCluster(t, 3, "--raft-profile", "fast")
+	versions := []string{released, binary, binary}
+	c.Customize = func(i int, cmd *cluster.Command) { cmd.Path = versions[i] }
+	c.start(0, 1, 2)
+	c.voters(0, 3)
+	relay := func(program string, member int) (code int, stderr string) {
+		options := process.Options{Args: []string{"outbox", "--dsn", db.DSN(), "--once"}, Env: []string{"ROWLOCK_ADDR=" + c.Members[member].API}}
+		code, _, stderr, err := process.Run(limited(t), program, options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return code, stderr
+	}
+
+	const rows, keys = 200, 20
+	for i, step := range []struct {
+		first, second  string
+		called, leader int
+	}{
+		{first: binary, second: released, called: 1, leader: 1},
+		{first: released, second: binary, called: 1, leader: 1},
+		{first: binary, second: binary, called: 0, leader: 1},
+		{first: binary, second: binary, called: 1, leader: 0},
+		{first: binary, second: released, called: 0, leader: 0},
+	} {
+		queue := fmt.Sprint("q", i)
+		if c.leader(0) != step.leader {
+			c.at(0, "cluster", "transfer-leader", c.Members[step.leader].ID)
+		}
+		db.Run(fmt.Sprintf(`INSERT INTO rowlock_outbox (task)
+			SELECT jsonb_build_object('queue', '%s', 'kind', 'k' || i %% 3, 'payload', i, 'singleton_key', 'k' || i %% %d, 'ordered', true)
+			FROM generate_series(0, %d) i;
+			CREATE TRIGGER keep BEFORE DELETE ON rowlock_outbox EXECUTE FUNCTION keep()`, queue, keys, rows-1))
+		if _, stderr := relay(step.first, step.called); !strings.Contains(stderr, "the rows are kept") {
+			t.Fatalf("step %d: got %q, want the trigger's error", i, stderr)
+		}
+		db.Run("DROP TRIGGER keep ON rowlock_outbox")
+		kill(t, c.Node(step.leader).Process)
+		c.start(step.leader)
+		c.voters(0, 3)
+		if code, stderr := relay(step.second, step.called); code != 0 {
+			t.Fatalf("step %d: exit code %d, %s", i, code, stderr)
+		}
+
+		var next [keys]int
+		for task, err := range c.connect().List(limited(t), client.Query{Queue: queue}) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			n, _ := strconv.Atoi(string(task.Payload))
+			if n/keys != next[n%keys] {
+				t.Fatalf("step %d: row %d became task %d of its key", i, n, next[n%keys])
+			}
+			next[n%keys]++
+		}
+		if fewest := slices.Min(next[:]); fewest != rows/keys {
+			t.Fatalf("step %d: a key has %d tasks, want %d", i, fewest, rows/keys)
+		}
+	}
+}
+
 // TestOutboxStalls checks that a relay keeps its row locks while it waits for the cluster, loses them when it freezes, and times out on a
 // database that hangs.
 func TestOutboxStalls(t *testing.T) {

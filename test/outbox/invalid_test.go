@@ -161,4 +161,6 @@ func TestRelayDeliversToTheMemoryClient(t *testing.T) {
 	if got := clienttest.RequireEnqueued[receipt](t, m).Args.Order; got != 7 {
 		t.Errorf("got order %d, want 7", got)
 	}
+	must(0, d.table().EnqueueMany(t.Context(), db, bookings(3, 3)))
+	drain(t, d.relay(db, m.Client()), 3, 0)
 }

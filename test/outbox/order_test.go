@@ -147,9 +147,9 @@ func twoRelaysKeepOrder(s *shop) {
 	var requests atomic.Int64
 	s.intercept(func(_ *rowlockv1.EnqueueRequest, send func() error) error {
 		switch n := requests.Add(1); {
-		case n%29 == 0:
+		case n%11 == 0:
 			return status.Error(codes.PermissionDenied, "denied")
-		case n%47 == 0:
+		case n%17 == 0:
 			send()
 			return status.Error(codes.Unavailable, "the response was lost")
 		}
@@ -340,7 +340,7 @@ func longKeyDoesNotDelayOthers(s *shop) {
 	defer stop()
 	var before atomic.Int64
 	s.intercept(func(req *rowlockv1.EnqueueRequest, send func() error) error {
-		if req.GetTasks()[0].GetSingletonKey() == "b" {
+		if slices.ContainsFunc(req.GetTasks(), func(t *rowlockv1.NewTask) bool { return t.GetSingletonKey() == "b" }) {
 			stop()
 		} else if ctx.Err() == nil {
 			before.Add(1)

@@ -66,20 +66,20 @@ func TestResume(t *testing.T) {
 }
 
 func fullQueueIsProbed(s *shop) {
-	var requests atomic.Int64
-	s.intercept(func(_ *rowlockv1.EnqueueRequest, send func() error) error {
-		requests.Add(1)
+	var sent atomic.Int64
+	s.intercept(func(req *rowlockv1.EnqueueRequest, send func() error) error {
+		sent.Add(int64(len(req.GetTasks())))
 		return send()
 	})
 	s.limit(1)
 	s.commit(bookings(600, 100)...)
 	r, begin := s.newRelay(), time.Now()
 	s.start(r)
-	s.eventually("the queue is probed twice", func() bool { return requests.Load() >= 102 })
+	s.eventually("the queue is probed twice", func() bool { return sent.Load() >= 102 })
 	s.commit(booking("other", 1, client.Queue("other")))
 	s.awaitRows(600)
-	if got, limit := requests.Load(), 101+int64(time.Since(begin).Seconds()); got > limit {
-		s.Errorf("got %d requests, want at most %d: one for each key, and then one a second", got, limit)
+	if got, limit := sent.Load(), 101+int64(time.Since(begin).Seconds()); got > limit {
+		s.Errorf("%d rows were sent, want at most %d: one for each key, and then one a second", got, limit)
 	}
 	if got := column(s.db, "SELECT count(*) FROM rowlock_outbox WHERE error LIKE '%max_bytes%' AND tries = 1"); got[0] != "100" {
 		s.Errorf("%s rows have the error and no backoff, want the first of each key", got[0])
@@ -228,7 +228,7 @@ func dyingRelaysKeepOrder(s *shop) {
 	const rows, keys, capacity = 400, 4, 200
 	s.capacity("default", capacity)
 	s.commit(bookings(rows, keys)...)
-	for _, last := range []int64{1, 70, 150} { // the request that is applied when the relay dies
+	for _, last := range []int64{1, 18, 38} { // the request that is applied when the relay dies
 		ctx, die := context.WithCancel(s.Context())
 		var requests atomic.Int64
 		s.intercept(func(_ *rowlockv1.EnqueueRequest, send func() error) error {
