@@ -20,7 +20,7 @@ type cursor struct {
 	kind  byte   // the kind of list
 	query uint32 // hash of the query; a cursor is valid only for the same query
 	a, b  uint64 // the last ID in a; for finished tasks, the queue number in a and the next sequence in b
-	name  string // the last name, for lists that are sorted by name
+	name  string // the last name, for lists that are sorted by name; for finished tasks, page.members
 }
 
 // The kinds of lists.

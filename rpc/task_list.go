@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -189,8 +190,13 @@ func waitingFor(name, where string) (*filter.Filter, error) {
 	return compile("where", expression)
 }
 
-func (l *listing) selectsQueue(name string) bool {
-	return (l.queue == "" || name == l.queue) && (l.within == nil || task.MatchAnyQueue(l.within, name))
+// historyRange returns the sequences of a queue's history that the list must read.
+func (l *listing) historyRange(v *raftfsm.View, q *task.Queue) (from, before uint64) {
+	selected := (l.queue == "" || q.Name == l.queue) && (l.within == nil || task.MatchAnyQueue(l.within, q.Name))
+	if !selected {
+		return 0, 0
+	}
+	return v.HistoryRange(q, cmp.Or(l.batch, l.filter.Batch()))
 }
 
 // page is a page of tasks that is being filled.
@@ -201,6 +207,7 @@ type page struct {
 	bytes     int
 	seen      int
 	scanned   int               // bytes of the finished tasks that readHistory has read
+	members   uint64            // tasks of the batch that readHistory has read, on this and earlier pages
 	held      int               // bytes of the finished tasks that readNewest has read ahead
 	skipped   int               // finished tasks that were skipped without being decoded
 	from      task.Position     // where a filtered page began; its tasks may be newer
@@ -303,49 +310,59 @@ func (p *page) before() uint64 {
 	return p.at.a
 }
 
-// readFinished reads the queues' histories, starting at the cursor's queue and sequence.
+// readFinished reads the queues' histories, starting at the cursor's queue and sequence. A list of
+// a batch ends once it has passed as many members as the batch counts as finished.
 func (p *page) readFinished(v *raftfsm.View) error {
+	p.members, _ = strconv.ParseUint(p.at.name, 10, 64) // 0 on the first page
+	allMembers := uint64(math.MaxUint64)
+	if batch, ok := v.Batch(p.batch); ok {
+		allMembers = batch.Counts.Completed + batch.Counts.Cancelled
+	}
+
 	for number := uint32(max(p.at.a, 1)); ; number++ {
 		q, ok := v.QueueByNumber(number)
 		if !ok {
 			return nil
 		}
-		if !p.selectsQueue(q.Name) {
-			continue
-		}
-		from := q.History.First
+		from, before := p.historyRange(v, &q)
 		if uint64(number) == p.at.a {
 			from = max(from, p.at.b)
 		}
-		if err := p.readHistory(v, &q, from); err != nil || p.next != "" {
+		if err := p.readHistory(v, number, from, before, allMembers); err != nil || p.next != "" {
 			return err
 		}
 	}
 }
 
-func (p *page) readHistory(v *raftfsm.View, q *task.Queue, from uint64) error {
-	const step = 256
-	for from < q.History.Next {
+func (p *page) readHistory(v *raftfsm.View, queue uint32, from, before, allMembers uint64) error {
+	for from < before && p.members < allMembers {
 		if p.full() {
-			p.setNext(uint64(q.Number), from)
+			if p.batch != 0 {
+				p.at.name = strconv.FormatUint(p.members, 10)
+			}
+			p.setNext(uint64(queue), from)
 			return nil
 		}
-		tasks, err := v.FinishedFrom(q.Number, from, step)
+		step := min(256, before-from)
+		tasks, err := v.FinishedFrom(queue, from, int(step))
 		if err != nil {
 			return err
 		}
 		if len(tasks) == 0 { // the range is empty, or has only deleted tasks that are still on disk
 			from += step
-			p.seen += step
+			p.seen += int(step)
 		}
 		for i := range tasks {
 			t := &tasks[i]
-			if p.full() {
+			if p.full() || p.members == allMembers {
 				break
 			}
 			p.seen++
 			p.scanned += t.Size()
 			from = t.HistorySequence + 1
+			if t.Batch == p.batch {
+				p.members++
+			}
 			if p.matches(t) {
 				p.add(t)
 			}
@@ -363,7 +380,7 @@ func (p *page) matches(t *task.Task) bool {
 // the member continues to apply entries while the filter is evaluated.
 func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 	scan := raftfsm.Scan{
-		Queue: p.queue, Kind: p.kind, States: p.states, Payload: !p.omit, Within: p.within,
+		Queue: p.queue, Kind: p.kind, States: p.states, Payload: !p.omit, Within: p.within, Batch: p.batch,
 		At: task.OperationCursor{A: p.at.a, B: p.at.b},
 	}
 	if len(p.states) == 0 {

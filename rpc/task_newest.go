@@ -41,7 +41,7 @@ func (p historyPosition) newer(q historyPosition) bool {
 // historyCursor iterates over one queue's history, from the newest task to the oldest.
 type historyCursor struct {
 	queue       uint32
-	first       uint64 // the oldest sequence in the history
+	first       uint64 // the oldest sequence to read
 	before      uint64 // the next read returns smaller sequences
 	tasks       []task.Task
 	countedFrom uint64 // tasks that the prefilter rejected have been counted from this sequence upward
@@ -127,8 +127,8 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 		p.from = v.WatchPosition()
 		p.now = max(p.now, v.Now())
 		for _, q := range v.Queues("", math.MaxInt) {
-			if q.History.Next > q.History.First && p.selectsQueue(q.Name) {
-				all = append(all, &historyCursor{queue: q.Number, first: q.History.First, before: q.History.Next})
+			if from, before := p.historyRange(v, &q); from < before {
+				all = append(all, &historyCursor{queue: q.Number, first: from, before: before})
 			}
 		}
 		return nil
@@ -233,13 +233,14 @@ func (p *page) readMore(ctx context.Context, n node.Reader, h *historyCursor, co
 				return err
 			}
 			h.countedFrom = h.before
+			count = int(min(uint64(count), h.before-h.first))
 			if !p.prefilter.Empty() {
 				h.tasks, err = v.Sift(h.queue, h.before, count, p.prefilter)
 			} else {
 				h.tasks, err = v.FinishedBefore(h.queue, h.before, count)
 			}
 			if len(h.tasks) == 0 { // the range is empty, or has only deleted tasks that are still on disk
-				h.before -= min(h.before-h.first, uint64(count))
+				h.before -= uint64(count)
 			}
 			return err
 		})

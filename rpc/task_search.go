@@ -165,9 +165,8 @@ func (q *taskSearch) total(v *raftfsm.View) (n uint64) {
 			n += v.Total(&task.ListFilter{Queue: q.queue, Within: q.within, Kind: q.kind, States: states})
 		default:
 			for _, queue := range v.Queues("", math.MaxInt) {
-				if q.selectsQueue(queue.Name) {
-					n += queue.History.Next - queue.History.First
-				}
+				from, before := q.historyRange(v, &queue)
+				n += before - from
 			}
 		}
 	}

@@ -17,6 +17,8 @@ import (
 //  3. awaitCallback and callbackFinished track the callbacks' tasks.
 //  4. finishBatch releases the holds.
 //
+// The holds also tell a reader where to look for the members; see HistoryRange.
+//
 // A resultHold is unrelated to the holds of hold.go, which stop the leasing of tasks.
 
 // Limits on how far unfinished batches can extend a queue's retention. Beyond either limit, the
@@ -33,6 +35,10 @@ type resultHold struct {
 	queue    uint32 // the number of the queue
 	sequence uint64 // the member's position in the queue's history
 	place    int    // position in the queue's heap of holds, from 1; 0 once released
+
+	// before exceeds the position of every member. It is only for readers: it is neither stored nor
+	// hashed, and a load sets it to the end of the history.
+	before uint64
 }
 
 // bySequence orders the heap of a history's holds, oldest first.
@@ -65,28 +71,58 @@ func (m *Machine) holdResult(rec *record, queue *queue) {
 	}
 }
 
-// holdHistory gives a batch a hold at the end of a queue's history, unless it has one in that
-// queue.
+// holdHistory extends a batch's hold in a queue to the task that is entering the history. The first
+// such task creates the hold.
 func (m *Machine) holdHistory(id ID, queue *queue) {
 	batch := m.batches.byID[id]
 	if batch == nil {
 		return
 	}
-	byQueue := func(hold *resultHold, number uint32) int { return cmp.Compare(hold.queue, number) }
-	index, found := slices.BinarySearchFunc(batch.holds, queue.number, byQueue)
+	next := queue.history.next
+	index, found := batch.findHold(queue.number)
 	if found {
+		batch.holds[index].before = next + 1
 		return
 	}
 
-	hold := &resultHold{queue: queue.number, sequence: queue.history.next}
+	hold := &resultHold{queue: queue.number, sequence: next, before: next + 1}
 	batch.holds = slices.Insert(batch.holds, index, hold)
 	queue.history.holds.add(bySequence{}, hold)
 	m.batches.size += resultHoldSize
 	m.touchBatch(batch)
 }
 
+// findHold returns the index of the batch's hold in a queue, or where that hold would be inserted.
+func (b *batch) findHold(queue uint32) (index int, found bool) {
+	byQueue := func(hold *resultHold, number uint32) int { return cmp.Compare(hold.queue, number) }
+	return slices.BinarySearchFunc(b.holds, queue, byQueue)
+}
+
+// HistoryRange returns the sequences, from inclusive and before exclusive, between which a queue's
+// history has all its tasks of a batch. That is the whole history if the batch is 0 or was dropped.
+func (m *Machine) HistoryRange(queue *Queue, batch ID) (from, before uint64) {
+	from, before = queue.History.First, queue.History.Next
+	b := m.batches.byID[batch]
+	if b == nil || !m.holdsAllResults(b) {
+		return from, before
+	}
+	index, found := b.findHold(queue.Number)
+	if !found {
+		return before, before
+	}
+	hold := b.holds[index]
+	return max(from, hold.sequence), max(from, hold.before)
+}
+
+// holdsAllResults reports whether a batch is certain to have a hold for each finished member. One
+// from before levelBatchResults is not. The state records only when it reached a later level.
+func (m *Machine) holdsAllResults(batch *batch) bool {
+	isRecent := m.level >= levelCutErrors && batch.created >= m.cutsAfter
+	return isRecent && (len(batch.holds) > 0 || batch.counts.Completed+batch.counts.Cancelled == 0)
+}
+
 // releaseResults releases a batch's holds, so that the results of its members are subject to the
-// normal retention of their queues again. The holds stay in the batch, for resultsDropped.
+// normal retention of their queues again. The holds stay in the batch, for its readers.
 func (m *Machine) releaseResults(batch *batch) {
 	for _, hold := range batch.holds {
 		queue := m.queues[hold.queue]
@@ -200,7 +236,9 @@ func (m *Machine) linkLoadedBatch(batch *batch) {
 		}
 	}
 	for _, hold := range batch.holds {
-		if queue := m.queues[hold.queue]; queue != m.tombstone && !batch.isFinished() {
+		queue := m.queues[hold.queue]
+		hold.before = queue.history.next
+		if queue != m.tombstone && !batch.isFinished() {
 			queue.history.holds.add(bySequence{}, hold)
 		}
 	}

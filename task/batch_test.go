@@ -200,6 +200,22 @@ func TestBatchResultsAreNotHeldAtLevel4(t *testing.T) {
 	same(t, "dropped", d.droppedAfter(second), true)
 }
 
+// A batch from level 4 has no hold for its early members, even after a later member has added one.
+func TestHistoryRangeCoversMembersWithoutAHold(t *testing.T) {
+	d := newDirect(t)
+	d.do(&task.RaiseFeatureLevel{Level: 4})
+	batch := d.created(&task.CreateBatch{})
+	d.finishMembers(batch, 1, 0)
+	d.droppedAfter(second)
+	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
+	d.finishMembers(batch, 1, 0)
+
+	queue := d.queue("q")
+	from, before := d.machine().HistoryRange(&queue, batch)
+	same(t, "from", from, queue.History.First)
+	same(t, "before", before, queue.History.Next)
+}
+
 func TestResultHoldIsBounded(t *testing.T) {
 	open := func(t *testing.T, retention task.QueueSettings) (*direct, task.ID) {
 		d := newEvicting(t, 10)

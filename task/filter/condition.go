@@ -69,6 +69,7 @@ type conditions struct {
 
 	// These let a scan reject a task before it is decoded.
 	label    task.Label   // a label that every matching task has; its key is empty if none is known
+	batch    task.ID      // the batch of every matching task, or 0 if none is known
 	inRecord [][]byte     // byte strings that the record of every matching finished task contains
 	quoted   []quotedText // strings that the payload of every matching task contains
 
@@ -96,6 +97,7 @@ func conditionsOf(e ast.Expr, long bool, constants patterns) conditions {
 		p := compiler{long: long, patterns: constants, part: Outline}
 		compiled, ok := p.condition(term)
 		c.addRequiredBytes(term)
+		c.batch = cmp.Or(c.batch, batchOf(term))
 		if !ok {
 			c.complete = false
 			continue
@@ -578,6 +580,16 @@ func labelOf(e ast.Expr) task.Label {
 		return task.Label{}
 	}
 	return task.Label{Key: key, Value: value}
+}
+
+// batchOf returns the batch that a term such as batch_id == "000000000000A" requires, or 0.
+func batchOf(e ast.Expr) task.ID {
+	operand, text, ok := equality(e)
+	if !ok || !isField(operand, "batch_id") {
+		return 0
+	}
+	id, _ := task.ParseID(text) // 0 if it is not an ID
+	return id
 }
 
 // labelKey returns the key in labels.key or labels["key"].

@@ -94,6 +94,14 @@ func (f *Filter) ReadsContents() bool {
 // Label returns a label that every matching task has. Its key is empty if no such label is known.
 func (f *Filter) Label() task.Label { return f.conditions.label }
 
+// Batch returns the batch of every matching task, or 0 if the filter requires none.
+func (f *Filter) Batch() task.ID {
+	if f.All() {
+		return 0
+	}
+	return f.conditions.batch
+}
+
 // compile implements Compile if strict is set, and otherwise Stored.
 func compile(text string, strict bool) (*Filter, error) {
 	filter := &Filter{text: text}

@@ -59,6 +59,10 @@ type Scan struct {
 	Now     task.Time      // current time for the filter
 	Payload bool           // whether to include payloads
 
+	// Batch, if not 0, lets the scan skip the history that has no task of this batch. The scan may
+	// still return other tasks.
+	Batch task.ID
+
 	// At is the scan's position. The zero value is the beginning. See task.OperationCursor.
 	At task.OperationCursor
 	// End reports that the scan is complete.

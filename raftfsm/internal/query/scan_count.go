@@ -44,12 +44,12 @@ func (s *Scan) countFinished(ctx context.Context, read Reader) (n uint64, err er
 	return n, err
 }
 
-// openLanes adds a lane for each selected queue that has a history.
+// openLanes adds a lane for each selected queue that has a history to read.
 func (s *Scan) openLanes(v *View) error {
 	s.lanes = []lane{}
 	for _, q := range v.Queues("", math.MaxInt) {
-		if q.History.First < q.History.Next && s.selectsQueue(q.Name) {
-			s.lanes = append(s.lanes, lane{at: task.OperationCursor{A: uint64(q.Number)}})
+		if from, before := s.historyRange(v, &q); from < before {
+			s.lanes = append(s.lanes, lane{at: task.OperationCursor{A: uint64(q.Number), B: from}})
 		}
 	}
 	slices.SortFunc(s.lanes, func(a, b lane) int { return cmp.Compare(a.at.A, b.at.A) })
@@ -76,11 +76,15 @@ func (s *Scan) countEncoded(ctx context.Context, v *View, l *lane) (n uint64, er
 	if !ok {
 		return 0, nil
 	}
+	_, before := s.historyRange(v, &q)
+	if s.At.B >= before {
+		return 0, nil
+	}
 	left := countHistory
 	judge := s.Filter.At(s.Now, ctx.Err)
 	var last task.Headline // chance caches the filter's result for tasks with the same state, kind and priority as last
 	var chance task.Chance
-	err = v.PassFinished(q.Number, s.At.B, q.History.Next, false, func(sequence uint64, h task.Headline) bool {
+	err = v.PassFinished(q.Number, s.At.B, before, false, func(sequence uint64, h task.Headline) bool {
 		l.reached = h.ID
 		if s.selects(h.ID, h.State, h.Kind) {
 			if s.Filter != nil && (h.State != last.State || h.Kind != last.Kind || h.Priority != last.Priority) {

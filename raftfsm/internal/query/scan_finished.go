@@ -1,6 +1,7 @@
 package query
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -22,18 +23,20 @@ func (s *Scan) fillFinished(ctx context.Context, v *View, p *portion) error {
 		s.End = true
 		return nil
 	}
-	s.At.B = max(s.At.B, q.History.First)
-	if s.At.B >= q.History.Next || !s.selectsQueue(q.Name) {
+	from, before := s.historyRange(v, &q)
+	s.At.B = max(s.At.B, from)
+	if s.At.B >= before {
 		s.At = task.OperationCursor{A: uint64(number) + 1}
 		return nil
 	}
 
 	start := s.At
-	if err := s.fillSifted(ctx, v, p); err != nil || s.At != start {
+	count := min(scanHistory, before-s.At.B)
+	if err := s.fillSifted(ctx, v, p, count); err != nil || s.At != start {
 		return err
 	}
 
-	tasks, err := v.FinishedFrom(number, s.At.B, scanHistory)
+	tasks, err := v.FinishedFrom(number, s.At.B, int(count))
 	if err != nil {
 		return err
 	}
@@ -46,16 +49,24 @@ func (s *Scan) fillFinished(ctx context.Context, v *View, p *portion) error {
 		}
 	}
 	if len(tasks) == 0 { // the range is empty, or holds only deleted tasks that are still on disk
-		s.At.B = min(s.At.B+scanHistory, q.History.Next)
+		s.At.B += count
 	}
 	return nil
 }
 
-// fillSifted reads the next tasks on disk into p, except those that the filter rejects without
+// historyRange returns the sequences of a queue's history that the scan must read.
+func (s *Scan) historyRange(v *View, q *task.Queue) (from, before uint64) {
+	if !s.selectsQueue(q.Name) {
+		return 0, 0
+	}
+	return v.HistoryRange(q, cmp.Or(s.Batch, s.Filter.Batch()))
+}
+
+// fillSifted reads the next count tasks on disk into p, except those that the filter rejects without
 // decoding them. It does not advance the scan if the filter cannot do that, or if none of the next
 // tasks is on disk.
-func (s *Scan) fillSifted(ctx context.Context, v *View, p *portion) error {
-	pass := store.Pass{Queue: uint32(s.At.A), From: s.At.B, Before: s.At.B + scanHistory}
+func (s *Scan) fillSifted(ctx context.Context, v *View, p *portion, count uint64) error {
+	pass := store.Pass{Queue: uint32(s.At.A), From: s.At.B, Before: s.At.B + count}
 	pass.Prefilter.Record, pass.Prefilter.Payload = s.Filter.At(s.Now, ctx.Err).Prefilters()
 	if pass.Prefilter.Empty() {
 		return nil
