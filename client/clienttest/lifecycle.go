@@ -2,8 +2,10 @@ package clienttest
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -84,7 +86,7 @@ func (s *store) enqueue(t *rowlockv1.NewTask) *rowlockv1.EnqueueResult {
 	case t.GetUniqueMode() != rowlockv1.UniqueMode_return:
 		return holder.taken()
 	}
-	holder.join(t.GetBatchId())
+	s.join(holder, t.GetBatchId())
 	return &rowlockv1.EnqueueResult{TaskId: holder.task.GetId(), Existing: true}
 }
 
@@ -95,9 +97,10 @@ func (k *storedTask) taken() *rowlockv1.EnqueueResult {
 	return r
 }
 
-func (k *storedTask) join(batch string) {
+func (s *store) join(k *storedTask, batch string) {
 	if batch != "" && !k.ended() && !slices.Contains(k.batches, batch) {
 		k.batches = append(k.batches, batch)
+		s.members[batch] = append(s.members[batch], k)
 	}
 }
 
@@ -138,6 +141,7 @@ func (s *store) debounce(k *storedTask, t *rowlockv1.NewTask) {
 		k.task.ExpiresAt = timestamppb.New(k.task.GetExpiresAt().AsTime().Add(delay - before))
 	}
 	k.startGiveUpPeriod()
+	s.setTimers(k)
 	s.update(k)
 }
 
@@ -170,30 +174,78 @@ func (s *store) create(t *rowlockv1.NewTask, workflow string) *rowlockv1.Task {
 	if t.GetUniqueKey() != "" {
 		s.keys[[2]string{t.GetQueue(), t.GetUniqueKey()}] = k
 	}
-	k.join(t.GetBatchId())
+	s.join(k, t.GetBatchId())
 	s.tasks = append(s.tasks, k)
+	s.link(k)
+	s.setTimers(k)
 	s.update(k)
 	return out
+}
+
+func memberName(workflow, ref string) string { return workflow + "/" + ref }
+
+// dependenciesOf returns all dependencies of a task, each with the name of its parent.
+func dependenciesOf(t *rowlockv1.NewTask, workflow string) iter.Seq2[string, *rowlockv1.Dependency] {
+	return func(yield func(string, *rowlockv1.Dependency) bool) {
+		all := slices.Clone(t.GetDependencies())
+		for _, id := range t.GetDependsOn() {
+			all = append(all, &rowlockv1.Dependency{TaskId: id})
+		}
+		for _, d := range all {
+			if !yield(cmp.Or(d.GetTaskId(), memberName(workflow, d.GetRef())), d) {
+				return
+			}
+		}
+	}
+}
+
+// names returns the names by which other tasks can depend on k.
+func (k *storedTask) names() []string {
+	if workflow := k.task.GetWorkflowId(); workflow != "" {
+		return []string{k.task.GetId(), memberName(workflow, k.task.GetRef())}
+	}
+	return []string{k.task.GetId()}
+}
+
+// link records a task under its names, and as a dependent of its parents.
+func (s *store) link(k *storedTask) {
+	for _, name := range k.names() {
+		s.byName[name] = k
+	}
+	for parent := range dependenciesOf(k.request, k.task.GetWorkflowId()) {
+		s.dependents[parent] = append(s.dependents[parent], k)
+	}
+}
+
+// setTimers makes refresh update a task at its run time and its deadlines.
+func (s *store) setTimers(k *storedTask) {
+	var times []time.Time
+	if k.runAt.After(time.Now()) {
+		times = append(times, k.runAt)
+	}
+	for _, deadline := range []*timestamppb.Timestamp{k.task.GetExpiresAt(), k.task.GetGiveUpAt()} {
+		if deadline != nil {
+			times = append(times, deadline.AsTime())
+		}
+	}
+	for _, at := range times {
+		i := sort.Search(len(s.timers), func(i int) bool { return s.timers[i].at.After(at) })
+		s.timers = slices.Insert(s.timers, i, timer{at: at, task: k})
+	}
 }
 
 // parents reports whether t waits for a parent. If one that must succeed has failed, it also returns
 // the state in which t ends. A parent that is not stored counts as unfinished, so that a test can
 // make up its ID.
 func (s *store) parents(t *rowlockv1.NewTask, workflow string) (waits bool, failure rowlockv1.Task_State) {
-	all := slices.Clone(t.GetDependencies())
-	for _, id := range t.GetDependsOn() {
-		all = append(all, &rowlockv1.Dependency{TaskId: id})
-	}
-	for _, d := range all {
-		i := slices.IndexFunc(s.tasks, func(k *storedTask) bool {
-			isMember := workflow != "" && k.task.GetWorkflowId() == workflow && k.task.GetRef() == d.GetRef()
-			return k.ended() && (isMember || k.task.GetId() == d.GetTaskId())
-		})
-		waits = waits || i < 0
-		if i < 0 || d.GetWhen() == rowlockv1.Dependency_failure || d.GetWhen() == rowlockv1.Dependency_any {
+	for name, d := range dependenciesOf(t, workflow) {
+		parent := s.byName[name]
+		hasEnded := parent != nil && parent.ended()
+		waits = waits || !hasEnded
+		if !hasEnded || d.GetWhen() == rowlockv1.Dependency_failure || d.GetWhen() == rowlockv1.Dependency_any {
 			continue
 		}
-		awaitsRetry := workflow != "" && s.tasks[i].task.GetState() == rowlockv1.Task_dead_letter
+		awaitsRetry := workflow != "" && parent.task.GetState() == rowlockv1.Task_dead_letter
 		if t.GetOnParentFailure() == rowlockv1.ParentFailure_cancel && !awaitsRetry {
 			return waits, rowlockv1.Task_cancelled
 		}
@@ -226,12 +278,10 @@ func (s *store) update(k *storedTask) {
 
 // refresh updates the tasks whose run time or expiry has come.
 func (s *store) refresh() {
-	now := time.Now()
-	for _, k := range s.tasks {
-		due := k.task.GetState() == rowlockv1.Task_scheduled && !k.runAt.After(now)
-		if due || k.expired(now) {
-			s.update(k)
-		}
+	for now := time.Now(); len(s.timers) > 0 && !s.timers[0].at.After(now); {
+		k := s.timers[0].task
+		s.timers = s.timers[1:]
+		s.update(k)
 	}
 }
 
@@ -243,7 +293,11 @@ func (s *store) end(k *storedTask, state rowlockv1.Task_State, reason string) {
 	if k.task.GetOnFailure() != nil && state == rowlockv1.Task_dead_letter && !k.awaitsRetry() {
 		s.reportFailure(k.task)
 	}
-	for _, other := range s.tasks {
+	var dependents []*storedTask
+	for _, name := range k.names() {
+		dependents = append(dependents, s.dependents[name]...)
+	}
+	for _, other := range dependents {
 		if other.task.GetState() == rowlockv1.Task_blocked {
 			s.update(other)
 		} else if other.awaitsRetry() {
@@ -279,10 +333,7 @@ func (s *store) reportFailure(t *rowlockv1.Task) {
 // counted returns a copy of a batch with the counts of its tasks.
 func (s *store) counted(batch *rowlockv1.Batch) *rowlockv1.Batch {
 	b := proto.CloneOf(batch)
-	for _, k := range s.tasks {
-		if !slices.Contains(k.batches, b.GetId()) {
-			continue
-		}
+	for _, k := range s.members[b.GetId()] {
 		b.Total++
 		switch k.task.GetState() {
 		case rowlockv1.Task_cancelled:

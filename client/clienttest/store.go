@@ -28,6 +28,18 @@ type store struct {
 	batches   map[string]*rowlockv1.Batch
 	responses map[string]proto.Message // keyed by request ID, or by producer and sequence number
 	kinds     map[string][]string      // of the tasks of each such request, sorted
+
+	// A task's names are its ID and, in a workflow, the result of memberName.
+	byName     map[string]*storedTask
+	dependents map[string][]*storedTask // by the name of the parent
+	members    map[string][]*storedTask // by batch
+	timers     []timer                  // in ascending order of time
+}
+
+// timer is a time at which a task may become due or expire.
+type timer struct {
+	at   time.Time
+	task *storedTask
 }
 
 // storedTask holds a task's enqueue request and its current state.
@@ -53,6 +65,10 @@ func (s *store) reset() {
 	s.responses = map[string]proto.Message{}
 	s.kinds = map[string][]string{}
 	s.keys = map[[2]string]*storedTask{}
+	s.byName = map[string]*storedTask{}
+	s.dependents = map[string][]*storedTask{}
+	s.members = map[string][]*storedTask{}
+	s.timers = nil
 }
 
 func (s *store) ids() []string {
@@ -78,11 +94,10 @@ func (s *store) request(id string) *rowlockv1.NewTask {
 // find returns the task with the given ID, or nil. The caller must hold mu for this and the
 // following methods of store.
 func (s *store) find(id string) *storedTask {
-	i := slices.IndexFunc(s.tasks, func(k *storedTask) bool { return k.task.GetId() == id })
-	if i < 0 {
-		return nil
+	if k := s.byName[id]; k != nil && k.task.GetId() == id {
+		return k
 	}
-	return s.tasks[i]
+	return nil
 }
 
 // id returns a new ID in the format of a task ID.
@@ -251,8 +266,9 @@ func (w workflowService) EnqueueGraph(_ context.Context, req *rowlockv1.EnqueueG
 			t := w.store.create(n, out.GetWorkflowId())
 			if out.GetWorkflowId() == "" {
 				out.WorkflowId = t.GetId()
+				t.WorkflowId = t.GetId()
+				w.store.link(w.store.find(t.GetId())) // it now has a name in the workflow
 			}
-			t.WorkflowId = out.GetWorkflowId()
 			out.TaskIds[n.GetRef()] = t.GetId()
 		}
 		return out, nil
