@@ -67,7 +67,7 @@ export function remarks(e: JournalEntry, entries: JournalEntry[], retries = fals
   const candidates = e.candidates?.length ? entries.filter((c) => e.candidates.includes(c.number)) : [];
   return [
     e.mailbox && `from the mailbox “${e.mailbox}”`,
-    candidates.length > 0 && `between ${listNames(candidates)}`,
+    candidates.length > (winnerOf(e) ? 1 : 0) && `between ${listNames(candidates)}`,
     e.kind === "race" && winnerOf(e) && `won by “${winnerOf(e)}”`,
     e.interrupted && "by the task's cancellation",
     e.supplied && "an operator supplied the result",
