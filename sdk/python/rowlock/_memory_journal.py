@@ -65,6 +65,8 @@ class MemoryJournal:
         """In the order of their numbers. A message has its number in place of its name."""
         self.last = 0
         self.awaited: list[Message] = []
+        self.children_left: list[Message] = []
+        """Awaited children. While one of them is pending, the task waits for nothing that would change its reason."""
         self.first = self.shielded = False
         self.key_prefix = ""
         self.iterations: dict[str, int] = {}
@@ -139,6 +141,10 @@ class MemoryJournal:
             elif not any(self._receive(e) for e in pending if e["kind"] == "signal"):
                 return
 
+    def next_change(self) -> float:
+        """Return the earliest deadline of the pending entries and of the grace period."""
+        return min([self.cancel_at, *(e.get("due", math.inf) for e in self._open if e["state"] == "pending")])
+
     # Mailboxes
 
     def post(self, kind: str, mailbox: str, **content: object) -> None:
@@ -174,7 +180,7 @@ class MemoryJournal:
             winner = next(accepted, winner)
         winner |= {"provisional": False, "won": True}
         value = json.dumps({"kind": winner["kind"], "name": winner["name"]}, separators=(",", ":"), ensure_ascii=False)
-        self.end(race, "done", value=b64encode(value.encode()).decode())
+        self.end(race, "done", value=b64encode(value.encode()).decode(), winner=winner["number"])
         for loser in () if race["keep"] else [e for e in field if not e.get("won")]:
             if loser["state"] == "pending":
                 self.abandon([loser])

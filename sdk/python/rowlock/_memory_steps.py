@@ -65,10 +65,8 @@ class Journals:
             j.update()
             if entry := result.get("entry"):
                 decided = entry["kind"] == "race" and entry["state"] != "pending"
-                result |= {
-                    "entry": dict(entry),
-                    "candidates": [dict(e) for e in j.numbered(entry["candidates"] if decided else ())],
-                }
+                changed = [entry["winner"]] if entry.get("keep") and "winner" in entry else entry.get("candidates", ())
+                result |= {"entry": dict(entry), "candidates": [dict(e) for e in j.numbered(changed if decided else ())]}
             return result | {"cancel_requested": j.cancel_requested, "iteration": j.iterations.get(w.get("forget_prefix", ""), 0)}
 
     def _apply(self, j: MemoryJournal, w: Message) -> Message:
@@ -191,10 +189,15 @@ class Journals:
         j = self.of(task_id)
         j.awaited, j.first = j.numbered(suspension["entries"]), suspension["first"]
         j.shielded = suspension.get("shielded", False)
+        j.children_left = []
 
     def waits_for(self, task_id: str) -> str:
         """Return the reason for a task's suspension; empty if it can continue."""
         j = self.of(task_id)
+        while j.children_left and j.children_left[-1]["state"] != "pending":
+            j.children_left.pop()
+        if j.awaited and j.children_left and not j.cancel_requested:
+            return "waiting_for_children"
         pending = sum(e["state"] == "pending" for e in j.awaited)
         if not pending or (j.first and pending < len(j.awaited)):
             return ""
@@ -202,6 +205,8 @@ class Journals:
             j.interrupt(entries)
             return ""
         kinds = [e["kind"] for e in j.watched()]
+        if not j.first and "signal" not in kinds:
+            j.children_left = [e for e in j.awaited if e["kind"] == "child"]
         return "waiting_for_signal" if "signal" in kinds else "waiting_for_children" if "child" in kinds else "sleeping"
 
     def end_backoffs(self, task_id: str) -> bool:
@@ -215,6 +220,11 @@ class Journals:
         """Return when the next sleep or wait of a suspended task ends, or its grace period."""
         j = self._journals[task_id]
         return min([j.cancel_at, *(float(e.get("due", math.inf)) for e in j.watched())])
+
+    def next_change(self, task_id: str) -> float:
+        """Return when any sleep or wait of a task next ends, or its grace period."""
+        with self._lock:
+            return j.next_change() if (j := self._journals.get(task_id)) else math.inf
 
     def view(self, task_id: str) -> Message:
         """Return the fields of a task that come from its journal."""
