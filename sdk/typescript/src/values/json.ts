@@ -22,6 +22,15 @@ export function hasToJSON(value: unknown): value is { toJSON(key: string): unkno
   return typeof value === "object" && typeof (value as { toJSON?: unknown } | null)?.toJSON === "function";
 }
 
+/** Reports whether an object inherits anything that a copy of its fields would lack. It also works for objects of other realms. */
+export function hasMethods(value: object): boolean {
+  for (let p = Object.getPrototypeOf(value); p !== null && p !== Object.prototype; p = Object.getPrototypeOf(p)) {
+    if (Object.getPrototypeOf(p) === null && Object.hasOwn(p, "isPrototypeOf")) break; // another realm's Object.prototype
+    if (Reflect.ownKeys(p).some((key) => key !== "constructor")) return true;
+  }
+  return false;
+}
+
 /** Calls toJSON once and with the key, as JSON.stringify does. The library would omit the key, and call the result's toJSON too. */
 export function callToJSON(key: string, value: unknown): unknown {
   const json = hasToJSON(value) ? value.toJSON(key) : value;
@@ -30,14 +39,16 @@ export function callToJSON(key: string, value: unknown): unknown {
 
 /**
  * Like JSON.stringify, but writes a bigint as an integer and keeps every `number` distinguishable from one. With `refuseLoss`, it throws
- * for a part whose data would be lost.
+ * for a part whose data would be lost. `onLoss` is told of parts that JSON does not preserve.
  */
-export function stringify(value: unknown, refuseLoss = false): string | undefined {
+export function stringify(value: unknown, refuseLoss = false, onLoss?: (loss: Loss) => void): string | undefined {
   if (isPlain(value)) return JSON.stringify(value);
   // The library would follow a cycle until the stack overflows, and write everything beside it at each level.
   const ancestors: unknown[] = [];
   const path: string[] = [];
   function replace(this: unknown, key: string, field: unknown): unknown {
+    const loss = onLoss && lossOf(field, this);
+    if (loss) onLoss(loss);
     if (typeof field !== "object" || field === null) {
       if (refuseLoss && typeof field === "number") checkLoss(key, field);
       return field;
@@ -61,7 +72,20 @@ function isPlain(value: unknown, depth = 0): boolean {
   if (value === null) return true;
   const prototype = Object.getPrototypeOf(value);
   if (depth > 16 || (prototype !== Object.prototype && prototype !== Array.prototype) || hasToJSON(value)) return false;
+  if (Array.isArray(value) && value.includes(undefined)) return false;
   return Object.values(value).every((field) => isPlain(field, depth + 1));
+}
+
+/** What JSON does not preserve of a value: only types that a schema can restore, or its form. */
+export type Loss = "types" | "form";
+
+function lossOf(part: unknown, holder: unknown): Loss | undefined {
+  if (part === undefined) return Array.isArray(holder) ? "form" : undefined;
+  if (typeof part === "function" || typeof part === "symbol") return "form";
+  if (typeof part === "bigint") return Number.isSafeInteger(Number(part)) ? "types" : undefined;
+  if (typeof part !== "object" || part === null || Array.isArray(part)) return undefined;
+  if (types.isDate(part) || types.isUint8Array(part)) return "types";
+  return hasMethods(part) || hasToJSON(part) ? "form" : undefined;
 }
 
 /** Throws for a value that JSON writes as `null` or `{}` although it holds data. */
@@ -111,18 +135,21 @@ type FieldsAsJson<T> = { [K in keyof T]: AsJson<T[K]> };
  * Encodes a result by the rules of JSON.stringify, which may change its type. Bytes are copied, and undefined is empty. It throws
  * `invalid` for NaN, Infinity, an invalid Date, and a Map or Set that is not empty.
  */
-export function bytesOf(value: unknown, what: string): Uint8Array {
-  if (value === undefined) return new Uint8Array();
-  if (types.isUint8Array(value)) return new Uint8Array(value);
+export function bytesOf(value: unknown, what: string): { bytes: Uint8Array; loss?: Loss | undefined } {
+  if (value === undefined) return { bytes: new Uint8Array() };
+  if (types.isUint8Array(value)) return { bytes: new Uint8Array(value), loss: "types" };
   let text: string | undefined;
+  let loss: Loss | undefined;
   try {
-    text = stringify(value, true);
+    text = stringify(value, true, (found) => {
+      if (loss !== "form") loss = found;
+    });
   } catch (cause) {
     throw new RowlockError("invalid", `${what} can't be written as JSON: ${messageOf(cause)}`, { cause });
   }
   if (text === undefined)
     throw new RowlockError("invalid", `${what} is a ${typeof value}, which JSON cannot represent`);
-  return Buffer.from(text);
+  return { bytes: Buffer.from(text), loss };
 }
 
 /** Decodes bytes of unknown origin: as JSON, else as text, else not at all. Empty bytes are undefined. */

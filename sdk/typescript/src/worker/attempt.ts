@@ -4,7 +4,7 @@ import { MAX_MISSED } from "../steps/replay.js";
 import { Scope } from "../steps/scope.js";
 import type { AnyHandledTask } from "../task.js";
 import { inTrace } from "../trace.js";
-import { bytesOf, DROPPED, isDropped } from "../values/json.js";
+import { bytesOf, DROPPED, isDropped, type Loss } from "../values/json.js";
 import { decodePayload, withoutPythonTypes } from "../values/payload.js";
 import { validate, validateDecoded } from "../values/schema.js";
 import { checkSize } from "../values/size.js";
@@ -25,7 +25,10 @@ const EMPTY = new Uint8Array();
 
 /** An outcome whose result is encoded. */
 export type Settled = Missed &
-  (Exclude<Outcome, { kind: "completed" }> | { kind: "completed"; result: unknown; bytes: Uint8Array });
+  (
+    | Exclude<Outcome, { kind: "completed" }>
+    | { kind: "completed"; result: unknown; bytes: Uint8Array; loss?: Loss | undefined }
+  );
 
 /**
  * Wraps every handler of a worker. `next` runs the remaining middleware and the handler, and returns the result or throws the error.
@@ -102,10 +105,11 @@ export function warnOfMissedSteps(task: RunningTask, { missed }: Settled): void 
 async function completed(codec: Codec, type: AnyHandledTask, task: RunningTask, result: unknown): Promise<Settled> {
   if (isDropped(result)) return dropped(codec, task); // by a sandbox
   let bytes: Uint8Array | undefined;
+  let loss: Loss | undefined;
   let problem: unknown;
   let wantsRetry = false;
   try {
-    bytes = bytesOf(result, "the result");
+    ({ bytes, loss } = bytesOf(result, "the result"));
     if (bytes.length > 0) bytes = await codec.encode(resultSubject(task.id), bytes);
   } catch (e) {
     const isFromCodec = bytes !== undefined;
@@ -119,7 +123,7 @@ async function completed(codec: Codec, type: AnyHandledTask, task: RunningTask, 
     const refusal = "the handler finished, but its result was refused";
     throw disclosing(new Permanent(new Error(`${refusal}: ${messageOf(e)}`, { cause: e })), refusal);
   }
-  if (bytes) return { kind: "completed", result, bytes };
+  if (bytes) return { kind: "completed", result, bytes, loss };
   if (wantsRetry) throw new Error("the handler finished, but the codec failed on its result", { cause: problem });
   logError(task, "the handler finished, but its result is dropped", messageOf(problem), disclosedOf(problem));
   return dropped(codec, task);
