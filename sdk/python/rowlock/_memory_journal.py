@@ -143,7 +143,7 @@ class MemoryJournal:
 
     def next_change(self) -> float:
         """Return the earliest deadline of the pending entries and of the grace period."""
-        return min([self.cancel_at, *(e.get("due", math.inf) for e in self._open if e["state"] == "pending")])
+        return min([self.cancel_at, *(float(e.get("due", math.inf)) for e in self._open if e["state"] == "pending")])
 
     # Mailboxes
 
