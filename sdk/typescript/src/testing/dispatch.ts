@@ -1,55 +1,217 @@
-import type { Stored } from "./records.js";
+import { Heap } from "./heap.js";
+import { byId, getOrAdd, type Stored } from "./records.js";
 
-const keyOf = (t: Stored): string => JSON.stringify([t.queue, t.singleton_key]);
+/** A pending task's place in a lane. It is replaced whenever the task changes. */
+interface Ticket {
+  task: Stored;
+  priority: number;
+  /** It has left its lane to wait for its singleton key. */
+  isParked: boolean;
+}
 
-/** Decides which task of the test client runs next, from priorities, fair keys and singleton keys. */
+/** The pending tasks of a group that have the same fair key. */
+interface Lane {
+  group: Group;
+  fairKey: string;
+  tickets: Heap<Ticket>;
+  /** Its place in the group. It can be better than the lane deserves by now, but never worse. */
+  rank?: Rank | undefined;
+}
+
+interface Rank {
+  lane: Lane;
+  ticket: Ticket;
+  turn: number;
+}
+
+/** The pending tasks that have the same queue and handler. */
+interface Group {
+  lanes: Map<string, Lane>;
+  ranks: Heap<Rank>;
+}
+
+/** When a task became ready or will be, with a sequence number that breaks ties. */
+interface Place {
+  task: Stored;
+  at: number;
+  number: number;
+}
+
+/** The tasks of a queue that have the same singleton key. */
+interface SingletonKey {
+  running: Set<Stored>;
+  /** The ordered tasks that have started and not ended. They keep the key between attempts. */
+  holders: Set<Stored>;
+  /** The ordered tasks that are pending. */
+  ordered: Set<Stored>;
+  pending: Heap<Place>;
+  parked: Map<Lane, Heap<Ticket>>;
+}
+
+const byTicket = (a: Ticket, b: Ticket): number => b.priority - a.priority || byId(a.task, b.task);
+const byRank = (a: Rank, b: Rank): number =>
+  b.ticket.priority - a.ticket.priority || a.turn - b.turn || byId(a.ticket.task, b.ticket.task);
+
+/** Decides which task of the test client runs next, from priorities, fair keys and singleton keys, without looking at the others. */
 export class Dispatch {
-  /** The ordered tasks that have started and not ended. They keep their keys between attempts. */
-  readonly #holders = new WeakSet<Stored>();
-  /** When each task became ready or will be, with a sequence number that breaks ties. */
-  readonly #places = new WeakMap<Stored, { at: number; number: number }>();
+  readonly #changed = new Set<Stored>();
+  readonly #tickets = new WeakMap<Stored, Ticket>();
+  readonly #places = new WeakMap<Stored, Place>();
+  readonly #groups = new Map<string, Group>();
+  /** The groups that may have pending tasks. */
+  readonly #active = new Set<Group>();
+  readonly #keys = new Map<string, SingletonKey>();
   /** When each fair key last had its turn. */
   readonly #turns = new Map<string, number>();
   #last = 0;
 
   clear(): void {
-    this.#turns.clear();
+    for (const all of [this.#changed, this.#groups, this.#active, this.#keys, this.#turns]) all.clear();
+  }
+
+  /** Records that a task has changed. */
+  note(t: Stored): void {
+    this.#changed.add(t);
   }
 
   /** Puts a task at the end of its key's order. */
-  placeLast(t: Stored, now: number): void {
-    this.#places.set(t, { at: Math.max(now, Date.parse(t.run_at)), number: ++this.#last });
+  placeLast(task: Stored, now: number): void {
+    this.#places.set(task, { task, at: Math.max(now, Date.parse(task.run_at)), number: ++this.#last });
+    this.note(task);
   }
 
   started(t: Stored): void {
-    if (t.ordered) this.#holders.add(t);
+    if (t.ordered) this.#keyOf(t)?.holders.add(t);
     this.#turns.set(t.fair_key ?? "", ++this.#last);
   }
 
   ended(t: Stored): void {
-    this.#holders.delete(t);
+    this.#keyOf(t)?.holders.delete(t);
   }
 
-  /** Returns the tasks that do not have to wait for another with the same singleton key. */
-  admitted(all: Stored[]): Stored[] {
-    const keyed = all.filter((t) => t.singleton_key);
-    const pending = keyed.filter((t) => t.state === "pending").sort((a, b) => this.#compare(b, a));
-    const ordered = new Set(pending.filter((t) => t.ordered).map(keyOf));
-    const first = new Map<string, Stored>(); // later assignments take precedence
-    for (const t of pending) if (ordered.has(keyOf(t))) first.set(keyOf(t), t);
-    for (const t of keyed) if (this.#holders.has(t)) first.set(keyOf(t), t);
-    for (const t of keyed) if (t.state === "running") first.set(keyOf(t), t);
-    return all.filter((t) => !t.singleton_key || (first.get(keyOf(t)) ?? t) === t);
+  /** Reports whether a task does not have to wait for another with the same singleton key. */
+  admits(t: Stored): boolean {
+    this.#update();
+    const key = this.#keyOf(t);
+    return ((key && firstOf(key)) ?? t) === t;
   }
 
-  /** Returns the first of some pending tasks. */
-  next(pending: Stored[]): Stored | undefined {
-    const turn = (t: Stored): number => this.#turns.get(t.fair_key ?? "") ?? 0;
-    return pending.sort((a, b) => b.priority - a.priority || turn(a) - turn(b) || (a.id < b.id ? -1 : 1))[0];
+  /**
+   * Returns the first admitted task for which both functions return true. `accepts` must depend only on a task's queue and handler, and
+   * `mayStart` only on those and its fair key.
+   */
+  next(accepts: (t: Stored) => boolean, mayStart: (t: Stored) => boolean): Stored | undefined {
+    this.#update();
+    let best: Rank | undefined;
+    for (const group of this.#active) {
+      const { top } = group.ranks;
+      if (!top) this.#active.delete(group);
+      const rank = top && accepts(top.ticket.task) ? this.#bestOf(group, mayStart) : undefined;
+      if (rank && (!best || byRank(rank, best) < 0)) best = rank;
+    }
+    return best?.ticket.task;
   }
 
-  #compare(a: Stored, b: Stored): number {
-    const [x, y] = [this.#places.get(a), this.#places.get(b)];
-    return x && y ? x.at - y.at || x.number - y.number : 0;
+  #bestOf({ ranks }: Group, mayStart: (t: Stored) => boolean): Rank | undefined {
+    const passed: Rank[] = [];
+    for (let rank = ranks.top; rank; rank = ranks.top) {
+      const { lane, ticket, turn } = rank;
+      if (lane.tickets.top !== ticket || turn !== this.#turnOf(lane)) this.#rank(lane);
+      else if (!this.admits(ticket.task)) this.#park(lane, ticket);
+      else if (mayStart(ticket.task)) break;
+      else passed.push(ranks.pop() as Rank);
+    }
+    const best = ranks.top;
+    for (const rank of passed) ranks.push(rank);
+    return best;
   }
+
+  #update(): void {
+    if (this.#changed.size === 0) return;
+    const keys = new Set<SingletonKey>();
+    for (const t of this.#changed) {
+      const isPending = t.state === "pending";
+      if (isPending) this.#issueTicket(t);
+      else this.#tickets.delete(t);
+      const key = this.#keyOf(t);
+      if (!key) continue;
+      keys.add(key);
+      key.running[t.state === "running" ? "add" : "delete"](t);
+      key.ordered[isPending && t.ordered ? "add" : "delete"](t);
+      if (isPending) key.pending.push(this.#places.get(t) as Place);
+    }
+    this.#changed.clear();
+    for (const key of keys) this.#unpark(key);
+  }
+
+  #issueTicket(task: Stored): void {
+    const ticket = { task, priority: task.priority, isParked: false };
+    this.#tickets.set(task, ticket);
+    const lane = this.#laneOf(task);
+    lane.tickets.push(ticket);
+    if (lane.tickets.top === ticket) this.#rank(lane);
+  }
+
+  #rank(lane: Lane): void {
+    const ticket = lane.tickets.top;
+    lane.rank = ticket && { lane, ticket, turn: this.#turnOf(lane) };
+    if (!lane.rank) return;
+    lane.group.ranks.push(lane.rank);
+    this.#active.add(lane.group);
+  }
+
+  /** Takes the first ticket out of its lane. */
+  #park(lane: Lane, ticket: Ticket): void {
+    lane.tickets.pop();
+    ticket.isParked = true;
+    const { parked } = this.#keyOf(ticket.task) as SingletonKey;
+    getOrAdd(parked, lane, () => this.#newTickets()).push(ticket);
+  }
+
+  /** Returns to their lanes the tasks that could be the next of a key. */
+  #unpark(key: SingletonKey): void {
+    const first = firstOf(key);
+    if (first && this.#tickets.get(first)?.isParked) this.#issueTicket(first);
+    if (first) return;
+    for (const [lane, { top }] of key.parked) {
+      if (top) this.#issueTicket(top.task);
+      else key.parked.delete(lane);
+    }
+  }
+
+  #turnOf(lane: Lane): number {
+    return this.#turns.get(lane.fairKey) ?? 0;
+  }
+
+  #newTickets(): Heap<Ticket> {
+    return new Heap(byTicket, (ticket) => this.#tickets.get(ticket.task) === ticket);
+  }
+
+  #laneOf({ queue, kind, failure, fair_key: fairKey = "" }: Stored): Lane {
+    const group = getOrAdd(this.#groups, JSON.stringify([queue, kind, failure?.kind]), () => ({
+      lanes: new Map(),
+      ranks: new Heap(byRank, (rank) => rank.lane.rank === rank),
+    }));
+    return getOrAdd(group.lanes, fairKey, () => ({ group, fairKey, tickets: this.#newTickets() }));
+  }
+
+  #keyOf({ queue, singleton_key }: Stored): SingletonKey | undefined {
+    if (!singleton_key) return undefined;
+    return getOrAdd(this.#keys, JSON.stringify([queue, singleton_key]), () => ({
+      running: new Set(),
+      holders: new Set(),
+      ordered: new Set(),
+      pending: new Heap<Place>(
+        (a, b) => a.at - b.at || a.number - b.number,
+        (place) => place.task.state === "pending" && this.#places.get(place.task) === place,
+      ),
+      parked: new Map(),
+    }));
+  }
+}
+
+/** Returns the only task of a key that may run now, or undefined if any may. */
+function firstOf({ running, holders, ordered, pending }: SingletonKey): Stored | undefined {
+  const [busy] = running.size > 0 ? running : holders;
+  return busy ?? (ordered.size > 0 ? pending.top?.task : undefined);
 }

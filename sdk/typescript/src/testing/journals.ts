@@ -12,7 +12,8 @@ import {
 import type { Outcome, Suspension } from "../worker/outcome.js";
 import type { ApiNewTask, Stored } from "./records.js";
 import { confirmSteps, hasLaterSignal, reopenSteps, rewound, undoFailure, withoutCancellation } from "./repairs.js";
-import { type Item, isUnreceived, type Message, TaskJournal, view } from "./task-journal.js";
+import { entryDeadline, type Item, isUnreceived, type Message, TaskJournal, view } from "./task-journal.js";
+import { Timers } from "./timers.js";
 
 /** A JournalWrite message. */
 export interface ApiWrite extends Omit<Write, "value" | "error_detail" | "child"> {
@@ -38,6 +39,8 @@ export interface JournalHost {
 
 /** A task's journal, and the state that goes with it. */
 interface State {
+  /** Orders the journals as they were created. */
+  number: number;
   journal: TaskJournal;
   keyPrefix?: string;
   /** The key prefixes of the children that have been spawned, by their entries' idempotency keys. A replacement gets the same. */
@@ -48,7 +51,7 @@ interface State {
   hasProgressed?: boolean;
   /** A checkpoint has forgotten entries without a new value, so only a signal is progress. */
   repeats?: boolean;
-  suspension?: { entries: Item[]; first: boolean; shielded: boolean } | undefined;
+  suspension?: { entries: Item[]; first: boolean; shielded: boolean; left?: Item[] } | undefined;
   /** Whether the last lease began after the request of a graceful cancellation; undefined if the task has never had one. */
   isLeasedToCancel?: boolean;
   /** A graceful cancellation. */
@@ -63,11 +66,24 @@ const refuse = (message: string, reason: string): RowlockError => errorOf({ code
 /** The journals of the test client's tasks. */
 export class Journals {
   readonly #states = new Map<string, State>();
+  /** The tasks whose journals may have changed since `#update`. */
+  readonly #changed = new Set<Stored>();
+  readonly #timers = new Timers((t) => {
+    const state = this.#states.get(t.id);
+    if (!state || isFinished(t)) return Number.POSITIVE_INFINITY;
+    return Math.min(state.journal.nextDeadline, t.state === "dead_letter" ? Number.POSITIVE_INFINITY : deadlineOf(t));
+  });
+  #last = 0;
 
   constructor(private readonly host: JournalHost) {}
 
   clear(): void {
-    this.#states.clear();
+    for (const all of [this.#states, this.#changed, this.#timers]) all.clear();
+  }
+
+  /** Records that a task or its journal has changed. */
+  note(t: Stored): void {
+    if (this.#states.has(t.id)) this.#changed.add(t);
   }
 
   page(id: string): Page {
@@ -198,24 +214,23 @@ export class Journals {
 
   /** Ends the sleeps, waits and grace periods whose deadlines have passed. */
   expire(): void {
-    for (const id of this.#states.keys()) {
-      const t = this.host.task(id);
+    const due = new Set([...this.#changed, ...this.#timers.take(this.host.now())]);
+    this.#changed.clear();
+    const tasks = [...due].filter((t) => this.#states.has(t.id));
+    for (const t of tasks.sort((a, b) => this.#state(a).number - this.#state(b).number)) {
       if (isFinished(t)) continue;
       this.#update(t);
       if (deadlineOf(t) <= this.host.now() && t.state !== "dead_letter") this.host.cancel(t, "grace_expired");
     }
   }
 
-  /** Returns the earliest deadline that one of some suspended tasks waits for, or Infinity. */
-  nextDeadline(among: (t: Stored) => boolean): number {
-    let next = Number.POSITIVE_INFINITY;
-    for (const [id, { journal, suspension }] of this.#states) {
-      if (!suspension || !among(this.host.task(id))) continue;
-      next = Math.min(next, deadlineOf(this.host.task(id)));
-      for (const { deadline } of journal.watched(suspension.entries))
-        if (deadline) next = Math.min(next, Date.parse(deadline));
-    }
-    return next;
+  /** Returns the earliest deadline that one of some suspended tasks waits for, or `limit` if that is earlier. */
+  nextDeadline(among: (t: Stored) => boolean, limit: number): number {
+    return this.#timers.earliest((t) => {
+      const { journal, suspension } = this.#states.get(t.id) ?? {};
+      if (!journal || !suspension || !among(t)) return Number.POSITIVE_INFINITY;
+      return journal.watched(suspension.entries).reduce((at, e) => Math.min(at, entryDeadline(e)), deadlineOf(t));
+    }, limit);
   }
 
   /** Reports a task's end to its parent, and cancels the children of a cancelled task. */
@@ -242,8 +257,9 @@ export class Journals {
       this.#resume(t);
     }
     if (t.state !== "dead_letter") return;
-    const { entry } = this.#parentOf(t);
+    const { parent, entry } = this.#parentOf(t);
     if (entry?.provisional) undoFailure(entry);
+    if (parent) this.note(parent);
     if (!state) return;
     const { journal } = state;
     reopenSteps(journal, "operator");
@@ -259,6 +275,7 @@ export class Journals {
     if (isCompensating) this.#state(next).cancellation = { ...cancellation };
     const kept = t.state === "cancelled" ? withoutCancellation(journal, isCompensating) : [];
     this.#state(next).journal.inherit(journal, kept);
+    this.note(next);
   }
 
   /** Repeats an entry and, unless `only` is set, all later ones. `rerun` enqueues a finished task again. Returns the task that will run. */
@@ -308,14 +325,14 @@ export class Journals {
         if (child && !isFinished(child)) this.host.cancel(child, "parent_cancelled");
       },
     });
-    const state: State = { journal, baseline: 0 };
+    const state: State = { number: ++this.#last, journal, baseline: 0 };
     this.#states.set(t.id, state);
     return state;
   }
 
   #parentOf(t: Stored): { parent: Stored | undefined; entry: Item | undefined } {
     const id = t.spawned_by ?? "";
-    return { parent: this.host.find(id), entry: this.#states.get(id)?.journal.items.find((e) => e.child_id === t.id) };
+    return { parent: this.host.find(id), entry: this.#states.get(id)?.journal.entryOfChild(t.id) };
   }
 
   #retryChild(journal: TaskJournal, entry: Item): void {
@@ -359,7 +376,8 @@ export class Journals {
     entry.position ||= previous?.position || (existing ? ++journal.last : entry.number);
     if (!existing) this.#fill(t, entry, w);
     journal.settle();
-    const candidates = entry.state === "pending" ? [] : journal.numbered(entry.candidates).map(view);
+    const changed = entry.keep && entry.winner ? [entry.winner] : entry.candidates;
+    const candidates = entry.state === "pending" ? [] : journal.numbered(changed).map(view);
     return { entry: view(entry), existing: existing !== undefined, candidates, iteration };
   }
 
@@ -393,7 +411,8 @@ export class Journals {
 
   #adopt(t: Stored, entry: Item, child: Stored): void {
     const state = this.#state(t);
-    [entry.child_id, child.spawned_by] = [child.id, t.id];
+    state.journal.setChild(entry, child.id);
+    child.spawned_by = t.id;
     const iterations = [...state.journal.iterations].map(([prefix, n]) => (entry.name.startsWith(prefix) ? n : 0));
     const key = `${state.keyPrefix ?? t.id}.${Math.max(0, ...iterations)}/${entry.name}`;
     state.childPrefixes ??= new Map();
@@ -429,11 +448,12 @@ export class Journals {
   #update(t: Stored): void {
     const { journal, suspension } = this.#state(t);
     journal.settle();
-    t.unreceived = journal.items.filter(isUnreceived).length;
+    this.#timers.note(t);
+    t.unreceived = journal.unreceived.length;
     if (!suspension) return;
-    const signals = journal.watched(suspension.entries).filter((e) => e.kind === "signal");
+    const signals = journal.awaitsSignals ? journal.watched(suspension.entries).filter((e) => e.kind === "signal") : [];
     t.waiting_for = [...new Set(signals.map((e) => e.mailbox || e.name))].sort();
-    if (suspension.entries[suspension.first ? "some" : "every"]((e) => e.state !== "pending")) this.#resume(t);
+    if (isOver(suspension)) this.#resume(t);
   }
 
   #resume(t: Stored): void {
@@ -445,6 +465,16 @@ export class Journals {
       run_at: new Date(this.host.now()).toISOString(),
     });
   }
+}
+
+/** Reports whether enough entries have ended. It looks at all of them only when those that it last found pending have ended. */
+function isOver(suspension: NonNullable<State["suspension"]>): boolean {
+  const { entries, first, left = [] } = suspension;
+  if (first) return entries.some((e) => e.state !== "pending");
+  while (left.length > 0 && left.at(-1)?.state !== "pending") left.pop();
+  if (left.length > 0) return false;
+  suspension.left = entries.filter((e) => e.state === "pending");
+  return suspension.left.length === 0;
 }
 
 /** Returns the step that waits for a retry sleep. */

@@ -66,6 +66,31 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   given: ApiNewTask;
 }
 
+/** Orders tasks or batches as they were created. */
+export const byId = (a: { id: string }, b: { id: string }): number => (a.id < b.id ? -1 : a.id > b.id ? 1 : 0);
+
+/** Returns the value of a key, which it creates if there is none. */
+export function getOrAdd<K, V>(map: Map<K, V>, key: K, create: () => V): V {
+  if (!map.has(key)) map.set(key, create());
+  return map.get(key) as V;
+}
+
+/** Calls `onChange` with the task's previous state whenever a field is set that decides when the task runs or ends. */
+export function observe(t: Stored, onChange: (before: State) => void): void {
+  for (const name of ["state", "priority", "run_at", "expires_at", "give_up_at", "cancel_at"] as const) {
+    let value = t[name];
+    Object.defineProperty(t, name, {
+      enumerable: true,
+      get: () => value,
+      set(next) {
+        const before = t.state;
+        value = next;
+        onChange(before);
+      },
+    });
+  }
+}
+
 /** Returns the task for the failure handler of a dead letter. */
 export function failureTask(t: Stored, handler: NonNullable<Stored["on_failure"]>, hasGivenUp: boolean): ApiNewTask {
   const { id: task_id, kind, queue, reason, payload, priority, labels = {}, trace_context = "" } = t;

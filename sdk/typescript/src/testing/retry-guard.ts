@@ -11,21 +11,31 @@ export interface ApiRetry {
 }
 
 /** Throws if the guard refuses to retry a task. */
-export function guardRetry(t: Stored, tasks: ReadonlyMap<string, Stored>, request: ApiRetry): void {
+export function guardRetry(
+  t: Stored,
+  tasks: ReadonlyMap<string, Stored>,
+  dependents: Stored[],
+  request: ApiRetry,
+): void {
   const refuse = (reason: string, why: string, override: string): Error =>
     errorOf({ code: 9, reason, message: `task ${t.id} is ${t.state}: ${why}: retry it with ${override}=false` });
 
   const { keep_dependencies = true, unfinished_only } = request;
   if ((t.state === "completed" && unfinished_only !== false) || (t.state === "cancelled" && unfinished_only))
     throw refuse("wrong_state", "it has already finished, so it was not run again", "unfinished_only");
-  if (hasEnded(t.state) && keep_dependencies && !dependenciesMet(t, tasks, request))
+  if (hasEnded(t.state) && keep_dependencies && !dependenciesMet(t, tasks, dependents, request))
     throw refuse("dependency_failed", "it was not retried, because it has an unmet dependency", "keep_dependencies");
 }
 
 /** A dead letter can wait for a parent again, but a copy cannot. */
-function dependenciesMet(t: Stored, tasks: ReadonlyMap<string, Stored>, request: ApiRetry): boolean {
+function dependenciesMet(
+  t: Stored,
+  tasks: ReadonlyMap<string, Stored>,
+  dependents: Stored[],
+  request: ApiRetry,
+): boolean {
   if (t.failure) return tasks.get(t.failure.task_id)?.state === "dead_letter";
-  if (t.workflow_id && [...tasks.values()].some((step) => compensates(step, t))) return false;
+  if (t.workflow_id && dependents.some((step) => tasks.has(step.id) && compensates(step, t))) return false;
   return t.dependencies.every(({ task_id, when }) => {
     const parent = tasks.get(task_id)?.state ?? "cancelled";
     const isCopied = request.ids?.includes(task_id) && (parent !== "completed" || request.unfinished_only === false);

@@ -23,6 +23,8 @@ export interface Item extends Entry {
   /** A race keeps its losers. */
   keep?: boolean | undefined;
   hasWon?: boolean;
+  /** The number of a race's winner. */
+  winner?: number;
   /** The number of the race that cancelled it. */
   lostTo?: number;
 }
@@ -41,10 +43,17 @@ const MAX_MESSAGES = 1_000;
 export const isUnreceived = (e: Entry): boolean =>
   e.kind === "message" || (e.kind === "signal" && e.state === "done" && !e.position);
 
+/** Returns when a sleep ends or a wait times out, or Infinity. */
+export const entryDeadline = (e: Entry): number => (e.deadline ? Date.parse(e.deadline) : Number.POSITIVE_INFINITY);
+
 /** The entries of one task in the test client, with its mailboxes and races. */
 export class TaskJournal {
-  /** In the order of their numbers. */
-  items: Item[] = [];
+  #items: Item[] = [];
+  readonly #byNumber = new Map<number, Item>();
+  readonly #byName = new Map<string, Item>();
+  readonly #byChild = new Map<string, Item>();
+  /** Includes the entries that `settle` can end, and the unreceived ones. */
+  #open: Item[] = [];
   last = 0;
   iterations = new Map<string, number>();
   messageIds: string[] = [];
@@ -53,6 +62,48 @@ export class TaskJournal {
   #clock = 0;
 
   constructor(private readonly events: JournalEvents) {}
+
+  /** In the order of their numbers. */
+  get items(): Item[] {
+    return this.#items;
+  }
+
+  set items(items: Item[]) {
+    [this.#items, this.#open] = [[], []];
+    for (const index of [this.#byNumber, this.#byName, this.#byChild]) index.clear();
+    for (const e of items) this.#append(e);
+  }
+
+  get unreceived(): Item[] {
+    return this.#open.filter(isUnreceived);
+  }
+
+  get awaitsSignals(): boolean {
+    return this.#open.some((e) => e.kind === "signal" && e.state === "pending");
+  }
+
+  /** The earliest deadline of the pending entries, or Infinity. */
+  get nextDeadline(): number {
+    const pending = this.#open.filter((e) => e.state === "pending");
+    return pending.reduce((at, e) => Math.min(at, entryDeadline(e)), Number.POSITIVE_INFINITY);
+  }
+
+  #append(e: Item): void {
+    this.#items.push(e);
+    this.#byNumber.set(e.number, e);
+    if (!this.find(e.kind, e.name)) this.#byName.set(`${e.kind} ${e.name}`, e);
+    if (e.child_id) this.#byChild.set(e.child_id, e);
+    if (e.kind !== "child") this.#open.push(e);
+  }
+
+  setChild(e: Item, id: string): void {
+    e.child_id = id;
+    this.#byChild.set(id, e);
+  }
+
+  entryOfChild(id: string): Item | undefined {
+    return this.#byChild.get(id);
+  }
 
   /** Takes copies of the entries of another journal. */
   inherit(other: TaskJournal, items: Item[]): void {
@@ -76,7 +127,7 @@ export class TaskJournal {
   }
 
   find(kind: StepKind, name: string): Item | undefined {
-    return this.items.find((e) => e.kind === kind && e.name === name);
+    return this.#byName.get(`${kind} ${name}`);
   }
 
   /** Returns the sleep of a step that waits for its retry. */
@@ -86,8 +137,8 @@ export class TaskJournal {
   }
 
   numbered(numbers: readonly number[] = []): Item[] {
-    const wanted = new Set(numbers);
-    return wanted.size > 0 ? this.items.filter((e) => wanted.has(e.number)) : [];
+    const found = [...new Set(numbers)].sort((a, b) => a - b).map((number) => this.#byNumber.get(number));
+    return found.filter((e) => e !== undefined);
   }
 
   /** Returns the pending entries among some, and the pending candidates of their races. */
@@ -103,7 +154,7 @@ export class TaskJournal {
     }
     const item: Item = { number: ++this.last, kind, name, state: "pending", started_at: this.#time(seconds) };
     item.begun = this.#order;
-    this.items.push(item);
+    this.#append(item);
     return item;
   }
 
@@ -136,7 +187,7 @@ export class TaskJournal {
 
   /** Accepts a signal or message. Call `settle` afterwards. */
   accept(kind: "signal" | "message", mailbox: string, message: Omit<Message, "order">): void {
-    if (this.items.filter((e) => e.kind === "message").length >= MAX_MESSAGES) {
+    if (this.#open.filter((e) => e.kind === "message").length >= MAX_MESSAGES) {
       throw errorOf({ code: 8, message: `the task has ${MAX_MESSAGES} unreceived messages`, reason: "mailbox_full" });
     }
     this.#store(kind, mailbox, { ...message, order: ++this.#order });
@@ -152,9 +203,10 @@ export class TaskJournal {
 
   /** Ends the entries whose deadlines have passed, gives messages to the entries that wait for them, and decides races. */
   settle(): void {
-    const pending = this.items.filter((e) => e.state === "pending");
-    const deadlineOf = (e: Item): number => (e.deadline ? Date.parse(e.deadline) : Number.POSITIVE_INFINITY);
-    const due = pending.filter((e) => deadlineOf(e) <= this.events.now()).sort((a, b) => deadlineOf(a) - deadlineOf(b));
+    this.#open = this.#open.filter((e) => e.state === "pending" || isUnreceived(e));
+    const pending = this.#open.filter((e) => e.state === "pending");
+    const due = pending.filter((e) => entryDeadline(e) <= this.events.now());
+    due.sort((a, b) => entryDeadline(a) - entryDeadline(b));
     const races = pending.filter((e) => e.kind === "race");
     const decide = (): boolean => races.filter((race) => race.state === "pending" && this.#decide(race)).length > 0;
     for (const e of due) {
@@ -172,7 +224,7 @@ export class TaskJournal {
 
   /** Gives an entry the oldest message of its mailbox, and reports whether there was one. */
   #receive(receiver: Item): boolean {
-    const waiting = this.items.filter((e) => isUnreceived(e) && e.name === (receiver.mailbox || receiver.name));
+    const waiting = this.unreceived.filter((e) => e.name === (receiver.mailbox || receiver.name));
     const [oldest] = waiting.sort(byOrder);
     if (!oldest?.message) return false;
     const { message } = oldest;
@@ -192,7 +244,7 @@ export class TaskJournal {
     if (!winner) return field.length === 0;
     Object.assign(winner, { hasWon: true, provisional: false });
     const value = Buffer.from(JSON.stringify({ kind: winner.kind, name: winner.name })).toString("base64");
-    this.finish(race, "done", { value });
+    this.finish(race, "done", { value, winner: winner.number });
     for (const loser of race.keep ? [] : field) {
       if (loser.state === "pending") this.cancel(loser);
       else if (loser.mailbox && !loser.hasWon) this.takeBack(loser);
@@ -215,6 +267,7 @@ function byOrder(a: Item, b: Item): number {
 
 /** Returns an entry in the API's form. */
 export function view(item: Item): Entry {
-  const { order: _o, begun: _b, reopen: _r, message: _m, keep: _k, hasWon: _w, lostTo: _l, ...entry } = item;
+  const { order: _o, begun: _b, reopen: _r, message: _m, keep, hasWon: _w, winner, lostTo: _l, ...entry } = item;
+  if (keep && winner) entry.candidates = [winner];
   return { ...entry, value_bytes: Buffer.byteLength(entry.value ?? "", "base64") };
 }
