@@ -87,7 +87,7 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
               {n.examples.slice(0, 3).map((t) => (
                 <li key={t.id}>
                   <code>{t.id}</code>{" "}
-                  <span class="grow">
+                  <span class="grow long unbroken">
                     {t.queue} {jobOf(t) && `· ${jobOf(t)}`}
                   </span>{" "}
                   <TaskState task={t} />

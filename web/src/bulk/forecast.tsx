@@ -20,7 +20,11 @@ export function useRetryForecast(tasks: Task[]): { skipped: number; exact: boole
   const ids = dead.some(dependsOnOthers) ? dead.filter((t) => dependsOnOthers(t) || parents.has(t.id)).map((t) => t.id) : [];
   const countable = ids.length > 0 && ids.length <= maxIDs;
   const { data } = usePoll(countable ? ["retry forecast", ids] : null, (signal) =>
-    post("operations:count", { action: "retry", selection: { states: ["dead_letter"], where: `id in ${JSON.stringify(ids)}` } }, signal),
+    post(
+      "operations:count",
+      { action: "retry", within_seconds: 2, selection: { states: ["dead_letter"], where: `id in ${JSON.stringify(ids)}` } },
+      signal,
+    ),
   );
   const counted = ids.length === 0 || Boolean(data?.complete);
   // A cancelled task is also refused if it has been retried already, which the task does not show.
