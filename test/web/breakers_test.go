@@ -128,7 +128,7 @@ func (s *site) checkTaskOptions(t *testing.T) {
 	s.click(t, "New task")
 	s.fill(t, "Kind", "send")
 	s.fill(t, "Cost", "1200")
-	s.fill(t, "Give up after (seconds)", "0")
+	s.fill(t, "Give up after (seconds)", "9999999999")
 	s.confirm(t, "Enqueue")
 	s.see(t, "at most 100 years")
 	s.accessible(t)

@@ -70,6 +70,7 @@ func TestQuotas(t *testing.T) {
 	s.cli(t, "quota", "set", "billing.*", "--max-queues=20") // the open form must not undo this
 	s.fill(t, "Payloads", kb.Backspace)
 	s.confirm(t, "Save")
+	s.closed(t)
 	s.gone(t, "Quota refuses work")
 	quota, err := s.client.Quotas().Get(t.Context(), "billing.*")
 	must(t, err)

@@ -54,7 +54,10 @@ export function useNewToken(name: string, own = false) {
       notice.set({ name, secrets: [secret], stillValid: still_valid });
       if (own) session.signIn(secret);
     } catch (e) {
-      if (!toFailure(e).transient) notice.set(before);
+      const { transient, reason } = toFailure(e);
+      // If the name belongs to another token, an earlier attempt with this secret has failed too.
+      const others = before?.secrets.filter((other) => reason !== "token_exists" || other !== secret) ?? [];
+      if (!transient) notice.set(before && others.length > 0 ? { ...before, secrets: others } : null);
       throw e;
     }
   };
