@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { Session } from "node:inspector/promises";
 import { after, before, describe, it } from "node:test";
+import { promiseHooks } from "node:v8";
 import { steps, type TaskOptions, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 
@@ -97,6 +98,20 @@ describe("the test client with many tasks", () => {
     const again = task("again", async (): Promise<void> => void (await client.enqueue("again")));
     await client.enqueue(again);
     await assert.rejects(client.run(again), /stopped after 10025 attempts/);
+  });
+
+  it("creates no promise for each handle of a race", async (t) => {
+    let promises = 0;
+    t.after(promiseHooks.onInit(() => promises++) as () => void);
+    const race = task("race", async (n: number) => {
+      const children = await spawnAll(n);
+      await steps.all(children);
+      const earlier = promises;
+      await steps.first("next", children, { keep: true });
+      return promises - earlier;
+    });
+    const promisesOf = async (n: number) => (await runTask(race, n, { children: [unit] })).result ?? 0;
+    assert.ok((await promisesOf(100)) - (await promisesOf(1)) < 50);
   });
 
   it("handles children as they finish", async () => {
