@@ -1,11 +1,14 @@
 import { h, render, type VNode } from "preact";
 import { expect, test } from "vitest";
+import { Failure } from "../http";
+import { outage } from "../query";
 import { QueueMarks } from "../queue-marks";
 import { describeRuns } from "../schedule/runs";
 import { byCause, readUnhealthy } from "../schedule/unhealthy";
-import type { MemberState, Queue, Schedule, ScheduleRun } from "../schema";
+import type { Queue, Schedule, ScheduleRun } from "../schema";
 import { stubFetch } from "../testing";
 import { MemberVerdict, problemsOf } from "./member";
+import type { KnownMember } from "./members";
 import { Explanation, Verdict } from "./verdict";
 
 function draw<P>(node: VNode<P>) {
@@ -18,6 +21,16 @@ function tag<P>(node: VNode<P>) {
   const found = draw(node).querySelector(".tag");
   return found && `${found.textContent} (${found.classList[1]})`;
 }
+
+/** A member as the leader reports it. */
+const reported = (condition: object, healthy = true) => ({ reachable: true, state: { healthy, condition } }) as KnownMember;
+
+test("a verdict that cannot be refreshed does not look healthy", () => {
+  outage.set({ failure: new Failure("no leader", 503, "not_leader"), dataAt: 0 });
+  const shown = tag(h(Verdict, { of: { verdict: "ok", unhealthy: false, reason: "" } }));
+  outage.set(undefined);
+  expect(shown).toBe("Unknown (warn)");
+});
 
 test("only the verdict ok looks healthy", () => {
   const of = (verdict: string, unhealthy = false) => tag(h(Verdict, { of: { verdict, unhealthy, reason: "" } }));
@@ -36,7 +49,7 @@ test("a backlog without a verdict is marked", () => {
 });
 
 test("a member that lags or has a wrong clock is not healthy", () => {
-  const member = (condition: object) => ({ reachable: true, healthy: true, condition: { follows: true, ...condition } }) as MemberState;
+  const member = (condition: object) => reported({ follows: true, ...condition });
   const conditions = [{}, { clock: { wrong: true, problem: "fast" } }, { clock: { problem: "?" } }, { unfit: "slow" }];
   expect(conditions.map((c) => tag(h(MemberVerdict, { of: member(c) })))).toEqual([
     "Healthy (good)",
@@ -44,14 +57,13 @@ test("a member that lags or has a wrong clock is not healthy", () => {
     "Clock in doubt (warn)",
     "Degraded (warn)",
   ]);
-  expect(tag(h(MemberVerdict, { of: { ...member({}), healthy: false } }))).toBe("Lagging (warn)");
+  expect(tag(h(MemberVerdict, { of: reported({}, false) }))).toBe("Lagging (warn)");
   expect(problemsOf(member({ unfit: "its clock is fast", clock: { problem: "clock is fast" } }))).toEqual(["its clock is fast"]);
 });
 
 test("a damaged member shows its remedy", () => {
   const degraded = "its files are damaged (checksum): run 'rowlock cluster rebuild'";
-  const member = (confirmed: boolean) =>
-    ({ reachable: true, healthy: true, condition: { degraded, unfit: "its files are damaged", damage: { confirmed } } }) as MemberState;
+  const member = (confirmed: boolean) => reported({ degraded, unfit: "its files are damaged", damage: { confirmed } });
   expect([true, false].map((c) => tag(h(MemberVerdict, { of: member(c) })))).toEqual(["Damaged (bad)", "May be damaged (warn)"]);
   expect(problemsOf(member(true))).toEqual([degraded]);
 });
