@@ -129,6 +129,7 @@ func TestCheckDetectsCorruption(t *testing.T) {
 		"a lease":                     {"sessions", func(m *Machine) { m.firstIn(Running).state = Scheduled }},
 		"a digest":                    {"sessions", func(m *Machine) { m.sessions.all[1].digest++ }},
 		"a session's count":           {"sessions", func(m *Machine) { m.sessions.all[1].running++ }},
+		"a lost session":              {"lost sessions", func(m *Machine) { m.lost.hash++ }},
 		"a timer":                     {"timers", func(m *Machine) { m.timers.heap.at(0).at++ }},
 		"a lost timer":                {"timers", func(m *Machine) { m.timers.clear(m.firstIn(Scheduled)) }},
 		"a family":                    {"dependencies", func(m *Machine) { clear(m.blockedOn) }},

@@ -152,7 +152,10 @@ func (m *model) audited(c *task.Audited) task.Result {
 		q, repeatable := c.Command.(*task.Request)
 		repeated := repeatable && m.recorded(q) != nil
 		so := m.isNoOp(task.Inner(c.Command))
-		if result = m.execute(c.Command); repeated || result.Code == task.ResolveAgain {
+		m.auditing = true
+		result = m.execute(c.Command)
+		m.auditing = false
+		if repeated || result.Code == task.ResolveAgain {
 			return result
 		}
 		if r.Code, r.Changed = outcomeOf(task.Inner(c.Command), result); so {

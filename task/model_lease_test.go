@@ -55,6 +55,9 @@ func (m *model) closeSession(id uint64) task.Result {
 	if m.session(id) == nil { // a retried request
 		return task.Result{}
 	}
+	if m.auditing {
+		m.loseSession(id, true)
+	}
 	m.forgetSticky(id)
 	m.announceReserved(id)
 	m.forgetUnreached(id)
@@ -136,6 +139,25 @@ func (m *model) entry(s *modelSession, queue string) int {
 	return found
 }
 
+// lostSessionsLevel is the feature level from which lost sessions are kept.
+const lostSessionsLevel = 14
+
+func (m *model) loseSession(id uint64, evicted bool) {
+	if m.level < lostSessionsLevel {
+		return
+	}
+	s := m.session(id)
+	lost := task.LostSession{SeenAt: cmp.Or(s.SilentSince, m.now), LostAt: m.now, Evicted: evicted}
+	lost.Session = task.Session{
+		ID: id, Worker: s.Worker, Pool: s.Pool, Queues: s.Queues, Kinds: s.Kinds, Labels: s.Labels, OpenedAt: s.OpenedAt,
+		Running: uint32(len(m.leases(id))),
+	}
+	if s.SilentSince == 0 && !evicted {
+		lost.SeenAt = max(m.now-s.TTL, s.OpenedAt)
+	}
+	m.lost = slices.Insert(m.lost, 0, lost)
+}
+
 func (m *model) dropSession(id uint64) {
 	m.sessions = slices.DeleteFunc(m.sessions, func(s *modelSession) bool { return s.ID == id })
 	m.effects.Closed = append(m.effects.Closed, id)
@@ -152,6 +174,7 @@ func (m *model) expireOne(e task.Expiry) task.Item {
 	if m.session(e.Session) == nil {
 		return task.Item{ID: task.ID(e.Session), Code: task.UnknownSession}
 	}
+	m.loseSession(e.Session, false)
 	m.forgetSticky(e.Session)
 	m.announceReserved(e.Session)
 	m.forgetUnreached(e.Session)

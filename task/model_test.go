@@ -78,7 +78,9 @@ type model struct {
 	leaving    []*modelTask     // tasks that count as ended while a graph is validated
 	documents  []*task.Document // in order of creation
 	audits     []task.AuditRecord
-	nextExpiry task.Time // when expired dead letters are next deleted, or 0
+	auditing   bool               // the current command is audited
+	lost       []task.LostSession // latest first
+	nextExpiry task.Time          // when expired dead letters are next deleted, or 0
 }
 
 // modelTask is a live task: its view, and the fields that the view does not show.

@@ -293,6 +293,7 @@ func compareSessions(t reporter, r *replica, m *model) {
 		same(t, fmt.Sprintf("pending for session %d", s.ID), r.machine.PendingFor(s.ID), m.pendingFor(s))
 	}
 	same(t, "sessions", r.machine.Sessions(), want)
+	same(t, "lost sessions", slices.Collect(r.machine.LostSessions()), m.lost[:min(len(m.lost), r.machine.MaxLostSessions())])
 	unknown := m.lastSession + 1
 	_, there := r.machine.Session(unknown)
 	_, _, held := r.machine.SessionHeld(unknown)

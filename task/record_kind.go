@@ -50,6 +50,7 @@ const (
 	KindJournalValue // by task ID and entry number
 	KindHold         // by queue and target
 	KindBreaker      // by queue and kind or fair key
+	KindLostSession  // by order of loss
 
 	kindEnd // one more than the last kind; not stored
 )
@@ -453,5 +454,21 @@ var recordKinds = [kindEnd]recordKind{
 			correctRecord: func(m *Machine, key uniqueKey) { m.breakers.rewind(m, key) },
 		},
 		checks: []func(*checker){(*checker).breakers},
+	},
+
+	KindLostSession: {
+		load: func(l *Loader, key, value []byte) error {
+			return l.m.lost.load(storedID(key), value)
+		},
+		encode: func(m *Machine, b []byte, k recordKey) []byte {
+			return m.lost.appendRecord(b, k.id)
+		},
+		hash: func(m *Machine) uint64 { return m.lost.hash },
+		rewind: rewinder{
+			phase:         rewindKeys,
+			listKeys:      func(m *Machine) []uniqueKey { return m.lost.rewindKeys() },
+			correctRecord: func(m *Machine, _ uniqueKey) { m.lost.rewind(m) },
+		},
+		checks: []func(*checker){(*checker).lostSessions},
 	},
 }

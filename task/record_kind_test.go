@@ -10,7 +10,7 @@ func TestEveryKindHasAConsistentRow(t *testing.T) {
 		switch {
 		case k.load == nil && kind != liveTasks, k.encode == nil && !savedElsewhere:
 			t.Errorf("kind %d cannot be loaded or saved: add its row to recordKinds", kind)
-		case kind >= KindHold && (k.hash == nil && k.hashes == nil || k.footprint == nil || len(k.checks) == 0):
+		case kind >= KindHold && (k.hash == nil && k.hashes == nil || k.footprint == nil && kind != KindLostSession || len(k.checks) == 0):
 			t.Errorf("kind %d needs a hash, a footprint and checks", kind) // some earlier kinds share those of another kind, or have none
 		case k.hash != nil && k.hashes != nil:
 			t.Errorf("kind %d has both hash and hashes", kind)

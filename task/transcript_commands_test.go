@@ -21,6 +21,8 @@ func (s *stage) command(a *arguments) task.Command {
 		return sessionCommand(a)
 	case "close":
 		return &task.CloseSession{Session: a.parseNumber(a.word())}
+	case "evict":
+		return &task.Audited{Command: &task.CloseSession{Session: a.parseNumber(a.word())}}
 	case "expire":
 		return &task.ExpireSessions{
 			Term:     max(a.number("term"), 1),

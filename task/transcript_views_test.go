@@ -2,6 +2,7 @@ package task_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/rowlock/rowlock/task"
@@ -52,6 +53,8 @@ func (s *stage) query(a *arguments) func() {
 		return func() { s.showBatch(id) }
 	case "sessions":
 		return s.sessions
+	case "lost-sessions":
+		return s.lostSessions
 	case "operation":
 		id := task.ID(a.parseNumber(a.word()))
 		return func() { s.operation(id) }
@@ -209,6 +212,20 @@ func (s *stage) history(queue string) {
 	}
 	if n == 0 {
 		s.printf("empty")
+	}
+}
+
+func (s *stage) lostSessions() {
+	all := slices.Collect(s.machine().LostSessions())
+	for _, v := range all {
+		why := "expired"
+		if v.Evicted {
+			why = "evicted"
+		}
+		s.printf("session %d: worker %s held %d, last seen %s, %s %s", v.ID, v.Worker, v.Running, clock(v.SeenAt), why, clock(v.LostAt))
+	}
+	if len(all) == 0 {
+		s.printf("none")
 	}
 }
 
