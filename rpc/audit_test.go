@@ -65,7 +65,8 @@ func TestAuditRecordsActions(t *testing.T) {
 				if r.GetError() != "" {
 					outcome = "failed"
 				}
-				got = append(got, fmt.Sprintf("%s %s %s %d [%s] %s", r.GetWho(), r.GetAction(), r.GetTarget(), r.GetChanged(), r.GetReason(), outcome))
+				names := task.AuditTargetText(r.GetTarget())
+				got = append(got, fmt.Sprintf("%s %s %s %d [%s] %s", r.GetWho(), r.GetAction(), names, r.GetChanged(), r.GetReason(), outcome))
 				if !strings.HasPrefix(lead.Server.APIAddr(), r.GetFrom()+":") {
 					t.Errorf("%s came from %q", r.GetAction(), r.GetFrom())
 				}

@@ -68,14 +68,20 @@ func (s *Server) newPeerGRPC() *grpc.Server {
 	// have thousands, so theirs keep gRPC's smaller default.
 	server := s.newBaseGRPC(s.newInterceptor(access.Members), grpc.ReadBufferSize(members.Buffer))
 	service := members.NewService(s.cfg.Node, s.cfg.Version, s.advertisedAPI())
-	pb.RegisterPeerServiceServer(server, peerService{service, s.activity})
+	pb.RegisterPeerServiceServer(server, peerService{service, s.activity, s.guard})
 	return server.Server
 }
 
-// peerService adds the activity history, which the API keeps, to the methods that the node serves.
+// peerService adds the activity history and the uses of tokens, which the API keeps, to the methods
+// that the node serves.
 type peerService struct {
 	*members.Service
 	activity *activity.Recorder
+	guard    *access.Guard
+}
+
+func (p peerService) ReadTokenUses(context.Context, *pb.ReadTokenUsesRequest) (*pb.ReadTokenUsesResponse, error) {
+	return &pb.ReadTokenUsesResponse{UsedAt: p.guard.OwnUses()}, nil
 }
 
 func (p peerService) ReadActivity(

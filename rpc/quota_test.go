@@ -336,7 +336,7 @@ func TestQuotaAccess(t *testing.T) {
 		audit, err = access.ListAudit(team, &pb.ListAuditRequest{})
 		var targets []string
 		for _, r := range audit.GetRecords() {
-			targets = append(targets, r.GetTarget())
+			targets = append(targets, task.AuditTargetText(r.GetTarget()))
 		}
 		if want := []string{"quota a.*", "quota a.x"}; !slices.Equal(slices.Sorted(slices.Values(targets)), want) {
 			t.Errorf("the team's audit log: got %q and %v, want %q", targets, err, want)

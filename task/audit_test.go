@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -259,7 +260,7 @@ func TestAuditTargetRoundTrip(t *testing.T) {
 			id := task.ID(r.Uint64() >> seed)
 			ids, named[id] = append(ids, id), true
 		}
-		target := task.AuditTarget("task A, and 999 more", ids)
+		target := task.AuditTarget("task A, and 999 more", []string{"priority: 3"}, ids)
 		if text := task.AuditTargetText(target); text != "task A, and 999 more" || len(target) > 12<<10 {
 			t.Fatalf("seed %d: text %q, %d bytes", seed, text, len(target))
 		}
@@ -282,6 +283,35 @@ func TestAuditTargetLimitDependsOnLevel(t *testing.T) {
 		d.reload()
 		if got := len(d.machine().Audit(0, 1)[0].Target); got != want {
 			t.Errorf("level %d keeps %d bytes, want %d", level, got, want)
+		}
+	}
+}
+
+// TestAuditTargetKeepsItsParts checks that no name or change can forge or hide another part of a target.
+func TestAuditTargetKeepsItsParts(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	pieces := []string{"a", " ", ",", ";", "; ", ", ids:", "ids:", ", changes: ", "changes:", "\n", "é"}
+	draw := func() string {
+		text := "x"
+		for range random.IntN(5) {
+			text += pieces[random.IntN(len(pieces))]
+		}
+		return text
+	}
+	plain := strings.NewReplacer("\u00a0", " ").Replace
+	for range 5000 {
+		names := draw()
+		var changes, got []string
+		for range random.IntN(4) {
+			changes = append(changes, draw())
+		}
+		ids := []task.ID{7}[:random.IntN(2)]
+		target := task.AuditTarget(names, changes, ids)
+		for _, change := range task.AuditTargetChanges(target) {
+			got = append(got, plain(change))
+		}
+		if plain(task.AuditTargetText(target)) != names || !slices.Equal(got, changes) || task.AuditTargetHas(target, 7) != (len(ids) == 1) {
+			t.Fatalf("%q does not have the names %q, the changes %q and the IDs %v", target, names, changes, ids)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package render
 import (
 	"encoding/hex"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -17,6 +18,7 @@ type AuditRecord struct {
 	From     string    `json:"from"`
 	Action   string    `json:"action"`
 	Target   string    `json:"target"`
+	Changes  []string  `json:"changes,omitempty"`
 	Reason   string    `json:"reason,omitempty"`
 	Error    string    `json:"error,omitempty"`
 	Changed  uint32    `json:"changed"`
@@ -51,12 +53,13 @@ func (r *AuditRecord) Recorded() (task.AuditRecord, error) {
 
 // Audit adds a row for each audit record.
 func Audit(table *Table, list []AuditRecord) {
-	table.Head("at", "who", "from", "action", "target", "changed", "reason", "error")
+	table.Head("at", "who", "from", "action", "target", "changed", "reason", "error", "changes")
 	for _, r := range list {
 		who := r.Who
 		if who == "" {
 			who = "-"
 		}
-		table.Row(r.At.Format(time.RFC3339), who, r.From, r.Action, task.AuditTargetText(r.Target), r.Changed, r.Reason, r.Error)
+		table.Row(r.At.Format(time.RFC3339), who, r.From, r.Action, task.AuditTargetText(r.Target), r.Changed, r.Reason, r.Error,
+			strings.Join(r.Changes, "; "))
 	}
 }

@@ -21,11 +21,13 @@ type Worker struct {
 	OpenedAt    *time.Time        `json:"opened_at"`
 	HeartbeatAt *time.Time        `json:"heartbeat_at,omitempty"`
 	SilentSince *time.Time        `json:"silent_since,omitempty"`
-	State       string            `json:"state" api:"-"` // active, paused, silent or draining
+	State       string            `json:"state" api:"-"` // active, paused, silent or draining; for a lost worker, expired or evicted
 	Outcomes    *Outcomes         `json:"outcomes,omitempty"`
 
 	PausedReason string     `json:"paused_reason,omitempty"`
 	PausedSince  *time.Time `json:"paused_since,omitempty"`
+
+	LostAt *time.Time `json:"lost_at,omitempty"`
 }
 
 // QueueWeight is a queue that a worker serves.
@@ -43,6 +45,8 @@ func NewWorker(w *rowlockv1.Worker) Worker { return one[Worker](w) }
 
 func (w *Worker) complete(p *rowlockv1.Worker) {
 	switch {
+	case w.LostAt != nil:
+		w.State = p.GetLostReason()
 	case p.GetDraining():
 		w.State = "draining"
 	case w.SilentSince != nil:
@@ -65,6 +69,18 @@ func Workers(now time.Time) func(*Table, []Worker) {
 			session := strconv.FormatUint(w.SessionID, 10) // a number would be aligned right, and indent the header
 			t.Row(session, w.WorkerID, w.State, orDash(w.Pool), w.queues(), orDash(strings.Join(w.Kinds, ",")), w.Running,
 				age(w.OpenedAt, now), age(w.HeartbeatAt, now), w.Outcomes.failures(), orDash(formatLabels(w.Labels)))
+		}
+	}
+}
+
+// LostWorkers returns a function that adds a row for each lost worker.
+func LostWorkers(now time.Time) func(*Table, []Worker) {
+	return func(t *Table, page []Worker) {
+		t.Head("session", "worker", "state", "lost", "last seen", "held tasks", "queues", "labels")
+		for i := range page {
+			w := &page[i]
+			t.Row(strconv.FormatUint(w.SessionID, 10), w.WorkerID, w.State, Clock(w.LostAt, now), Clock(w.HeartbeatAt, now), w.Running,
+				w.queues(), orDash(formatLabels(w.Labels)))
 		}
 	}
 }

@@ -93,7 +93,7 @@ func TestHoldsNameTheirAuthor(t *testing.T) {
 		c.expect(codes.PermissionDenied, c.grant("worker", "worker:mail.*"), "LiftHold", "%s", request+"}")
 		page := must[*pb.ListAuditResponse](t)(pb.NewAccessServiceClient(c.conn).ListAudit(c.as(mail), &pb.ListAuditRequest{}))
 		if !slices.ContainsFunc(page.GetRecords(), func(r *pb.AuditRecord) bool {
-			return r.GetAction() == "hold tasks" && r.GetTarget() == "mail.out, fair key acme" && r.GetReason() == "outage"
+			return r.GetAction() == "hold tasks" && task.AuditTargetText(r.GetTarget()) == "mail.out, fair key acme" && r.GetReason() == "outage"
 		}) {
 			t.Errorf("the queue's team sees %v, want the hold with its key and reason", page.GetRecords())
 		}

@@ -70,7 +70,7 @@ type holder struct {
 	perSecond float64   // the rate limit in requests per second; 0 means no limit
 	expiresAt time.Time // zero means never
 
-	used        atomic.Int64 // Unix time of the last use, to the minute
+	used        atomic.Int64 // Unix time of the last use at this member
 	recordedUse int64        // Unix time of the last use that is stored in the record
 }
 
@@ -80,15 +80,6 @@ type oidcBinding struct{ subject, group string }
 // valid reports whether the holder has not expired.
 func (h *holder) valid(now time.Time) bool {
 	return h.expiresAt.IsZero() || now.Before(h.expiresAt)
-}
-
-// noteUse updates the time of the last use, which recordLastUse later stores.
-func (h *holder) noteUse(now time.Time) {
-	const secondsPerMinute = 60
-	minute := now.Unix() / secondsPerMinute * secondsPerMinute
-	if h.used.Load() != minute {
-		h.used.Store(minute)
-	}
 }
 
 // sameRights reports whether h can use the principal of old, which is its previous revision.

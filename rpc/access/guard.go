@@ -39,8 +39,13 @@ type Config struct {
 	CatchUp func(ctx context.Context) error
 	// Record asks the leader to add a record to the audit log.
 	Record func(ctx context.Context, note task.AuditNote) error
-	Now    func() time.Time
-	Logger *slog.Logger
+	// Describe is node.Audit.Describe.
+	Describe func(task.Command, *node.Description)
+	// Peers returns the addresses of the other members, and ReadUses asks one for its OwnUses.
+	Peers    func() []string
+	ReadUses func(ctx context.Context, address string) (map[string]int64, error)
+	Now      func() time.Time
+	Logger   *slog.Logger
 }
 
 // Guard authenticates and authorizes requests.

@@ -17,14 +17,8 @@ import (
 //
 // Run also does the guard's other background work, such as storing when tokens were last used.
 
-const (
-	// revocationCheckInterval is how often the credentials of open streams are checked.
-	revocationCheckInterval = 200 * time.Millisecond
-	// lastUseInterval is how often the leader stores the times at which tokens were last used. A
-	// stored time is updated only if it is at least lastUseResolution older than the latest use.
-	lastUseInterval   = time.Minute
-	lastUseResolution = time.Hour
-)
+// revocationCheckInterval is how often the credentials of open streams are checked.
+const revocationCheckInterval = 200 * time.Millisecond
 
 // streams tracks the open streams and long polls, and their callers.
 type streams struct {
@@ -94,7 +88,7 @@ func (g *Guard) Run(ctx context.Context) {
 			g.endStreams()
 		case <-lastUse.C:
 			if g.cfg.Node.Serving() {
-				g.recordLastUse(ctx)
+				g.storeLastUses(ctx)
 			}
 		}
 	}
@@ -121,6 +115,7 @@ func (g *Guard) endStreams() {
 		case g.stale():
 			return errStale
 		}
+		current.noteStream(caller, g.cfg.Now())
 		return nil
 	})
 }
@@ -197,41 +192,4 @@ func (g *Guard) whileValid(
 		}
 		return reply, err
 	}
-}
-
-// recordLastUse stores the time of each token's last use, to within an hour.
-func (g *Guard) recordLastUse(ctx context.Context) {
-	for name, usedAt := range g.current().unrecordedUses() {
-		err := Change(ctx, g.cfg.Node, name, func(record *Record) error {
-			for i := range record.Tokens {
-				token := &record.Tokens[i]
-				if used := usedAt[token.ID]; used > 0 {
-					token.LastUsedAt = time.Unix(used, 0).UTC()
-				}
-			}
-			return nil
-		})
-		if err != nil && !errors.Is(err, ErrNone) && ctx.Err() == nil {
-			g.cfg.Logger.Debug("cannot record the last use of a token", "name", name, "error", err)
-		}
-	}
-}
-
-// unrecordedUses returns the Unix times of the last uses that are at least lastUseResolution later
-// than the stored ones, by record name and token ID.
-func (d *directory) unrecordedUses() map[string]map[string]int64 {
-	const resolution = int64(lastUseResolution / time.Second)
-
-	uses := map[string]map[string]int64{}
-	for _, h := range d.holders {
-		used := h.used.Load()
-		if used <= 0 || used-h.recordedUse < resolution {
-			continue
-		}
-		if uses[h.record] == nil {
-			uses[h.record] = map[string]int64{}
-		}
-		uses[h.record][h.TokenID] = used
-	}
-	return uses
 }

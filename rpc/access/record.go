@@ -37,7 +37,7 @@ type Secret struct {
 	Hash       Hash      `json:"hash"`
 	CreatedAt  time.Time `json:"created_at"`
 	ExpiresAt  time.Time `json:"expires_at,omitzero"`   // zero means never
-	LastUsedAt time.Time `json:"last_used_at,omitzero"` // accurate to an hour
+	LastUsedAt time.Time `json:"last_used_at,omitzero"` // lags behind; see last_use.go
 
 	CreatedBy  string `json:"created_by,omitempty"`  // who created or rotated the record to get this token; empty up to 0.6.0
 	CreatedVia string `json:"created_via,omitempty"` // see Principal.AdminGroups

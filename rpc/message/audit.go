@@ -18,6 +18,8 @@ func ViewAudit(r *task.AuditRecord) *pb.AuditRecord {
 		out.Error = err.Error()
 	} else if r.Outcome != "" && r.Outcome != "done" {
 		out.Error = r.Outcome
+	} else {
+		out.Changes = task.AuditTargetChanges(r.Target)
 	}
 	return out
 }

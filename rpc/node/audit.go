@@ -12,13 +12,34 @@ import (
 // Audit is the audit note of a request. It is recorded with the request's commands or, if there are
 // none, after the request.
 type Audit struct {
-	Note     task.AuditNote
+	Note task.AuditNote // without its Target, which NoteOf builds
+	Description
+	// Describe, if set, refines the description of the request with what one of its commands will change.
+	Describe func(task.Command, *Description)
 	recorded atomic.Bool
+}
+
+// Description has the parts of an audit record's target; see task.AuditTarget.
+type Description struct {
+	Names   string
+	Changes []string
+	IDs     []task.ID
+}
+
+// NoteOf returns the note for some commands of the request, or for none.
+func (a *Audit) NoteOf(cs ...task.Command) task.AuditNote {
+	description := a.Description
+	if len(cs) == 1 && a.Describe != nil {
+		a.Describe(cs[0], &description)
+	}
+	note := a.Note
+	note.Target = task.AuditTarget(description.Names, description.Changes, description.IDs)
+	return note
 }
 
 type auditKey struct{}
 
-// BeginAudit returns a context whose proposals are recorded in the audit log with a.Note.
+// BeginAudit returns a context whose proposals are recorded in the audit log.
 func BeginAudit(ctx context.Context, a *Audit) context.Context {
 	return context.WithValue(ctx, auditKey{}, a)
 }
@@ -60,9 +81,9 @@ func audited(ctx context.Context, cs []task.Command, done func([]task.Result, er
 	}
 	a.recorded.Store(true)
 	if len(cs) == 1 {
-		return []task.Command{&task.Audited{Note: a.Note, Command: cs[0]}}, done
+		return []task.Command{&task.Audited{Note: a.NoteOf(cs...), Command: cs[0]}}, done
 	}
-	group := &task.AuditGroup{Note: a.Note, Commands: uint32(len(cs))}
+	group := &task.AuditGroup{Note: a.NoteOf(cs...), Commands: uint32(len(cs))}
 	return append([]task.Command{group}, cs...), func(results []task.Result, err error) { done(results[min(1, len(results)):], err) }
 }
 

@@ -2,6 +2,7 @@ package work
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,15 +29,26 @@ const maxWorkerTasks = 100
 var errDrained = fault.New(codes.FailedPrecondition, "session_draining",
 	"this session is being drained and gets no more tasks: finish the leased tasks, then close it")
 
-// ListWorkers returns the open sessions that the caller may see.
+// ListWorkers returns the matching sessions that the caller may see.
 func (s *Service) ListWorkers(
 	ctx context.Context, req *pb.ListWorkersRequest,
 ) (*pb.ListWorkersResponse, error) {
+	if err := message.CheckLength("", "search", req.GetSearch(), maxSearch); err != nil {
+		return nil, err
+	}
+
 	granted := permit.From(ctx)
 	var sessions []task.Session
+	var lost iter.Seq[task.LostSession]
 	var outcomes []*pb.WorkerOutcomes
 	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		sessions = granted.LabeledSessions(v, req.GetLabelValuePrefix())
+		sessions = slices.DeleteFunc(sessions, func(session task.Session) bool {
+			return !matchesSearch(&session, req.GetSearch())
+		})
+		if req.GetLostLimit() > 0 {
+			lost = v.LostSessions()
+		}
 		for i := range sessions {
 			outcomes = append(outcomes, viewOutcomes(granted, v, sessions[i].ID))
 		}
@@ -51,6 +63,11 @@ func (s *Service) ListWorkers(
 		worker := s.viewWorker(&sessions[i])
 		worker.Outcomes = outcomes[i]
 		response.Workers = append(response.Workers, worker)
+	}
+	if lost != nil {
+		latest, total := listLost(granted, lost, req)
+		response.Lost = latest
+		response.LostTotal = &total
 	}
 	return response, nil
 }
@@ -101,6 +118,11 @@ func (s *Service) GetWorker(
 	response := &pb.GetWorkerResponse{}
 	err := s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		session, err := findOwnWorker(granted, v, req.GetWorker())
+		if req.GetIncludeLost() && err != nil && fault.Status(err).Code() == codes.NotFound {
+			if response.Worker = findLost(granted, v.LostSessions(), req.GetWorker()); response.Worker != nil {
+				return nil
+			}
+		}
 		if err != nil {
 			return err
 		}

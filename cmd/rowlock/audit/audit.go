@@ -25,8 +25,8 @@ func Command(p *cli.Program) *cobra.Command {
 		Short: "Read and verify the audit log",
 		Long: `Read and verify the audit log.
 
-The audit log records who changed queues, schedules, tasks, members and tokens. Each record is committed
-atomically with its change. Enqueueing and finishing tasks are not audited.
+The audit log records who changed queues, schedules, tasks, members and tokens, and what changed. Each
+record is committed atomically with its change. Enqueueing and finishing tasks are not audited.
 
 An admin sees all records, and an operator those of its own queues.
 

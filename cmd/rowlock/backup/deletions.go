@@ -36,7 +36,8 @@ func deletionsIn(audit []task.AuditRecord, span logarchive.Span) (list []deletio
 			break // This record and all older ones precede the span, or were restored from another cluster.
 		}
 		if r.Changed > 0 && r.Code.Err() == nil && removesTasks(r.Action) {
-			list = append(list, deletion{At: at, Who: r.Who, Action: r.Action, Target: r.Target, ToIndex: r.Position.Index - 1})
+			target := task.AuditTargetText(r.Target)
+			list = append(list, deletion{At: at, Who: r.Who, Action: r.Action, Target: target, ToIndex: r.Position.Index - 1})
 		}
 	}
 	return list

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,15 +31,24 @@ func Command(p *cli.Program) *cobra.Command {
 
 func listCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List worker sessions with their queues and running task counts",
-		Example: "  rowlock workers list -o json",
-		Args:    cli.Args(0, 0),
+		Use:   "list [WORD...]",
+		Short: "List worker sessions with their queues and running task counts",
+		Long: `List worker sessions with their queues and running task counts.
+
+With words, list only the workers that match all of them, by name, pool, queue, kind, label or session ID. A
+worker's default name contains its host.`,
+		Example: "  rowlock workers list -o json\n  rowlock workers list mail region=eu\n  rowlock workers list --lost",
+		Args:    cli.Args(0, -1),
 	}
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
-	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, _ []string) error {
-		resp, err := c.WorkerAPI.ListWorkers(ctx, &rowlockv1.ListWorkersRequest{})
+	lost := cmd.Flags().Bool("lost", false, "list the workers whose sessions expired or were evicted, latest first")
+	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, words []string) error {
+		req := &rowlockv1.ListWorkersRequest{Search: strings.Join(words, " ")}
+		if *lost {
+			req.LostLimit = math.MaxUint32
+		}
+		resp, err := c.WorkerAPI.ListWorkers(ctx, req)
 		if err != nil {
 			return err
 		}
@@ -45,6 +56,12 @@ func listCommand(p *cli.Program) *cobra.Command {
 		if out.People() && limitedToQueues(ctx, c) {
 			none = "No workers are visible."
 			defer fmt.Fprintln(p.Stderr, "Your access is limited to some queues. Workers that also serve other queues are hidden.")
+		}
+		if *lost {
+			return cli.PrintList(out, render.LostWorkers(p.Now()), render.NewWorkers(resp.GetLost()), "No lost workers were found.")
+		}
+		if len(words) > 0 {
+			none = "No connected workers match. To search the lost ones, add --lost."
 		}
 		return cli.PrintList(out, render.Workers(p.Now()), render.NewWorkers(resp.GetWorkers()), none)
 	})
@@ -76,11 +93,16 @@ Specify the session ID, or the worker_id if it is unique.`,
 	connect := p.ClientFlags(cmd.Flags())
 	out := p.OutputFlag(cmd)
 	return connect.Command(cmd, func(ctx context.Context, c *cli.Connection, args []string) error {
-		resp, err := c.WorkerAPI.GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: args[0]})
+		resp, err := c.WorkerAPI.GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: args[0], IncludeLost: true})
 		if err != nil {
 			return err
 		}
 		worker := &render.BusyWorker{Worker: render.NewWorker(resp.GetWorker()), Tasks: render.NewTasks(resp.GetTasks())}
+		if worker.LostAt != nil {
+			text := fmt.Sprintf("%s is lost: %s at %s, last seen at %s",
+				worker.Title(), worker.State, render.Clock(worker.LostAt, p.Now()), render.Clock(worker.HeartbeatAt, p.Now()))
+			return &cli.ExitError{Code: cli.ExitNotFound, Text: text}
+		}
 		return out.Print(worker, func(t *render.Table) { worker.Table(t, p.Now()) })
 	})
 }

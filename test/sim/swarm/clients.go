@@ -187,7 +187,22 @@ func (r *run) checkExpiry() {
 		}
 		if status.Code(err) != codes.NotFound {
 			r.violation("session %d has been silent for %s, but reading it returns the error %v", opened.GetSessionId(), limit, err)
+			return nil
 		}
-		return nil
+		return r.checkLost(api, opened.GetSessionId())
 	})
+}
+
+// checkLost checks that an expired session can still be found. It runs after the level was released.
+func (r *run) checkLost(api pb.WorkerServiceClient, id uint64) error {
+	found, err := api.GetWorker(r.ctx, &pb.GetWorkerRequest{Worker: strconv.FormatUint(id, 10), IncludeLost: true})
+	if err != nil && status.Code(err) != codes.NotFound {
+		return err
+	}
+	lost := found.GetWorker()
+	silence := lost.GetLostAt().AsTime().Sub(lost.GetHeartbeatAt().AsTime())
+	if lost.GetLostReason() != "expired" || lost.GetInfo().GetWorkerId() != "silent" || silence < 0 {
+		r.violation("session %d has expired, but the lost worker is {%v}, with the error %v", id, lost, err)
+	}
+	return nil
 }

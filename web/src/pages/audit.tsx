@@ -121,6 +121,13 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
                   </td>
                   <td class="prose">
                     <Target of={r} />
+                    {r.changes.length > 0 && (
+                      <ul class="audit-changes">
+                        {r.changes.map((change) => (
+                          <li key={change}>{change}</li>
+                        ))}
+                      </ul>
+                    )}
                     {r.reason && <div class="faint">“{r.reason}”</div>}
                     {r.error && <div class="error">{r.error}</div>}
                   </td>
@@ -152,6 +159,7 @@ const pages: Record<string, string> = {
   batch: "batches",
   operation: "operations",
   schedule: "schedules",
+  worker: "workers",
 };
 
 /** Links the names in a target, such as "schedule nightly, reports", to their pages. */

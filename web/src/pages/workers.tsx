@@ -14,24 +14,26 @@ import { unix, useNow } from "../time";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
 import { ask } from "../ui/dialog";
-import { ListFooter } from "../ui/listing";
+import { ListFooter, SearchField } from "../ui/listing";
 import { note } from "../ui/notes";
 import { Unavailable } from "../ui/unavailable";
 import { Labels } from "../worker-facts";
 
 export function Workers({ route }: { route: Route }) {
   const id = route.path[1];
-  return id ? <One id={id} /> : <All />;
+  return id ? <One id={id} /> : <All route={route} />;
 }
 
 function Marks({ of: w }: { of: Worker }) {
   return (
     <>
       {w.draining && <Tag tone="warn">Draining</Tag>} {w.silent_since && <Tag tone="bad">Unresponsive</Tag>}{" "}
-      {w.paused_reason && <Tag tone="bad">Paused</Tag>}
+      {w.paused_reason && <Tag tone="bad">Paused</Tag>} {w.lost_at && <Tag tone="bad">Lost</Tag>}
     </>
   );
 }
+
+const whyLost = (w: Worker) => (w.lost_reason === "evicted" ? "Evicted by an operator" : "Stopped sending heartbeats");
 
 const queuesOf = (w: Worker) => w.info?.queues.map((q) => q.queue).join(", ") ?? "";
 
@@ -56,15 +58,26 @@ function trouble(w: Worker): number {
   return w.draining ? 1 : 0;
 }
 
-function All() {
-  const { data, error } = useGet("workers", {}, { every: 3000 });
+const lostPageSize = 20;
+
+function All({ route }: { route: Route }) {
+  const search = route.query.get("q")?.trim() ?? "";
   const [limit, setLimit] = useState(pageSize);
+  const [lostLimit, setLostLimit] = useState(lostPageSize);
+  const { data, error } = useGet("workers", { search, lost_limit: lostLimit }, { every: 3000 });
   const all = data?.workers ?? [];
   const shown = all.toSorted((a, b) => trouble(b) - trouble(a)).slice(0, limit);
   return (
-    <Page title="Workers">
+    <Page title="Workers" actions={<SearchField route={route} label="Find a worker" />}>
       {!data ? (
         <Pending error={error} />
+      ) : data.workers.length === 0 && (search || data.lost.length > 0) ? (
+        <Panel flush>
+          <p class="none">
+            {search ? "No connected workers match." : hidesWorkers() ? "No workers are visible." : "No workers are connected."}{" "}
+            {hidesWorkers() && hidden}
+          </p>
+        </Panel>
       ) : data.workers.length === 0 && hidesWorkers() ? (
         <Empty icon={Cpu} title="No workers are visible">
           <p>{hidden}</p>
@@ -120,13 +133,50 @@ function All() {
         </Panel>
       )}
       {shown.length < all.length && <ListFooter showMore={() => setLimit(limit + pageSize)} />}
+      {data && data.lost.length > 0 && <Lost workers={data.lost} total={data.lost_total ?? 0} />}
+      {data && data.lost.length < (data.lost_total ?? 0) && <ListFooter showMore={() => setLostLimit(lostLimit + pageSize)} />}
     </Page>
+  );
+}
+
+function Lost({ workers, total }: { workers: Worker[]; total: number }) {
+  return (
+    <Panel title={`Lost workers (${count(total)})`} flush>
+      <div class="scroll">
+        <table data-spare="2 4">
+          <thead>
+            <tr>
+              <th>Worker</th>
+              <th>Queues</th>
+              <th>Why it ended</th>
+              <th class="n">Tasks held</th>
+              <th class="n">Last seen</th>
+            </tr>
+          </thead>
+          <tbody>
+            {workers.map((w) => (
+              <tr key={w.session_id}>
+                <th scope="row">
+                  <a href={href(["workers", w.session_id])}>{w.info?.worker_id || w.session_id}</a> <Labels of={w.info?.labels} />
+                </th>
+                <td class="prose">{queuesOf(w)}</td>
+                <td class="prose">{whyLost(w)}</td>
+                <td class="n">{count(w.running)}</td>
+                <td class="n">
+                  <When at={w.heartbeat_at} />
+                </td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      </div>
+    </Panel>
   );
 }
 
 function One({ id }: { id: string }) {
   const now = useNow();
-  const { data, error } = useGet("workers/{worker}", { worker: id }, { every: 2000 });
+  const { data, error } = useGet("workers/{worker}", { worker: id, include_lost: true }, { every: 2000 });
   if (!data)
     return (
       <Unavailable error={error} what="worker" list="workers">
@@ -146,48 +196,55 @@ function One({ id }: { id: string }) {
         </>
       }
       actions={
-        <>
-          {!w.draining && (
+        !w.lost_at && (
+          <>
+            {!w.draining && (
+              <Button
+                needs="DrainWorker"
+                icon={LogOut}
+                onClick={() =>
+                  ask({
+                    title: `Drain ${name}?`,
+                    text: "The worker will stop leasing tasks, finish its running tasks and exit.",
+                    action: "Drain",
+                    run: () => post("workers/{worker}:drain", { worker: w.session_id }),
+                    done: `Draining ${name}`,
+                  })
+                }
+              >
+                Drain
+              </Button>
+            )}
             <Button
-              needs="DrainWorker"
-              icon={LogOut}
+              needs="EvictWorker"
+              icon={PlugZap}
               onClick={() =>
                 ask({
-                  title: `Drain ${name}?`,
-                  text: "The worker will stop leasing tasks, finish its running tasks and exit.",
-                  action: "Drain",
-                  run: () => post("workers/{worker}:drain", { worker: w.session_id }),
-                  done: `Draining ${name}`,
+                  title: `Evict ${name}?`,
+                  text: "Use this only for a worker that is dead. Its tasks are requeued immediately, so they may run twice if it is still alive. Started tasks that allow one worker death become dead letters instead.",
+                  action: "Evict",
+                  danger: true,
+                  run: async () => {
+                    const dead = (await post("workers/{worker}:evict", { worker: w.session_id })).dead_letter_ids.length;
+                    note(dead ? `Evicted ${name}, which left ${plural(dead, "dead letter")}` : `Evicted ${name}`);
+                  },
                 })
               }
             >
-              Drain
+              Evict
             </Button>
-          )}
-          <Button
-            needs="EvictWorker"
-            icon={PlugZap}
-            onClick={() =>
-              ask({
-                title: `Evict ${name}?`,
-                text: "Use this only for a worker that is dead. Its tasks are requeued immediately, so they may run twice if it is still alive. Started tasks that allow one worker death become dead letters instead.",
-                action: "Evict",
-                danger: true,
-                run: async () => {
-                  const dead = (await post("workers/{worker}:evict", { worker: w.session_id })).dead_letter_ids.length;
-                  note(dead ? `Evicted ${name}, which left ${plural(dead, "dead letter")}` : `Evicted ${name}`);
-                },
-              })
-            }
-          >
-            Evict
-          </Button>
-        </>
+          </>
+        )
       }
     >
       {w.paused_reason && (
         <Finding bad>
           The worker paused leasing <When at={w.paused_since} />: {w.paused_reason}
+        </Finding>
+      )}
+      {w.lost_at && (
+        <Finding bad>
+          {whyLost(w)}. It was last seen <When at={w.heartbeat_at} />, and its session ended <When at={w.lost_at} />.
         </Finding>
       )}
       <div class="split">
@@ -201,8 +258,13 @@ function One({ id }: { id: string }) {
               {outcomes.last_error?.message && <Message summary={outcomes.last_error.message} text={outcomes.last_error.message} />}
             </Panel>
           )}
-          <Panel title={`Running tasks (${count(w.running)})`} flush>
-            {data.tasks.length === 0 ? (
+          <Panel title={w.lost_at ? "Tasks" : `Running tasks (${count(w.running)})`} flush>
+            {w.lost_at ? (
+              <p class="none">
+                It held {plural(w.running, "task")} when it was lost.{" "}
+                <a href={showTasks({ worker: name })}>Show the tasks that it ran last</a>
+              </p>
+            ) : data.tasks.length === 0 ? (
               <p class="none">No tasks are running.</p>
             ) : (
               <div class="scroll">
@@ -252,9 +314,7 @@ function One({ id }: { id: string }) {
             <Fact name="Kinds">{w.info?.kinds.join(", ")}</Fact>
             <Fact name="Pool">{w.info?.pool}</Fact>
             <Fact name="Labels">{Object.keys(w.info?.labels ?? {}).length > 0 && <Labels of={w.info?.labels} />}</Fact>
-            <Fact name="Failed attempts">
-              <Failures of={w} />
-            </Fact>
+            <Fact name="Failed attempts">{!w.lost_at && <Failures of={w} />}</Fact>
             <Fact name="Counted since">{outcomes?.since && <When at={outcomes.since} />}</Fact>
             <Fact name="Session">{w.session_id}</Fact>
             <Fact name="Connected">

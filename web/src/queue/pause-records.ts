@@ -1,6 +1,7 @@
 // The audit records that say who paused a queue, and why.
 
 import { get } from "../api";
+import { targetNames } from "../audit-target";
 import type { AuditRecord } from "../schema";
 
 const maxPages = 5;
@@ -14,7 +15,7 @@ export async function pauseRecords(queue: string, signal?: AbortSignal): Promise
   for (let pages = 0; pages < maxPages && before !== "0"; pages++) {
     // The server matches substrings, so it also returns the records of queues with longer names.
     const page = await get("audit", { action: " queue", target: queue, before, limit: 200 }, signal);
-    for (const record of page.records.filter((r) => r.target === queue && !r.error)) {
+    for (const record of page.records.filter((r) => targetNames(r.target).join() === queue && !r.error)) {
       if (endsPause.includes(record.action) || found.length === maxRecords) return found;
       if (record.action === "pause queue") found.push(record);
     }

@@ -1,0 +1,228 @@
+package rpc
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/alert"
+	"github.com/rowlock/rowlock/rpc/internal/changes"
+	"github.com/rowlock/rowlock/rpc/node"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// An audit record is committed together with its command, so what the command changes is worked
+// out just before it is proposed: the settings of its resource are read from the state, and compared
+// with those that the command will leave. Package changes decides which values may be shown.
+
+// describeCommand adds to an audit note what a command is about to change. It leaves the note as it
+// is unless the command changes the settings of a resource.
+func describeCommand(m *task.Machine, command task.Command, note *node.Description) {
+	var before, after changes.Settings
+	switch c := task.Inner(command).(type) {
+	case *task.PutDocument:
+		before = storedDocumentSettings(m, c.Space, c.Name)
+		after = documentSettings(m, &task.Document{Space: c.Space, Name: c.Name, Body: c.Body})
+	case *task.DeleteDocument:
+		before = storedDocumentSettings(m, c.Space, c.Name)
+
+	case *task.SetQueue:
+		queue, _ := m.Queue(c.Queue)
+		before = changes.Of(viewSettings(&queue.Settings))
+		c.CopyTo(&queue.Settings)
+		after = changes.Of(viewSettings(&queue.Settings))
+	case *task.DeleteQueue:
+		queue, _ := m.Queue(c.Queue)
+		before = changes.Of(viewSettings(&queue.Settings))
+	case *task.SetKeyLimits:
+		before, after = keySettings(m, c)
+
+	case *task.HoldTasks:
+		before, after = holdSettings(m, c)
+	case *task.LiftHold:
+		if hold, ok := m.HoldOf(c.Queue, c.Target); ok {
+			before = heldUntil(hold.Until)
+		}
+
+	case *task.PutSchedule:
+		before = storedScheduleSettings(m, c.Name)
+		next := preview(c)
+		stored, _ := m.Schedule(c.Name)
+		next.Paused = next.Paused || stored.Paused // a paused schedule stays paused
+		after = scheduleSettings(next)
+	case *task.DeleteSchedule:
+		before = storedScheduleSettings(m, c.Name)
+
+	case *task.DrainSession:
+		before, after = sessionSettings(m, c.Session, "draining", note)
+	case *task.CloseSession:
+		before, after = sessionSettings(m, c.Session, "evicted", note)
+
+	default:
+		return
+	}
+	note.Changes = changes.Between(before, after)
+}
+
+func storedDocumentSettings(m *task.Machine, space task.DocumentSpace, name string) changes.Settings {
+	document, ok := m.Document(space, name)
+	if !ok {
+		return nil
+	}
+	return documentSettings(m, &document)
+}
+
+// documentSettings returns the settings of a quota, an alert or a token. An unreadable one has none.
+func documentSettings(m *task.Machine, document *task.Document) changes.Settings {
+	switch document.Space {
+	case task.SpaceQuota:
+		if limits, managedBy, ok := task.ReadQuotaBody(document.Body); ok {
+			settings := changes.Of(viewQuotaLimits(&limits))
+			maps.Copy(settings, changes.Of(&pb.Quota{ManagedBy: managedBy}))
+			return settings
+		}
+	case task.SpaceAlert:
+		if record, err := alert.Parse(document); err == nil {
+			settings := changes.Of(viewAlertSettings(&record))
+			settings.Hide("url", record.URL) // the webhook has only its host
+			return settings
+		}
+	case task.SpaceToken:
+		if record, err := access.Parse(*document); err == nil {
+			record.Prune(time.UnixMicro(m.Now())) // the removal of an expired token changes nothing
+			return tokenSettings(&record)
+		}
+	}
+	return nil
+}
+
+// tokenSettings returns the settings of a name. Each of its tokens appears with its public ID.
+func tokenSettings(record *access.Record) changes.Settings {
+	view := viewToken(record)
+	settings := changes.Of(&pb.Token{
+		Description: view.GetDescription(),
+		MaxRate:     view.GetMaxRate(),
+		Subject:     view.GetSubject(),
+		Group:       view.GetGroup(),
+		ExpiresAt:   view.GetExpiresAt(),
+	})
+
+	queuesByRole := map[access.Role][]string{}
+	for _, grant := range record.Grants {
+		queuesByRole[grant.Role] = append(queuesByRole[grant.Role], cmp.Or(strings.Join(grant.Queues, ", "), "*"))
+	}
+	for role, queues := range queuesByRole {
+		settings.Show("grants."+string(role), strings.Join(queues, ", "))
+	}
+
+	for i := range record.Tokens {
+		token := &record.Tokens[i]
+		validity := "valid"
+		if !token.ExpiresAt.IsZero() {
+			validity = "valid until " + token.ExpiresAt.UTC().Format(time.RFC3339)
+		}
+		settings.Show("token "+token.ID, validity)
+	}
+	return settings
+}
+
+// keySettings returns the limits of the fair keys that a command changes.
+func keySettings(m *task.Machine, c *task.SetKeyLimits) (before, after changes.Settings) {
+	before = changes.Settings{}
+	after = changes.Settings{}
+	for _, change := range c.Keys {
+		limits := m.FairKey(c.Queue, change.Key).Limits
+		addTo := func(all changes.Settings) {
+			view := &pb.FairKey{MaxRunning: limits.MaxRunning, Rate: viewRate(limits.Rate)}
+			for path, value := range changes.Of(view) {
+				all[changes.Quote(change.Key)+"."+path] = value
+			}
+		}
+
+		addTo(before)
+		if change.SetMaxRunning {
+			limits.MaxRunning = change.Limits.MaxRunning
+		}
+		if change.SetRate {
+			limits.Rate = change.Limits.Rate
+		}
+		addTo(after)
+	}
+	return before, after
+}
+
+// holdSettings returns the end of a target's hold. It omits the reason, which a handler may have
+// written.
+func holdSettings(m *task.Machine, c *task.HoldTasks) (before, after changes.Settings) {
+	until := task.Time(0)
+	if c.For != 0 {
+		until = m.Now() + c.For
+	}
+	hold, held := m.HoldOf(c.Queue, c.Target)
+	if !held {
+		return nil, heldUntil(until)
+	}
+	if hold.Until == 0 || (until != 0 && until < hold.Until) { // a hold is never shortened
+		until = hold.Until
+	}
+	return heldUntil(hold.Until), heldUntil(until)
+}
+
+func heldUntil(until task.Time) changes.Settings {
+	end := "lifted"
+	if until != 0 {
+		end = formatTick(until)
+	}
+	settings := changes.Settings{}
+	settings.Show("hold", "until "+end)
+	return settings
+}
+
+func storedScheduleSettings(m *task.Machine, name string) changes.Settings {
+	schedule, ok := m.Schedule(name)
+	if !ok {
+		return nil
+	}
+	return scheduleSettings(&schedule)
+}
+
+// scheduleSettings returns a schedule's definition, without its progress.
+func scheduleSettings(schedule *task.Schedule) changes.Settings {
+	view := viewSchedule(&task.Schedule{
+		Spec:     schedule.Spec,
+		Policy:   schedule.Policy,
+		Template: schedule.Template,
+		Group:    schedule.Group,
+		Paused:   schedule.Paused,
+	}, true /* whole */)
+	view.Description = "" // it repeats the expression
+	return changes.Of(view)
+}
+
+// sessionSettings returns the state of a worker's session, and makes the worker the note's target.
+func sessionSettings(
+	m *task.Machine, id uint64, next string, note *node.Description,
+) (before, after changes.Settings) {
+	session, open := m.Session(id)
+	if !open {
+		return nil, nil
+	}
+	if session.Worker != "" {
+		note.Names = "worker " + session.Worker
+	}
+
+	state := "open"
+	if session.Draining {
+		state = "draining"
+	}
+	path := fmt.Sprint("session ", id)
+	before = changes.Settings{}
+	before.Show(path, state)
+	after = changes.Settings{}
+	after.Show(path, next)
+	return before, after
+}
