@@ -48,11 +48,13 @@ var features = []feature{
 	{name: "loads", interfaces: allInterfaces, size: 2000, check: (*featureRig).sumPending},
 	{name: "imports", interfaces: "go cli rest", size: 1000, prepare: (*featureRig).export, check: (*featureRig).sumPending},
 	{name: "outbox", interfaces: "go python typescript", size: 300, database: true, check: (*featureRig).sumOutbox},
-	{name: "relay", baseline: "loads", interfaces: "cli", size: 1000, database: true, prepare: (*featureRig).fillOutbox, check: (*featureRig).sumPending},
+	{name: "relay", baseline: "loads", interfaces: "cli", size: 1000, database: true,
+		prepare: (*featureRig).fillOutbox, check: (*featureRig).sumPending},
 	{name: "large", interfaces: allInterfaces, size: 1500, runs: 3},
 	{name: "encrypted", routine: "batches", interfaces: "go python typescript cli", size: 1000, encrypted: true},
 	{name: "encrypted-large", routine: "large", interfaces: "go python typescript cli", size: 1500, runs: 3, encrypted: true},
-	{name: "exec", routine: "exec_worker", interfaces: "go cli", size: 1000, shellSize: 50, prepare: (*featureRig).fill, check: (*featureRig).sumResults},
+	{name: "exec", routine: "exec_worker", interfaces: "go cli", size: 1000, shellSize: 50,
+		prepare: (*featureRig).fill, check: (*featureRig).sumResults},
 	{name: "http", routine: "http_worker", interfaces: "go cli", size: 1000, prepare: (*featureRig).fill, check: (*featureRig).sumResults},
 }
 
@@ -141,7 +143,8 @@ func (c *featureCosts) run(ctx context.Context) error {
 
 // tabulate prints each row as soon as it has been measured.
 func (c *featureCosts) tabulate(ctx context.Context, rows []featureRow) error {
-	table := "\n| feature | interface | size | client or worker, ms | server, ms | growth | ratio to Go |\n|---|---|---:|---:|---:|---:|---:|\n"
+	table := "\n| feature | interface | size | client or worker, ms | server, ms | growth | ratio to Go |\n" +
+		"|---|---|---:|---:|---:|---:|---:|\n"
 	fmt.Print(table)
 	inGo := map[string]featureRow{}
 	for _, row := range rows {

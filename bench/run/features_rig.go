@@ -169,8 +169,8 @@ func (r *featureRig) export(ctx context.Context, run *featureRun) (err error) {
 	if run.exportedJSON, err = restList[json.RawMessage](ctx, newREST(r.node.HTTP), "queue="+run.queue); err != nil {
 		return err
 	}
-	export := process.Options{Args: []string{"task", "export", "--addr", r.node.API, "--queue", run.queue, "--to", filepath.Join(r.dir, run.queue)}}
-	if _, err := outputOf(ctx, r.binary, export); err != nil {
+	args := []string{"task", "export", "--addr", r.node.API, "--queue", run.queue, "--to", filepath.Join(r.dir, run.queue)}
+	if _, err := outputOf(ctx, r.binary, process.Options{Args: args}); err != nil {
 		return err
 	}
 	for task, err := range r.client.List(ctx, client.Query{Queue: run.queue}) {
