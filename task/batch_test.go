@@ -216,6 +216,24 @@ func TestHistoryRangeCoversMembersWithoutAHold(t *testing.T) {
 	same(t, "before", before, queue.History.Next)
 }
 
+func TestHistoryRangeOfADroppedBatchIsTheWholeHistory(t *testing.T) {
+	d := newDirect(t)
+	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel}, setRetention("q", task.QueueSettings{RetentionAge: 100 * day}))
+	batch := d.created(&task.CreateBatch{})
+	d.finishMembers(0, 3, 0)
+	d.finishMembers(batch, 2, 0)
+	d.finishMembers(0, 3, 0)
+	d.do(&task.CloseBatch{ID: batch})
+	length := func() uint64 {
+		queue := d.queue("q")
+		from, before := d.machine().HistoryRange(&queue, batch)
+		return before - from
+	}
+	same(t, "tasks to read", length(), 2)
+	d.droppedAfter(2 * task.BatchTTL)
+	same(t, "tasks to read without the batch", length(), 8)
+}
+
 func TestResultHoldIsBounded(t *testing.T) {
 	open := func(t *testing.T, retention task.QueueSettings) (*direct, task.ID) {
 		d := newEvicting(t, 10)
