@@ -27,7 +27,8 @@ type Worker struct {
 	PausedReason string     `json:"paused_reason,omitempty"`
 	PausedSince  *time.Time `json:"paused_since,omitempty"`
 
-	LostAt *time.Time `json:"lost_at,omitempty"`
+	LostAt     *time.Time `json:"lost_at,omitempty"`
+	LostReason string     `json:"lost_reason,omitempty"`
 }
 
 // QueueWeight is a queue that a worker serves.
@@ -46,7 +47,7 @@ func NewWorker(w *rowlockv1.Worker) Worker { return one[Worker](w) }
 func (w *Worker) complete(p *rowlockv1.Worker) {
 	switch {
 	case w.LostAt != nil:
-		w.State = p.GetLostReason()
+		w.State = w.LostReason
 	case p.GetDraining():
 		w.State = "draining"
 	case w.SilentSince != nil:
