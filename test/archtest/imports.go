@@ -14,7 +14,7 @@ const everything = "*"
 var allowedImports = map[string][]string{
 	"task":      {"protocol"},
 	"protocol":  {},
-	"cert":      {"input", "socket"},
+	"cert":      {"input", "socket", "names"},
 	"rowlockv1": {},
 	"input":     {},
 	"outbound":  {"input"},
@@ -22,16 +22,17 @@ var allowedImports = map[string][]string{
 	"inprocess": {},
 	"level":     {"rowlockv1", "protocol"},
 	"longlock":  {},
+	"names":     {},
 	"nodeerror": {},
 	"socket":    {},
-	"store":     {"task", "outbound", "nodeerror", "socket"},
-	"raftfsm":   {"store", "task", "cert", "timing", "inprocess", "longlock", "nodeerror"},
-	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock", "nodeerror", "socket", "protocol", "level"},
+	"store":     {"task", "outbound", "nodeerror", "socket", "names"},
+	"raftfsm":   {"store", "task", "cert", "timing", "inprocess", "longlock", "nodeerror", "names"},
+	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock", "nodeerror", "socket", "protocol", "level", "names"},
 	"web":       {"rowlockv1"},
-	"client":    {"rowlockv1", "cert", "input", "longlock", "socket", "protocol", "level"},
+	"client":    {"rowlockv1", "cert", "input", "longlock", "socket", "protocol", "level", "names"},
 	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock", "protocol", "level"},
-	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "nodeerror", "socket", "protocol", "level"},
-	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket", "protocol"},
+	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "nodeerror", "socket", "protocol", "level", "names"},
+	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket", "protocol", "timing"},
 	"embedded":  {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess", "nodeerror", "socket", "."}, // its tests use the root
 	".":         {"embedded", "store", "client", "worker", "nodeerror", "socket"},
 	"examples":  {".", "client", "worker"},
@@ -99,6 +100,9 @@ func component(rel string) string {
 	}
 	if rel == "internal/base/longlock" { // a leaf that the server and the SDK share
 		return "longlock"
+	}
+	if rel == "internal/base/names" { // a leaf that the server and the SDK share
+		return "names"
 	}
 	if rel == "internal/base/nodeerror" { // a leaf that the server's layers share
 		return "nodeerror"
