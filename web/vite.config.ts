@@ -12,6 +12,7 @@ export default defineConfig({
     modulePreload: { polyfill: false },
     sourcemap: false,
     reportCompressedSize: false,
+    chunkSizeWarningLimit: 600, // kB; one script, which the browser caches
   },
   test: { environment: "happy-dom", pool: "threads", testTimeout: 60_000 },
   server: {
