@@ -97,7 +97,7 @@ func (v *View) finishedAt(queue uint32, sequence uint64, id task.ID) ([]stored, 
 	if err != nil || sequence < mark {
 		return nil, err
 	}
-	c, ok, err := v.historyOf(queue, lookUp, false).atOrBefore(sequence)
+	c, ok, err := v.chunkAt(queue, sequence)
 	if err == nil && (!ok || !c.has(sequence) || c.id(c.position(sequence)) != id) {
 		key := historyKey(queue, sequence)
 		err = corrupt(bucketHistory, key[:], "task "+id.String()+" isn't where the index says")
@@ -106,6 +106,16 @@ func (v *View) finishedAt(queue uint32, sequence uint64, id task.ID) ([]stored, 
 		return nil, v.damagedTask(task.FinishedRef{ID: id, Queue: queue, Sequence: sequence}, err)
 	}
 	return v.appendStored(nil, c, sequence)
+}
+
+// chunkAt returns the last chunk of a queue that begins at or before the sequence. Verifying a chunk
+// is most of the cost of a lookup, so lookups of neighboring tasks share one.
+func (v *View) chunkAt(queue uint32, sequence uint64) (c chunk, ok bool, err error) {
+	if c = v.looked; c.count() > 0 && c.queue == queue && c.has(sequence) && !v.tx.Writable() {
+		return c, true, nil
+	}
+	v.looked, ok, err = v.historyOf(queue, lookUp, false).atOrBefore(sequence)
+	return v.looked, ok, err
 }
 
 // deleted reports whether a task of the history was deleted.

@@ -26,6 +26,7 @@ type View struct {
 	tx       *bbolt.Tx
 	position Position
 	live     *bbolt.Cursor // at the live task that was read last; nil before the first read
+	looked   chunk         // the chunk of the last lookup in the history; empty before the first
 	close    sync.Once
 
 	erased   func(task.ID) bool // see IgnoreDamage; may be nil
