@@ -8,7 +8,6 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
-	"github.com/rowlock/rowlock/internal/base/sleep"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -45,8 +44,10 @@ func (l *lookahead) take(ctx context.Context, ids []string) (*rowlockv1.Task, er
 
 // poll adds those of the tasks that have finished to l.ended.
 func (l *lookahead) poll(ctx context.Context, ids []string) error {
-	if err := sleep.For(ctx, time.Until(l.nextPoll)); err != nil {
-		return err
+	select {
+	case <-time.After(time.Until(l.nextPoll)):
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 	req := &rowlockv1.PollTasksRequest{}
 	for _, id := range ids {
