@@ -408,7 +408,7 @@ class Fields(unittest.TestCase):
             "GET /v1/schedules": "limit cursor unhealthy paused",
             "PUT /v1/schedules/x": "schedule",
             "GET /v1/tasks": "limit cursor omit_payload older_than_seconds worker_id where",
-            "POST /v1/tasks": "acked_below digest producer_id sequence",
+            "POST /v1/tasks": "acked_below digest producer_id request_ids sequence",
             "GET /v1/tasks:get": "id",
             "GET /v1/tasks/x": "omit_payload queue unique_key",
             "GET /v1/tasks/x:wait": "leaves_state omit_payload checkpoint after queue unique_key",
