@@ -22,7 +22,7 @@ func waitCommand(p *cli.Program) *cobra.Command {
 		Long: `Wait for tasks to finish and show their results.
 
 A task finishes when it is completed, cancelled or dead-lettered. Tasks are shown in argument order. The exit
-code is 1 unless all of them completed.
+code is 3 if one of them does not exist, and otherwise 1 unless all of them completed.
 
 With --checkpoint, it waits for one task until that checkpoint exists, and shows the checkpoint. To wait until it
 changes, pass the number that was shown as --after. The exit code is 1 if the task finishes first.`,
@@ -88,12 +88,13 @@ func awaitCheckpoint(ctx context.Context, c *cli.Connection, id, name string, af
 	return render.Step{}, cli.AboutTask(id, err)
 }
 
-// waitForTasks waits for each task in turn and prints it. Several tasks are printed as one list.
+// waitForTasks waits for each task in turn and prints it. Several tasks are printed as one list. A
+// task that does not exist leaves the list incomplete, but does not end the wait for the others.
 func waitForTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, ids []string, timeout time.Duration) error {
 	waiting, cancel := cli.WithTimeout(ctx, timeout)
 	defer cancel()
 	page := cli.NewList(out, render.Tasks(p.Now()))
-	var failed error
+	var failed, missing error
 	ahead := &lookahead{c: c, ended: map[string]*rowlockv1.Task{}}
 	for i, id := range ids {
 		t, err := ahead.take(waiting, ids[i:])
@@ -110,11 +111,15 @@ func waitForTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *c
 				code = cli.ExitFailed
 				text = fmt.Sprintf("task %s did not finish within %s (--wait-timeout)", id, timeout)
 			}
-			problem := cli.Exitf(code, "%s", text)
-			if len(ids) == 1 || out.People() {
-				return problem
+			if missing != nil { // only the last problem becomes the command's error
+				fmt.Fprintf(p.Stderr, "rowlock: %s\n", missing)
 			}
-			return errors.Join(page.Close(""), problem)
+			if code == cli.ExitNotFound {
+				missing = cli.Exitf(code, "%s", text)
+				continue
+			}
+			page.Abandon()
+			return cli.Exitf(code, "%s", text)
 		}
 		if failed == nil {
 			failed = failure(t)
@@ -125,6 +130,10 @@ func waitForTasks(ctx context.Context, p *cli.Program, c *cli.Connection, out *c
 		if err := page.Page(render.NewTasks([]*rowlockv1.Task{t})); err != nil {
 			return err
 		}
+	}
+	if missing != nil {
+		page.Abandon()
+		return missing
 	}
 	return errors.Join(page.Close("No tasks."), failed)
 }
