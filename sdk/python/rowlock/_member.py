@@ -8,6 +8,7 @@ import math
 import ssl
 import threading
 import time
+from collections import deque
 
 from rowlock import _fork
 from rowlock._config import SDK_ADVICE, Advice, Endpoint, proxy_for
@@ -37,7 +38,7 @@ class Member:
         self._probe_timeout = PROBE_TIMEOUT
         self._slowest = (0.0, 0.0)  # the duration of the slowest recent probe, and when it ended
         self._probing = _fork.PerProcess(threading.Lock)
-        self._idle: list[Connection] = []  # append and pop are atomic
+        self._idle: deque[Connection] = deque()  # the longest idle comes first; adding and removing are atomic
         self._closed = False
 
     def __str__(self) -> str:
@@ -63,6 +64,10 @@ class Member:
         self._idle.append(connection)
         if self._closed:
             self.drop_idle()
+        # `take` prefers the newest connection, so it would never reach those that a burst of requests has left.
+        with contextlib.suppress(IndexError):
+            while connection.idle_since - self._idle[0].idle_since >= IDLE:
+                self._idle.popleft().close()
 
     def drop_idle(self) -> None:
         while connection := self.take():

@@ -20,6 +20,7 @@ from rowlock import (
     UnavailableError,
     Worker,
     _aio,
+    _member,
     _wire,
     task,
 )
@@ -52,6 +53,19 @@ class ManyWaits(CommandTest):
         with mock.patch.object(_aio, "_attempt", wraps=_aio._attempt) as attempts:
             self.assertEqual(asyncio.run(main()), list(range(len(receipts))))
         self.assertLess(attempts.call_count, 300)
+
+    def test_connections_of_a_burst_are_closed_while_another_is_in_use(self) -> None:
+        member = _member.Member(self.client._caller.route.members[0].endpoint, None)
+        burst = [member.connect(LONGEST) for _ in range(3)]
+        for connection in burst:
+            member.release(connection)
+        for connection in burst[:2]:
+            connection.idle_since -= _member.IDLE
+        with mock.patch.object(_wire.Connection, "close", autospec=True, side_effect=_wire.Connection.close) as close:
+            self.assertIs(member.take(), burst[2])
+            member.release(burst[2])
+        self.assertEqual([call.args[0] for call in close.call_args_list], burst[:2])
+        member.close()
 
     def test_threads_need_few_connections(self) -> None:
         receipts, started = self.add(600), threading.Barrier(601)
