@@ -82,6 +82,36 @@ SHAPES: dict[str, Callable[[Client, int], object]] = {
 }
 
 
+def beside_held_tasks(tasks: testing.Memory, n: int) -> None:
+    tasks.client.queues.hold("held", whole_queue=True)
+    for i in range(n):
+        unit.options(queue="held", fair_key=str(i)).enqueue()
+    unit.enqueue(more=n)
+    assert tasks.run(delayed=True) == n + 1
+    for _ in range(n):
+        unit.enqueue()
+        assert tasks.run() == 1
+    tasks.client.queues.lift("held", whole_queue=True)
+    assert tasks.run() == n
+
+
+def held_keys(tasks: testing.Memory, n: int) -> None:
+    for i in range(n):
+        tasks.client.queues.hold("default", fair_key=str(i), duration=60 + i)
+        unit.options(fair_key=str(i)).enqueue()
+    for i in range(0, n, 2):
+        tasks.client.queues.lift("default", fair_key=str(i))
+        assert tasks.run() == 1
+    assert tasks.run(delayed=True) == n // 2
+
+
+def ticks(tasks: testing.Memory, n: int) -> None:
+    tasks.client.schedules.put("tick", "@hourly", unit.new())
+    for _ in range(n):
+        tasks.client.schedules.trigger("tick")
+        assert tasks.run() == 1
+
+
 def in_memory(shape: Callable[[Client, int], object], n: int) -> None:
     with testing.memory() as tasks:
         shape(tasks.client, n)
@@ -122,6 +152,15 @@ class Scale(unittest.TestCase):
             for name, shape in SHAPES.items():
                 with self.subTest(run=run.__name__, shape=name):
                     self.assertLess(lines_of(run, shape, 120) / lines_of(run, shape, 30), 4.2)
+
+    def test_held_tasks_and_past_ticks_are_not_looked_at(self) -> None:
+        def lines(scenario: Callable[[testing.Memory, int], None], n: int) -> int:
+            with testing.memory() as tasks:
+                return lines_of(scenario, tasks, n)
+
+        for scenario in (beside_held_tasks, held_keys, ticks):
+            with self.subTest(scenario=scenario.__name__):
+                self.assertLess(lines(scenario, 160) / lines(scenario, 40), 4.2)
 
     def test_a_thousand_children_as_they_finish(self) -> None:
         self.assertEqual(testing.run(crawl.new(1000)).result, b"1000")
