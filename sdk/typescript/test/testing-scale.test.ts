@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { Session } from "node:inspector/promises";
 import { after, before, describe, it } from "node:test";
 import { promiseHooks } from "node:v8";
-import { steps, type TaskOptions, task } from "@rowlock/sdk";
+import { steps, type TaskOptions, task, type WorkerMiddleware } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 
 const range = (n: number): number[] => Array.from({ length: n }, (_, i) => i);
@@ -56,6 +56,39 @@ const shapes: Record<string, Shape> = {
     const receipts = await client.enqueueMany(range(n).map(() => approval.of()));
     await client.run(handlers);
     for (const { id } of receipts) await client.signal(id, "approved");
+  },
+  async "held keys"(client, n) {
+    for (const i of range(n)) await client.queues.hold("default", { fairKey: `${i}` }, { duration: 60_000 * (i + 1) });
+    await each((i) => ({ fairKey: `${i}` }))(client, n);
+    for await (const key of client.queues.keys("default")) assert.equal(key.pending, 1);
+  },
+  async "holds that are lifted"(client, n) {
+    for (const i of range(n)) await client.queues.hold("default", { fairKey: `${i}` });
+    await each((i) => ({ fairKey: `${i}` }))(client, n);
+    for (const i of range(n)) {
+      await client.queues.lift("default", { fairKey: `${i}` });
+      assert.equal((await client.run(handlers)).length, 1);
+    }
+  },
+  async "a held queue beside another"(client, n) {
+    await client.queues.hold("held", { wholeQueue: true });
+    await each((i) => ({ queue: "held", fairKey: `${i}` }))(client, n);
+    await plain(client, n);
+    assert.equal((await client.run(handlers, { scheduled: true })).length, n);
+    await client.queues.lift("held", { wholeQueue: true });
+  },
+  async "a queue's limit in a worker"(client, n) {
+    await client.queues.set("default", { maxRunning: 1 });
+    await each((i) => ({ fairKey: `${i}` }))(client, n);
+    await work(client, n);
+  },
+  async "a schedule"(client, n) {
+    await client.schedules.put("tick", "@hourly", unit.of(0));
+    for (const _ of range(n)) {
+      await client.schedules.trigger("tick");
+      await assert.rejects(client.schedules.trigger("tick"), /has not finished/);
+      await client.run(handlers);
+    }
   },
   async waits(client, n) {
     const waits = (await plain(client, n)).map(({ id }) => client.wait(id));
@@ -114,7 +147,17 @@ describe("the test client with many tasks", () => {
     assert.ok((await promisesOf(100)) - (await promisesOf(1)) < 50);
   });
 
-  it("handles children as they finish", async () => {
+  it("resumes a parent after each of its first ten children, and then after all the others", async () => {
+    const client = new TestClient();
+    const events: string[] = [];
+    const { id } = await client.enqueue(crawl, 100);
+    const record: WorkerMiddleware = (_, t, next) => {
+      events.push(t.kind.charAt(0));
+      return next();
+    };
+    await client.run([crawl, unit], { middleware: [record] });
+    assert.equal(events.join(""), `c${"uc".repeat(10)}${"u".repeat(90)}c`);
+    assert.equal((await client.get(id)).state, "completed");
     assert.equal((await runTask(crawl, 100, { children: [unit] })).result, 100);
   });
 });

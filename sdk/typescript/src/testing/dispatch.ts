@@ -22,12 +22,16 @@ interface Rank {
   lane: Lane;
   ticket: Ticket;
   turn: number;
+  /** When the hold ends for which the lane was set aside, or 0. */
+  heldUntil: number;
 }
 
 /** The pending tasks that have the same queue and handler. */
 interface Group {
   lanes: Map<string, Lane>;
   ranks: Heap<Rank>;
+  /** The lanes that are set aside, by the ends of their holds. */
+  held: Heap<Rank>;
 }
 
 /** When a task became ready or will be, with a sequence number that breaks ties. */
@@ -48,11 +52,20 @@ interface SingletonKey {
   parked: Map<Lane, Heap<Ticket>>;
 }
 
+/** What the dispatch needs to know about a task. */
+export interface DispatchHost {
+  priority(t: Stored): number;
+  /** Returns when the last hold on a task ends, or 0 if it is not held. */
+  heldUntil(t: Stored): number;
+}
+
 const byTicket = (a: Ticket, b: Ticket): number => b.priority - a.priority || byId(a.task, b.task);
 const byRank = (a: Rank, b: Rank): number =>
   b.ticket.priority - a.ticket.priority || a.turn - b.turn || byId(a.ticket.task, b.ticket.task);
+const byHoldEnd = (a: Rank, b: Rank): number => Number(a.heldUntil > b.heldUntil) - Number(a.heldUntil < b.heldUntil);
+const isCurrent = (rank: Rank): boolean => rank.lane.rank === rank;
 
-/** Decides which task of the test client runs next, from priorities, fair keys and singleton keys, without looking at the others. */
+/** Decides which task of the test client runs next, from priorities, keys and holds, without looking at the others. */
 export class Dispatch {
   readonly #changed = new Set<Stored>();
   readonly #tickets = new WeakMap<Stored, Ticket>();
@@ -64,6 +77,8 @@ export class Dispatch {
   /** When each fair key last had its turn. */
   readonly #turns = new Map<string, number>();
   #last = 0;
+
+  constructor(private readonly host: DispatchHost) {}
 
   clear(): void {
     for (const all of [this.#changed, this.#groups, this.#active, this.#keys, this.#turns]) all.clear();
@@ -89,6 +104,14 @@ export class Dispatch {
     this.#keyOf(t)?.holders.delete(t);
   }
 
+  /** Records that a hold was lifted from a fair key or, without one, from any tasks. */
+  lifted(fairKey: string | undefined): void {
+    for (const { lanes } of this.#active) {
+      const affected = fairKey === undefined ? lanes.values() : [lanes.get(fairKey)];
+      for (const lane of affected) if (lane?.rank?.heldUntil) this.#rank(lane);
+    }
+  }
+
   /** Reports whether a task does not have to wait for another with the same singleton key. */
   admits(t: Stored): boolean {
     this.#update();
@@ -97,14 +120,15 @@ export class Dispatch {
   }
 
   /**
-   * Returns the first admitted task for which both functions return true. `accepts` must depend only on a task's queue and handler, and
-   * `mayStart` only on those and its fair key.
+   * Returns the first admitted task that is not held and for which both functions return true. `accepts` must depend only on a
+   * task's queue and handler, and `mayStart` only on those and its fair key.
    */
   next(accepts: (t: Stored) => boolean, mayStart: (t: Stored) => boolean): Stored | undefined {
     this.#update();
     let best: Rank | undefined;
     for (const group of this.#active) {
-      const { top } = group.ranks;
+      this.#release(group);
+      const top = group.ranks.top ?? group.held.top;
       if (!top) this.#active.delete(group);
       const rank = top && accepts(top.ticket.task) ? this.#bestOf(group, mayStart) : undefined;
       if (rank && (!best || byRank(rank, best) < 0)) best = rank;
@@ -112,18 +136,45 @@ export class Dispatch {
     return best?.ticket.task;
   }
 
+  /** Returns when a hold next ends for an admitted task, or Infinity. Call it after `next` has found none with the same `accepts`. */
+  nextHoldEnd(accepts: (t: Stored) => boolean): number {
+    let end = Number.POSITIVE_INFINITY;
+    for (const { held } of this.#active) {
+      if (held.top && accepts(held.top.ticket.task)) end = Math.min(end, held.top.heldUntil);
+    }
+    return end;
+  }
+
+  /** Ranks held lanes again, until the first is one whose task still waits only for the same hold. */
+  #release({ held }: Group): void {
+    for (let rank = held.top; rank; rank = held.top) {
+      const { lane, ticket, heldUntil } = rank;
+      if (lane.tickets.top === ticket && this.admits(ticket.task) && this.host.heldUntil(ticket.task) === heldUntil)
+        return;
+      this.#rank(lane);
+    }
+  }
+
   #bestOf({ ranks }: Group, mayStart: (t: Stored) => boolean): Rank | undefined {
     const passed: Rank[] = [];
     for (let rank = ranks.top; rank; rank = ranks.top) {
       const { lane, ticket, turn } = rank;
+      const heldUntil = this.host.heldUntil(ticket.task);
       if (lane.tickets.top !== ticket || turn !== this.#turnOf(lane)) this.#rank(lane);
       else if (!this.admits(ticket.task)) this.#park(lane, ticket);
+      else if (heldUntil > 0) this.#setAside({ ...rank, heldUntil });
       else if (mayStart(ticket.task)) break;
       else passed.push(ranks.pop() as Rank);
     }
     const best = ranks.top;
     for (const rank of passed) ranks.push(rank);
     return best;
+  }
+
+  /** Replaces a lane's rank with one that waits for a hold. */
+  #setAside(rank: Rank): void {
+    rank.lane.rank = rank;
+    rank.lane.group.held.push(rank);
   }
 
   #update(): void {
@@ -145,7 +196,7 @@ export class Dispatch {
   }
 
   #issueTicket(task: Stored): void {
-    const ticket = { task, priority: task.priority, isParked: false };
+    const ticket = { task, priority: this.host.priority(task), isParked: false };
     this.#tickets.set(task, ticket);
     const lane = this.#laneOf(task);
     lane.tickets.push(ticket);
@@ -154,7 +205,7 @@ export class Dispatch {
 
   #rank(lane: Lane): void {
     const ticket = lane.tickets.top;
-    lane.rank = ticket && { lane, ticket, turn: this.#turnOf(lane) };
+    lane.rank = ticket && { lane, ticket, turn: this.#turnOf(lane), heldUntil: 0 };
     if (!lane.rank) return;
     lane.group.ranks.push(lane.rank);
     this.#active.add(lane.group);
@@ -190,7 +241,8 @@ export class Dispatch {
   #laneOf({ queue, kind, failure, fair_key: fairKey = "" }: Stored): Lane {
     const group = getOrAdd(this.#groups, JSON.stringify([queue, kind, failure?.kind]), () => ({
       lanes: new Map(),
-      ranks: new Heap(byRank, (rank) => rank.lane.rank === rank),
+      ranks: new Heap(byRank, isCurrent),
+      held: new Heap(byHoldEnd, isCurrent),
     }));
     return getOrAdd(group.lanes, fairKey, () => ({ group, fairKey, tickets: this.#newTickets() }));
   }

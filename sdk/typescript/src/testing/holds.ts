@@ -1,7 +1,7 @@
 import { enforce, validate } from "../validation.js";
 import { truncate } from "../values/text.js";
 import { MAX_HOLD_REASON } from "../worker/outcome.js";
-import type { Stored } from "./records.js";
+import { getOrAdd, type Stored } from "./records.js";
 import { unsupported, validateQueue } from "./requests.js";
 
 type Target = { fair_key?: string; kind?: string; whole_queue?: boolean };
@@ -92,11 +92,13 @@ export class Holds {
     const holds = [...this.#holds.values()].filter((h) => h.end > this.now()).map((h) => h.hold);
     const held = holds.flatMap((h) => h.target.fair_key ?? []);
     const limited = [...this.#limits.keys()];
-    const busy = tasks.filter((t) => t.state === "pending" || t.state === "running");
-    const names = { "": [...busy.map((t) => t.fair_key ?? ""), ...held, ...limited], held, limited }[only];
+    const busy = new Map<string, Stored[]>(); // by fair key
+    for (const t of tasks)
+      if (t.state === "pending" || t.state === "running") getOrAdd(busy, t.fair_key ?? "", () => []).push(t);
+    const names = { "": [...busy.keys(), ...held, ...limited], held, limited }[only];
     enforce([[!names, "only must be held, limited or breaker"]]);
     const keys = [...new Set(wanted === null ? names : [wanted])].map((key) => {
-      const own = busy.filter((t) => (t.fair_key ?? "") === key);
+      const own = busy.get(key) ?? [];
       const pending = own.filter((t) => t.state === "pending").length;
       const hold = this.#active({ fair_key: key })?.hold ?? null;
       return { key, pending, running: own.length - pending, hold, ...this.#limits.get(key) };

@@ -52,6 +52,10 @@ interface State {
   /** A checkpoint has forgotten entries without a new value, so only a signal is progress. */
   repeats?: boolean;
   suspension?: { entries: Item[]; first: boolean; shielded: boolean; left?: Item[] } | undefined;
+  /** How often the task has been suspended for the first of several children that it keeps. */
+  keptWaits: number;
+  /** Its last suspension was such a wait, beyond `PROMPT_RESUMES`, and it has not started since. */
+  givesWay?: boolean;
   /** Whether the last lease began after the request of a graceful cancellation; undefined if the task has never had one. */
   isLeasedToCancel?: boolean;
   /** A graceful cancellation. */
@@ -59,6 +63,9 @@ interface State {
   /** The unreceived messages for which the task was started again. */
   held?: Message[];
 }
+
+/** Each resumption replays the handler, so resuming a parent after every child would take cubic time. */
+const PROMPT_RESUMES = 10;
 
 const isFinished = (t: Stored): boolean => t.state === "completed" || t.state === "cancelled";
 const refuse = (message: string, reason: string): RowlockError => errorOf({ code: 9, message, reason });
@@ -103,6 +110,7 @@ export class Journals {
     const state = this.#state(t);
     const entries = state.journal.items.filter((e) => e.kind !== "message").map(view);
     state.isLeasedToCancel = state.cancellation?.isDelivered === false;
+    state.givesWay = false;
     return {
       journal: { entries, iterations: Object.fromEntries(state.journal.iterations) },
       key_prefix: state.keyPrefix,
@@ -121,6 +129,11 @@ export class Journals {
   /** Reports whether progress has restarted the count of a task's attempts. */
   hasProgressed(id: string): boolean {
     return this.#states.get(id)?.hasProgressed === true;
+  }
+
+  /** Reports whether a parent that takes its children as they finish lets all other ready tasks run first. */
+  givesWay(t: Stored): boolean {
+    return this.#states.get(t.id)?.givesWay === true;
   }
 
   isSuspended(id: string): boolean {
@@ -162,7 +175,10 @@ export class Journals {
   suspend(t: Stored, { entries: numbers, first, shielded = false }: Suspension): void {
     const state = this.#state(t);
     const entries = state.journal.numbered(numbers);
-    const has = (kind: StepKind): boolean => state.journal.watched(entries).some((e) => e.kind === kind);
+    const watched = state.journal.watched(entries);
+    const has = (kind: StepKind): boolean => watched.some((e) => e.kind === kind);
+    if (entries.some((e) => e.keep) && watched.filter((e) => e.kind === "child").length > 1)
+      state.givesWay = ++state.keptWaits > PROMPT_RESUMES;
     state.suspension = { entries, first, shielded };
     t.reason = has("signal") ? "waiting_for_signal" : has("child") ? "waiting_for_children" : "sleeping";
     t.state = t.reason === "sleeping" ? "scheduled" : "blocked";
@@ -325,7 +341,7 @@ export class Journals {
         if (child && !isFinished(child)) this.host.cancel(child, "parent_cancelled");
       },
     });
-    const state: State = { number: ++this.#last, journal, baseline: 0 };
+    const state: State = { number: ++this.#last, journal, baseline: 0, keptWaits: 0 };
     this.#states.set(t.id, state);
     return state;
   }
