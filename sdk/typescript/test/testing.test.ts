@@ -226,6 +226,7 @@ describe("the fields of the API", () => {
       "POST /tasks:reschedule": "id",
       "GET /tasks/x/steps": "after",
       "POST /sessions": "ttl_seconds",
+      "GET /workers/x": "include_lost",
       "POST /tasks": "digest request_ids",
       "POST /tasks:delete": "only_state",
       "POST /tasks:signal": "payload_json",
