@@ -170,7 +170,7 @@ func Between(before, after Settings) []string {
 			lines = append(lines, path+": changed")
 		}
 	}
-	return fit(lines)
+	return Fit(lines, maxBytes)
 }
 
 // Options returns the distinct settings of some messages, in order, as in "priority: 3" and
@@ -187,7 +187,7 @@ func Options(all ...Settings) []string {
 		}
 	}
 	slices.Sort(lines)
-	return fit(slices.Compact(lines))
+	return Fit(slices.Compact(lines), maxBytes)
 }
 
 // shown returns the text of a value that is not hidden.
@@ -198,14 +198,20 @@ func (v value) shown() string {
 	return cmp.Or(v.text, unset)
 }
 
-// fit returns the lines that fit in maxBytes, followed by the count of any others.
-func fit(lines []string) []string {
+// Fit returns the items that fit in limit bytes with their separators, followed by the count of any
+// others.
+func Fit(items []string, limit int) []string {
 	size := 0
-	for i, line := range lines {
-		size += len(line) + len("; ")
-		if size > maxBytes {
-			return append(lines[:i], fmt.Sprintf("and %d more", len(lines)-i))
+	for i, item := range items {
+		size += len(item) + len("; ")
+		if size > limit {
+			return CountRest(items, i)
 		}
 	}
-	return lines
+	return items
+}
+
+// CountRest replaces all but the first shown items with their number. It does not modify items.
+func CountRest(items []string, shown int) []string {
+	return append(items[:shown:shown], fmt.Sprintf("and %d more", len(items)-shown))
 }
