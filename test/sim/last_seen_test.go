@@ -84,7 +84,7 @@ func TestLastUseOfATokenIsTrue(t *testing.T) {
 		}
 
 		expect("after a request", useAt(c.Leader()))
-		time.Sleep(10 * time.Second) // fixed wait: in fake time
+		time.Sleep(70 * time.Second) // fixed wait: in fake time, until the first use is stored, so that the next one is not due at once
 		follower := c.Others(c.Leader())[0]
 		usedAt := useAt(follower)
 		expect("after a request that a follower served", usedAt)
