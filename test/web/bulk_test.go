@@ -165,9 +165,7 @@ func TestBulkChangeWithRestrictedRole(t *testing.T) {
 	token := call(t, http.MethodPost, address+"v1/tokens", root, `{"name": "ann", "grants": `+grants+`}`, "secret")
 	enqueueDelayed(t, address, root, "billing", 3)
 	enqueueDelayed(t, address, root, "mail", 100)
-	b := open(t)
-	b.do(t, chromedp.Navigate(address))
-	b.fill(t, "Token", token+kb.Enter)
+	b := signedIn(t, address, token)
 	b.see(t, "ann ·")
 
 	b.changeAll(t, "state=scheduled", "Move")

@@ -132,9 +132,7 @@ func TestFormsRefuseAtTheField(t *testing.T) {
 func TestCreateAgainAfterALostResponse(t *testing.T) {
 	t.Parallel()
 	address, root := secured(t)
-	b := open(t)
-	b.do(t, chromedp.Navigate(address))
-	b.fill(t, "Token", root+kb.Enter)
+	b := signedIn(t, address, root)
 	b.ready(t)
 
 	for _, form := range []struct {
@@ -227,9 +225,7 @@ func TestPastedNames(t *testing.T) {
 	}
 	token := send("tokens", `{"name": "support", "grants": [{"role": "operator", "queues": ["sync"]}]}`, "secret")
 	send("tasks", `{"tasks": [{"queue": "sync", "fair_key": "acme", "kind": "export"}, {"queue": "sync", "fair_key": "spaced "}]}`, "")
-	b := open(t)
-	b.do(t, chromedp.Navigate(address))
-	b.fill(t, "Token", token+kb.Enter)
+	b := signedIn(t, address, token)
 	b.ready(t)
 
 	for _, hold := range []struct{ scope, label, typed, result string }{

@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -65,10 +66,10 @@ func TestPagesFollowTheCluster(t *testing.T) {
 	b.seeSoon(t, "the same after a reload", down)
 	b.see(t, "1 of 3 voters are available")
 	b.inspect(t, "no-quorum")
-	for command, want := range map[string]string{"cluster status": "(voter): it ", "doctor": "restart it if it hangs"} {
+	for command, want := range map[string]string{"cluster status": `\(voter\): it `, "doctor": `bad +member +n\d +n\d cannot reach it`} {
 		cmd := exec.CommandContext(t.Context(), binary, strings.Fields(command)...)
 		cmd.Env = append(os.Environ(), "ROWLOCK_ADDR="+survivor.API)
-		if out, _ := cmd.CombinedOutput(); strings.Count(string(out), want) != 2 { // the doctor exits with 1
+		if out, _ := cmd.CombinedOutput(); len(regexp.MustCompile(want).FindAll(out, -1)) != 2 { // the doctor exits with 1
 			t.Errorf("rowlock %s does not name two members:\n%s", command, out)
 		}
 	}
@@ -115,9 +116,7 @@ func TestRotateOwnToken(t *testing.T) {
 	t.Parallel()
 	address, root := secured(t)
 	token := call(t, http.MethodPost, address+"v1/tokens", root, `{"name": "ada", "grants": [{"role": "admin"}]}`, "secret")
-	b := open(t)
-	b.do(t, chromedp.Navigate(address))
-	b.fill(t, "Token", token+kb.Enter)
+	b := signedIn(t, address, token)
 	b.click(t, "Access")
 	rotate := func() {
 		b.click(t, "Rotate ada")
@@ -180,9 +179,7 @@ func TestViewerSeesNoTextOfAnEndpoint(t *testing.T) {
 	post := func(path, body, field string) string {
 		return call(t, http.MethodPost, address+"v1/"+path, root, body, field)
 	}
-	b := open(t)
-	b.do(t, chromedp.Navigate(address))
-	b.fill(t, "Token", post("tokens", `{"name": "support", "grants": [{"role": "viewer"}]}`, "secret")+kb.Enter)
+	b := signedIn(t, address, post("tokens", `{"name": "support", "grants": [{"role": "viewer"}]}`, "secret"))
 	b.ready(t)
 	post("tasks", `{"tasks": [{"queue": "hooks", "fair_key": "acme"}]}`, "")
 	ask[chromedp.Void](t, b, `(async () => {
