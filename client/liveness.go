@@ -19,7 +19,8 @@ import (
 // for a server, the client therefore measures its silence, sends a health check after a while, and
 // fails the calls over if nothing arrives. To avoid abandoning a server that is only busy, any
 // received byte counts as a response, time in which this program did not run is ignored, and a slow
-// response extends later timeouts.
+// response extends later timeouts. A server reads the requests of a connection in order, so a burst
+// of calls is interspersed with probes: one at its end would wait for all of them.
 
 const (
 	// measureInterval is how often the silence of a server is measured.
@@ -36,6 +37,8 @@ const (
 	urgentSuspectAfter, urgentProbeTimeout = 200 * time.Millisecond, 450 * time.Millisecond
 	// frozenAfter is the response time beyond which a server counts as frozen instead of slow.
 	frozenAfter = 3 * time.Second
+	// A probe is also sent whenever callsPerProbe calls have begun, if at least as many are waiting.
+	callsPerProbe = 256
 )
 
 // livenessMonitor detects a server that has stopped responding while calls are waiting for it.
@@ -50,7 +53,8 @@ type livenessMonitor struct {
 	silence   time.Duration
 	suspected time.Duration // the value of silence when a probe became due, or 0
 	slowest   time.Duration // the slowest recent response to a probe
-	probing   bool
+	probing   bool          // a probe of a silent server is in progress
+	begun     uint          // calls so far
 
 	measuring bool // measure is scheduled
 }
@@ -91,6 +95,10 @@ func (p *pendingCall) begin() {
 		l.seen = l.heard.Load()
 		l.silence = 0
 		l.suspected = 0
+	}
+	l.begun++
+	if l.begun%callsPerProbe == 0 && len(l.waiting) >= callsPerProbe {
+		go l.probe()
 	}
 	if !l.measuring { // calls share one timer, because starting one per call would wake another thread
 		l.measuring = true
@@ -152,7 +160,12 @@ func (l *livenessMonitor) measure() {
 		l.suspected = cmp.Or(l.suspected, l.silence)
 		if !l.probing {
 			l.probing = true
-			go l.probe()
+			go func() {
+				l.probe()
+				l.mu.Lock()
+				defer l.mu.Unlock()
+				l.probing = false
+			}()
 		}
 	}
 	time.AfterFunc(measureInterval-l.silence%measureInterval, l.measure)
@@ -187,7 +200,6 @@ func (l *livenessMonitor) probe() {
 		_ = recover() // the program's interceptors and credentials must not crash this goroutine
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.probing = false
 		l.slowest = max(l.slowest, took)
 	}()
 	ctx, cancel := context.WithTimeout(context.Background(), frozenAfter)

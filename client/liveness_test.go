@@ -3,11 +3,13 @@ package client_test
 import (
 	"context"
 	"errors"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/test/faultproxy"
@@ -97,5 +99,79 @@ func TestFrozenServerEndsStreamAsUnavailable(t *testing.T) {
 		if !errors.Is(err, client.ErrUnavailable) {
 			t.Errorf("connected: %t: %v, want it to be %v", connected, err, client.ErrUnavailable)
 		}
+	}
+}
+
+// slowListener accepts connections that are read at 50 kB/s, as by a server that is short of processor time.
+type slowListener struct{ net.Listener }
+
+func (l slowListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return slowConn{conn}, err
+}
+
+type slowConn struct{ net.Conn }
+
+func (c slowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b[:min(len(b), 1000)])
+	time.Sleep(time.Duration(n) * 20 * time.Microsecond)
+	return n, err
+}
+
+// TestBurstOfCallsKeepsABusyServer makes thousands of calls at once. Their server needs several seconds to read them, and responds to none.
+func TestBurstOfCallsKeepsABusyServer(t *testing.T) {
+	type call func(ctx context.Context, c *client.Client, id string) (*client.TaskInfo, error)
+	for name, call := range map[string]call{
+		"Wait": func(ctx context.Context, c *client.Client, id string) (*client.TaskInfo, error) {
+			return c.Wait(ctx, id)
+		},
+		"Get": func(ctx context.Context, c *client.Client, id string) (*client.TaskInfo, error) {
+			return c.Get(ctx, id)
+		},
+		"WaitUntilLeft": func(ctx context.Context, c *client.Client, id string) (*client.TaskInfo, error) {
+			return c.WaitUntilLeft(ctx, id, client.Pending)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				network := memnet.New(1)
+				own, host := network.Host(), network.Host()
+				listen := func(addr string) (net.Listener, error) {
+					l, err := host.Listen(addr)
+					return slowListener{l}, err
+				}
+				hold := func(ctx context.Context) error {
+					<-ctx.Done()
+					return ctx.Err()
+				}
+				f := startFakeOn(t, listen, host.Addr(0),
+					grpc.UnaryInterceptor(func(ctx context.Context, _ any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+						return nil, hold(ctx)
+					}),
+					grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+						if method, _ := grpc.MethodFromServerStream(stream); method == healthpb.Health_Check_FullMethodName {
+							return stream.SendMsg(&healthpb.HealthCheckResponse{})
+						}
+						return hold(stream.Context())
+					}))
+				c := newClient(t, client.Config{Addrs: []string{f.addr}, Dial: own.Dial, RetryFor: -1})
+
+				ctx, cancel := context.WithCancel(t.Context())
+				ended := make(chan error, 4000)
+				for range cap(ended) {
+					go func() {
+						_, err := call(ctx, c, "0000000000001")
+						ended <- err
+					}()
+				}
+				select {
+				case err := <-ended:
+					t.Errorf("a call ended with %v", err)
+				case <-time.After(15 * time.Second):
+				}
+				cancel()
+				t.Cleanup(func() { time.Sleep(time.Minute) }) // let running probes finish; the time is simulated
+			})
+		})
 	}
 }
