@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
@@ -136,5 +137,50 @@ func TestHistoryGapIsReported(t *testing.T) {
 	must(t, s.Close())
 	if _, err := Open(s.options); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("open: got %v, want ErrCorrupt", err)
+	}
+}
+
+// TestLookupsShareOnlyVerifiedChunks looks up tasks in one view, which keeps its last chunk, in every order of two.
+func TestLookupsShareOnlyVerifiedChunks(t *testing.T) {
+	s := openTest(t, t.TempDir())
+	tasks := []struct {
+		queue           uint32
+		sequence        uint64
+		record, payload string
+	}{
+		{1, 1, "first", "a"}, {1, 2, "second", "damaged payload"},
+		{1, 3, "damaged record", "b"}, {1, 4, "beside a damaged record", "c"},
+		{1, 5, "of another chunk", "f"}, {1, 6, "sixth", "g"},
+		{2, 1, "of another queue", "d"}, {2, 2, "last", "e"},
+	}
+	for i := 0; i < len(tasks); i += 2 {
+		history := task.HistoryChunk{Queue: tasks[i].queue}
+		for j, f := range tasks[i : i+2] {
+			history.Tasks = append(history.Tasks, task.Finished{
+				ID: task.ID(1 + i + j), Sequence: f.sequence, Record: []byte(f.record), Payload: []byte(f.payload),
+			})
+		}
+		must(t, s.Commit(&task.Checkpoint{History: []task.HistoryChunk{history}}, Position{Index: uint64(i)}))
+	}
+	s = rot(t, rot(t, s, "damaged payload"), "damaged record")
+
+	v := viewTest(t, s)
+	for first := range tasks {
+		for second := range tasks {
+			for _, i := range []int{first, second} {
+				want := tasks[i]
+				found, err := v.storedByID(task.ID(1 + i))
+				if strings.Contains(want.record+want.payload, "damaged") {
+					if !errors.Is(err, ErrCorrupt) {
+						t.Errorf("%q: got %v, want ErrCorrupt", want.record, err)
+					}
+				} else if err != nil || len(found) != 1 || string(found[0].record) != want.record || string(found[0].payload) != want.payload {
+					t.Errorf("%q: got %v, %v", want.record, found, err)
+				}
+			}
+		}
+	}
+	if allocs := testing.AllocsPerRun(10, func() { _, _, _ = v.chunkAt(2, 1) }); allocs > 0 {
+		t.Errorf("a lookup in the last chunk made %v allocations, so it read the chunk again", allocs)
 	}
 }
