@@ -79,3 +79,17 @@ func TestPollTasksIsBounded(t *testing.T) {
 		}
 	})
 }
+
+// TestPollTasksNeedsAQuorum checks that a leader that may have been replaced does not answer from its own state.
+func TestPollTasksNeedsAQuorum(t *testing.T) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		group := servertest.StartGroup(t, 2)
+		leader := group[0]
+		waits := []*pb.TaskWait{{Id: leader.Enqueue(rpctest.Some(1, "q")...)[0]}}
+		group[1].Stop()
+		polled, err := pb.NewWatchServiceClient(leader.Conn).PollTasks(leader.Ctx(), &pb.PollTasksRequest{Waits: waits})
+		if status.Code(err) != codes.Unavailable {
+			t.Errorf("got %v, %v, want Unavailable", polled, err)
+		}
+	})
+}
