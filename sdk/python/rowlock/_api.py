@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from base64 import b64decode
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 from urllib.parse import quote
@@ -13,7 +14,6 @@ from rowlock._http import Caller, Message, Query, Transport
 from rowlock._patchable import Patchable
 from rowlock.keyring import Codec
 from rowlock.options import NewTask
-from rowlock.records import TaskInfo
 
 eager_caller: Callable[[], tuple[Caller, Codec]]
 """Creates the caller of an eager client. The package sets it, because eager mode is built on the client."""
@@ -80,9 +80,9 @@ class Resource(Patchable):
         return self._client.pages(f"/v1/{self._collection}", self._collection, query)
 
 
-def stored_result(task: TaskInfo) -> bytes:
+def stored_result(task: Message) -> bytes:
     """Return a task's result, or raise `DeniedError` if the servers have withheld it."""
-    if task.redacted:
-        text = f"reading the result of task {task.id} requires the reader role on queue {task.queue!r}"
+    if task.get("redacted"):
+        text = f"reading the result of task {task['id']} requires the reader role on queue {task['queue']!r}"
         raise errors.DeniedError(text, status="PERMISSION_DENIED")
-    return task.result
+    return b64decode(task.get("result") or "")
