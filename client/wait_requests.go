@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// maxLongPolls is the number of waits that have a long poll each. Further waits share requests.
+	// A wait that begins during maxLongPolls others shares requests. Shared waits count too. Otherwise,
+	// each long poll that ends would go to the next wait, and a stream of waits would not share.
 	maxLongPolls = 256
 	// maxShortCalls limits the other requests that single waits make.
 	maxShortCalls = 32
@@ -27,7 +28,7 @@ type waits struct {
 	tasks      rowlockv1.TaskServiceClient
 	watch      rowlockv1.WatchServiceClient
 	shared     *sharedWaits
-	longPolls  chan struct{} // has a value for each wait with a long poll
+	inProgress atomic.Int64  // waits, whether or not they share
 	shortCalls chan struct{} // has a value for each short call in progress
 	// outage is the last error with which a short call found no available server.
 	outage atomic.Pointer[error]
@@ -38,7 +39,6 @@ func newWaits(p *pool, tasks rowlockv1.TaskServiceClient, watch rowlockv1.WatchS
 		tasks:      tasks,
 		watch:      watch,
 		shared:     &sharedWaits{pool: p, watch: watch, woken: make(chan struct{}, 1)},
-		longPolls:  make(chan struct{}, maxLongPolls),
 		shortCalls: make(chan struct{}, maxShortCalls),
 	}
 }
@@ -46,15 +46,13 @@ func newWaits(p *pool, tasks rowlockv1.TaskServiceClient, watch rowlockv1.WatchS
 // wait returns the response that ends a wait.
 func (w *waits) wait(ctx context.Context, wait *rowlockv1.TaskWait) (*rowlockv1.WaitTaskResponse, error) {
 	began := time.Now()
+	count := w.inProgress.Add(1)
+	defer w.inProgress.Add(-1)
 	for delay := time.Duration(0); ; delay = min(time.Since(began)/2, maxCheckPause) {
-		select {
-		case w.longPolls <- struct{}{}:
-			resp, err := w.longPoll(ctx, waitRequest(wait))
-			<-w.longPolls
-			if !hasTooManyWaiters(err) {
+		if count <= maxLongPolls {
+			if resp, err := w.longPoll(ctx, waitRequest(wait)); !hasTooManyWaiters(err) {
 				return resp, err
 			}
-		default:
 		}
 		if resp, err := w.shared.wait(ctx, wait, delay); resp != nil || err != nil {
 			return resp, err
@@ -62,6 +60,7 @@ func (w *waits) wait(ctx context.Context, wait *rowlockv1.TaskWait) (*rowlockv1.
 		if resp, err := w.check(ctx, wait); resp.GetDone() || err != nil {
 			return resp, err
 		}
+		count = w.inProgress.Load()
 	}
 }
 

@@ -23,6 +23,7 @@ type crowd struct {
 	*client.Client
 	t     *testing.T
 	queue string
+	free  func() // ends one of the long polls
 
 	mu           sync.Mutex     // guards the fields below
 	calls        map[string]int // by method
@@ -44,7 +45,13 @@ func newCrowd(t *testing.T, config client.Config) *crowd {
 	config.DialOptions = []grpc.DialOption{grpc.WithChainUnaryInterceptor(c.intercept)}
 	c.Client = newClient(t, config)
 	blocker := c.add(1)[0]
-	for range 256 {
+	ctx, cancel := context.WithCancel(t.Context())
+	first := c.start(ctx, blocker)
+	c.free = func() {
+		cancel()
+		_ = receive(t, first)
+	}
+	for range 255 {
 		c.start(t.Context(), blocker)
 	}
 	c.until(func() bool { return c.calls["WaitTask"] >= 256 })
@@ -163,6 +170,35 @@ func TestManyWaitsShareRequests(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// TestSharedWaitsCountAgainstLongPolls checks that a long poll that ends goes to no other wait while there are too many.
+func TestSharedWaitsCountAgainstLongPolls(t *testing.T) {
+	c := newCrowd(t, client.Config{})
+	ids := c.add(2)
+	c.cancel(ids[0])
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	shared := c.start(ctx, ids[1])
+	c.until(func() bool { return c.asked > 0 })
+	c.free()
+
+	longPolls := func() (made int) {
+		c.locked(func() { made = -c.calls["WaitTask"] })
+		if err := receive(t, c.start(t.Context(), ids[0])); err != nil {
+			t.Fatal(err)
+		}
+		c.locked(func() { made += c.calls["WaitTask"] })
+		return made
+	}
+	if got := longPolls(); got != 0 {
+		t.Errorf("during 256 other waits: got %d long polls, want 0", got)
+	}
+	cancel()
+	_ = receive(t, shared)
+	if got := longPolls(); got != 1 {
+		t.Errorf("during 255 other waits: got %d long polls, want 1", got)
 	}
 }
 

@@ -8,10 +8,10 @@ import dataclasses
 import math
 import threading
 import time
-from collections.abc import Callable
 from typing import Any
 
 from rowlock import errors
+from rowlock._http import Transport
 
 MAX_WAITS = 1000  # the servers' limit for one request
 PAUSE_PER_WAIT = 0.0001  # the least pause between rounds for each wait, so that polling takes a fixed share of the time
@@ -20,8 +20,6 @@ SILENCE = 1.0  # after its deadline, a wait gives up on its last poll once the s
 
 Status = dict[str, Any]
 """A `TaskWaitStatus` of the API."""
-Poll = Callable[[list[dict[str, Any]]], list[Status]]
-"""Returns the statuses of the first of some waits."""
 
 UNANSWERED: Status = {"state": "unspecified"}
 """Only a request of the wait's own can tell what is wrong."""
@@ -37,6 +35,7 @@ class _Waiter:
     expired: bool = False
     """Its deadline has passed, so the next poll is its last."""
     outcome: Status | errors.RowlockError | None = None
+    timer: asyncio.TimerHandle | None = None
 
 
 class SharedWaits:
@@ -54,10 +53,10 @@ class SharedWaits:
         self._answered_at = 0.0
         self._running = False
 
-    def wait(self, poll: Poll, wait: dict[str, Any], delay: float, until: float) -> Status:
+    def wait(self, transport: Transport, wait: dict[str, Any], delay: float, until: float) -> Status:
         """Return the status that ends a wait, or its status at the deadline. The first poll is after `delay`."""
         ended = threading.Event()
-        waiter = self._add(poll, wait, delay, until, ended)
+        waiter = self._add(transport, wait, delay, until, ended)
         try:
             left = until - time.monotonic()
             while not ended.wait(min(left, threading.TIMEOUT_MAX)) and (left := self._expire(waiter)) > 0:
@@ -66,29 +65,26 @@ class SharedWaits:
             self._remove(waiter)
         return _status(waiter)
 
-    async def await_(self, poll: Poll, wait: dict[str, Any], delay: float, until: float) -> Status:
+    async def await_(self, transport: Transport, wait: dict[str, Any], delay: float, until: float) -> Status:
         """Like `wait`, for asyncio."""
         loop = asyncio.get_running_loop()
         ended = loop.create_future()
-        waiter = self._add(poll, wait, delay, until, ended)
-        timer: asyncio.TimerHandle | None = None
-
-        def expire() -> None:
-            nonlocal timer
-            if (left := self._expire(waiter)) > 0:
-                timer = loop.call_later(left, expire)
-            else:
-                _resolve([ended])
-
+        waiter = self._add(transport, wait, delay, until, ended)
         if until < math.inf:
-            timer = loop.call_later(until - time.monotonic(), expire)
+            waiter.timer = loop.call_later(until - time.monotonic(), self._on_timer, waiter, ended)
         try:
             await ended
         finally:
             self._remove(waiter)
-            if timer:
-                timer.cancel()
+            if waiter.timer:
+                waiter.timer.cancel()
         return _status(waiter)
+
+    def _on_timer(self, waiter: _Waiter, ended: asyncio.Future[None]) -> None:
+        if (left := self._expire(waiter)) > 0:
+            waiter.timer = ended.get_loop().call_later(left, self._on_timer, waiter, ended)
+        else:
+            _resolve([ended])
 
     def hurry(self) -> None:
         """Ask about all waits at once."""
@@ -97,13 +93,13 @@ class SharedWaits:
             self._changed.notify()
 
     def _add(
-        self, poll: Poll, wait: dict[str, Any], delay: float, until: float, ended: threading.Event | asyncio.Future[None]
+        self, transport: Transport, wait: dict[str, Any], delay: float, until: float, ended: threading.Event | asyncio.Future[None]
     ) -> _Waiter:
         now = time.monotonic()
         waiter = _Waiter(wait, until, now + delay, ended)
         with self._changed:
             if not self._running:
-                threading.Thread(target=self._run, args=[poll], name="rowlock-waits", daemon=True).start()
+                threading.Thread(target=self._run, args=[transport], name="rowlock-waits", daemon=True).start()
                 self._running = True
             self._waiters[waiter] = None
             self._active_at = now
@@ -129,7 +125,7 @@ class SharedWaits:
                 self._waiters.pop(waiter, None)
                 self._urgent.pop(waiter, None)
 
-    def _run(self, poll: Poll) -> None:
+    def _run(self, transport: Transport) -> None:
         round_at = time.monotonic()  # the end of the last round
         while True:
             with self._changed:
@@ -145,17 +141,18 @@ class SharedWaits:
                     self._changed.wait(next_round - now)
                     continue
                 self._urgent.clear()
-            self._ask(poll, due)
+            self._ask(transport, due)
             if is_round:
                 round_at = time.monotonic()
             time.sleep(min(len(self._waiters) * PAUSE_PER_WAIT, SHORTEST_PAUSE))  # urgent waiters gather meanwhile
 
-    def _ask(self, poll: Poll, waiters: list[_Waiter]) -> None:
+    def _ask(self, transport: Transport, waiters: list[_Waiter]) -> None:
         """Poll once for each of the waiters."""
         last = {w for w in waiters if w.expired}
         while waiters:
             try:
-                statuses = poll([w.wait for w in waiters[:MAX_WAITS]]) or [UNANSWERED]
+                body = {"waits": [w.wait for w in waiters[:MAX_WAITS]]}
+                statuses = transport.call("POST", "/v1/tasks:poll", body, reads=True)["statuses"] or [UNANSWERED]
                 self._answered_at = time.monotonic()
                 over = [
                     (w, s)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import logging
 import math
 import threading
@@ -19,7 +18,7 @@ from rowlock._shared_waits import SILENCE, SharedWaits, Status
 
 log = logging.getLogger("rowlock")
 
-MAX_LONG_POLLS = 256  # waits that have a long poll each; further waits share requests
+MAX_LONG_POLLS = 256  # a wait that begins during this many others shares requests
 MAX_SHORT_CALLS = 32  # other requests that threads make for single waits; `_aio` limits those of each event loop
 LONGEST_WAIT = 50.0  # seconds that one long poll lasts
 THREAD_WAIT = 10.0  # shorter, for a test double under asyncio, which blocks a thread that cannot be cancelled
@@ -87,20 +86,21 @@ class _Waits:
 
     def __init__(self) -> None:
         self.shared = SharedWaits()
-        self.long_polls: set[Wait] = set()
-        self._lock = threading.Lock()  # held to add to `long_polls`
+        self.in_progress: set[Wait] = set()
+        self._lock = threading.Lock()  # held to add to `in_progress`
         self._short_calls = threading.Semaphore(MAX_SHORT_CALLS)
         self._short_call_ended_at = 0.0
         self._outage = ""  # the last error with which a short call found no available server
         self._outage_at = -math.inf
 
     def admit(self, wait: Wait) -> bool:
-        """Add a wait to `long_polls`, unless it is full."""
+        """Add a wait to `in_progress`, and report whether it may have a long poll.
+
+        Shared waits count too. Otherwise, each long poll that ends would go to the next wait, and a stream would never share.
+        """
         with self._lock:
-            if len(self.long_polls) >= MAX_LONG_POLLS:
-                return False
-            self.long_polls.add(wait)
-            return True
+            self.in_progress.add(wait)
+            return len(self.in_progress) <= MAX_LONG_POLLS
 
     def short_call(self, transport: Transport, plan: Plan[T], until: float) -> T:
         """Make a call when it is its turn. It fails with the calls ahead of it, so that their retries do not add up."""
@@ -129,25 +129,20 @@ def _of(transport: Transport) -> _Waits:
     return _all.get().get(transport) or _all.get().setdefault(transport, _Waits())
 
 
-def _poll(transport: Transport, waits: list[Message]) -> list[Status]:
-    statuses: list[Status] = transport.call("POST", "/v1/tasks:poll", {"waits": waits}, reads=True)["statuses"]
-    return statuses
-
-
 def run(caller: Caller, wait: Wait) -> Message:
     """Return the response that ends a wait."""
     if not isinstance(caller, Transport):
         return _plan.run(caller, wait.long_poll(LONGEST_WAIT, explain=True))
-    waits, poll, delay = _of(caller), functools.partial(_poll, caller), 0.0
+    waits, delay = _of(caller), 0.0
     try:
         while not waits.admit(wait):
-            status = waits.shared.wait(poll, wait.fields, delay, wait.until)
+            status = waits.shared.wait(caller, wait.fields, delay, wait.until)
             if response := wait.conclude(status) or waits.short_call(caller, wait.ask(SHORTEST_WAIT), wait.until):
                 return response
             delay = wait.check_pause()
-        return _plan.run(caller, wait.long_poll(LONGEST_WAIT, explain=len(waits.long_polls) <= MAX_EXPLAINED))
+        return _plan.run(caller, wait.long_poll(LONGEST_WAIT, explain=len(waits.in_progress) <= MAX_EXPLAINED))
     finally:
-        waits.long_polls.discard(wait)
+        waits.in_progress.discard(wait)
 
 
 async def arun(caller: Caller, wait: Wait, run_double: Callable[[Plan[Any]], Awaitable[Any]]) -> Message:
@@ -160,16 +155,16 @@ async def arun(caller: Caller, wait: Wait, run_double: Callable[[Plan[Any]], Awa
         return response
     from rowlock import _aio
 
-    waits, poll, delay = _of(caller), functools.partial(_poll, caller), 0.0
+    waits, delay = _of(caller), 0.0
     try:
         while not waits.admit(wait):
-            status = await waits.shared.await_(poll, wait.fields, delay, wait.until)
+            status = await waits.shared.await_(caller, wait.fields, delay, wait.until)
             if response := wait.conclude(status) or await _aio.run(caller, wait.ask(SHORTEST_WAIT), False, wait.until):
                 return response
             delay = wait.check_pause()
-        return await _aio.run_unqueued(caller, wait.long_poll(LONGEST_WAIT, explain=len(waits.long_polls) <= MAX_EXPLAINED))
+        return await _aio.run_unqueued(caller, wait.long_poll(LONGEST_WAIT, explain=len(waits.in_progress) <= MAX_EXPLAINED))
     finally:
-        waits.long_polls.discard(wait)
+        waits.in_progress.discard(wait)
 
 
 def look_up(caller: Caller, plan: Plan[T], timeout: errors.Duration | None) -> T:

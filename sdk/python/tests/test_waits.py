@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -35,6 +36,11 @@ def same(n: int) -> int:
     return n
 
 
+def tasks_asked_about(attempts: mock.Mock) -> set[str]:
+    """Return the paths of the tasks that have had requests of their own, however often those were retried."""
+    return {call.args[3].partition(":")[0] for call in attempts.call_args_list}
+
+
 class ManyWaits(CommandTest):
     def add(self, count: int) -> list[Any]:
         return list(self.client.enqueue_many(NewTask("same", {"n": n}, TaskOptions(queue=self.queue)) for n in range(count)))
@@ -52,7 +58,7 @@ class ManyWaits(CommandTest):
 
         with mock.patch.object(_aio, "_attempt", wraps=_aio._attempt) as attempts:
             self.assertEqual(asyncio.run(main()), list(range(len(receipts))))
-        self.assertLess(attempts.call_count, 300)
+        self.assertLess(len(tasks_asked_about(attempts)), 300)
 
     def test_connections_of_a_burst_are_closed_while_another_is_in_use(self) -> None:
         member = _member.Member(self.client._caller.route.members[0].endpoint, None)
@@ -85,6 +91,44 @@ class ManyWaits(CommandTest):
             self.work(len(receipts))
             self.assertEqual(list(results), list(range(len(receipts))))
         self.assertLessEqual(connections.call_count, 300)
+
+    def test_a_stream_of_waits_shares(self) -> None:
+        receipts = self.add(1500)
+        remaining = iter(receipts)
+
+        async def consume() -> None:
+            for receipt in remaining:
+                await receipt.aresult(LONGEST)
+
+        async def main() -> None:
+            await asyncio.gather(*(consume() for _ in range(300)))
+
+        self.work(len(receipts))
+        with mock.patch.object(_aio, "_attempt", wraps=_aio._attempt) as attempts:
+            asyncio.run(main())
+        self.assertLess(len(tasks_asked_about(attempts)), 300)
+
+    def test_an_attempt_that_fails_while_it_is_cancelled_logs_nothing(self) -> None:
+        async def main() -> None:
+            began, failed = asyncio.Event(), asyncio.Event()
+
+            async def attempt(*_: Any) -> None:
+                try:
+                    began.set()
+                    await asyncio.Event().wait()
+                except asyncio.CancelledError:  # as aiohttp does if its own timeout ends at the same moment
+                    failed.set()
+                    raise OSError from None
+
+            with mock.patch.object(_aio, "_attempt", attempt):
+                wait = asyncio.ensure_future(self.client.await_task("1"))
+                await began.wait()
+                wait.cancel()
+                await failed.wait()
+
+        with self.assertNoLogs("asyncio"):
+            asyncio.run(main())
+            gc.collect()
 
 
 class SharedWaits(CommandTest):

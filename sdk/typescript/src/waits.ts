@@ -10,7 +10,10 @@ import { onAbort } from "./signals.js";
 /** What a wait is for, other than the end of its task. */
 export type Condition = Omit<TaskWait, "id"> & { leaves_state?: State };
 
-/** The number of waits that have a long poll each. Further waits share requests. */
+/**
+ * A wait that begins during this many others shares requests. Shared waits count too. Otherwise, each long poll that ends would go to
+ * the next wait, and a stream of waits would not share.
+ */
 const MAX_LONG_POLLS = 256;
 /** The limit on the other requests that single waits make. */
 const MAX_SHORT_CALLS = 32;
@@ -22,7 +25,7 @@ const LONGEST_CHECK_PAUSE = 8_000;
 /** Makes the requests of a client's waits, and bounds their number, because each needs a connection. */
 export class Waits {
   readonly #shared: SharedWaits;
-  #longPolls = 0;
+  #inProgress = 0;
   #shortCalls = 0;
   #shortCallsEnded = 0;
   /** Each function passes the turn to a queued short call. */
@@ -43,27 +46,29 @@ export class Waits {
     const id = typeof ref === "string" ? ref : await this.#lookUp(ref, until, signal);
     // A poll would miss a state that the task leaves only briefly. A test double has no connections.
     const mayShare = !awaited.leaves_state && this.link instanceof Link;
-    for (let delay = 0; ; delay = Math.min((performance.now() - began) / 2, LONGEST_CHECK_PAUSE)) {
-      let answer: WaitAnswer | undefined;
-      if (this.#longPolls < MAX_LONG_POLLS || !mayShare) {
-        this.#longPolls++;
-        try {
+    let hasLongPoll = !mayShare;
+    this.#inProgress++;
+    try {
+      for (let delay = 0; ; delay = Math.min((performance.now() - began) / 2, LONGEST_CHECK_PAUSE)) {
+        let answer: WaitAnswer | undefined;
+        hasLongPoll ||= this.#inProgress <= MAX_LONG_POLLS;
+        if (hasLongPoll) {
           answer = await this.#ask(id, awaited, LONG_POLL, until, signal);
-        } finally {
-          this.#longPolls--;
+        } else {
+          const outcome = await this.#shared.wait({ id, ...awaited }, delay, until, signal);
+          if (typeof outcome === "object") return outcome;
+          if (outcome === "unanswered") {
+            answer = await this.#shortCall(() => this.#ask(id, awaited, 0, until, signal), until, signal);
+          }
         }
-      } else {
-        const outcome = await this.#shared.wait({ id, ...awaited }, delay, until, signal);
-        if (typeof outcome === "object") return outcome;
-        if (outcome === "unanswered") {
-          answer = await this.#shortCall(() => this.#ask(id, awaited, 0, until, signal), until, signal);
+        if (answer) return answer;
+        if (performance.now() >= until) {
+          const what = awaited.checkpoint ? `saved checkpoint ${JSON.stringify(awaited.checkpoint)}` : "finished";
+          throw new RowlockError("unavailable", `task ${id} has not ${what} within ${timeout}`);
         }
       }
-      if (answer) return answer;
-      if (performance.now() >= until) {
-        const what = awaited.checkpoint ? `saved checkpoint ${JSON.stringify(awaited.checkpoint)}` : "finished";
-        throw new RowlockError("unavailable", `task ${id} has not ${what} within ${timeout}`);
-      }
+    } finally {
+      this.#inProgress--;
     }
   }
 

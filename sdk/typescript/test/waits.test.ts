@@ -84,6 +84,31 @@ describe("many waits", { timeout: 120_000 }, () => {
     });
   }
 
+  it("get no long poll that becomes free, until they are few", async (t) => {
+    const [ended, stays] = (await add("free", 2)).map((r) => r.id) as [string, string];
+    await direct.cancel(ended);
+    let longPolls = 0;
+    const client = await throughProxy(t, server, (path) => {
+      if (path.includes(`${ended}:wait`)) longPolls++;
+      return undefined;
+    });
+    t.after(() => client.close());
+    const start = () => {
+      const abort = new AbortController();
+      const wait = client.wait(stays, { signal: abort.signal }).catch(() => {});
+      return async () => {
+        abort.abort();
+        await wait;
+      };
+    };
+    const stops = Array.from({ length: 257 }, start);
+    for (const [wanted, stop] of stops.slice(0, 2).entries()) {
+      await stop();
+      await client.wait(ended);
+      assert.equal(longPolls, wanted);
+    }
+  });
+
   it("poll less often while nothing ends", async (t) => {
     const { client, seen } = await proxied(t);
     const { id } = await direct.enqueue("never", undefined, { queue: "idle" });
