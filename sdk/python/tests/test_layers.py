@@ -12,7 +12,7 @@ PACKAGE = Path(__file__).parents[1] / "rowlock"
 LAYERS = {
     "values": """_decimals _default_executor _disclosure _fork _options _patchable _switches _text _threads _validation _values*
         _version _xchacha errors keyring options records""",
-    "transport": "_aio _api _changes _config _failures _http _level _member _plan _producer _retry _wire",
+    "transport": "_aio _api _changes _config _failures _http _level _member _plan _producer _retry _shared_waits _waits _wire",
     "attempt": "_control _django* _hooks _interrupt _steps* _trace hooks logs running",
     "client": "_stream_reader batches client operations outbox queues schedules watch workflows",
     "tasks": """_attempt _combiner _declaration _handlers _kind_warnings _kinds combining discovery failure_handlers outcome
