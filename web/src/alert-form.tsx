@@ -4,8 +4,8 @@ import { get, put } from "./api";
 import { readName } from "./name";
 import type { Alert } from "./schema";
 import { Form, show } from "./ui/dialog";
-import { namesIn, optionalNumber, optionalText, useDraft } from "./ui/draft";
-import { inUse, useEdit } from "./ui/edit";
+import { listProblem, namesIn, optionalNumber, optionalText, useDraft } from "./ui/draft";
+import { useEdit } from "./ui/edit";
 import { NameField, NumberField, SelectField, TextField } from "./ui/field";
 
 export const newAlert = () => show((close) => <AlertForm close={close} />);
@@ -53,9 +53,9 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
   const named = useDraft({ name: alert?.name ?? "" });
   const name = readName(named.values.name);
   const read = () => findAlert(name);
-  const { bind, changes, merge, claim } = useEdit(alert, { what: "alert", read, fieldsOf, settingsOf });
+  const { values, bind, changes, merge, claim } = useEdit(alert, { what: "alert", read, fieldsOf, settingsOf });
   const run = async () => {
-    if (!alert) await claim({ queues: [], schedules: [], ...changes, webhook: changes.url } as Alert, inUse(name));
+    if (!alert) await claim(name, { queues: [], schedules: [], ...changes, webhook: changes.url } as Alert);
     const stored = alert && storedSettings((await merge()).current);
     await put("alerts/{name}", { name, ...stored, ...changes });
   };
@@ -69,7 +69,13 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
     >
       <div class="columns">
         {!alert && <NameField {...named.bind("name")} />}
-        <TextField label="Queues" name="queues" placeholder="All, or billing.*, mail" {...bind("queues")} />
+        <TextField
+          label="Queues"
+          name="queues"
+          placeholder="All, or billing.*, mail"
+          problem={listProblem(values.queues)}
+          {...bind("queues")}
+        />
       </div>
       <p>The alert fires for any of these conditions. Set at least one.</p>
       <div class="columns">
@@ -89,6 +95,7 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
         name="schedules"
         hint="Names or patterns; * means all"
         placeholder="None, or nightly-*"
+        problem={listProblem(values.schedules)}
         {...bind("schedules")}
       />
       <TextField

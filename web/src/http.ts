@@ -109,5 +109,8 @@ export function failureOf(status: number, body: unknown, token: string): Failure
   const { code, message, reason = "" } = (body ?? {}) as { code?: unknown; message?: unknown; reason?: string };
   if (typeof code !== "number" || code > 16 || typeof message !== "string") return unreachable(`a proxy returned status ${status}`, status);
   if (status === 401 && reason !== "no_certificate") session.rejected(token);
+  // The server's message has details of its connection to the leader.
+  if (reason === "unknown_outcome")
+    return new Failure("The cluster's leader did not answer, so the outcome is unknown. Try again.", status, reason);
   return new Failure(message, status, reason);
 }

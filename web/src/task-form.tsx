@@ -9,6 +9,7 @@ import type { Task } from "./schema";
 import { GiveUpAndCostFields } from "./task/option-fields";
 import { onlyResult } from "./task/result";
 import { DependencyWarning, useRetryGuard } from "./task/retry-guard";
+import { requireAsShown } from "./task/shown";
 import { taskOptions } from "./task-options";
 import { Form, show } from "./ui/dialog";
 import { numberText, optionalNumber } from "./ui/draft";
@@ -62,6 +63,7 @@ function TaskForm({ use, task, queue = "", close }: { use: Use; task?: Task; que
   const run = async (request: string) => {
     if (use === "correct" && task) {
       await merge();
+      await requireAsShown(task, request);
       const corrections = [{ id: task.id, ...changes }];
       const result = await guarded(task, (guard) => post("tasks:correct", { corrections, request_id: request, ...guard }).then(onlyResult));
       open(result?.new_id);

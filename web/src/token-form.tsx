@@ -1,15 +1,16 @@
 // The dialogs that create and change tokens. token-notice.tsx shows their secrets.
 
 import { Plus, X } from "lucide";
+import { useState } from "preact/hooks";
 import { get, post, put } from "./api";
-import { toFailure } from "./http";
+import { Failure, toFailure } from "./http";
 import { readName } from "./name";
 import type { Grant, Token } from "./schema";
 import { session } from "./session";
-import { useNewToken } from "./token-notice";
+import { confirmSecret, useNewToken } from "./token-notice";
 import { Button } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
-import { namesIn, useDraft } from "./ui/draft";
+import { listProblem, namesIn, useDraft } from "./ui/draft";
 import { inUse, useEdit } from "./ui/edit";
 import { NameField, NumberField, SelectField, TextField } from "./ui/field";
 import "./token-form.css";
@@ -39,10 +40,20 @@ function Create({ close }: { close: () => void }) {
     ttl_seconds: Number(values.life) || 0,
     max_rate: Number(values.rate),
   };
-  const run = (request: string) =>
-    register(request, (stored) => post("tokens", { ...token, ...stored })).catch((e) =>
-      Promise.reject(toFailure(e).reason === "token_exists" ? inUse(name) : e),
+  const [attempts] = useState(() => new Map<string, typeof token>()); // by the ID of their secret
+  const run = async (request: string) => {
+    for (const [id, sent] of attempts) {
+      const created = (await findToken(sent.name))?.secrets.some((secret) => secret.id === id);
+      if (created) return confirmSecret(sent.name, id, JSON.stringify(sent) !== JSON.stringify(token));
+    }
+    await register(request, (stored) =>
+      post("tokens", { ...token, ...stored }).catch((e) => {
+        const { transient, reason } = toFailure(e);
+        if (transient) attempts.set(stored.id, token);
+        throw reason === "token_exists" ? new Failure(inUse(name).message, 409, reason) : e;
+      }),
     );
+  };
   return (
     <Form title="New token" action="Create" close={close} run={run}>
       <div class="columns">
@@ -72,7 +83,7 @@ function Rotate({ of: t, close }: { of: Token; close: () => void }) {
   );
 }
 
-async function findToken(name: string, cursor = ""): Promise<Named | undefined> {
+async function findToken(name: string, cursor = ""): Promise<Token | undefined> {
   const { tokens, next_cursor } = await get("tokens", { limit: 1000, cursor });
   return tokens.find((t) => t.name === name) ?? (next_cursor ? findToken(name, next_cursor) : undefined);
 }
@@ -115,6 +126,8 @@ const roles: [name: string, may: string][] = [
   ["admin", "has full access, including tokens and backups"],
 ];
 
+const queuesProblem = (g: Typed) => (listProblem(g.queues) ? `The list of queues ${listProblem(g.queues)}` : "");
+
 function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }) {
   const set = (i: number, next: Partial<Typed>) => change(of.map((g, at) => (at === i ? { ...g, ...next } : g)));
   return (
@@ -131,6 +144,7 @@ function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }
             aria-label={`Queues of the ${g.role}`}
             autocomplete="off"
             placeholder="All queues, or billing.*, mail"
+            ref={(input) => input?.setCustomValidity(queuesProblem(g))}
             value={g.queues}
             onInput={(e) => set(i, { queues: e.currentTarget.value })}
           />

@@ -18,6 +18,8 @@ interface Notice {
   secrets: string[];
   /** Whether the server has not confirmed the secrets. There is one for each distinct request. */
   uncertain?: boolean;
+  /** Whether the form was changed after the request that created the token. */
+  superseded?: boolean;
   stillValid?: IssuedTokens | null;
 }
 
@@ -29,6 +31,11 @@ const formOpen = new Store(false);
 /** Lists the tokens that a revoked one has created, if there are any. */
 export function showStillValid(name: string, stillValid: IssuedTokens | null | undefined) {
   notice.set(stillValid?.total ? { name, secrets: [], stillValid } : null);
+}
+
+/** Shows the secret of a token that turns out to exist, although its request got no response. */
+export function confirmSecret(name: string, id: string, superseded: boolean) {
+  notice.set({ name, secrets: notice.value?.secrets.filter((secret) => secret.startsWith(`rowlock_${id}_`)) ?? [], superseded });
 }
 
 type Register = (stored: { id: string; hash: string }) => Promise<Partial<RotateTokenResponse>>;
@@ -68,7 +75,7 @@ export function TokenNotice() {
   return !useStore(formOpen) && current ? <Shown key={current.secrets.length} {...current} /> : null;
 }
 
-function Shown({ name, secrets, uncertain, stillValid }: Notice) {
+function Shown({ name, secrets, uncertain, superseded, stillValid }: Notice) {
   const box = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => box.current?.showModal(), []);
   const hasSecret = secrets.length > 0;
@@ -83,6 +90,11 @@ function Shown({ name, secrets, uncertain, stillValid }: Notice) {
       <div class="sheet">
         <form>
           <h2 id="notice-title">{hasSecret ? `Token for ${name}` : "Still valid"}</h2>
+          {superseded && (
+            <p class="error">
+              Your earlier attempt created this token, although its response was lost. What you changed in the form afterward was not saved.
+            </p>
+          )}
           {hasSecret ? <Secrets of={secrets} uncertain={uncertain} /> : stillValid && <StillValid name={name} of={stillValid} />}
           <footer>
             <Button look="main" onClick={(e) => e.detail < 2 && done()}>

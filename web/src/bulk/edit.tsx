@@ -79,12 +79,15 @@ function Edit(dialog: DialogProps) {
     // The tasks are read again, so that the edit keeps what others have changed since the dialog opened.
     const current = parentsFirst(unchanged(shown, await loadTarget(target, { states: editable, payloads: true, signal }))).map(parse);
     checkConflicts(parsed, current, edit);
-    const all = changes(current, edit).map((p) => ({ id: p.task.id, payload: encode(replace(p.text, p.replacements)) }));
+    const all = changes(current, edit).map((p) => ({ ...p.task, payload: encode(replace(p.text, p.replacements)) }));
     const guard = retry && { keep_dependencies: true, unfinished_only: true };
     return inChunks(
       all,
-      (corrections, request_id, signal) => post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id, ...guard }, signal),
-      (c) => c.payload.length,
+      (chunk, request_id, signal) => {
+        const corrections = chunk.map(({ id, payload }) => ({ id, payload }));
+        return post(retry ? "tasks:correct" : "tasks:edit", { corrections, request_id, ...guard }, signal);
+      },
+      (t) => t.payload.length,
     );
   };
   const type = (field: PayloadField, text: string | undefined) => {

@@ -5,9 +5,7 @@ import { finished } from "../filter";
 import { num, plural } from "../format";
 import { usePoll } from "../query";
 import type { Task } from "../schema";
-
-/** As many IDs as fit in a filter. */
-const maxIDs = 240;
+import { maxIDs } from "./target";
 
 const parentsOf = (t: Task) => [...t.dependencies.map((d) => d.task_id), ...(t.failure ? [t.failure.task_id] : [])];
 

@@ -6,7 +6,7 @@ import { readName } from "../name";
 import { show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
 import { TextField } from "../ui/field";
-import { editable, inChunks, type Target } from "./target";
+import { editable, idsOf, inChunks, type Target } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 
 export const moveTasks = (target: Target) => show((close) => <Move target={target} close={close} />);
@@ -29,12 +29,7 @@ function Move(dialog: DialogProps) {
       loaded={loaded}
       needs="MoveTasks"
       leaveOut={[{ applies: (t) => t.queue === queue, why: "already in this queue" }]}
-      plan={(tasks) =>
-        inChunks(
-          tasks.map((t) => t.id),
-          (ids, request_id, signal) => post("tasks:move", { ids, queue, request_id }, signal),
-        )
-      }
+      plan={(tasks) => inChunks(tasks, (chunk, request_id, signal) => post("tasks:move", { ids: idsOf(chunk), queue, request_id }, signal))}
     >
       <TextField
         label="Queue"

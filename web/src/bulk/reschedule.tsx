@@ -3,15 +3,17 @@ import { plural } from "../format";
 import { toFailure } from "../http";
 import { isSuspended } from "../journal/entries";
 import type { Task } from "../schema";
+import { isAsShown } from "../task/shown";
 import { displayZone, fromInput, unix } from "../time";
 import { show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
 import { NumberField, TextField } from "../ui/field";
-import type { Step } from "./run";
-import { parallel, type Target } from "./target";
+import { parallel, stepFor, type Target } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
 
 export const rescheduleTasks = (target: Target) => show((close) => <Reschedule target={target} close={close} />);
+
+const isDueAsShown = (shown: Task, now: Task) => isAsShown(shown, now) && now.run_at === shown.run_at;
 
 function Reschedule(dialog: DialogProps) {
   const loaded = useTarget(dialog.target, ["scheduled", "pending"]);
@@ -20,18 +22,16 @@ function Reschedule(dialog: DialogProps) {
   const run_at = fromInput(time);
   const change = { ...(run_at && { run_at }), ...(priority && { priority: Number(priority) }) };
   // The API reschedules one task per request, so it reports the refusal of a task as the failure of the request.
-  const step = ({ id }: Task): Step => ({
-    tasks: 1,
-    send: (request_id, signal) =>
-      post("tasks/{id}:reschedule", { id, ...change, request_id }, signal).then(
-        () => ({ results: [{}] }),
-        (e) => {
-          const { transient, status, message, reason } = toFailure(e);
-          if (transient || status === 401 || status === 403) throw e;
-          return { results: [{ error: { code: status, message, reason } }] };
-        },
-      ),
-  });
+  const reschedule = ({ id }: Task, request_id: string, signal: AbortSignal) =>
+    post("tasks/{id}:reschedule", { id, ...change, request_id }, signal).then(
+      () => ({ results: [{}] }),
+      (e) => {
+        const { transient, status, message, reason } = toFailure(e);
+        if (transient || status === 401 || status === 403) throw e;
+        return { results: [{ error: { code: status, message, reason } }] };
+      },
+    );
+  const step = (task: Task) => stepFor([task], (_, request, signal) => reschedule(task, request, signal), isDueAsShown);
   const sleeping = loaded.data?.filter(isSuspended).length ?? 0;
   const past = run_at && unix(run_at) < Date.now() / 1000;
   return (

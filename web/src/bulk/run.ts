@@ -9,6 +9,8 @@ import { isUnmetDependency, unmetDependency } from "../task/retry-guard";
 /** A request for some of the tasks. */
 export interface Step {
   tasks: number;
+  /** Drops the tasks that have changed. It is not called while the outcome of `send` is unknown, so that the request stays the same. */
+  check?: (signal: AbortSignal) => Promise<void>;
   send: (requestID: string, signal: AbortSignal) => Promise<{ results: Partial<TaskResult>[] }>;
 }
 
@@ -21,7 +23,9 @@ const requestTimeout = 60_000;
  */
 export class BulkRun {
   changed = 0;
-  refused = 0;
+  private refused = 0;
+  /** The tasks of the steps that have been answered, whether they were changed, refused or skipped. */
+  handled = 0;
   /** Why the first refused task was refused. */
   private refusal = "";
   private readonly unanswered: Set<Step>;
@@ -62,6 +66,7 @@ export class BulkRun {
   }
 
   private async send(step: Step) {
+    if (!this.inDoubt.has(step)) await step.check?.(AbortSignal.timeout(requestTimeout));
     const id = this.inDoubt.get(step) ?? requestID();
     const { results } = await step.send(id, AbortSignal.timeout(requestTimeout)).catch((e) => {
       if (toFailure(e).transient) this.inDoubt.set(step, id);
@@ -69,6 +74,7 @@ export class BulkRun {
     });
     this.inDoubt.delete(step);
     this.unanswered.delete(step);
+    this.handled += step.tasks;
     for (const { error } of results) {
       if (error?.code) {
         this.refused++;
@@ -84,10 +90,12 @@ export class BulkRun {
       const doubt = doubtful > 0 ? ` Another ${count(doubtful)} may have been changed.` : "";
       return `${this.done} ${count(this.changed)} of ${plural(this.total, "task")}.${doubt}`;
     }
-    const reason = this.refusal || "the state has changed since the list was loaded";
-    if (this.changed === 0) return `No task was changed: ${reason}.`;
+    const skipped = this.total - this.changed - this.refused;
+    const since = `${plural(skipped, "task was", "tasks were")} skipped because ${skipped === 1 ? "it has" : "they have"} changed in the meantime.`;
+    const skips = skipped > 0 ? ` ${since}` : "";
+    if (this.changed === 0) return `No task was changed${this.refusal && `: ${this.refusal}`}.${skips}`;
     const changed = `${this.done} ${plural(this.changed, "task")}`;
-    const rest = this.total - this.changed;
-    return rest > 0 ? `${changed}. ${plural(rest, "task was", "tasks were")} not changed: ${reason}.` : changed;
+    const refusals = this.refused > 0 ? ` ${plural(this.refused, "task was", "tasks were")} not changed: ${this.refusal}.` : "";
+    return this.changed < this.total ? `${changed}.${refusals}${skips}` : changed;
   }
 }

@@ -8,10 +8,8 @@ import type { Task, TaskState } from "../schema";
 import { keepsWaiting, unfinishedOnly } from "../task/retry-guard";
 import { show } from "../ui/dialog";
 import type { Step } from "./run";
-import { inChunks, loadTarget, parentsFirst, type Target, unchanged } from "./target";
+import { idsOf, inChunks, parentsFirst, type Target, unchanged } from "./target";
 import { type DialogProps, TargetForm, useTarget } from "./target-form";
-
-const ids = (tasks: Task[]) => tasks.map((t) => t.id);
 
 interface Action {
   verb: string;
@@ -19,7 +17,7 @@ interface Action {
   text: string;
   states: TaskState[];
   needs: Method;
-  plan: (tasks: Task[], signal: AbortSignal) => Promise<Step[]> | Step[];
+  plan: (tasks: Task[]) => Step[];
 }
 
 const retryable: TaskState[] = ["scheduled", "blocked", "dead_letter", "completed", "cancelled"];
@@ -31,16 +29,12 @@ export const actions = {
     text: "The tasks run now, with a new set of attempts.",
     states: retryable,
     needs: "RetryTasks",
-    async plan(shown, signal) {
-      // A dead letter that someone else has retried in the meantime must not run twice.
-      const tasks = parentsFirst(unchanged(shown, await loadTarget({ tasks: shown }, { states: retryable, signal })));
-      return [true, undefined, false].flatMap((unfinished_only) => {
-        const group = tasks.filter((t) => unfinishedOnly(t) === unfinished_only);
-        return inChunks(ids(group), (ids, request_id, signal) =>
-          post("tasks:retry", { ids, request_id, unfinished_only, keep_dependencies: true }, signal),
-        );
-      });
-    },
+    plan: (tasks) =>
+      [true, undefined, false].flatMap((unfinished_only) =>
+        inChunks(parentsFirst(tasks.filter((t) => unfinishedOnly(t) === unfinished_only)), (chunk, request_id, signal) =>
+          post("tasks:retry", { ids: idsOf(chunk), request_id, unfinished_only, keep_dependencies: true }, signal),
+        ),
+      ),
   },
   cancel: {
     verb: "Cancel",
@@ -48,7 +42,7 @@ export const actions = {
     text: "Workers are told to stop the tasks that are running.",
     states: ["scheduled", "blocked", "pending", "running", "dead_letter"],
     needs: "CancelTasks",
-    plan: (tasks) => inChunks(ids(tasks), (ids, request_id, signal) => post("tasks:cancel", { ids, request_id }, signal)),
+    plan: (tasks) => inChunks(tasks, (chunk, request_id, signal) => post("tasks:cancel", { ids: idsOf(chunk), request_id }, signal)),
   },
   delete: {
     verb: "Delete",
@@ -58,8 +52,9 @@ export const actions = {
     needs: "DeleteTasks",
     plan: (tasks) =>
       [...new Set(tasks.map((t) => t.state))].flatMap((only_state) =>
-        inChunks(ids(tasks.filter((t) => t.state === only_state)), (ids, request_id, signal) =>
-          post("tasks:delete", { ids, only_state, request_id }, signal),
+        inChunks(
+          tasks.filter((t) => t.state === only_state),
+          (chunk, request_id, signal) => post("tasks:delete", { ids: idsOf(chunk), only_state, request_id }, signal),
         ),
       ),
   },
@@ -72,11 +67,10 @@ export const changeSelected = (name: ActionName, target: Target) => show((close)
 function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
   const { verb, done, text, states, needs, plan }: Action = actions[name];
   const loaded = useTarget(dialog.target, states);
-  // A dead letter that was retried and has completed since it was selected is no longer the task that the user chose.
-  const selected = "tasks" in dialog.target ? dialog.target.tasks : [];
-  const data = loaded.data && name === "retry" ? unchanged(selected, loaded.data) : loaded.data;
+  const { data } = loaded;
+  const chosen = "tasks" in dialog.target ? unchanged(dialog.target.tasks, data ?? []) : [];
   const [again, setAgain] = useState(false);
-  const inState = (state: TaskState) => (name === "retry" ? (data ?? []).filter((t) => t.state === state).length : 0);
+  const inState = (state: TaskState) => (name === "retry" ? chosen.filter((t) => t.state === state).length : 0);
   const [completed, cancelled] = [inState("completed"), inState("cancelled")];
   return (
     <TargetForm
@@ -85,7 +79,7 @@ function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
       verb={verb}
       done={done}
       danger={name !== "retry"}
-      loaded={{ ...loaded, data }}
+      loaded={loaded}
       tasks={completed > 0 && !again ? data?.filter((t) => t.state !== "completed") : data}
       needs={needs}
       retries={name === "retry"}

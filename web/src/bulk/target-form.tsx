@@ -5,6 +5,7 @@ import { requestID } from "../api";
 import { count, plural, word } from "../format";
 import { usePoll } from "../query";
 import type { Task, TaskState } from "../schema";
+import { isAsShown } from "../task/shown";
 import { Problem } from "../ui/basics";
 import { Form } from "../ui/dialog";
 import { SkippedByGuard, useRetryForecast } from "./forecast";
@@ -52,6 +53,12 @@ function exclude(tasks: Task[], exclusions: Exclusion[]) {
   return { tasks: rest, remarks };
 }
 
+/** A task that has changed since the page showed it is no longer the one that the user chose. */
+function changedSinceSelected(target: Target): Exclusion {
+  const selected = new Map("tasks" in target ? target.tasks.map((t) => [t.id, t]) : []);
+  return { applies: (t) => !isAsShown(selected.get(t.id) ?? t, t), why: "the state or queue has changed since the page was loaded" };
+}
+
 interface Props extends DialogProps {
   title: string;
   verb: string;
@@ -77,7 +84,7 @@ interface Props extends DialogProps {
 export function TargetForm(props: Props) {
   const { target, about, loaded, verb, done, needs, leaveOut = [], plan, parallel = 1 } = props;
   const forbidden = { applies: (t: Task) => !may(needs, t.queue), why: "your access does not allow this change in their queue" };
-  const { tasks, remarks } = exclude(props.tasks ?? loaded.data ?? [], [forbidden, ...leaveOut]);
+  const { tasks, remarks } = exclude(props.tasks ?? loaded.data ?? [], [changedSinceSelected(target), forbidden, ...leaveOut]);
   const { submit, busy, run } = useRun({
     prepare: async (signal) => new BulkRun(done, tasks.length, await plan(tasks, signal)),
     parallel,
@@ -117,7 +124,7 @@ export function TargetForm(props: Props) {
       </fieldset>
       {started && (
         <div class="wide-progress bulk-progress">
-          <progress max={run?.total} value={run ? run.changed + run.refused : 0} aria-label="Progress" />
+          <progress max={run?.total} value={run?.handled ?? 0} aria-label="Progress" />
           <p>{run?.summary() ?? "Checking the tasks…"}</p>
         </div>
       )}

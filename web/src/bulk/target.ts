@@ -5,6 +5,7 @@ import type { SearchParams } from "../filter";
 import { count } from "../format";
 import { Failure } from "../http";
 import type { Task, TaskState } from "../schema";
+import { isAsShown } from "../task/shown";
 import { searchPage } from "../task-search";
 import type { Step } from "./run";
 
@@ -62,11 +63,35 @@ export async function loadTarget(target: Target, { states, payloads, signal, pro
   return [...tasks.values()];
 }
 
-/** Returns the current versions of the tasks that were shown, if they are still in the same state. */
-export function unchanged(shown: Task[], current: Task[]): Task[] {
-  const before = new Map(shown.map((t) => [t.id, t.state]));
-  return current.filter((t) => before.get(t.id) === t.state);
+/** Returns the current versions of the tasks that are still as they were shown. */
+export function unchanged(shown: Task[], current: Task[], same = isAsShown): Task[] {
+  const before = new Map(shown.map((t) => [t.id, t]));
+  return current.filter((now) => {
+    const then = before.get(now.id);
+    return then !== undefined && same(then, now);
+  });
 }
+
+/** As many IDs as fit in a filter. */
+export const maxIDs = 240;
+
+/** Up to this many tasks are read one by one. A search takes fewer requests, but scans the queue. */
+const fewTasks = 50;
+
+/** Reads tasks again. It may omit those whose state or queue has changed. */
+async function reread(tasks: Task[], signal: AbortSignal): Promise<Task[]> {
+  const options = { states: [...new Set(tasks.map((t) => t.state))], signal };
+  if (tasks.length <= fewTasks) return loadTarget({ tasks }, options);
+  const queue = new Set(tasks.map((t) => t.queue)).size === 1 ? tasks[0]?.queue : undefined;
+  const searches: Promise<Task[]>[] = [];
+  for (let i = 0; i < tasks.length; i += maxIDs) {
+    const where = `id in ${JSON.stringify(idsOf(tasks.slice(i, i + maxIDs)))}`;
+    searches.push(loadTarget({ search: { queue, where } }, options));
+  }
+  return (await Promise.all(searches)).flat();
+}
+
+export const idsOf = (tasks: Task[]) => tasks.map((t) => t.id);
 
 /** Sorts tasks by ID, so that no task is in an earlier request than a task that it depends on. */
 export const parentsFirst = (tasks: Task[]) => [...tasks].sort((a, b) => (a.id < b.id ? -1 : 1));
@@ -87,11 +112,21 @@ export function chunks<T>(items: T[], size: (item: T) => number = () => 0): T[][
   return all;
 }
 
-/** Returns the steps that send the items in chunks. */
-export function inChunks<T>(
-  items: T[],
-  send: (chunk: T[], ...rest: Parameters<Step["send"]>) => ReturnType<Step["send"]>,
-  size?: (item: T) => number,
-): Step[] {
-  return chunks(items, size).map((chunk) => ({ tasks: chunk.length, send: (id, signal) => send(chunk, id, signal) }));
+type Send = (tasks: Task[], ...rest: Parameters<Step["send"]>) => ReturnType<Step["send"]>;
+
+/** Returns a step that reads its tasks just before its request, and sends those that are still as they were shown. */
+export function stepFor(shown: Task[], send: Send, same = isAsShown): Step {
+  let tasks = shown;
+  return {
+    tasks: shown.length,
+    async check(signal) {
+      const kept = new Set(idsOf(unchanged(shown, await reread(shown, signal), same)));
+      tasks = shown.filter((t) => kept.has(t.id));
+    },
+    send: async (id, signal) => (tasks.length > 0 ? send(tasks, id, signal) : { results: [] }),
+  };
 }
+
+/** Returns the steps that send the tasks in chunks. */
+export const inChunks = (tasks: Task[], send: Send, size?: (task: Task) => number) =>
+  chunks(tasks, size).map((chunk) => stepFor(chunk, send));

@@ -9,6 +9,7 @@ import { toFailure } from "../http";
 import { go, href } from "../route";
 import type { JournalEntry, Task } from "../schema";
 import { DependencyWarning, useRetryGuard } from "../task/retry-guard";
+import { requireAsShown } from "../task/shown";
 import { Form, show } from "../ui/dialog";
 import { listNames, planRewind } from "./entries";
 
@@ -25,6 +26,7 @@ function RetryForm({ task, entries, name, close }: { task: Task; entries: Journa
   const ended = finished(task.state);
   const { anyway, guarded } = useRetryGuard();
   const run = async (request_id: string) => {
+    await requireAsShown(task, request_id);
     const request = { task_id: task.id, name, only, signals, request_id };
     const { task_id } = await guarded(task, (guard) => post("tasks/{task_id}:rewind", { ...request, ...guard })).catch((e) => {
       if (toFailure(e).reason === "signal_received") setRefused(true);

@@ -7,6 +7,7 @@ import { type Filter, filterURL, needsScan, readFilter, searchParams, selection,
 import { count, died, plural, quote } from "../format";
 import { operate } from "../operate";
 import { useGet } from "../query";
+import { DeadLetterQueueFinding } from "../queue/dead-letter-queue";
 import { go, href, type Route } from "../route";
 import type { DeadLetterGroup } from "../schema";
 import { unix } from "../time";
@@ -83,10 +84,14 @@ export function DeadLetters({ route }: { route: Route }) {
           ))}
         </select>
       </div>
+      {queue && <DeadLetterQueueFinding queue={queue} />}
       {!data ? (
         <Pending error={error} rows={5} />
       ) : data.groups.length === 0 ? (
-        <Empty icon={narrow ? SearchX : PartyPopper} title={narrow ? "No dead letters match" : "No dead letters"}>
+        <Empty
+          icon={narrow || queue ? SearchX : PartyPopper}
+          title={narrow ? "No dead letters match" : `No dead letters${queue ? ` in ${queue}` : ""}`}
+        >
           <p>A task becomes a dead letter when it fails permanently. It is kept until you retry or delete it.</p>
           {(queue || narrow) && <a href={href("dead-letters")}>Show all dead letters</a>}
         </Empty>

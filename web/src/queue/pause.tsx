@@ -11,6 +11,7 @@ import { Button, When } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
 import { TextField } from "../ui/field";
+import { requireQueue } from "./existing";
 import { pauseRecords } from "./pause-records";
 import "./pause.css";
 
@@ -24,7 +25,7 @@ export function PauseButton({ of: { name, paused, draining }, small = false }: {
         small={small}
         icon={Play}
         {...named("Resume")}
-        run={(request_id) => post("queues/{name}:resume", { name, request_id })}
+        run={(request_id) => requireQueue(name).then(() => post("queues/{name}:resume", { name, request_id }))}
         done={`Resumed ${name}`}
       >
         {!small && "Resume"}
@@ -53,7 +54,7 @@ function PauseForm({ name, close }: { name: string; close: () => void }) {
       title={`Pause ${name}`}
       action="Pause"
       close={close}
-      run={(request_id) => postWithReason("queues/{name}:pause", { name, request_id }, reason)}
+      run={(request_id) => requireQueue(name).then(() => postWithReason("queues/{name}:pause", { name, request_id }, reason))}
       done={`Paused ${name}. It still accepts tasks.`}
     >
       <TextField label="Reason" hint="Optional. The queue's operators and admins can read it." problem={problem} {...bind("reason")} />

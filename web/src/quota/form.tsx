@@ -6,8 +6,8 @@ import { RateFields } from "../keys/rate-fields";
 import { readName } from "../name";
 import type { Quota } from "../schema";
 import { Form, show } from "../ui/dialog";
-import { numberText, useDraft } from "../ui/draft";
-import { inUse, useEdit } from "../ui/edit";
+import { ambiguity, numberText, useDraft } from "../ui/draft";
+import { useEdit } from "../ui/edit";
 import { NumberField, TextField } from "../ui/field";
 import { parseSize, sizeText } from "./size";
 
@@ -40,14 +40,17 @@ function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => vo
   const { values, bind, changes, edited, merge, claim } = useEdit(quota, { what: "quota", read, fieldsOf, settingsOf });
   const run = async () => {
     if (!quota && !edited) throw new Error("Enter at least one limit.");
-    const limits = joinRate(changes, quota ? (await merge()).settings : settingsOf(values));
-    if (!quota) await claim({ limits } as Quota, inUse(pattern, "pattern"));
+    // A new quota gets every limit, because an attempt whose response was lost may have set one that is now empty.
+    const limits = quota ? joinRate(changes, (await merge()).settings) : joinRate(settingsOf(values), settingsOf(values));
+    if (!quota) await claim(pattern, { limits } as Quota, "pattern");
     if (edited) await put("quotas/{pattern}", { pattern, limits, fields: Object.keys(limits) });
   };
   const size = (key: `${"memory" | "payload" | "history"}_bytes`, label: string, hint: string) => {
     const problem =
-      values[key] !== "" && !Number(parseSize(values[key])) && "must be a size such as 256 MiB or 10 GB, or empty for no limit.";
-    return <TextField label={label} name={key} hint={hint} problem={problem} {...bind(key)} />;
+      values[key] !== "" &&
+      !Number(parseSize(values[key])) &&
+      "must be a size such as 256 MiB or 10 GB, with its unit, or empty for no limit.";
+    return <TextField label={label} name={key} hint={hint} problem={problem || ambiguity(values[key])} {...bind(key)} />;
   };
   const invalid = !/^[A-Za-z0-9*][\w.*-]*$/.test(pattern) && "must be a queue's name, or a pattern such as billing.*";
   return (

@@ -12,9 +12,9 @@ export function sizeText(value: string): string {
   return `${n} ${binary[unit]}`;
 }
 
-/** Returns the bytes of a text such as 256 MiB, 1.5Gi or 10 GB, or undefined if it is invalid. "" is 0. */
+/** Returns the bytes of a text such as 256 MiB, 1.5Gi or 10 GB, or undefined if it is invalid or has no unit. "" is 0. */
 export function parseSize(text: string): string | undefined {
-  const match = /^(\d+)(?:\.(\d+))? *(?:b|([kmgt])(ib?|b))?$/.exec(text.trim().toLowerCase() || "0");
+  const match = /^(\d+)(?:\.(\d+))? *(?:b|([kmgt])(ib?|b))$/.exec(text.trim().toLowerCase() || "0b");
   if (!match) return undefined;
   const [, whole = "", fraction = "", prefix, kind] = match;
   const unit = prefix ? (kind === "b" ? 1000n : 1024n) ** BigInt(powers.indexOf(prefix) + 1) : 1n;

@@ -9,7 +9,7 @@ import type { Schedule } from "../schema";
 import { GiveUpAndCostFields } from "../task/option-fields";
 import { Form, show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
-import { conflict, inUse, useEdit } from "../ui/edit";
+import { conflict, useEdit } from "../ui/edit";
 import { NameField, NumberField, SelectField, TextField } from "../ui/field";
 import { note } from "../ui/notes";
 import { applyChanges, blank, toFields, toSettings } from "./draft";
@@ -68,7 +68,7 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
   const draft = applyChanges(of ?? blank, changes);
   const read = usePreview(draft, of ? "" : name, isTaken);
   const run = async (request: string) => {
-    if (!of) await claim((await put("schedules/{name}", { name, schedule: draft, dry_run: true })).schedule, inUse(name));
+    if (!of) await claim(name, (await put("schedules/{name}", { name, schedule: draft, dry_run: true })).schedule);
     const now = of ? (await merge()).current : blank;
     if (isTask && !now.task) throw conflict("task.queue"); // it enqueues a workflow or a batch now
     const { warnings = [] } = await put("schedules/{name}", { name, schedule: applyChanges(now, changes), request_id: request });

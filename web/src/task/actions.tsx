@@ -18,9 +18,11 @@ import { note } from "../ui/notes";
 import { cancelTask } from "./cancel";
 import { onlyResult } from "./result";
 import { DependencyWarning, guardOf, isUnmetDependency, useRetryGuard } from "./retry-guard";
+import { requireAsShown } from "./shown";
 
-async function change(action: "retry" | "delete", id: string, request_id: string, options = {}) {
-  const result = onlyResult(await post(`tasks:${action}`, { ids: [id], request_id, ...options }));
+async function change(action: "retry" | "delete", task: Task, request_id: string, options = {}) {
+  await requireAsShown(task, request_id);
+  const result = onlyResult(await post(`tasks:${action}`, { ids: [task.id], request_id, ...options }));
   if (action === "delete") go(href("tasks"));
   else if (result?.new_id) go(href(["tasks", result.new_id]));
 }
@@ -34,7 +36,7 @@ function RetryForm({ task, close }: { task: Task; close: () => void }) {
       title={anyway ? "Run this task without its dependency?" : "Run this task again?"}
       action={anyway ? "Run anyway" : "Run again"}
       danger
-      run={(request) => guarded(task, (guard) => change("retry", task.id, request, guard))}
+      run={(request) => guarded(task, (guard) => change("retry", task, request, guard))}
       done={copies ? "Enqueued a new task" : "Retried the task"}
       close={close}
     >
@@ -54,7 +56,7 @@ export function TaskActions({ task }: { task: Task }) {
   const target = { tasks: [task] };
   const confirmRetry = () => show((close) => <RetryForm task={task} close={close} />);
   const runRetry = (request: string) =>
-    change("retry", id, request, guardOf(task)).then(
+    change("retry", task, request, guardOf(task)).then(
       () => note("Retried the task"),
       (e) => (isUnmetDependency(toFailure(e)) ? confirmRetry() : Promise.reject(e)),
     );
@@ -67,6 +69,7 @@ export function TaskActions({ task }: { task: Task }) {
           : "Its worker loses the lease, and the task runs again. This does not count as an attempt.",
       action: "Requeue",
       run: async (request_id) => {
+        await requireAsShown(task, request_id);
         const result = onlyResult(await post("tasks:reset", { ids: [id], request_id }));
         note(result?.dead_letter ? "The task is now a dead letter" : "Requeued the task");
       },
@@ -77,7 +80,7 @@ export function TaskActions({ task }: { task: Task }) {
       text: "The task, its payload and its errors will be deleted permanently.",
       action: "Delete",
       danger: true,
-      run: (request) => change("delete", id, request),
+      run: (request) => change("delete", task, request, { only_state: state }),
       done: "Deleted the task",
     });
   return (

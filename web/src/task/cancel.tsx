@@ -7,6 +7,7 @@ import { Form, show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
 import { NumberField } from "../ui/field";
 import { onlyResult } from "./result";
+import { requireAsShown } from "./shown";
 
 export const cancelTask = (task: Task) => show((close) => <CancelForm task={task} close={close} />);
 
@@ -23,6 +24,7 @@ function CancelForm({ task, close }: { task: Task; close: () => void }) {
   const canCompensate = task.state === "running" || (task.state !== "dead_letter" && Boolean(task.journal?.total));
   const seconds = Number(values.grace);
   const run = async (request_id: string) => {
+    await requireAsShown(task, request_id);
     onlyResult(await post("tasks:cancel", { ids: [task.id], grace_seconds: seconds || undefined, request_id }));
   };
   const done = seconds > 0 ? "Requested the cancellation" : "Cancelled the task";

@@ -21,8 +21,18 @@ export function useDraft<T extends object>(initial: T) {
 // A scale is the API's value for 1 in the form. Rounding hides the error of binary fractions.
 const rounded = (n: number) => Number(n.toPrecision(15));
 
+/** Whether a number's point could also separate thousands, as in 1.000. */
+const isAmbiguous = (text: string) => /^[1-9]\d{0,2}\.\d{3}(?!\d)/.test(text.trim());
+
+/** Refuses a text that begins with such a number. */
+export const ambiguity = (text: string) =>
+  isAmbiguous(text) && `is ambiguous: write ${text.trim().replace(".", "")}, or ${text.trim().replace(/\.\d+/, "$&0")} for the fraction.`;
+
 /** The text of a number field, which is empty if the API omits the value. */
-export const optionalText = (n: number | string | undefined, scale = 1) => (n === undefined ? "" : String(rounded(Number(n) / scale)));
+export function optionalText(n: number | string | undefined, scale = 1): string {
+  const text = n === undefined ? "" : String(rounded(Number(n) / scale));
+  return isAmbiguous(text) ? `${text}0` : text;
+}
 
 /** The text of a number field whose default is 0 in the API. */
 export const numberText = (n: number | string | undefined, scale = 1) => optionalText(Number(n) || undefined, scale);
@@ -32,3 +42,6 @@ export const optionalNumber = (text: string, scale = 1) => (text ? rounded(Numbe
 
 /** The names or patterns in an input that lists them. */
 export const namesIn = (text: string) => text.split(/[\s\u200b,]+/).filter(Boolean);
+
+/** Refuses a list that has only separators, because an empty list often means all. */
+export const listProblem = (text: string) => text !== "" && namesIn(text).length === 0 && "has no names. Enter one, or clear the field.";

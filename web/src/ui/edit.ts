@@ -5,6 +5,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { Failure } from "../http";
 import { useDraft } from "./draft";
+import { note } from "./notes";
 
 export interface Editable<Resource, Fields, Settings> {
   /** What the resource is called, such as "queue". */
@@ -43,17 +44,26 @@ export function useEdit<Resource, Fields extends object, Settings extends object
 
   const find = () => read().catch((e) => (e instanceof Failure && e.status === 404 ? undefined : Promise.reject(e)));
 
-  const [sent] = useState(() => new Set<string>());
+  /** The resources that this form has tried to create. They are its own, although the responses were lost. */
+  const [attempts] = useState<{ name: string; settings: string; find: typeof find }[]>([]);
   const summary = (r: Resource) => JSON.stringify(settingsOf(fieldsOf(r), r));
-  /** Whether someone else has the name of a new resource. What this form has sent is its own, although the response was lost. */
-  const isTaken = async () => {
+  /** Whether someone else has the name of a new resource. */
+  const isTaken = async (name: string) => {
     const current = await find();
-    return current !== undefined && !sent.has(summary(current));
+    return current !== undefined && !attempts.some((a) => a.name === name && a.settings === summary(current));
   };
-  /** Call it before creating a resource, with what the server will store. It throws the error if the name is taken. */
-  const claim = async (created: Resource, error: Error) => {
-    if (await isTaken()) throw error;
-    sent.add(summary(created));
+  /** Call it before creating a resource, with what the server will store. It throws if the name is taken. */
+  const claim = async (name: string, created: Resource, field?: string) => {
+    if (await isTaken(name)) throw inUse(name, field);
+    const settings = summary(created);
+    const others = attempts.filter((a) => a.name !== name || a.settings !== settings);
+    for (const earlier of others) {
+      const stored = await earlier.find();
+      if (!stored || summary(stored) !== earlier.settings) continue;
+      const rest = earlier.name === name ? "This attempt changes it." : "Delete it if you do not need it.";
+      note(`Your earlier attempt created the ${what} ${earlier.name}, although its response was lost. ${rest}`, true);
+    }
+    if (others.length === attempts.length) attempts.push({ name, settings, find });
   };
 
   /** Returns the current version, and its settings with the changes. It throws on a conflict. */

@@ -3,6 +3,7 @@
 import { type ComponentChildren, createContext } from "preact";
 import { useContext, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { readName, trim } from "../name";
+import { ambiguity } from "./draft";
 import type { Refusal, Wording } from "./refusal";
 import "./field.css";
 
@@ -122,7 +123,13 @@ export function NumberField({ fractions, zero, ...props }: NumberProps) {
   if (!isNumber) problem = fractions ? "must be a number such as 2 or 1.5." : "must be a whole number such as 2.";
   else if (!zero && Number(text) === 0)
     problem = props.required ? "must be more than 0." : "must be more than 0, or empty for the default.";
-  return <TextField {...props} inputMode={fractions ? "decimal" : "numeric"} problem={props.value !== "" && (problem || props.problem)} />;
+  return (
+    <TextField
+      {...props}
+      inputMode={fractions ? "decimal" : "numeric"}
+      problem={props.value !== "" && (problem || ambiguity(text) || props.problem)}
+    />
+  );
 }
 
 /** The options map values to their labels. */
