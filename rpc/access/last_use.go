@@ -1,8 +1,10 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 )
@@ -11,15 +13,16 @@ import (
 // Storing every use would cost a log entry per request, so a record's LastUsedAt lags behind, and
 // LastUses asks the members for the rest.
 //
-// The leader stores a use when the token has fallen idle, and hourly while it stays in use. If a
-// member dies, only its uses of the last few minutes can thus be lost.
+// The leader stores a use as soon as the stored one is lastUseLag old, or if there is none. A use
+// that is lost with its member is thus at most that much later than the stored one.
 
 const (
 	// lastUseInterval is how often the leader looks for uses to store.
-	lastUseInterval = time.Minute
-	// A use is stored when it is lastUseIdle old, or lastUseLag later than the stored one.
-	lastUseIdle = 5 * time.Minute
-	lastUseLag  = time.Hour
+	lastUseInterval = time.Second
+	// lastUseLag is the age at which a stored use is replaced.
+	lastUseLag = time.Minute
+	// maxStoredUses limits the writes per lastUseInterval. Each makes all members index the records.
+	maxStoredUses = 5
 	// lastUseTimeout is how long LastUses waits for a member.
 	lastUseTimeout = 500 * time.Millisecond
 )
@@ -95,28 +98,46 @@ func (g *Guard) LastUses(ctx context.Context) Uses {
 	return uses
 }
 
-// storeLastUses writes the uses that are due to their records.
-func (g *Guard) storeLastUses(ctx context.Context) {
-	uses := g.LastUses(ctx)
-	now := g.cfg.Now()
-
-	due := map[string]bool{} // by the name of the record
-	for _, h := range g.current().holders {
-		used, ok := uses[useKey(h.record, h.TokenID)]
-		idle := now.Sub(time.Unix(used, 0)) >= lastUseIdle
-		lags := used-h.recordedUse >= int64(lastUseLag/time.Second)
-		if ok && used > h.recordedUse && (idle || lags) {
-			due[h.record] = true
+// keepLastUses stores uses while this member is the leader, until ctx is done.
+func (g *Guard) keepLastUses(ctx context.Context) {
+	tick := time.NewTicker(lastUseInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if g.cfg.Node.Serving() {
+			g.storeLastUses(ctx)
 		}
 	}
+}
 
-	for name := range due {
-		err := Change(ctx, g.cfg.Node, name, func(record *Record) error {
+// storeLastUses writes the uses that are due to their records. First uses come first, and then those
+// whose stored use is the oldest.
+func (g *Guard) storeLastUses(ctx context.Context) {
+	uses := g.LastUses(ctx)
+	outdated := g.cfg.Now().Add(-lastUseLag).Unix()
+
+	var due []*holder
+	for _, h := range g.current().holders {
+		used, ok := uses[useKey(h.record, h.TokenID)]
+		if ok && used > h.recordedUse && h.recordedUse <= outdated {
+			due = append(due, h)
+		}
+	}
+	slices.SortFunc(due, func(a, b *holder) int {
+		return cmp.Or(cmp.Compare(a.recordedUse, b.recordedUse), cmp.Compare(a.record, b.record))
+	})
+
+	for _, h := range due[:min(len(due), maxStoredUses)] {
+		err := Change(ctx, g.cfg.Node, h.record, func(record *Record) error {
 			uses.Update(record)
 			return nil
 		})
 		if err != nil && !errors.Is(err, ErrNone) && ctx.Err() == nil {
-			g.cfg.Logger.Debug("cannot record the last use of a token", "name", name, "error", err)
+			g.cfg.Logger.Debug("cannot record the last use of a token", "name", h.record, "error", err)
 		}
 	}
 }

@@ -72,24 +72,19 @@ func (g *Guard) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { g.keepSynchronized(ctx) })
+	background.Go(func() { g.keepLastUses(ctx) })
 	for _, issuer := range g.cfg.Issuers {
 		background.Go(func() { issuer.keepKeysCurrent(ctx) })
 	}
 
 	revocationCheck := time.NewTicker(revocationCheckInterval)
 	defer revocationCheck.Stop()
-	lastUse := time.NewTicker(lastUseInterval)
-	defer lastUse.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-revocationCheck.C:
 			g.endStreams()
-		case <-lastUse.C:
-			if g.cfg.Node.Serving() {
-				g.storeLastUses(ctx)
-			}
 		}
 	}
 }

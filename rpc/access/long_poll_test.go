@@ -57,6 +57,7 @@ func TestLongPollsEndWithTheirToken(t *testing.T) {
 func (c *cluster) runningGuard(token string) (*access.Guard, context.Context) {
 	g := access.New(access.Config{
 		Node: c.node, Bootstrap: access.Bootstrap{Hashes: []access.Hash{access.HashOf(c.root)}}, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
+		Peers: func() []string { return nil },
 	})
 	stopped := make(chan struct{})
 	go func() {

@@ -83,13 +83,26 @@ func TestLastUseOfATokenIsTrue(t *testing.T) {
 			return time.Now()
 		}
 
+		crashAfterUse := func(when string, m *sim.Member) {
+			t.Helper()
+			usedAt := useAt(m)
+			time.Sleep(1500 * time.Millisecond) // fixed wait: in fake time
+			m.Kill()
+			m.Start()
+			c.AwaitVoters(3)
+			expect(when, usedAt)
+		}
+		crashAfterUse("after the first use, whose leader has died", c.Leader())
+		time.Sleep(2 * time.Minute) // fixed wait: in fake time
+		crashAfterUse("after a much later use, whose follower has died", c.Others(c.Leader())[0])
+
 		expect("after a request", useAt(c.Leader()))
 		time.Sleep(70 * time.Second) // fixed wait: in fake time, until the first use is stored, so that the next one is not due at once
 		follower := c.Others(c.Leader())[0]
 		usedAt := useAt(follower)
 		expect("after a request that a follower served", usedAt)
 
-		time.Sleep(370 * time.Second) // fixed wait: in fake time, until the idle token's use is stored
+		time.Sleep(time.Minute) // fixed wait: in fake time, until the idle token's use is stored
 		follower.Kill()
 		follower.Start()
 		c.AwaitVoters(3)
@@ -100,5 +113,11 @@ func TestLastUseOfATokenIsTrue(t *testing.T) {
 		c.Program("worker").Work(worker.Config{Queues: map[string]int{"mail": 1}}, "send", func(context.Context, *worker.RawTask) error { return nil })
 		time.Sleep(27 * time.Second) // fixed wait: in fake time
 		expect("while a stream is open", time.Now())
+
+		before := c.Leader().Status().LastIndex
+		time.Sleep(3 * time.Minute) // fixed wait: in fake time
+		if entries := c.Leader().Status().LastIndex - before; entries > 60 {
+			t.Errorf("a worker that keeps using its token caused %d log entries in three minutes", entries)
+		}
 	})
 }
