@@ -245,19 +245,25 @@ func (f *fixedProblems) Unhealthy(ctx context.Context) ([]alert.ScheduleProblem,
 
 func (*fixedProblems) Evidence(context.Context, string) (lastError, output string) { return "", "" }
 
-// TestEndedCauseIsNotFiringWhileItsWebhookFails also checks that the receiver is still told of the cause.
-func TestEndedCauseIsNotFiringWhileItsWebhookFails(t *testing.T) {
+// TestEndedCauseIsNotFiring also checks that the receiver is still told of the cause.
+func TestEndedCauseIsNotFiring(t *testing.T) {
 	h := rpctest.NewHook(t)
-	simulateMember(t, func(t *testing.T, m *member) {
+	rpctest.Simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		m := startIn(t, dir)
 		alerts := pb.NewAlertServiceClient(m.Conn)
-		expect := func(step string, firing, ended int) {
+		expectNow := func(step string, firing, ended int) {
 			t.Helper()
-			m.AwaitAlerts()
 			list, err := alerts.ListAlerts(m.Ctx(), &pb.ListAlertsRequest{})
 			m.Check(err)
 			if a := list.GetAlerts()[0]; len(a.GetCauses()) != firing || len(a.GetEndedCauses()) != ended {
 				t.Fatalf("%s: got %v, want %d firing and %d ended causes", step, a, firing, ended)
 			}
+		}
+		expect := func(step string, firing, ended int) {
+			t.Helper()
+			m.AwaitAlerts()
+			expectNow(step, firing, ended)
 		}
 		h.Broken.Store(true)
 		m.Must(alerts.PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: "dead", DeadLetters: new(uint64(0)), Url: h.URL}))
@@ -273,10 +279,22 @@ func TestEndedCauseIsNotFiringWhileItsWebhookFails(t *testing.T) {
 
 		_, failed := h.Last()
 		h.Broken.Store(false)
+		expect("the webhook works again", 0, 1)
+		ids = m.DeadLetter("mail", m.Session("mail"), "x")
+		expect("it returns before its resolution", 1, 0)
+		m.Delete(ids...)
+		expect("it ends while the webhook works", 0, 1)
+		m.Stop()
+		m = startIn(t, dir)
+		alerts = pb.NewAlertServiceClient(m.Conn)
+		expectNow("the next leader has yet to look", 0, 1)
 		time.Sleep(2 * rpctest.ResolveDelay)
 		expect("delivered", 0, 0)
 		if got := h.Got()[failed:]; len(got) != 2 || got[0]["status"] != "firing" || got[1]["status"] != "resolved" {
 			t.Errorf("the receiver got %v, want the cause and its resolution", got)
+		}
+		if text := fmt.Sprint(h.Got()); strings.Contains(text, "ended:") {
+			t.Errorf("a notification has the record's flag: %s", text)
 		}
 	})
 }

@@ -83,7 +83,11 @@ func (a *Alert) state() string {
 		parts = append(parts, "fires: "+causeNames(a.Causes))
 	}
 	if len(a.EndedCauses) > 0 {
-		parts = append(parts, "ended, not delivered: "+causeNames(a.EndedCauses))
+		label := "ended, resolution pending: "
+		if a.Problem != "" {
+			label = "ended, not delivered: "
+		}
+		parts = append(parts, label+causeNames(a.EndedCauses))
 	}
 	return cmp.Or(strings.Join(parts, "; "), "quiet")
 }

@@ -1,54 +1,44 @@
 package alert
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
-// A cause stays in its record until the receiver has been told of it, so a record whose webhook
-// fails has causes that ended long ago. The leader remembers which ones. That is not stored, because
-// each Look finds it again.
+// A cause stays in its record until the receiver has accepted its resolution, which is ResolveDelay
+// after its end at the earliest. The record says that it has ended, so that every member knows.
 
-// noteEnded remembers the causes of a record that this Look has not found to hold.
-func (k *Keeper) noteEnded(record *Record, found []Cause, now time.Time) {
-	var ids []string
+// levelEnded is the feature level from which records have Cause.Ended.
+const levelEnded = 14
+
+// markEnded sets Ended in the causes that this Look has not found to hold, and clears it in the others.
+// It reports whether that changed the record.
+func (k *Keeper) markEnded(record *Record, found []Cause, now time.Time) (changed bool) {
+	if k.node.Status().FeatureLevel < levelEnded {
+		return false
+	}
+
 	for i := range record.Causes {
 		cause := &record.Causes[i]
 		observed := findCause(found, cause.ID)
-		holds := observed != nil && observed.endedAt == 0
-		if !holds && !k.isUnknown(cause, now) {
-			ids = append(ids, cause.ID)
+		if observed == nil && k.isUnknown(cause, now) {
+			continue
 		}
+		ended := observed == nil || observed.endedAt != 0
+		changed = changed || ended != cause.Ended
+		cause.Ended = ended
 	}
-	k.ended.Store(record.Name, ids)
+	return changed
 }
 
-// forgetDeleted forgets the ended causes of the alerts that no longer exist.
-func (k *Keeper) forgetDeleted(records []*Record) {
-	for name := range k.ended.Range {
-		if !slices.ContainsFunc(records, func(r *Record) bool { return r.Name == name }) {
-			k.ended.Delete(name)
-		}
-	}
-}
-
-// Causes returns the causes for which an alert is firing, and those that have ended while its
-// notifications cannot be delivered.
-func (k *Keeper) Causes(record *Record) (firing, ended []Cause) {
-	if record.Problem == "" {
-		return record.Firing(), nil
-	}
-
-	known, _ := k.ended.Load(record.Name)
-	ids, _ := known.([]string)
-	for _, cause := range record.Causes {
+// State returns the causes that hold, and those that have ended but whose resolution the receiver has
+// yet to accept.
+func (r *Record) State() (holding, ended []Cause) {
+	for _, cause := range r.Causes {
 		switch {
 		case cause.ID == test:
-		case cause.Over || slices.Contains(ids, cause.ID):
+		case cause.Over || cause.Ended:
 			ended = append(ended, cause)
 		default:
-			firing = append(firing, cause)
+			holding = append(holding, cause)
 		}
 	}
-	return firing, ended
+	return holding, ended
 }

@@ -75,9 +75,6 @@ type Keeper struct {
 	// overflows has, by alert name, the members of the alert's aggregates, which do not fit into its
 	// record. It is reset when leadership is lost.
 	overflows map[string]*overflow
-	// ended has, by alert name, the IDs of the causes that did not hold at the last Look. Requests
-	// read it without lookMu. It is reset when leadership is lost.
-	ended sync.Map
 
 	openMu sync.Mutex // guards openIncidents
 	// openIncidents has copies of the alerts that may have open incidents, so that the next Look can
@@ -131,14 +128,12 @@ func (k *Keeper) Look(ctx context.Context) {
 	if !k.node.Serving() {
 		k.lastHeld = nil
 		k.overflows = nil
-		k.ended.Clear()
 		return
 	}
 
 	k.lookAtSchedules(ctx, documents)
 	k.lookAtBackups(ctx)
 	records := k.loadRecords(documents, now)
-	k.forgetDeleted(records)
 	k.lookAtWarnings(ctx, records, queues)
 
 	// Resolve the incidents of deleted or changed alerts before processAlert runs. An alert that was
@@ -230,7 +225,7 @@ func (k *Keeper) processAlert(
 	// Compare them with the stored causes. A change gets a new notification ID. Otherwise, a
 	// notification that is still undelivered is retried with the same ID.
 	changed := k.updateCauses(record, seen, found, now)
-	k.noteEnded(record, found, now)
+	marked := k.markEnded(record, found, now)
 	repeat := record.repeat(found, now)
 	isNew := func(c Cause) bool { return c.New }
 	hasNews := repeat || slices.ContainsFunc(record.Causes, isNew)
@@ -239,8 +234,9 @@ func (k *Keeper) processAlert(
 	}
 
 	// Without a notification, the record is written only if Checked must be stored, so that an ended
-	// problem is not reported twice, or if an aggregate's count or members have changed.
-	mustStore := anyEnded || restartChecked || recounted
+	// problem is not reported twice, if an aggregate's count or members have changed, or if a cause
+	// has ended or returned.
+	mustStore := anyEnded || restartChecked || recounted || marked
 	if record.Due == "" && !mustStore {
 		return nil
 	}

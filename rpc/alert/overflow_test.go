@@ -27,6 +27,7 @@ func TestRecordWithAggregatesFitsItsDocument(t *testing.T) {
 		total := 0.0
 		for i := range r.Causes {
 			r.Causes[i].New, r.Causes[i].Over, r.Causes[i].SentAt = true, true, now
+			r.Causes[i].Ended = true
 			total += r.Causes[i].Value
 		}
 		put, err := r.Put(0)

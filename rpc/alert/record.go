@@ -136,6 +136,8 @@ type Cause struct {
 	// Over means that the cause is resolved. The cause is removed from the record once the receiver
 	// has accepted the resolution.
 	Over bool `json:"over,omitempty"`
+	// Ended means that the condition did not hold at the last evaluation. Notifications omit it.
+	Ended bool `json:"ended,omitempty"`
 
 	// SentAt is when the receiver was last told of the cause. Notifications omit it.
 	SentAt time.Time `json:"sent_at,omitzero"`
@@ -208,6 +210,7 @@ func (r *Record) forNotification(found []Cause) *Record {
 		cause.recovered = measured == nil || measured.endedAt != 0
 
 		cause.SentAt = time.Time{}
+		cause.Ended = false
 		cause.Latest = 0
 		cause.Members = ""
 		if measured != nil {

@@ -87,7 +87,7 @@ function Row({ alert: a }: { alert: Alert }) {
         {a.causes.length + ended.length === 0 && <AllClear>Not firing</AllClear>}
         {a.causes.length > 0 && <Tag tone="bad">Firing</Tag>}
         <AlertCauses of={a.causes} />
-        {ended.length > 0 && <Tag tone="warn">Ended, not delivered</Tag>}
+        {ended.length > 0 && (a.problem ? <Tag tone="warn">Ended, not delivered</Tag> : <Tag>Ended, resolution pending</Tag>)}
         <AlertCauses of={ended} />
       </td>
       <td class="prose">
