@@ -24,6 +24,14 @@ test("a step's backoff is a retry, and a sleep with such a name is a sleep", () 
   expect(titles(task, [{ ...backoff, backoff: false }])).toEqual(["Attempt 1 started", "Sleeping"]);
 });
 
+test("a run after a step's backoff is a resume, although the journal has only the latest backoff", () => {
+  const failure = (seconds: number) => ({ at: at(seconds), step: "charge", message: "declined", worker_id: "" });
+  const task = { state: "scheduled", reason: "sleeping", started_at: at(188), step_retry_at: at(2000) };
+  const entries = [entry("step", "charge", "failed", 188), { ...entry("sleep", "charge (retry)", "pending", 189), backoff: true }];
+  expect(titles({ ...task, step_errors: [failure(1), failure(189)] }, entries)).toEqual(["Resumed", "Retrying a step"]);
+  expect(titles({ ...task, step_errors: [failure(189)] }, entries)).toEqual(["Attempt 1 started", "Retrying a step"]);
+});
+
 test("a suspension after a failure is neither a manual retry nor a backoff", () => {
   const task = { state: "scheduled", reason: "sleeping", attempt: 1, started_at: at(10), errors };
   expect(titles(task, [entry("sleep", "nap", "pending", 11)])).toEqual(["Attempt 1 failed", "Attempt 2 started", "Sleeping"]);

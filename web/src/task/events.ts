@@ -50,7 +50,11 @@ export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sour
   const effective = requests(changes.filter((record) => !record.error && record.changed > 0));
   const audited = effective.filter((record) => !isRepeat(task, record));
   const repeats = effective.filter((record) => isRepeat(task, record));
-  const waits = entries.filter(isWait);
+  // When the task may have suspended. The journal has only the latest backoff of a step, but each one began with an error.
+  const waits = [
+    ...entries.filter(isWait).map((wait) => unix(wait.started_at)),
+    ...(task.step_errors ?? []).map((error) => unix(error.at)),
+  ];
 
   // The sort is stable, so events with the same time stay in this order.
   const past = [
@@ -296,7 +300,7 @@ function lastWasInterrupted(task: Task): boolean {
 }
 
 /** The events since the last error: a reset of the attempts, and the start of the last lease. */
-function lastStart(task: Task, changes: AuditRecord[], waits: JournalEntry[]): TaskEvent[] {
+function lastStart(task: Task, changes: AuditRecord[], waits: number[]): TaskEvent[] {
   const lastError = task.errors.at(-1);
   if (!startedAfterErrors(task)) {
     // No lease has started since, so a reset may have happened at any time after the error.
@@ -329,7 +333,7 @@ function lastLeaseCounted({ state, attempt, errors }: Task): boolean | undefined
 }
 
 /** The attempt to which the last lease belonged, or undefined if that is uncertain. */
-function attemptOfLastLease(task: Task, waits: JournalEntry[]): number | undefined {
+function attemptOfLastLease(task: Task, waits: number[]): number | undefined {
   // A cancelled task does not say whether it was suspended.
   if (task.state === "cancelled" && waits.length > 0) return undefined;
   const counted = lastLeaseCounted(task);
@@ -337,10 +341,10 @@ function attemptOfLastLease(task: Task, waits: JournalEntry[]): number | undefin
   return counted ? task.attempt : task.attempt + 1;
 }
 
-function startTitle(task: Task, attempt: number | undefined, waits: JournalEntry[]): string {
+function startTitle(task: Task, attempt: number | undefined, waits: number[]): string {
   const failedAt = unix(task.errors.at(-1)?.at);
   const startedAt = unix(task.started_at);
-  const resumed = waits.some((wait) => unix(wait.started_at) > failedAt && unix(wait.started_at) < startedAt);
+  const resumed = waits.some((at) => at > failedAt && at < startedAt);
   if (resumed) return "Resumed";
   return attempt === undefined ? "Started" : `Attempt ${attempt} started`;
 }
