@@ -2,6 +2,9 @@ package rpc
 
 import (
 	"context"
+	"fmt"
+	"math"
+	"slices"
 	"strings"
 
 	"github.com/rowlock/rowlock/raftfsm"
@@ -28,8 +31,12 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 	}
 	for at := max(req.GetAfter(), req.GetBefore()); ; {
 		var part []task.AuditRecord
+		var operations []task.Operation
 		err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
 			part = readAudit(v, req, at, req.GetIncludeKept() || out.GetPartial())
+			if slices.ContainsFunc(part, func(r task.AuditRecord) bool { return startsOperation(&r) }) {
+				operations = v.Operations(0, math.MaxInt32)
+			}
 			if !out.GetPartial() {
 				first, before := v.AuditChain()
 				out.First = first
@@ -47,6 +54,9 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 				continue
 			}
 			record := message.ViewAudit(r)
+			if op := operationOf(r, operations); op != nil {
+				record.Changes = append(record.Changes, fmt.Sprintf("tasks changed by operation %s: %d", op.GetId(), op.GetChanged()))
+			}
 			if out.GetPartial() {
 				record.Hash = nil
 				record.PreviousHash = nil
@@ -73,6 +83,38 @@ func readAudit(v *raftfsm.View, req *pb.ListAuditRequest, at uint64, kept bool) 
 		part = v.KeptAudit(at, auditBatchSize)
 	}
 	return append(part, v.Audit(at, auditBatchSize-len(part))...)
+}
+
+// startOperation precedes the operation's action in the action of a record.
+const startOperation = "start operation "
+
+func startsOperation(r *task.AuditRecord) bool {
+	return strings.HasPrefix(r.Action, startOperation) && r.Changed > 0
+}
+
+// operationOf returns the operation that a record started. A record is written before its operation
+// has an ID, so they are matched by their time, action and queue. The result is nil if the operation
+// is no longer kept, or if several match.
+func operationOf(r *task.AuditRecord, operations []task.Operation) (found *pb.Operation) {
+	if !startsOperation(r) {
+		return nil
+	}
+	queue, _, _ := strings.Cut(task.AuditTargetText(r.Target), ", ")
+	for i := range operations {
+		op := &operations[i]
+		if op.StartedAt != r.Time || (op.Queue != "" && op.Queue != queue) {
+			continue
+		}
+		view := viewOperation(op)
+		if r.Action != startOperation+view.GetAction().String() {
+			continue
+		}
+		if found != nil {
+			return nil
+		}
+		found = view
+	}
+	return found
 }
 
 // auditScope returns the condition for the records that the caller may see, or nil if it may see all.

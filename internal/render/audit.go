@@ -3,6 +3,8 @@ package render
 import (
 	"encoding/hex"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -51,6 +53,18 @@ func (r *AuditRecord) Recorded() (task.AuditRecord, error) {
 	return out, nil
 }
 
+// shownCount returns Changed if it counts tasks, or shows that a command changed nothing. Any other
+// action has 1, or 0 if it is no command, however much it changes.
+func (r *AuditRecord) shownCount() string {
+	namesTasks := strings.HasSuffix(r.Action, " tasks") && r.Action != "hold tasks"
+	countsTasks := namesTasks || slices.Contains([]string{"purge queue", "cancel batch", "cancel workflow"}, r.Action)
+	changedNothing := r.Changed == 0 && r.Outcome == ""
+	if countsTasks || changedNothing {
+		return strconv.FormatUint(uint64(r.Changed), 10)
+	}
+	return "-"
+}
+
 // Audit adds a row for each audit record.
 func Audit(table *Table, list []AuditRecord) {
 	table.Head("at", "who", "from", "action", "target", "changed", "reason", "error", "changes")
@@ -59,7 +73,7 @@ func Audit(table *Table, list []AuditRecord) {
 		if who == "" {
 			who = "-"
 		}
-		table.Row(r.At.Format(time.RFC3339), who, r.From, r.Action, task.AuditTargetText(r.Target), r.Changed, r.Reason, r.Error,
+		table.Row(r.At.Format(time.RFC3339), who, r.From, r.Action, task.AuditTargetText(r.Target), r.shownCount(), r.Reason, r.Error,
 			strings.Join(r.Changes, "; "))
 	}
 }

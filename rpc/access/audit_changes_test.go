@@ -3,8 +3,10 @@ package access_test
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -63,7 +65,7 @@ func TestAuditSaysWhatChanged(t *testing.T) {
 
 			{"EditTasks", `{"corrections":[{"id":"` + id + `", "priority":3, "payload_json":"SECRET"}]}`, "payload_json: set; priority: 3"},
 			{"StartOperation", `{"action":"retry", "rate":7, "selection":{"queue":"mail", "kind":"k", "where":"payload == \"SECRET\""}}`,
-				"rate: 7; selection.kind: k; selection.where: set"},
+				"…rate: 7; selection.kind: k; selection.where: set; tasks changed by"},
 			{"DrainWorker", `{"worker":"` + session + `"}`, "session " + session + ": open → draining"},
 			{"EvictWorker", `{"worker":"` + session + `"}`, "session " + session + ": draining → evicted"},
 		} {
@@ -79,6 +81,24 @@ func TestAuditSaysWhatChanged(t *testing.T) {
 			}
 			if strings.HasSuffix(step.method, "Worker") && !strings.HasPrefix(record.GetTarget(), "worker mail-7,") {
 				t.Errorf("%s has the target %q, want the worker's name", step.method, record.GetTarget())
+			}
+		}
+	})
+}
+
+func TestAuditNamesTheOperationAndItsCount(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		c.do(c.root, "Enqueue", `{"tasks":[{"queue":"a"}, {"queue":"a"}, {"queue":"a"}, {"queue":"b"}, {"queue":"b"}]}`)
+		for _, step := range []struct {
+			queue string
+			tasks int
+		}{{"a", 3}, {"b", 2}, {"a", 0}} {
+			id := c.do(c.root, "StartOperation", `{"action":"delete", "selection":{"queue":%q}}`, step.queue).at("operation", "id")
+			time.Sleep(5 * time.Second) // fixed wait: in fake time
+			want := fmt.Sprintf("tasks changed by operation %s: %d", id, step.tasks)
+			if got := c.latestAudit(c.root).GetChanges(); !slices.Contains(got, want) {
+				t.Errorf("got the changes %q, want %q", got, want)
 			}
 		}
 	})

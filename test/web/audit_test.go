@@ -40,6 +40,8 @@ func TestAuditLogSaysWhatChanged(t *testing.T) {
 	call(t, http.MethodPut, address+"v1/schedules/digest", token, schedule, "")
 	session := openSession(t, address, root, "mail-7", "mail.out", 600)
 	call(t, http.MethodPost, address+"v1/workers/"+session+":drain", team, `{}`, "")
+	call(t, http.MethodPost, address+"v1/tasks", token, `{"tasks": [{"queue": "ship"}, {"queue": "ship"}]}`, "")
+	call(t, http.MethodPost, address+"v1/operations", token, `{"action": "delete", "selection": {"queue": "ship"}}`, "")
 
 	b := signedIn(t, address, token)
 	b.visit(t, "#/access")
@@ -50,6 +52,7 @@ func TestAuditLogSaysWhatChanged(t *testing.T) {
 	b.gone(t, ", changes:")
 	b.see(t, "task.payload: set")
 	b.gone(t, "confidential")
+	b.until(t, "the operation's count", `document.querySelector('tr:has(a[href^="#/operations/"]) .n')?.textContent === "2"`)
 	b.inspect(t, "audit-changes")
 	b.click(t, "worker mail-7")
 	b.see(t, "zone-of-mail-7")

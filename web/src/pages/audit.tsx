@@ -3,8 +3,8 @@
 import { ScrollText } from "lucide";
 import { useState } from "preact/hooks";
 import { get } from "../api";
-import { targetNames } from "../audit-target";
-import { count, num } from "../format";
+import { changedTasks, operationIn, targetNames } from "../audit-target";
+import { count } from "../format";
 import type { Failure } from "../http";
 import { keepAge, useHeld, usePoll } from "../query";
 import { go, href, type Route } from "../route";
@@ -96,7 +96,7 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
                 <th>User</th>
                 <th>Action</th>
                 <th>Target</th>
-                <th class="n">Changed</th>
+                <th class="n">Tasks changed</th>
               </tr>
             </thead>
             <tbody>
@@ -124,14 +124,14 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
                     {r.changes.length > 0 && (
                       <ul class="audit-changes">
                         {r.changes.map((change) => (
-                          <li key={change}>{change}</li>
+                          <Change key={change} text={change} />
                         ))}
                       </ul>
                     )}
                     {r.reason && <div class="faint">“{r.reason}”</div>}
                     {r.error && <div class="error">{r.error}</div>}
                   </td>
-                  <td class="n spare">{num(r.changed) > 0 ? count(r.changed) : <span class="faint">–</span>}</td>
+                  <td class="n spare">{changedTasks(r) > 0 ? count(changedTasks(r)) : <span class="faint">–</span>}</td>
                 </tr>
               ))}
             </tbody>
@@ -151,6 +151,11 @@ function Records({ of: filter, setFilter }: { of: AuditFilter; setFilter: (next:
 }
 
 const capital = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
+
+function Change({ text }: { text: string }) {
+  const operation = operationIn(text);
+  return <li>{operation ? <a href={href(["operations", operation.id])}>{text}</a> : text}</li>;
+}
 
 const pages: Record<string, string> = {
   task: "tasks",
