@@ -107,7 +107,7 @@ func TestAuditOfRequestWithoutCommands(t *testing.T) {
 			t.Fatal(out, err)
 		}
 		list, err := pb.NewAccessServiceClient(m.Conn).ListAudit(m.Ctx(), &pb.ListAuditRequest{After: new(uint64)})
-		if err != nil || len(list.GetRecords()) != 1 || list.GetRecords()[0].GetTarget() != "task "+none {
+		if err != nil || len(list.GetRecords()) != 1 || task.AuditTargetText(list.GetRecords()[0].GetTarget()) != "task "+none {
 			t.Errorf("the audit has %v, %v", list.GetRecords(), err)
 		}
 	})

@@ -97,7 +97,7 @@ func TestLastUseOfATokenIsTrue(t *testing.T) {
 		crashAfterUse("after a much later use, whose follower has died", c.Others(c.Leader())[0])
 
 		expect("after a request", useAt(c.Leader()))
-		time.Sleep(70 * time.Second) // fixed wait: in fake time, until the first use is stored, so that the next one is not due at once
+		time.Sleep(10 * time.Second) // fixed wait: in fake time; the stored use stays recent, so the next one is not due at once
 		follower := c.Others(c.Leader())[0]
 		usedAt := useAt(follower)
 		expect("after a request that a follower served", usedAt)
