@@ -53,7 +53,8 @@ func TestChangesSkipWhatAColleagueChanged(t *testing.T) {
 	for _, action := range []string{"Cancel", "Delete"} {
 		t.Run(action+" selected", func(t *testing.T) {
 			ids := enqueue(t, strings.ToLower(action), 1)
-			s.visit(t, "#/operations") // clears the selection
+			s.do(t, chromedp.Reload()) // removes the notifications, which would cover the button
+			s.ready(t)
 			s.visit(t, "#/tasks?queue="+strings.ToLower(action))
 			s.clickOn(t, "a row", `document.querySelector("tbody .box input")`)
 			s.clickInBar(t, action)
