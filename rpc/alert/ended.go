@@ -1,17 +1,18 @@
 package alert
 
-import "time"
+import (
+	"time"
+
+	"github.com/rowlock/rowlock/task"
+)
 
 // A cause stays in its record until the receiver has accepted its resolution, which is ResolveDelay
 // after its end at the earliest. The record says that it has ended, so that every member knows.
 
-// levelEnded is the feature level from which records have Cause.Ended.
-const levelEnded = 14
-
 // markEnded sets Ended in the causes that this Look has not found to hold, and clears it in the others.
 // It reports whether that changed the record.
 func (k *Keeper) markEnded(record *Record, found []Cause, now time.Time) (changed bool) {
-	if k.node.Status().FeatureLevel < levelEnded {
+	if k.node.Status().FeatureLevel < task.LevelEndedCauses {
 		return false
 	}
 

@@ -50,7 +50,7 @@ type Alert struct {
 	OmitOutput bool `protobuf:"varint,21,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
 	// Fire when a queue's health has a failing_warning, hung_warning, breaker_warning or batch_warning.
 	QueueWarnings *bool `protobuf:"varint,22,opt,name=queue_warnings,json=queueWarnings,proto3,oneof" json:"queue_warnings,omitempty"`
-	// The causes that have ended while notifications cannot be delivered. They are not in causes.
+	// The causes that have ended, and whose resolution is not delivered yet. They are not in causes.
 	EndedCauses   []*AlertCause `protobuf:"bytes,23,rep,name=ended_causes,json=endedCauses,proto3" json:"ended_causes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
