@@ -114,7 +114,7 @@ type slowConn struct{ net.Conn }
 
 func (c slowConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b[:min(len(b), 1000)])
-	time.Sleep(time.Duration(n) * 20 * time.Microsecond)
+	time.Sleep(time.Duration(n) * 20 * time.Microsecond) // fixed wait: the simulated server is slow
 	return n, err
 }
 

@@ -55,9 +55,9 @@ func TestNoFieldIsLost(t *testing.T) {
 	apifields.Check(t, convert[Status, pb.GetStatusResponse], omitted{
 		"members use them to form a cluster": "GetStatusResponse.founded GetStatusResponse.self Member.server_id",
 		"they diagnose servers, which is the command line's job": `GetStatusResponse.timeline GetStatusResponse.archive
-			GetStatusResponse.condition GetStatusResponse.wall_time`,
+			GetStatusResponse.condition GetStatusResponse.wall_time Member.problem`,
 	})
-	apifields.Check(t, convert[WorkerInfo, pb.Worker], nil)
+	apifields.Check(t, convert[WorkerInfo, pb.Worker], omitted{"Workers lists only open sessions": "Worker.lost_at Worker.lost_reason"})
 	apifields.Check(t, convert[WorkflowInfo, pb.Workflow], nil)
 }
 
