@@ -1,6 +1,7 @@
 // The dialog that creates or edits an alert.
 
-import { get, put } from "./api";
+import { put } from "./api";
+import { findInList } from "./listing";
 import { readName } from "./name";
 import type { Alert } from "./schema";
 import { Form, show } from "./ui/dialog";
@@ -12,11 +13,6 @@ export const newAlert = () => show((close) => <AlertForm close={close} />);
 export const editAlert = (alert: Alert) => show((close) => <AlertForm alert={alert} close={close} />);
 
 const formats = { json: "JSON", slack: "Slack", alertmanager: "Alertmanager", pagerduty: "PagerDuty" };
-
-async function findAlert(name: string, cursor = ""): Promise<Alert | undefined> {
-  const { alerts, next_cursor } = await get("alerts", { limit: 1000, cursor });
-  return alerts.find((a) => a.name === name) ?? (next_cursor ? findAlert(name, next_cursor) : undefined);
-}
 
 const fieldsOf = (alert: Alert | undefined) => ({
   queues: alert?.queues.join(", ") ?? "",
@@ -52,7 +48,7 @@ function storedSettings({ queues, schedules, failure_rate, age_seconds, dead_let
 function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
   const named = useDraft({ name: alert?.name ?? "" });
   const name = readName(named.values.name);
-  const read = () => findAlert(name);
+  const read = () => findInList("alerts", (page) => page.alerts.find((a) => a.name === name));
   const { values, bind, changes, merge, claim } = useEdit(alert, { what: "alert", read, fieldsOf, settingsOf });
   const run = async () => {
     if (!alert) await claim(name, { queues: [], schedules: [], ...changes, webhook: changes.url } as Alert);

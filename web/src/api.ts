@@ -65,10 +65,6 @@ export const post = caller("post");
 export const put = caller("put");
 export const del = caller("delete");
 
-/** Like post, with a reason for the audit log. */
-export const postWithReason = <R extends ApiRoute<"post">>(route: R, params: Params<"post", R>, reason: string) =>
-  send({ ...buildRequest("post", route, params), reason }) as Promise<Result<"post", R>>;
-
 /** Returns an ID that makes a request safe to retry. Unlike randomUUID, getRandomValues works without TLS. */
 export function requestID(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(12)), (b) => b.toString(16).padStart(2, "0")).join("");

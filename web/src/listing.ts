@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { get, type Result } from "./api";
 import { useGet, usePoll } from "./query";
 
-type ListRoute = "workflows" | "batches" | "schedules" | "operations" | "queues";
+type ListRoute = "workflows" | "batches" | "schedules" | "operations" | "queues" | "alerts" | "tokens" | "quotas";
 
 const pageSize = 100;
 const maxPages = 50;
@@ -16,6 +16,16 @@ interface Options<Item> {
   reversed?: boolean;
   /** The filter that the server applies to schedules. */
   filter?: { paused: boolean };
+}
+
+/** Reads the pages of a list until `find` returns an item. */
+export async function findInList<R extends ListRoute, Item>(route: R, find: (page: Result<"get", R>) => Item | undefined) {
+  for (let cursor = ""; ; ) {
+    const page = await get(route as ListRoute, { limit: 1000, cursor });
+    const item = find(page as Result<"get", R>);
+    cursor = page.next_cursor;
+    if (item || !cursor) return item;
+  }
 }
 
 type ItemsOf<Item> = (page: unknown) => Item[];

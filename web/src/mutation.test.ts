@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { Failure } from "./http";
-import { useMutation } from "./mutation";
+import { unlessRemoved, useMutation } from "./mutation";
 import { renderHook } from "./testing";
 
 test("an intent runs once and keeps its request ID while its outcome is unknown", async () => {
@@ -20,4 +20,30 @@ test("an intent runs once and keeps its request ID while its outcome is unknown"
   }
   expect(ids[1]).toBe(ids[0]);
   expect(new Set(ids).size).toBe(3);
+});
+
+test("a change of the input after a lost response can apply twice, and a repetition cannot", async () => {
+  const hook = renderHook(() => useMutation(() => Promise.reject(new Failure("504", 504, "unreachable"))));
+  hook.current.mutate();
+  await vi.waitFor(() => expect(hook.current.error).toBeDefined());
+  expect(hook.current.mayApplyTwice).toBe(false);
+  hook.current.reset();
+  await vi.waitFor(() => expect(hook.current.mayApplyTwice).toBe(true));
+});
+
+test("a removal that finds nothing succeeds only after a lost response", async () => {
+  const [missing, lost] = [new Failure("missing", 404, "not_found"), new Failure("504", 504, "unreachable")];
+  const failures = [missing, lost, missing];
+  const outcomes: string[] = [];
+  const hook = renderHook(() =>
+    useMutation((_, repeated) => Promise.reject(failures.shift()).catch(unlessRemoved(repeated)), {
+      onSuccess: () => outcomes.push("removed"),
+      onError: (e) => outcomes.push(e.message),
+    }),
+  );
+  for (const attempts of [1, 2, 3]) {
+    hook.current.mutate();
+    await vi.waitFor(() => expect(outcomes).toHaveLength(attempts));
+  }
+  expect(outcomes).toEqual(["missing", "504", "removed"]);
 });

@@ -74,7 +74,7 @@ export function TaskRow({ task: t, queue = true, held, focused, children, ...res
 }
 
 /** Returns the start of a payload on one line. The payload may be truncated in the middle of a character. */
-export function payloadPreview(t: Task): string {
+function payloadPreview(t: Task): string {
   if (!t.payload) return "";
   if (isStoredElsewhere(t.payload)) return "Payload stored elsewhere";
   if (isEncrypted(t.payload)) return "Encrypted payload";

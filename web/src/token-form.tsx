@@ -2,8 +2,9 @@
 
 import { Plus, X } from "lucide";
 import { useState } from "preact/hooks";
-import { get, post, put } from "./api";
+import { post, put } from "./api";
 import { Failure, toFailure } from "./http";
+import { findInList } from "./listing";
 import { readName } from "./name";
 import type { Grant, Token } from "./schema";
 import { session } from "./session";
@@ -83,10 +84,7 @@ function Rotate({ of: t, close }: { of: Token; close: () => void }) {
   );
 }
 
-async function findToken(name: string, cursor = ""): Promise<Token | undefined> {
-  const { tokens, next_cursor } = await get("tokens", { limit: 1000, cursor });
-  return tokens.find((t) => t.name === name) ?? (next_cursor ? findToken(name, next_cursor) : undefined);
-}
+const findToken = (name: string) => findInList("tokens", (page) => page.tokens.find((t) => t.name === name));
 
 function Change({ of: t, close }: { of: Named; close: () => void }) {
   // All grants are one setting, because merging them could restore access that another admin has just removed.

@@ -36,7 +36,7 @@ export const LoadingTarget = ({ of: { error, read } }: { of: LoadedTarget }) =>
   error ? <Problem error={error} /> : <p class="faint">Loading tasks…{read > 0 && ` ${count(read)} so far.`}</p>;
 
 /** Tasks that a change would not affect, and why. The reason follows "3 tasks are left out:". */
-export interface Exclusion {
+interface Exclusion {
   applies: (task: Task) => boolean;
   why: string;
 }

@@ -15,7 +15,7 @@ export type Target = ({ tasks: Task[] } | { search: SearchParams }) & { changed?
 /** The states in which a task can be edited or moved. */
 export const editable: TaskState[] = ["scheduled", "blocked", "pending", "dead_letter"];
 
-export const maxTasks = 50_000;
+const maxTasks = 50_000;
 const maxPayloadBytes = 128 << 20;
 
 /** How many requests for single tasks are in flight at a time. */

@@ -2,6 +2,7 @@
 
 import { useMemo, useState } from "preact/hooks";
 import { count, duration } from "../format";
+import { trim } from "../name";
 import type { Task } from "../schema";
 import { unix, useNow } from "../time";
 import { Button, Panel, Problem } from "../ui/basics";
@@ -32,7 +33,7 @@ export function StepsPanel({ task, journal }: { task: Task; journal: LoadedJourn
   const [{ filter, query, page }, setView] = useState({ filter: "all", query: "", page: 0 });
   const rows = useMemo(() => journalRows(entries, task.step_errors), [entries, task.step_errors]);
   const tabs = useMemo(() => {
-    const named = rows.filter((r) => r.entry.name.toLowerCase().includes(query.toLowerCase()));
+    const named = rows.filter((r) => r.entry.name.toLowerCase().includes(trim(query).toLowerCase()));
     return filters.map(({ id, name, accepts }) => ({ id, name, rows: named.filter(accepts) }));
   }, [rows, query]);
   const matches = tabs.find((tab) => tab.id === filter)?.rows ?? [];

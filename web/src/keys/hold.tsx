@@ -1,10 +1,10 @@
 // Holding tasks, and lifting a hold or a circuit breaker.
 
 import { Play } from "lucide";
-import { get, post } from "../api";
+import { get } from "../api";
 import { num } from "../format";
 import { nameText, readName } from "../name";
-import { requireQueue } from "../queue/existing";
+import { changeQueue } from "../queue/change";
 import { href } from "../route";
 import type { Breaker, Hold, HoldTarget } from "../schema";
 import { ActionButton } from "../ui/action";
@@ -39,8 +39,7 @@ function HoldForm({ queue, target, close }: { queue: string; target: HoldTarget 
   const chosen = target ?? (isNamed ? { [values.scope]: readName(values.name) } : { whole_queue: true });
   const run = async (request_id: string) => {
     const for_seconds = optionalNumber(values.minutes, 60);
-    await requireQueue(queue);
-    await post("queues/{name}:hold", { name: queue, target: chosen, for_seconds, reason: values.reason, request_id });
+    await changeQueue("queues/{name}:hold", { name: queue, target: chosen, for_seconds, reason: values.reason, request_id });
     const idle = await matchesNothing(queue, chosen).catch(() => false);
     note(`Holding ${targetText(chosen)}${idle ? ", but no pending or running task has it." : ""}`, idle);
   };
@@ -84,8 +83,7 @@ export interface Restriction {
 export function LiftButton({ queue, of: { target, hold, breaker } }: { queue: string; of: Restriction }) {
   const ended = [breaker && "the breaker", hold && "the hold"].filter(Boolean).join(" and ");
   const run = async (request_id: string) => {
-    await requireQueue(queue);
-    const { lifted } = await post("queues/{name}:lift", { name: queue, target, request_id });
+    const { lifted } = await changeQueue("queues/{name}:lift", { name: queue, target, request_id });
     note(`${lifted ? `Lifted ${ended}` : "There is no hold or open breaker"} on ${targetText(target)}`, !lifted);
   };
   return (

@@ -3,6 +3,7 @@
 import { KeyRound, Pencil, Plus, RotateCw, Trash2 } from "lucide";
 import { del } from "../api";
 import { count, plural } from "../format";
+import { unlessRemoved } from "../mutation";
 import { useGet } from "../query";
 import { go, href, type Route } from "../route";
 import type { Grant, Token, TokenSecret } from "../schema";
@@ -11,6 +12,7 @@ import { changeGrants, newToken, rotateToken } from "../token-form";
 import { showStillValid } from "../token-notice";
 import { Button, Empty, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { ask } from "../ui/dialog";
+import { note } from "../ui/notes";
 import { Tabs } from "../ui/tabs";
 import { Audit } from "./audit";
 import "./access.css";
@@ -173,6 +175,9 @@ const revoke = (t: Token, own: boolean) =>
     ),
     action: "Revoke",
     danger: true,
-    run: async () => showStillValid(t.name, (await del("tokens/{name}", { name: t.name })).still_valid),
-    done: `Revoked ${t.name}`,
+    async run(_, repeated) {
+      const response = await del("tokens/{name}", { name: t.name }).catch(unlessRemoved(repeated));
+      showStillValid(t.name, response?.still_valid);
+      note(response ? `Revoked ${t.name}` : `Revoked ${t.name}. Any tokens that it created are still valid.`);
+    },
   });

@@ -4,6 +4,7 @@ import { editAlert, newAlert } from "../alert-form";
 import { del, post } from "../api";
 import { count, duration, plural } from "../format";
 import { AllClear } from "../health/verdict";
+import { unlessRemoved } from "../mutation";
 import { useGet } from "../query";
 import type { Alert } from "../schema";
 import { ActionButton } from "../ui/action";
@@ -74,7 +75,7 @@ function Row({ alert: a }: { alert: Alert }) {
       text: "Its webhook will receive no more notifications.",
       action: "Delete",
       danger: true,
-      run: () => del("alerts/{name}", { name }),
+      run: (_, repeated) => del("alerts/{name}", { name }).catch(unlessRemoved(repeated)),
       done: `Deleted ${name}`,
     });
   return (

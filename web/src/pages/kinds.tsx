@@ -4,6 +4,7 @@ import { GroupTable } from "../activity/groups";
 import { spanParameter } from "../activity/range";
 import { RangeTabs, useRange } from "../activity/range-tabs";
 import { ActivitySection } from "../activity/section";
+import { trim } from "../name";
 import { href, type Route } from "../route";
 import { dayTime } from "../time";
 import { Page, Panel } from "../ui/basics";
@@ -36,7 +37,7 @@ function AllKinds({ route }: { route: Route }) {
         flush
         actions={<a href={tasksInRange("failed", {}, range)}>Failed tasks</a>}
       >
-        <GroupTable range={range} subject={{}} by={by} filter={filter} />
+        <GroupTable range={range} subject={{}} by={by} filter={trim(filter)} />
       </Panel>
     </Page>
   );

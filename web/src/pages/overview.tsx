@@ -9,6 +9,7 @@ import { backlogTrend, rate, sum } from "../activity/series";
 import { brief, count, duration, formatRates, num } from "../format";
 import { HealthPanel } from "../health/panel";
 import { useGet } from "../query";
+import { DeadLetterCount } from "../queue/dead-letter-queue";
 import { byHealth, QueueMarks } from "../queue-marks";
 import { useQuotas } from "../quota/limits";
 import { QuotaMark } from "../quota/marks";
@@ -166,7 +167,9 @@ function BusiestQueues({ queues }: { queues: Queue[] }) {
               <td class="n">{q.oldest_pending_at ? brief(Math.max(0, Math.floor(now - unix(q.oldest_pending_at)))) : "–"}</td>
               <td class="n">{count(q.running)}</td>
               <td class="n">{count(q.scheduled)}</td>
-              <td class="n">{num(q.dead_letter) ? <a href={href("dead-letters", { queue: q.name })}>{count(q.dead_letter)}</a> : "0"}</td>
+              <td class="n">
+                <DeadLetterCount of={q} />
+              </td>
               <td class="n">{q.workers}</td>
             </tr>
           ))}

@@ -5,6 +5,7 @@ import { post } from "../api";
 import { filterURL, showTasks } from "../filter";
 import { count, duration, num, plural } from "../format";
 import { Finding } from "../health/verdict";
+import { unlessRemoved } from "../mutation";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
 import type { Worker } from "../schema";
@@ -35,7 +36,17 @@ function Marks({ of: w }: { of: Worker }) {
 
 const whyLost = (w: Worker) => (w.lost_reason === "evicted" ? "Evicted by an operator" : "Stopped sending heartbeats");
 
-const queuesOf = (w: Worker) => w.info?.queues.map((q) => q.queue).join(", ") ?? "";
+/** The first two cells of a worker's row. */
+function Identity({ of: w }: { of: Worker }) {
+  return (
+    <>
+      <th scope="row">
+        <a href={href(["workers", w.session_id])}>{w.info?.worker_id || w.session_id}</a> <Marks of={w} /> <Labels of={w.info?.labels} />
+      </th>
+      <td class="prose">{w.info?.queues.map((q) => q.queue).join(", ")}</td>
+    </>
+  );
+}
 
 /** How many of the attempts that the worker has ended have failed. */
 function Failures({ of: { outcomes } }: { of: Worker }) {
@@ -71,22 +82,8 @@ function All({ route }: { route: Route }) {
     <Page title="Workers" actions={<SearchField route={route} label="Find a worker" />}>
       {!data ? (
         <Pending error={error} />
-      ) : data.workers.length === 0 && (search || data.lost.length > 0) ? (
-        <Panel flush>
-          <p class="none">
-            {search ? "No connected workers match." : hidesWorkers() ? "No workers are visible." : "No workers are connected."}{" "}
-            {hidesWorkers() && hidden}
-          </p>
-        </Panel>
-      ) : data.workers.length === 0 && hidesWorkers() ? (
-        <Empty icon={Cpu} title="No workers are visible">
-          <p>{hidden}</p>
-        </Empty>
-      ) : data.workers.length === 0 ? (
-        <Empty icon={Cpu} title="No workers are connected">
-          <p>A worker runs tasks by starting a program, requesting a URL or calling a handler in your code.</p>
-          <Command text="rowlock worker --queues hello --exec 'tr a-z A-Z'" />
-        </Empty>
+      ) : all.length === 0 ? (
+        <NoWorkers searched={search !== ""} />
       ) : (
         <Panel flush>
           <div class="scroll">
@@ -104,11 +101,7 @@ function All({ route }: { route: Route }) {
               <tbody>
                 {shown.map((w) => (
                   <tr key={w.session_id}>
-                    <th scope="row">
-                      <a href={href(["workers", w.session_id])}>{w.info?.worker_id || w.session_id}</a> <Marks of={w} />{" "}
-                      <Labels of={w.info?.labels} />
-                    </th>
-                    <td class="prose">{queuesOf(w)}</td>
+                    <Identity of={w} />
                     <td class="n">{count(w.running)}</td>
                     <td class="n">
                       <Failures of={w} />
@@ -139,6 +132,21 @@ function All({ route }: { route: Route }) {
   );
 }
 
+function NoWorkers({ searched }: { searched: boolean }) {
+  if (searched || hidesWorkers())
+    return (
+      <Empty icon={Cpu} title={searched ? "No connected workers match" : "No workers are visible"}>
+        {hidesWorkers() && <p>{hidden}</p>}
+      </Empty>
+    );
+  return (
+    <Empty icon={Cpu} title="No workers are connected">
+      <p>A worker runs tasks by starting a program, requesting a URL or calling a handler in your code.</p>
+      <Command text="rowlock worker --queues hello --exec 'tr a-z A-Z'" />
+    </Empty>
+  );
+}
+
 function Lost({ workers, total }: { workers: Worker[]; total: number }) {
   return (
     <Panel title={`Lost workers (${count(total)})`} flush>
@@ -156,10 +164,7 @@ function Lost({ workers, total }: { workers: Worker[]; total: number }) {
           <tbody>
             {workers.map((w) => (
               <tr key={w.session_id}>
-                <th scope="row">
-                  <a href={href(["workers", w.session_id])}>{w.info?.worker_id || w.session_id}</a> <Labels of={w.info?.labels} />
-                </th>
-                <td class="prose">{queuesOf(w)}</td>
+                <Identity of={w} />
                 <td class="prose">{whyLost(w)}</td>
                 <td class="n">{count(w.running)}</td>
                 <td class="n">
@@ -173,6 +178,28 @@ function Lost({ workers, total }: { workers: Worker[]; total: number }) {
     </Panel>
   );
 }
+
+const drain = (worker: string, name: string) =>
+  ask({
+    title: `Drain ${name}?`,
+    text: "The worker will stop leasing tasks, finish its running tasks and exit.",
+    action: "Drain",
+    run: () => post("workers/{worker}:drain", { worker }),
+    done: `Draining ${name}`,
+  });
+
+const evict = (worker: string, name: string) =>
+  ask({
+    title: `Evict ${name}?`,
+    text: "Use this only for a worker that is dead. Its tasks are requeued immediately, so they may run twice if it is still alive. Started tasks that allow one worker death become dead letters instead.",
+    action: "Evict",
+    danger: true,
+    async run(_, repeated) {
+      const response = await post("workers/{worker}:evict", { worker }).catch(unlessRemoved(repeated));
+      const dead = response?.dead_letter_ids.length;
+      note(dead ? `Evicted ${name}, which left ${plural(dead, "dead letter")}` : `Evicted ${name}`);
+    },
+  });
 
 function One({ id }: { id: string }) {
   const now = useNow();
@@ -199,38 +226,11 @@ function One({ id }: { id: string }) {
         !w.lost_at && (
           <>
             {!w.draining && (
-              <Button
-                needs="DrainWorker"
-                icon={LogOut}
-                onClick={() =>
-                  ask({
-                    title: `Drain ${name}?`,
-                    text: "The worker will stop leasing tasks, finish its running tasks and exit.",
-                    action: "Drain",
-                    run: () => post("workers/{worker}:drain", { worker: w.session_id }),
-                    done: `Draining ${name}`,
-                  })
-                }
-              >
+              <Button needs="DrainWorker" icon={LogOut} onClick={() => drain(w.session_id, name)}>
                 Drain
               </Button>
             )}
-            <Button
-              needs="EvictWorker"
-              icon={PlugZap}
-              onClick={() =>
-                ask({
-                  title: `Evict ${name}?`,
-                  text: "Use this only for a worker that is dead. Its tasks are requeued immediately, so they may run twice if it is still alive. Started tasks that allow one worker death become dead letters instead.",
-                  action: "Evict",
-                  danger: true,
-                  run: async () => {
-                    const dead = (await post("workers/{worker}:evict", { worker: w.session_id })).dead_letter_ids.length;
-                    note(dead ? `Evicted ${name}, which left ${plural(dead, "dead letter")}` : `Evicted ${name}`);
-                  },
-                })
-              }
-            >
+            <Button needs="EvictWorker" icon={PlugZap} onClick={() => evict(w.session_id, name)}>
               Evict
             </Button>
           </>

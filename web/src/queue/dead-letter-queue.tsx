@@ -1,7 +1,23 @@
-import { num, plural } from "../format";
+import { count, num, plural } from "../format";
 import { Finding } from "../health/verdict";
 import { useQueues } from "../listing";
 import { href } from "../route";
+import type { Queue } from "../schema";
+
+/** A queue's dead letters, for a table. If they go to a dead-letter queue, it links to that queue instead of showing 0. */
+export function DeadLetterCount({ of: { name, dead_letter, settings } }: { of: Queue }) {
+  const own = num(dead_letter) > 0 && <a href={href("dead-letters", { queue: name })}>{count(dead_letter)}</a>;
+  const queue = settings.dead_letter_queue;
+  if (!queue) return own || "0";
+  return (
+    <>
+      {own}{" "}
+      <a href={href("dead-letters", { queue })} title={`New dead letters go to ${queue}`}>
+        {own ? "+ elsewhere" : "Elsewhere"}
+      </a>
+    </>
+  );
+}
 
 /** Says where a queue's dead letters go, if it has a dead-letter queue. Its own count does not include them. */
 export function DeadLetterQueueFinding({ queue }: { queue: string }) {

@@ -2,7 +2,6 @@
 
 import { Pause, Play } from "lucide";
 import { may } from "../access";
-import { post, postWithReason } from "../api";
 import { Finding } from "../health/verdict";
 import { usePoll } from "../query";
 import type { AuditRecord, Queue } from "../schema";
@@ -11,7 +10,7 @@ import { Button, When } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
 import { useDraft } from "../ui/draft";
 import { TextField } from "../ui/field";
-import { requireQueue } from "./existing";
+import { changeQueue } from "./change";
 import { pauseRecords } from "./pause-records";
 import "./pause.css";
 
@@ -25,7 +24,7 @@ export function PauseButton({ of: { name, paused, draining }, small = false }: {
         small={small}
         icon={Play}
         {...named("Resume")}
-        run={(request_id) => requireQueue(name).then(() => post("queues/{name}:resume", { name, request_id }))}
+        run={(request_id) => changeQueue("queues/{name}:resume", { name, request_id })}
         done={`Resumed ${name}`}
       >
         {!small && "Resume"}
@@ -54,7 +53,7 @@ function PauseForm({ name, close }: { name: string; close: () => void }) {
       title={`Pause ${name}`}
       action="Pause"
       close={close}
-      run={(request_id) => requireQueue(name).then(() => postWithReason("queues/{name}:pause", { name, request_id }, reason))}
+      run={(request_id) => changeQueue("queues/{name}:pause", { name, request_id }, reason)}
       done={`Paused ${name}. It still accepts tasks.`}
     >
       <TextField label="Reason" hint="Optional. The queue's operators and admins can read it." problem={problem} {...bind("reason")} />

@@ -1,8 +1,9 @@
 // The dialog that creates a quota or changes its limits.
 
-import { get, put } from "../api";
+import { put } from "../api";
 import { draftOf, joinRate, rateSettings } from "../keys/rate";
 import { RateFields } from "../keys/rate-fields";
+import { findInList } from "../listing";
 import { readName } from "../name";
 import type { Quota } from "../schema";
 import { Form, show } from "../ui/dialog";
@@ -36,7 +37,7 @@ const settingsOf = (f: ReturnType<typeof fieldsOf>) => ({
 function QuotaForm({ quota, close }: { quota: Quota | undefined; close: () => void }) {
   const named = useDraft({ pattern: quota?.pattern ?? "" });
   const pattern = readName(named.values.pattern);
-  const read = async () => (await get("quotas", { limit: 1000 })).quotas.find((q) => q.pattern === pattern);
+  const read = () => findInList("quotas", (page) => page.quotas.find((q) => q.pattern === pattern));
   const { values, bind, changes, edited, merge, claim } = useEdit(quota, { what: "quota", read, fieldsOf, settingsOf });
   const run = async () => {
     if (!quota && !edited) throw new Error("Enter at least one limit.");

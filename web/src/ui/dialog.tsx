@@ -2,9 +2,9 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { useMutation } from "../mutation";
+import { type Run, useMutation } from "../mutation";
 import { Store, useStore } from "../store";
-import { Button } from "./basics";
+import { Button, Warning } from "./basics";
 import { FormErrors } from "./field";
 import { note } from "./notes";
 import { restate, type Wording } from "./refusal";
@@ -84,7 +84,7 @@ interface Question {
   text?: ComponentChildren;
   action: string;
   danger?: boolean;
-  run: (requestID: string) => Promise<unknown>;
+  run: Run;
   done?: string;
 }
 
@@ -142,6 +142,7 @@ export function Form({ title, action, danger, blocked, close, run, done, refused
           {refusal.text}
         </p>
       )}
+      {mutation.mayApplyTwice && <Warning>Your earlier attempt may have succeeded. Submitting this form is a separate request.</Warning>}
       <footer>
         <Button onClick={close}>Cancel</Button>
         <Button
