@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -45,6 +47,10 @@ func newWaits(p *pool, tasks rowlockv1.TaskServiceClient, watch rowlockv1.WatchS
 
 // wait returns the response that ends a wait.
 func (w *waits) wait(ctx context.Context, wait *rowlockv1.TaskWait) (*rowlockv1.WaitTaskResponse, error) {
+	if _, ok := metadata.FromOutgoingContext(ctx); ok { // it may have credentials, which a shared request would lack
+		return w.waitAlone(ctx, wait)
+	}
+
 	began := time.Now()
 	count := w.inProgress.Add(1)
 	defer w.inProgress.Add(-1)
@@ -62,6 +68,15 @@ func (w *waits) wait(ctx context.Context, wait *rowlockv1.TaskWait) (*rowlockv1.
 		}
 		count = w.inProgress.Load()
 	}
+}
+
+// waitAlone is like wait, but makes all requests with ctx.
+func (w *waits) waitAlone(ctx context.Context, wait *rowlockv1.TaskWait) (*rowlockv1.WaitTaskResponse, error) {
+	if resp, err := w.longPoll(ctx, waitRequest(wait)); !hasTooManyWaiters(err) {
+		return resp, err
+	}
+	check := func() (*rowlockv1.WaitTaskResponse, error) { return w.check(ctx, wait) }
+	return poll(ctx, check, (*rowlockv1.WaitTaskResponse).GetDone)
 }
 
 // longPoll repeats a request until it is done or fails.

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/client"
@@ -200,6 +201,20 @@ func TestSharedWaitsCountAgainstLongPolls(t *testing.T) {
 	if got := longPolls(); got != 1 {
 		t.Errorf("during 255 other waits: got %d long polls, want 1", got)
 	}
+}
+
+func TestAWaitWithMetadataDoesNotShare(t *testing.T) {
+	c := newCrowd(t, client.Config{})
+	id := c.add(1)[0]
+	c.cancel(id)
+	if err := receive(t, c.start(metadata.AppendToOutgoingContext(t.Context(), "tenant", "a"), id)); err != nil {
+		t.Fatal(err)
+	}
+	c.locked(func() {
+		if c.asked > 0 {
+			t.Error("the wait was answered by a request without its metadata")
+		}
+	})
 }
 
 func TestSharedWaitsForCheckpoints(t *testing.T) {
