@@ -1,3 +1,4 @@
+import { AsyncResource } from "node:async_hooks";
 import { clearTimeout, performance, setTimeout } from "./clock.js";
 import { RowlockError } from "./errors.js";
 import type { ApiTask } from "./info.js";
@@ -42,6 +43,9 @@ const LONGEST_PAUSE = 2_000;
 const SILENCE = 1_000;
 /** Longer timers would fire at once. */
 const LONGEST_TIMER = 2 ** 31 - 1;
+
+/** The context in which the SDK was loaded. A poll in a waiter's context would inherit its task, its trace and perhaps its token. */
+const neutral = new AsyncResource("rowlock.waits");
 
 /**
  * Calls `expire` at a deadline, and `giveUp` once `responses` has then stopped growing. It returns a function that cancels both.
@@ -144,7 +148,7 @@ export class SharedWaits {
     if (this.#polling || this.#waiters.size === 0) return;
     const gathering = Math.min(this.#waiters.size * PAUSE_PER_WAIT, SHORTEST_PAUSE); // for more urgent waiters
     const pause = this.#urgent.size > 0 ? gathering : Math.ceil(this.#nextRound() - performance.now());
-    this.#timer = setTimeout(() => void this.#poll(), Math.max(pause, 0));
+    this.#timer = neutral.runInAsyncScope(() => setTimeout(() => void this.#poll(), Math.max(pause, 0)));
   }
 
   #nextRound(): number {

@@ -1,5 +1,6 @@
 // Waits beyond the 256 that have a long poll each.
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { Socket } from "node:net";
 import { describe, it, type TestContext } from "node:test";
@@ -107,6 +108,20 @@ describe("many waits", { timeout: 120_000 }, () => {
       await client.wait(ended);
       assert.equal(longPolls, wanted);
     }
+  });
+
+  it("share no caller's context, which may select its token", async (t) => {
+    const tenant = new AsyncLocalStorage<string>();
+    const tenants = new Set<string | undefined>();
+    const token = (): string => {
+      tenants.add(tenant.getStore());
+      return "token";
+    };
+    const client = await crowd(t, server.client({ token }));
+    const { id } = await direct.enqueue("never", undefined, { queue: "context" });
+    await direct.cancel(id);
+    await tenant.run("a", () => client.wait(id));
+    assert.deepEqual([...tenants], [undefined]);
   });
 
   it("poll less often while nothing ends", async (t) => {
