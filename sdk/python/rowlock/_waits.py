@@ -28,13 +28,18 @@ MAX_EXPLAINED = 16  # a wait that begins during this many others logs nothing
 LONGEST_CHECK_PAUSE = 8.0  # of a wait that shared requests keep failing for
 
 
+def deadline(timeout: errors.Duration | None) -> float:
+    """Return when a timeout that begins now ends, on the monotonic clock."""
+    return math.inf if timeout is None else time.monotonic() + errors.seconds(timeout)
+
+
 class Wait:
     """A wait for the end of a task, or for its checkpoint. `path` is the task's, and `fields` is a `TaskWait` of the API."""
 
-    def __init__(self, path: str, fields: Message, timeout: errors.Duration | None, retry_for: float) -> None:
+    def __init__(self, path: str, fields: Message, until: float, retry_for: float) -> None:
         self._path, self.fields, self._retry_for = path, fields, retry_for
         self.began = time.monotonic()
-        self.until = math.inf if timeout is None else self.began + errors.seconds(timeout)
+        self.until = until
 
     def long_poll(self, longest: float, explain: bool) -> Plan[Message]:
         """Make long polls until the wait is over. With `explain`, log why the task does not start."""
@@ -167,11 +172,11 @@ async def arun(caller: Caller, wait: Wait, run_double: Callable[[Plan[Any]], Awa
         waits.in_progress.discard(wait)
 
 
-def look_up(caller: Caller, plan: Plan[T], timeout: errors.Duration | None) -> T:
+def look_up(caller: Caller, plan: Plan[T], until: float) -> T:
     """Run the plan that finds the task of a wait."""
     if not isinstance(caller, Transport):
         return _plan.run(caller, plan)
-    return _of(caller).short_call(caller, plan, math.inf if timeout is None else time.monotonic() + errors.seconds(timeout))
+    return _of(caller).short_call(caller, plan, until)
 
 
 def close(caller: Caller) -> None:

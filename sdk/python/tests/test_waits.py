@@ -6,6 +6,7 @@ import asyncio
 import gc
 import json
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
@@ -22,6 +23,7 @@ from rowlock import (
     Worker,
     _aio,
     _member,
+    _waits,
     _wire,
     task,
 )
@@ -91,6 +93,16 @@ class ManyWaits(CommandTest):
             self.work(len(receipts))
             self.assertEqual(list(results), list(range(len(receipts))))
         self.assertLessEqual(connections.call_count, 300)
+
+    def test_the_time_in_the_queue_of_lookups_counts_towards_the_timeout(self) -> None:
+        with (
+            Client(self.server.address) as client,
+            mock.patch.object(_waits._of(client._caller), "_short_calls") as turns,
+            mock.patch.object(client._caller, "call", wraps=client._caller.call) as call,
+        ):
+            turns.acquire.side_effect = lambda timeout: time.sleep(0.2) is None
+            self.assertRaises(NotFoundError, client.wait, timeout=0.2, queue=self.queue, unique="missing")
+        self.assertEqual(call.call_args.kwargs["retry_for"], _waits.SHORTEST_WAIT)
 
     def test_a_stream_of_waits_shares(self) -> None:
         receipts = self.add(1500)
