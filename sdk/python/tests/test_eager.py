@@ -16,13 +16,14 @@ from tests.conformance import eventually
 ran = []
 
 
-@task
+# Other modules define tasks of the same names, and the last definition of a kind handles it.
+@task(qualified=True)
 def note(value: object) -> object:
     ran.append(value)
     return value
 
 
-@task(max_attempts=3)
+@task(max_attempts=3, qualified=True)
 def fail() -> None:
     raise ValueError("broken")
 
@@ -82,8 +83,8 @@ class Eager(unittest.TestCase):
 
     def test_a_kind_of_another_program(self):
         with self.assertLogs("rowlock") as logs:
-            self.client.enqueue("elsewhere")
-        self.assertIn("'elsewhere'", logs.output[0])
+            self.client.enqueue("of_another_program")
+        self.assertIn("'of_another_program'", logs.output[0])
         self.assertEqual(note.enqueue(1).result(), 1)
 
     def test_handlers_enqueue_from_any_thread(self):
