@@ -72,7 +72,9 @@ func (g *Guard) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { g.keepSynchronized(ctx) })
-	background.Go(func() { g.keepLastUses(ctx) })
+	if g.On() {
+		background.Go(func() { g.keepLastUses(ctx) })
+	}
 	for _, issuer := range g.cfg.Issuers {
 		background.Go(func() { issuer.keepKeysCurrent(ctx) })
 	}
