@@ -37,8 +37,10 @@ const (
 	urgentSuspectAfter, urgentProbeTimeout = 200 * time.Millisecond, 450 * time.Millisecond
 	// frozenAfter is the response time beyond which a server counts as frozen instead of slow.
 	frozenAfter = 3 * time.Second
-	// A probe is also sent whenever callsPerProbe calls have begun, if at least as many are waiting.
-	callsPerProbe = 256
+	// While burstCalls are waiting, a probe is also sent whenever callsPerProbe calls have begun. The
+	// scheduler reorders calls and probes, so some gaps are several times as long.
+	burstCalls    = 256
+	callsPerProbe = 32
 )
 
 // livenessMonitor detects a server that has stopped responding while calls are waiting for it.
@@ -97,7 +99,7 @@ func (p *pendingCall) begin() {
 		l.suspected = 0
 	}
 	l.begun++
-	if l.begun%callsPerProbe == 0 && len(l.waiting) >= callsPerProbe {
+	if l.begun%callsPerProbe == 0 && len(l.waiting) >= burstCalls {
 		go l.probe()
 	}
 	if !l.measuring { // calls share one timer, because starting one per call would wake another thread
