@@ -382,7 +382,8 @@ func (d *Doctor) checkUnresponsive(ctx context.Context, ids []string) {
 	// After an error, the finding about the leader still names the voters.
 	resp, _ := rowlockv1.NewClusterServiceClient(conn).GetStatus(ctx, &rowlockv1.GetStatusRequest{Probe: true})
 	for _, m := range resp.GetMembers() {
-		if m.GetProblem() != "" && slices.Contains(ids, m.GetId()) {
+		unresponsive := m.GetProblem() != "" && m.GetProblem() != members.Replaced
+		if unresponsive && slices.Contains(ids, m.GetId()) {
 			fix := "restart it if it hangs; otherwise check its log, and the network between the members"
 			d.add(Bad, "member", m.GetId(), fix, "%s cannot reach it: %s", resp.GetNodeId(), m.GetProblem())
 		}

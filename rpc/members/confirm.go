@@ -12,6 +12,9 @@ import (
 // leader's own polls.
 const confirmTimeout = 2 * time.Second
 
+// Replaced is the problem of a member whose address a server with other data now has.
+const Replaced = "a different member responds at its address"
+
 // Confirm calls the members that have no known problem, and corrects the entries of those that have
 // failed. It skips the member whose server ID is own.
 func (p *Peers) Confirm(ctx context.Context, list []raftfsm.MemberState, own string) {
@@ -30,7 +33,7 @@ func (p *Peers) Confirm(ctx context.Context, list []raftfsm.MemberState, own str
 				m.Problem = err.Error()
 			case d.ServerID != m.Member.ServerID:
 				m.Healthy = false
-				m.Problem = "a different member responds at its address"
+				m.Problem = Replaced
 			case d.Condition != nil && !d.Condition.Follows:
 				m.Healthy = false
 				m.Condition = d.Condition
