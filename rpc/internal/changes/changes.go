@@ -114,7 +114,11 @@ func isNested(field protoreflect.FieldDescriptor) bool {
 func valueOf(field protoreflect.FieldDescriptor, v protoreflect.Value) value {
 	switch x := v.Interface().(type) {
 	case string:
-		return value{text: Quote(x), hidden: !slices.Contains(shownText, field.Name())}
+		if !slices.Contains(shownText, field.Name()) {
+			return value{text: x, hidden: true}
+		}
+		shown := min(len(x), maxValueBytes) // the request may not be validated yet, and quoting multiplies its size
+		return value{text: Quote(x[:shown]) + x[shown:]}
 	case []byte:
 		return value{text: string(x), hidden: true}
 	case float64:
