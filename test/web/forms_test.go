@@ -266,7 +266,7 @@ func TestSignalThatNothingWaitsFor(t *testing.T) {
 	startWorker(t, s.client, worker.Config{Queues: map[string]int{"durable": 1}}, handlers{"refund": refund})
 	s.startDurable(t, "refund")
 	s.inState(t, "Waiting for signal")
-	for _, signal := range [][2]string{{"aproval", "The task is not waiting for “aproval”"}, {"approval ", "Sent the signal"}} {
+	for _, signal := range [][2]string{{"sign-off", "The task is not waiting for “sign-off”"}, {"approval ", "Sent the signal"}} {
 		s.click(t, "Send signal")
 		s.fill(t, "Payload", "1")
 		s.fill(t, "Name", signal[0]+kb.Enter)
