@@ -132,8 +132,11 @@ func TestSecondAttemptToCreate(t *testing.T) {
 		b.confirm(t, "Save")
 		b.see(t, "Your earlier attempt created the quota shop.*")
 		b.closed(t)
-		b.click(t, "Edit")
-		b.until(t, "only the second limit", `[...document.querySelectorAll("dialog input")].map((i) => i.value).join("") === "4"`)
+		stored := ask[string](t, b, `fetch("v1/quotas", {headers: {Authorization: "Bearer `+root+`"}})
+			.then((r) => r.json()).then(({quotas: [{limits}]}) => limits.queues + " and " + limits.schedules)`)
+		if stored != "0 and 4" {
+			t.Errorf("the limits of queues and schedules are %s, want only the second", stored)
+		}
 	})
 
 	t.Run("unchanged token", func(t *testing.T) {
