@@ -213,8 +213,9 @@ func leaveWatch(ctx context.Context, c call) error {
 	return err
 }
 
+// awaitTarget holds a request open. Calls of Wait would share theirs.
 func awaitTarget(ctx context.Context, c call) error {
-	_, err := c.client.Wait(ctx, c.targets[0])
+	_, err := c.client.WaitUntilLeft(ctx, c.targets[0], client.Pending)
 	return err
 }
 
