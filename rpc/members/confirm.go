@@ -12,9 +12,6 @@ import (
 // leader's own polls.
 const confirmTimeout = 2 * time.Second
 
-// Replaced is the problem of a member whose address a server with other data now has.
-const Replaced = "a different member responds at its address"
-
 // Confirm calls the members that have no known problem, and corrects the entries of those that have
 // failed. It skips the member whose server ID is own.
 func (p *Peers) Confirm(ctx context.Context, list []raftfsm.MemberState, own string) {
@@ -33,7 +30,7 @@ func (p *Peers) Confirm(ctx context.Context, list []raftfsm.MemberState, own str
 				m.Problem = err.Error()
 			case d.ServerID != m.Member.ServerID:
 				m.Healthy = false
-				m.Problem = Replaced
+				m.Problem = raftfsm.ErrMemberReplaced.Error()
 			case d.Condition != nil && !d.Condition.Follows:
 				m.Healthy = false
 				m.Condition = d.Condition
