@@ -34,7 +34,7 @@ func NewReader(r io.Reader) io.Reader {
 
 // Text converts b to UTF-8 without a byte order mark. If b is not valid text, it returns a LineError.
 func Text(b []byte) ([]byte, error) {
-	b, err := io.ReadAll(NewReader(bytes.NewReader(b)))
+	b, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,6 @@
 package taskfile
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -102,10 +101,6 @@ func (p *parser) addDefaults(m protoreflect.Message) {
 
 // Parse parses and validates a single task, which must name its queue.
 func Parse(text []byte) (*rowlockv1.NewTask, error) {
-	// The conversion costs more than parsing, and an outbox's relay has one text for each row.
-	if bytes.HasPrefix(text, []byte("{")) && input.CheckText(text) == nil {
-		return parse(text, "")
-	}
 	text, err := input.Text(text)
 	if err != nil {
 		return nil, err
