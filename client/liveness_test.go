@@ -102,7 +102,7 @@ func TestFrozenServerEndsStreamAsUnavailable(t *testing.T) {
 	}
 }
 
-// slowListener accepts connections that are read at 50 kB/s, as by a server that is short of processor time.
+// slowListener accepts connections that are read at 50 kB/s, as by an overloaded server.
 type slowListener struct{ net.Listener }
 
 func (l slowListener) Accept() (net.Conn, error) {
