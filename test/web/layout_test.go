@@ -70,7 +70,7 @@ func TestLongNamesFit(t *testing.T) {
 	}
 	for _, place := range []string{
 		"", "tasks", "tasks?queue=" + long, "tasks/" + dead, "tasks/" + waiting.ID, "dead-letters", "dead-letters?queue=" + long,
-		"queues", "queues/" + long, "kinds", "schedules", "schedules/" + long, "workflows", "workflows/" + flow.WorkflowID,
+		"queues", "queues/" + long, "kinds", "schedules", "workflows", "workflows/" + flow.WorkflowID,
 		"batches", "batches/" + batch.ID, "workers", "workers/" + long, "quotas", "access/audit", "operations",
 	} {
 		s.visit(t, "#/"+place)
@@ -80,6 +80,9 @@ func TestLongNamesFit(t *testing.T) {
 	s.click(t, "Delete")
 	s.see(t, "Scanned")
 	check("operation")
+	s.visit(t, "#/schedules/"+long)
+	s.until(t, "the failed run's button", `document.querySelector("table .button")`)
+	check("history")
 	s.visit(t, "#/dead-letters?queue="+long)
 	s.click(t, "Retry all")
 	s.see(t, "such as")

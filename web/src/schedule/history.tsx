@@ -118,7 +118,7 @@ function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule:
   const seconds = run?.duration_seconds || outcome?.seconds;
   return (
     <tr>
-      <td>{t.nominal_at && <span title={dateTime(t.nominal_at)}>{dayTime(t.nominal_at, zoneOf(s))}</span>}</td>
+      <td class="words">{t.nominal_at && <span title={dateTime(t.nominal_at)}>{dayTime(t.nominal_at, zoneOf(s))}</span>}</td>
       <td class="prose">
         <Tag tone={tones[t.outcome]}>{word(t.outcome)}</Tag> {t.origin !== "tick" && <span class="faint">{t.origin}</span>}
         {t.message && (
@@ -131,7 +131,7 @@ function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule:
       </td>
       <td>{outcome && <State of={shownState(outcome.state, run)} />}</td>
       <td class="n">{seconds !== undefined && <span data-is="Duration">{duration(seconds)}</span>}</td>
-      <td>
+      <td class="words">
         {fired && link} {failed && <RetryButton of={s} run={t} small />}
         {t.nominal_at && t.origin === "tick" && (t.outcome === "missed" || t.outcome === "skipped") && (
           <Button
