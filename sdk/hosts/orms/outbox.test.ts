@@ -68,7 +68,7 @@ for (const [name, connect] of Object.entries(libraries)) {
   });
 }
 
-it("delivers from the URL's schema, and from the search path if that schema has no table", async (t) => {
+it("delivers from the URL's schema, and fails if that schema has no table", async (t) => {
   const host = startPostgres(t);
   const pool = new pg.Pool({ host, user: "app", database: "postgres" });
   const inShop = new Outbox({ table: "shop.rowlock_outbox" });
@@ -77,10 +77,10 @@ it("delivers from the URL's schema, and from the search path if that schema has 
   await outbox.enqueue(pool, receipt.of(1));
   await inShop.enqueue(pool, [receipt.of(2), receipt.of(3)]);
   await pool.end();
-  for (const [schema, enqueued] of Object.entries({ shop: 2, other: 1 })) {
-    const delivered = await server.deliverOutbox(`postgresql://app@/postgres?schema=${schema}&host=${host}`);
-    assert.deepEqual(delivered, { enqueued, rejected: 0 });
-  }
+  const deliver = (schema: string) => server.deliverOutbox(`postgresql://app@/postgres?schema=${schema}&host=${host}`);
+  await assert.rejects(deliver("other"), /has no table other\.rowlock_outbox/);
+  assert.deepEqual(await deliver("shop"), { enqueued: 2, rejected: 0 });
+  assert.deepEqual(await deliver("public"), { enqueued: 1, rejected: 0 });
 });
 
 it("commits and rolls back a task with a transaction of Knex", async (t) => {
