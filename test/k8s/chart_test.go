@@ -13,12 +13,14 @@ import (
 	"strings"
 	"testing"
 
-	"helm.sh/helm/v3/pkg/chart"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
-	"helm.sh/helm/v3/pkg/lint"
-	"helm.sh/helm/v3/pkg/lint/support"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/common/util"
+	chart "helm.sh/helm/v4/pkg/chart/v2"
+	"helm.sh/helm/v4/pkg/chart/v2/lint"
+	"helm.sh/helm/v4/pkg/chart/v2/lint/support"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	chartutil "helm.sh/helm/v4/pkg/chart/v2/util"
+	"helm.sh/helm/v4/pkg/engine"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
@@ -46,12 +48,12 @@ func loadChart(t *testing.T) *chart.Chart {
 // Unless the values list workers, it adds the pool of the plain manifests.
 func render(t *testing.T, values string) (map[string]string, error) {
 	t.Helper()
-	given, err := chartutil.ReadValues([]byte(values))
+	given, err := common.ReadValues([]byte(values))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if given["workers"] == nil {
-		plain, err := chartutil.ReadValuesFile("testdata/manifests.yaml")
+		plain, err := common.ReadValuesFile("testdata/manifests.yaml")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,8 +61,8 @@ func render(t *testing.T, values string) (map[string]string, error) {
 	}
 
 	c := loadChart(t)
-	capabilities := chartutil.DefaultCapabilities.Copy()
-	all, err := chartutil.ToRenderValues(c, given, chartutil.ReleaseOptions{Name: "rowlock", Namespace: "rowlock", IsInstall: true}, capabilities)
+	capabilities := common.DefaultCapabilities.Copy()
+	all, err := util.ToRenderValues(c, given, common.ReleaseOptions{Name: "rowlock", Namespace: "rowlock", IsInstall: true}, capabilities)
 	if err != nil {
 		return nil, err // the schema rejects the values
 	}
@@ -113,7 +115,7 @@ func TestRendered(t *testing.T) {
 }
 
 func TestLint(t *testing.T) {
-	for _, m := range lint.AllWithKubeVersion(deploy+"/helm", map[string]any{}, "rowlock", &chartutil.DefaultCapabilities.KubeVersion).Messages {
+	for _, m := range lint.RunAll(deploy+"/helm", map[string]any{}, "rowlock", lint.WithKubeVersion(&common.DefaultCapabilities.KubeVersion)).Messages {
 		if m.Severity >= support.WarningSev {
 			t.Errorf("%s", m)
 		}
@@ -349,14 +351,14 @@ func TestChartAsDependency(t *testing.T) {
 			t.Fatal(err)
 		}
 		shop.AddDependency(loadChart(t))
-		given, err := chartutil.ReadValues([]byte(strings.Replace(blocks[2], "enabled: true", "enabled: "+enabled, 1)))
+		given, err := common.ReadValues([]byte(strings.Replace(blocks[2], "enabled: true", "enabled: "+enabled, 1)))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := chartutil.ProcessDependencies(shop, given); err != nil {
 			t.Fatal(err)
 		}
-		all, err := chartutil.ToRenderValues(shop, given, chartutil.ReleaseOptions{Name: "shop", Namespace: "shop", IsInstall: true}, nil)
+		all, err := util.ToRenderValues(shop, given, common.ReleaseOptions{Name: "shop", Namespace: "shop", IsInstall: true}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

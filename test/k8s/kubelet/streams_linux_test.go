@@ -10,11 +10,9 @@ import (
 	"net/http"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
 	protocols "k8s.io/apimachinery/pkg/util/remotecommand"
-	terminal "k8s.io/client-go/tools/remotecommand"
-	"k8s.io/kubelet/pkg/cri/streaming/portforward"
-	"k8s.io/kubelet/pkg/cri/streaming/remotecommand"
+	"k8s.io/cri-streaming/pkg/streaming/portforward"
+	"k8s.io/cri-streaming/pkg/streaming/remotecommand"
 	utilexec "k8s.io/utils/exec"
 )
 
@@ -65,18 +63,18 @@ func (c *cluster) serveKubelet() {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		remotecommand.ServeExec(w, r, p, p.Name, p.UID, p.container.Name, r.URL.Query()["command"], options, waitTimeout, waitTimeout,
+		remotecommand.ServeExec(w, r, p, p.Name, string(p.UID), p.container.Name, r.URL.Query()["command"], options, waitTimeout, waitTimeout,
 			protocols.SupportedStreamingProtocols)
 	})
 	route("/portForward/{namespace}/{pod}", func(p *pod, w http.ResponseWriter, r *http.Request) {
-		portforward.ServePortForward(w, r, p, p.Name, p.UID, &portforward.V4Options{}, waitTimeout, waitTimeout, portforward.SupportedProtocols)
+		portforward.ServePortForward(w, r, p, p.Name, string(p.UID), &portforward.V4Options{}, waitTimeout, waitTimeout, portforward.SupportedProtocols)
 	})
 	c.serveTLS(kubeletPort, mux)
 }
 
 // ExecInContainer implements remotecommand.Executor.
-func (p *pod) ExecInContainer(_ context.Context, _ string, _ types.UID, _ string, args []string, stdin io.Reader, stdout, stderr io.WriteCloser,
-	_ bool, _ <-chan terminal.TerminalSize, _ time.Duration,
+func (p *pod) ExecInContainer(_ context.Context, _, _, _ string, args []string, stdin io.Reader, stdout, stderr io.WriteCloser,
+	_ bool, _ <-chan remotecommand.TerminalSize, _ time.Duration,
 ) error {
 	command, err := p.start(p.alive, args, stdin, stdout, stderr)
 	if err != nil {
@@ -89,7 +87,7 @@ func (p *pod) ExecInContainer(_ context.Context, _ string, _ types.UID, _ string
 }
 
 // PortForward implements portforward.PortForwarder.
-func (p *pod) PortForward(ctx context.Context, _ string, _ types.UID, port int32, stream io.ReadWriteCloser) error {
+func (p *pod) PortForward(ctx context.Context, _, _ string, port int32, stream io.ReadWriteCloser) error {
 	conn, err := p.sandbox.dial(ctx, "tcp", fmt.Sprint("127.0.0.1:", port))
 	if err != nil {
 		return err

@@ -1,9 +1,7 @@
 // helm-unittest has a module of its own, because it needs another version of the Kubernetes libraries than the tests.
 module github.com/rowlock/rowlock/test/k8s/unittest
 
-go 1.26.8
-
-require github.com/helm-unittest/helm-unittest v1.1.2 // indirect
+go 1.27.0
 
 require (
 	dario.cat/mergo v1.0.2 // indirect
@@ -35,6 +33,7 @@ require (
 	github.com/gobwas/glob v0.2.3 // indirect
 	github.com/google/gnostic-models v0.7.1 // indirect
 	github.com/google/uuid v1.6.0 // indirect
+	github.com/helm-unittest/helm-unittest v1.1.2 // indirect
 	github.com/huandu/xstrings v1.5.0 // indirect
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/json-iterator/go v1.1.12 // indirect
