@@ -68,11 +68,22 @@ func FlagGroups(cmd *cobra.Command) (groups []FlagGroup) {
 	}
 	add := func(flag *pflag.Flag) {
 		section := slices.IndexFunc(names, func(n *regexp.Regexp) bool { return n.MatchString(flag.Name) })
-		all[max(section, 0)].Flags.AddFlag(flag)
+		all[max(section, 0)].Flags.AddFlag(ForHelp(flag))
 	}
 	cmd.LocalFlags().VisitAll(add)
 	cmd.InheritedFlags().VisitAll(add)
 	return slices.DeleteFunc(all, func(g FlagGroup) bool { return !g.Flags.HasAvailableFlags() })
+}
+
+// ForHelp returns a flag as the help lists it. pflag would add "[=true|false]" to every boolean
+// flag, so such a flag is copied without its method IsBoolFlag.
+func ForHelp(flag *pflag.Flag) *pflag.Flag {
+	if flag.Value.Type() != "bool" {
+		return flag
+	}
+	listed := *flag
+	listed.Value = struct{ pflag.Value }{flag.Value}
+	return &listed
 }
 
 // abridge returns the flags of a command's short help, and the number of flags that it omits. The

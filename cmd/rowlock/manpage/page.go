@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
 // name returns the name of a command's page, such as rowlock-task-list.
@@ -86,7 +88,7 @@ func options(b *bytes.Buffer, title string, flags *pflag.FlagSet) {
 			return
 		}
 		alone := pflag.NewFlagSet("", pflag.ContinueOnError)
-		alone.AddFlag(f)
+		alone.AddFlag(cli.ForHelp(f))
 		// A line of pflag's help has the flag, three spaces, and the description with the default.
 		spelled, usage, _ := strings.Cut(strings.TrimSpace(alone.FlagUsages()), "   ")
 		fmt.Fprintf(b, ".TP\n\\fB%s\\fR\n%s\n", escape(spelled), escape(strings.Join(strings.Fields(usage), " ")))
