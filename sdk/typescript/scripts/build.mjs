@@ -1,14 +1,12 @@
 // Builds dist as ESM and as CommonJS, with type declarations.
 import { execFileSync } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { buildSync } from "esbuild";
 
-const root = fileURLToPath(new URL("..", import.meta.url));
-process.chdir(root);
+process.chdir(`${import.meta.dirname}/..`);
 rmSync("dist", { recursive: true, force: true });
 
-const tsc = fileURLToPath(new URL("../node_modules/typescript/bin/tsc", import.meta.url));
+const tsc = "node_modules/typescript/bin/tsc";
 const formats = {
   esm: ["--module", "nodenext"],
   cjs: ["--module", "commonjs", "--moduleResolution", "bundler"],
@@ -19,11 +17,13 @@ for (const [format, flags] of Object.entries(formats)) {
   });
 }
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
+// These files say why tsc cannot compile them to CommonJS.
 buildSync({
-  entryPoints: ["src/worker/load-module.ts"],
-  outfile: "dist/cjs/worker/load-module.js",
+  entryPoints: ["src/worker/load-module.ts", "src/xchacha.ts"],
+  outdir: "dist/cjs",
+  bundle: true,
   platform: "node",
-  target: "node20",
+  target: "node26",
   format: "cjs",
   sourcemap: true,
 });
@@ -35,7 +35,7 @@ for (const [name, entry] of Object.entries(programs)) {
     entryPoints: [`src/worker/${entry}.ts`],
     bundle: true,
     platform: "node",
-    target: "node20",
+    target: "node26",
     format: "cjs",
     minifySyntax: true,
     minifyWhitespace: true,

@@ -1,7 +1,9 @@
 // XChaCha20-Poly1305, as in draft-irtf-cfrg-xchacha-03: ChaCha20-Poly1305 with a subkey, which HChaCha20 derives from the key and
 // the first 16 bytes of the nonce. For large values, the runtime's cipher is several times as fast as one in JavaScript.
+//
+// The CommonJS build bundles @noble/ciphers into this file, because it is an ES module, which Jest cannot `require` without a flag.
 import { createCipheriv, createDecipheriv } from "node:crypto";
-import { hchacha, xchacha20poly1305 } from "@noble/ciphers/chacha";
+import { hchacha, xchacha20poly1305 } from "@noble/ciphers/chacha.js";
 
 /** The size of the tag that follows the ciphertext. */
 export const TAG = 16;

@@ -11,7 +11,7 @@ import * as current from "@rowlock/sdk";
 import * as currentTesting from "@rowlock/sdk/testing";
 import { buildSync } from "esbuild";
 import { z } from "zod";
-import { checkout } from "./release.js";
+import { checkout, dependencies } from "./release.js";
 
 type Sdk = Pick<typeof current, "task"> & Pick<typeof currentTesting, "TestClient">;
 
@@ -123,7 +123,7 @@ function load(sources: string): Sdk {
     outfile,
     bundle: true,
     platform: "node",
-    nodePaths: ["node_modules"],
+    ...dependencies,
     logLevel: "error",
   });
   return createRequire(import.meta.url)(outfile);

@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { it } from "node:test";
 import { Client, handle, sandboxed, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { z } from "zod";
 import fail from "./failures-handler.js";
 import { until } from "./programs.js";

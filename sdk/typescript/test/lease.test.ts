@@ -51,7 +51,7 @@ describe("a worker whose session is short", { timeout: 240_000 }, () => {
     await lines.next(); // it watches
     await client.enqueue(compute, 0);
     await beginning;
-    const t = await client.wait((await lines.next()).value);
+    const t = await client.wait((await lines.next()).value as string);
     assert.deepEqual([t.state, t.attempt, t.retryCount], ["completed", 1, 0]);
     assert.deepEqual(ran, [0, 1]);
     await worker.stop();

@@ -5,7 +5,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { afterEach, describe, it, type TestContext } from "node:test";
 import { Client, type ErrorCode, RowlockError, task } from "@rowlock/sdk";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { freePort } from "./server.js";
 
 interface Seen {

@@ -9,6 +9,12 @@ import { buildSync } from "esbuild";
 const root = fileURLToPath(new URL("../../../../", import.meta.url));
 const commit = readFileSync(`${root}.ci/released`, "utf8").trim().split(/\s/).at(-1);
 
+/** Resolves the last release's imports to the installed packages. Version 2 of @noble/ciphers requires the file extension. */
+export const dependencies = {
+  nodePaths: ["node_modules"],
+  alias: { "@noble/ciphers/chacha": "@noble/ciphers/chacha.js" },
+};
+
 /** Extracts the sources of the last release into a directory. */
 export function checkout(directory: string): void {
   const archive = execFileSync("git", ["archive", `${commit}:sdk/typescript/src`], { cwd: root, maxBuffer: 1 << 26 });
@@ -23,7 +29,7 @@ export function buildRelease(directory: string): typeof sdk {
     const { outputFiles } = buildSync({
       ...options,
       entryPoints: [join(directory, entry)],
-      nodePaths: ["node_modules"],
+      ...dependencies,
     });
     return outputFiles[0]?.text ?? "";
   };

@@ -19,7 +19,7 @@ import {
   type WorkerConfig,
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
 import { serverForFile } from "./server.js";

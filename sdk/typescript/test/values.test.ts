@@ -26,7 +26,7 @@ import {
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import { type } from "arktype";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import * as v from "valibot";
 import { z } from "zod";
 
