@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -137,10 +136,6 @@ func execute(t *testing.T, program string, args ...string) {
 func startNights(t *testing.T, members *cluster.Cluster) (nights []*night) {
 	dir := t.TempDir()
 	sdks := must(filepath.Abs("../../../sdk"))(t)
-	must(0, errors.Join(os.MkdirAll(dir+"/node_modules/@rowlock", 0o700), os.Symlink(sdks+"/typescript", dir+"/node_modules/@rowlock/sdk"),
-		os.WriteFile(dir+"/package.json", []byte(`{"type": "module"}`), 0o600)))(t)
-	execute(t, "node", sdks+"/typescript/node_modules/typescript/bin/tsc", "--ignoreConfig", "--noCheck", "--noResolve", "--target", "es2022",
-		"--module", "es2022", "--rootDir", sdks+"/typescript/examples/billing", "--outDir", dir, sdks+"/typescript/examples/billing/worker.ts")
 
 	var urls []string
 	for _, member := range members.Members {
@@ -149,7 +144,7 @@ func startNights(t *testing.T, members *cluster.Cluster) (nights []*night) {
 	for language, command := range map[string][]string{
 		"go":         {must(process.BuildTool(t.Context(), dir, "./examples/go/billing"))(t)},
 		"python":     {*tools + "/python/bin/python", sdks + "/python/examples/billing.py"},
-		"typescript": {"node", dir + "/worker.js"},
+		"typescript": {"node", sdks + "/typescript/examples/billing/worker.ts"},
 	} {
 		n := &night{
 			name: "billing-" + language, command: command, rejects: true, invoices: map[int]int{}, stalled: map[string]bool{},

@@ -2,7 +2,7 @@
 import { Client, sandboxed, task } from "@rowlock/sdk";
 
 const render = task<{ pages: number }, string>("render", { queue: "renders", maxAttempts: 1 });
-const renderer = sandboxed(render, new URL("./handlers/render.js", import.meta.url));
+const renderer = sandboxed(render, new URL("./handlers/render.ts", import.meta.url));
 
 const rowlock = new Client({ logger: null });
 const endless = await rowlock.enqueue(render, { pages: -1 }, { timeout: "1s" });

@@ -210,7 +210,7 @@ export class Member implements Pool {
     this.#probing = true;
     const request = { method: "GET", path: "/healthz", token: undefined, body: "", signal: undefined };
     // An idle connection may have been closed a moment ago, so one failure on it proves nothing.
-    for (let attempts = this.#idle.length > 0 ? 2 : 1; this.heardAt < start && this.#busy.size > 0; ) {
+    for (let attempts = this.#idle.length > 0 ? 2 : 1; this.heardAt < start && this.#busy.size > 0;) {
       const failure = await this.send({ ...request, timeout: this.#probeTimeout }, true).then(
         () => undefined,
         (e: NoResponse) => e,

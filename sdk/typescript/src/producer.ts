@@ -86,7 +86,7 @@ export class Producer {
   /** Enqueues a list in as many requests as needed. If the servers accepted none, it throws instead of returning receipts. */
   async many(tasks: string[], { signal, requestId }: CallOptions): Promise<Receipt[]> {
     const chunks: Chunk[] = [];
-    for (let from = 0; from < tasks.length; ) {
+    for (let from = 0; from < tasks.length;) {
       const to =
         requestId === undefined
           ? chunkEnd(tasks, from, (t) => t.length, this.#maxBytes)

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { it } from "node:test";
 import { type Client, type Duration, RetryAfter, Snooze, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { serverForFile } from "./server.js";
+import { serverForFile } from "./server.ts";
 
 const timeout = 120_000;
 const { client } = await serverForFile();

@@ -9,7 +9,7 @@ import { setImmediate as settle } from "node:timers/promises";
 mock.timers.enable({ apis: ["setTimeout"] });
 syncBuiltinESMExports();
 const { combine, Permanent, RetryAfter, Snooze, Stopped } = await import("@rowlock/sdk");
-const internal = (path: string) => import(new URL(`../../dist/esm/${path}.js`, import.meta.url).href);
+const internal = (path: string) => import(new URL(`../dist/esm/${path}.js`, import.meta.url).href);
 const { asCurrent, connect } = await internal("worker/running");
 const { failed } = await internal("worker/outcome");
 let now = 0;

@@ -8,9 +8,9 @@ import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { combine, currentTask, Permanent, RowlockError, sandboxed, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
-import { sizeOfCall } from "./combine-handler.js";
-import { startProgram, until } from "./programs.js";
-import { Server, serverForFile } from "./server.js";
+import { sizeOfCall } from "./combine-handler.ts";
+import { startProgram, until } from "./programs.ts";
+import { Server, serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile();
 
@@ -155,7 +155,7 @@ describe("combine", { timeout: 240_000, concurrency: true }, () => {
   }
 
   it("calls at once in a sandbox", async () => {
-    const boxed = sandboxed(task("boxed", { queue: "boxes" }), new URL("./combine-handler.js", import.meta.url));
+    const boxed = sandboxed(task("boxed", { queue: "boxes" }), new URL("./combine-handler.ts", import.meta.url));
     const receipt = await client.enqueue(boxed);
     await client.work(boxed, { maxTasks: 1, stopOn: [] });
     assert.equal(await client.result(receipt), 1);

@@ -21,7 +21,7 @@ import {
   type WorkflowInfo,
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
-import { type Server, serverForFile } from "./server.js";
+import { type Server, serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile();
 
@@ -37,8 +37,7 @@ interface Scenario {
   steps: Words[];
 }
 
-// From build/test, where the tests run.
-const file = new URL("../../../conformance/scenarios.json", import.meta.url);
+const file = new URL("../../conformance/scenarios.json", import.meta.url);
 const { scenarios } = JSON.parse(readFileSync(file, "utf8")) as { scenarios: Scenario[] };
 
 describe("conformance", { timeout: 300_000 }, () => {
@@ -100,13 +99,14 @@ class Player {
   readonly receipts = new Map<string, Receipt>();
   readonly order: string[] = [];
   worker: { value: Pick<Worker, "stop">; end: Promise<unknown> } | undefined;
+  readonly scenario: Scenario;
+  readonly client: Client;
+  readonly server: Server | undefined;
 
-  constructor(
-    readonly scenario: Scenario,
-    index: number,
-    readonly client: Client,
-    readonly server?: Server,
-  ) {
+  constructor(scenario: Scenario, index: number, client: Client, server?: Server) {
+    this.scenario = scenario;
+    this.client = client;
+    this.server = server;
     this.queue = `conformance-${index}`;
   }
 

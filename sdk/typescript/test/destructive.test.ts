@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { it } from "node:test";
 import { RowlockError, schedule, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { serverForFile } from "./server.js";
+import { serverForFile } from "./server.ts";
 
 const timeout = 120_000;
 const { client } = await serverForFile();

@@ -11,7 +11,7 @@ import * as current from "@rowlock/sdk";
 import * as currentTesting from "@rowlock/sdk/testing";
 import { buildSync } from "esbuild";
 import { z } from "zod";
-import { checkout, dependencies } from "./release.js";
+import { checkout, dependencies } from "./release.ts";
 
 type Sdk = Pick<typeof current, "task"> & Pick<typeof currentTesting, "TestClient">;
 
@@ -117,7 +117,7 @@ const USES = {
 function load(sources: string): Sdk {
   checkout(sources);
   const [entry, outfile] = [join(sources, "all.ts"), join(sources, "all.cjs")];
-  writeFileSync(entry, 'export { task } from "./index.js"; export { TestClient } from "./testing/index.js";');
+  writeFileSync(entry, 'export { task } from "./index.ts"; export { TestClient } from "./testing/index.ts";');
   buildSync({
     entryPoints: [entry],
     outfile,

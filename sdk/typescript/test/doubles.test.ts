@@ -13,8 +13,8 @@ import {
   task,
 } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { progressOf } from "./programs.js";
-import { Server } from "./server.js";
+import { progressOf } from "./programs.ts";
+import { Server } from "./server.ts";
 
 let server: Server;
 before(async () => {

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, it } from "node:test";
 import { RowlockError, task } from "@rowlock/sdk";
-import { binary, serverForFile } from "./server.js";
+import { binary, serverForFile } from "./server.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "rowlock-enqueuer-"));
 after(() => rmSync(dir, { recursive: true }));

@@ -1,5 +1,5 @@
 // Runs each example and compares its output with the comment at its end. ROWLOCK_TEST_EXAMPLES names another directory of examples,
-// compiled in place, and ROWLOCK_TEST_RUNTIME another runtime, such as Bun.
+// and ROWLOCK_TEST_RUNTIME another runtime, such as Bun.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
@@ -7,12 +7,10 @@ import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { Server } from "./server.js";
+import { Server } from "./server.ts";
 
 const { ROWLOCK_TEST_EXAMPLES: elsewhere, ROWLOCK_TEST_RUNTIME: runtime = process.execPath } = process.env;
-// Relative to build/test, where the tests run.
-const sources = elsewhere ?? fileURLToPath(new URL("../../examples/", import.meta.url));
-const programs = elsewhere ?? fileURLToPath(new URL("../examples/", import.meta.url));
+const sources = elsewhere ?? fileURLToPath(new URL("../examples/", import.meta.url));
 
 describe(`the examples in ${sources}`, { concurrency: 3, timeout: 180_000 }, () => {
   let server: Server;
@@ -26,7 +24,7 @@ describe(`the examples in ${sources}`, { concurrency: 3, timeout: 180_000 }, () 
     it(file, { timeout: 60_000 }, async () => {
       const [, comment = ""] = readFileSync(join(sources, file), "utf8").split("// Output:\n");
       const env = { ...process.env, ROWLOCK_URL: server.url, NODE_OPTIONS: "", NO_COLOR: "1" };
-      const { stdout } = await promisify(execFile)(runtime, [join(programs, file.replace(/ts$/, "js"))], {
+      const { stdout } = await promisify(execFile)(runtime, [join(sources, file)], {
         env,
         timeout: 50_000,
       });

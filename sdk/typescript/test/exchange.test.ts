@@ -4,9 +4,9 @@ import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { describe, it, type TestContext } from "node:test";
 import { task } from "@rowlock/sdk";
-import { startProgram, until } from "./programs.js";
-import { type Rule, throughProxy } from "./proxy.js";
-import { serverForFile } from "./server.js";
+import { startProgram, until } from "./programs.ts";
+import { type Rule, throughProxy } from "./proxy.ts";
+import { serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile();
 

@@ -17,8 +17,8 @@ import {
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { z } from "zod";
-import { cancel, refund, refundFailed } from "./failure-handlers-handler.js";
-import { crash, serverForFile } from "./server.js";
+import { cancel, refund, refundFailed } from "./failure-handlers-handler.ts";
+import { crash, serverForFile } from "./server.ts";
 
 const codec = keyringOf(
   "74bf8169c007be9c 2026-12-18T17:00:00Z rowlock-payload-key-C5eVmikdX1hLFConM2btB9onjucoM1Z-Ci1X_bDM86c",
@@ -131,7 +131,7 @@ it("corrects the encrypted payload of a handler's task", { timeout: 120_000 }, a
 });
 
 it("works in sandboxes", { timeout: 120_000 }, async (t) => {
-  const module = new URL("failure-handlers-handler.js", import.meta.url);
+  const module = new URL("failure-handlers-handler.ts", import.meta.url);
   await real.enqueue(cancel);
   const worker = real.worker([sandboxed(cancel, module), refund, sandboxed(refundFailed, module)], { stopOn: [] });
   const [{ id }] = await once(start(t, worker), "completed");
@@ -147,7 +147,7 @@ it("chooses among handlers of one kind by the failed task", { timeout: 120_000 }
   const sales = failureHandler(kind, () => "sales");
   const invoices = failureHandler(kind, { payload: z.date().transform(Number) }, (time) => time);
   const quotes = failureHandler(kind, { queue: "alike" }, () => "quotes");
-  const refunds = sandboxed(refundFailed, new URL("failure-handlers-handler.js", import.meta.url));
+  const refunds = sandboxed(refundFailed, new URL("failure-handlers-handler.ts", import.meta.url));
   const tasks = [
     failing("sale", sales),
     failing("invoice", invoices),

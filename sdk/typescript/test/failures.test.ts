@@ -7,16 +7,16 @@ import { Client, handle, sandboxed, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import * as fc from "fast-check";
 import { z } from "zod";
-import fail from "./failures-handler.js";
-import { until } from "./programs.js";
-import { freePort, serverForFile } from "./server.js";
+import fail from "./failures-handler.ts";
+import { until } from "./programs.ts";
+import { freePort, serverForFile } from "./server.ts";
 
 const timeout = 120_000;
 const { client } = await serverForFile();
 const charge = task<string, void>("charge", { maxAttempts: 2, backoff: { delays: [1] } });
 const handlers = {
   inline: handle(charge, fail),
-  sandboxed: sandboxed(charge, new URL("./failures-handler.js", import.meta.url)),
+  sandboxed: sandboxed(charge, new URL("./failures-handler.ts", import.meta.url)),
 };
 
 for (const [queue, handler] of Object.entries(handlers)) {
@@ -57,7 +57,7 @@ it("advises deleting dead letters instead of BullMQ's removeOnFail", async () =>
 
 it("reads the class back from any message", async () => {
   const { withErrorType, errorTypeIn } = await import(
-    new URL("../../dist/esm/worker/error-type.js", import.meta.url).href
+    new URL("../dist/esm/worker/error-type.js", import.meta.url).href
   );
   const text = fc.oneof(fc.string({ unit: "binary" }), fc.constant(" [error type: Other]"));
   const roundTrip = fc.property(fc.stringMatching(/^[\w$é]{1,256}$/), text, fc.nat(500), (name, part, times) => {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { RowlockError } from "@rowlock/sdk";
-import { Server } from "./server.js";
+import { Server } from "./server.ts";
 
 it("full memory is a typed error that isn't retried", { timeout: 180_000 }, async (t) => {
   const server = await Server.start("--memory-limit", "64MiB");

@@ -13,8 +13,8 @@ import {
   task,
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
-import { until } from "./programs.js";
-import { serverForFile } from "./server.js";
+import { until } from "./programs.ts";
+import { serverForFile } from "./server.ts";
 
 const { client: real } = await serverForFile();
 
@@ -24,10 +24,7 @@ const succeed = task("succeed", () => "done");
 const throws = task("throws", () => Promise.reject(limited()));
 const returns = task("returns", () => limited());
 const inStep = task("inStep", () => steps.run("call", () => Promise.reject(limited())));
-const inSandbox = sandboxed(
-  task<{ how: string }>("misbehave"),
-  new URL("../../test/programs/sandboxed.mjs", import.meta.url),
-);
+const inSandbox = sandboxed(task<{ how: string }>("misbehave"), new URL("./programs/sandboxed.mjs", import.meta.url));
 const isInvalid = (e: unknown): boolean => RowlockError.is(e, "invalid");
 
 /** Runs the tasks of some queues, one at a time, until only held ones are pending. On a server, `untilEmpty` would wait for those too. */

@@ -6,7 +6,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { Client, handle, Outbox, Permanent, Snooze, schedule, steps, task, type WorkerMiddleware } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { z } from "zod";
-import { serverForFile } from "./server.js";
+import { serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile();
 

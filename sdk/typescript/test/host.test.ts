@@ -6,8 +6,8 @@ import { text } from "node:stream/consumers";
 import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { RowlockError, task } from "@rowlock/sdk";
-import { progressOf, startProgram, until } from "./programs.js";
-import { serverForFile } from "./server.js";
+import { progressOf, startProgram, until } from "./programs.ts";
+import { serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile();
 

@@ -14,10 +14,10 @@ import {
   steps,
   task,
 } from "@rowlock/sdk";
-import { until } from "./programs.js";
-import { Server } from "./server.js";
+import { until } from "./programs.ts";
+import { Server } from "./server.ts";
 
-const module = new URL("../../test/programs/large.mjs", import.meta.url);
+const module = new URL("./programs/large.mjs", import.meta.url);
 const store = task<string, string>("store");
 const WAYS = ["result", "step", "checkpoint"];
 const LARGE = "x".repeat(1 << 20);

@@ -4,8 +4,8 @@ import { it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { type Client, handle, sandboxed, steps, task } from "@rowlock/sdk";
 import { type AttemptOptions, runTask, TestClient } from "@rowlock/sdk/testing";
-import answer from "./last-attempt-handler.js";
-import { crash, serverForFile } from "./server.js";
+import answer from "./last-attempt-handler.ts";
+import { crash, serverForFile } from "./server.ts";
 
 const { client } = await serverForFile({ config: { logger: null } });
 
@@ -74,7 +74,7 @@ const inline = handle(asking, answer);
 
 it("tells a handler, also in a sandbox and in the test client", { timeout: 120_000 }, async () => {
   const double = new TestClient();
-  const inSandbox = sandboxed(asking, new URL("./last-attempt-handler.js", import.meta.url));
+  const inSandbox = sandboxed(asking, new URL("./last-attempt-handler.ts", import.meta.url));
   for (const [c, run] of [
     [client, () => client.work(inline, { maxTasks: 3, stopOn: [] })],
     [client, () => client.work(inSandbox, { maxTasks: 3, stopOn: [] })],

@@ -6,8 +6,8 @@ import type { Readable } from "node:stream";
 import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { handle, task } from "@rowlock/sdk";
-import { progressOf, startProgram } from "./programs.js";
-import { serverForFile } from "./server.js";
+import { progressOf, startProgram } from "./programs.ts";
+import { serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile({ flags: ["--session-ttl", "8s"] });
 

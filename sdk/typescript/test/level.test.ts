@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { describe, it, type TestContext } from "node:test";
 import { task } from "@rowlock/sdk";
-import { throughProxy } from "./proxy.js";
-import { serverForFile } from "./server.js";
+import { throughProxy } from "./proxy.ts";
+import { serverForFile } from "./server.ts";
 
 const { server } = await serverForFile();
 

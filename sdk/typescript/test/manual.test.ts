@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { describe, it } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { startPostgres } from "./postgres.js";
-import { Server } from "./server.js";
+import { startPostgres } from "./postgres.ts";
+import { Server } from "./server.ts";
 
 const programs = fileURLToPath(new URL("../examples/manual/", import.meta.url));
 
 describe("the manual's examples", { concurrency: 2 }, () => {
-  const files = readdirSync(programs).filter((file) => file.endsWith(".js"));
+  const files = readdirSync(programs).filter((file) => file.endsWith(".ts"));
   assert.ok(files.length > 0);
   for (const file of files) {
     it(file, async (t) => {

@@ -6,7 +6,7 @@ import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { afterEach, describe, it, type TestContext } from "node:test";
 import { Client, type ErrorCode, RowlockError, task } from "@rowlock/sdk";
 import * as fc from "fast-check";
-import { freePort } from "./server.js";
+import { freePort } from "./server.ts";
 
 interface Seen {
   path: string;
@@ -95,7 +95,7 @@ describe("a call", { timeout: 60_000 }, () => {
    * advances only while the write is held and no probe can be answered. A server that is not frozen responds after 1.8 s.
    */
   async function timeToLeave(t: TestContext, isFrozen: boolean, wait: number): Promise<number | undefined> {
-    const internal = (name: string) => import(new URL(`../../dist/esm/${name}.js`, import.meta.url).href);
+    const internal = (name: string) => import(new URL(`../dist/esm/${name}.js`, import.meta.url).href);
     const [{ Link }, { Member }, clock] = await Promise.all(["link", "member", "clock"].map(internal));
     let [now, readings, unanswered] = [0, 0, 0];
     let held: ServerResponse | undefined;
@@ -154,7 +154,7 @@ describe("a call", { timeout: 60_000 }, () => {
     [4_000, "frozen", true],
   ] as const) {
     it(`takes a server that answered a probe after ${took} ms for ${verdict}`, async (t) => {
-      const internal = (name: string) => import(new URL(`../../dist/esm/${name}.js`, import.meta.url).href);
+      const internal = (name: string) => import(new URL(`../dist/esm/${name}.js`, import.meta.url).href);
       const [{ Member }, clock] = await Promise.all(["member", "clock"].map(internal));
       let now = 0;
       t.mock.method(clock.performance, "now", () => now);
@@ -263,7 +263,7 @@ describe("a call", { timeout: 60_000 }, () => {
 
 describe("the proxy variables", () => {
   it("select a proxy by scheme, except for loopback and NO_PROXY", async () => {
-    const { proxyFor } = await import(new URL("../../dist/esm/proxy.js", import.meta.url).href); // not exported
+    const { proxyFor } = await import(new URL("../dist/esm/proxy.js", import.meta.url).href); // not exported
     const warnings: string[] = [];
     const proxy = (url: string, env: object) => proxyFor(new URL(url), env, (m: string) => warnings.push(m));
     const env = { HTTP_PROXY: "plain:3128", https_proxy: "http://ada:p%40ss@secure" };

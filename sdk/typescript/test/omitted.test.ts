@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { after, describe, it } from "node:test";
 import { type Client, RowlockError, steps, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { binary, serverForFile } from "./server.js";
+import { binary, serverForFile } from "./server.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "rowlock-omitted-"));
 after(() => rmSync(dir, { recursive: true }));

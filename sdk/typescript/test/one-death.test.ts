@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { describe, it, type TestContext } from "node:test";
 import { Client, task } from "@rowlock/sdk";
-import { throughProxy } from "./proxy.js";
-import { binary, Server } from "./server.js";
+import { throughProxy } from "./proxy.ts";
+import { binary, Server } from "./server.ts";
 
 async function startServer(t: TestContext) {
   const server = await Server.start();

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { Permanent, task } from "@rowlock/sdk";
-import { serverForFile } from "./server.js";
+import { serverForFile } from "./server.ts";
 
 const timeout = 120_000;
 const { client } = await serverForFile();

@@ -4,8 +4,8 @@ import { once } from "node:events";
 import { describe, it, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { Client, task } from "@rowlock/sdk";
-import { throughProxy } from "./proxy.js";
-import { Server } from "./server.js";
+import { throughProxy } from "./proxy.ts";
+import { Server } from "./server.ts";
 
 /** Starts a task for each name, with its limit on worker deaths. Kills the server, and restarts it when the handlers have stopped. */
 async function loseContact(t: TestContext, limits: Record<string, number>, { losesDeaths = false } = {}) {

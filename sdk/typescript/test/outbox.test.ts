@@ -5,8 +5,8 @@ import { afterEach, beforeEach, it } from "node:test";
 import { type NewTask, Outbox, RowlockError, task } from "@rowlock/sdk";
 import { useServer } from "@rowlock/sdk/testing";
 import pg from "pg";
-import { startPostgres } from "./postgres.js";
-import { binary } from "./server.js";
+import { startPostgres } from "./postgres.ts";
+import { binary } from "./server.ts";
 
 process.env.ROWLOCK_BINARY = binary;
 const server = useServer({ beforeEach, afterEach });

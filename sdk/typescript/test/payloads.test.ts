@@ -7,7 +7,7 @@ import { runTask, TestClient } from "@rowlock/sdk/testing";
 import * as fc from "fast-check";
 import * as v from "valibot";
 import { z } from "zod";
-import { Server, serverForFile } from "./server.js";
+import { Server, serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile({ config: { strictValues: true } });
 

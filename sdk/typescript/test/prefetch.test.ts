@@ -4,12 +4,12 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { describe, it, type TestContext } from "node:test";
 import { task } from "@rowlock/sdk";
-import { until } from "./programs.js";
-import { throughProxy } from "./proxy.js";
-import { serverForFile } from "./server.js";
+import { until } from "./programs.ts";
+import { throughProxy } from "./proxy.ts";
+import { serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile();
-const internal = (path: string) => import(new URL(`../../dist/esm/${path}.js`, import.meta.url).href);
+const internal = (path: string) => import(new URL(`../dist/esm/${path}.js`, import.meta.url).href);
 const { Pace } = await internal("worker/pace");
 const { Lease } = await internal("worker/lease");
 const { performance: clock } = await internal("clock");

@@ -12,7 +12,7 @@ after(() => {
 
 /** Starts a program from test/programs. It is killed when the tests end. */
 export function startProgram(name: string, url: string, queue: string, flags: string[] = []): ChildProcess {
-  const file = fileURLToPath(new URL(`../../test/programs/${name}.mjs`, import.meta.url));
+  const file = fileURLToPath(new URL(`./programs/${name}.mjs`, import.meta.url));
   const child = spawn(process.execPath, [...flags, file, queue], {
     env: { ...process.env, ROWLOCK_URL: url },
     stdio: ["ignore", "pipe", "inherit"],

@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import type { TestContext } from "node:test";
 import { Client } from "@rowlock/sdk";
-import type { Server } from "./server.js";
+import type { Server } from "./server.ts";
 
 export type Rule = (path: string, body: Buffer) => { status: number; body?: object } | "lose the response" | undefined;
 

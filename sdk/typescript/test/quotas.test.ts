@@ -3,7 +3,7 @@ import { AsyncResource } from "node:async_hooks";
 import { after, before, describe, it } from "node:test";
 import { type Client, RowlockError, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { Server } from "./server.js";
+import { Server } from "./server.ts";
 
 describe("quotas", { timeout: 180_000, concurrency: true }, () => {
   let server: Server;

@@ -3,11 +3,11 @@ import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs
 import { join } from "node:path";
 import { describe, it } from "node:test";
 import { sandboxed, task } from "@rowlock/sdk";
-import { isAlive, until } from "./programs.js";
-import { throughProxy } from "./proxy.js";
-import { Server } from "./server.js";
+import { isAlive, until } from "./programs.ts";
+import { throughProxy } from "./proxy.ts";
+import { Server } from "./server.ts";
 
-const module = new URL("../../test/programs/reissued.mjs", import.meta.url);
+const module = new URL("./programs/reissued.mjs", import.meta.url);
 const job = task<string, string>("job", { maxAttempts: 1 });
 const inProcess = task<string, string>("job", {}, (await import(module.href)).default);
 const NO_NEWS = { status: 200, body: { revoked: [], stopping: [] } };

@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import type * as sdk from "@rowlock/sdk";
 import { buildSync } from "esbuild";
 
-const root = fileURLToPath(new URL("../../../../", import.meta.url));
+const root = fileURLToPath(new URL("../../../", import.meta.url));
 const commit = readFileSync(`${root}.ci/released`, "utf8").trim().split(/\s/).at(-1);
 
 /** Resolves the last release's imports to the installed packages. Version 2 of @noble/ciphers requires the file extension. */

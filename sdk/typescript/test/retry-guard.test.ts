@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { type Client, Permanent, steps, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { serverForFile } from "./server.js";
+import { serverForFile } from "./server.ts";
 
 const timeout = 120_000;
 const server = await serverForFile();

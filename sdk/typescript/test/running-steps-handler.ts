@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { handle, steps, task } from "@rowlock/sdk";
-import { until } from "./programs.js";
+import { until } from "./programs.ts";
 
 export const type = task<{ dir: string; blocks?: boolean }, unknown>("order");
 

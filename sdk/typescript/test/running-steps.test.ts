@@ -5,18 +5,18 @@ import { join } from "node:path";
 import { describe, it, type TestContext } from "node:test";
 import { Worker as Thread } from "node:worker_threads";
 import { type Client, sandboxed } from "@rowlock/sdk";
-import { startProgram, until } from "./programs.js";
-import order, { type } from "./running-steps-handler.js";
-import { serverForFile } from "./server.js";
+import { startProgram, until } from "./programs.ts";
+import order, { type } from "./running-steps-handler.ts";
+import { serverForFile } from "./server.ts";
 
-const internal = (file: string) => import(new URL(`../../dist/esm/${file}.js`, import.meta.url).href);
+const internal = (file: string) => import(new URL(`../dist/esm/${file}.js`, import.meta.url).href);
 const { MAX_NAME } = await internal("steps/journal");
 const { CELLS } = await internal("worker/lease-board");
 const { oldestSteps } = await internal("worker/running-steps");
 const { StepBoard } = await internal("worker/step-board");
 
 const { server, client } = await serverForFile({ flags: ["--session-ttl", "12s"] });
-const inSandbox = sandboxed(type, new URL("./running-steps-handler.js", import.meta.url));
+const inSandbox = sandboxed(type, new URL("./running-steps-handler.ts", import.meta.url));
 
 /** Starts a worker and a task. `create` makes a file that the task waits for. */
 async function start(

@@ -5,10 +5,10 @@ import { after, before, describe, it } from "node:test";
 import { type Client, sandboxed, task, type Worker } from "@rowlock/sdk";
 import { runTask } from "@rowlock/sdk/testing";
 import { z } from "zod";
-import { isAlive, progressOf, startProgram, until } from "./programs.js";
-import { Server } from "./server.js";
+import { isAlive, progressOf, startProgram, until } from "./programs.ts";
+import { Server } from "./server.ts";
 
-const module = new URL("../../test/programs/sandboxed.mjs", import.meta.url);
+const module = new URL("./programs/sandboxed.mjs", import.meta.url);
 const misbehave = task<{ how: string; file?: string; value?: unknown }, { pid: number; id: string; isDate: boolean }>(
   "misbehave",
 );

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { schedule, task } from "@rowlock/sdk";
-import { serverForFile } from "./server.js";
+import { serverForFile } from "./server.ts";
 
 const warnings: string[] = [];
 const logger = { info() {}, warn: (line: unknown) => warnings.push(String(line)) };

@@ -17,8 +17,8 @@ import {
   task,
 } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import leak, { type Case } from "./secrets-handler.js";
-import { serverForFile } from "./server.js";
+import leak, { type Case } from "./secrets-handler.ts";
+import { serverForFile } from "./server.ts";
 
 const { server } = await serverForFile();
 
@@ -71,7 +71,7 @@ function storedFiles(): Buffer {
 const leaking = task<Case>("leak", { maxAttempts: 1, maxWorkerDeaths: 1 });
 const places = {
   process: handle(leaking, leak),
-  sandbox: sandboxed(leaking, new URL("./secrets-handler.js", import.meta.url)),
+  sandbox: sandboxed(leaking, new URL("./secrets-handler.ts", import.meta.url)),
 };
 for (const [queue, type] of Object.entries(places)) {
   it(`stores and logs the class of an error in the ${queue}`, async (t) => {

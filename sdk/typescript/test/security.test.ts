@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { type Client, type ClientConfig, RowlockError, schedule, task } from "@rowlock/sdk";
-import { binary, Server } from "./server.js";
+import { binary, Server } from "./server.ts";
 
 describe("a server with TLS and tokens", { timeout: 60_000 }, () => {
   const dir = mkdtempSync(join(tmpdir(), "rowlock-tls-"));

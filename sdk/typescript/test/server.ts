@@ -11,18 +11,21 @@ import { fileURLToPath } from "node:url";
 import { Client, type ClientConfig } from "@rowlock/sdk";
 
 /** The server binary. */
-export const binary = process.env.ROWLOCK_BINARY ?? fileURLToPath(new URL("../../../../bin/rowlock", import.meta.url));
+export const binary = process.env.ROWLOCK_BINARY ?? fileURLToPath(new URL("../../../bin/rowlock", import.meta.url));
 
 /** A real server that can be killed and restarted with the same data and ports. */
 export class Server {
   readonly dir = mkdtempSync(join(tmpdir(), "rowlock-sdk-"));
   #process: ChildProcess | undefined;
+  private readonly ports: number[];
+  private readonly flags: string[];
+  private readonly command: string;
 
-  private constructor(
-    private readonly ports: number[],
-    private readonly flags: string[],
-    private readonly command = "dev",
-  ) {}
+  private constructor(ports: number[], flags: string[], command = "dev") {
+    this.ports = ports;
+    this.flags = flags;
+    this.command = command;
+  }
 
   static async start(...flags: string[]): Promise<Server> {
     for (;;) {

@@ -18,10 +18,10 @@ import {
   type WorkerConfig,
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
-import { until } from "./programs.js";
-import { buildRelease } from "./release.js";
-import { serverForFile } from "./server.js";
-import listed, { type } from "./step-changes-handler.js";
+import { until } from "./programs.ts";
+import { buildRelease } from "./release.ts";
+import { serverForFile } from "./server.ts";
+import listed, { type } from "./step-changes-handler.ts";
 
 const { server, client } = await serverForFile();
 const DAY = 86_400_000;
@@ -176,7 +176,7 @@ describe("now", { timeout: 60_000 }, () => {
 });
 
 describe("missed steps", { timeout: 60_000 }, () => {
-  const sandbox = sandboxed(type, new URL("./step-changes-handler.js", import.meta.url));
+  const sandbox = sandboxed(type, new URL("./step-changes-handler.ts", import.meta.url));
   const many = Array.from({ length: 12 }, (_, i) => `old${i}`);
 
   for (const [queue, handler] of Object.entries({ process: listed, sandbox })) {

@@ -5,8 +5,8 @@ import { once } from "node:events";
 import { before, describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import type { TaskInfo } from "@rowlock/sdk";
-import { until } from "./programs.js";
-import { serverForFile } from "./server.js";
+import { until } from "./programs.ts";
+import { serverForFile } from "./server.ts";
 import {
   CHANGES,
   CHARGES,
@@ -17,7 +17,7 @@ import {
   POINTS,
   pointInside,
   WAITS,
-} from "./step-deploys-handler.js";
+} from "./step-deploys-handler.ts";
 
 const { server, client } = await serverForFile({ flags: ["--session-ttl", "4s"] });
 
@@ -91,7 +91,7 @@ async function runAll(): Promise<void> {
     }
   }
   const env = { ...process.env, ROWLOCK_URL: server.url };
-  const first = fork(new URL("./step-deploys-handler.js", import.meta.url), { env }).on("message", report);
+  const first = fork(new URL("./step-deploys-handler.ts", import.meta.url), { env }).on("message", report);
   await drive(0).finally(() => first.kill("SIGKILL"));
   await once(first, "exit");
   await noteRecorded();

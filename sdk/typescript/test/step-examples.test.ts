@@ -7,7 +7,7 @@ import { text } from "node:stream/consumers";
 import { it, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Client, type StepInfo, type TaskInfo } from "@rowlock/sdk";
-import { Server } from "./server.js";
+import { Server } from "./server.ts";
 
 interface Example {
   queue: string;
@@ -46,7 +46,7 @@ const EXAMPLES: Record<string, Example> = {
 
 /** Runs an example, and calls back with the number of its side effects so far. It is killed if that returns true. */
 async function run(t: TestContext, name: string, urls: string, kill: (count: number) => boolean) {
-  const program = fileURLToPath(new URL(`../examples/${name}.js`, import.meta.url));
+  const program = fileURLToPath(new URL(`../examples/${name}.ts`, import.meta.url));
   const child = spawn(process.execPath, [program], { env: { ...process.env, ROWLOCK_URL: urls } });
   t.after(() => child.kill("SIGKILL"));
   const [output, closed] = [text(child.stdout), once(child, "close")];

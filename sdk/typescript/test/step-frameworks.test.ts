@@ -5,8 +5,8 @@ import { describe, it, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { Snooze, steps, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { until } from "./programs.js";
-import { serverForFile } from "./server.js";
+import { until } from "./programs.ts";
+import { serverForFile } from "./server.ts";
 
 const { client } = await serverForFile();
 

@@ -11,7 +11,7 @@ export function example(
   given: Record<string, unknown>,
   payload?: unknown,
 ): () => Promise<unknown> {
-  const guide = readFileSync(new URL(`../../../../docs/guides/${page}.md`, import.meta.url), "utf8");
+  const guide = readFileSync(new URL(`../../../docs/guides/${page}.md`, import.meta.url), "utf8");
   const code = new RegExp(`task\\("${kind}", (.*?\n})\\);`, "s").exec(guide)?.[1];
   assert.ok(code, `${page}.md does not define the task ${kind}`);
   const source = transformSync(code, { loader: "ts", treeShaking: false }).code;

@@ -7,10 +7,10 @@ import { after, before, describe, it, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { type Client, type Codec, keyringOf, sandboxed, steps, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { until } from "./programs.js";
-import { throughProxy } from "./proxy.js";
-import { Server } from "./server.js";
-import handler, { scenarios, type } from "./step-scenarios.js";
+import { until } from "./programs.ts";
+import { throughProxy } from "./proxy.ts";
+import { Server } from "./server.ts";
+import handler, { scenarios, type } from "./step-scenarios.ts";
 
 const codec = keyringOf(
   "74bf8169c007be9c 2026-12-18T17:00:00Z rowlock-payload-key-C5eVmikdX1hLFConM2btB9onjucoM1Z-Ci1X_bDM86c",
@@ -197,7 +197,7 @@ describe("steps in a worker", { timeout: 240_000 }, () => {
   });
 
   it("in a sandbox, with encryption", (t) =>
-    runAll(t, server.client({ codec }), "sandbox", sandboxed(type, new URL("./step-scenarios.js", import.meta.url))));
+    runAll(t, server.client({ codec }), "sandbox", sandboxed(type, new URL("./step-scenarios.ts", import.meta.url))));
 
   it("when responses are lost", async (t) => {
     const seen = new Set<string>();

@@ -5,9 +5,9 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Duration, Permanent, steps, TaskCancelled, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
 import pLimit from "p-limit";
-import { until } from "./programs.js";
-import { example } from "./step-guides.js";
-import { limiter } from "./step-rules-handler.js";
+import { until } from "./programs.ts";
+import { example } from "./step-guides.ts";
+import { limiter } from "./step-rules-handler.ts";
 
 // The test runner fails a test that causes an unhandled rejection.
 const turns = async (): Promise<void> => {

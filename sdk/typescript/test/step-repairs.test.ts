@@ -4,10 +4,10 @@ import { after, before, describe, it, type TestContext } from "node:test";
 import { setTimeout as pause, setImmediate } from "node:timers/promises";
 import { type Client, Permanent, StepFailed, steps, TaskCancelled, type TaskInfo, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { until } from "./programs.js";
-import { throughProxy } from "./proxy.js";
-import { Server } from "./server.js";
-import { limiter } from "./step-rules-handler.js";
+import { until } from "./programs.ts";
+import { throughProxy } from "./proxy.ts";
+import { Server } from "./server.ts";
+import { limiter } from "./step-rules-handler.ts";
 
 type Types = Parameters<Client["worker"]>[0];
 /** Runs tasks until one has a state or reason. */

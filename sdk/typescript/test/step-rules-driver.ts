@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { createInterface } from "node:readline";
 import { Client, RowlockError } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { backoff, type Job, job } from "./step-rules-handler.js";
+import { backoff, type Job, job } from "./step-rules-handler.ts";
 
 interface Request {
   do: string;

@@ -64,8 +64,11 @@ interface Scope extends Job {
 export const backoff = { delays: [20] };
 
 class ProviderError extends Error {
-  constructor(readonly code: string) {
+  readonly code: string;
+
+  constructor(code: string) {
     super(`the provider says ${code}`);
+    this.code = code;
   }
 }
 

@@ -8,13 +8,13 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { sandboxed, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
-import { until } from "./programs.js";
-import { serverForFile } from "./server.js";
-import handler, { calls, type } from "./step-suspension-handler.js";
+import { until } from "./programs.ts";
+import { serverForFile } from "./server.ts";
+import handler, { calls, type } from "./step-suspension-handler.ts";
 
 const { client } = await serverForFile();
 
-const sandbox = sandboxed(type, new URL("./step-suspension-handler.js", import.meta.url));
+const sandbox = sandboxed(type, new URL("./step-suspension-handler.ts", import.meta.url));
 
 async function onServer(tasks: typeof handler, name: string): Promise<unknown> {
   const { id } = await client.enqueue(type, { name, run: randomUUID() });

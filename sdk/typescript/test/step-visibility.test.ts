@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { after, before, describe, it, type TestContext } from "node:test";
 import { type Client, RetryAfter, RowlockError, sandboxed, steps, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { until } from "./programs.js";
-import { Server } from "./server.js";
-import firstStep, { type } from "./step-visibility-handler.js";
+import { until } from "./programs.ts";
+import { Server } from "./server.ts";
+import firstStep, { type } from "./step-visibility-handler.ts";
 
 describe("a run on a server", { timeout: 120_000 }, () => {
   let server: Server;
@@ -60,7 +60,7 @@ describe("a run on a server", { timeout: 120_000 }, () => {
 
   for (const [queue, handler] of Object.entries({
     process: firstStep,
-    sandbox: sandboxed(type, new URL("./step-visibility-handler.js", import.meta.url)),
+    sandbox: sandboxed(type, new URL("./step-visibility-handler.ts", import.meta.url)),
   })) {
     it(`is compensated only if its failed attempt in a ${queue} has started a step`, async (t) => {
       const client = work(t, queue, handler);

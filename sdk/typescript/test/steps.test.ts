@@ -20,10 +20,10 @@ import {
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import * as fc from "fast-check";
-import { until } from "./programs.js";
-import { throughProxy } from "./proxy.js";
-import { serverForFile } from "./server.js";
-import { example } from "./step-guides.js";
+import { until } from "./programs.ts";
+import { throughProxy } from "./proxy.ts";
+import { serverForFile } from "./server.ts";
+import { example } from "./step-guides.ts";
 
 const { server, client } = await serverForFile();
 

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, it } from "node:test";
 import { Permanent, steps, task } from "@rowlock/sdk";
-import { serverForFile } from "./server.js";
-import { handlers } from "./stored-journals-handler.js";
+import { serverForFile } from "./server.ts";
+import { handlers } from "./stored-journals-handler.ts";
 
 type Name = keyof ReturnType<typeof handlers>;
 

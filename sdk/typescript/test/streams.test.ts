@@ -6,10 +6,10 @@ import { join } from "node:path";
 import { describe, it, type TestContext } from "node:test";
 import { type Client, type StreamEvent, sandboxed, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
-import { until } from "./programs.js";
-import { throughProxy } from "./proxy.js";
-import { serverForFile } from "./server.js";
-import handler, { type } from "./streams-handler.js";
+import { until } from "./programs.ts";
+import { throughProxy } from "./proxy.ts";
+import { serverForFile } from "./server.ts";
+import handler, { type } from "./streams-handler.ts";
 
 const { client, server } = await serverForFile();
 
@@ -30,7 +30,7 @@ async function start(how: How) {
 
 /** Checks the next text, and returns the position after it. */
 async function expectText(events: Events, want: string): Promise<string> {
-  for (let text = ""; ; ) {
+  for (let text = ""; ;) {
     const { value: event } = await events.next();
     assert.ok(event?.type === "text", `got ${JSON.stringify(event)}, want text`);
     text += event.text;
@@ -55,7 +55,7 @@ async function expectAnswer(events: Events, open: (n: number) => void): Promise<
 }
 
 describe("a step's stream", { timeout: 120_000 }, () => {
-  const sandbox = sandboxed(type, new URL("./streams-handler.js", import.meta.url));
+  const sandbox = sandboxed(type, new URL("./streams-handler.ts", import.meta.url));
   for (const [where, tasks] of Object.entries({ "a worker": handler, "a sandbox": sandbox })) {
     it(`arrives from ${where}, and is not output`, async (t) => {
       work(t, tasks);

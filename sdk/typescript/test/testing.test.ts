@@ -178,7 +178,7 @@ describe("the fields of the API", () => {
     requestBody?: { content: Record<string, { schema: Schema }> };
   }
   const api = JSON.parse(
-    readFileSync(new URL("../../../../rpc/gateway/rowlock.openapi.json", import.meta.url), "utf8"),
+    readFileSync(new URL("../../../rpc/gateway/rowlock.openapi.json", import.meta.url), "utf8"),
   ) as {
     paths: Record<string, Record<string, Operation>>;
     components: { schemas: Record<string, Schema> };

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { type Client, type TaskKey, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { throughProxy } from "./proxy.js";
-import { serverForFile } from "./server.js";
+import { throughProxy } from "./proxy.ts";
+import { serverForFile } from "./server.ts";
 
 const { server, client: real } = await serverForFile();
 

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { Outbox, RetryAfter, steps, type TaskOptions, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { throughProxy } from "./proxy.js";
-import { serverForFile } from "./server.js";
+import { throughProxy } from "./proxy.ts";
+import { serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile();
 

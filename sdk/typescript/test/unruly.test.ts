@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, it } from "node:test";
 import { RowlockError, task } from "@rowlock/sdk";
-import { progressOf, startProgram, until } from "./programs.js";
-import { serverForFile } from "./server.js";
+import { progressOf, startProgram, until } from "./programs.ts";
+import { serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile({ flags: ["--session-ttl", "6s"] });
 

@@ -9,8 +9,8 @@ import { text as readAll } from "node:stream/consumers";
 import { after, afterEach, beforeEach, describe, it, type TestContext } from "node:test";
 import { Client, type Stopped, task } from "@rowlock/sdk";
 import { type TestServerConfig, useServer } from "@rowlock/sdk/testing";
-import { until } from "./programs.js";
-import { binary, freePort, Server } from "./server.js";
+import { until } from "./programs.ts";
+import { binary, freePort, Server } from "./server.ts";
 
 const timeout = 120_000;
 const FIRST_ID = "0000000000001";

@@ -240,7 +240,7 @@ describe("settings", () => {
 
   it("include token and key files with a byte order mark", async (t) => {
     clear();
-    const keys = readFileSync(new URL("../../../../client/keyring/testdata/keys", import.meta.url), "utf8");
+    const keys = readFileSync(new URL("../../../client/keyring/testdata/keys", import.meta.url), "utf8");
     const sealed = keyringOf(`\ufeff${keys}`).encode("subject", Buffer.from("text"));
     const server = createServer((request, response) => response.end(JSON.stringify(request.headers)));
     await once(server.listen(0, "127.0.0.1"), "listening");
@@ -289,8 +289,7 @@ describe("settings", () => {
 });
 
 describe("payload keys", () => {
-  // From build/test, where the tests run.
-  const data = new URL("../../../../client/keyring/testdata/", import.meta.url);
+  const data = new URL("../../../client/keyring/testdata/", import.meta.url);
   const subject = "payload:send_email";
 
   it("read what the Go package wrote, and the other way round", () => {

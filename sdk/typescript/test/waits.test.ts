@@ -6,8 +6,8 @@ import type { Socket } from "node:net";
 import { describe, it, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { type Client, task } from "@rowlock/sdk";
-import { type Rule, throughProxy } from "./proxy.js";
-import { Server, serverForFile } from "./server.js";
+import { type Rule, throughProxy } from "./proxy.ts";
+import { Server, serverForFile } from "./server.ts";
 
 const { server, client: direct } = await serverForFile();
 
@@ -33,7 +33,7 @@ async function proxied(t: TestContext, rule: Rule = () => undefined) {
     return rule(path, body);
   });
   const polled = async (count = 1): Promise<void> => {
-    for (const wanted = seen.polls + count; seen.polls < wanted; ) await pause(5);
+    for (const wanted = seen.polls + count; seen.polls < wanted;) await pause(5);
   };
   return { client: await crowd(t, client), seen, polled };
 }

@@ -3,8 +3,8 @@ import { EventEmitter, once } from "node:events";
 import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { currentTask, keyringOf, PartialError, RowlockError, Snooze, task } from "@rowlock/sdk";
-import { progressOf, startProgram } from "./programs.js";
-import { serverForFile } from "./server.js";
+import { progressOf, startProgram } from "./programs.ts";
+import { serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile();
 

@@ -84,14 +84,7 @@ func newSite(t *testing.T) *site {
 	s.node = must(process.StartNode(t.Context(), s.binary, nil, "dev", "--data-dir", s.dir+"/data", "--session-ttl", "20s"))(t)
 	t.Cleanup(func() { s.node.Kill() })
 	s.command(t, s.binary, "cluster", "status", "--addr", s.node.API)
-
-	// The compiled interpreter finds the SDK as an installed package.
-	sdk := s.sdks + "/typescript"
-	must(0, errors.Join(os.MkdirAll(s.dir+"/node_modules/@rowlock", 0o700), os.Symlink(sdk, s.dir+"/node_modules/@rowlock/sdk"),
-		os.Mkdir(s.dir+"/bin", 0o700), os.Symlink(s.binary, s.dir+"/bin/rowlock")))(t)
-	s.command(t, "node", sdk+"/node_modules/typescript/bin/tsc", "--ignoreConfig", "--noCheck", "--noResolve", "--target", "es2022",
-		"--module", "commonjs", "--rootDir", sdk+"/test", "--outDir", s.dir,
-		sdk+"/test/step-rules-handler.ts", sdk+"/test/step-rules-driver.ts")
+	must(0, errors.Join(os.Mkdir(s.dir+"/bin", 0o700), os.Symlink(s.binary, s.dir+"/bin/rowlock")))(t)
 	return s
 }
 
@@ -112,7 +105,7 @@ func (s *site) start(runtime, queues string) (*process.Process, error) {
 		"go":           {os.Args[0]},
 		"python":       {environments + "/python/bin/python", s.sdks + "/python/tests/step_rules_driver.py", "sync", queues},
 		"python-async": {environments + "/python-newest/bin/python", s.sdks + "/python/tests/step_rules_driver.py", "async", queues},
-		"typescript":   {"node", s.dir + "/step-rules-driver.js", queues},
+		"typescript":   {"node", s.sdks + "/typescript/test/step-rules-driver.ts", queues},
 		"shell":        {s.binary, "worker", "--queues", queues, "--exec", shellWorker},
 	}[runtime]
 	return process.Start(command[0], process.Options{Args: command[1:], Env: []string{

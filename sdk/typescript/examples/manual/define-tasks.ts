@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { Client, handle, sandboxed, task } from "@rowlock/sdk";
 import { z } from "zod";
-import renderHere from "../handlers/render.js";
+import renderHere from "../handlers/render.ts";
 
 // #region define
 // In two places, so that producers need not import the handler
@@ -15,7 +15,7 @@ const remind = task("remind", { payload }, ({ to, at }) => `${to} in ${at.getUTC
 
 // #region sandbox
 const render = task<{ pages: number }, string>("render", { timeout: "1m" });
-const file = new URL("../handlers/render.js", import.meta.url); // its default export is the handler
+const file = new URL("../handlers/render.ts", import.meta.url); // its default export is the handler
 const worker = new Client().worker(sandboxed(render, file, { maxMemory: 512 }), { concurrency: 4 });
 void worker.run();
 // #endregion

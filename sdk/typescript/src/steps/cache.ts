@@ -24,7 +24,7 @@ export class JournalCache {
     const first = await readPage(0, copy?.version);
     const changed = first.entries ?? [];
     const unchanged = first.unchanged ?? [];
-    for (let page = first; page.more; ) {
+    for (let page = first; page.more;) {
       page = await readPage(changed.at(-1)?.number ?? 0, copy?.version);
       for (const e of page.entries ?? []) changed.push(e);
     }

@@ -43,7 +43,7 @@ export async function* readStream(
   if (typeof step !== "string" || !step) throw new RowlockError("invalid", "a stream requires the name of its step");
   const decode = async (subject: string, base64 = ""): Promise<Uint8Array> =>
     base64 ? codec.decode(subject, new Uint8Array(Buffer.from(base64, "base64"))) : new Uint8Array();
-  for (let pause = FIRST_PAUSE; !signal?.aborted; ) {
+  for (let pause = FIRST_PAUSE; !signal?.aborted;) {
     const path = `/tasks/${part(id)}/stream${query({ step, after, wait_seconds: WAIT })}`;
     const response = await link.call<Response>({ method: "GET", path, signal, wait: WAIT * 1000 }).catch((e) => {
       if (!signal?.aborted && !RowlockError.is(e, "unavailable") && !RowlockError.is(e, "overloaded")) throw e;
