@@ -1,4 +1,4 @@
-import { inspect, types } from "node:util";
+import { inspect } from "node:util";
 
 /**
  * The machine-readable cause of an error. A code also matches the one in brackets: `RowlockError.is(error, "state")` is true for `"draining"`.
@@ -216,7 +216,7 @@ export function isOverload(e: RowlockError): boolean {
 
 /** Reports whether a value is an error. Under Jest, those of Node.js itself belong to another realm and fail `instanceof`. */
 export function isError(value: unknown): value is Error {
-  return types.isNativeError(value) || value instanceof Error;
+  return Error.isError(value) || value instanceof Error;
 }
 
 /** Returns the text of any thrown value. */

@@ -272,7 +272,7 @@ export class Link implements Caller {
 
   /** Sleeps until the time has passed, the call is aborted or the link is closed. */
   async #pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
-    const stop = new AbortController(); // AbortSignal.any would leak on Node 20
+    const stop = new AbortController(); // AbortSignal.any throws for the signal of a polyfill
     const listeners = [signal, this.#closing.signal].map((s) => onAbort(s, () => stop.abort()));
     await sleep(ms, stop.signal);
     for (const forget of listeners) forget();
@@ -292,7 +292,7 @@ export class Link implements Caller {
     const { token, tokenFile } = this.connection;
     if (tokenFile) return checked(firstToken(tokenFile));
     if (typeof token !== "function") return checked(token);
-    return (async () => token())().then(checked, (cause) => {
+    return Promise.try(token).then(checked, (cause) => {
       throw new RowlockError("denied", `the token function failed: ${messageOf(cause)}`, { cause });
     });
   }

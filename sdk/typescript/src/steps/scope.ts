@@ -1,6 +1,6 @@
 import { RowlockError } from "../errors.js";
 import { currentTask, type RunningTask, surroundingsOf } from "../worker/running.js";
-import { Branches, retainZones, type StepZone, zone } from "./branches.js";
+import { Branches, type StepZone, zone } from "./branches.js";
 import { Suspended } from "./errors.js";
 import { Flow, type FlowOwner } from "./flow.js";
 import { Replay } from "./replay.js";
@@ -49,7 +49,6 @@ export class Scope implements FlowOwner {
 
   start(): Flow {
     if (!this.flow) {
-      retainZones();
       this.flow = new Flow(this, surroundingsOf(this.task).journal());
       this.habits.watched = Number.POSITIVE_INFINITY;
     }

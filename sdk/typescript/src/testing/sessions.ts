@@ -128,7 +128,7 @@ export class Sessions {
 }
 
 function isServed(queue: string, pattern: string): boolean {
-  return new RegExp(`^${pattern.replace(/[^\w*]/g, "\\$&").replaceAll("*", ".*")}$`).test(queue);
+  return new RegExp(`^${pattern.split("*").map(RegExp.escape).join(".*")}$`).test(queue);
 }
 
 function settledOf({ completed, failed, snoozed_seconds, hold_key, suspended }: ApiOutcome): Settled {

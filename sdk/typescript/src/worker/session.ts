@@ -43,14 +43,14 @@ const CLOSE_TIMEOUT = 2_000;
 export class Session {
   /** By token. */
   readonly leases = new Map<string, Lease>();
+  readonly #ended = Promise.withResolvers<Error | undefined>();
   /** Resolves when the session is gone, with the error if the worker cannot continue with a new one. */
-  readonly ended: Promise<Error | undefined>;
+  readonly ended = this.#ended.promise;
   readonly steps = new StepBoard();
   heartbeats!: SessionHeartbeats;
   readonly #gone = new AbortController();
   readonly #polling = new AbortController();
   readonly #exchange: Exchange;
-  #resolveEnded: (error: Error | undefined) => void = () => {};
   #outcomes: Lease[] = [];
   #starts: { lease: Lease; confirmed: () => void }[] = [];
   #inFlight = 0;
@@ -64,9 +64,6 @@ export class Session {
     private readonly client: Client,
     private readonly owner: SessionOwner,
   ) {
-    this.ended = new Promise((resolve) => {
-      this.#resolveEnded = resolve;
-    });
     this.#exchange = new Exchange(client.link, id, this.#gone.signal);
   }
 
@@ -322,7 +319,7 @@ export class Session {
     this.#loseLeases(why);
     for (const lease of this.#outcomes.splice(0)) this.#forget(lease, false);
     for (const start of this.#starts.splice(0)) start.confirmed(); // their leases are stopped, so this only frees their slots
-    this.#resolveEnded(error);
+    this.#ended.resolve(error);
   }
 
   #warn(message: string): void {

@@ -96,9 +96,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
   readonly #stopping = new AbortController();
   readonly #crashReports = new Set<Promise<void>>();
   readonly #failedTasks = new FailedTasks();
-  readonly #ready: Promise<void>;
-  #resolveReady = (): void => {};
-  #rejectReady = (_: unknown): void => {};
+  readonly #ready = Promise.withResolvers<void>();
   #run: Promise<WorkerEnd> | undefined;
   #end: WorkerEnd | undefined;
   #isBroken = false;
@@ -131,11 +129,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
       stuck: (lease, isStuck) => this.#stuck(lease, isStuck),
       warn: (message) => this.#warn(message),
     });
-    this.#ready = new Promise((resolve, reject) => {
-      this.#resolveReady = resolve;
-      this.#rejectReady = reject;
-    });
-    this.#ready.catch(() => {}); // nobody has to wait for it
+    this.#ready.promise.catch(() => {}); // nobody has to wait for it
     (this as EventEmitter).on("newListener", (event: string | symbol) => {
       if (typeof event !== "string" || Object.hasOwn(EVENTS, event) || EMITTER_EVENTS.includes(event)) return;
       this.#warn(`a worker never emits "${event}"; its events are ${Object.keys(EVENTS).join(", ")}`);
@@ -171,7 +165,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
 
   /** Resolves when the worker has registered with the cluster. Rejects if it is refused or stopped before that. */
   get ready(): Promise<void> {
-    return this.#ready;
+    return this.#ready.promise;
   }
 
   /** Runs tasks until the worker is stopped. It waits while the cluster is unreachable, and rejects if the cluster refuses the worker. */
@@ -186,7 +180,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     if (this.#run !== undefined)
       throw new RowlockError("invalid", "a worker runs only once: create another with client.worker");
     this.#run = this.#supervise();
-    this.#run.catch(this.#rejectReady);
+    this.#run.catch(this.#ready.reject);
     return this.#run;
   }
 
@@ -286,7 +280,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
         throw e;
       }
       const session = this.#session;
-      this.#resolveReady();
+      this.#ready.resolve();
       this.client.link.logger.info(`rowlock: worker ${this.name} is serving ${this.#settings.queues.join(", ")}`);
       session.flushSoon();
       if (this.config.untilEmpty) void this.#finishWhenEmpty(session);
@@ -316,7 +310,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
 
   #finish(end: WorkerEnd): void {
     this.#end ??= end;
-    this.#rejectReady(new RowlockError("aborted", "the worker was stopped before it registered with the cluster"));
+    this.#ready.reject(new RowlockError("aborted", "the worker was stopped before it registered with the cluster"));
     this.#ending.abort();
     this.#dispatcher.close();
     this.#session?.stopPolling();
@@ -467,7 +461,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
   #notify<K extends keyof WorkerEvents>(event: K, ...args: WorkerEvents[K]): void {
     if (this.listenerCount(event) === 0) return;
     for (const listener of (this as EventEmitter).rawListeners(event)) {
-      (async () => listener.apply(this, args))().catch((e) =>
+      Promise.try(() => listener.apply(this, args)).catch((e) =>
         logDisclosed(
           this.client.link.logger,
           this.client.codec,
