@@ -89,10 +89,7 @@ describe("combine", { timeout: 240_000, concurrency: true }, () => {
   });
 
   it("leaves a stuck handler behind a hung call, and continues", async () => {
-    let release = (): void => {};
-    const hung = new Promise<void>((resolve) => {
-      release = resolve;
-    });
+    const { promise: hung, resolve: release } = Promise.withResolvers<void>();
     const submit = combine({ size: 1, calls: 1 }, async ([hangs]: boolean[]) => (hangs ? hung : undefined));
     // On a busy machine, an attempt can time out before its call starts.
     const hang = task("hang", { queue: "hangs", backoff: { delays: [10] } }, (hangs: boolean) => submit(hangs));

@@ -65,7 +65,7 @@ it("reads the class back from any message", async () => {
     const { message } = withErrorType({ error: new Class(), message: part.repeat(times) });
     return errorTypeIn(message) === name && Buffer.byteLength(message) <= 4096;
   });
-  fc.assert(roundTrip, { seed: 1 });
+  await fc.assert(roundTrip, { seed: 1 });
 });
 
 it("prints, throws or ignores the unexpected errors of TestClient.run", { timeout }, async (t) => {

@@ -31,10 +31,7 @@ describe("a worker whose session is short", { timeout: 240_000 }, () => {
   });
 
   it("leaves tasks that came while it was busy to others, and runs none of them twice", async () => {
-    let began = (): void => {};
-    const beginning = new Promise<void>((resolve) => {
-      began = resolve;
-    });
+    const { promise: beginning, resolve: began } = Promise.withResolvers<void>();
     const ran: number[] = [];
     const compute = task("compute", { queue: "stalled" }, async (n: number) => {
       ran.push(n);

@@ -235,7 +235,7 @@ describe("a call", { timeout: 60_000 }, () => {
     await once(server.listen(0, "127.0.0.1"), "listening");
     const addrs = `127.0.0.1:${(server.address() as AddressInfo).port}`;
     const cuts = fc.array(fc.nat(), { maxLength: 6 });
-    const roundTrip = fc.asyncProperty(
+    const roundTrip = fc.property(
       fc.string({ unit: "binary" }),
       fc.nat(2),
       fc.boolean(),

@@ -15,8 +15,7 @@ async function startServer(t: TestContext) {
 describe("a task that allows one worker death", { timeout: 120_000 }, () => {
   it("becomes a dead letter if it outlasts the grace period", async (t) => {
     const { client } = await startServer(t);
-    let began = (): void => {};
-    const running = new Promise<void>((resolve) => (began = resolve));
+    const { promise: running, resolve: began } = Promise.withResolvers<void>();
     const pay = task("pay", { maxWorkerDeaths: 1 }, (_: undefined, { signal }) => {
       began();
       return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));

@@ -17,8 +17,7 @@ async function loseContact(t: TestContext, limits: Record<string, number>, { los
   const starts: string[] = [];
   const stops: Promise<unknown>[] = [];
   const concurrency = Object.keys(limits).length;
-  let allRun = (): void => {};
-  const running = new Promise<void>((resolve) => (allRun = resolve));
+  const { promise: running, resolve: allRun } = Promise.withResolvers<void>();
   const wait = task("wait", async (name: string, { signal }) => {
     if (starts.push(name) > concurrency) return;
     const stop = once(signal, "abort");

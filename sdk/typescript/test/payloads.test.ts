@@ -88,7 +88,7 @@ describe("a payload", () => {
   });
 
   it("arrives unchanged", async () => {
-    const arrives = fc.asyncProperty(value, async (payload) => assert.deepEqual(await delivered(payload), payload));
+    const arrives = fc.property(value, async (payload) => assert.deepEqual(await delivered(payload), payload));
     await fc.assert(arrives, { seed: 1, numRuns: 1000, examples: examples.map((e) => [e]) });
   });
 
@@ -222,7 +222,7 @@ it("a value arrives equal, or is refused at the call", async () => {
   );
   const anything = nested(fc.oneof({ arbitrary: value, weight: 5 }, { arbitrary: lossy, weight: 1 }));
   const counts = { arrived: 0, refused: 0 };
-  const property = fc.asyncProperty(anything, fc.boolean(), async (sent, isDebounced) => {
+  const property = fc.property(anything, fc.boolean(), async (sent, isDebounced) => {
     const seen: unknown[] = [];
     const note = task("note", (payload: unknown) => void seen.push(payload));
     const record = task("record", async () => {
@@ -251,7 +251,7 @@ it("a value arrives equal, or is refused at the call", async () => {
 });
 
 it("a result keeps every JSON value", async () => {
-  const arrives = fc.asyncProperty(nested(jsonLeaf), async (result) => {
+  const arrives = fc.property(nested(jsonLeaf), async (result) => {
     assert.deepEqual((await runTask(task("t", () => result))).result, result);
   });
   await fc.assert(arrives, { seed: 2, numRuns: 500 });
@@ -259,7 +259,7 @@ it("a result keeps every JSON value", async () => {
 
 describe("through a server", { timeout: 120_000 }, () => {
   it("payloads arrive unchanged, with the user's labels only", async () => {
-    const payloads = [...examples, ...fc.sample(value, { seed: 3, numRuns: 300 })];
+    const payloads = [...examples, ...(await fc.sample(value, { seed: 3, numRuns: 300 }))];
     const received: unknown[] = [];
     const receive = task("receive", { queue: "values" }, (payload: unknown, t) => {
       assert.deepEqual(Object.keys(t.labels), ["i"]);

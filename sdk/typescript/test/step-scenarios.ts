@@ -48,11 +48,8 @@ const fail = (message: string): never => {
 };
 /** Returns a promise, and the function that resolves it. */
 function gate(): [Promise<void>, () => void] {
-  let open = (): void => {};
-  const opened = new Promise<void>((resolve) => {
-    open = resolve;
-  });
-  return [opened, open];
+  const { promise, resolve } = Promise.withResolvers<void>();
+  return [promise, resolve];
 }
 /** Returns how often a scenario has noted a side effect. A sandbox does not keep its memory, so the log decides. */
 function timesOf(t: RunningTask, tag: string): number {

@@ -543,6 +543,6 @@ describe("steps in tests", () => {
       await runTask(type);
       assert.deepEqual(seen, [v, v]);
     };
-    await fc.assert(fc.asyncProperty(value, roundTrip), { seed: 1, numRuns: 300 });
+    await fc.assert(fc.property(value, roundTrip), { seed: 1, numRuns: 300 });
   });
 });

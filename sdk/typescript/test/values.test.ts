@@ -301,10 +301,10 @@ describe("payload keys", () => {
     assert.equal(Buffer.from(keys.decode(subject, keys.encode(subject, Buffer.from("Grüße")))).toString(), "Grüße");
   });
 
-  it("agree with the cipher in JavaScript, which runtimes without a native one use", () => {
+  it("agree with the cipher in JavaScript, which runtimes without a native one use", async () => {
     const file = new URL("keys", data).pathname;
     const keys = openKeyring(file);
-    const values = fc.sample(fc.uint8Array({ maxLength: 300, size: "max" }), { seed: 1, numRuns: 100 });
+    const values = await fc.sample(fc.uint8Array({ maxLength: 300, size: "max" }), { seed: 1, numRuns: 100 });
     values.push(new Uint8Array(0), new Uint8Array(100_000));
     const reseal = `
       const crypto = require("node:crypto");
