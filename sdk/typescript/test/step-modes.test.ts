@@ -23,6 +23,8 @@ const delaying = (text: string): Codec => ({
 const dir = mkdtempSync(join(tmpdir(), "rowlock-steps-"));
 after(() => rmSync(dir, { recursive: true }));
 let logs = 0;
+// Node.js prints its warnings to users, for example about a timer with a negative delay.
+process.on("warning", assert.ifError);
 
 /** Enqueues a scenario with its early signals. */
 async function begin(client: Client, scenario: string, queue: string): Promise<{ id: string; log: string }> {
