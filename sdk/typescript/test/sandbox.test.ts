@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
 import { type Client, sandboxed, task, type Worker } from "@rowlock/sdk";
 import { runTask } from "@rowlock/sdk/testing";
+import { transformSync } from "esbuild";
 import { z } from "zod";
 import { isAlive, progressOf, startProgram, until } from "./programs.ts";
 import { Server } from "./server.ts";
@@ -217,5 +219,17 @@ describe("a sandboxed handler", { timeout: 240_000 }, () => {
 
   it("runs in the test's own process under runTask", async () => {
     assert.equal((await runTask(sandboxed(misbehave, module), { how: "echo" })).result?.pid, process.pid);
+  });
+
+  it("is compiled under runTask by a hook for require, such as ts-node's", async (t) => {
+    const { extensions } = createRequire(import.meta.url);
+    extensions[".cts"] = (compiled, file) => {
+      const { code } = transformSync(readFileSync(file, "utf8"), { loader: "ts", format: "cjs" });
+      new Function("module", code)(compiled);
+    };
+    t.after(() => delete extensions[".cts"]);
+    const file = join(server.dir, "handler.cts");
+    writeFileSync(file, "enum Size { Small, Large }; export default () => Size.Large;");
+    assert.equal((await runTask(sandboxed(task("size"), file))).result, 1);
   });
 });
