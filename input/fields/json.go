@@ -2,10 +2,8 @@ package fields
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"fmt"
-	"strconv"
-	"strings"
 )
 
 // The functions in this file scan JSON that has already been validated.
@@ -108,51 +106,17 @@ func members(object []byte, fn func(name string, value []byte) error) error {
 	return nil
 }
 
-// unquote decodes a JSON string.
+// unquote decodes a JSON string. encoding/json would silently replace an unpaired surrogate with
+// U+FFFD.
 func unquote(quoted []byte) (string, error) {
-	inner := string(quoted[1 : len(quoted)-1])
-	if !strings.Contains(inner, `\`) {
-		return inner, nil
+	if bytes.IndexByte(quoted, '\\') < 0 {
+		return string(quoted[1 : len(quoted)-1]), nil
 	}
-	if at := loneSurrogate(inner); at >= 0 {
-		return "", fmt.Errorf("%s is an unpaired surrogate", inner[at:at+6])
+	text, err := jsontext.AppendUnquote(nil, quoted)
+	if err != nil { // the JSON is otherwise valid
+		return "", valueError(quoted, "the string has an unpaired surrogate")
 	}
-	var text string
-	return text, json.Unmarshal(quoted, &text)
-}
-
-// loneSurrogate returns the index of the first escape that is an unpaired UTF-16 surrogate, or -1.
-// encoding/json would silently replace it with U+FFFD.
-func loneSurrogate(s string) int {
-	for i := 0; i < len(s); i++ {
-		if s[i] != '\\' {
-			continue
-		}
-		i++
-		if s[i] != 'u' {
-			continue
-		}
-		switch unit := escape(s[i-1:]); {
-		case unit >= 0xdc00 && unit < 0xe000:
-			return i - 1
-		case unit >= 0xd800 && unit < 0xdc00:
-			if low := escape(s[i+5:]); low < 0xdc00 || low >= 0xe000 {
-				return i - 1
-			}
-			i += 6
-		}
-		i += 4
-	}
-	return -1
-}
-
-// escape returns the UTF-16 code unit of a \u escape at the start of s, or 0 if there is none.
-func escape(s string) uint64 {
-	if len(s) < 6 || s[:2] != `\u` {
-		return 0
-	}
-	unit, _ := strconv.ParseUint(s[2:6], 16, 16) // The JSON is valid.
-	return unit
+	return string(text), nil
 }
 
 // kindOf returns the name of a JSON value's type, for error messages.

@@ -49,7 +49,7 @@ func TestBadLines(t *testing.T) {
 		{`{"queue":"a","queue":"b"}`, "line 2: queue is given twice"},
 		{"{\"queue\":\"a\",\"kind\":\"Gr\xf6n\"}", `line 2: not UTF-8: the byte 0xF6 after`},
 		{"{\"payload\":{\"n\":\"J\xfcrgen\"}}", `line 2: not UTF-8: the byte 0xFC after`},
-		{`{"kind":"\ud83d"}`, `line 2: kind: \ud83d is an unpaired surrogate`},
+		{`{"kind":"\ud83d"}`, `line 2: kind "\ud83d": the string has an unpaired surrogate`},
 		{`{"kind":"a\tb"}`, `line 2: kind "a\tb" has a control character`},
 		{`null`, "line 2: want a JSON object, got null"},
 		{`{"labels":{"customer":42}}`, `line 2: labels["customer"] 42: quote the string: "42"`},

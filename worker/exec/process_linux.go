@@ -1,7 +1,6 @@
 package exec
 
 import (
-	"bytes"
 	"net"
 	"os"
 	"strconv"
@@ -79,12 +78,12 @@ func readProcess(pid int) *process {
 // readStat parses "PID (name) state parent …". fields starts with the state.
 func readStat(pid int) (name string, fields []string) {
 	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat") // empty if the process has exited
-	start := bytes.IndexByte(stat, '(')
-	end := bytes.LastIndexByte(stat, ')')
-	if start < 0 || end < start {
+	_, rest, _ := strings.Cut(string(stat), "(")
+	name, rest, ok := strings.CutLast(rest, ")")
+	if !ok {
 		return "", nil
 	}
-	return string(stat[start+1 : end]), strings.Fields(string(stat[end+1:]))
+	return name, strings.Fields(rest)
 }
 
 // exitFailed reports whether a child that has not been reaped yet ended with an error.

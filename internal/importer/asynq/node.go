@@ -83,11 +83,11 @@ func movedTo(err error) (address string, moved bool) {
 		return "", false
 	}
 	address = string(redisErr)[strings.LastIndexByte(string(redisErr), ' ')+1:]
-	colon := strings.LastIndexByte(address, ':')
-	if colon < 0 {
+	host, port, ok := strings.CutLast(address, ":")
+	if !ok {
 		return "", false
 	}
-	return net.JoinHostPort(strings.Trim(address[:colon], "?[]"), address[colon+1:]), true
+	return net.JoinHostPort(strings.Trim(host, "?[]"), port), true
 }
 
 // explainError adds advice to the errors caused by a cluster migration, a read-only replica or a

@@ -37,10 +37,10 @@ func (a allowedSkips) reason(name testName) (string, bool) {
 		if why, ok := a[name]; ok {
 			return why, true
 		}
-		cut := strings.LastIndexByte(name.test, '/')
-		if cut < 0 {
+		parent, _, ok := strings.CutLast(name.test, "/")
+		if !ok {
 			return "", false
 		}
-		name.test = name.test[:cut]
+		name.test = parent
 	}
 }

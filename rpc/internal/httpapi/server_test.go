@@ -106,7 +106,7 @@ func TestGatewayErrors(t *testing.T) {
 			"bad state":            {"GET", "/v1/tasks?states=asleep", "", 400, "INVALID_ARGUMENT", `states "asleep": want scheduled, blocked, pending, `},
 			"a second value":       {"POST", "/v1/tasks", `{"tasks": [{"queue": "q"}]} {"tasks": []}`, 400, "INVALID_ARGUMENT", "unexpected data after the JSON value"},
 			"a name twice":         {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "queue": "r"}]}`, 400, "INVALID_ARGUMENT", "tasks[0]: queue is given twice"},
-			"half a character":     {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "kind": "\ud83d"}]}`, 400, "INVALID_ARGUMENT", `tasks[0].kind: \ud83d is an unpaired surrogate`},
+			"half a character":     {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "kind": "\ud83d"}]}`, 400, "INVALID_ARGUMENT", `tasks[0].kind "\ud83d": the string has an unpaired surrogate`},
 			"another encoding":     {"POST", "/v1/tasks", "{\"tasks\": [{\"queue\": \"q\", \"kind\": \"J\xfcrgen\"}]}", 400, "INVALID_ARGUMENT", "not UTF-8: the byte 0xFC"},
 			"typographic quotes":   {"POST", "/v1/tasks", `{“tasks”: []}`, 400, "INVALID_ARGUMENT", "typographic quote"},
 			"nested too deeply":    {"POST", "/v1/tasks", `{"tasks": ` + strings.Repeat("[", 10_001) + strings.Repeat("]", 10_001) + `}`, 400, "INVALID_ARGUMENT", "nested too deeply"},
