@@ -20,7 +20,7 @@ interface Options<Item> {
 
 /** Reads the pages of a list until `find` returns an item. */
 export async function findInList<R extends ListRoute, Item>(route: R, find: (page: Result<"get", R>) => Item | undefined) {
-  for (let cursor = ""; ; ) {
+  for (let cursor = ""; ;) {
     const page = await get(route as ListRoute, { limit: 1000, cursor });
     const item = find(page as Result<"get", R>);
     cursor = page.next_cursor;

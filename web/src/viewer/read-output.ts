@@ -49,7 +49,7 @@ export function useOutput(task: Task): Output | undefined {
 
 export async function readAllOutput(id: string): Promise<Run[]> {
   const chunks: OutputChunk[] = [];
-  for (let page = { position: "", more: true }; page.more; ) {
+  for (let page = { position: "", more: true }; page.more;) {
     const next = await get("tasks/{id}/output", { id, after: page.position });
     chunks.push(...next.chunks);
     page = next;

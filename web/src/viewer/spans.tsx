@@ -13,7 +13,7 @@ export function highlight(spans: Span[], query: string): (Span & { marked?: bool
   let position = 0;
   let next = 0;
   for (const span of spans) {
-    for (let rest = span.text; rest; ) {
+    for (let rest = span.text; rest;) {
       while ((cuts[next] ?? Infinity) <= position) next++;
       const text = rest.slice(0, (cuts[next] ?? Infinity) - position);
       out.push({ ...span, text, marked: next % 2 === 1 });
