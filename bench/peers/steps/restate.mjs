@@ -4,8 +4,6 @@ import { createServer } from "node:http2";
 import * as restate from "@restatedev/restate-sdk";
 import { chain, drive, versionOf } from "./driver.mjs";
 
-if (!Promise.withResolvers) throw new Error("Restate's SDK needs Node.js 22 or later: run bench/peers/steps/install");
-
 const [ingress, admin] = process.env.BENCH_ADDR.split(",");
 const agent = new Agent({ keepAlive: true });
 
