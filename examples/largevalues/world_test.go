@@ -62,7 +62,7 @@ func newWorld(t *testing.T) *world {
 		w.languages = append(w.languages, language{name: name, proxy: proxy})
 	}
 	w.languages[1].peer = w.startProgram(t, w.languages[1].proxy.Addr(), python, script)
-	w.languages[2].peer = w.startProgram(t, w.languages[2].proxy.Addr(), "node", absolute(t, "typescript/build/peer.js"))
+	w.languages[2].peer = w.startProgram(t, w.languages[2].proxy.Addr(), "node", absolute(t, "typescript/peer.ts"))
 	t.Chdir(w.dir)
 	w.languages[0].peer = w.startGo(t, w.languages[0].proxy.Addr())
 

@@ -39,7 +39,7 @@ func pythonWorker(module string) agentLanguage {
 }
 
 func typeScriptWorker(file string) agentLanguage {
-	return agentLanguage{name: "typescript", program: "node", worker: []string{"--import", "tsx", file}}
+	return agentLanguage{name: "typescript", program: "node", worker: []string{file}}
 }
 
 // recipeRun is a recipe's worker with its latest task.

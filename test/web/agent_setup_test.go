@@ -32,7 +32,7 @@ type agentLanguage struct {
 
 var agentLanguages = []agentLanguage{
 	{"python", agentPython, []string{"-m", "rowlock", "worker", "agent"}, []string{"web.py"}},
-	{"typescript", "node", []string{"--import", "tsx", "worker.ts"}, []string{"--import", "tsx", "web.ts"}},
+	{"typescript", "node", []string{"worker.ts"}, []string{"web.ts"}},
 }
 
 // chatSite is a cluster, the stand-in for the model, the example's web server, and a browser that shows its page.

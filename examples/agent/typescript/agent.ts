@@ -1,7 +1,7 @@
 // A support agent. Each chat is one task.
 import { type Checkpoint, ChildFailed, currentTask, SignalTimeout, StepFailed, steps, task } from "@rowlock/sdk";
-import { askModel, type Message, type Reply } from "./llm.js";
-import { mistakeIn, NEED_APPROVAL, runTool } from "./tools.js";
+import { askModel, type Message, type Reply } from "./llm.ts";
+import { mistakeIn, NEED_APPROVAL, runTool } from "./tools.ts";
 
 /** What the page shows. */
 export interface View {

@@ -2,7 +2,7 @@
 import { Snooze, steps, task } from "@rowlock/sdk";
 import OpenAI, { RateLimitError } from "openai";
 import type { ChatCompletionAssistantMessageParam, ChatCompletionMessageParam } from "openai/resources";
-import { TOOLS } from "./tools.js";
+import { TOOLS } from "./tools.ts";
 
 export type Message = ChatCompletionMessageParam;
 export type Reply = ChatCompletionAssistantMessageParam;

@@ -1,10 +1,10 @@
-// An agent without a framework. Run `npx tsx minimal.ts`.
+// An agent without a framework. Run `node minimal.ts`.
 import { Client, steps, task } from "@rowlock/sdk";
 import { zodFunction } from "openai/helpers/zod";
 import { z } from "zod";
-import { type Message, MODEL, openai, type Reply } from "./llm.js";
-import { refundOrder } from "./payments.js";
-import { Refund } from "./tools.js";
+import { type Message, MODEL, openai, type Reply } from "./llm.ts";
+import { refundOrder } from "./payments.ts";
+import { Refund } from "./tools.ts";
 
 // #region agent
 async function ask(messages: Message[]): Promise<Reply | undefined> {

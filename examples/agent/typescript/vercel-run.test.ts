@@ -4,10 +4,10 @@ import { once } from "node:events";
 import { describe, it } from "node:test";
 import { currentTask, steps, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { generateText, Output, simulateReadableStream, stepCountIs, streamText, tool, wrapLanguageModel } from "ai";
-import { MockLanguageModelV3 } from "ai/test";
+import { generateText, isStepCount, Output, simulateReadableStream, streamText, tool, wrapLanguageModel } from "ai";
+import { MockLanguageModelV4 } from "ai/test";
 import { z } from "zod";
-import { DurableRun } from "./vercel-run.js";
+import { DurableRun } from "./vercel-run.ts";
 
 const RESPONSE = { id: "answer-1", modelId: "large", timestamp: new Date(1000) };
 const HEADERS = { "x-request-id": "request-1" };
@@ -20,9 +20,9 @@ const END = {
   providerMetadata: { local: { cost: 7 } },
 } as const;
 
-function modelOf(reply: (signal?: AbortSignal) => string | Promise<string>): MockLanguageModelV3 {
+function modelOf(reply: (signal?: AbortSignal) => string | Promise<string>): MockLanguageModelV4 {
   const body = "x".repeat(2 << 20); // too large for a step
-  return new MockLanguageModelV3({
+  return new MockLanguageModelV4({
     doGenerate: async ({ abortSignal }) => ({
       ...END,
       content: [{ type: "text", text: await reply(abortSignal) }],
@@ -64,12 +64,14 @@ async function expectPermanent(handler: () => Promise<unknown>, error: RegExp): 
 
 type Options = Pick<Parameters<typeof generateText>[0], "abortSignal" | "output" | "tools" | "toolChoice" | "stopWhen">;
 
-async function ask(stream: boolean, model: MockLanguageModelV3, options: Options = {}) {
+async function ask(stream: boolean, model: MockLanguageModelV4, options: Options = {}) {
   const run = new DurableRun();
   const all = { ...options, model: wrapLanguageModel({ model, middleware: run.middleware }), prompt: "hello" };
   const read = async () => {
     const result = stream ? streamText({ ...all, onError: () => {} }) : await generateText(all);
-    return { output: await result.output, response: await result.response, metadata: await result.providerMetadata };
+    const output = await result.output;
+    const { response, providerMetadata } = await result.finalStep;
+    return { output, response, metadata: providerMetadata };
   };
   return run.finish(read());
 }
@@ -121,7 +123,7 @@ for (const stream of [false, true]) {
 
 describe("a run", () => {
   const toolsOf = (execute: () => unknown) => ({ work: tool({ inputSchema: z.object({}), execute }) });
-  const callsTool = new MockLanguageModelV3({
+  const callsTool = new MockLanguageModelV4({
     doGenerate: {
       ...END,
       finishReason: { unified: "tool-calls", raw: "tool_calls" },
@@ -141,7 +143,7 @@ describe("a run", () => {
     await expectPermanent(() => {
       const caller = new AbortController();
       const tools = toolsOf(() => caller.abort(new Error("the user has left")));
-      return ask(false, callsTool, { tools, abortSignal: caller.signal, stopWhen: stepCountIs(2) });
+      return ask(false, callsTool, { tools, abortSignal: caller.signal, stopWhen: isStepCount(2) });
     }, /the user has left/);
   });
 
@@ -150,7 +152,7 @@ describe("a run", () => {
       const running = currentTask();
       if (running?.attempt !== 1) return;
       const tools = toolsOf(() => once(running.signal, "abort"));
-      await ask(false, callsTool, { tools, abortSignal: running.signal, stopWhen: stepCountIs(2) });
+      await ask(false, callsTool, { tools, abortSignal: running.signal, stopWhen: isStepCount(2) });
     }, 2000);
     assert.deepEqual([info.state, info.attempt], ["completed", 2]);
   });

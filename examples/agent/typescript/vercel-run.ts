@@ -31,7 +31,6 @@ export class DurableRun {
 
   /** Makes each request to the model a step. */
   readonly middleware: LanguageModelMiddleware = {
-    specificationVersion: "v3",
     wrapGenerate: async ({ model, params }) => {
       return this.#request(params.abortSignal, async (abortSignal) => {
         const answer = await model.doGenerate({ ...params, abortSignal });

@@ -1,12 +1,12 @@
-// An agent on the Vercel AI SDK, whose telemetry is off by default. Run `npx tsx vercel.ts`.
+// An agent on the Vercel AI SDK, whose telemetry is off by default. Run `node vercel.ts`.
 import { createOpenAI } from "@ai-sdk/openai";
 import { Client, Permanent, steps, task } from "@rowlock/sdk";
-import { generateText, type ModelMessage, stepCountIs, streamText, type ToolSet, tool, wrapLanguageModel } from "ai";
+import { generateText, isStepCount, type ModelMessage, streamText, type ToolSet, tool, wrapLanguageModel } from "ai";
 import { z } from "zod";
-import { endpoint, MODEL } from "./llm.js";
-import { refundOrder } from "./payments.js";
-import { listOrders } from "./tools.js";
-import { DurableRun } from "./vercel-run.js";
+import { endpoint, MODEL } from "./llm.ts";
+import { refundOrder } from "./payments.ts";
+import { listOrders } from "./tools.ts";
+import { DurableRun } from "./vercel-run.ts";
 
 // #region recipe
 function toolsOf(run: DurableRun, user: string): ToolSet {
@@ -35,7 +35,7 @@ type Input = { user: string; stream?: boolean };
 async function answer({ user, stream }: Input, prompt: string | ModelMessage[], prefix = ""): Promise<string> {
   const run = new DurableRun(prefix);
   const model = wrapLanguageModel({ model: createOpenAI(endpoint).chat(MODEL), middleware: run.middleware });
-  const options = { model, prompt, tools: toolsOf(run, user), stopWhen: stepCountIs(8) };
+  const options = { model, prompt, tools: toolsOf(run, user), stopWhen: isStepCount(8) };
   const result = stream ? streamText(options) : await run.finish(generateText(options));
   if ((await run.finish(result.finishReason)) === "tool-calls") throw new Permanent("too many turns");
   return result.text;

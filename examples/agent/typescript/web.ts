@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { Client, RowlockError } from "@rowlock/sdk";
 import { z } from "zod";
-import { chat, type View } from "./agent.js";
+import { chat, type View } from "./agent.ts";
 
 const client = new Client();
 const page = readFileSync(new URL("../index.html", import.meta.url));
@@ -15,11 +15,11 @@ const Approval = z.object({ call: z.string(), approved: z.boolean() });
 const Stop = z.object({ turn: z.int() });
 
 class HttpError extends Error {
-  constructor(
-    readonly status: number,
-    message: string,
-  ) {
+  readonly status: number;
+
+  constructor(status: number, message: string) {
     super(message);
+    this.status = status;
   }
 }
 
@@ -114,7 +114,7 @@ async function events(chatId: string, response: ServerResponse): Promise<void> {
 }
 
 async function follow(chatId: string, send: (event: string, data: unknown) => Promise<unknown>, signal: AbortSignal) {
-  for (let after = 0; ; ) {
+  for (let after = 0; ;) {
     const saved = await client.waitForCheckpoint(chatId, "view", { after, signal });
     after = saved.number;
     const view = saved.valueOmitted ? { messages: [] } : (saved.value as View); // a finished task drops a very large one

@@ -11,11 +11,15 @@ const INLINE_BYTES = 256 << 10;
 const TIMEOUT = 60_000;
 
 export class BucketCodec implements Codec {
-  constructor(
-    private readonly keys: Keyring,
-    private readonly s3: S3,
-    private readonly bucket: string,
-  ) {}
+  private readonly keys: Keyring;
+  private readonly s3: S3;
+  private readonly bucket: string;
+
+  constructor(keys: Keyring, s3: S3, bucket: string) {
+    this.keys = keys;
+    this.s3 = s3;
+    this.bucket = bucket;
+  }
 
   async encode(subject: string, data: Uint8Array): Promise<Uint8Array> {
     const sealed = this.keys.encode(subject, data);

@@ -2,7 +2,7 @@
 import { createInterface } from "node:readline";
 import { S3 } from "@aws-sdk/client-s3";
 import { Client, openKeyring, steps, task } from "@rowlock/sdk";
-import { BucketCodec } from "./bucket-codec.js";
+import { BucketCodec } from "./bucket-codec.ts";
 
 console.info = console.error; // the SDK logs with it, and standard output is for responses
 
