@@ -54,7 +54,7 @@ export async function run(command, env) {
 
 /** Polls until a function returns a truthy value, and returns it. It fails if the program ends first, or after a timeout. */
 export async function until(program, condition) {
-  for (const deadline = Date.now() + WAIT_LIMIT; ; ) {
+  for (const deadline = Date.now() + WAIT_LIMIT; ;) {
     const value = await condition();
     if (value) return value;
     assert.ok(program.isRunning(), `the program has ended:\n${program.output}`);

@@ -8,8 +8,8 @@ import { drizzle } from "drizzle-orm/node-postgres";
 import { integer, pgTable } from "drizzle-orm/pg-core";
 import knex from "knex";
 import pg from "pg";
-import { PrismaClient } from "./generated/client.js";
-import { startPostgres } from "./postgres.js";
+import { PrismaClient } from "./generated/client.ts";
+import { startPostgres } from "./postgres.ts";
 
 const server = useServer({ beforeEach, afterEach });
 const outbox = new Outbox();

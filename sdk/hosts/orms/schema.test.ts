@@ -8,7 +8,7 @@ import { bindMigrationAwareSqlAdapterFactory } from "@prisma/driver-adapter-util
 import * as wasm from "@prisma/schema-engine-wasm/schema_engine_bg";
 import { Outbox, task } from "@rowlock/sdk";
 import pg from "pg";
-import { startPostgres } from "./postgres.js";
+import { startPostgres } from "./postgres.ts";
 
 const outbox = new Outbox();
 const prismaSchema = readFileSync("schema.prisma", "utf8");
