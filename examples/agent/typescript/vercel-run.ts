@@ -126,9 +126,10 @@ async function readAnswer({ stream, response }: Streamed): Promise<Part[]> {
     if (part.type === "text-delta") steps.stream(part.delta);
     append(parts, part.type === "finish" ? { ...part, response } : part);
   }
-  // A provider that has received no finish reason reports "other".
+  // A provider that has received no finish reason reports "interrupted" or "other".
   const reason = parts.find((part) => part.type === "finish")?.finishReason;
-  if (!reason || (reason.unified === "other" && !reason.raw)) throw new Error("the model's answer was cut off");
+  const isCutOff = !reason || reason.unified === "interrupted" || (reason.unified === "other" && !reason.raw);
+  if (isCutOff) throw new Error("the model's answer was cut off");
   return parts;
 }
 
