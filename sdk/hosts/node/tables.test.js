@@ -291,7 +291,8 @@ const rows = {
     same(parent.result, [["child", 7]]);
   },
   async "Sandboxed processor"({ add, bullWorker, reach, enqueue, work, type }) {
-    bullWorker(crash);
+    // The test runner passes --inspect-publish-uid, whose value BullMQ would replace with a port.
+    bullWorker(crash, { workerForkOptions: { execArgv: [] } });
     same((await reach(await add(), "failed")).attemptsStarted, 1);
     work(sandboxed(type, crash));
     same((await rowlock.wait(await enqueue({ maxAttempts: 1 }))).workerDeaths, 3);
