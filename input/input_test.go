@@ -220,6 +220,10 @@ func TestCheckJSON(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"a":1}`:            "",
 		`{“a”:1}`:            "not JSON: “ is a typographic quote: write \", at character 2",
+		`{"ü":1…}`:           "not JSON: unexpected '…', at character 7",
+		`{"a":"C:\dir"}`:     `not JSON: unexpected '\\', at character 9`,
+		`{"max depth":}`:     "not JSON: unexpected '}', at character 14",
+		" ":                  "incomplete JSON: unexpected end of input",
 		`{'a':1}`:            `not JSON: strings and names require double quotes: ", at character 2`,
 		"{\n\"a\":1,\n}":     "not JSON: a comma before the }, at line 3, character 1",
 		`{"a":1} {}`:         "unexpected data after the JSON value: a comma is missing before the {, at character 9",

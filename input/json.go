@@ -3,8 +3,11 @@ package input
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -45,18 +48,19 @@ func CheckJSON(b []byte) error {
 	if json.Valid(b) {
 		return nil
 	}
-	var value json.RawMessage
-	var syntax *json.SyntaxError
-	if err := json.Unmarshal(b, &value); !errors.As(err, &syntax) {
+	// The offset of a json.SyntaxError can be inside the character that is wrong.
+	err := jsonv2.Unmarshal(b, new(jsontext.Value), json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false))
+	syntax, ok := errors.AsType[*jsontext.SyntacticError](err)
+	if !ok {
 		return err
 	}
-	at := int(syntax.Offset) - 1
+	at := int(syntax.ByteOffset)
 	switch {
-	case strings.Contains(syntax.Error(), "max depth"):
+	case strings.Contains(syntax.Err.Error(), "max depth"):
 		return errors.New("the JSON is nested too deeply: at most 10000 levels")
-	case strings.Contains(syntax.Error(), "unexpected end"):
+	case errors.Is(err, io.ErrUnexpectedEOF):
 		return ErrCutOff
-	case strings.Contains(syntax.Error(), "after top-level value"):
+	case strings.Contains(syntax.Err.Error(), "after top-level value"):
 		return jsonError(b, at, "unexpected data after the JSON value: "+jsonHint(b, at))
 	}
 	return jsonError(b, at, "not JSON: "+jsonHint(b, at))
