@@ -48,8 +48,7 @@ func TestCheckpointBacksOffOnFullDisk(t *testing.T) {
 		}()
 		note := func(d time.Duration) {
 			for range d / (10 * time.Millisecond) {
-				time.Sleep(10 * time.Millisecond)
-				synctest.Wait()
+				synctest.Sleep(10 * time.Millisecond)
 				c.setDirty(1 << 20)
 			}
 			synctest.Wait()

@@ -30,8 +30,7 @@ func (w *watchedLeader) heartbeat() { w.last.Store(&contact{leader: "a", at: tim
 
 func (w *watchedLeader) expect(t *testing.T, after time.Duration, silent, lost bool) {
 	t.Helper()
-	time.Sleep(after)
-	synctest.Wait()
+	synctest.Sleep(after)
 	if gotSilent, gotLost := w.silent.Load(), len(w.lost) > 0; gotSilent != silent || gotLost != lost {
 		t.Fatalf("got silent %t and lost %t, want %t and %t", gotSilent, gotLost, silent, lost)
 	}

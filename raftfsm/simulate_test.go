@@ -54,8 +54,7 @@ func simulateArchive(t *testing.T, test func(*testing.T, *testBucket)) {
 
 // pass lets fake time pass, and waits for the work that is due then.
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // networkOf returns the test's network, or nil if the test runs in real time.

@@ -121,8 +121,7 @@ func (p *combinePlay) perform(step combineStep) []string {
 		end <- step
 	}
 	p.mu.Unlock()
-	time.Sleep(time.Duration(step.Pass) * time.Millisecond)
-	synctest.Wait()
+	synctest.Sleep(time.Duration(step.Pass) * time.Millisecond)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -60,8 +60,7 @@ func startStreams(t *testing.T, config Config) (*fakeLeader, func(step string) i
 }
 
 func settleStreams() {
-	time.Sleep(time.Minute)
-	synctest.Wait()
+	synctest.Sleep(time.Minute)
 }
 
 // TestStreamArrivesWhole cuts text at random bytes, loses responses and replaces the leader.

@@ -201,8 +201,7 @@ func TestNoRenewalAfterExpiryIsProposed(t *testing.T) {
 	inBubble(t, func(x *keeperTest) {
 		id := x.openSession()
 		x.set(func() { x.fail = errors.New("overloaded") })
-		time.Sleep(31 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(31 * time.Second)
 		if len(x.proposals()) != 1 {
 			t.Fatalf("%d proposals", len(x.proposals()))
 		}
@@ -210,8 +209,7 @@ func TestNoRenewalAfterExpiryIsProposed(t *testing.T) {
 			t.Fatalf("renewed while its expiry was proposed: got %v, want ErrUnknown", err)
 		}
 		x.set(func() { x.fail = nil })
-		time.Sleep(5 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Second)
 		if x.isOpen(id) {
 			t.Fatal("the expiry wasn't repeated")
 		}
@@ -223,8 +221,7 @@ func TestOldLeaderExpiresNothing(t *testing.T) {
 	inBubble(t, func(x *keeperTest) {
 		id := x.openSession()
 		x.set(func() { x.term = 6 }) // the expiry is applied in a later term
-		time.Sleep(40 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(40 * time.Second)
 		if len(x.proposals()) == 0 {
 			t.Fatal("nothing was proposed")
 		}
@@ -244,22 +241,19 @@ func TestSessionsPauseWithoutLeaderLease(t *testing.T) {
 		if err := x.Renew(id); !errors.Is(err, errNotLeader) {
 			t.Fatalf("renewed without a lease: got %v, want errNotLeader", err)
 		}
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if len(x.proposals()) != 0 {
 			t.Fatal("expired without a lease")
 		}
 		x.set(func() { x.valid = true })
-		time.Sleep(9 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(9 * time.Second)
 		if len(x.proposals()) != 0 {
 			t.Fatal("expired before its worker could have reached the leader")
 		}
 		if err := x.Renew(id); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(40 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(40 * time.Second)
 		if len(x.proposals()) != 1 {
 			t.Fatal("didn't expire")
 		}
@@ -280,13 +274,11 @@ func TestNewLeaderGrantsFullTTL(t *testing.T) {
 		x.Lead(x.term)
 		ctx, cancel := context.WithCancel(t.Context())
 		go x.Run(ctx)
-		time.Sleep(29 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(29 * time.Second)
 		if len(x.proposals()) != 0 {
 			t.Fatal("expired before a full TTL")
 		}
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Second)
 		left := 0
 		x.readState(func(m *task.Machine) { left = len(m.Sessions()) })
 		if left != 0 || len(x.proposals()) < 5 {
@@ -417,8 +409,7 @@ func TestSilentSessionExpiresAcrossLeaders(t *testing.T) {
 				defer close(done)
 				x.Run(ctx)
 			}()
-			time.Sleep(20 * time.Second)
-			synctest.Wait()
+			synctest.Sleep(20 * time.Second)
 			cancel()
 			<-done
 			x.Follow()
@@ -446,13 +437,11 @@ func TestSilentWorkerCanReachNewLeader(t *testing.T) {
 		x.Follow()
 		time.Sleep(time.Hour)
 		x.Lead(x.term)
-		time.Sleep(9 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(9 * time.Second)
 		if err := x.Renew(id); err != nil {
 			t.Fatalf("9 s after the new leader began: %v", err)
 		}
-		time.Sleep(29 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(29 * time.Second)
 		if !x.isOpen(id) || len(x.proposals()) != 0 {
 			t.Error("the renewal did not grant a full TTL")
 		}

@@ -58,8 +58,7 @@ func updates(f *Follower) (out string) {
 }
 
 func second() {
-	time.Sleep(refreshInterval)
-	synctest.Wait()
+	synctest.Sleep(refreshInterval)
 }
 
 // TestCallIsRefreshedOncePerSecond checks that a call is made once a second regardless of its number of followers, and that followers

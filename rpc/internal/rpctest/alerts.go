@@ -21,8 +21,7 @@ const ResolveDelay = 2 * time.Minute
 // AwaitAlerts waits until the member has evaluated its alerts once more, and has sent their
 // notifications.
 func (m *Member) AwaitAlerts() {
-	time.Sleep(alert.LookEvery - time.Since(m.Started)%alert.LookEvery + 100*time.Millisecond)
-	synctest.Wait()
+	synctest.Sleep(alert.LookEvery - time.Since(m.Started)%alert.LookEvery + 100*time.Millisecond)
 }
 
 // Hook is a webhook server that records its notifications. It uses a real socket, on which the
