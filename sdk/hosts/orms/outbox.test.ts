@@ -2,6 +2,8 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, it } from "node:test";
 import { PrismaPg } from "@prisma/adapter-pg";
+import { defineContract, postgres15, postgresDriver } from "@prisma/orm-postgres/contract-builder";
+import postgres from "@prisma/orm-postgres/runtime";
 import { Outbox, task } from "@rowlock/sdk";
 import { useServer } from "@rowlock/sdk/testing";
 import { drizzle } from "drizzle-orm/node-postgres";
@@ -28,7 +30,7 @@ const libraries: Record<string, (pool: pg.Pool) => Place> = {
         await then(tx);
       });
   },
-  Prisma(pool) {
+  "Prisma 7"(pool) {
     const prisma = new PrismaClient({ adapter: new PrismaPg(pool) });
     return (id, then) =>
       prisma.$transaction(
@@ -38,6 +40,15 @@ const libraries: Record<string, (pool: pg.Pool) => Place> = {
         },
         { maxWait: 60_000, timeout: 60_000 },
       );
+  },
+  "Prisma 8"(pool) {
+    const contract = defineContract({ requiredCapabilities: [...postgres15, ...postgresDriver] });
+    const db = postgres({ contract, pg: pool, verifyContractSignature: false });
+    return (id, then) =>
+      db.transaction(async (tx) => {
+        await tx.execute(tx.raw.sql`INSERT INTO orders (id) VALUES (${id})`.affectedCount().build());
+        await then(tx);
+      });
   },
 };
 

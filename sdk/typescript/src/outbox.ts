@@ -16,12 +16,19 @@ export interface DrizzleTransaction {
   execute(text: string): PromiseLike<unknown>;
 }
 
-/** The argument of Prisma's `$transaction` callback. */
+/** The argument of Prisma 7's `$transaction` callback. */
 export interface PrismaTransaction {
   $executeRawUnsafe(text: string, ...values: string[]): PromiseLike<unknown>;
 }
 
-type AnyTransaction = Transaction | DrizzleTransaction | PrismaTransaction;
+/** The argument of Prisma 8's `db.transaction` callback. */
+interface Prisma8Transaction {
+  raw: { sql(strings: readonly string[], ...values: unknown[]): { affectedCount(): { build(): unknown } } };
+  execute(plan: unknown): PromiseLike<unknown>;
+}
+
+// With a second `execute` in the union, TypeScript could not infer the parameter of `{ execute: (text) => … }`.
+type AnyTransaction = Transaction | DrizzleTransaction | PrismaTransaction | Pick<Prisma8Transaction, "raw">;
 
 export interface OutboxConfig {
   /** The table, optionally with its schema, as in `shop.outbox`. Default: `rowlock_outbox`. */
@@ -72,8 +79,16 @@ export class Outbox {
   async enqueue(tx: AnyTransaction, tasks: NewTask | readonly NewTask[], unused?: unknown): Promise<void> {
     checkUnused(unused, "outbox.enqueue(tx, tasks, options)", PER_TASK);
     const { text, values } = await this.statement(tasks);
-    const methods = tx as Partial<Transaction & DrizzleTransaction & PrismaTransaction> | undefined;
-    if (typeof methods?.query === "function") {
+    const methods = tx as
+      | Partial<Transaction & DrizzleTransaction & PrismaTransaction & Prisma8Transaction>
+      | undefined;
+    // Prisma 8 comes first, because it also has a method `query`, which does not take text.
+    if (typeof methods?.raw?.sql === "function" && typeof methods.execute === "function") {
+      const parameter = text.lastIndexOf("$1");
+      const strings = [text.slice(0, parameter), text.slice(parameter + "$1".length)];
+      const insert = methods.raw.sql(strings, ...values);
+      await methods.execute(insert.affectedCount().build());
+    } else if (typeof methods?.query === "function") {
       await methods.query(text, values);
     } else if (typeof methods?.$executeRawUnsafe === "function") {
       await methods.$executeRawUnsafe(text, ...values);
