@@ -147,7 +147,7 @@ func TestExposed(t *testing.T) {
 func TestLeaksInWorldReadableFiles(t *testing.T) {
 	token := "rowlock_abcdefghij_" + strings.Repeat("a", 52)
 	for text, want := range map[string]string{
-		"ROWLOCK_TOKEN=" + token:                                     "rotate billing",
+		"ROWLOCK_TOKEN=" + token: "rotate billing",
 		"export X='AGE-SECRET-KEY-1" + strings.Repeat("Q", 58) + "'": "replace the key",
 		"ROWLOCK_TOKEN_FILE=/etc/rowlock/token":                      "",
 	} {
