@@ -230,7 +230,7 @@ func TestStoppedMember(t *testing.T) {
 	set := m.members[0]
 	member, own := set.Spec.Template.Spec, pod.Spec
 	if pod.Namespace != m.namespaces[0].Name || own.RestartPolicy != corev1.RestartPolicyNever || own.Containers[0].Image != member.Containers[0].Image ||
-		!reflect.DeepEqual(own.SecurityContext, member.SecurityContext) || own.Containers[0].VolumeMounts[0] != member.Containers[0].VolumeMounts[0] {
+		!reflect.DeepEqual(own.SecurityContext, member.SecurityContext) || !reflect.DeepEqual(own.Containers[0].VolumeMounts[0], member.Containers[0].VolumeMounts[0]) {
 		t.Error("it isn't like the members' pods")
 	}
 	if claim := own.Volumes[0].PersistentVolumeClaim; claim == nil || claim.ClaimName != set.Spec.VolumeClaimTemplates[0].Name+"-"+set.Name+"-2" {

@@ -40,7 +40,7 @@ var mutations = []struct{ file, old, new, want string }{
 	{"disruption.yaml", "  maxUnavailable: 1\n", "  maxUnavailable: 1\n  minAvailable: 1\n", "cannot be both set"},
 	{"disruption.yaml", "AlwaysAllow", "Always", "unhealthyPodEvictionPolicy"},
 	{"network.yaml", "port: raft", "port: Raft", "port"},
-	{"worker.yaml", "restartPolicy: Always", "restartPolicy: Never", "restartPolicy"},
+	{"worker.yaml", "restartPolicy: Always", "restartPolicy: always", "restartPolicy: Unsupported value"},
 	{"kustomization.yaml", "namespace: rowlock", "namespace: Row_lock", "metadata.name"},
 	// Pod Security.
 	{"members.yaml", "runAsNonRoot: true", "runAsNonRoot: false", "runAsNonRoot"},
@@ -111,4 +111,5 @@ var mutations = []struct{ file, old, new, want string }{
 	{"worker.yaml", "--addr=rowlock.", "--addr=rowlock-api.", "--addr"},
 	{"worker.yaml", "terminationGracePeriodSeconds: 45", "terminationGracePeriodSeconds: 30", "to stop"},
 	{"worker.yaml", "- name: POD_NAME\n", "- name: NAME\n", "no variable POD_NAME"},
+	{"worker.yaml", "restartPolicy: Always", "restartPolicy: Never", "restartPolicy is not Always"},
 }

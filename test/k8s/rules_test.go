@@ -301,6 +301,11 @@ func podRules(owner string, template *corev1.PodTemplateSpec, wrong *problems) {
 	if !spread {
 		wrong.add("%s: the pods aren't spread over nodes", owner)
 	}
+	for _, c := range pod.InitContainers {
+		if c.RestartPolicy == nil || *c.RestartPolicy != corev1.ContainerRestartPolicyAlways {
+			wrong.add("%s: the pod waits for container %s to end, because its restartPolicy is not Always", owner, c.Name)
+		}
+	}
 	for _, c := range slices.Concat(pod.InitContainers, pod.Containers) {
 		if s := c.SecurityContext; s == nil || s.ReadOnlyRootFilesystem == nil || !*s.ReadOnlyRootFilesystem {
 			wrong.add("%s: container %s can write its root file system", owner, c.Name)

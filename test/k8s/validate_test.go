@@ -99,7 +99,7 @@ func validate(object runtime.Object) (wrong problems) {
 		}
 		errs = corevalidation.ValidateServiceCreate(o)
 	case *apps.StatefulSet:
-		errs = appsvalidation.ValidateStatefulSet(o, podutil.GetValidationOptionsFromPodTemplate(&o.Spec.Template, nil))
+		errs = appsvalidation.ValidateStatefulSet(o, appsvalidation.StatefulSetValidationOptions{}, podutil.GetValidationOptionsFromPodTemplate(&o.Spec.Template, nil))
 	case *apps.Deployment:
 		errs = appsvalidation.ValidateDeployment(o, podutil.GetValidationOptionsFromPodTemplate(&o.Spec.Template, nil))
 	case *policy.PodDisruptionBudget:
@@ -119,7 +119,7 @@ func validate(object runtime.Object) (wrong problems) {
 
 // restricted checks a pod against the strictest Pod Security Standard.
 func restricted(owner string, template *corev1.PodTemplateSpec) (wrong problems) {
-	evaluator, err := podsecuritypolicy.NewEvaluator(podsecuritypolicy.DefaultChecks())
+	evaluator, err := podsecuritypolicy.NewEvaluator(podsecuritypolicy.DefaultChecks(), nil)
 	if err != nil {
 		wrong.add("pod security: %v", err)
 		return wrong
