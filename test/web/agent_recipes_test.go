@@ -39,7 +39,8 @@ func pythonWorker(module string) agentLanguage {
 }
 
 func typeScriptWorker(file string) agentLanguage {
-	return agentLanguage{name: "typescript", program: "node", worker: []string{file}}
+	// The AI SDK refuses to load if the variable is set but empty.
+	return agentLanguage{name: "typescript", program: "env", worker: []string{"-u", "OPENAI_BASE_URL", "node", file}}
 }
 
 // recipeRun is a recipe's worker with its latest task.
