@@ -170,9 +170,10 @@ func (w *world) checkOutage(t *testing.T, l language, queue string) {
 	}
 	for id := range results {
 		info := w.await(t, id, func(info *client.TaskInfo) bool { return len(info.Errors) > 0 })
-		if isFinished(info) || !strings.Contains(info.Errors[0].Message, " the object ") {
+		if isFinished(info) {
 			t.Fatalf("task %s is %s during the outage, with %+v", id, info.State, info.Errors)
 		}
+		w.expectError(t, info, " the object ")
 	}
 	w.expectResult(t, enqueue(t, w.client, queue, repeatText{"small", 1}, 1), "small")
 

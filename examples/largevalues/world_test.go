@@ -140,10 +140,24 @@ func (w *world) expectResult(t *testing.T, id, want string) {
 func (w *world) expectDeadLetter(t *testing.T, id string, attempts int, message string) {
 	t.Helper()
 	info := w.await(t, id, isFinished)
-	if info.State != client.DeadLetter || info.Attempt != attempts || !strings.Contains(info.Errors[0].Message, message) {
-		t.Errorf("the task is %s after %d attempts, with %+v; want a dead letter after %d, with %q",
-			info.State, info.Attempt, info.Errors, attempts, message)
+	if info.State != client.DeadLetter || info.Attempt != attempts {
+		t.Errorf("the task is %s after %d attempts, with %+v; want a dead letter after %d", info.State, info.Attempt, info.Errors, attempts)
 	}
+	w.expectError(t, info, message)
+}
+
+// expectError checks that a reader with the keys finds a message in a task's first error. If only
+// the error's type is stored, the message must be in the task's output.
+func (w *world) expectError(t *testing.T, info *client.TaskInfo, message string) {
+	t.Helper()
+	eventually.True(t, "task "+info.ID+" reports: "+message, func() bool {
+		text := info.Errors[0].Message
+		for piece, err := range w.client.Output(t.Context(), client.OutputQuery{TaskID: info.ID, Attempt: 1}) {
+			must(t, err)
+			text += string(piece.Data)
+		}
+		return strings.Contains(text, message)
+	})
 }
 
 // objectOf returns the name and the content of the object that has a task's payload.
