@@ -149,10 +149,13 @@ func (g generator) storageSettings(otherQueue string) *pb.QueueSettings {
 	return s
 }
 
+// mostAttempts is the highest limit of attempts that is generated.
+const mostAttempts = 4
+
 // dispatchSettings returns the other settings.
 func (g generator) dispatchSettings() *pb.QueueSettings {
 	return &pb.QueueSettings{
-		MaxAttempts:          oneOf[uint32](g.Rand, 1, 2, 4), // on slow links, every attempt exceeds the shorter timeout
+		MaxAttempts:          oneOf[uint32](g.Rand, 1, 2, mostAttempts), // on slow links, every attempt exceeds the shorter timeout
 		MaxWorkerDeaths:      maybe[uint32](g, 1, 2),
 		TimeoutSeconds:       maybe(g, 0.1, 2),
 		TtlSeconds:           maybe(g, 0.5, 5),

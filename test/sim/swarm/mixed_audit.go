@@ -89,6 +89,7 @@ func (x *mixedLoad) auditIfDrained() error {
 				continue
 			}
 			if states == nil && (got.GetState() != pb.Task_dead_letter || x.isOverdue(got, began)) {
+				x.endLongBackoff(got)
 				return fmt.Errorf("the task {%v} is left", got)
 			}
 			x.sawFailureTask(got.GetId(), got.GetFailure())
@@ -110,6 +111,16 @@ func (x *mixedLoad) auditIfDrained() error {
 		}
 	}
 	return nil
+}
+
+// endLongBackoff runs a task now if it has failed more often than generated settings allow. Such a task was enqueued in a new
+// cluster, before its queue had settings, and its default backoff can have grown to an hour.
+func (x *mixedLoad) endLongBackoff(got *pb.Task) {
+	left := time.Until(got.GetRunAt().AsTime())
+	if got.GetAttempt() > mostAttempts && left > 10*time.Second && left <= time.Hour {
+		api := pb.NewTaskServiceClient(x.connTo(x.probed()))
+		_, _ = call(x.run, api.RescheduleTask, &pb.RescheduleTaskRequest{Id: got.GetId()}) // the next audit tries again
+	}
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
