@@ -113,11 +113,12 @@ func (x *mixedLoad) auditIfDrained() error {
 	return nil
 }
 
-// endLongBackoff runs a task now if it has failed more often than generated settings allow. Such a task was enqueued in a new
-// cluster, before its queue had settings, and its default backoff can have grown to an hour.
+// endLongBackoff runs a task now if it has the default limit of attempts, and has failed more often than generated settings allow.
+// Such a task was enqueued in a new cluster, before its queue had settings, and its default backoff can have grown to an hour.
 func (x *mixedLoad) endLongBackoff(got *pb.Task) {
 	left := time.Until(got.GetRunAt().AsTime())
-	if got.GetAttempt() > mostAttempts && left > 10*time.Second && left <= time.Hour {
+	hasDefaults := got.GetMaxAttempts() > mostAttempts && got.GetQueue() != outageQueue
+	if hasDefaults && got.GetAttempt() > mostAttempts && left > 10*time.Second && left <= time.Hour {
 		api := pb.NewTaskServiceClient(x.connTo(x.probed()))
 		_, _ = call(x.run, api.RescheduleTask, &pb.RescheduleTaskRequest{Id: got.GetId()}) // the next audit tries again
 	}
