@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { after, before, describe, it } from "node:test";
+import { pathToFileURL } from "node:url";
 import { type Client, sandboxed, task, type Worker } from "@rowlock/sdk";
 import { runTask } from "@rowlock/sdk/testing";
 import { transformSync } from "esbuild";
@@ -221,15 +222,38 @@ describe("a sandboxed handler", { timeout: 240_000 }, () => {
     assert.equal((await runTask(sandboxed(misbehave, module), { how: "echo" })).result?.pid, process.pid);
   });
 
-  it("is compiled under runTask by a hook for require, such as ts-node's", async (t) => {
-    const { extensions } = createRequire(import.meta.url);
-    extensions[".cts"] = (compiled, file) => {
-      const { code } = transformSync(readFileSync(file, "utf8"), { loader: "ts", format: "cjs" });
-      new Function("module", code)(compiled);
+  describe("under runTask, with a hook for require such as ts-node's", () => {
+    const require = createRequire(import.meta.url);
+    const commonJS = { ...require("@rowlock/sdk"), ...require("@rowlock/sdk/testing") };
+    const write = (name: string, source: string) => {
+      const file = join(server.dir, name);
+      writeFileSync(file, source);
+      return file;
     };
-    t.after(() => delete extensions[".cts"]);
-    const file = join(server.dir, "handler.cts");
-    writeFileSync(file, "enum Size { Small, Large }; export default () => Size.Large;");
-    assert.equal((await runTask(sandboxed(task("size"), file))).result, 1);
+    before(() => {
+      require.extensions[".ts"] = (compiled, file) => {
+        const { code } = transformSync(readFileSync(file, "utf8"), { loader: "ts", format: "cjs" });
+        new Function("module", "__dirname", code)(compiled, dirname(file));
+      };
+    });
+    after(() => delete require.extensions[".ts"]);
+
+    it("is compiled by the hook in a CommonJS test", async () => {
+      const file = write("enum.ts", "enum Size { Small, Large }; export default () => Size.Large;");
+      assert.equal((await commonJS.runTask(commonJS.sandboxed(commonJS.task("size"), file))).result, 1);
+    });
+
+    it("runs its top level once", async () => {
+      const source =
+        "globalThis.loads = (globalThis.loads ?? 0) + 1; __dirname; export default () => globalThis.loads;";
+      const file = write("counted.ts", source);
+      assert.equal((await commonJS.runTask(commonJS.sandboxed(commonJS.task("loads"), file))).result, 1);
+    });
+
+    it("is the instance that an ES module imports", async () => {
+      const file = write("shared.ts", "export const calls = await []; export default () => calls.push(0);");
+      await runTask(sandboxed(task("shared"), file));
+      assert.deepEqual((await import(pathToFileURL(file).href)).calls, [0]);
+    });
   });
 });
