@@ -84,9 +84,7 @@ export class Outbox {
       | undefined;
     // Prisma 8 comes first, because it also has a method `query`, which does not take text.
     if (typeof methods?.raw?.sql === "function" && typeof methods.execute === "function") {
-      const parameter = text.lastIndexOf("$1");
-      const strings = [text.slice(0, parameter), text.slice(parameter + "$1".length)];
-      const insert = methods.raw.sql(strings, ...values);
+      const insert = methods.raw.sql(this.#aroundList, ...values);
       await methods.execute(insert.affectedCount().build());
     } else if (typeof methods?.query === "function") {
       await methods.query(text, values);
@@ -95,7 +93,7 @@ export class Outbox {
     } else if (typeof methods?.execute === "function") {
       // Drizzle takes parameters only in its own objects, which the SDK cannot create. No character of base64 can end the literal.
       const literal = `convert_from(decode('${Buffer.from(values[0]).toString("base64")}', 'base64'), 'UTF8')`;
-      await methods.execute(this.#insert(literal));
+      await methods.execute(this.#aroundList.join(literal));
     } else {
       throw new TypeError(
         "outbox.enqueue takes a transaction of pg, Drizzle or Prisma: otherwise use outbox.statement",
@@ -112,10 +110,11 @@ export class Outbox {
     for (const task of encoded) validateNewTask(task);
     // In base64, because jsonb reorders keys, rewrites numbers and rejects \u0000.
     const rows = encoded.map(({ payload, ...task }) => ({ ...task, payload_base64: payload }));
-    return { text: this.#insert("$1::text"), values: [JSON.stringify(rows)] };
+    return { text: this.#aroundList.join("$1"), values: [JSON.stringify(rows)] };
   }
 
-  #insert(list: string): string {
-    return `INSERT INTO ${this.#table} (task) SELECT jsonb_array_elements(${list}::jsonb)`;
+  /** The insert statement before and after its list of tasks, which is JSON text. */
+  get #aroundList(): [string, string] {
+    return [`INSERT INTO ${this.#table} (task) SELECT jsonb_array_elements(`, "::text::jsonb)"];
   }
 }
