@@ -115,7 +115,7 @@ func (w *world) checkMissingObject(t *testing.T, l language, queue string) {
 	must(t, w.codec.S3.RemoveObject(t.Context(), w.codec.Bucket, name, minio.RemoveObjectOptions{}))
 	same(t, "the number of listed tasks", l.must(t, "count", queue, ""), "1")
 	l.must(t, "work", queue, "")
-	w.expectDeadLetter(t, id, 2, "cannot read the object "+name)
+	w.expectError(t, w.awaitDeadLetter(t, id, 2), "cannot read the object "+name)
 
 	w.put(t, name, content)
 	_, err := w.client.Retry(t.Context(), id)
@@ -138,8 +138,8 @@ func (w *world) checkAlteredObject(t *testing.T, l language, queue string) {
 	damaged := enqueue(t, w.connectWith(t, nil), queue, client.Raw("repeat", []byte(reference+"12345678../other")), 3)
 	same(t, "the number of listed tasks", l.must(t, "count", queue, ""), "2")
 	l.must(t, "work", queue, "")
-	w.expectDeadLetter(t, id, 1, "is altered")
-	w.expectDeadLetter(t, damaged, 1, "the reference is damaged")
+	w.expectRefusal(t, id, "is altered")
+	w.expectRefusal(t, damaged, "the reference is damaged")
 }
 
 // checkOutage checks that tasks survive an outage of the bucket at each of their reads and writes.
@@ -206,8 +206,8 @@ func (w *world) checkPlaintext(t *testing.T, l language, queue string) {
 	plain, bare := []byte(`{"text":"forged","copies":1}`), w.connectWith(t, nil)
 	w.put(t, nameOf(plain), plain)
 	l.must(t, "work", queue, "refuse plain")
-	w.expectDeadLetter(t, enqueue(t, bare, queue, client.Raw("repeat", plain), 3), 1, "encrypted tasks only")
-	w.expectDeadLetter(t, enqueue(t, bare, queue, client.Raw("repeat", []byte(reference+"12345678"+nameOf(plain))), 3), 1, "not encrypted")
+	w.expectRefusal(t, enqueue(t, bare, queue, client.Raw("repeat", plain), 3), "encrypted tasks only")
+	w.expectRefusal(t, enqueue(t, bare, queue, client.Raw("repeat", []byte(reference+"12345678"+nameOf(plain))), 3), "not encrypted")
 	w.expectResult(t, enqueue(t, w.client, queue, repeatText{large("sealed"), 1}, 1), large("sealed"))
 
 	if l.name == "typescript" { // its keyrings cannot be empty
@@ -247,5 +247,5 @@ func (w *world) checkShellStep(t *testing.T) {
 	must(t, err)
 	shell.HandleFunc(worker.AnyKind, handler)
 	run(t, shell)
-	w.expectDeadLetter(t, enqueue(t, w.client, "shell", client.Raw("script", nil), 3), 1, "exceeds the limit of 1 MiB")
+	w.expectRefusal(t, enqueue(t, w.client, "shell", client.Raw("script", nil), 3), "exceeds the limit of 1 MiB")
 }

@@ -136,14 +136,22 @@ func (w *world) expectResult(t *testing.T, id, want string) {
 	same(t, "the result", got, want)
 }
 
-// expectDeadLetter waits for a task to fail permanently.
-func (w *world) expectDeadLetter(t *testing.T, id string, attempts int, message string) {
+// awaitDeadLetter waits for a task to fail permanently.
+func (w *world) awaitDeadLetter(t *testing.T, id string, attempts int) *client.TaskInfo {
 	t.Helper()
 	info := w.await(t, id, isFinished)
 	if info.State != client.DeadLetter || info.Attempt != attempts {
-		t.Errorf("the task is %s after %d attempts, with %+v; want a dead letter after %d", info.State, info.Attempt, info.Errors, attempts)
+		t.Fatalf("the task is %s after %d attempts, with %+v; want a dead letter after %d", info.State, info.Attempt, info.Errors, attempts)
 	}
-	w.expectError(t, info, message)
+	return info
+}
+
+// expectRefusal checks that a task has failed permanently, and that its stored error has a message.
+func (w *world) expectRefusal(t *testing.T, id, message string) {
+	t.Helper()
+	if stored := w.awaitDeadLetter(t, id, 1).Errors[0].Message; !strings.Contains(stored, message) {
+		t.Errorf("the stored error is %q, want it to contain %q", stored, message)
+	}
 }
 
 // expectError checks that a reader with the keys finds a message in a task's first error. If only
