@@ -83,6 +83,11 @@ class Member:
     result: Result = Result()
     group: Group = field(init=False)
 
+    def take_result(self) -> Any:
+        """Return or raise the result of a call that has ended."""
+        del self.group  # the cycle would keep the items and tasks of the whole call until a garbage collection
+        return self.result.get()
+
 
 class Group(ABC):
     """The callers that share one call. The combiner calls its methods under its lock, so they must not block."""
@@ -232,6 +237,7 @@ class Combiner:
             del self._open[group.key]
             if group.timer is not None:
                 group.timer.cancel()
+                group.timer = None  # a thread's timer keeps its callback, which refers to the group
 
     def _remove(self, group: Group) -> None:
         self._close(group)

@@ -113,7 +113,7 @@ class _Combined:
             if combiner.leave(member):
                 member.group.ended.wait()
             raise
-        return member.result.get()
+        return member.take_result()
 
     async def acall(self, item: Any) -> Any:
         task = _task_of_worker()
@@ -132,7 +132,7 @@ class _Combined:
             if combiner.leave(member):
                 await ended.wait()
             raise
-        return member.result.get()
+        return member.take_result()
 
     def _place(self, task: RunningTask, item: Any) -> tuple[Lane, Hashable]:
         """Return the lane and the key of a caller, or raise if it must stop."""

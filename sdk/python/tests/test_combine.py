@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import gc
 import json
 import os
 import re
@@ -11,6 +12,7 @@ import tempfile
 import threading
 import time
 import unittest
+import weakref
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partialmethod
@@ -113,6 +115,30 @@ class InWorkers(unittest.TestCase):
         self.work(looks, alooks, middleware=[middleware])
         for receipt in client.enqueue_many(handler.new() for handler in (looks, looks, alooks, alooks)):
             self.assertEqual(receipt.result(60), [2, False, None, receipt.id])
+
+    def test_items_are_freed_without_the_garbage_collector(self):
+        class Item: ...
+
+        items = weakref.WeakSet()
+
+        @task(queue="freed")
+        def sends() -> None:
+            items.add(item := Item())
+            look(item)
+
+        @task(queue="freed")
+        async def asends() -> None:
+            items.add(item := Item())
+            await alook(item)
+
+        gc.disable()
+        self.addCleanup(gc.enable)
+        self.work(sends, asends)
+        for handler in (asends, sends):
+            with self.subTest(handler.kind):
+                for receipt in client.enqueue_many([handler.new(), handler.new()]):
+                    receipt.result(60)
+                until(lambda: not items)
 
     def test_each_member_holds_a_slot(self):
         count = combine(size=4)(lambda items: [len(items)] * len(items))
