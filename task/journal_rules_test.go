@@ -44,19 +44,14 @@ func TestForgettingKeepsAMessageUntilItIsReceived(t *testing.T) {
 	t.Parallel()
 	s := newSteppingWithRules(t)
 	l := s.begin(task.NewTask{})
-	write := func(w task.JournalWrite) []task.JournalEntry {
-		w.ID = l.ID
-		w.Token = l.Token
-		return s.do(&task.WriteJournal{Writes: []task.JournalWrite{w}})[0].Written
-	}
-	before := write(stepWrite("before", ""))[0]
+	before := s.write(l, stepWrite("before", ""))
 	s.do(&task.Signal{ID: l.ID, Name: "m", MessageID: "1", Payload: []byte("hello")})
-	after := write(stepWrite("after", ""))[0]
+	after := s.write(l, stepWrite("after", ""))
 	message := before.Number + 1
 	same(t, "the number after the message", after.Number, message+1)
 
-	write(task.JournalWrite{Forget: []uint32{before.Number, message, after.Number}})
-	received := write(task.JournalWrite{Kind: task.EntrySignal, Name: "r", Mailbox: "m"})[0]
+	s.write(l, task.JournalWrite{Forget: []uint32{before.Number, message, after.Number}})
+	received := s.write(l, task.JournalWrite{Kind: task.EntrySignal, Name: "r", Mailbox: "m"})
 	same(t, "state", received.State, task.EntryDone)
 	same(t, "payload", string(received.Value), "hello")
 }
