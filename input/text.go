@@ -32,9 +32,15 @@ func NewReader(r io.Reader) io.Reader {
 	return transform.NewReader(r, unicode.BOMOverride(transform.Nop))
 }
 
+// Convert returns a copy of b, converted as by NewReader.
+func Convert(b []byte) ([]byte, error) {
+	b, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
+	return b, err
+}
+
 // Text converts b to UTF-8 without a byte order mark. If b is not valid text, it returns a LineError.
 func Text(b []byte) ([]byte, error) {
-	b, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
+	b, err := Convert(b)
 	if err != nil {
 		return nil, err
 	}

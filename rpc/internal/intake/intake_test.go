@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -195,6 +196,54 @@ func TestEncodingsAgree(t *testing.T) {
 		}
 		check(m, "")
 	}
+}
+
+func TestSmallBodyAllocatesLittle(t *testing.T) {
+	const body, requests = `{"queue":"mail"}`, 1000
+	b := NewBudget(16 << 20)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range requests {
+		if got, err := readText(t, b, body, len(body)); got != body || err != nil {
+			t.Fatalf("got %q, %v", got, err)
+		}
+	}
+	runtime.ReadMemStats(&after)
+	if each := (after.TotalAlloc - before.TotalAlloc) / requests; each > 2048 {
+		t.Errorf("a body of %d bytes allocated %d bytes", len(body), each)
+	}
+}
+
+func TestBodyWithByteOrderMark(t *testing.T) {
+	b := NewBudget(16 << 20)
+	for _, c := range []struct {
+		name, body, want string
+		err              error
+	}{
+		{name: "UTF-8", body: "\ufeff{}", want: "{}"},
+		{name: "UTF-16", body: "\xff\xfe{\x00}\x00", want: "{}"},
+		{name: "blank", body: "\xff\xfe\n\x00", err: io.EOF},
+		{name: "too large as UTF-8", body: "\xff\xfe" + strings.Repeat("\x2d\x4e", textLimit/2-1), err: tooLarge(textLimit)},
+	} {
+		for _, length := range []int{len(c.body), -1} {
+			if got, err := readText(t, b, c.body, length); got != c.want || fmt.Sprint(err) != fmt.Sprint(c.err) {
+				t.Errorf("%s, length %d: got %q, %v; want %q, %v", c.name, length, got, err, c.want, c.err)
+			}
+		}
+	}
+}
+
+const textLimit = 100
+
+// readText returns the text that a handler gets for a body with the given declared length.
+func readText(t *testing.T, b *Budget, body string, length int) (got string, err error) {
+	r := b.NewRequest()
+	defer r.Release()
+	err = r.ReadText(t.Context(), Body{Reader: strings.NewReader(body), Length: length, Limit: textLimit}, true, func(text []byte) error {
+		got = string(text)
+		return nil
+	})
+	return got, err
 }
 
 // FuzzScan checks that the scan rejects as malformed only what protobuf rejects too.

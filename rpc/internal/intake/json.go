@@ -58,15 +58,21 @@ func (r *Request) readBody(ctx context.Context, body Body, p policy, decode func
 	}
 	defer r.finishDecoding(p)
 	s.startReceiving(r, body.Aborter)
-	text, err := r.readAll(s, input.NewReader(body.Reader), body.Length, limit)
+	raw, err := r.readAll(s, body.Reader, body.Length, limit)
 	if err := cmp.Or(s.stopReceiving(r), err); err != nil {
 		return err
 	}
-	if len(bytes.TrimSpace(text)) == 0 {
-		return io.EOF
-	}
-	if err := r.admit(ctx, s, len(text), estimateWeight(text)); err != nil {
+	if err := r.admit(ctx, s, len(raw), estimateWeight(raw)); err != nil {
 		return err
+	}
+	text, err := input.Convert(raw) // input.NewReader would allocate 8 kB for each request
+	switch {
+	case err != nil:
+		return err
+	case len(text) > limit:
+		return tooLarge(limit)
+	case len(bytes.TrimSpace(text)) == 0:
+		return io.EOF
 	}
 	return decode(text)
 }
