@@ -58,8 +58,11 @@ class Inbox:
 
         Report whether there was a delivery.
         """
-        with suppress(BlockingIOError):
-            self.socket.recv(4096)
+        if not self._has_backlog():  # otherwise the socket stays readable for the next delivery
+            with suppress(BlockingIOError):
+                self.socket.recv(4096)
+            if self._has_backlog():  # leases have just been added, and their byte may have been read
+                self._ring()
         while self._calls:
             self._calls.popleft()()
 
@@ -67,8 +70,6 @@ class Inbox:
             deliver, lease = deliveries.popleft()
             if lease.is_over:
                 continue
-            if self._urgent or self._deliveries:
-                self._ring()
             try:
                 deliver(lease)
             except Exception as e:
@@ -88,6 +89,9 @@ class Inbox:
         """Close the sockets."""
         self.socket.close()
         self._bell.close()
+
+    def _has_backlog(self) -> bool:
+        return len(self._urgent) + len(self._deliveries) > 1
 
     def _ring(self) -> None:
         with suppress(OSError):  # it is full, and so readable, or closed
