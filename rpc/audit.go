@@ -9,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -20,7 +21,7 @@ const auditBatchSize = 1000
 
 // ListAudit scans the audit log until it has found a page of matching records.
 func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest) (*pb.ListAuditResponse, error) {
-	limit, err := pageLimit(req.GetLimit())
+	limit, err := page.Limit(req.GetLimit())
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -29,7 +30,7 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 			return nil, err
 		}
 	}
-	limit, err := pageLimit(req.GetLimit())
+	limit, err := page.Limit(req.GetLimit())
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
+	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
@@ -27,22 +28,22 @@ func (s *queueService) ListQueues(ctx context.Context, req *pb.ListQueuesRequest
 	var err error
 	workers := diagnosis.NewWorkers(s.node.Sessions())
 	var exam *diagnosis.Examiner
-	out.NextCursor, err = visiblePage[task.Queue]{
-		kind: listQueues, stale: req.GetStale(),
-		fetch: func(v *raftfsm.View, after cursor, limit int) []task.Queue {
+	out.NextCursor, err = page.Filtered[task.Queue]{
+		Kind: page.Queues, Stale: req.GetStale(),
+		Fetch: func(v *raftfsm.View, after page.Cursor, limit int) []task.Queue {
 			exam = diagnosis.NewExaminer(v, workers, s.now(), permit.From(ctx).Reads)
-			return v.Queues(after.name, limit)
+			return v.Queues(after.Name, limit)
 		},
-		advance: func(at *cursor, item *task.Queue) { at.name = item.Name },
-		visible: func(_ *raftfsm.View, item *task.Queue) (bool, error) { return permit.From(ctx).Covers(item.Name), nil },
-		add: func(item *task.Queue) bool {
+		Advance: func(at *page.Cursor, item *task.Queue) { at.Name = item.Name },
+		Visible: func(_ *raftfsm.View, item *task.Queue) (bool, error) { return permit.From(ctx).Covers(item.Name), nil },
+		Add: func(item *task.Queue) bool {
 			q := viewQueue(item, workers.Serving(exam.View.Machine, item.Name))
 			q.Health = exam.QueueHealth(item)
 			q.OpenBreakers = viewOpenBreakers(exam.View, item)
 			out.Queues = append(out.Queues, q)
 			return true
 		},
-	}.read(ctx, s.node, req)
+	}.Read(ctx, s.node, req)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
@@ -81,8 +82,8 @@ func (s *queueService) ListKeys(ctx context.Context, req *pb.ListKeysRequest) (o
 	}
 	permit.From(ctx).RespondsAbout(req.GetName())
 	out = &pb.ListKeysResponse{Lag: node.Lag(s.node, req)}
-	query := queryHash(nil, req.GetName(), req.GetOnly())
-	out.NextCursor, err = readPage(ctx, s.node, req, listKeys, query, req.GetStale(), func(v *raftfsm.View, at *cursor, limit int) (bool, error) {
+	query := page.Hash(nil, req.GetName(), req.GetOnly())
+	out.NextCursor, err = page.Read(ctx, s.node, req, page.Keys, query, req.GetStale(), func(v *raftfsm.View, at *page.Cursor, limit int) (bool, error) {
 		if !v.HasQueue(req.GetName()) {
 			return false, fault.NotFound("no queue %q", req.GetName())
 		}
@@ -101,8 +102,8 @@ func (s *queueService) ListKeys(ctx context.Context, req *pb.ListKeysRequest) (o
 		if len(keys) <= limit {
 			return false, nil
 		}
-		at.a = keys[limit].Pending
-		at.name = keys[limit].Key
+		at.A = keys[limit].Pending
+		at.Name = keys[limit].Key
 		return true, nil
 	})
 	if err != nil {
@@ -125,19 +126,19 @@ func checkListKeys(req *pb.ListKeysRequest) error {
 }
 
 // keysFrom returns up to limit of the keys that a request selects, starting at the cursor.
-func keysFrom(v *raftfsm.View, req *pb.ListKeysRequest, at *cursor, limit int) (keys []task.FairKey, approximate bool) {
+func keysFrom(v *raftfsm.View, req *pb.ListKeysRequest, at *page.Cursor, limit int) (keys []task.FairKey, approximate bool) {
 	switch queue := req.GetName(); {
 	case req.FairKey != nil:
 		return []task.FairKey{v.FairKey(queue, req.GetFairKey())}, false
 	case req.GetOnly() == onlyHeld:
-		return v.HeldKeys(queue, at.name, limit), false
+		return v.HeldKeys(queue, at.Name, limit), false
 	case req.GetOnly() == onlyLimited:
-		return v.LimitedKeys(queue, at.name, limit), false
+		return v.LimitedKeys(queue, at.Name, limit), false
 	case req.GetOnly() == onlyBreaker:
-		return keysWithBreaker(v, queue, at.name, limit), false
+		return keysWithBreaker(v, queue, at.Name, limit), false
 	case req.GetCursor() == "":
 		return v.BusiestKeys(queue, nil, limit)
 	default:
-		return v.BusiestKeys(queue, &task.FairKey{Key: at.name, Pending: at.a}, limit)
+		return v.BusiestKeys(queue, &task.FairKey{Key: at.Name, Pending: at.A}, limit)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock/internal/base/cpuquota"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
@@ -49,7 +50,7 @@ type listing struct {
 	limit               int
 	omit                bool
 	filter              *filter.Filter
-	at                  cursor
+	at                  page.Cursor
 }
 
 // ListTasks returns a page of tasks. By default, live tasks are sorted by ID, and finished tasks by
@@ -76,7 +77,7 @@ func (s *taskService) listTasks(ctx context.Context, req *pb.ListTasksRequest) (
 	l.now = s.now().UnixMicro()
 	out := &pb.ListTasksResponse{Lag: node.Lag(s.node, req)}
 	if (l.newest && l.finished) || !l.filter.All() {
-		p := &page{listing: l, until: searchUntil(ctx)}
+		p := &taskPage{listing: l, until: searchUntil(ctx)}
 		read := p.readWhere
 		if l.newest && l.finished {
 			read = p.readNewest
@@ -91,7 +92,7 @@ func (s *taskService) listTasks(ctx context.Context, req *pb.ListTasksRequest) (
 		return out, nil
 	}
 	err = s.node.Read(ctx, req.GetStale(), func(v *raftfsm.View) error {
-		p := &page{listing: l}
+		p := &taskPage{listing: l}
 		out.Position = v.WatchPosition().String()
 		if l.finished {
 			err = p.readFinished(v)
@@ -116,7 +117,7 @@ func newListing(req *pb.ListTasksRequest) (l listing, err error) {
 			return l, err
 		}
 	}
-	if l.limit, err = pageLimit(req.GetLimit()); err != nil {
+	if l.limit, err = page.Limit(req.GetLimit()); err != nil {
 		return l, err
 	}
 	if l.filter, err = compile("where", req.GetWhere()); err != nil {
@@ -156,14 +157,14 @@ func newListing(req *pb.ListTasksRequest) (l listing, err error) {
 	}
 	slices.Sort(l.states)
 	l.newest = req.GetNewestFirst()
-	kind := listLive
+	kind := page.LiveTasks
 	switch {
 	case l.newest && l.finished:
-		kind = listNewest
+		kind = page.NewestFinishedTasks
 	case l.newest:
-		kind = listLiveNewest
+		kind = page.NewestLiveTasks
 	case l.finished:
-		kind = listFinished
+		kind = page.FinishedTasks
 	}
 	words := []string{l.queue, l.kind, l.worker, strconv.FormatInt(l.quiet, 10)}
 	if !l.filter.All() {
@@ -172,8 +173,8 @@ func newListing(req *pb.ListTasksRequest) (l listing, err error) {
 	if l.batch != 0 {
 		words = append(words, "batch", l.batch.String())
 	}
-	query := queryHash(l.states, words...)
-	l.at, err = parseCursor(req.GetCursor(), kind, query)
+	query := page.Hash(l.states, words...)
+	l.at, err = page.Parse(req.GetCursor(), kind, query)
 	return l, err
 }
 
@@ -199,8 +200,8 @@ func (l *listing) historyRange(v *raftfsm.View, q *task.Queue) (from, before uin
 	return v.HistoryRange(q, cmp.Or(l.batch, l.filter.Batch()))
 }
 
-// page is a page of tasks that is being filled.
-type page struct {
+// taskPage is a page of tasks that is being filled.
+type taskPage struct {
 	listing
 	tasks     []*pb.Task
 	next      string
@@ -222,21 +223,21 @@ type page struct {
 }
 
 // pastDeadline reports whether the request must stop scanning in order to respond in time.
-func (p *page) pastDeadline() bool { return !p.until.IsZero() && time.Now().After(p.until) }
+func (p *taskPage) pastDeadline() bool { return !p.until.IsZero() && time.Now().After(p.until) }
 
 // full reports whether the page has reached a limit on its tasks, size, scanned tasks or time.
-func (p *page) full() bool {
+func (p *taskPage) full() bool {
 	return len(p.tasks) >= p.limit || p.bytes > message.MaxReply || p.scannedEnough() || p.pastDeadline()
 }
 
-func (p *page) scannedEnough() bool {
+func (p *taskPage) scannedEnough() bool {
 	if p.yield.IsZero() {
 		return p.seen >= maxScan || p.scanned >= maxScanBytes
 	}
 	return time.Now().After(p.yield)
 }
 
-func (p *page) add(t *task.Task) {
+func (p *taskPage) add(t *task.Task) {
 	if p.preview > 0 {
 		short := *t
 		short.Payload = slices.Clone(t.Payload[:min(len(t.Payload), p.preview)])
@@ -250,19 +251,19 @@ func (p *page) add(t *task.Task) {
 	}
 }
 
-func (p *page) setNext(a, b uint64) {
+func (p *taskPage) setNext(a, b uint64) {
 	c := p.at
-	c.a = a
-	c.b = b
+	c.A = a
+	c.B = b
 	p.next = c.String()
 }
 
 // liveStates are the default states of a list request.
 var liveStates = []task.State{task.Scheduled, task.Blocked, task.Pending, task.Running, task.DeadLetter}
 
-func (p *page) readLive(v *raftfsm.View) error {
+func (p *taskPage) readLive(v *raftfsm.View) error {
 	filter := task.ListFilter{
-		Queue: p.queue, Kind: p.kind, States: p.states, Worker: p.worker, After: task.ID(p.at.a), Limit: p.limit, Scan: maxLiveScan,
+		Queue: p.queue, Kind: p.kind, States: p.states, Worker: p.worker, After: task.ID(p.at.A), Limit: p.limit, Scan: maxLiveScan,
 		OmitPayload: p.omit, Batch: p.batch, Within: p.within, Bytes: 2 * message.MaxReply,
 	}
 	if p.newest {
@@ -303,30 +304,30 @@ func (p *page) readLive(v *raftfsm.View) error {
 }
 
 // before returns the exclusive upper bound on IDs for a newest-first page of live tasks.
-func (p *page) before() uint64 {
-	if p.at.a == 0 {
+func (p *taskPage) before() uint64 {
+	if p.at.A == 0 {
 		return math.MaxUint64
 	}
-	return p.at.a
+	return p.at.A
 }
 
 // readFinished reads the queues' histories, starting at the cursor's queue and sequence. A list of
 // a batch ends once it has passed as many members as the batch counts as finished.
-func (p *page) readFinished(v *raftfsm.View) error {
-	p.members, _ = strconv.ParseUint(p.at.name, 10, 64) // 0 on the first page
+func (p *taskPage) readFinished(v *raftfsm.View) error {
+	p.members, _ = strconv.ParseUint(p.at.Name, 10, 64) // 0 on the first page
 	allMembers := uint64(math.MaxUint64)
 	if batch, ok := v.Batch(p.batch); ok {
 		allMembers = batch.Counts.Completed + batch.Counts.Cancelled
 	}
 
-	for number := uint32(max(p.at.a, 1)); ; number++ {
+	for number := uint32(max(p.at.A, 1)); ; number++ {
 		q, ok := v.QueueByNumber(number)
 		if !ok {
 			return nil
 		}
 		from, before := p.historyRange(v, &q)
-		if uint64(number) == p.at.a {
-			from = max(from, p.at.b)
+		if uint64(number) == p.at.A {
+			from = max(from, p.at.B)
 		}
 		if err := p.readHistory(v, number, from, before, allMembers); err != nil || p.next != "" {
 			return err
@@ -334,11 +335,11 @@ func (p *page) readFinished(v *raftfsm.View) error {
 	}
 }
 
-func (p *page) readHistory(v *raftfsm.View, queue uint32, from, before, allMembers uint64) error {
+func (p *taskPage) readHistory(v *raftfsm.View, queue uint32, from, before, allMembers uint64) error {
 	for from < before && p.members < allMembers {
 		if p.full() {
 			if p.batch != 0 {
-				p.at.name = strconv.FormatUint(p.members, 10)
+				p.at.Name = strconv.FormatUint(p.members, 10)
 			}
 			p.setNext(uint64(queue), from)
 			return nil
@@ -371,17 +372,17 @@ func (p *page) readHistory(v *raftfsm.View, queue uint32, from, before, allMembe
 	return nil
 }
 
-func (p *page) matches(t *task.Task) bool {
+func (p *taskPage) matches(t *task.Task) bool {
 	return slices.Contains(p.states, t.State) && (p.kind == "" || t.Kind == p.kind) && (p.worker == "" || t.Worker == p.worker) &&
 		(p.batch == 0 || t.Batch == p.batch)
 }
 
 // readWhere fills a page with the tasks that match a filter. The page is not a snapshot, because
 // the member continues to apply entries while the filter is evaluated.
-func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
+func (p *taskPage) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 	scan := raftfsm.Scan{
 		Queue: p.queue, Kind: p.kind, States: p.states, Payload: !p.omit, Within: p.within, Batch: p.batch,
-		At: task.OperationCursor{A: p.at.a, B: p.at.b},
+		At: task.OperationCursor{A: p.at.A, B: p.at.B},
 	}
 	if len(p.states) == 0 {
 		scan.States = liveStates
@@ -427,7 +428,7 @@ func (p *page) readWhere(ctx context.Context, n node.Reader, stale bool) error {
 }
 
 // selects applies the conditions that raftfsm.Scan does not support.
-func (p *page) selects(t *task.Task, now task.Time) bool {
+func (p *taskPage) selects(t *task.Task, now task.Time) bool {
 	if p.worker != "" && (t.Worker != p.worker || (t.State != task.Running && !t.State.Finished())) {
 		return false
 	}

@@ -171,7 +171,7 @@ func TestListEndsInTime(t *testing.T) {
 		ids := m.Enqueue(rpctest.Some(200, "q")...)
 		l, err := newListing(&pb.ListTasksRequest{Where: "priority >= 0", Limit: 1000})
 		m.Check(err)
-		p := &page{listing: l, until: time.Now().Add(-time.Nanosecond)}
+		p := &taskPage{listing: l, until: time.Now().Add(-time.Nanosecond)}
 		m.Check(p.readWhere(m.Ctx(), m.Node, false))
 		if len(p.tasks) == 0 || len(p.tasks) == len(ids) || p.next == "" || p.seen == 0 {
 			t.Fatalf("found %d tasks, looked at %d, next %q: want a part of them, and a cursor", len(p.tasks), p.seen, p.next)

@@ -54,7 +54,7 @@ type historyCursor struct {
 const maxReadAhead = 8 << 20
 
 // park frees the tasks of a cursor that has to wait for its turn, if the cursors hold too much.
-func (p *page) park(h *historyCursor) {
+func (p *taskPage) park(h *historyCursor) {
 	if p.held <= maxReadAhead || len(h.tasks) == 0 || h.parked {
 		return
 	}
@@ -68,7 +68,7 @@ func (p *page) park(h *historyCursor) {
 
 // advance moves the top cursor past its first task, or reads that task again if the cursor is
 // parked. It then restores the heap's order.
-func (p *page) advance(ctx context.Context, n node.Reader, open *historyHeap) error {
+func (p *taskPage) advance(ctx context.Context, n node.Reader, open *historyHeap) error {
 	h := (*open)[0]
 	h.tasks = h.tasks[1:]
 	h.parked = false
@@ -112,7 +112,7 @@ func (p *historyHeap) Pop() any {
 // readNewest fills a page with the finished tasks of all queues, newest first. The page is not a
 // snapshot, because the state is locked only while a piece of one history is read. Tasks that
 // finish meanwhile sort before the page, so they do not affect it.
-func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error {
+func (p *taskPage) readNewest(ctx context.Context, n node.Reader, stale bool) error {
 	after, err := p.after()
 	if err != nil {
 		return err
@@ -203,21 +203,21 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 }
 
 // endAfter ends the page, with a cursor that continues after last.
-func (p *page) endAfter(last *historyPosition) {
-	p.at.name = strconv.FormatUint(last.sequence, 10)
+func (p *taskPage) endAfter(last *historyPosition) {
+	p.at.Name = strconv.FormatUint(last.sequence, 10)
 	p.setNext(uint64(last.at), uint64(last.queue))
 }
 
 // after returns the last position of the previous page, or nil for the first page.
-func (p *page) after() (*historyPosition, error) {
-	if p.at.name == "" {
+func (p *taskPage) after() (*historyPosition, error) {
+	if p.at.Name == "" {
 		return nil, nil
 	}
-	sequence, err := strconv.ParseUint(p.at.name, 10, 64)
+	sequence, err := strconv.ParseUint(p.at.Name, 10, 64)
 	if err != nil {
 		return nil, fault.Invalid("cursor is not the next_cursor of this list")
 	}
-	return &historyPosition{at: task.Time(p.at.a), queue: uint32(p.at.b), sequence: sequence}, nil
+	return &historyPosition{at: task.Time(p.at.A), queue: uint32(p.at.B), sequence: sequence}, nil
 }
 
 // maxSkip limits the tasks that skipUnmatched skips while it holds the state's lock.
@@ -225,7 +225,7 @@ const maxSkip = 4096
 
 // readMore reads up to count more tasks into h, after skipping tasks that cannot match. If h.tasks
 // is still empty afterward, the history is exhausted.
-func (p *page) readMore(ctx context.Context, n node.Reader, h *historyCursor, count int) error {
+func (p *taskPage) readMore(ctx context.Context, n node.Reader, h *historyCursor, count int) error {
 	for len(h.tasks) == 0 && h.before > h.first {
 		p.pacer.Rest()
 		err := n.Read(ctx, true, func(v *raftfsm.View) (err error) {
@@ -262,7 +262,7 @@ func (p *page) readMore(ctx context.Context, n node.Reader, h *historyCursor, co
 
 // skipUnmatched advances h to the next task with a matching state and kind, in the part of the
 // history that is on disk. It reports whether the caller should read from the new position.
-func (p *page) skipUnmatched(v *raftfsm.View, h *historyCursor) (wanted bool, err error) {
+func (p *taskPage) skipUnmatched(v *raftfsm.View, h *historyCursor) (wanted bool, err error) {
 	if p.kind == "" && slices.Contains(p.states, task.Completed) && slices.Contains(p.states, task.Cancelled) {
 		return true, nil
 	}

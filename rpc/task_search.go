@@ -11,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
@@ -21,9 +22,6 @@ import (
 
 // searchPageTime is how long SearchTasks scans before it returns a page.
 const searchPageTime = 100 * time.Millisecond
-
-// listSearch is the cursor kind of a search in its first phase; each later phase adds one.
-const listSearch byte = 50
 
 // searchPhases are the groups of states that a search scans, in order. A text search starts with
 // the dead letters, which are few and the most likely target.
@@ -60,7 +58,7 @@ func (s *taskService) SearchTasks(ctx context.Context, req *pb.SearchTasksReques
 	}); err != nil {
 		return nil, err
 	}
-	p := &page{listing: q.listing, until: searchUntil(ctx), yield: time.Now().Add(searchPageTime), preview: int(req.GetPayloadPreviewBytes())}
+	p := &taskPage{listing: q.listing, until: searchUntil(ctx), yield: time.Now().Add(searchPageTime), preview: int(req.GetPayloadPreviewBytes())}
 	p.finishedSince = q.since
 	p.finishedUntil = q.until
 	for phase := q.phase; phase < len(q.phases) && p.next == ""; phase++ {
@@ -68,7 +66,7 @@ func (s *taskService) SearchTasks(ctx context.Context, req *pb.SearchTasksReques
 		p.seen = 0
 		p.skipped = 0
 		if phase > q.phase {
-			p.at = cursor{kind: listSearch + byte(phase), query: q.at.query}
+			p.at = page.Cursor{Kind: page.Search + byte(phase), Query: q.at.Query}
 		}
 		switch {
 		case len(p.states) == 0:
@@ -137,9 +135,9 @@ func newTaskSearch(req *pb.SearchTasksRequest) (*taskSearch, error) {
 	}
 	// The hash omits the time range, so that a cursor stays valid for a range that is relative to
 	// now.
-	query := queryHash(slices.Concat(q.phases...), q.queue, q.kind, text, req.GetWhere(), strconv.Itoa(len(q.phases)))
+	query := page.Hash(slices.Concat(q.phases...), q.queue, q.kind, text, req.GetWhere(), strconv.Itoa(len(q.phases)))
 	for q.phase = range q.phases {
-		if q.at, err = parseCursor(req.GetCursor(), listSearch+byte(q.phase), query); err == nil {
+		if q.at, err = page.Parse(req.GetCursor(), page.Search+byte(q.phase), query); err == nil {
 			break
 		}
 	}
