@@ -231,7 +231,7 @@ type fixedProblems struct {
 
 // fixProblems must be called before the first alert is created.
 func (m *member) fixProblems() *fixedProblems {
-	f := &fixedProblems{real: m.server.metrics.schedules.watch}
+	f := &fixedProblems{real: m.server.diagnoser}
 	m.server.alerts.WatchSchedules(f)
 	return f
 }

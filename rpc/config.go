@@ -17,6 +17,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
+	"github.com/rowlock/rowlock/rpc/internal/metrics"
 	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -167,7 +168,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.MaxLag = 10_000
 	}
 	if c.MetricQueues == 0 {
-		c.MetricQueues = defaultMetricQueues
+		c.MetricQueues = metrics.DefaultLabels
 	}
 
 	if c.Now == nil {

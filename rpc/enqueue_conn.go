@@ -4,7 +4,6 @@ import (
 	"context"
 	"math"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/rpc/internal/enqueueconn"
@@ -45,11 +44,4 @@ func (s *Server) newEnqueueConns(i *interceptor) *enqueueconn.Server {
 			return resp, err
 		},
 	})
-}
-
-func enqueueConnsMetric(s *enqueueconn.Server) prometheus.Collector {
-	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "rowlock_api_enqueue_connections",
-		Help: "Open connections on which Go clients send frequent, small enqueue requests. At most a quarter of the API port's limit.",
-	}, func() float64 { return float64(s.Count()) })
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
+	"github.com/rowlock/rowlock/rpc/internal/metrics"
 	"github.com/rowlock/rowlock/rpc/internal/scaler"
 	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -58,7 +59,7 @@ func (s *Server) newGRPC() *grpc.Server {
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(server, s.health)
 	reflection.Register(server)
-	s.metrics.calls.prepare(server.Server)
+	s.callMetrics.Prepare(server.Server)
 	return server.Server
 }
 
@@ -130,7 +131,7 @@ func (s *Server) newTaskService() *taskService {
 
 func (s *Server) newInterceptor(port access.Port) *interceptor {
 	return &interceptor{
-		metrics:      s.metrics.calls,
+		metrics:      s.callMetrics,
 		log:          s.cfg.Logger,
 		now:          s.cfg.Now,
 		leaderAPI:    s.cfg.Node.LeaderAPI,
@@ -270,7 +271,7 @@ func (s *Server) setHealth(serving bool) {
 // authorization and forwarding, converts errors to statuses, and recovers from panics so that they
 // do not crash the member.
 type interceptor struct {
-	metrics *callMetrics
+	metrics *metrics.Calls
 	log     *slog.Logger
 	now     func() time.Time
 
@@ -300,7 +301,7 @@ func (i *interceptor) unary(
 	handler grpc.UnaryHandler,
 ) (reply any, err error) {
 	begin := i.now()
-	i.metrics.countStarted(info.FullMethod)
+	i.metrics.CountStarted(info.FullMethod)
 
 	// The request is bound to the current timeline (the cluster's history since the last restore)
 	// before it reads any state.
@@ -353,7 +354,7 @@ func (i *interceptor) stream(
 	handler grpc.StreamHandler,
 ) (err error) {
 	begin := i.now()
-	i.metrics.countStarted(info.FullMethod)
+	i.metrics.CountStarted(info.FullMethod)
 
 	func() {
 		defer i.recover(&err)
@@ -397,7 +398,7 @@ func (i *interceptor) finish(
 ) error {
 	err = fault.WithLeader(err, i.leaderAPI)
 	status := fault.Status(err)
-	i.metrics.countFinished(method, stream, i.now().Sub(begin), status.Code())
+	i.metrics.CountFinished(method, stream, i.now().Sub(begin), status.Code())
 	if err == nil {
 		return nil
 	}

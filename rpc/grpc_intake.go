@@ -68,7 +68,7 @@ func (i *interceptor) receive(method string, handler grpc.MethodHandler) grpc.Me
 // reject counts and logs a unary request that failed before it reached the interceptor, and returns
 // its status.
 func (i *interceptor) reject(ctx context.Context, method string, begin time.Time, err error) error {
-	i.metrics.countStarted(method)
+	i.metrics.CountStarted(method)
 	i.guard.Denied(ctx, i.port, method, err)
 	return i.finish(method, false, begin, err, func(hint metadata.MD) error { return grpc.SetTrailer(ctx, hint) })
 }

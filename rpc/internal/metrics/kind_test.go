@@ -1,19 +1,19 @@
-package rpc
+package metrics_test
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 )
 
 func TestMetricsByKind(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		old := start(t, rpctest.WithAPI(func(c *Config) { c.MetricQueues = 2 }))
-		group := old.grow(3)
+		old := servertest.Start(t, rpctest.WithAPI(func(c *rpc.Config) { c.MetricQueues = 2 }))
+		group := old.Grow(3)
 		session := old.Session("q")
 		end := func(l *pb.LeasedTask, o *pb.Outcome) {
 			o.TaskId, o.Token = l.GetId(), l.GetToken()
@@ -29,7 +29,7 @@ func TestMetricsByKind(t *testing.T) {
 		old.ExpectWrite(l, `"kind":"step","name":"a","error":"no","attempt":1`, `"failed"`)
 		time.Sleep(3 * time.Second)
 		end(l, completed)
-		for _, kind := range []string{"", "third", otherKinds} {
+		for _, kind := range []string{"", "third", "_other"} {
 			old.Enqueue(&pb.NewTask{Queue: "q", Kind: kind})
 			end(old.LeaseNext(session), completed)
 		}
@@ -59,7 +59,7 @@ func TestMetricsByKind(t *testing.T) {
 				t.Error("a member lacks the series before a failover")
 			}
 		}
-		lead := old.handOver(group)
+		lead := old.HandOver(group)
 		session = lead.Session("q")
 		for range 2 {
 			lead.Enqueue(&pb.NewTask{Queue: "q", Kind: "mail"})
@@ -70,41 +70,4 @@ func TestMetricsByKind(t *testing.T) {
 			t.Errorf("the new leader exports %v and the old one %v, want 2 and 1", a, b)
 		}
 	})
-}
-
-func TestKindTableIsBounded(t *testing.T) {
-	table := newKindTable(defaultMetricQueues)
-	complete := func(queue, kind string, at task.Time) (named bool) {
-		c := &task.TallyCount{Queue: queue, Kind: kind, Step: at, Completed: 1}
-		c.RunTime.Buckets[0] = 1
-		table.add(c)
-		_, named = table.rows[kindLabels{queue, kind}]
-		return named
-	}
-	for i := range 1000 {
-		if named := complete("noisy", fmt.Sprint(i), 0); named != (i < defaultMetricQueues) {
-			t.Fatalf("kind %d has a label: %t", i, named)
-		}
-	}
-	if !complete("quiet", "mail", 0) {
-		t.Error("the kinds of one queue have taken all labels")
-	}
-	for i := range 1000 {
-		complete(fmt.Sprint("tenant-", i), "mail", 0)
-	}
-	var total uint64
-	for _, row := range table.rows {
-		total += row.completed
-	}
-	if len(table.rows) != 251 || total != 2001 {
-		t.Errorf("got %d rows with %d attempts, want 251 with 2001", len(table.rows), total)
-	}
-
-	complete("quiet", "mail", task.TallyStep)
-	if complete("noisy", "new", kindIdleAfter-task.TallyStep) || !complete("noisy", "new", kindIdleAfter) {
-		t.Error("want a label for a new kind as soon as others are idle, and no sooner")
-	}
-	if got := table.rows[kindLabels{"quiet", "mail"}].completed; got != 2 || len(table.namedIn) != 2 {
-		t.Errorf("got the count %d for an active kind and the queues %v, want 2 and two queues", got, table.namedIn)
-	}
 }

@@ -1,4 +1,4 @@
-package rpc
+package metrics
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
@@ -14,7 +14,8 @@ type operationCollector struct {
 	count *prometheus.Desc
 }
 
-func newOperationCollector(n node.Inspector) *operationCollector {
+// NewOperations returns the collector for bulk operations.
+func NewOperations(n node.Inspector) prometheus.Collector {
 	return &operationCollector{n, prometheus.NewDesc("rowlock_operations", "Unfinished bulk operations: `running`, `waiting_canary`. Leader only.", []string{"state"}, nil)}
 }
 

@@ -1,4 +1,4 @@
-package rpc
+package metrics
 
 import (
 	"cmp"
@@ -23,8 +23,8 @@ const (
 	// otherQueues is the label shared by the queues without their own label. It is not a valid queue
 	// name.
 	otherQueues = "_other"
-	// defaultMetricQueues is the default for Config.MetricQueues.
-	defaultMetricQueues = 100
+	// DefaultLabels is the default number of queues, kinds and schedules that get their own label.
+	DefaultLabels = 100
 )
 
 // queueCollector exports queue metrics. Only the leader exports them, so that a sum over members
@@ -40,7 +40,8 @@ type queueCollector struct {
 	labels queueLabels
 }
 
-func newQueueCollector(member node.Lessor, limit int, now func() time.Time) *queueCollector {
+// NewQueues returns the collector for queues. At most limit of them get their own label.
+func NewQueues(member node.Lessor, limit int, now func() time.Time) prometheus.Collector {
 	return &queueCollector{
 		node:   member,
 		now:    now,

@@ -1,4 +1,4 @@
-package rpc
+package metrics
 
 import (
 	"time"
@@ -15,7 +15,8 @@ type limitCollector struct {
 	used, max, oldest *prometheus.Desc
 }
 
-func newLimitCollector(n node.Inspector) *limitCollector {
+// NewLimits returns the collector for the cluster-wide limits.
+func NewLimits(n node.Inspector) prometheus.Collector {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help+" Leader only.", []string{"limit"}, nil)
 	}

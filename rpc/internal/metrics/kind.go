@@ -1,4 +1,4 @@
-package rpc
+package metrics
 
 import (
 	"maps"
@@ -19,15 +19,17 @@ const (
 	kindIdleAfter = task.Duration(time.Hour / time.Microsecond)
 )
 
-// kindCollector exports attempts by queue and kind. It sums the counts of the activity history, so
+// Kinds exports attempts by queue and kind. It sums the counts of the activity history, so
 // Apply does no lookup for it.
 //
 // A member counts only while it leads, so that increases can be summed over members. Every member
 // exports the rows, so that a new leader's series exist before its first attempt. Counts arrive
 // once a second, which bounds the error at a change of leader.
-type kindCollector struct {
-	node  node.Lessor
-	flush func() // passes the newest counts to add
+type Kinds struct {
+	// Flush passes the newest counts to Add. It must be set before the first scrape.
+	Flush func()
+
+	node node.Inspector
 
 	attempts, runTime *prometheus.Desc
 
@@ -35,8 +37,9 @@ type kindCollector struct {
 	table kindTable
 }
 
-func newKindCollector(n node.Lessor, limit int) *kindCollector {
-	return &kindCollector{
+// NewKinds returns a collector that gives about limit pairs of queue and kind their own labels.
+func NewKinds(n node.Inspector, limit int) *Kinds {
+	return &Kinds{
 		node:  n,
 		table: newKindTable(limit),
 		attempts: prometheus.NewDesc("rowlock_kind_attempts_total",
@@ -49,7 +52,8 @@ func newKindCollector(n node.Lessor, limit int) *kindCollector {
 	}
 }
 
-func (c *kindCollector) add(counts []*task.TallyCount) {
+// Add records new counts of the activity history.
+func (c *Kinds) Add(counts []*task.TallyCount) {
 	if len(counts) == 0 {
 		return
 	}
@@ -64,14 +68,15 @@ func (c *kindCollector) add(counts []*task.TallyCount) {
 	}
 }
 
-func (c *kindCollector) Describe(ch chan<- *prometheus.Desc) {
+// Describe implements prometheus.Collector.
+func (c *Kinds) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.attempts
 	ch <- c.runTime
 }
 
 // Collect also exports zeros, because rate() misses the increase with which a series first appears.
-func (c *kindCollector) Collect(ch chan<- prometheus.Metric) {
-	c.flush()
+func (c *Kinds) Collect(ch chan<- prometheus.Metric) {
+	c.Flush()
 	c.mu.Lock()
 	rows := maps.Clone(c.table.rows)
 	c.mu.Unlock()

@@ -1,17 +1,19 @@
-package rpc
+package metrics_test
 
 import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/rpc"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 )
 
 // TestBusiestQueuesGetMetricLabels checks that beyond the limit only the busiest queues have their own labels, that the rest are summed,
 // and that counters never decrease when labels move.
 func TestBusiestQueuesGetMetricLabels(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, rpctest.WithAPI(func(c *Config) { c.MetricQueues = 2 }))
+		m := servertest.Start(t, rpctest.WithAPI(func(c *rpc.Config) { c.MetricQueues = 2 }))
 		enqueue := func(queue string, n int) {
 			t.Helper()
 			m.Enqueue(rpctest.Some(n, queue)...)
@@ -57,7 +59,7 @@ func TestBusiestQueuesGetMetricLabels(t *testing.T) {
 
 // TestQueueWorkers checks that a worker counts for the queues that it names and those that its patterns match.
 func TestQueueWorkers(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		m.Enqueue(rpctest.Some(1, "mail")...)
 		m.Enqueue(rpctest.Some(1, "tenant-1")...)
 		m.Enqueue(rpctest.Some(1, "lonely")...)

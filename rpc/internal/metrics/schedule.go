@@ -1,4 +1,4 @@
-package rpc
+package metrics
 
 import (
 	"context"
@@ -47,7 +47,8 @@ type scheduleCollector struct {
 	lastRun, lastSuccess, duration, slow *prometheus.Desc
 }
 
-func newScheduleCollector(watch *diagnosis.Watch, limit int) *scheduleCollector {
+// NewSchedules returns the collector for schedules. At most limit of them get their own label.
+func NewSchedules(watch *diagnosis.Watch, limit int) prometheus.Collector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help+" Leader only.", labels, nil)
 	}
