@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/rowlock/rowlock/task"
 )
 
 func TestLevel5IsFrozen(t *testing.T) { replayHistories(t, "testdata/level5.log.gz") }
@@ -31,24 +33,41 @@ func TestLevel12IsFrozen(t *testing.T) { replayHistories(t, "testdata/level12.lo
 
 func TestLevel13IsFrozen(t *testing.T) { replayHistories(t, "testdata/level13.log.gz") }
 
+// TestLevel14IsFrozen also checks that the log leaves no command of that level untested.
+func TestLevel14IsFrozen(t *testing.T) {
+	accepted := replayHistories(t, "testdata/level14.log.gz")
+	for _, c := range task.EmptyCommands()[:task.Opcode(&task.CutErrors{})] {
+		if !accepted[commandUse{opcode: task.Opcode(c), level: 14}] {
+			t.Errorf("the log has no %T that is accepted at level 14", c)
+		}
+	}
+}
+
+// commandUse is a type of command, and the feature level at which it was applied.
+type commandUse struct {
+	opcode int
+	level  uint32
+}
+
 // replayHistories replays histories that a release recorded, and expects the same outcome of every entry. They come
 // from its own tests and from random commands, selected to cover the branches of Apply. If the test fails, the change needs a new feature
-// level. Do not record the file again: members of that release apply these entries the old way.
+// level. Do not record the file again: members of that release apply these entries the old way. It returns the commands that were accepted.
 //
 // The file has three kinds of lines:
 //
 //	history NAME                  starts an empty machine
 //	limit NAME VALUE...           calls the Tighten method of that name
 //	entry TERM INDEX HEX OUTCOME  applies an entry; see recordedHistory.apply for the outcome
-func replayHistories(t *testing.T, path string) {
+func replayHistories(t *testing.T, path string) map[commandUse]bool {
 	t.Helper()
 	histories := strings.Split(string(readGzip(t, path)), "history ")[1:]
 	if len(histories) < 50 {
 		t.Fatalf("got %d histories, want at least 50", len(histories))
 	}
+	accepted := map[commandUse]bool{}
 	for _, history := range histories {
 		lines := strings.Split(strings.TrimSpace(history), "\n")
-		h := &recordedHistory{replica: newReplica()}
+		h := &recordedHistory{replica: newReplica(), accepted: accepted}
 		for i, line := range lines[1:] {
 			if err := h.replay(strings.Fields(line), i == len(lines)-2); err != nil {
 				t.Errorf("history %s, line %d: %v", lines[0], i+1, err)
@@ -56,13 +75,15 @@ func replayHistories(t *testing.T, path string) {
 			}
 		}
 	}
+	return accepted
 }
 
 // recordedHistory is a replica that replays one history.
 type recordedHistory struct {
 	*replica
-	limits  [][]string // the limit lines so far, which a restart applies again
-	entries int
+	limits   [][]string // the limit lines so far, which a restart applies again
+	entries  int
+	accepted map[commandUse]bool
 }
 
 func (h *recordedHistory) replay(fields []string, last bool) error {
@@ -88,9 +109,13 @@ func (h *recordedHistory) replay(fields []string, last bool) error {
 // apply returns the outcome of an entry: the state hash and a checksum of the results and effects. Every 7th entry and the last one are
 // followed by a checkpoint, and add a checksum of the saved records. Every 49th is followed by a restart.
 func (h *recordedHistory) apply(term, index uint64, entry []byte, last bool) (string, error) {
+	level := h.machine.FeatureLevel()
 	h.machine.BeginEntry(index)
 	results, effects, err := h.machine.Apply(term, entry, true)
 	if err != nil {
+		return "", err
+	}
+	if err := h.noteAccepted(level, entry, results); err != nil {
 		return "", err
 	}
 	sum := crc32.NewIEEE()
@@ -109,6 +134,19 @@ func (h *recordedHistory) apply(term, index uint64, entry []byte, last bool) (st
 		err = h.reload()
 	}
 	return fmt.Sprintf("%s saved=%x", outcome, sum.Sum32()), err
+}
+
+func (h *recordedHistory) noteAccepted(level uint32, entry []byte, results []task.Result) error {
+	_, commands, err := task.ReadEntry(entry)
+	if err != nil {
+		return err
+	}
+	for i, c := range commands {
+		if results[i].Code == task.OK {
+			h.accepted[commandUse{opcode: task.Opcode(c), level: level}] = true
+		}
+	}
+	return nil
 }
 
 func (h *recordedHistory) reload() error {
@@ -137,6 +175,8 @@ func (h *recordedHistory) setLimit(fields []string) error {
 		h.machine.TightenEviction(values[0])
 	case "TightenHeldBytes":
 		h.machine.TightenHeldBytes(uint64(values[0]))
+	case "TightenHistoryBytes":
+		h.machine.TightenHistoryBytes(uint64(values[0]))
 	case "TightenJournals":
 		h.machine.TightenJournals(values[0], values[1])
 	case "TightenQueues":

@@ -132,6 +132,16 @@ func TestLevel13LimitsAreFrozen(t *testing.T) {
 	})
 }
 
+// TestLevel14LimitsAreFrozen pins the further limits that Apply enforces in 0.12.0.
+func TestLevel14LimitsAreFrozen(t *testing.T) {
+	checkFrozen(t, frozenLimits{
+		"lost sessions":           {maxLostSessions, 5000},
+		"lost session bytes":      {maxLostSessionBytes, 2 << 20},
+		"default retention age":   {defaultRetentionAge, 24 * 3600 * second},
+		"default retention bytes": {defaultRetentionBytes, 1 << 30},
+	})
+}
+
 // frozenLimits holds the current and the released value of each limit.
 type frozenLimits map[string]struct{ got, want int64 }
 
