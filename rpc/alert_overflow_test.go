@@ -7,18 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
-
-// putManual stores a schedule that runs only when it is triggered.
-func (m *member) putManual(name string, template *pb.NewTask) {
-	m.T.Helper()
-	spec := &pb.ScheduleSpec{Expression: "@daily", StartAt: timestamppb.New(time.Now().AddDate(1, 0, 0))}
-	m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{Name: name, Spec: spec, Task: template}))
-}
 
 // TestNewFailuresAreReportedBeyondTheLimits fills an alert's causes and then its groups. The leader restarts at each stage.
 func TestNewFailuresAreReportedBeyondTheLimits(t *testing.T) {
@@ -31,7 +22,7 @@ func TestNewFailuresAreReportedBeyondTheLimits(t *testing.T) {
 		}
 		sessions, queues := map[string]uint64{"sync": m.Session("sync"), "pay": m.Session("pay")}, map[string]string{}
 		fail := func(name, queue, text string) {
-			m.putManual(name, &pb.NewTask{Queue: queue})
+			m.PutManual(name, &pb.NewTask{Queue: queue})
 			m.Trigger(name)
 			m.Kill(m.LeaseNext(sessions[queue]), text)
 			queues[name] = queue

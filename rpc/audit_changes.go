@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/internal/changes"
+	"github.com/rowlock/rowlock/rpc/internal/queues"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -32,12 +33,12 @@ func describeCommand(m *task.Machine, command task.Command, note *node.Descripti
 
 	case *task.SetQueue:
 		queue, _ := m.Queue(c.Queue)
-		before = changes.Of(viewSettings(&queue.Settings))
+		before = changes.Of(queues.ViewSettings(&queue.Settings))
 		c.CopyTo(&queue.Settings)
-		after = changes.Of(viewSettings(&queue.Settings))
+		after = changes.Of(queues.ViewSettings(&queue.Settings))
 	case *task.DeleteQueue:
 		queue, _ := m.Queue(c.Queue)
-		before = changes.Of(viewSettings(&queue.Settings))
+		before = changes.Of(queues.ViewSettings(&queue.Settings))
 	case *task.SetKeyLimits:
 		before, after = keySettings(m, c)
 
@@ -81,7 +82,7 @@ func documentSettings(m *task.Machine, document *task.Document) changes.Settings
 	switch document.Space {
 	case task.SpaceQuota:
 		if limits, managedBy, ok := task.ReadQuotaBody(document.Body); ok {
-			settings := changes.Of(viewQuotaLimits(&limits))
+			settings := changes.Of(queues.ViewQuotaLimits(&limits))
 			maps.Copy(settings, changes.Of(&pb.Quota{ManagedBy: managedBy}))
 			return settings
 		}
@@ -137,7 +138,7 @@ func keySettings(m *task.Machine, c *task.SetKeyLimits) (before, after changes.S
 	for _, change := range c.Keys {
 		limits := m.FairKey(c.Queue, change.Key).Limits
 		addTo := func(all changes.Settings) {
-			view := &pb.FairKey{MaxRunning: limits.MaxRunning, Rate: viewRate(limits.Rate)}
+			view := &pb.FairKey{MaxRunning: limits.MaxRunning, Rate: queues.ViewRate(limits.Rate)}
 			for path, value := range changes.Of(view) {
 				all[changes.Quote(change.Key)+"."+path] = value
 			}

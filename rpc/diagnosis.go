@@ -47,7 +47,7 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 	if err != nil {
 		return nil, err
 	}
-	out.Reasons = append(out.Reasons, explainQuota(ctx, s.node, &t)...)
+	out.Reasons = append(out.Reasons, diagnosis.Quota(ctx, s.node, &t)...)
 	out.Reasons = append(out.Reasons, diagnosis.Operations(ctx, ahead, &t, s.now())...)
 	if t.State == task.Scheduled && !t.Reason.Suspended() && s.node.Status().Memory.StepsTakeTurns() {
 		out.Reasons = append(out.Reasons, &pb.Reason{

@@ -20,7 +20,7 @@ func addedBy(l *pb.LeasedTask) *pb.BatchMember {
 func (m *member) refusalOf(ctx context.Context, req *pb.EnqueueRequest) string {
 	out, err := m.Tasks.Enqueue(ctx, req)
 	if err != nil {
-		return reasonOfError(err)
+		return rpctest.ReasonOf(err)
 	}
 	return out.GetResults()[len(req.GetTasks())-1].GetError().GetReason()
 }
@@ -32,8 +32,8 @@ func (m *member) addFollowUp(l *pb.LeasedTask, queue string, size int) (refusal 
 // TestChainDrainsAFullQuota gives each task one attempt. The follow-ups are so large that some must wait for the second stage.
 func TestChainDrainsAFullQuota(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 10_000})
-		ids, refusal := m.offer(20, func(int) *pb.NewTask { return &pb.NewTask{Queue: "a.in", MaxAttempts: 1, Payload: make([]byte, 1000)} })
+		m.SetQuota("a.*", &pb.QuotaLimits{PayloadBytes: 10_000})
+		ids, refusal := m.Offer(20, func(int) *pb.NewTask { return &pb.NewTask{Queue: "a.in", MaxAttempts: 1, Payload: make([]byte, 1000)} })
 		if len(ids) != 10 || refusal.GetReason() != "quota_exceeded" {
 			t.Fatalf("got %d tasks and %v, want a quota that is full with 10", len(ids), refusal)
 		}
@@ -84,7 +84,7 @@ func TestOnlyTheCallersLiveLeaseMakesAFollowUp(t *testing.T) {
 		batches := pb.NewBatchServiceClient(follower.Conn)
 		open, err := batches.CreateBatch(team, &pb.CreateBatchRequest{})
 		m.Check(err)
-		m.Must(m.quotas().SetQuota(admin, &pb.SetQuotaRequest{Pattern: "a.*", Limits: &pb.QuotaLimits{MemoryBytes: 1}}))
+		m.Must(m.Quotas().SetQuota(admin, &pb.SetQuotaRequest{Pattern: "a.*", Limits: &pb.QuotaLimits{MemoryBytes: 1}}))
 
 		for _, c := range []struct {
 			name   string
@@ -115,7 +115,7 @@ func TestOnlyTheCallersLiveLeaseMakesAFollowUp(t *testing.T) {
 			})
 			for what, got := range map[string]string{
 				"a task": enqueue(""), "a task in a batch": enqueue(open.GetBatch().GetId()),
-				"a workflow": reasonOfError(graph), "a batch": reasonOfError(batch), "a task that a message starts": reasonOfError(start),
+				"a workflow": rpctest.ReasonOf(graph), "a batch": rpctest.ReasonOf(batch), "a task that a message starts": rpctest.ReasonOf(start),
 			} {
 				if got != c.want {
 					t.Errorf("%s with %s: got the reason %q, want %q", what, c.name, got, c.want)
@@ -128,7 +128,7 @@ func TestOnlyTheCallersLiveLeaseMakesAFollowUp(t *testing.T) {
 func TestRunawayHandlerIsPaced(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		m.Enqueue(&pb.NewTask{Queue: "a.in"})
-		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
+		m.SetQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
 		session := m.Session("a.in")
 		l := m.LeaseNext(session)
 		const size, pacePerMinute = 20_000, 4 << 20 / 60
@@ -139,7 +139,7 @@ func TestRunawayHandlerIsPaced(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		// The burst is two minutes. The first task begins the pace, and the last one exceeds it.
-		if got := m.quotaUse("a.*").GetPayloadBytes(); got < 2*pacePerMinute || got > 2*pacePerMinute+pacePerMinute/6+2*size {
+		if got := m.QuotaUse("a.*").GetPayloadBytes(); got < 2*pacePerMinute || got > 2*pacePerMinute+pacePerMinute/6+2*size {
 			t.Errorf("got %d bytes after 10 seconds, want the burst and the pace of %d per minute", got, pacePerMinute)
 		}
 	})
@@ -154,7 +154,7 @@ func TestFullQuotasThatFeedEachOtherDrain(t *testing.T) {
 			for range 4 {
 				m.Enqueue(&pb.NewTask{Queue: queue, Payload: make([]byte, size)})
 			}
-			m.setQuota(queue[:2]+"*", &pb.QuotaLimits{PayloadBytes: size})
+			m.SetQuota(queue[:2]+"*", &pb.QuotaLimits{PayloadBytes: size})
 		}
 		refusals := 0
 		for range 4 {
@@ -185,8 +185,8 @@ func TestFullQuotasThatFeedEachOtherDrain(t *testing.T) {
 
 func TestFollowUpsThatShareARequest(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.offer(3, func(int) *pb.NewTask { return &pb.NewTask{Queue: "in", MaxAttempts: 1} })
-		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
+		m.Offer(3, func(int) *pb.NewTask { return &pb.NewTask{Queue: "in", MaxAttempts: 1} })
+		m.SetQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
 		session := m.Session("in")
 		large, outside, absent := m.LeaseNext(session), m.LeaseNext(session), m.LeaseNext(session)
 		shared := &pb.EnqueueRequest{Tasks: []*pb.NewTask{
@@ -211,7 +211,7 @@ func TestFollowUpsThatShareARequest(t *testing.T) {
 func TestRetriedFollowUpIsAppliedOnce(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		m.Enqueue(&pb.NewTask{Queue: "a.in"})
-		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
+		m.SetQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
 		session := m.Session("a.in")
 		var want []string
 		send := func(by *pb.BatchMember) {
@@ -229,7 +229,7 @@ func TestRetriedFollowUpIsAppliedOnce(t *testing.T) {
 			if want == nil {
 				want = got
 			}
-			if use := m.quotaUse("a.*").GetPayloadBytes(); !slices.Equal(got, want) || use != 1_500_000 {
+			if use := m.QuotaUse("a.*").GetPayloadBytes(); !slices.Equal(got, want) || use != 1_500_000 {
 				t.Fatalf("got %v and %d bytes, want %v and three payloads", got, use, want)
 			}
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
 	"github.com/rowlock/rowlock/rpc/internal/metrics"
+	"github.com/rowlock/rowlock/rpc/internal/queues"
 	"github.com/rowlock/rowlock/rpc/internal/scaler"
 	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -184,7 +185,7 @@ func (s *Server) registerServices(server registrar) {
 	cfg := &s.cfg
 	pb.RegisterTaskServiceServer(server, s.newTaskService())
 	pb.RegisterWorkflowServiceServer(server, &workflowService{node: cfg.Node})
-	pb.RegisterQueueServiceServer(server, &queueService{node: cfg.Node, now: cfg.AgreedNow})
+	pb.RegisterQueueServiceServer(server, queues.New(cfg.Node, cfg.AgreedNow))
 	pb.RegisterScheduleServiceServer(server, s.schedules)
 	pb.RegisterBatchServiceServer(server, &batchService{node: cfg.Node})
 	pb.RegisterClusterServiceServer(server, &clusterService{
@@ -220,7 +221,7 @@ func (s *Server) registerServices(server registrar) {
 		keeper: s.alerts,
 		now:    cfg.AgreedNow,
 	})
-	pb.RegisterQuotaServiceServer(server, &quotaService{node: cfg.Node})
+	pb.RegisterQuotaServiceServer(server, queues.NewQuotaService(cfg.Node))
 	pb.RegisterActivityServiceServer(server, s.activity)
 	scalerService := scaler.New(cfg.Node, s.guard, s.watch.Within)
 	externalscaler.RegisterExternalScalerServer(server, scalerService)

@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
+	"github.com/rowlock/rowlock/rpc/internal/queues"
 	"github.com/rowlock/rowlock/rpc/internal/watch"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/task"
@@ -37,7 +38,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		fmt.Sprintf("| name of a batch, workflow, schedule, bulk operation, worker or pool | %d bytes |", message.MaxName),
 		fmt.Sprintf("| [alerts](runbook/alerts.md#without-prometheus) | %d, with %d queues each |", alert.MaxAlerts, maxAlertQueues),
 		fmt.Sprintf("| grants of a token | %d, with %d patterns each |", access.MaxGrants, access.MaxPatterns),
-		fmt.Sprintf("| a queue's rate | %d million tasks, in a period of up to %d h |", maxRateTasks/1_000_000, maxRateSeconds/3600),
+		fmt.Sprintf("| a queue's rate | %d million tasks, in a period of up to %d h |", queues.MaxRateTasks/1_000_000, queues.MaxRateSeconds/3600),
 		fmt.Sprintf("| a row of a CSV file | %d MiB |", table.MaxRowBytes>>20),
 		fmt.Sprintf("| dependencies | %d |", message.MaxParents),
 		fmt.Sprintf("| tasks per enqueue | %s, or %d MiB |", thousands(message.MaxBatchTasks), message.MaxBatchBytes>>20),

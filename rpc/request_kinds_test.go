@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -30,7 +31,7 @@ func TestRequestIDOfAnotherKindIsAConflict(t *testing.T) {
 				m.Check(request(m, &pb.NewTask{Queue: "q", Kind: "invoice", Payload: []byte(`"at noon"`)}))
 				m.Check(request(m, &pb.NewTask{Queue: "q", Kind: "invoice", Payload: []byte(`"at one"`)}))
 				err := request(m, &pb.NewTask{Queue: "q", Kind: "ship"})
-				if got := reasonOfError(err); got != "request_id_used" {
+				if got := rpctest.ReasonOf(err); got != "request_id_used" {
 					t.Errorf("got %v, want request_id_used", err)
 				}
 			})

@@ -12,9 +12,9 @@ import (
 func TestHistorySaysThatARunWasReplaced(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
 		m := start(t, rpctest.WithTTL(time.Hour))
-		m.putManual("s", &pb.NewTask{Queue: "q", Kind: "old"})
+		m.PutManual("s", &pb.NewTask{Queue: "q", Kind: "old"})
 		m.Trigger("s")
-		m.putManual("s", &pb.NewTask{Queue: "q", Kind: "new"})
+		m.PutManual("s", &pb.NewTask{Queue: "q", Kind: "new"})
 		worker := rpctest.Hello("q").GetWorker()
 		worker.Kinds = []string{"new"}
 		session, err := m.Workers.OpenSession(m.Ctx(), &pb.OpenSessionRequest{Worker: worker})

@@ -145,7 +145,7 @@ func TestPauseNamesARunThatKeepsRetrying(t *testing.T) {
 func TestDeletingAQueueNamesItsSchedules(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		for i := range 101 { // more than a page
-			m.putManual(fmt.Sprintf("s%03d", i), &pb.NewTask{Queue: "many"})
+			m.PutManual(fmt.Sprintf("s%03d", i), &pb.NewTask{Queue: "many"})
 		}
 		batch := &pb.ScheduledBatch{Tasks: rpctest.Some(1, "other"), OnSuccess: &pb.NewTask{Queue: "callback"}}
 		m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{Name: "z", Spec: rpctest.OnceADay(), Batch: batch}))

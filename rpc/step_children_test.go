@@ -12,10 +12,6 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func childIn(queue, name string) *pb.JournalWrite {
-	return &pb.JournalWrite{Kind: pb.JournalEntry_child, Name: name, Child: &pb.NewTask{Queue: queue, MaxAttempts: 1}}
-}
-
 // outcomes describes entries as "name state value", separated by commas.
 func outcomes(entries []*pb.JournalEntry) string {
 	var texts []string
@@ -54,8 +50,8 @@ func TestHistoryShowsChildrenThatOutlivedTheirParent(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
 		l := m.LeaseNext(m.Session("q"))
-		entries := m.Record(l, childIn("c", "done"), childIn("c", "dead"), childIn("c", "cancelled"),
-			childIn("c", "deleted"), childIn("c", "live"))
+		entries := m.Record(l, rpctest.ChildIn("c", "done"), rpctest.ChildIn("c", "dead"), rpctest.ChildIn("c", "cancelled"),
+			rpctest.ChildIn("c", "deleted"), rpctest.ChildIn("c", "live"))
 		m.CompleteWith(l, nil)
 		worker := m.Session("c")
 		m.CompleteWith(m.LeaseNext(worker), []byte("result"))
@@ -75,7 +71,7 @@ func TestHistoryShowsChildrenThatWereCancelledWithTheirParent(t *testing.T) {
 		for _, part := range [][2]int{{0, 1000}, {1000, children}} {
 			var writes []*pb.JournalWrite
 			for i := part[0]; i < part[1]; i++ {
-				writes = append(writes, childIn("c", fmt.Sprint(i)))
+				writes = append(writes, rpctest.ChildIn("c", fmt.Sprint(i)))
 			}
 			m.Record(l, writes...)
 		}
@@ -119,7 +115,7 @@ func exportFamily(t *testing.T) []*pb.Task {
 	from := start(t, idsFromOne)
 	from.Enqueue(&pb.NewTask{Queue: "q"})
 	l := from.LeaseNext(from.Session("q"))
-	from.Record(l, childIn("good", "good"), childIn("bad", "bad"))
+	from.Record(l, rpctest.ChildIn("good", "good"), rpctest.ChildIn("bad", "bad"))
 	from.suspendAll(l)
 	list, err := from.Tasks.ListTasks(from.Ctx(), &pb.ListTasksRequest{Where: "priority == 5"})
 	from.Check(err)

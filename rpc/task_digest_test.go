@@ -16,7 +16,7 @@ func TestRetryWithAnotherDigestEnqueuesNothing(t *testing.T) {
 		m.Must(m.Queues.ResumeQueue(m.Ctx(), &pb.ResumeQueueRequest{Name: "first"}))
 		for _, other := range [][]*pb.NewTask{tasks, tasks[:1], nil} {
 			_, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: other, RequestId: "r", Digest: 2})
-			if got := reasonOfError(err); got != "request_id_used" || m.count("first") != 0 {
+			if got := rpctest.ReasonOf(err); got != "request_id_used" || m.count("first") != 0 {
 				t.Errorf("%d tasks: got %v and %d new tasks, want request_id_used and none", len(other), err, m.count("first"))
 			}
 		}

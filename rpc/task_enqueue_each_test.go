@@ -74,7 +74,7 @@ func TestTasksWithTheirOwnIDsAreRefusedSeparately(t *testing.T) {
 
 func TestTasksWithTheirOwnIDsDoNotShareARate(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
-		m.setQuota("q", &pb.QuotaLimits{Rate: &pb.Rate{Tasks: 2, PerSeconds: 3600}})
+		m.SetQuota("q", &pb.QuotaLimits{Rate: &pb.Rate{Tasks: 2, PerSeconds: 3600}})
 		for range 2 { // the replayed tasks must not exempt the third
 			if _, got := m.enqueueResults(requestEach("q", "a", "b", "c")); got != ",,rate_limited" {
 				t.Errorf("got %q, want only the third task to be refused", got)

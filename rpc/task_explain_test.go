@@ -135,7 +135,7 @@ func TestExplainFollowsTheSchedulingSettings(t *testing.T) {
 				m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}))
 				ids := m.Enqueue(&pb.NewTask{Queue: "q", FairKey: "a"}, &pb.NewTask{Queue: "q", FairKey: "a"})
 
-				got := m.firstReason(ids[1])
+				got := m.FirstReason(ids[1])
 				if !strings.Contains(got.GetMessage(), tt.says) || (got.GetUntil() != nil) != tt.estimates {
 					t.Errorf("got %v, want %q, with an estimate: %v", got, tt.says, tt.estimates)
 				}

@@ -97,7 +97,7 @@ func TestExplainAWaitForAnEarlierCost(t *testing.T) {
 			m.SetQueue(queue, c.settings)
 			m.Enqueue(&pb.NewTask{Queue: queue, FairKey: "a", Cost: &c.cost})
 			m.LeaseNext(m.Session(queue))
-			got := m.firstReason(m.Enqueue(&pb.NewTask{Queue: queue, FairKey: "a"})[0])
+			got := m.FirstReason(m.Enqueue(&pb.NewTask{Queue: queue, FairKey: "a"})[0])
 			blamesCost := strings.Contains(got.GetMessage(), "(cost)")
 			if !strings.HasSuffix(got.GetCode(), "_rate") || blamesCost != (c.cost > 1) {
 				t.Errorf("%s: got %v after a cost of %d", queue, got, c.cost)

@@ -24,6 +24,11 @@ const QueueRule = "1 to 128 letters, digits, dots, underscores and hyphens, star
 // ValidQueue reports whether a name follows QueueRule.
 func ValidQueue(name string) bool { return names.Valid(name, 128) }
 
+// ValidQueuePattern reports whether pattern is a queue's name in which * may stand for any text.
+func ValidQueuePattern(pattern string) bool {
+	return ValidQueue(strings.ReplaceAll(pattern, "*", "x"))
+}
+
 // CheckQueue checks a queue's name.
 func CheckQueue(at, field, name string) error {
 	if name == "" {
@@ -40,7 +45,7 @@ func CheckServed(at, field, name string) error {
 	if !task.IsPattern(name) {
 		return CheckQueue(at, field, name)
 	}
-	if !ValidQueue(strings.ReplaceAll(name, "*", "x")) {
+	if !ValidQueuePattern(name) {
 		return fault.Invalid("%s%s %q is not a valid queue pattern: each '*' matches any characters; %s", at, field, Clip(name), QueueRule)
 	}
 	return nil

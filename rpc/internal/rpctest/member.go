@@ -10,9 +10,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/internal/base/network"
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/rpc/work"
 )
@@ -117,3 +119,6 @@ func (RawCodec) Unmarshal(b []byte, v any) error { *v.(*[]byte) = b; return nil 
 
 // Name returns the name of the codec that RawCodec replaces.
 func (RawCodec) Name() string { return "proto" }
+
+// ReasonOf returns the reason in an error's status.
+func ReasonOf(err error) string { return fault.Reason(status.Convert(err)) }

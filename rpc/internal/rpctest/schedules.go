@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -126,4 +128,11 @@ func (j *FatedJob) Do(script string) {
 			j.T.Fatalf("unknown action %q", action)
 		}
 	}
+}
+
+// PutManual stores a schedule that runs only when it is triggered.
+func (m *Member) PutManual(name string, template *pb.NewTask) {
+	m.T.Helper()
+	spec := &pb.ScheduleSpec{Expression: "@daily", StartAt: timestamppb.New(time.Now().AddDate(1, 0, 0))}
+	m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{Name: name, Spec: spec, Task: template}))
 }

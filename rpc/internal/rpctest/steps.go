@@ -44,3 +44,8 @@ func (m *Member) ExpectWrite(l *pb.LeasedTask, fields string, want ...string) {
 	m.ExpectCall("POST", "/v1/journals:write",
 		fmt.Sprintf(`{"writes":[{"task_id":%q,"token":"%d","confirms_failures":true,%s}]}`, l.GetId(), l.GetToken(), fields), want...)
 }
+
+// ChildIn returns the journal write that starts a child with one attempt.
+func ChildIn(queue, name string) *pb.JournalWrite {
+	return &pb.JournalWrite{Kind: pb.JournalEntry_child, Name: name, Child: &pb.NewTask{Queue: queue, MaxAttempts: 1}}
+}

@@ -149,3 +149,11 @@ func (m *Member) HasVerdict(queue, want string) *pb.QueueHealth {
 	}
 	return h
 }
+
+// FirstReason returns the first reason in the explanation of a task.
+func (m *Member) FirstReason(id string) *pb.Reason {
+	m.T.Helper()
+	out, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: id})
+	m.Check(err)
+	return out.GetReasons()[0]
+}

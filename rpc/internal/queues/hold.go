@@ -1,4 +1,4 @@
-package rpc
+package queues
 
 import (
 	"context"
@@ -25,7 +25,7 @@ import (
 
 // HoldTasks places a hold, and returns the hold that is then in force. It never shortens a hold:
 // if the target already has one that ends later, that one is kept and returned.
-func (s *queueService) HoldTasks(
+func (s *Service) HoldTasks(
 	ctx context.Context, req *pb.HoldTasksRequest,
 ) (*pb.HoldTasksResponse, error) {
 	command, err := holdCommand(ctx, req)
@@ -80,7 +80,7 @@ func holdCommand(ctx context.Context, req *pb.HoldTasksRequest) (*task.HoldTasks
 }
 
 // LiftHold ends a target's hold and closes its circuit breaker, and reports whether it had either.
-func (s *queueService) LiftHold(
+func (s *Service) LiftHold(
 	ctx context.Context, req *pb.LiftHoldRequest,
 ) (*pb.LiftHoldResponse, error) {
 	target, err := holdTarget(req)

@@ -1,4 +1,4 @@
-package rpc
+package queues_test
 
 import (
 	"fmt"
@@ -12,11 +12,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 func TestQueues(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		for i := range 5 {
 			m.Enqueue(rpctest.Some(i+1, fmt.Sprint("q", i))...)
 		}
@@ -70,7 +71,7 @@ func TestQueues(t *testing.T) {
 }
 
 func TestQueueModes(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		ctx := m.Ctx()
 		m.Must(m.Queues.PauseQueue(ctx, &pb.PauseQueueRequest{Name: "q"}))
 		w := m.Work(rpctest.Hello("q"), 10)
@@ -102,7 +103,7 @@ func TestQueueModes(t *testing.T) {
 }
 
 func TestQuotas(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		m.SetQueue("q", &pb.QueueSettings{MaxTasks: 2, MaxBytes: 100})
 		out, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: append(rpctest.Some(3, "q"), rpctest.Some(1, "other")...), RequestId: "r"})
 		m.Check(err)
@@ -127,7 +128,7 @@ func TestQuotas(t *testing.T) {
 }
 
 func TestDeadLetterQueue(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		for text, s := range map[string]*pb.QueueSettings{
 			"must be another queue": {DeadLetterQueue: "mail"}, "is not a valid queue name": {DeadLetterQueue: "a b"},
 		} {
@@ -157,7 +158,7 @@ func TestDeadLetterQueue(t *testing.T) {
 }
 
 func TestInvalidQueueLimitsAreRejected(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		many := map[string]uint32{}
 		for i := range 1001 {
 			many[fmt.Sprint(i)] = 1
@@ -187,7 +188,7 @@ func TestInvalidQueueLimitsAreRejected(t *testing.T) {
 
 // TestQueueLimitsDelayTasks checks that a task held back by a limit waits, is explained correctly, and runs when the limit allows.
 func TestQueueLimitsDelayTasks(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		set := func(s *pb.QueueSettings, fields ...string) {
 			t.Helper()
 			m.Must(m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "q", Settings: s, Fields: fields}))
@@ -261,7 +262,7 @@ func TestQueueLimitsDelayTasks(t *testing.T) {
 
 // TestDeleteQueue checks that a queue can be deleted once it has only finished tasks, which are deleted with it.
 func TestDeleteQueue(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		id := m.JSON(http.MethodPost, "/v1/tasks", `{"tasks":[{"queue":"once"}]}`)["results"].([]any)[0].(map[string]any)["task_id"].(string)
 		code, text := m.Call(http.MethodDelete, "/v1/queues/once", "")
 		if code != http.StatusBadRequest || !strings.Contains(text, "queue_in_use") || !strings.Contains(text, "purge it") {
@@ -278,7 +279,7 @@ func TestDeleteQueue(t *testing.T) {
 }
 
 func TestDeleteQueueWaitsForItsPurge(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		for range 6 {
 			m.Enqueue(rpctest.Some(1000, "big")...)
 		}

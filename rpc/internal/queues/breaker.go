@@ -1,4 +1,4 @@
-package rpc
+package queues
 
 import (
 	"github.com/rowlock/rowlock/raftfsm"

@@ -1,4 +1,4 @@
-package rpc
+package queues_test
 
 import (
 	"fmt"
@@ -9,8 +9,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/rowlock/rowlock/rpc"
 	"github.com/rowlock/rowlock/rpc/externalscaler"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -18,11 +20,11 @@ const outageError = "password hunter2 was refused"
 
 // outage is a member whose queue q has breakers, and a worker for the kind mail that fails.
 type outage struct {
-	*member
+	*rpctest.Member
 	worker uint64
 }
 
-func newOutage(m *member, mode pb.QueueSettings_BreakerMode) outage {
+func newOutage(m *rpctest.Member, mode pb.QueueSettings_BreakerMode) outage {
 	m.SetQueue("q", &pb.QueueSettings{Breaker: &mode})
 	info := rpctest.Hello("q").GetWorker()
 	info.Kinds = []string{"mail"}
@@ -42,7 +44,7 @@ func simulateModes(t *testing.T, test func(*testing.T, pb.QueueSettings_BreakerM
 
 func simulateOutage(t *testing.T, test func(*testing.T, outage)) {
 	simulateModes(t, func(t *testing.T, mode pb.QueueSettings_BreakerMode) {
-		test(t, newOutage(start(t, rpctest.WithTTL(time.Hour)), mode))
+		test(t, newOutage(servertest.Start(t, rpctest.WithTTL(time.Hour)), mode))
 	})
 }
 
@@ -117,7 +119,7 @@ func TestExplainAnOpenBreaker(t *testing.T) {
 
 func TestOpenBreakersOfKeysAreListedAndOnlyCounted(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, rpctest.WithTTL(time.Hour), rpctest.WithAPI(func(c *Config) { c.MetricQueues = 1 }))
+		m := servertest.Start(t, rpctest.WithTTL(time.Hour), rpctest.WithAPI(func(c *rpc.Config) { c.MetricQueues = 1 }))
 		o := newOutage(m, pb.QueueSettings_key)
 		var want []string
 		for _, key := range strings.Fields("a b c d e f g h i j k") {
@@ -130,7 +132,7 @@ func TestOpenBreakersOfKeysAreListedAndOnlyCounted(t *testing.T) {
 		time.Sleep(16 * time.Minute)
 
 		o.add(1, mailTo("healthy"))
-		if got := o.keys("breaker"); !slices.Equal(got, want) {
+		if got := keys(o.Member, "breaker"); !slices.Equal(got, want) {
 			t.Errorf("got the keys %v, want %v", got, want)
 		}
 		got, err := o.Queues.GetQueue(o.Ctx(), &pb.GetQueueRequest{Name: "q"})
@@ -149,7 +151,7 @@ func TestOpenBreakersOfKeysAreListedAndOnlyCounted(t *testing.T) {
 
 func TestViewerCannotReadTheErrorOfABreaker(t *testing.T) {
 	simulateModes(t, func(t *testing.T, mode pb.QueueSettings_BreakerMode) {
-		group, root := startGuarded(t, 1, rpctest.WithTTL(time.Hour))
+		group, root := servertest.StartGuarded(t, 1, rpctest.WithTTL(time.Hour))
 		m := group[0]
 		anonymous := m.Life
 		m.Life = rpctest.WithToken(anonymous, root)
@@ -160,7 +162,7 @@ func TestViewerCannotReadTheErrorOfABreaker(t *testing.T) {
 		o := newOutage(m, mode)
 		o.open("acme")
 		time.Sleep(16 * time.Minute)
-		o.putManual("s", mailTo("acme"))
+		o.PutManual("s", mailTo("acme"))
 		o.Trigger("s")
 		id := o.Enqueue(mailTo("acme"))[0]
 
@@ -219,7 +221,7 @@ func TestBreakerWhoseProbesCannotStart(t *testing.T) {
 func TestRunBehindABreakerIsFailing(t *testing.T) {
 	simulateOutage(t, func(_ *testing.T, o outage) {
 		o.open("acme")
-		o.putManual("s", mailTo("acme"))
+		o.PutManual("s", mailTo("acme"))
 		o.Trigger("s")
 		time.Sleep(70 * time.Second)
 		o.HasHealth("s", "failing", "circuit breaker")
@@ -232,7 +234,7 @@ func TestRunBehindABreakerIsFailing(t *testing.T) {
 func TestAlertsDuringAnOutageWithABreaker(t *testing.T) {
 	all, private := rpctest.NewHook(t), rpctest.NewHook(t)
 	rpctest.Simulate(t, func(t *testing.T) {
-		o := newOutage(start(t, rpctest.WithTTL(time.Hour)), pb.QueueSettings_kind)
+		o := newOutage(servertest.Start(t, rpctest.WithTTL(time.Hour)), pb.QueueSettings_kind)
 		alerts := pb.NewAlertServiceClient(o.Conn)
 		for _, request := range []*pb.PutAlertRequest{
 			{Name: "all", Url: all.URL, QueueWarnings: true, OmitOutput: new(false), FailureRate: new(0.5), AgeSeconds: new(60.0)},

@@ -1,9 +1,8 @@
-package rpc
+package queues
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -21,10 +20,15 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// quotaService implements rowlock.v1.QuotaService.
-type quotaService struct {
+// QuotaService implements rowlock.v1.QuotaService.
+type QuotaService struct {
 	pb.UnimplementedQuotaServiceServer
 	node node.State
+}
+
+// NewQuotaService returns the service.
+func NewQuotaService(n node.State) *QuotaService {
+	return &QuotaService{node: n}
 }
 
 var managerName = regexp.MustCompile(`^[A-Za-z0-9._:/-]*$`)
@@ -32,13 +36,14 @@ var managerName = regexp.MustCompile(`^[A-Za-z0-9._:/-]*$`)
 const maxManagerName = 200
 
 func checkQuotaPattern(pattern string) error {
-	if !validQueuePattern(pattern) {
+	if !message.ValidQueuePattern(pattern) {
 		return fault.Invalid("pattern %q is not a queue name or a pattern such as billing.*", message.Clip(pattern))
 	}
 	return nil
 }
 
-func (s *quotaService) SetQuota(ctx context.Context, req *pb.SetQuotaRequest) (*pb.SetQuotaResponse, error) {
+// SetQuota creates a quota or changes its limits.
+func (s *QuotaService) SetQuota(ctx context.Context, req *pb.SetQuotaRequest) (*pb.SetQuotaResponse, error) {
 	if err := checkQuotaPattern(req.GetPattern()); err != nil {
 		return nil, err
 	}
@@ -116,7 +121,8 @@ func changeLimits(l task.QuotaLimits, in *pb.QuotaLimits, fields []string) (task
 	return l, nil
 }
 
-func (s *quotaService) GetQuota(ctx context.Context, req *pb.GetQuotaRequest) (*pb.GetQuotaResponse, error) {
+// GetQuota returns a quota with its current use.
+func (s *QuotaService) GetQuota(ctx context.Context, req *pb.GetQuotaRequest) (*pb.GetQuotaResponse, error) {
 	if err := checkQuotaPattern(req.GetPattern()); err != nil {
 		return nil, err
 	}
@@ -131,7 +137,7 @@ func (s *quotaService) GetQuota(ctx context.Context, req *pb.GetQuotaRequest) (*
 	return &pb.GetQuotaResponse{Quota: quota, Lag: lag}, nil
 }
 
-func (s *quotaService) read(ctx context.Context, pattern string, stale bool) (*pb.Quota, error) {
+func (s *QuotaService) read(ctx context.Context, pattern string, stale bool) (*pb.Quota, error) {
 	var quota task.Quota
 	err := s.node.Read(ctx, stale, func(v *raftfsm.View) error {
 		var ok bool
@@ -154,7 +160,8 @@ func overlapsScope(scope []string, pattern string) bool {
 	return scope == nil || slices.ContainsFunc(scope, func(own string) bool { return task.PatternsOverlap(own, pattern) })
 }
 
-func (s *quotaService) ListQuotas(ctx context.Context, req *pb.ListQuotasRequest) (*pb.ListQuotasResponse, error) {
+// ListQuotas returns a page of the quotas that can cover the caller's queues.
+func (s *QuotaService) ListQuotas(ctx context.Context, req *pb.ListQuotasRequest) (*pb.ListQuotasResponse, error) {
 	scope := permit.From(ctx).Scope()
 	queue := req.GetQueue()
 	if queue != "" {
@@ -191,7 +198,8 @@ func (s *quotaService) ListQuotas(ctx context.Context, req *pb.ListQuotasRequest
 	return out, nil
 }
 
-func (s *quotaService) DeleteQuota(ctx context.Context, req *pb.DeleteQuotaRequest) (*pb.DeleteQuotaResponse, error) {
+// DeleteQuota removes a quota.
+func (s *QuotaService) DeleteQuota(ctx context.Context, req *pb.DeleteQuotaRequest) (*pb.DeleteQuotaResponse, error) {
 	if err := checkQuotaPattern(req.GetPattern()); err != nil {
 		return nil, err
 	}
@@ -222,12 +230,12 @@ func (s *quotaService) DeleteQuota(ctx context.Context, req *pb.DeleteQuotaReque
 	return &pb.DeleteQuotaResponse{}, nil
 }
 
-func (s *quotaService) view(q *task.Quota) *pb.Quota {
+func (s *QuotaService) view(q *task.Quota) *pb.Quota {
 	u := &q.Use
 	out := &pb.Quota{
 		Pattern: q.Pattern, ChangedAt: message.TimestampOf(time.UnixMicro(q.ChangedAt)), ManagedBy: q.ManagedBy,
 		MemoryParts: quotaParts(q.Describe(task.LimitMemory)), PayloadParts: quotaParts(q.Describe(task.LimitPayloads)),
-		Limits: viewQuotaLimits(&q.Limits),
+		Limits: ViewQuotaLimits(&q.Limits),
 		Use: &pb.QuotaUse{
 			MemoryBytes: u.MemoryBytes, PayloadBytes: u.PayloadBytes, HistoryBytes: u.HistoryBytes, Queues: u.Queues, Schedules: u.Schedules,
 		},
@@ -251,10 +259,11 @@ func (s *quotaService) view(q *task.Quota) *pb.Quota {
 	return out
 }
 
-func viewQuotaLimits(l *task.QuotaLimits) *pb.QuotaLimits {
+// ViewQuotaLimits converts a quota's limits to their API message.
+func ViewQuotaLimits(l *task.QuotaLimits) *pb.QuotaLimits {
 	return &pb.QuotaLimits{
 		MemoryBytes: l.MemoryBytes, PayloadBytes: l.PayloadBytes, HistoryBytes: l.HistoryBytes, Queues: l.Queues, Schedules: l.Schedules,
-		Rate: viewRate(l.Rate),
+		Rate: ViewRate(l.Rate),
 	}
 }
 
@@ -264,37 +273,4 @@ func quotaParts(limit task.QuotaError) map[string]uint64 {
 		parts[p.Name] = p.Bytes
 	}
 	return parts
-}
-
-// explainQuota returns the reason why a quota delays the steps and children of a task, if it does.
-func explainQuota(ctx context.Context, n node.State, t *task.Task) []*pb.Reason {
-	if t.State != task.Scheduled || t.Reason.Suspended() || (t.Attempt == 0 && t.Token == 0) {
-		return nil
-	}
-	var full task.QuotaError
-	var limited bool
-	n.Machine(func(m *task.Machine) { full, limited = m.FullestQuota(t.Queue) })
-	if !limited || !raftfsm.StepsTakeTurnsIn(&full) {
-		return nil
-	}
-	text := "is snoozed at each new step, child or follow-up until it gets a turn, because " + full.Usage() + ": " + full.Remedy()
-	if id, bytes := largestTurnHolder(ctx, n, &full, t.ID); bytes > 0 {
-		text += fmt.Sprintf("; of the tasks that have a turn, %s has the largest journal (%d bytes)", id, bytes)
-	}
-	return []*pb.Reason{{Code: "quota_full", Message: text}}
-}
-
-// largestTurnHolder returns the other task that is most likely to keep a quota full, among those
-// that the caller may see.
-func largestTurnHolder(ctx context.Context, n node.State, full *task.QuotaError, except task.ID) (largest task.ID, bytes int) {
-	holders := node.StepTurnHolders(n, full)
-	n.Machine(func(m *task.Machine) {
-		for _, id := range holders {
-			if size := m.JournalFootprint(id); id != except && size > bytes && permit.From(ctx).Views(m.LiveQueue(id)) {
-				largest = id
-				bytes = size
-			}
-		}
-	})
-	return largest, bytes
 }

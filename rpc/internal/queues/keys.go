@@ -1,4 +1,4 @@
-package rpc
+package queues
 
 import (
 	"context"
@@ -25,7 +25,8 @@ const (
 	onlyBreaker = "breaker"
 )
 
-func (s *queueService) SetKeyLimits(ctx context.Context, req *pb.SetKeyLimitsRequest) (*pb.SetKeyLimitsResponse, error) {
+// SetKeyLimits changes the limits of single fair keys.
+func (s *Service) SetKeyLimits(ctx context.Context, req *pb.SetKeyLimitsRequest) (*pb.SetKeyLimitsResponse, error) {
 	if err := checkQueueChange(req); err != nil {
 		return nil, err
 	}
@@ -73,7 +74,8 @@ func keyChange(at string, in *pb.KeyLimits) (c task.KeyChange, err error) {
 	return c, err
 }
 
-func (s *queueService) ListKeys(ctx context.Context, req *pb.ListKeysRequest) (out *pb.ListKeysResponse, err error) {
+// ListKeys returns a page of a queue's fair keys.
+func (s *Service) ListKeys(ctx context.Context, req *pb.ListKeysRequest) (out *pb.ListKeysResponse, err error) {
 	if err := checkListKeys(req); err != nil {
 		return nil, err
 	}
@@ -95,7 +97,7 @@ func (s *queueService) ListKeys(ctx context.Context, req *pb.ListKeysRequest) (o
 		keys, out.Approximate = keysFrom(v, req, at, limit+1) // the cursor is the first key of the next page
 		for _, k := range keys[:min(len(keys), limit)] {
 			out.Keys = append(out.Keys, &pb.FairKey{
-				Key: k.Key, Pending: k.Pending, Running: k.Running, MaxRunning: k.Limits.MaxRunning, Rate: viewRate(k.Limits.Rate), Hold: viewHold(k.Hold),
+				Key: k.Key, Pending: k.Pending, Running: k.Running, MaxRunning: k.Limits.MaxRunning, Rate: ViewRate(k.Limits.Rate), Hold: viewHold(k.Hold),
 				Breaker: viewBreaker(v, req.GetName(), k.Breaker),
 			})
 		}

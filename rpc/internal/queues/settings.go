@@ -1,4 +1,4 @@
-package rpc
+package queues
 
 import (
 	"maps"
@@ -129,8 +129,8 @@ names:
 
 // Allowed ranges for a queue's rates and weights.
 const (
-	maxRateTasks   = 1_000_000
-	maxRateSeconds = 86_400
+	MaxRateTasks   = 1_000_000
+	MaxRateSeconds = 86_400
 	minRateSeconds = 0.001
 	maxWeight      = 1000
 	maxWeights     = 1000
@@ -161,12 +161,12 @@ func rate(field string, in *pb.Rate) (task.Rate, error) {
 		per = 1
 	}
 	switch {
-	case in.GetTasks() == 0 || in.GetTasks() > maxRateTasks:
-		return task.Rate{}, fault.Invalid("%s.tasks must be 1 to %d, not %d: to stop a queue, pause it", field, maxRateTasks, in.GetTasks())
-	case !(per >= minRateSeconds && per <= maxRateSeconds): // also rejects NaN
-		return task.Rate{}, fault.Invalid("%s.per_seconds must be %g to %d, not %g", field, minRateSeconds, maxRateSeconds, per)
-	case in.GetBurst() > maxRateTasks:
-		return task.Rate{}, fault.Invalid("%s.burst must be at most %d, not %d", field, maxRateTasks, in.GetBurst())
+	case in.GetTasks() == 0 || in.GetTasks() > MaxRateTasks:
+		return task.Rate{}, fault.Invalid("%s.tasks must be 1 to %d, not %d: to stop a queue, pause it", field, MaxRateTasks, in.GetTasks())
+	case !(per >= minRateSeconds && per <= MaxRateSeconds): // also rejects NaN
+		return task.Rate{}, fault.Invalid("%s.per_seconds must be %g to %d, not %g", field, minRateSeconds, MaxRateSeconds, per)
+	case in.GetBurst() > MaxRateTasks:
+		return task.Rate{}, fault.Invalid("%s.burst must be at most %d, not %d", field, MaxRateTasks, in.GetBurst())
 	}
 	out := task.Rate{Tasks: in.GetTasks(), Per: task.Duration(per * 1e6), Burst: in.GetBurst()}
 	if out.Per < task.Duration(out.Tasks) {
@@ -192,7 +192,8 @@ func weights(in map[string]uint32) ([]task.KeyWeight, error) {
 	return out, nil
 }
 
-func viewRate(r task.Rate) *pb.Rate {
+// ViewRate converts a rate limit to its API message. It returns nil for no limit.
+func ViewRate(r task.Rate) *pb.Rate {
 	if r.IsZero() {
 		return nil
 	}
@@ -228,12 +229,13 @@ func setQuotas(cmd *task.SetQueue, in *pb.QueueSettings) error {
 	return nil
 }
 
-func viewSettings(s *task.QueueSettings) *pb.QueueSettings {
+// ViewSettings converts a queue's settings to their API message.
+func ViewSettings(s *task.QueueSettings) *pb.QueueSettings {
 	out := &pb.QueueSettings{
 		MaxAttempts: uint32(s.MaxAttempts), MaxWorkerDeaths: uint32(s.MaxWorkerDeaths),
 		TimeoutSeconds: message.Seconds(s.Timeout), TtlSeconds: message.Seconds(s.TTL), Backoff: message.ViewBackoff(s.Backoff),
 		RetentionSeconds: message.Seconds(s.RetentionAge), RetentionBytes: s.RetentionBytes, RetentionTasks: s.RetentionTasks,
-		MaxRunning: s.MaxRunning, Rate: viewRate(s.Rate), KeyMaxRunning: s.KeyMaxRunning, KeyRate: viewRate(s.KeyRate),
+		MaxRunning: s.MaxRunning, Rate: ViewRate(s.Rate), KeyMaxRunning: s.KeyMaxRunning, KeyRate: ViewRate(s.KeyRate),
 		FairWeights: viewWeights(s.FairWeights), PriorityAgingSeconds: message.Seconds(s.PriorityAging), StickyWaitSeconds: message.Seconds(s.StickyWait),
 		MaxTasks: s.MaxTasks, MaxBytes: s.MaxBytes, DeadLetterQueue: s.DeadLetterQueue,
 		DeadLetterRetentionSeconds: message.Seconds(s.DeadLetterRetention), KeepStepValues: s.KeepStepValues,

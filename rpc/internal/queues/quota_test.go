@@ -1,4 +1,4 @@
-package rpc
+package queues_test
 
 import (
 	"fmt"
@@ -11,59 +11,24 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
-
-func (m *member) quotas() pb.QuotaServiceClient { return pb.NewQuotaServiceClient(m.Conn) }
-
-func (m *member) setQuota(pattern string, limits *pb.QuotaLimits) {
-	m.T.Helper()
-	m.Must(m.quotas().SetQuota(m.Ctx(), &pb.SetQuotaRequest{Pattern: pattern, Limits: limits}))
-}
-
-func (m *member) quotaUse(pattern string) *pb.QuotaUse {
-	m.T.Helper()
-	out, err := m.quotas().GetQuota(m.Ctx(), &pb.GetQuotaRequest{Pattern: pattern})
-	m.Check(err)
-	return out.GetQuota().GetUse()
-}
-
-// offer enqueues tasks, and returns the IDs of the accepted ones and the last refusal.
-func (m *member) offer(n int, of func(i int) *pb.NewTask) (ids []string, refusal *pb.Status) {
-	m.T.Helper()
-	req := &pb.EnqueueRequest{}
-	for i := range n {
-		req.Tasks = append(req.Tasks, of(i))
-	}
-	out, err := m.Tasks.Enqueue(m.Ctx(), req)
-	m.Check(err)
-	for _, r := range out.GetResults() {
-		if r.GetError() != nil {
-			refusal = r.GetError()
-		} else {
-			ids = append(ids, r.GetTaskId())
-		}
-	}
-	return ids, refusal
-}
 
 func in(queue string) func(int) *pb.NewTask {
 	return func(int) *pb.NewTask { return &pb.NewTask{Queue: queue} }
 }
 
 // writeOne applies one write under a lease, and returns its result.
-func (m *member) writeOne(l *pb.LeasedTask, w *pb.JournalWrite) *pb.JournalWriteResult {
+func writeOne(m *rpctest.Member, l *pb.LeasedTask, w *pb.JournalWrite) *pb.JournalWriteResult {
 	m.T.Helper()
 	w.TaskId, w.Token = l.GetId(), l.GetToken()
 	out, err := m.Steps().WriteJournal(m.Ctx(), &pb.WriteJournalRequest{Writes: []*pb.JournalWrite{w}})
 	m.Check(err)
 	return out.GetResults()[0]
 }
-
-func reasonOfError(err error) string { return fault.Reason(status.Convert(err)) }
 
 func retryDelayOf(err error) (seconds float64) {
 	for _, d := range status.Convert(err).Details() {
@@ -76,7 +41,7 @@ func retryDelayOf(err error) (seconds float64) {
 
 func TestQuotaBoundsEachKindOfProducer(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, func(c *rpctest.Config) { c.Node.Registerer = c.Registry })
+		m := servertest.Start(t, func(c *rpctest.Config) { c.Node.Registerer = c.Registry })
 		const limit = 200_000
 		for team, of := range map[string]func(i int) *pb.NewTask{
 			"plain":   func(int) *pb.NewTask { return &pb.NewTask{} },
@@ -86,11 +51,11 @@ func TestQuotaBoundsEachKindOfProducer(t *testing.T) {
 			"queues":  func(i int) *pb.NewTask { return &pb.NewTask{Queue: fmt.Sprint(i)} },
 			"expired": func(int) *pb.NewTask { return &pb.NewTask{TtlSeconds: 0.001} },
 		} {
-			m.setQuota(team+".*", &pb.QuotaLimits{MemoryBytes: limit})
+			m.SetQuota(team+".*", &pb.QuotaLimits{MemoryBytes: limit})
 			settings := &pb.QueueSettings{DeadLetterQueue: "shared"}
 			m.Must(m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: team + ".q", Settings: settings}))
 			for round := range 4 {
-				ids, refusal := m.offer(2001, func(i int) *pb.NewTask {
+				ids, refusal := m.Offer(2001, func(i int) *pb.NewTask {
 					n := of(2000*round + i)
 					if n.Queue = team + ".q" + n.GetQueue(); i == 2000 {
 						n.Queue = "other"
@@ -108,7 +73,7 @@ func TestQuotaBoundsEachKindOfProducer(t *testing.T) {
 					m.Until("the tasks have expired", func() bool { return len(ids) < 2 || m.Get(ids[len(ids)-2]).GetQueue() == "shared" })
 				}
 			}
-			if used := m.quotaUse(team + ".*").GetMemoryBytes(); used < limit*9/10 || used > limit*13/10 {
+			if used := m.QuotaUse(team + ".*").GetMemoryBytes(); used < limit*9/10 || used > limit*13/10 {
 				t.Errorf("%s: uses %d bytes, want about %d", team, used, limit)
 			}
 		}
@@ -119,7 +84,7 @@ func TestQuotaBoundsEachKindOfProducer(t *testing.T) {
 }
 
 func TestFullQuotaRefusesGrowthAndAllowsRemoval(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		own := m.Enqueue(&pb.NewTask{Queue: "a.q", UniqueKey: "k", Payload: []byte("12")}, &pb.NewTask{Queue: "a.q", Payload: []byte("12")})
 		outside := m.Enqueue(&pb.NewTask{Queue: "b"})
 		schedules, ctx, task := pb.NewScheduleServiceClient(m.Conn), m.Ctx(), &pb.NewTask{Queue: "a.q"}
@@ -128,7 +93,7 @@ func TestFullQuotaRefusesGrowthAndAllowsRemoval(t *testing.T) {
 			return err
 		}
 		m.Check(put("ticking", "@yearly"))
-		m.setQuota("a.*", &pb.QuotaLimits{MemoryBytes: 1, PayloadBytes: 1})
+		m.SetQuota("a.*", &pb.QuotaLimits{MemoryBytes: 1, PayloadBytes: 1})
 
 		last := func(_ any, err error) error { return err }
 		for what, err := range map[string]error{
@@ -142,12 +107,12 @@ func TestFullQuotaRefusesGrowthAndAllowsRemoval(t *testing.T) {
 			"start":    last(m.Steps().SignalTask(ctx, &pb.SignalTaskRequest{Queue: "a.q", UniqueKey: "new", Name: "s", Start: &pb.NewTask{}})),
 			"edit":     last(m.Tasks.EditTasks(ctx, &pb.EditTasksRequest{Corrections: []*pb.Correction{{Id: own[1], Payload: []byte("123")}}})),
 		} {
-			if reasonOfError(err) != "quota_exceeded" || retryDelayOf(err) != 0 {
+			if rpctest.ReasonOf(err) != "quota_exceeded" || retryDelayOf(err) != 0 {
 				t.Errorf("%s: got %v, want quota_exceeded without a retry delay", what, err)
 			}
 		}
 		m.Enqueue(&pb.NewTask{Queue: "a.q", UniqueKey: "k", UniqueMode: pb.UniqueMode_debounce, DelaySeconds: 0.001, Payload: []byte("1")})
-		if _, refusal := m.offer(1, func(int) *pb.NewTask {
+		if _, refusal := m.Offer(1, func(int) *pb.NewTask {
 			return &pb.NewTask{Queue: "a.q", UniqueKey: "k", UniqueMode: pb.UniqueMode_debounce, DelaySeconds: 0.001, Payload: []byte("12")}
 		}); refusal == nil {
 			t.Error("a debounce with a larger payload: got success, want a refusal")
@@ -157,10 +122,10 @@ func TestFullQuotaRefusesGrowthAndAllowsRemoval(t *testing.T) {
 		if again[0] != own[0] {
 			t.Errorf("a duplicate: got %s, want the existing task %s", again[0], own[0])
 		}
-		before := m.quotaUse("a.*").GetMemoryBytes()
+		before := m.QuotaUse("a.*").GetMemoryBytes()
 		m.CompleteWith(m.LeaseNext(m.Session("a.q")), nil)
 		_, err := m.Workers.OpenSession(ctx, &pb.OpenSessionRequest{Worker: &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: "a.*"}}}})
-		if reasonOfError(err) != "too_many_sessions" {
+		if rpctest.ReasonOf(err) != "too_many_sessions" {
 			t.Errorf("a second session: got %v, want too_many_sessions", err)
 		}
 		for what, err := range map[string]error{
@@ -173,16 +138,16 @@ func TestFullQuotaRefusesGrowthAndAllowsRemoval(t *testing.T) {
 				t.Errorf("%s: got %v, want success", what, err)
 			}
 		}
-		if use := m.quotaUse("a.*"); use.GetPayloadBytes() != 0 || use.GetSchedules() != 0 || use.GetMemoryBytes() >= before {
+		if use := m.QuotaUse("a.*"); use.GetPayloadBytes() != 0 || use.GetSchedules() != 0 || use.GetMemoryBytes() >= before {
 			t.Errorf("after the removals: got %v, want no payloads, no schedules and less memory than %d", use, before)
 		}
 	})
 }
 
 func TestQuotaLimitsQueuesAndSchedules(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
-		m.setQuota("a.*", &pb.QuotaLimits{Queues: 3, Schedules: 1})
-		ids, refusal := m.offer(10, func(i int) *pb.NewTask { return &pb.NewTask{Queue: fmt.Sprint("a.", i%5)} })
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
+		m.SetQuota("a.*", &pb.QuotaLimits{Queues: 3, Schedules: 1})
+		ids, refusal := m.Offer(10, func(i int) *pb.NewTask { return &pb.NewTask{Queue: fmt.Sprint("a.", i%5)} })
 		if len(ids) != 6 || !strings.Contains(refusal.GetMessage(), "of at most 3 queues") {
 			t.Errorf("tasks for five queues: got %d and %v, want 6 and the limit of 3 queues", len(ids), refusal)
 		}
@@ -191,7 +156,7 @@ func TestQuotaLimitsQueuesAndSchedules(t *testing.T) {
 			_, err := pb.NewScheduleServiceClient(m.Conn).PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
 				Name: s[0], Spec: &pb.ScheduleSpec{Expression: "@every 1h"}, Task: &pb.NewTask{Queue: s[1]},
 			})
-			reasons = append(reasons, reasonOfError(err))
+			reasons = append(reasons, rpctest.ReasonOf(err))
 		}
 		if want := []string{"", "", "quota_exceeded", "", "quota_exceeded"}; !slices.Equal(reasons, want) {
 			t.Errorf("schedules: got %q, want %q", reasons, want)
@@ -200,20 +165,20 @@ func TestQuotaLimitsQueuesAndSchedules(t *testing.T) {
 }
 
 func TestQuotaRateCountsTasks(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		parent := m.Enqueue(&pb.NewTask{Queue: "a.q"})
 		m.CompleteWith(m.LeaseNext(m.Session("a.q")), nil)
-		m.setQuota("a.*", &pb.QuotaLimits{Rate: &pb.Rate{Tasks: 10, PerSeconds: 3600}})
+		m.SetQuota("a.*", &pb.QuotaLimits{Rate: &pb.Rate{Tasks: 10, PerSeconds: 3600}})
 		// The finished parent makes the server propose the request twice.
 		first := &pb.EnqueueRequest{RequestId: "r", Tasks: slices.Repeat([]*pb.NewTask{{Queue: "a.q", DependsOn: parent}}, 20)}
 		for range 2 { // a retry gets its recorded response
 			m.Must(m.Tasks.Enqueue(m.Ctx(), first))
 		}
 		_, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "a.other"}}})
-		if wait := retryDelayOf(err); reasonOfError(err) != "rate_limited" || wait < 10*360 || wait > 11*360 {
+		if wait := retryDelayOf(err); rpctest.ReasonOf(err) != "rate_limited" || wait < 10*360 || wait > 11*360 {
 			t.Errorf("after 20 tasks: got %v and a delay of %g s, want rate_limited for the time of 11 tasks", err, wait)
 		}
-		if r := m.writeOne(m.LeaseNext(m.Session("a.q")), childIn("a.q", "c")); r.GetError() != nil {
+		if r := writeOne(m, m.LeaseNext(m.Session("a.q")), rpctest.ChildIn("a.q", "c")); r.GetError() != nil {
 			t.Errorf("a child: got %v, want success", r)
 		}
 		m.Enqueue(&pb.NewTask{Queue: "b"})
@@ -224,10 +189,10 @@ func TestQuotaRateCountsTasks(t *testing.T) {
 func TestJournalsTakeTurnsWithinALimit(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
 		const reason = "quota_exceeded"
-		m := start(t)
-		m.setQuota("a.*", &pb.QuotaLimits{MemoryBytes: 20_000})
-		m.offer(4, in("a.q"))
-		m.offer(1, in("b"))
+		m := servertest.Start(t)
+		m.SetQuota("a.*", &pb.QuotaLimits{MemoryBytes: 20_000})
+		m.Offer(4, in("a.q"))
+		m.Offer(1, in("b"))
 		session := m.Session("a.q")
 		holder, small, waiting, other := m.LeaseNext(session), m.LeaseNext(session), m.LeaseNext(session), m.LeaseNext(m.Session("b"))
 		var steps []*pb.JournalWrite
@@ -237,15 +202,15 @@ func TestJournalsTakeTurnsWithinALimit(t *testing.T) {
 		m.Record(holder, steps[:200]...)
 		m.Record(small, rpctest.StepOf("is within the pace", nil))
 		m.Record(holder, steps[200:]...)
-		m.Record(holder, rpctest.StepOf("takes the turn", nil), childIn("a.q", "first"))
+		m.Record(holder, rpctest.StepOf("takes the turn", nil), rpctest.ChildIn("a.q", "first"))
 		m.Record(other, rpctest.StepOf("unaffected", nil))
-		if r := m.writeOne(waiting, rpctest.StepOf("had started", nil)); r.GetError() != nil || r.GetPauseSeconds() == 0 {
+		if r := writeOne(m, waiting, rpctest.StepOf("had started", nil)); r.GetError() != nil || r.GetPauseSeconds() == 0 {
 			t.Errorf("a step that had started: got %v, want it to be recorded with a pause", r)
 		}
-		if r := m.writeOne(waiting, rpctest.StepOf("s", nil)); r.GetError().GetReason() != reason {
+		if r := writeOne(m, waiting, rpctest.StepOf("s", nil)); r.GetError().GetReason() != reason {
 			t.Errorf("a step that ignores the pause: got %v, want %s", r, reason)
 		}
-		if _, refusal := m.offer(1, in("a.q")); refusal.GetReason() != reason {
+		if _, refusal := m.Offer(1, in("a.q")); refusal.GetReason() != reason {
 			t.Errorf("a new task: got %v, want %s", refusal, reason)
 		}
 		if root, child := m.LeaseNext(session), m.LeaseNext(session); root.GetPauseSeconds() == 0 || child.GetPauseSeconds() != 0 {
@@ -263,15 +228,15 @@ func TestJournalsTakeTurnsWithinALimit(t *testing.T) {
 
 // TestMaxBytesIgnoresJournals checks that a queue's max_bytes refuses no step, because a refused step would run again.
 func TestMaxBytesIgnoresJournals(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		m.SetQueue("q", &pb.QueueSettings{MaxBytes: 1000})
-		m.setQuota("other", &pb.QuotaLimits{MemoryBytes: 20_000})
+		m.SetQuota("other", &pb.QuotaLimits{MemoryBytes: 20_000})
 		session := m.Session("q")
 		for range 4 {
 			m.Enqueue(&pb.NewTask{Queue: "q", Payload: []byte("1")})
 			l := m.LeaseNext(session)
 			for _, name := range []string{"fetch", "charge", "ship"} {
-				if r := m.writeOne(l, rpctest.StepOf(name, make([]byte, 2000))); r.GetError() != nil || r.GetPauseSeconds() != 0 {
+				if r := writeOne(m, l, rpctest.StepOf(name, make([]byte, 2000))); r.GetError() != nil || r.GetPauseSeconds() != 0 {
 					t.Fatalf("step %s: got error %v and a pause of %g s, want neither", name, r.GetError(), r.GetPauseSeconds())
 				}
 			}
@@ -280,9 +245,9 @@ func TestMaxBytesIgnoresJournals(t *testing.T) {
 }
 
 func TestFullQuotaShortensOnlyItsOwnErrors(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		m.Enqueue(&pb.NewTask{Queue: "a.q"}, &pb.NewTask{Queue: "b"})
-		m.setQuota("a.*", &pb.QuotaLimits{MemoryBytes: 1})
+		m.SetQuota("a.*", &pb.QuotaLimits{MemoryBytes: 1})
 		for queue, whole := range map[string]bool{"a.q": false, "b": true} {
 			l, text := m.LeaseNext(m.Session(queue)), strings.Repeat("e", 4000)
 			m.FailWith(l, text)
@@ -295,18 +260,18 @@ func TestFullQuotaShortensOnlyItsOwnErrors(t *testing.T) {
 
 func TestQuotaAccess(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		group, root := startGuarded(t, 1)
+		group, root := servertest.StartGuarded(t, 1)
 		m := group[0]
 		admin, access := rpctest.WithToken(m.Ctx(), root), pb.NewAccessServiceClient(m.Conn)
 		token, err := access.CreateToken(admin, &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "operator", Queues: []string{"a.*"}}}})
 		m.Check(err)
 		team, limits := rpctest.WithToken(m.Ctx(), token.GetSecret()), &pb.QuotaLimits{Queues: 1}
 		for _, pattern := range []string{"*", "a.*", "a.x", "b.*"} {
-			m.Must(m.quotas().SetQuota(admin, &pb.SetQuotaRequest{Pattern: pattern, Limits: limits}))
+			m.Must(m.Quotas().SetQuota(admin, &pb.SetQuotaRequest{Pattern: pattern, Limits: limits}))
 		}
 		var seen []string
 		for req := (&pb.ListQuotasRequest{Limit: 2}); len(seen) == 0 || req.GetCursor() != ""; {
-			page, err := m.quotas().ListQuotas(team, req)
+			page, err := m.Quotas().ListQuotas(team, req)
 			m.Check(err)
 			for _, q := range page.GetQuotas() {
 				seen = append(seen, q.GetPattern())
@@ -316,16 +281,16 @@ func TestQuotaAccess(t *testing.T) {
 		if want := []string{"*", "a.*", "a.x"}; !slices.Equal(seen, want) {
 			t.Errorf("the team sees %q, want %q", seen, want)
 		}
-		_, get := m.quotas().GetQuota(team, &pb.GetQuotaRequest{Pattern: "b.*"})
-		_, set := m.quotas().SetQuota(team, &pb.SetQuotaRequest{Pattern: "a.*", Fields: []string{"queues"}})
-		_, remove := m.quotas().DeleteQuota(team, &pb.DeleteQuotaRequest{Pattern: "a.*"})
+		_, get := m.Quotas().GetQuota(team, &pb.GetQuotaRequest{Pattern: "b.*"})
+		_, set := m.Quotas().SetQuota(team, &pb.SetQuotaRequest{Pattern: "a.*", Fields: []string{"queues"}})
+		_, remove := m.Quotas().DeleteQuota(team, &pb.DeleteQuotaRequest{Pattern: "a.*"})
 		for _, err := range []error{get, set, remove} {
 			if status.Code(err) != codes.PermissionDenied {
 				t.Errorf("got %v, want a denial", err)
 			}
 		}
 		for id, want := range [][2]any{{"r", codes.OK}, {"r", codes.OK}, {"s", codes.NotFound}} {
-			if _, err := m.quotas().DeleteQuota(admin, &pb.DeleteQuotaRequest{Pattern: "b.*", RequestId: fmt.Sprint(want[0])}); status.Code(err) != want[1] {
+			if _, err := m.Quotas().DeleteQuota(admin, &pb.DeleteQuotaRequest{Pattern: "b.*", RequestId: fmt.Sprint(want[0])}); status.Code(err) != want[1] {
 				t.Errorf("deletion %d: got %v, want %v", id, err, want[1])
 			}
 		}
@@ -346,7 +311,7 @@ func TestQuotaAccess(t *testing.T) {
 
 func TestTokenRateCountsChildrenSessionsAndWatches(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		group, root := startGuarded(t, 1)
+		group, root := servertest.StartGuarded(t, 1)
 		m := group[0]
 		token, err := pb.NewAccessServiceClient(m.Conn).CreateToken(rpctest.WithToken(m.Ctx(), root), &pb.CreateTokenRequest{
 			Name: "slow", MaxRate: 0.001, Grants: []*pb.Grant{{Role: "producer", Queues: []string{"q"}}, {Role: "worker", Queues: []string{"q"}}},
@@ -357,7 +322,7 @@ func TestTokenRateCountsChildrenSessionsAndWatches(t *testing.T) {
 		session, _ := m.Workers.OpenSession(slow, &pb.OpenSessionRequest{Worker: worker}) // uses up the burst
 		leased, err := m.Workers.Lease(slow, &pb.LeaseRequest{SessionId: session.GetSessionId()})
 		m.Check(err)
-		writes := []*pb.JournalWrite{rpctest.StepOf("s", nil), childIn("q", "c")}
+		writes := []*pb.JournalWrite{rpctest.StepOf("s", nil), rpctest.ChildIn("q", "c")}
 		for _, w := range writes {
 			w.TaskId, w.Token = leased.GetTasks()[0].GetId(), leased.GetTasks()[0].GetToken()
 		}
@@ -372,7 +337,7 @@ func TestTokenRateCountsChildrenSessionsAndWatches(t *testing.T) {
 		watch, _ := pb.NewWatchServiceClient(m.Conn).Watch(slow, &pb.WatchRequest{})
 		_, watched := watch.Recv()
 		for what, err := range map[string]error{"OpenSession": opened, "Work": worked, "Watch": watched} {
-			if reasonOfError(err) != "rate_limited" {
+			if rpctest.ReasonOf(err) != "rate_limited" {
 				t.Errorf("%s: got %v, want rate_limited", what, err)
 			}
 		}
@@ -381,17 +346,17 @@ func TestTokenRateCountsChildrenSessionsAndWatches(t *testing.T) {
 
 // TestQuotaReportsRefusals checks that a limit that is not reached is reported after it has refused a large task, until the quota changes.
 func TestQuotaReportsRefusals(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		set := func(req *pb.SetQuotaRequest) *pb.Quota {
 			req.Pattern = "a*"
-			out, err := m.quotas().SetQuota(m.Ctx(), req)
+			out, err := m.Quotas().SetQuota(m.Ctx(), req)
 			m.Check(err)
 			return out.GetQuota()
 		}
 		set(&pb.SetQuotaRequest{Limits: &pb.QuotaLimits{PayloadBytes: 100}, ManagedBy: new("helm/a/b")})
 		large := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "a", Payload: make([]byte, 101)}}}
 		m.Must(pb.NewTaskServiceClient(m.Conn).Enqueue(m.Ctx(), large))
-		out, err := m.quotas().GetQuota(m.Ctx(), &pb.GetQuotaRequest{Pattern: "a*"})
+		out, err := m.Quotas().GetQuota(m.Ctx(), &pb.GetQuotaRequest{Pattern: "a*"})
 		if q := out.GetQuota(); err != nil || len(q.GetReached()) != 0 || !slices.Equal(q.GetRefusing(), []string{"payload_bytes"}) {
 			t.Errorf("got %v and error %v, want payload_bytes refusing but not reached", q, err)
 		}
@@ -401,7 +366,7 @@ func TestQuotaReportsRefusals(t *testing.T) {
 		if q := set(&pb.SetQuotaRequest{ManagedBy: new("")}); q.GetManagedBy() != "" || q.GetLimits().GetPayloadBytes() != 200 {
 			t.Errorf("got %v, want no managed_by and the same limit", q)
 		}
-		_, err = m.quotas().SetQuota(m.Ctx(), &pb.SetQuotaRequest{Pattern: "a*", ManagedBy: new("a\x1b")})
+		_, err = m.Quotas().SetQuota(m.Ctx(), &pb.SetQuotaRequest{Pattern: "a*", ManagedBy: new("a\x1b")})
 		if status.Code(err) != codes.InvalidArgument {
 			t.Errorf("for a control character in managed_by, got %v, want InvalidArgument", err)
 		}
@@ -411,21 +376,21 @@ func TestQuotaReportsRefusals(t *testing.T) {
 // TestFollowUpsWaitWithoutUsingAttempts changes the leader between the refusals and the failures that they cause.
 func TestFollowUpsWaitWithoutUsingAttempts(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		group := startGroup(t, 2)
+		group := servertest.StartGroup(t, 2)
 		m := group[0]
 		created, err := pb.NewBatchServiceClient(m.Conn).CreateBatch(m.Ctx(), &pb.CreateBatchRequest{})
 		m.Check(err)
 		batch := created.GetBatch().GetId()
-		m.offer(3, func(int) *pb.NewTask {
+		m.Offer(3, func(int) *pb.NewTask {
 			return &pb.NewTask{Queue: "a.q", BatchId: batch, MaxAttempts: 1, Payload: []byte("1")}
 		})
-		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
+		m.SetQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
 		add := func(l *pb.LeasedTask, want string) {
 			t.Helper()
 			n := &pb.NewTask{Queue: "a.next", BatchId: batch, Payload: make([]byte, 500_000)}
 			n.AddedBy = &pb.BatchMember{TaskId: l.GetId(), Token: l.GetToken()}
 			out, err := m.Tasks.Enqueue(m.Ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{n, n}})
-			got := reasonOfError(err)
+			got := rpctest.ReasonOf(err)
 			if err == nil {
 				got = out.GetResults()[1].GetError().GetReason()
 			}
@@ -442,7 +407,7 @@ func TestFollowUpsWaitWithoutUsingAttempts(t *testing.T) {
 		m.CompleteWith(m.LeaseNext(next), nil)
 		m.CompleteWith(m.LeaseNext(next), nil)
 		add(first, "")
-		m = m.handOver(group)
+		m = m.HandOver(group)
 		for l, want := range map[*pb.LeasedTask]bool{first: true, second: false, unaffected: true} {
 			m.FailWith(l, "failed")
 			if got := m.Get(l.GetId()).GetState(); (got == pb.Task_dead_letter) != want {
@@ -453,8 +418,8 @@ func TestFollowUpsWaitWithoutUsingAttempts(t *testing.T) {
 }
 
 func TestScheduleThatWaitsForAQuotaIsOverdue(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
-		m.setQuota("q", &pb.QuotaLimits{MemoryBytes: 1})
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
+		m.SetQuota("q", &pb.QuotaLimits{MemoryBytes: 1})
 		noon := time.Now().Add(-12 * time.Hour).UTC().Truncate(time.Hour)
 		m.Must(m.Node.Propose(m.Ctx(), &task.PutSchedule{
 			Name: "held", Spec: task.ScheduleSpec{Expression: fmt.Sprintf("0 %d * * *", noon.Hour())}, Template: task.NewTask{Queue: "q"},

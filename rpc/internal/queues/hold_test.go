@@ -1,4 +1,4 @@
-package rpc
+package queues_test
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -19,15 +20,8 @@ func keyTarget(key string) *pb.HoldTarget {
 	return &pb.HoldTarget{Target: &pb.HoldTarget_FairKey{FairKey: key}}
 }
 
-func (m *member) firstReason(id string) *pb.Reason {
-	m.T.Helper()
-	out, err := m.Tasks.ExplainTask(m.Ctx(), &pb.ExplainTaskRequest{Id: id})
-	m.Check(err)
-	return out.GetReasons()[0]
-}
-
 // keys pages through the keys of queue q, and describes each as name:pending.
-func (m *member) keys(only string) (list []string) {
+func keys(m *rpctest.Member, only string) (list []string) {
 	m.T.Helper()
 	for req := (&pb.ListKeysRequest{Name: "q", Only: only, Limit: 2}); ; {
 		page, err := m.Queues.ListKeys(m.Ctx(), req)
@@ -45,14 +39,14 @@ func TestHeldTasksWaitUntilTheHoldEnds(t *testing.T) {
 	for target, text := range map[string]string{
 		`{"fair_key":"acme"}`: `the fair key "acme"`, `{"kind":"mail"}`: `the kind "mail"`, `{"whole_queue":true}`: "all tasks of queue q",
 	} {
-		waits := func(t *testing.T, m *member) {
+		waits := func(t *testing.T, m *rpctest.Member) {
 			w, began := m.Work(rpctest.Hello("q"), 10), time.Now()
 			m.JSON(http.MethodPost, "/v1/queues/q:hold", `{"target":`+target+`, "for_seconds":3, "reason":"outage"}`)
 			m.JSON(http.MethodPost, "/v1/queues/q:hold", `{"target":`+target+`, "for_seconds":1, "reason":"shorter"}`)
 			id := m.Enqueue(&pb.NewTask{Queue: "q", FairKey: "acme", Kind: "mail"})[0]
 			m.Must(m.Queues.ResumeQueue(m.Ctx(), &pb.ResumeQueueRequest{Name: "q"}))
 			m.Must(m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "q", Fields: []string{"key_max_running", "key_rate"}}))
-			r := m.firstReason(id)
+			r := m.FirstReason(id)
 			if r.GetCode() != "held" || r.GetUntil() == nil || !strings.Contains(r.GetMessage(), text) || !strings.Contains(r.GetMessage(), "outage") {
 				t.Errorf("%s: got %v, want held, with the target, the end and the reason", target, r)
 			}
@@ -74,17 +68,17 @@ func TestHeldTasksWaitUntilTheHoldEnds(t *testing.T) {
 				t.Errorf("%g wake-ups came late, want 0", n)
 			}
 		}
-		t.Run(text, func(t *testing.T) { simulateMember(t, waits) })
+		t.Run(text, func(t *testing.T) { servertest.Simulate(t, waits) })
 	}
 }
 
 func TestHandlerHoldsItsKeyDespiteAFullQuota(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		acme := &pb.NewTask{Queue: "q", FairKey: "acme"}
 		ids, w := m.Enqueue(acme, acme, acme), m.Work(rpctest.Hello("q"), 2)
 		w.Until(func() bool { return len(w.Tasks) == 2 })
 		other := m.Enqueue(&pb.NewTask{Queue: "q", FairKey: "other"})[0]
-		m.setQuota("q", &pb.QuotaLimits{MemoryBytes: 1})
+		m.SetQuota("q", &pb.QuotaLimits{MemoryBytes: 1})
 		for _, leased := range slices.Backward(slices.Clone(w.Tasks)) {
 			w.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{
 				TaskId: leased.GetId(), Token: leased.GetToken(), Result: &pb.Outcome_SnoozedSeconds{SnoozedSeconds: 3600}, HoldKey: &pb.KeyHold{},
@@ -94,7 +88,7 @@ func TestHandlerHoldsItsKeyDespiteAFullQuota(t *testing.T) {
 		if got := w.Tasks[2].GetId(); got != other {
 			t.Fatalf("task %s started during the hold, want the other key's task %s", got, other)
 		}
-		if r := m.firstReason(ids[2]); r.GetCode() != "held" || !strings.Contains(r.GetMessage(), "on worker w1") {
+		if r := m.FirstReason(ids[2]); r.GetCode() != "held" || !strings.Contains(r.GetMessage(), "on worker w1") {
 			t.Errorf("got %v, want the hold of a handler on w1", r)
 		}
 		w.Send(&pb.WorkRequest{Capacity: new(uint32(4))})
@@ -110,7 +104,7 @@ func TestHandlerHoldsItsKeyDespiteAFullQuota(t *testing.T) {
 }
 
 func TestHeldTaskDoesNotWaitForItsTurn(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		m.Must(m.Queues.HoldTasks(m.Ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget("acme")}))
 		acme := &pb.NewTask{Queue: "q", FairKey: "acme"}
 		ids, w := m.Enqueue(acme, acme, &pb.NewTask{Queue: "q", FairKey: "other"}), m.Work(rpctest.Hello("q"), 1)
@@ -124,10 +118,10 @@ func TestHeldTaskDoesNotWaitForItsTurn(t *testing.T) {
 }
 
 func TestTaskBehindAHeldOrderedTaskIsNotStuck(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		m.Must(m.Queues.HoldTasks(m.Ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget("acme")}))
 		ids := m.Enqueue(&pb.NewTask{Queue: "q", FairKey: "acme", SingletonKey: "s", Ordered: true}, &pb.NewTask{Queue: "q", SingletonKey: "s", Ordered: true})
-		if r := m.firstReason(ids[1]); r.GetCode() != "held" || !strings.Contains(r.GetMessage(), ids[0]) {
+		if r := m.FirstReason(ids[1]); r.GetCode() != "held" || !strings.Contains(r.GetMessage(), ids[0]) {
 			t.Errorf("got %v, want held, with the task ahead", r)
 		}
 		q, err := m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: "q"})
@@ -139,7 +133,7 @@ func TestTaskBehindAHeldOrderedTaskIsNotStuck(t *testing.T) {
 }
 
 func TestKeysHaveTheirOwnLimits(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		m.Must(m.Queues.SetQueue(m.Ctx(), &pb.SetQueueRequest{Name: "q", Settings: &pb.QueueSettings{KeyMaxRunning: 1}}))
 		m.JSON(http.MethodPost, "/v1/queues/q:limit", `{"keys":[{"fair_key":"large", "max_running":3}, {"fair_key":"idle", "max_running":2}]}`)
 		m.JSON(http.MethodPost, "/v1/queues/q:limit", `{"keys":[{"fair_key":"large", "rate":{"tasks":100}}, {"fair_key":"gone", "rate":{}}]}`)
@@ -151,11 +145,11 @@ func TestKeysHaveTheirOwnLimits(t *testing.T) {
 		w := m.Work(rpctest.Hello("q"), 10)
 		w.Until(func() bool { return len(w.Tasks) == 4 })
 		for only, want := range map[string][]string{"": {"small:2", ":1", "large:1", "idle:0"}, "held": {":1"}, "limited": {"idle:0", "large:1"}} {
-			if got := m.keys(only); !slices.Equal(got, want) {
+			if got := keys(m, only); !slices.Equal(got, want) {
 				t.Errorf("keys with only=%q: got %v, want %v", only, got, want)
 			}
 		}
-		if r := m.firstReason(last); r.GetCode() != "key_limit" || !strings.Contains(r.GetMessage(), "3 tasks") {
+		if r := m.FirstReason(last); r.GetCode() != "key_limit" || !strings.Contains(r.GetMessage(), "3 tasks") {
 			t.Errorf("got %v, want the key's own limit", r)
 		}
 		one, err := m.Queues.ListKeys(m.Ctx(), &pb.ListKeysRequest{Name: "q", FairKey: new("large")})
@@ -169,7 +163,7 @@ func TestKeysHaveTheirOwnLimits(t *testing.T) {
 }
 
 func TestQuotaIsChargedForHoldsAndKeyLimits(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		limit := func(key string, running uint32) error {
 			_, err := m.Queues.SetKeyLimits(m.Ctx(), &pb.SetKeyLimitsRequest{Name: "q", Keys: []*pb.KeyLimits{{FairKey: key, MaxRunning: &running}}})
 			return err
@@ -183,12 +177,12 @@ func TestQuotaIsChargedForHoldsAndKeyLimits(t *testing.T) {
 			for ; err == nil && n < 100; n++ {
 				err = add(fmt.Sprint("k", n))
 			}
-			if reasonOfError(err) != "quota_exceeded" {
+			if rpctest.ReasonOf(err) != "quota_exceeded" {
 				t.Fatalf("request %d: got %v, want quota_exceeded", n, err)
 			}
 			return n - 1
 		}
-		m.setQuota("q", &pb.QuotaLimits{MemoryBytes: 16_000})
+		m.SetQuota("q", &pb.QuotaLimits{MemoryBytes: 16_000})
 		fill(func(key string) error { return limit(key, 1) })
 		if n := fill(hold); n == 0 {
 			t.Error("a quota that has just become full refuses a hold")
@@ -197,14 +191,14 @@ func TestQuotaIsChargedForHoldsAndKeyLimits(t *testing.T) {
 		m.Check(limit("k1", 0))
 		m.Check(hold("k0"))
 		m.Must(m.Queues.DeleteQueue(m.Ctx(), &pb.DeleteQueueRequest{Name: "q"}))
-		if used := m.quotaUse("q").GetMemoryBytes(); used != 0 {
+		if used := m.QuotaUse("q").GetMemoryBytes(); used != 0 {
 			t.Errorf("the deleted queue uses %d bytes, want 0", used)
 		}
 	})
 }
 
 func TestBadHoldsAndKeyLimitsAreRefused(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		long := strings.Repeat("x", 257)
 		for _, c := range [][3]string{
 			{"hold", `{}`, "target is required"},

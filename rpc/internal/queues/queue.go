@@ -1,4 +1,4 @@
-package rpc
+package queues
 
 import (
 	"context"
@@ -16,14 +16,20 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// queueService implements rowlock.v1.QueueService.
-type queueService struct {
+// Service implements rowlock.v1.QueueService.
+type Service struct {
 	pb.UnimplementedQueueServiceServer
 	node node.Lessor
 	now  func() time.Time
 }
 
-func (s *queueService) ListQueues(ctx context.Context, req *pb.ListQueuesRequest) (*pb.ListQueuesResponse, error) {
+// New returns the service. It judges the health of queues at the time that now returns.
+func New(n node.Lessor, now func() time.Time) *Service {
+	return &Service{node: n, now: now}
+}
+
+// ListQueues returns a page of the queues that the caller may see, sorted by name.
+func (s *Service) ListQueues(ctx context.Context, req *pb.ListQueuesRequest) (*pb.ListQueuesResponse, error) {
 	out := &pb.ListQueuesResponse{Lag: node.Lag(s.node, req)}
 	var err error
 	workers := diagnosis.NewWorkers(s.node.Sessions())
@@ -50,7 +56,8 @@ func (s *queueService) ListQueues(ctx context.Context, req *pb.ListQueuesRequest
 	return out, nil
 }
 
-func (s *queueService) GetQueue(ctx context.Context, req *pb.GetQueueRequest) (*pb.GetQueueResponse, error) {
+// GetQueue returns a queue's settings, counts and health.
+func (s *Service) GetQueue(ctx context.Context, req *pb.GetQueueRequest) (*pb.GetQueueResponse, error) {
 	lag := node.Lag(s.node, req)
 	q, err := s.read(ctx, req.GetName(), req.GetStale())
 	if err != nil {
@@ -59,7 +66,7 @@ func (s *queueService) GetQueue(ctx context.Context, req *pb.GetQueueRequest) (*
 	return &pb.GetQueueResponse{Queue: q, Lag: lag}, nil
 }
 
-func (s *queueService) read(ctx context.Context, name string, stale bool) (out *pb.Queue, err error) {
+func (s *Service) read(ctx context.Context, name string, stale bool) (out *pb.Queue, err error) {
 	if err := message.CheckQueue("", "name", name); err != nil {
 		return nil, err
 	}
@@ -97,7 +104,8 @@ func checkQueueChange(req queueChange) error {
 	return message.CheckRequestID(req.GetRequestId())
 }
 
-func (s *queueService) SetQueue(ctx context.Context, req *pb.SetQueueRequest) (*pb.SetQueueResponse, error) {
+// SetQueue changes the settings that the request names, and creates the queue if necessary.
+func (s *Service) SetQueue(ctx context.Context, req *pb.SetQueueRequest) (*pb.SetQueueResponse, error) {
 	if err := checkQueueChange(req); err != nil {
 		return nil, err
 	}
@@ -122,22 +130,25 @@ func (s *queueService) SetQueue(ctx context.Context, req *pb.SetQueueRequest) (*
 	return &pb.SetQueueResponse{Queue: q}, nil
 }
 
-func (s *queueService) PauseQueue(ctx context.Context, req *pb.PauseQueueRequest) (*pb.PauseQueueResponse, error) {
+// PauseQueue stops the dispatch of a queue. It still accepts tasks.
+func (s *Service) PauseQueue(ctx context.Context, req *pb.PauseQueueRequest) (*pb.PauseQueueResponse, error) {
 	return &pb.PauseQueueResponse{}, s.setMode(ctx, req.GetName(), req.GetRequestId(), task.QueuePaused)
 }
 
-func (s *queueService) ResumeQueue(ctx context.Context, req *pb.ResumeQueueRequest) (*pb.ResumeQueueResponse, error) {
+// ResumeQueue undoes PauseQueue and DrainQueue.
+func (s *Service) ResumeQueue(ctx context.Context, req *pb.ResumeQueueRequest) (*pb.ResumeQueueResponse, error) {
 	if _, err := s.read(ctx, req.GetName(), false); err != nil { // unlike pausing, resuming does not create the queue
 		return nil, err
 	}
 	return &pb.ResumeQueueResponse{}, s.setMode(ctx, req.GetName(), req.GetRequestId(), task.QueueOpen)
 }
 
-func (s *queueService) DrainQueue(ctx context.Context, req *pb.DrainQueueRequest) (*pb.DrainQueueResponse, error) {
+// DrainQueue makes a queue refuse new tasks, while the existing ones run.
+func (s *Service) DrainQueue(ctx context.Context, req *pb.DrainQueueRequest) (*pb.DrainQueueResponse, error) {
 	return &pb.DrainQueueResponse{}, s.setMode(ctx, req.GetName(), req.GetRequestId(), task.QueueDraining)
 }
 
-func (s *queueService) setMode(ctx context.Context, name, requestID string, mode task.QueueMode) error {
+func (s *Service) setMode(ctx context.Context, name, requestID string, mode task.QueueMode) error {
 	if err := message.CheckQueue("", "name", name); err != nil {
 		return err
 	}
@@ -148,7 +159,8 @@ func (s *queueService) setMode(ctx context.Context, name, requestID string, mode
 	return err
 }
 
-func (s *queueService) DeleteQueue(ctx context.Context, req *pb.DeleteQueueRequest) (*pb.DeleteQueueResponse, error) {
+// DeleteQueue deletes a queue, and warns about the schedules that would create it again.
+func (s *Service) DeleteQueue(ctx context.Context, req *pb.DeleteQueueRequest) (*pb.DeleteQueueResponse, error) {
 	if err := checkQueueChange(req); err != nil {
 		return nil, err
 	}
@@ -165,7 +177,7 @@ func (s *queueService) DeleteQueue(ctx context.Context, req *pb.DeleteQueueReque
 const maxPurgeWait, purgePoll = 5 * time.Second, 10 * time.Millisecond
 
 // awaitPurge waits, for at most maxPurgeWait, until a queue has no purge in progress.
-func (s *queueService) awaitPurge(ctx context.Context, queue string) {
+func (s *Service) awaitPurge(ctx context.Context, queue string) {
 	for start := time.Now(); ctx.Err() == nil && time.Since(start) < maxPurgeWait; time.Sleep(purgePoll) {
 		var purging bool
 		s.node.Machine(func(m *task.Machine) { purging = m.IsPurging(queue) })
@@ -175,7 +187,8 @@ func (s *queueService) awaitPurge(ctx context.Context, queue string) {
 	}
 }
 
-func (s *queueService) PurgeQueue(ctx context.Context, req *pb.PurgeQueueRequest) (*pb.PurgeQueueResponse, error) {
+// PurgeQueue deletes the tasks that are waiting in a queue.
+func (s *Service) PurgeQueue(ctx context.Context, req *pb.PurgeQueueRequest) (*pb.PurgeQueueResponse, error) {
 	if err := checkQueueChange(req); err != nil {
 		return nil, err
 	}
@@ -199,7 +212,7 @@ func viewQueue(q *task.Queue, workers uint32) *pb.Queue {
 		Pending: q.Live[task.Pending], Scheduled: q.Live[task.Scheduled], Blocked: q.Live[task.Blocked],
 		Running: q.Live[task.Running], DeadLetter: q.Live[task.DeadLetter],
 		CompletedTotal: q.Completed, CancelledTotal: q.Cancelled, FailedAttemptsTotal: q.Failures,
-		EnqueuedTotal: q.Enqueued, OldestPendingAt: message.Timestamp(q.OldestAt), Settings: viewSettings(&q.Settings),
+		EnqueuedTotal: q.Enqueued, OldestPendingAt: message.Timestamp(q.OldestAt), Settings: ViewSettings(&q.Settings),
 		HistoryTasks: q.History.Next - q.History.First, HistoryBytes: q.History.Bytes, Workers: workers,
 		LiveBytes: q.Bytes, Held: held,
 	}
