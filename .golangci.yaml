@@ -10,7 +10,7 @@ linters:
   enable:
     - bodyclose # a response's body that isn't closed keeps its connection
     - depguard # see below
-    - errorlint # wrapped errors are compared with errors.Is and errors.As
+    - errorlint # wrapped errors are compared with errors.Is and errors.AsType
     - forbidigo # see below
     - gochecknoinits # nothing happens because a package was imported
     - misspell
@@ -67,6 +67,8 @@ linters:
         - {pattern: '^time\.(Now|Since|Until|After|AfterFunc|Sleep|Tick|NewTimer|NewTicker)$', msg: the core reads no clock}
         # Only main ends the process: everything else returns its error, so that what is open gets closed.
         - {pattern: '^os\.Exit$', msg: return an error; only main exits}
+        # The compiler checks the type that errors.AsType looks for; errors.As panics on a wrong target.
+        - {pattern: '^errors\.As$', msg: use errors.AsType}
         # The log is a value that is passed in.
         - {pattern: '^slog\.(Debug|Info|Warn|Error|Default|SetDefault)(Context)?$', msg: use the logger that was passed in}
         - {pattern: '^log\.(Print|Fatal|Panic)', msg: use the *slog.Logger that was passed in}

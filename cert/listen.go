@@ -95,8 +95,11 @@ func (e *dualListener) run() {
 	for {
 		c, err := e.Listener.Accept()
 		if err != nil {
-			var temporary interface{ Temporary() bool }
-			if errors.As(err, &temporary) && temporary.Temporary() && !errors.Is(err, net.ErrClosed) {
+			type temporaryError interface {
+				error
+				Temporary() bool
+			}
+			if temporary, ok := errors.AsType[temporaryError](err); ok && temporary.Temporary() && !errors.Is(err, net.ErrClosed) {
 				time.Sleep(50 * time.Millisecond) // The process may be out of file descriptors.
 				continue
 			}

@@ -63,8 +63,8 @@ func (s *Security) Peer() []credentials.TransportCredentials {
 // SpeaksPlain reports whether a handshake error indicates that the peer does not use TLS, as
 // opposed to a rejected certificate.
 func SpeaksPlain(err error) bool {
-	var record tls.RecordHeaderError
-	return errors.As(err, &record) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	_, badRecord := errors.AsType[tls.RecordHeaderError](err)
+	return badRecord || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // FromMember returns an error unless the caller of a gRPC handler presented a member certificate.

@@ -58,8 +58,8 @@ func sealed(t *testing.T, bare *client.Client, id string, key *keyring.Key) *cli
 	if err != nil {
 		t.Fatal(err)
 	}
-	var missing *keyring.MissingKeyError
-	if err := info.DecodeArgs(new(SendEmail)); !errors.As(err, &missing) || missing.ID != key.ID() || strings.Contains(string(info.Payload), "ada@example.com") {
+	err = info.DecodeArgs(new(SendEmail))
+	if missing, ok := errors.AsType[*keyring.MissingKeyError](err); !ok || missing.ID != key.ID() || strings.Contains(string(info.Payload), "ada@example.com") {
 		t.Errorf("task %s: the servers have %q (%v), want it encrypted with %s", id, info.Payload, err, key)
 	}
 	return info

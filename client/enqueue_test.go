@@ -258,8 +258,8 @@ func TestEnqueueIsolatesMalformed(t *testing.T) {
 	}
 	tasks[17].Args, tasks[63].Args = raw("bad1"), raw("bad2")
 	receipts, err := c.EnqueueMany(t.Context(), tasks)
-	var partial *client.PartialError
-	if !errors.As(err, &partial) || partial.Failed != 2 || !errors.Is(err, client.ErrInvalid) {
+	partial, ok := errors.AsType[*client.PartialError](err)
+	if !ok || partial.Failed != 2 || !errors.Is(err, client.ErrInvalid) {
 		t.Fatalf("got %v, want 2 refused", err)
 	}
 	for i, r := range receipts {
@@ -457,8 +457,7 @@ func TestConflictNamesExistingTask(t *testing.T) {
 	}
 	c := newClient(t, client.Config{Addrs: []string{f.addr}})
 	_, err := c.Enqueue(t.Context(), raw("a"), client.Unique("k"))
-	var e *client.Error
-	if !errors.Is(err, client.ErrConflict) || !errors.As(err, &e) || e.ExistingID != "there" {
+	if e, ok := errors.AsType[*client.Error](err); !ok || !errors.Is(err, client.ErrConflict) || e.ExistingID != "there" {
 		t.Errorf("got %v", err)
 	}
 }

@@ -184,15 +184,14 @@ func fromError(err error) *Error {
 	if err == nil {
 		return nil
 	}
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
 	s, ok := status.FromError(err)
 	if !ok {
 		s = status.FromContextError(err)
 	}
-	e = &Error{Code: s.Code(), Message: withSizeAdvice(s.Message())}
+	e := &Error{Code: s.Code(), Message: withSizeAdvice(s.Message())}
 	for _, d := range s.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:

@@ -40,8 +40,8 @@ func ExampleCodec() {
 	if task, err = stranger.Get(ctx, receipt.ID); err != nil {
 		panic(err)
 	}
-	var missing *keyring.MissingKeyError
-	fmt.Println(errors.As(task.DecodeArgs(&email), &missing), missing.ID == keys.Keys()[0].ID())
+	missing, ok := errors.AsType[*keyring.MissingKeyError](task.DecodeArgs(&email))
+	fmt.Println(ok, missing.ID == keys.Keys()[0].ID())
 	// Output:
 	// <nil> ada@example.com
 	// true true

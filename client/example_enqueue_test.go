@@ -132,8 +132,7 @@ func ExampleUnique() {
 		return
 	}
 	_, err = c.Enqueue(ctx, SendEmail{To: "ada@example.com"}, client.Queue("unique"), client.Unique("welcome:ada"))
-	var refusal *client.Error
-	if errors.Is(err, client.ErrConflict) && errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*client.Error](err); ok && errors.Is(err, client.ErrConflict) {
 		fmt.Println("refused; it is the first:", refusal.ExistingID == first.ID)
 	}
 	// Output: refused; it is the first: true

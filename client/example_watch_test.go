@@ -50,8 +50,8 @@ func ExampleResult() {
 	}
 
 	_, err := client.Result[string](ctx, c, ids[0])
-	var failed *client.TaskFailedError
-	fmt.Println(errors.As(err, &failed) && failed.Task.Reason == "cancelled")
+	failed, ok := errors.AsType[*client.TaskFailedError](err)
+	fmt.Println(ok && failed.Task.Reason == "cancelled")
 	// Output: true
 }
 

@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"errors"
 	"regexp"
 	"strings"
 
@@ -75,8 +74,8 @@ func regularName(path string) (name string) {
 // is also an ordinary word is replaced only at the start of the message. Quoted text is the
 // caller's input, and is left unchanged.
 func withOptionNames(err error) error {
-	var e *Error
-	if !errors.As(err, &e) || error(e) != err || e.Code != codes.InvalidArgument { //nolint:errorlint // a wrapped error is returned unchanged
+	e, ok := err.(*Error) //nolint:errorlint // a wrapped error is returned unchanged
+	if !ok || e.Code != codes.InvalidArgument {
 		return err
 	}
 	renamed := *e

@@ -210,8 +210,8 @@ func TestLines(t *testing.T) {
 		got = append(got, string(line))
 		return nil
 	})
-	var bad *LineError
-	if !slices.Equal(got, []string{"one", "two"}) || !errors.As(err, &bad) || bad.Line != 4 {
+	bad, ok := errors.AsType[*LineError](err)
+	if !slices.Equal(got, []string{"one", "two"}) || !ok || bad.Line != 4 {
 		t.Errorf("%q, %v", got, err)
 	}
 }

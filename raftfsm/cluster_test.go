@@ -24,8 +24,8 @@ func TestClusterReplicates(t *testing.T) {
 		l := g.leader()
 		for _, m := range g.members {
 			err := m.Read(t.Context(), false, func(*View) error { return nil })
-			var notLeader *NotLeaderError
-			if m != l && (!errors.As(err, &notLeader) || notLeader.Leader != l.Status().Address || notLeader.LeaderID != l.Status().ServerID) {
+			notLeader, ok := errors.AsType[*NotLeaderError](err)
+			if m != l && (!ok || notLeader.Leader != l.Status().Address || notLeader.LeaderID != l.Status().ServerID) {
 				t.Errorf("a follower reads: %v", err)
 			}
 			err = m.Read(t.Context(), true, func(v *View) error {
@@ -38,7 +38,8 @@ func TestClusterReplicates(t *testing.T) {
 				t.Error(err)
 			}
 			if m != l {
-				if _, err := m.Propose(t.Context(), enqueue("q", 1)); !errors.As(err, &notLeader) {
+				_, err := m.Propose(t.Context(), enqueue("q", 1))
+				if _, ok := errors.AsType[*NotLeaderError](err); !ok {
 					t.Errorf("a follower proposes: %v", err)
 				}
 			}
@@ -117,8 +118,8 @@ func TestDisconnectedLeaderReportsUnknownOutcome(t *testing.T) {
 		if _, err := l.Propose(t.Context(), enqueue("q", 1)); !errors.Is(err, ErrUnknownOutcome) {
 			t.Fatalf("got %v, want ErrUnknownOutcome", err)
 		}
-		var notLeader *NotLeaderError
-		if _, err := l.Propose(t.Context(), enqueue("q", 1)); !errors.As(err, &notLeader) {
+		_, err := l.Propose(t.Context(), enqueue("q", 1))
+		if _, ok := errors.AsType[*NotLeaderError](err); !ok {
 			t.Errorf("the next proposal: got %v, want a NotLeaderError", err)
 		}
 	})

@@ -176,8 +176,8 @@ func TestRemovingLeaderTransfersLeadership(t *testing.T) {
 	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
 		m := g.transfer(g.follower())
 		name := m.identity.NodeID
-		var notLeader *NotLeaderError
-		if err := m.Remove(t.Context(), name); !errors.As(err, &notLeader) {
+		err := m.Remove(t.Context(), name)
+		if _, ok := errors.AsType[*NotLeaderError](err); !ok {
 			t.Fatalf("the leader removes itself: got %v, want a NotLeaderError", err)
 		}
 		g.remove(name)

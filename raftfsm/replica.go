@@ -103,8 +103,8 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 // caller's write lock must therefore never be released. That rules out a graceful shutdown, and
 // also a panic on the calling goroutine, which would run the deferred unlock.
 func (r *replica) crashOnPanic(err error) {
-	var p *setaside.PanicError
-	if !errors.As(err, &p) {
+	p, ok := errors.AsType[*setaside.PanicError](err)
+	if !ok {
 		return
 	}
 	remedy := "if this recurs after a restart, " + setaside.Remedy

@@ -223,8 +223,8 @@ func TestRefusedRestoreChangesNothing(t *testing.T) {
 		if err := restore(l, func(r *OnlineRestore) { r.DryRun = true }); err != nil {
 			t.Errorf("a dry run: %v", err)
 		}
-		var other *NotLeaderError
-		if err := restore(follower, func(*OnlineRestore) {}); !errors.As(err, &other) {
+		err := restore(follower, func(*OnlineRestore) {})
+		if _, ok := errors.AsType[*NotLeaderError](err); !ok {
 			t.Errorf("a follower: %v", err)
 		}
 		g.unreachable.Store(true)

@@ -29,8 +29,8 @@ func TestReplayPassesPanickingEntry(t *testing.T) {
 		g.leader().close(t)
 
 		defer setaside.InjectPanic("panics-in-replay")()
-		var panicked *setaside.PanicError
-		if _, err := s.replay(t, logarchive.Target{}); !errors.As(err, &panicked) {
+		_, err := s.replay(t, logarchive.Target{})
+		if _, ok := errors.AsType[*setaside.PanicError](err); !ok {
 			t.Fatalf("got %v, want a PanicError", err)
 		}
 		plan, err := logarchive.MakePlan(t.Context(), s.Bucket, logarchive.Request{}, archive.Keys{})

@@ -51,9 +51,10 @@ func (c *check) log(dir Dir) error {
 	if log != nil {
 		defer func() { _ = log.closeFiles() }() // opened read-only
 	}
-	switch {
-	case errors.As(err, new(segmentsError)):
+	if _, ok := errors.AsType[segmentsError](err); ok {
 		return c.addIfStructural(segmentsDir, err)
+	}
+	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		c.addGrave(logFile, partStructure, noLog)
 		return nil

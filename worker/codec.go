@@ -100,11 +100,11 @@ const progressDelay = 2 * time.Second
 // outcome classifies the error of decoding a task's payload or journal. If another worker, or this
 // one later, may be able to decode it, the task is snoozed.
 func (c coder) outcome(ctx context.Context, t *RawTask, err error) error {
-	var missing *keyring.MissingKeyError
-	switch {
-	case errors.As(err, &missing):
+	if missing, ok := errors.AsType[*keyring.MissingKeyError](err); ok {
 		t.Progress(0, "waits for a worker with payload key "+missing.ID)
 		return c.wait(ctx, t, err)
+	}
+	switch {
 	case errors.Is(err, largevalue.ErrNoCodec):
 		t.Progress(0, "waits for a worker with the codec for values that are stored elsewhere")
 		return c.wait(ctx, t, err)

@@ -37,8 +37,8 @@ func reconnectPause(attempt int) time.Duration {
 // requestedPause returns the delay that a server requested when it rejected the worker, plus
 // jitter.
 func requestedPause(err error) time.Duration {
-	var e *client.Error
-	if !errors.As(err, &e) || e.RetryAfter <= 0 {
+	e, ok := errors.AsType[*client.Error](err)
+	if !ok || e.RetryAfter <= 0 {
 		return 0
 	}
 	return e.RetryAfter + rand.N(e.RetryAfter)

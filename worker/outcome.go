@@ -143,24 +143,19 @@ func OutcomeOf(ctx context.Context, t *RawTask, err error) Outcome {
 }
 
 func outcomeOfError(ctx context.Context, t *RawTask, err error) Outcome {
-	var (
-		snooze    *snoozeError
-		permanent *permanentError
-		later     *retryAfterError
-		panicked  *PanicError
-	)
-	if errors.As(err, &snooze) {
+	if snooze, ok := errors.AsType[*snoozeError](err); ok {
 		return Outcome{Kind: Snoozed, Delay: snooze.delay, Err: snooze.why, HoldsKey: snooze.holdsKey, HoldReason: snooze.holdReason}
 	}
 	o := Outcome{Kind: Failed, Err: err}
-	if errors.As(err, &later) {
+	if later, ok := errors.AsType[*retryAfterError](err); ok {
 		o.Delay = later.delay
 	}
-	isPermanent := errors.As(err, &permanent) || journal.IsPermanent(err)
+	_, isPermanent := errors.AsType[*permanentError](err)
+	isPermanent = isPermanent || journal.IsPermanent(err)
 	if isPermanent {
 		o.Kind = FailedForGood
 	}
-	if ctx.Err() == nil || errors.As(err, &panicked) {
+	if _, panicked := errors.AsType[*PanicError](err); panicked || ctx.Err() == nil {
 		return o
 	}
 	switch cause := context.Cause(ctx); {

@@ -154,8 +154,7 @@ func (m *outputSender) send(ctx context.Context) {
 
 // isTransient reports whether the same call may succeed later.
 func isTransient(err error) bool {
-	var e *client.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*client.Error](err); ok {
 		return e.Code == codes.Unavailable || e.Code == codes.DeadlineExceeded || e.Code == codes.ResourceExhausted || e.Code == codes.Canceled
 	}
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, client.ErrUnknownOutcome)

@@ -101,8 +101,8 @@ func (e *unreadableError) Error() string {
 // maxWrapped is the maximum number of errors that one error may wrap.
 const maxWrapped = 10_000
 
-// endless reports whether an error wraps too many others, for example in a cycle. errors.As would
-// never return for a cycle.
+// endless reports whether an error wraps too many others, for example in a cycle. errors.AsType
+// would never return for a cycle.
 func endless(err error) bool {
 	open := []error{err}
 	for n := 0; len(open) > 0; n++ {

@@ -97,7 +97,7 @@ func run(ctx context.Context, c config) error {
 		return err
 	}
 	err := timed(ctx, c, stepsComparison, compareSteps)
-	if missing := (*missingError)(nil); errors.As(err, &missing) {
+	if missing, ok := errors.AsType[*missingError](err); ok {
 		fmt.Fprintf(os.Stderr, "skipped: %s\n", missing)
 		return nil
 	}

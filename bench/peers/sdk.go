@@ -91,7 +91,10 @@ func compareSDKs(ctx context.Context, c config) error {
 	var all []sdkResults
 	for _, l := range languages(c) {
 		r := sdkResults{language: l, rates: make([][2][]float64, len(l.workloads))}
-		if err := r.measure(ctx, c); err != nil && !errors.As(err, &r.absent) {
+		err := r.measure(ctx, c)
+		if missing, ok := errors.AsType[*missingError](err); ok {
+			r.absent = missing
+		} else if err != nil {
 			return fmt.Errorf("%s: %w", l.name, err)
 		}
 		all = append(all, r)

@@ -105,8 +105,8 @@ func TestMemoryBehavesLikeAServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var taken *client.Error
-	if _, err := c.Enqueue(ctx, mail, client.Unique("k")); !errors.Is(err, client.ErrConflict) || !errors.As(err, &taken) || taken.ExistingID != first.ID {
+	_, err = c.Enqueue(ctx, mail, client.Unique("k"))
+	if taken, ok := errors.AsType[*client.Error](err); !ok || !errors.Is(err, client.ErrConflict) || taken.ExistingID != first.ID {
 		t.Errorf("a second task with the key: %v", err)
 	}
 	if r, err := c.Enqueue(ctx, mail, client.Unique("k"), client.UniqueMode(client.Return)); err != nil || r.ID != first.ID || !r.Existing {

@@ -126,8 +126,7 @@ func (s *Server) kill() error {
 	_ = s.process.Process.Kill() // it may already have exited
 	err := s.process.Wait()
 	<-s.drained
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if _, ok := errors.AsType[*exec.ExitError](err); ok {
 		return nil // expected after a kill
 	}
 	return err

@@ -44,8 +44,8 @@ func TestFirstKeyEncryptsAndAllDecrypt(t *testing.T) {
 		}
 	}
 	for name, k := range map[string]*Keyring{"another key": ring(t, old), "no key": {}} {
-		var missing *MissingKeyError
-		if _, err := k.Decode(t.Context(), "s", after); !errors.As(err, &missing) || missing.ID != next.ID() {
+		_, err := k.Decode(t.Context(), "s", after)
+		if missing, ok := errors.AsType[*MissingKeyError](err); !ok || missing.ID != next.ID() {
 			t.Errorf("with %s: %v", name, err)
 		}
 	}

@@ -57,8 +57,7 @@ var (
 // inFlags replaces API field names in an error with the corresponding flags of cmd. It keeps the
 // field names if the input came from --from-file, because task files use the same names.
 func inFlags(cmd *cobra.Command, err error) error {
-	var usage *cli.UsageError
-	if err == nil || cmd == nil || errors.As(err, &usage) {
+	if _, usage := errors.AsType[*cli.UsageError](err); err == nil || cmd == nil || usage {
 		return err
 	}
 	code, text := cli.Explain(context.Background(), err)

@@ -274,8 +274,8 @@ func duplicateError(name string) error { return fmt.Errorf("%s is given twice", 
 
 // prefixField prepends a field name to the path in an error.
 func prefixField(field string, err error) error {
-	var inner *Error
-	if !errors.As(err, &inner) {
+	inner, ok := errors.AsType[*Error](err)
+	if !ok {
 		outer := &Error{Field: field, Problem: err.Error()}
 		if unknown, ok := errors.AsType[*UnknownError](err); ok {
 			outer.unknown = unknown

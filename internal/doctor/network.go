@@ -107,7 +107,7 @@ func (d *Doctor) checkTLS(ctx context.Context, addr string) bool {
 	config := d.TLS.Clone()
 	config.NextProtos = []string{"h2"} // gRPC uses HTTP/2
 	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", addr)
-	if errors.As(err, new(tls.RecordHeaderError)) {
+	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		fix := "use the API port (default 7300), or omit --tls-ca if the servers do not use TLS"
 		d.add(Bad, "tls", addr, fix, "this port does not use TLS")
 		return false
@@ -165,8 +165,8 @@ func (d *Doctor) checkExpiry(check, subject string, end time.Time) {
 }
 
 func isTimeout(err error) bool {
-	var timeout net.Error
-	return errors.As(err, &timeout) && timeout.Timeout()
+	failure, ok := errors.AsType[net.Error](err)
+	return ok && failure.Timeout()
 }
 
 // innermostMessage returns the text of the innermost error that err wraps.

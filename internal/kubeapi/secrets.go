@@ -34,7 +34,7 @@ func (s Secrets) path() string {
 func (s Secrets) Get(ctx context.Context, name string) (*Secret, error) {
 	secret := &Secret{}
 	err := s.Client.Do(ctx, http.MethodGet, s.path()+"/"+url.PathEscape(name), nil, secret)
-	if failure := (*StatusError)(nil); errors.As(err, &failure) && failure.Code == http.StatusNotFound {
+	if failure, ok := errors.AsType[*StatusError](err); ok && failure.Code == http.StatusNotFound {
 		return nil, nil
 	}
 	return secret, err

@@ -229,8 +229,11 @@ func asciiOnly(r rune) rune {
 
 // sqlState returns the SQLSTATE code of a database error, or an empty string.
 func sqlState(err error) string {
-	var refusal interface{ SQLState() string }
-	if errors.As(err, &refusal) {
+	type databaseError interface {
+		error
+		SQLState() string
+	}
+	if refusal, ok := errors.AsType[databaseError](err); ok {
 		return refusal.SQLState()
 	}
 	return ""

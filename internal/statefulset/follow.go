@@ -37,11 +37,11 @@ func (s *Set) Follow(ctx context.Context, n Node, log *slog.Logger) {
 	for {
 		if n.Serving() {
 			err := s.follow(ctx, n)
-			var moved *raftfsm.NotLeaderError
+			_, moved := errors.AsType[*raftfsm.NotLeaderError](err)
 			switch {
 			case err == nil:
 				lastWarning = ""
-			case ctx.Err() != nil, errors.As(err, &moved): // the next leader continues
+			case ctx.Err() != nil, moved: // the next leader continues
 			case err.Error() != lastWarning || time.Since(at) > warnEvery:
 				lastWarning = err.Error()
 				at = time.Now()

@@ -108,8 +108,7 @@ func ReadWhole(path string, stdin io.Reader) ([]byte, error) {
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
-			var why *os.PathError
-			if errors.As(err, &why) {
+			if why, ok := errors.AsType[*os.PathError](err); ok {
 				return nil, why.Err
 			}
 			return nil, err

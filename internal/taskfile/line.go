@@ -110,7 +110,8 @@ func Parse(text []byte) (*rowlockv1.NewTask, error) {
 
 // explainFieldError adds a suggestion to an error about an unknown field.
 func explainFieldError(err error) error {
-	if unknown, ok := errors.AsType[*fields.UnknownError](err); ok && !errors.As(err, new(*fields.Error)) { // not in a nested object
+	_, nested := errors.AsType[*fields.Error](err)
+	if unknown, ok := errors.AsType[*fields.UnknownError](err); ok && !nested {
 		unknown.Advice = adviceFor(unknown)
 	}
 	return err

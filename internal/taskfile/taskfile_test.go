@@ -68,8 +68,8 @@ func TestBadLines(t *testing.T) {
 		{"\x00\xff", "line 2: it contains NUL bytes"},
 	} {
 		tasks, err := write(t, "{}\n"+c.text+"\n{}\n").Check()
-		var line *input.LineError
-		if !errors.As(err, &line) || line.Line != 2 || !strings.HasPrefix(err.Error(), c.want) {
+		line, ok := errors.AsType[*input.LineError](err)
+		if !ok || line.Line != 2 || !strings.HasPrefix(err.Error(), c.want) {
 			t.Errorf("%.60s: got %d tasks, %v, want %q", c.text, tasks, err, c.want)
 		}
 	}

@@ -13,8 +13,7 @@ import (
 // InLine wraps an error in an input.LineError for a value that starts on the given line. A syntax error in
 // a multi-line value gets the line on which it occurs.
 func InLine(number int, err error) error {
-	var syntax *input.JSONError
-	if errors.As(err, &syntax) && syntax.Line > 0 {
+	if syntax, ok := errors.AsType[*input.JSONError](err); ok && syntax.Line > 0 {
 		return &input.LineError{Line: number + syntax.Line - 1, Err: &input.JSONError{Character: syntax.Character, Problem: syntax.Problem}}
 	}
 	return &input.LineError{Line: number, Err: err}

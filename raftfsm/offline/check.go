@@ -19,10 +19,11 @@ func Check(ctx context.Context, dataDir string, o store.CheckOptions) (*store.Ch
 	var panicked *setaside.PanicError
 	o.Replay = func(m *task.Machine, l *raft.Log) (bool, error) {
 		_, effects, err := setaside.Apply(m, l, false)
-		switch {
-		case err == nil || errors.Is(err, task.ErrRestored):
+		if err == nil || errors.Is(err, task.ErrRestored) {
 			return effects.Image.Timeline == 0, nil // stop at a restore entry, because later entries apply to the restored state
-		case errors.As(err, &panicked):
+		}
+		if p, ok := errors.AsType[*setaside.PanicError](err); ok {
+			panicked = p
 			return false, err
 		}
 		return false, fmt.Errorf("apply entry %d: %w", l.Index, err)

@@ -223,7 +223,7 @@ func (r *Recovery) read(
 			*members = raft.DecodeConfiguration(entry.Data)
 		case entry.Type == raft.LogCommand && !replaced:
 			_, effects, err := setaside.Apply(machine, &entry, false)
-			if panicked := (*setaside.PanicError)(nil); errors.As(err, &panicked) {
+			if panicked, ok := errors.AsType[*setaside.PanicError](err); ok {
 				return nil, refusePanic(panicked)
 			}
 			if err != nil && !errors.Is(err, task.ErrRestored) {

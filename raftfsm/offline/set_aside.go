@@ -157,7 +157,7 @@ func (j *setAsideJob) plan(ctx context.Context) error {
 	err := j.replay.Run(func() error {
 		err := j.pass(ctx)
 		if firstPanic == nil {
-			errors.As(err, &firstPanic)
+			firstPanic, _ = errors.AsType[*setaside.PanicError](err)
 		}
 		return err
 	})

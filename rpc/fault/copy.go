@@ -15,8 +15,8 @@ const runningAtKey = "running_at"
 // runningMember returns the metadata of an error that refuses a copy of a member, and nil for any
 // other error.
 func runningMember(err error) map[string]string {
-	var copied *nodeerror.CopyError
-	if !errors.As(err, &copied) {
+	copied, ok := errors.AsType[*nodeerror.CopyError](err)
+	if !ok {
 		return nil
 	}
 	return map[string]string{runningAtKey: copied.Address}

@@ -30,8 +30,8 @@ type Error struct {
 // Again returns a copy of err with a retry delay, after which clients retry automatically. It
 // returns err unchanged if it is not an Error.
 func Again(err error, after time.Duration) error {
-	var e *Error
-	if !errors.As(err, &e) {
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
 		return err
 	}
 	later := *e
@@ -242,8 +242,7 @@ func (e *Import) Error() string {
 	if errors.Is(e.Code, ErrWasFinished) {
 		return fmt.Sprintf("task %s was %s: %s", e.ID, e.State, e.Code)
 	}
-	var code task.Code
-	_ = errors.As(e.Code, &code)
+	code, _ := errors.AsType[task.Code](e.Code)
 	switch code {
 	case task.TaskExists:
 		if e.State.Finished() {

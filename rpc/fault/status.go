@@ -109,7 +109,6 @@ var statusByCode = map[task.Code]codeReason{
 
 // Status converts an error to the status that callers receive. It returns nil for nil.
 func Status(err error) *status.Status {
-	// Success is the common case, and typedStatus would allocate the targets of errors.As for it.
 	if err == nil {
 		return nil
 	}
@@ -128,50 +127,45 @@ func Status(err error) *status.Status {
 // typedStatus converts the errors that have a type of their own. It returns nil for any other
 // error.
 //
-// One error can match several cases, because it may wrap an error of another type. The wrapping
-// type adds details, so its case must come first.
+// One error can match several types, because it may wrap an error of another type. The wrapping
+// type adds details, so it must be tested first.
 func typedStatus(err error) *status.Status {
-	var (
-		inGraph     *InGraph
-		own         *Error
-		onQuota     *task.QuotaError
-		onImport    *Import
-		onTask      *Task
-		onSchedule  *Schedule
-		onOperation *Operation
-		onBatch     *Batch
-		code        task.Code
-		notLeader   *nodeerror.NotLeaderError
-	)
-
-	switch {
-	case errors.As(err, &inGraph):
+	if inGraph, ok := errors.AsType[*InGraph](err); ok {
 		return graphStatus(inGraph)
-	case errors.As(err, &own):
+	}
+	if own, ok := errors.AsType[*Error](err); ok {
 		s := withInfo(own.code, own.Reason, own.text, nil)
 		if own.after > 0 {
 			s = withRetry(s, own.after)
 		}
 		return s
-	case errors.As(err, &onQuota):
+	}
+	if onQuota, ok := errors.AsType[*task.QuotaError](err); ok {
 		return quotaStatus(onQuota)
-	case errors.As(err, &onImport):
+	}
+	if onImport, ok := errors.AsType[*Import](err); ok {
 		mapped := onImport.status()
 		return withInfo(mapped.code, mapped.reason, onImport.Error(), nil)
-	case errors.As(err, &onTask):
+	}
+	if onTask, ok := errors.AsType[*Task](err); ok {
 		return taskStatus(onTask)
-	case errors.As(err, &onSchedule):
+	}
+	if onSchedule, ok := errors.AsType[*Schedule](err); ok {
 		return scheduleStatus(onSchedule)
-	case errors.As(err, &onOperation):
+	}
+	if onOperation, ok := errors.AsType[*Operation](err); ok {
 		meta := map[string]string{"state": onOperation.Op.GetState().String()}
 		return withInfo(codes.FailedPrecondition, "wrong_state", onOperation.Error(), meta)
-	case errors.As(err, &onBatch):
+	}
+	if onBatch, ok := errors.AsType[*Batch](err); ok {
 		mapped := statusByCode[onBatch.Code]
 		return withInfo(mapped.code, mapped.reason, onBatch.Error(), nil)
-	case errors.As(err, &code):
+	}
+	if code, ok := errors.AsType[task.Code](err); ok {
 		mapped := statusByCode[code]
 		return withInfo(mapped.code, mapped.reason, code.Error(), nil)
-	case errors.As(err, &notLeader):
+	}
+	if notLeader, ok := errors.AsType[*nodeerror.NotLeaderError](err); ok {
 		var meta map[string]string
 		if api := leaderOf(err); api != "" {
 			meta = map[string]string{"leader": api}
@@ -289,8 +283,7 @@ func (e *Import) status() codeReason {
 	if errors.Is(e.Code, ErrWasFinished) {
 		return codeReason{codes.FailedPrecondition, "finished"}
 	}
-	var code task.Code
-	_ = errors.As(e.Code, &code) // any other error is a task.Code
+	code, _ := errors.AsType[task.Code](e.Code) // any other error is a task.Code
 	return statusByCode[code]
 }
 
@@ -378,8 +371,7 @@ func WithLeader(err error, leaderAPI func() string) error {
 
 // leaderOf returns the address that WithLeader added to err, or "".
 func leaderOf(err error) string {
-	var hinted *hintedError
-	if errors.As(err, &hinted) {
+	if hinted, ok := errors.AsType[*hintedError](err); ok {
 		return hinted.leaderAPI
 	}
 	return ""

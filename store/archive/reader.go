@@ -273,8 +273,7 @@ func (b *body) classify(err error) error {
 	if b.readErr != nil {
 		return fmt.Errorf("read archive: %w", b.readErr)
 	}
-	var noMatch *age.NoIdentityMatchError
-	if !errors.As(err, &noMatch) {
+	if _, ok := errors.AsType[*age.NoIdentityMatchError](err); !ok {
 		return damaged("the body: %v", err)
 	}
 

@@ -52,10 +52,10 @@ func isResponse(err error) bool { return responseIn(err).StatusCode != 0 }
 func isTransient(err error) bool {
 	r := responseIn(err)
 	if r.StatusCode == 0 { // no complete response
-		var certificate *x509.CertificateInvalidError
-		var authority x509.UnknownAuthorityError
-		var host x509.HostnameError
-		return !errors.As(err, &certificate) && !errors.As(err, &authority) && !errors.As(err, &host)
+		_, invalid := errors.AsType[*x509.CertificateInvalidError](err)
+		_, unknownAuthority := errors.AsType[x509.UnknownAuthorityError](err)
+		_, wrongHost := errors.AsType[x509.HostnameError](err)
+		return !invalid && !unknownAuthority && !wrongHost
 	}
 	switch r.StatusCode {
 	case http.StatusRequestTimeout, http.StatusTooManyRequests:

@@ -26,12 +26,10 @@ func NoSpace(err error) error {
 	if err == nil {
 		return nil
 	}
-	var pe *fs.PathError
-	if errors.As(err, &pe) && isFull(pe.Err) && (pe.Op == "write" || pe.Op == "truncate" || pe.Op == "open") {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok && isFull(pe.Err) && (pe.Op == "write" || pe.Op == "truncate" || pe.Op == "open") {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
 	}
-	var le *os.LinkError
-	if errors.As(err, &le) && isFull(le.Err) {
+	if le, ok := errors.AsType[*os.LinkError](err); ok && isFull(le.Err) {
 		return fmt.Errorf("%w: %w", ErrNoSpace, err)
 	}
 	if text := err.Error(); strings.HasPrefix(text, "file resize error: ") {

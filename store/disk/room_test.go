@@ -40,8 +40,9 @@ func TestRoom(t *testing.T) {
 			t.Errorf("step %d: %d MiB free: %v", i, step.free/mib, err)
 		}
 	}
-	var full *NoRoomError
-	if err := r.Admit(0, 0); !errors.As(err, &full) || full.Path != "/data" || full.Free != 0 || full.Needed != 900*mib { // an eighth above the reserve
+	err := r.Admit(0, 0)
+	full, ok := errors.AsType[*NoRoomError](err)
+	if !ok || full.Path != "/data" || full.Free != 0 || full.Needed != 900*mib { // an eighth above the reserve
 		t.Errorf("error is %#v", err)
 	}
 	if text := full.Error(); !strings.Contains(text, "/data has 0 MiB free and needs 900 MiB") {
@@ -73,8 +74,8 @@ func TestRoomDefault(t *testing.T) {
 		disk := &fakeDisk{free: c.need - 1, total: c.total}
 		r := NewRoom("/data", 0, time.Now)
 		r.statfs = disk.statfs
-		var full *NoRoomError
-		if err := r.Admit(0, 0); !errors.As(err, &full) || full.Needed != c.need {
+		err := r.Admit(0, 0)
+		if full, ok := errors.AsType[*NoRoomError](err); !ok || full.Needed != c.need {
 			t.Errorf("of %d: %v", c.total, err)
 		}
 	}

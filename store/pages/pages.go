@@ -100,8 +100,8 @@ func Check(path string, v Visitor) error {
 	c := checker{file: file, visitor: v}
 	err = c.check(file)
 
-	var pathErr *fs.PathError
-	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrFormat) || errors.As(err, &pathErr) {
+	_, unreadable := errors.AsType[*fs.PathError](err)
+	if errors.Is(err, ErrCorrupt) || errors.Is(err, ErrFormat) || unreadable {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return err

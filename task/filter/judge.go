@@ -217,6 +217,6 @@ func (s *subject) endEvaluation() {
 
 // isTooCostly reports whether CEL has cancelled an evaluation, as it does at costLimit.
 func isTooCostly(err error) bool {
-	var cancelled interpreter.EvalCancelledError
-	return errors.As(err, &cancelled)
+	_, cancelled := errors.AsType[interpreter.EvalCancelledError](err)
+	return cancelled
 }

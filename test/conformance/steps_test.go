@@ -61,8 +61,7 @@ func (s *enqueueStep) do(r *run) error {
 		if !known || !errors.Is(err, want) || !strings.Contains(strings.ToLower(err.Error()), s.Message) {
 			return fmt.Errorf("got %w, want %s with %q", err, s.Error, s.Message)
 		}
-		var e *client.Error
-		if errors.As(err, &e); s.Existing != "" && e.ExistingID != r.id(s.Existing) {
+		if e, _ := errors.AsType[*client.Error](err); s.Existing != "" && e.ExistingID != r.id(s.Existing) {
 			return fmt.Errorf("the error names task %q, want %s", e.ExistingID, s.Existing)
 		}
 		return nil

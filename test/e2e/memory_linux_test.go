@@ -139,8 +139,7 @@ func fillMemory(t *testing.T, c *client.Client, options func(key string) []clien
 		if err == nil {
 			continue
 		}
-		var refusal *client.Error
-		if !errors.Is(err, client.ErrNoMemory) || !errors.As(err, &refusal) || refusal.RetryAfter <= 0 {
+		if refusal, ok := errors.AsType[*client.Error](err); !ok || !errors.Is(err, client.ErrNoMemory) || refusal.RetryAfter <= 0 {
 			t.Fatalf("after %d tasks: %v, want ErrNoMemory with a retry hint", len(accepted), err)
 		}
 		return accepted

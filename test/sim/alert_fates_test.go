@@ -242,8 +242,8 @@ func (j *job) startWorker() {
 
 // trigger starts a run, unless the overlap policy skips it.
 func (j *job) trigger() {
-	var refused *client.Error
-	if _, err := j.app.Schedules().Trigger(j.ctx, j.name); !errors.As(err, &refused) || refused.Reason != "schedule_overlap" {
+	_, err := j.app.Schedules().Trigger(j.ctx, j.name)
+	if refused, ok := errors.AsType[*client.Error](err); !ok || refused.Reason != "schedule_overlap" {
 		j.check(err)
 	}
 }

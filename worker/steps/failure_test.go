@@ -126,7 +126,8 @@ func TestStoppedBranchDoesNotRunAfterCompensation(t *testing.T) {
 						}
 						return steps.Exec(ctx, "flight", func(context.Context) error { <-started; return errDeclined }, steps.Final(errDeclined))
 					})
-				tr.note(fmt.Sprint(errors.As(err, new(*steps.StepFailedError))))
+				_, failed := errors.AsType[*steps.StepFailedError](err)
+				tr.note(fmt.Sprint(failed))
 				return errors.Join(tr.step(ctx, "refund", 0), steps.Sleep(ctx, "replay", time.Hour))
 			})
 			tr.expect(t, r, worker.Completed, "true refund true")

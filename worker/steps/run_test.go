@@ -37,7 +37,10 @@ func TestFinalFailureIsPlainDataAtEveryReplay(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			calls, seen := 0, 0
-			isCard := func(err error) bool { return errors.As(err, new(*CardError)) }
+			isCard := func(err error) bool {
+				_, ok := errors.AsType[*CardError](err)
+				return ok
+			}
 			r := run(t, func(ctx context.Context) error {
 				pay := func(context.Context) error { calls++; return fmt.Errorf("charge: %w", c.err) }
 				err := steps.Exec(ctx, "pay", pay, steps.Final(io.EOF), steps.FinalIf(isCard))

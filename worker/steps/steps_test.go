@@ -340,7 +340,7 @@ func TestParallelBranchesWaitIndependently(t *testing.T) {
 		return steps.Parallel(ctx, func(ctx context.Context) error { return steps.Sleep(ctx, "nap", time.Hour) },
 			func(ctx context.Context) error { return c.do(ctx, "a", io.EOF) })
 	})
-	if r.Kind != worker.FailedForGood || !errors.As(r.Err, new(*steps.StepFailedError)) {
+	if _, failed := errors.AsType[*steps.StepFailedError](r.Err); r.Kind != worker.FailedForGood || !failed {
 		t.Errorf("%v (%v), want the failure instead of a suspension", r.Kind, r.Err)
 	}
 	r = run(t, func(ctx context.Context) error {

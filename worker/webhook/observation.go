@@ -48,10 +48,7 @@ func (c Config) observeStatus(code int) observation {
 // observeError classifies a request that got no response. connecting is set if it was still waiting
 // for a connection.
 func observeError(ctx context.Context, err error, connecting bool) observation {
-	var (
-		file *outbound.FileError
-		op   *net.OpError
-	)
+	_, badFile := errors.AsType[*outbound.FileError](err)
 	cause := context.Cause(ctx)
 	timedOut := errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, worker.ErrTimeout)
 	switch {
@@ -59,11 +56,19 @@ func observeError(ctx context.Context, err error, connecting bool) observation {
 		return observation{kind: unreachable, text: "timed out while connecting"}
 	case cause != nil:
 		return observation{kind: inconclusive}
-	case connecting, errors.As(err, &file),
-		// TLS 1.3 rejects a client certificate after the client's handshake. crypto/tls exposes an
-		// alert only as text.
-		errors.As(err, &op) && op.Op == "remote error" && (strings.Contains(op.Err.Error(), "certificate") || strings.Contains(op.Err.Error(), "handshake")):
+	case connecting, badFile, rejectsCertificate(err):
 		return observation{kind: unreachable, text: err.Error()}
 	}
 	return observation{kind: failing, text: err.Error()}
+}
+
+// rejectsCertificate reports whether the endpoint has rejected the client certificate, which TLS 1.3
+// does after the client's handshake. crypto/tls exposes an alert only as text.
+func rejectsCertificate(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	if !ok || op.Op != "remote error" {
+		return false
+	}
+	alert := op.Err.Error()
+	return strings.Contains(alert, "certificate") || strings.Contains(alert, "handshake")
 }

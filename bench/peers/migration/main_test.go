@@ -66,8 +66,8 @@ func run(t *testing.T, s *clienttest.Server, args ...string) (code int, stdout, 
 	var out, errOut bytes.Buffer
 	cmd := command(t, s, args...)
 	cmd.Stdout, cmd.Stderr = &out, &errOut
-	var exit *exec.ExitError
-	if err := cmd.Run(); err != nil && !errors.As(err, &exit) {
+	err := cmd.Run()
+	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
 		t.Fatal(err)
 	}
 	return cmd.ProcessState.ExitCode(), strings.Join(strings.Fields(out.String()), ""), errOut.String()

@@ -33,8 +33,8 @@ func TestInstallKeysResumesInterruptedRun(t *testing.T) {
 		t.Fatal(resumed, err)
 	}
 	check("first")
-	var refused *cli.ExitError
-	if _, err := installKeys(dir, keys("second")); !errors.As(err, &refused) || refused.Code != cli.ExitRefused {
+	_, err := installKeys(dir, keys("second"))
+	if refused, ok := errors.AsType[*cli.ExitError](err); !ok || refused.Code != cli.ExitRefused {
 		t.Errorf("existing keys: got %v, want ExitRefused", err)
 	}
 	check("first")

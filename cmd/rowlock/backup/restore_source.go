@@ -233,7 +233,7 @@ func (f *restoreSourceFlags) replayPastDamage(ctx context.Context, c raftfsm.Rep
 // needsEarlierBackup reports whether a replay failed because of its full backup. An intact archive
 // can still hold a damaged state.
 func needsEarlierBackup(err error) bool {
-	if !errors.As(err, new(*raftfsm.FullBackupError)) {
+	if _, ok := errors.AsType[*raftfsm.FullBackupError](err); !ok {
 		return false
 	}
 	badState := errors.Is(err, store.ErrCorrupt) || errors.Is(err, raftfsm.ErrReplay)
@@ -245,7 +245,7 @@ func needsEarlierBackup(err error) bool {
 func (f *restoreSourceFlags) replay(ctx context.Context, c raftfsm.ReplayConfig) (made raftfsm.Replayed, err error) {
 	if f.setAside == "" {
 		made, err = raftfsm.Replay(ctx, c)
-		if panicked := (*setaside.PanicError)(nil); errors.As(err, &panicked) {
+		if panicked, ok := errors.AsType[*setaside.PanicError](err); ok {
 			err = fmt.Errorf("%w: use the version that wrote the archive, stop before the entry with --to-index %d, "+
 				"or omit the command with 'backup restore --set-aside FILE'", panicked, panicked.Index-1)
 		}

@@ -130,8 +130,8 @@ func (f *tlsFlags) diagnose(ctx context.Context, addr string) string {
 	}
 	if f.cert == "" {
 		_ = conn.SetReadDeadline(time.Now().Add(time.Second))
-		var alert tls.AlertError
-		if _, err := conn.Read(make([]byte, 1)); errors.As(err, &alert) || strings.Contains(fmt.Sprint(err), "certificate required") {
+		_, err := conn.Read(make([]byte, 1))
+		if _, alert := errors.AsType[tls.AlertError](err); alert || strings.Contains(fmt.Sprint(err), "certificate required") {
 			return fmt.Sprintf("the server at %s requires a client certificate: pass --tls-cert and --tls-key", addr)
 		}
 	}

@@ -42,15 +42,16 @@ func Exitf(code int, format string, args ...any) error {
 
 // Explain returns the exit code and the message for an error.
 func Explain(ctx context.Context, err error) (code int, text string) {
-	var usage *UsageError
-	var exit *ExitError
-	var refusal *client.Error
-	text = err.Error()
-	switch {
-	case errors.As(err, &usage):
+	if usage, ok := errors.AsType[*UsageError](err); ok {
 		return ExitUsage, usage.text
-	case errors.As(err, &exit):
+	}
+	if exit, ok := errors.AsType[*ExitError](err); ok {
 		return exit.Code, exit.Text
+	}
+
+	text = err.Error()
+	refusal, refused := errors.AsType[*client.Error](err)
+	switch {
 	case ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, client.ErrUnknownOutcome)):
 		return ExitFailed, "interrupted"
 	case errors.Is(err, client.ErrInvalid), errors.Is(err, bucket.ErrAddress):
@@ -62,7 +63,7 @@ func Explain(ctx context.Context, err error) (code int, text string) {
 		errors.Is(err, bucket.ErrRefused), errors.Is(err, client.ErrPositionLost), errors.Is(err, store.ErrLocked), errors.Is(err, identity.ErrOtherNode),
 		errors.Is(err, offline.ErrUnfinished), errors.Is(err, client.ErrNoMemory):
 		return ExitRefused, text
-	case errors.As(err, &refusal) && refusal.Code == codes.Unimplemented:
+	case refused && refusal.Code == codes.Unimplemented:
 		return ExitFailed, "the server does not support this request: upgrade it to this program's version (" + text + ")"
 	case errors.Is(err, client.ErrUnavailable), errors.Is(err, client.ErrUnknownOutcome), errors.Is(err, context.DeadlineExceeded):
 		return ExitUnavailable, text

@@ -92,8 +92,7 @@ func (p *Program) TaskIDs(args []string) ([]string, error) {
 			ids = append(ids, id)
 			return nil
 		})
-		var line *input.LineError
-		if errors.As(err, &line) {
+		if line, ok := errors.AsType[*input.LineError](err); ok {
 			return nil, Usagef("stdin, %s", line)
 		}
 		if err != nil {

@@ -68,8 +68,8 @@ func TestListStopsAtTimeout(t *testing.T) {
 		if n := strings.Count(out, "found"); n != c.found || json.Valid([]byte(out)) == c.over {
 			t.Errorf("%v: printed %d, want %d, as a whole array unless it timed out: %s", c.args, n, c.found, out)
 		}
-		var exit *ExitError
-		if over := errors.As(err, &exit) && exit.Code == ExitUnavailable; over != c.over || over && !strings.Contains(exit.Text, "30000 tasks were scanned; to continue, repeat the command with --cursor more") {
+		exit, ok := errors.AsType[*ExitError](err)
+		if over := ok && exit.Code == ExitUnavailable; over != c.over || over && !strings.Contains(exit.Text, "30000 tasks were scanned; to continue, repeat the command with --cursor more") {
 			t.Errorf("%v: %v", c.args, err)
 		}
 	}

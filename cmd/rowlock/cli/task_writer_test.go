@@ -85,8 +85,8 @@ func TestTaskWriterLocksAndCleansUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var refused *ExitError
-	if _, err := OpenTaskWriter(io.Discard, path, 0); !errors.As(err, &refused) || refused.Code != ExitRefused {
+	_, err = OpenTaskWriter(io.Discard, path, 0)
+	if refused, ok := errors.AsType[*ExitError](err); !ok || refused.Code != ExitRefused {
 		t.Errorf("second writer: got %v, want ExitRefused", err)
 	}
 	if err := l.End(errors.New("no space left")); err != nil {

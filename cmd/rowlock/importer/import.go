@@ -139,12 +139,10 @@ func readRows(ctx context.Context, dsn string, s *importer.Postgres) (*taskfile.
 	}
 	defer cli.ClosePostgres(ctx, db)
 	file, rows, err := s.Tasks(ctx, db)
-	var stall *outbound.StallError
-	if errors.As(err, &stall) {
+	if stall, ok := errors.AsType[*outbound.StallError](err); ok {
 		return nil, 0, cli.Exitf(cli.ExitUnavailable, "the database sent no row for %s (--db-timeout); nothing was enqueued", stall.After)
 	}
-	var refusal *pgconn.PgError
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return nil, 0, cli.Exitf(cli.ExitRefused, "the database rejected the query: %s%s", refusal.Message, s.Position(refusal))
 	}
 	if err != nil {

@@ -90,7 +90,7 @@ func atMember(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, m 
 		return fn(ctx, m.id, rowlockv1.NewMaintenanceServiceClient(c.Conn()))
 	}
 	other, err := flags.Only(ctx, m.addr)
-	if exit := (*cli.ExitError)(nil); errors.As(err, &exit) && exit.Code == cli.ExitUnavailable {
+	if exit, ok := errors.AsType[*cli.ExitError](err); ok && exit.Code == cli.ExitUnavailable {
 		// Through a forwarded port, only the member at --addr is reachable, and not at the address
 		// that it advertises.
 		status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})

@@ -23,7 +23,7 @@ func explainUnknown(err error) error {
 	if !ok {
 		return err
 	}
-	if !errors.As(err, new(*fields.Error)) { // not in a nested object
+	if _, nested := errors.AsType[*fields.Error](err); !nested {
 		unknown.Known = scheduleFields
 	}
 	if unknown.Name == "cron" { // the name of the flag

@@ -147,13 +147,13 @@ func (s *serveFlags) check() error {
 
 // serveError adds advice to an error from starting or running a member.
 func serveError(flags *serveFlags, err error) error {
-	var busy *net.OpError
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
-	case errors.Is(err, server.ErrAuthRequired), errors.Is(err, server.ErrJoinRequiresToken):
+	}
+	if errors.Is(err, server.ErrAuthRequired) || errors.Is(err, server.ErrJoinRequiresToken) {
 		return flags.authRequiredError(err)
-	case errors.As(err, &busy) && busy.Op == "listen":
+	}
+	if busy, ok := errors.AsType[*net.OpError](err); ok && busy.Op == "listen" {
 		for _, l := range flags.listeners() {
 			if busy.Addr != nil && l.addr == busy.Addr.String() {
 				return listenError(l, busy)

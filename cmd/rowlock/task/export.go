@@ -117,9 +117,9 @@ func (e *export) write(ctx context.Context, c *cli.Connection, page []*rowlockv1
 // withResumeHint keeps the unfinished file and adds the cursor for resuming to err. It returns err
 // unchanged if it is a write or usage error, or if the export has made no progress.
 func (e *export) withResumeHint(ctx context.Context, err error) error {
-	var writing *cli.WriteError
+	_, writing := errors.AsType[*cli.WriteError](err)
 	code, text := cli.Explain(ctx, err)
-	if errors.As(err, &writing) || code == cli.ExitUsage || (e.lines.Count == 0 && e.cursor == "") {
+	if writing || code == cli.ExitUsage || (e.lines.Count == 0 && e.cursor == "") {
 		return err
 	}
 	e.lines.Keep = true

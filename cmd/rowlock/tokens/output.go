@@ -121,8 +121,8 @@ func (o *tokenOutput) generate(p *cli.Program, register registerFunc) (created, 
 // not: it is also the response to a retry after the first attempt has rotated the caller's own
 // token.
 func rejected(err error) bool {
-	var response *client.Error
-	if !errors.As(err, &response) {
+	response, ok := errors.AsType[*client.Error](err)
+	if !ok {
 		return false
 	}
 	switch response.Code {

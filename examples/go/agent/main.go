@@ -63,9 +63,9 @@ func answer(ctx context.Context, turn int, city string) error {
 		return err
 	}
 	err = bookIfApproved(ctx, turn, room)
-	var failed *steps.StepFailedError
+	_, failed := errors.AsType[*steps.StepFailedError](err)
 	switch {
-	case errors.Is(err, errRejected), errors.Is(err, steps.ErrSignalTimeout), errors.As(err, &failed):
+	case errors.Is(err, errRejected), errors.Is(err, steps.ErrSignalTimeout), failed:
 		return callHotel(ctx, "release", room)
 	case errors.Is(err, steps.ErrTaskCancelled):
 		if err := callHotel(ctx, "release", room); err != nil {

@@ -33,8 +33,8 @@ func TestReaderWithoutTheKeyCannotDecodeThePayload(t *testing.T) {
 	defer stranger.Close()
 	task, err := stranger.Get(t.Context(), receipt.ID)
 	fixture.Check(t, err)
-	var missing *keyring.MissingKeyError
-	if err := task.DecodeArgs(new(string)); !errors.As(err, &missing) {
+	err = task.DecodeArgs(new(string))
+	if _, ok := errors.AsType[*keyring.MissingKeyError](err); !ok {
 		t.Errorf("got %v, want a MissingKeyError", err)
 	}
 }

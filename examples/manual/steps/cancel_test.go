@@ -18,8 +18,8 @@ func purchase(ctx context.Context, _ *worker.Task[Order]) error {
 	if err == nil {
 		err = steps.Exec(ctx, "ship", ship, steps.MaxAttempts(5))
 	}
-	var failed *steps.StepFailedError
-	if errors.As(err, &failed) || errors.Is(err, steps.ErrTaskCancelled) {
+	_, failed := errors.AsType[*steps.StepFailedError](err)
+	if failed || errors.Is(err, steps.ErrTaskCancelled) {
 		undo := func() error { return steps.Exec(ctx, "refund", refund) }
 		if err := steps.Shield(ctx, undo); err != nil {
 			return err

@@ -40,8 +40,8 @@ func Connect[T any](ctx context.Context, service string, dial func() (T, error))
 }
 
 func isNetworkError(err error) bool {
-	var op *net.OpError
-	var dns *net.DNSError
-	return errors.As(err, &op) || (errors.As(err, &dns) && !dns.IsNotFound) ||
+	_, isOp := errors.AsType[*net.OpError](err)
+	dns, isDNS := errors.AsType[*net.DNSError](err)
+	return isOp || (isDNS && !dns.IsNotFound) ||
 		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }

@@ -171,8 +171,7 @@ func parseHeader(text string) (http.Header, error) {
 // WithoutURL returns the cause of an HTTP client's error. The error itself quotes the URL, which
 // may contain a secret.
 func WithoutURL(err error) error {
-	var failed *url.Error
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*url.Error](err); ok {
 		return failed.Err
 	}
 	return err

@@ -157,7 +157,8 @@ func TestClientCertificateIsRotated(t *testing.T) {
 	c := Credentials{CA: putPEM("CERTIFICATE", server.Certificate().Raw, "ca")}
 	c.Cert, c.Key = filepath.Join(dir, "cert"), filepath.Join(dir, "key")
 	client := &http.Client{Transport: c.Transport(Config{KeepAlive: true})}
-	if _, err := client.Get(server.URL); !errors.As(err, new(*FileError)) {
+	_, err := client.Get(server.URL)
+	if _, ok := errors.AsType[*FileError](err); !ok {
 		t.Errorf("without the files: got %v, want a FileError", err)
 	}
 	for _, serial := range []int64{1, 2} {

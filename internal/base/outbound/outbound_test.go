@@ -66,8 +66,7 @@ func TestStallsAreAbortedAndLogged(t *testing.T) {
 			var log bytes.Buffer
 			outage := &Outage{Logger: slog.New(slog.NewTextHandler(&log, nil)), Service: "store"}
 			_, err := send(t, overPipe(Config{StallTimeout: time.Minute, Outage: outage}, c.peer), "http://localhost", c.body)
-			var stall *StallError
-			if !errors.As(err, &stall) || !strings.Contains(log.String(), "no response for 1m0s") {
+			if _, ok := errors.AsType[*StallError](err); !ok || !strings.Contains(log.String(), "no response for 1m0s") {
 				t.Errorf("%s: %v, logged %q", name, err, &log)
 			}
 		})

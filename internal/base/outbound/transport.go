@@ -185,8 +185,7 @@ func (b *responseBody) Read(p []byte) (int, error) {
 	b.watchdog.Reset()
 	n, err := b.ReadCloser.Read(p)
 	b.watchdog.Pause()
-	var stall *StallError
-	if !errors.Is(err, io.EOF) && errors.As(b.watchdog.Explain(err), &stall) {
+	if stall, ok := errors.AsType[*StallError](b.watchdog.Explain(err)); ok && !errors.Is(err, io.EOF) {
 		b.outage.Record(start, stall)
 		return n, stall
 	}

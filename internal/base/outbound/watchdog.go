@@ -61,8 +61,10 @@ func (w *Watchdog) Close() {
 // Explain replaces an operation's error with a StallError if the watchdog has cancelled the
 // operation.
 func (w *Watchdog) Explain(err error) error {
-	var stall *StallError
-	if err != nil && errors.As(context.Cause(w.ctx), &stall) {
+	if err == nil {
+		return nil
+	}
+	if stall, ok := errors.AsType[*StallError](context.Cause(w.ctx)); ok {
 		return stall
 	}
 	return err

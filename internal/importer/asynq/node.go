@@ -78,8 +78,8 @@ func (r *Redis) dialNode(ctx context.Context, address string) (redis.Conn, error
 // movedTo returns the address in a redirect such as "MOVED 3999 10.0.0.7:6379". Redis may omit the
 // host, and writes IPv6 addresses without brackets.
 func movedTo(err error) (address string, moved bool) {
-	var redisErr redis.Error
-	if !errors.As(err, &redisErr) || !strings.HasPrefix(string(redisErr), "MOVED ") {
+	redisErr, ok := errors.AsType[redis.Error](err)
+	if !ok || !strings.HasPrefix(string(redisErr), "MOVED ") {
 		return "", false
 	}
 	address = string(redisErr)[strings.LastIndexByte(string(redisErr), ' ')+1:]
@@ -93,8 +93,8 @@ func movedTo(err error) (address string, moved bool) {
 // explainError adds advice to the errors caused by a cluster migration, a read-only replica or a
 // Sentinel.
 func explainError(ctx context.Context, conn redis.Conn, err error) error {
-	var redisErr redis.Error
-	if !errors.As(err, &redisErr) {
+	redisErr, ok := errors.AsType[redis.Error](err)
+	if !ok {
 		return err
 	}
 	code, _, _ := strings.Cut(string(redisErr), " ")

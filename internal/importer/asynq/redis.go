@@ -100,8 +100,7 @@ func (r *Redis) Close() error {
 func (r *Redis) Queues(ctx context.Context, wanted []string) ([]string, error) {
 	const all = "asynq:queues"
 	conn, err := r.node(ctx, all)
-	var unreachable *unreachableNodeError
-	if errors.As(err, &unreachable) && len(wanted) > 0 {
+	if _, ok := errors.AsType[*unreachableNodeError](err); ok && len(wanted) > 0 {
 		return wanted, nil // The names cannot be checked, but the queues' own nodes may be reachable.
 	}
 	if err != nil {

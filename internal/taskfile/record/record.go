@@ -52,11 +52,10 @@ func parseRecord(text []byte) (*rowlockv1.Task, error) {
 
 // recordError rewrites an encoding/json error in terms of the file format instead of Go types.
 func recordError(err error) error {
-	var kind *json.UnmarshalTypeError
-	switch {
-	case errors.As(err, &kind) && kind.Field == "":
-		return fmt.Errorf("want a JSON object, got %s", kind.Value)
-	case errors.As(err, &kind):
+	if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		if kind.Field == "" {
+			return fmt.Errorf("want a JSON object, got %s", kind.Value)
+		}
 		return fmt.Errorf("%s can't be a %s", kind.Field, kind.Value)
 	}
 	text := strings.TrimPrefix(err.Error(), "json: ")

@@ -99,8 +99,8 @@ func (p *Process) Wait(ctx context.Context) (int, error) {
 	case <-ctx.Done():
 		return 0, fmt.Errorf("%w; its output so far:\n%s", context.Cause(ctx), p.Stderr)
 	}
-	var exit *exec.ExitError
-	if p.err != nil && !errors.As(p.err, &exit) && !errors.Is(p.err, exec.ErrWaitDelay) {
+	_, exited := errors.AsType[*exec.ExitError](p.err)
+	if p.err != nil && !exited && !errors.Is(p.err, exec.ErrWaitDelay) {
 		return 0, p.err
 	}
 	return p.command.ProcessState.ExitCode(), nil

@@ -93,12 +93,14 @@ func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.
 		return err
 	}
 
-	if err := r.ParseForm(); errors.As(err, new(*http.MaxBytesError)) {
+	err := r.ParseForm()
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return errFormTooLarge
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
-	_, err := parseQuery(request, r.Form, inPath)
+	_, err = parseQuery(request, r.Form, inPath)
 	return err
 }
 

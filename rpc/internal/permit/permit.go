@@ -96,11 +96,8 @@ func From(ctx context.Context) *Permit {
 
 // IsDenial reports whether err says that the caller lacks a right.
 func IsDenial(err error) bool {
-	if err == nil {
-		return false
-	}
-	var f *fault.Error
-	return errors.As(err, &f) && f.Reason == "denied"
+	f, ok := errors.AsType[*fault.Error](err)
+	return ok && f.Reason == "denied"
 }
 
 // decide records the outcome of a check. A denial is final, even if the handler ignores it.

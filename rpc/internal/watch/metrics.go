@@ -48,8 +48,7 @@ func (m *Metrics) Collectors() []prometheus.Collector {
 
 // countClosed counts a stream if this member, rather than the client, ended it.
 func (m *Metrics) countClosed(err error) {
-	var own *fault.Error
-	if errors.As(err, &own) && !errors.Is(err, context.Canceled) {
+	if own, ok := errors.AsType[*fault.Error](err); ok && !errors.Is(err, context.Canceled) {
 		m.closed.WithLabelValues(own.Reason).Inc()
 	}
 }

@@ -128,8 +128,9 @@ func resultOf(id string, err error) result {
 		return result{ID: id}
 	}
 	r := result{Error: "other", Message: err.Error()}
-	switch partial := (*client.PartialError)(nil); {
-	case errors.As(err, &partial):
+	_, partial := errors.AsType[*client.PartialError](err)
+	switch {
+	case partial:
 		r.Error = "partial"
 	case errors.Is(err, client.ErrUnknownOutcome):
 		r.Error = "unknown_outcome"

@@ -113,8 +113,7 @@ func (s *shell) run(text string, own bool) (output string, code int, err error) 
 	var b bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &b, &b
 	err = runSession(cmd)
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return s.deployment.real.Replace(b.String()), exit.ExitCode(), nil
 	}
 	return s.deployment.real.Replace(b.String()), 0, err

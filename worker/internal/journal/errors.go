@@ -83,8 +83,8 @@ func permanentf(format string, args ...any) error {
 
 // IsPermanent reports whether err wraps an error of this package that every retry would get too.
 func IsPermanent(err error) bool {
-	var permanent *permanentError
-	return errors.As(err, &permanent)
+	_, ok := errors.AsType[*permanentError](err)
+	return ok
 }
 
 // Pauses reports whether the error of an operation ends the attempt without failing it, so that the

@@ -174,8 +174,7 @@ func (r *Remote) complete(batch []queued, results []*pb.JournalWriteResult, err 
 }
 
 func reasonOf(err error) string {
-	var refusal *client.Error
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*client.Error](err); ok {
 		return refusal.Reason
 	}
 	return ""

@@ -8,8 +8,12 @@ import (
 // isSnooze reports whether err asks for a snooze of the task.
 func isSnooze(err error) bool {
 	defer func() { _ = recover() }() // the error's methods are the program's code
-	var snooze interface{ Snoozes() }
-	return errors.As(err, &snooze)
+	type snoozeError interface {
+		error
+		Snoozes()
+	}
+	_, ok := errors.AsType[snoozeError](err)
+	return ok
 }
 
 // setSnoozed notes whether the last call of a step has returned a snooze.

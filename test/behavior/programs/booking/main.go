@@ -62,7 +62,7 @@ func book(ctx context.Context, t *worker.Task[booking]) error {
 		return err
 	}
 	amount, err := steps.Run(ctx, "charge", t.Args.charge)
-	if e := new(steps.StepFailedError); errors.As(err, &e) && t.Args.Outcome == "replay" {
+	if e, ok := errors.AsType[*steps.StepFailedError](err); ok && t.Args.Outcome == "replay" {
 		var runs int
 		if runs, err = note("replay.seen", fmt.Sprint([]string{seat, e.Name, e.Type, e.Message, e.Code, e.Details})); runs == 1 {
 			return errors.New("failed after the steps")
