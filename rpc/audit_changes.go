@@ -11,6 +11,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/internal/changes"
 	"github.com/rowlock/rowlock/rpc/internal/queues"
+	"github.com/rowlock/rowlock/rpc/internal/schedules"
+	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -51,7 +53,7 @@ func describeCommand(m *task.Machine, command task.Command, note *node.Descripti
 
 	case *task.PutSchedule:
 		before = storedScheduleSettings(m, c.Name)
-		next := preview(c)
+		next := schedules.Preview(c)
 		stored, _ := m.Schedule(c.Name)
 		next.Paused = next.Paused || stored.Paused // a paused schedule stays paused
 		after = scheduleSettings(next)
@@ -176,7 +178,7 @@ func holdSettings(m *task.Machine, c *task.HoldTasks) (before, after changes.Set
 func heldUntil(until task.Time) changes.Settings {
 	end := "lifted"
 	if until != 0 {
-		end = formatTick(until)
+		end = message.FormatTime(until)
 	}
 	settings := changes.Settings{}
 	settings.Show("hold", "until "+end)
@@ -193,7 +195,7 @@ func storedScheduleSettings(m *task.Machine, name string) changes.Settings {
 
 // scheduleSettings returns a schedule's definition, without its progress.
 func scheduleSettings(schedule *task.Schedule) changes.Settings {
-	view := viewSchedule(&task.Schedule{
+	view := schedules.View(&task.Schedule{
 		Spec:     schedule.Spec,
 		Policy:   schedule.Policy,
 		Template: schedule.Template,

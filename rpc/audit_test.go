@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -135,22 +134,11 @@ func TestAuditOfFinishedTasks(t *testing.T) {
 	})
 }
 
-// auditCounts returns the changes and errors of the audit records for an action.
-func (m *member) auditCounts(action string) (counts []string) {
-	m.T.Helper()
-	list, err := pb.NewAccessServiceClient(m.Conn).ListAudit(m.Ctx(), &pb.ListAuditRequest{Action: action, After: new(uint64)})
-	m.Check(err)
-	for _, r := range list.GetRecords() {
-		counts = append(counts, cmp.Or(r.GetError(), fmt.Sprint(r.GetChanged())))
-	}
-	return counts
-}
-
 func TestAuditCountsBulkChanges(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		expect := func(action string, want ...string) {
 			t.Helper()
-			if got := m.auditCounts(action); !slices.Equal(got, want) {
+			if got := m.AuditCounts(action); !slices.Equal(got, want) {
 				t.Errorf("%s: the audit log counts %q, want %q", action, got, want)
 			}
 		}

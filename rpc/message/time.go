@@ -50,3 +50,6 @@ func ClampTime(t time.Time) time.Time {
 
 // Seconds converts a task.Duration to seconds, between 0 and 100 years.
 func Seconds(d task.Duration) float64 { return float64(min(max(d, 0), maxDuration)) / 1e6 }
+
+// FormatTime formats a task.Time for a message, in UTC and to the second.
+func FormatTime(t task.Time) string { return time.UnixMicro(t).UTC().Format(time.RFC3339) }

@@ -189,3 +189,8 @@ func OnceMore(err error, idempotent bool) error {
 	}
 	return err
 }
+
+// MaxRounds limits how many times a command is proposed when the state that it was built from
+// keeps changing, for example because parents finish. Usually the second round succeeds. Each
+// further one means that the state has changed again between a read and the proposal.
+const MaxRounds = 4

@@ -289,3 +289,21 @@ func TestDeleteQueueWaitsForItsPurge(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletingAQueueNamesItsSchedules(t *testing.T) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
+		for i := range 101 { // more than a page
+			m.PutManual(fmt.Sprintf("s%03d", i), &pb.NewTask{Queue: "many"})
+		}
+		batch := &pb.ScheduledBatch{Tasks: rpctest.Some(1, "other"), OnSuccess: &pb.NewTask{Queue: "callback"}}
+		m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{Name: "z", Spec: rpctest.OnceADay(), Batch: batch}))
+		for queue, want := range map[string]string{"many": "s009 and 91 more)", "callback": "1 schedule (z)", "unused": ""} {
+			m.Delete(m.Enqueue(&pb.NewTask{Queue: queue})[0])
+			resp, err := m.Queues.DeleteQueue(m.Ctx(), &pb.DeleteQueueRequest{Name: queue})
+			m.Check(err)
+			if !strings.Contains(resp.GetWarning(), want) || (resp.Warning == nil) != (want == "") {
+				t.Errorf("%s: got %v, want %q", queue, resp, want)
+			}
+		}
+	})
+}

@@ -1,7 +1,9 @@
 package rpctest
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"testing"
@@ -122,3 +124,14 @@ func (RawCodec) Name() string { return "proto" }
 
 // ReasonOf returns the reason in an error's status.
 func ReasonOf(err error) string { return fault.Reason(status.Convert(err)) }
+
+// AuditCounts returns the changes and errors of the audit records for an action.
+func (m *Member) AuditCounts(action string) (counts []string) {
+	m.T.Helper()
+	list, err := pb.NewAccessServiceClient(m.Conn).ListAudit(m.Ctx(), &pb.ListAuditRequest{Action: action, After: new(uint64)})
+	m.Check(err)
+	for _, r := range list.GetRecords() {
+		counts = append(counts, cmp.Or(r.GetError(), fmt.Sprint(r.GetChanged())))
+	}
+	return counts
+}

@@ -1,4 +1,4 @@
-package rpc
+package schedules
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ const (
 )
 
 // BackfillSchedule creates the runs of past ticks.
-func (s *scheduleService) BackfillSchedule(ctx context.Context, req *pb.BackfillScheduleRequest) (*pb.BackfillScheduleResponse, error) {
+func (s *Service) BackfillSchedule(ctx context.Context, req *pb.BackfillScheduleRequest) (*pb.BackfillScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (s *scheduleService) BackfillSchedule(ctx context.Context, req *pb.Backfill
 
 // tryBackfill plans a backfill and proposes it. It returns task.ResolveAgain if another backfill
 // came between the two.
-func (s *scheduleService) tryBackfill(ctx context.Context, req *pb.BackfillScheduleRequest) (*pb.BackfillScheduleResponse, error) {
+func (s *Service) tryBackfill(ctx context.Context, req *pb.BackfillScheduleRequest) (*pb.BackfillScheduleResponse, error) {
 	now, err := s.tickSearchStart(ctx)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (s *scheduleService) tryBackfill(ctx context.Context, req *pb.BackfillSched
 
 // readBackfillPlan also reports whether the request has already been applied. Its own ticks may
 // then have displaced others from the history.
-func (s *scheduleService) readBackfillPlan(
+func (s *Service) readBackfillPlan(
 	ctx context.Context, req *pb.BackfillScheduleRequest, nominals []task.Time, now task.Time,
 ) (plan *backfillPlan, isRetry bool, err error) {
 	request := &task.Request{ID: req.GetRequestId(), Command: &task.BackfillSchedule{Name: req.GetName()}}

@@ -1,4 +1,4 @@
-package rpc
+package schedules_test
 
 import (
 	"fmt"
@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 func TestDeadLettersAreGroupedBySchedule(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		session := m.Session("q")
 		for _, name := range []string{"backup", "report"} {
 			m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
@@ -44,7 +45,7 @@ func TestDeadLettersAreGroupedBySchedule(t *testing.T) {
 }
 
 func TestOneOutageIsOneGroupThatNamesItsSchedules(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		session := m.Session("q")
 		fail := func(name string) {
 			m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
@@ -86,7 +87,7 @@ func TestEffectiveDeadlineDecidesTheVerdict(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			rpctest.Simulate(t, func(t *testing.T) {
 				var apiClock rpctest.SkewedClock
-				m := start(t, rpctest.WithClock(&apiClock))
+				m := servertest.Start(t, rpctest.WithClock(&apiClock))
 				put, err := m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
 					Name: "job", Spec: &pb.ScheduleSpec{Expression: test.expression}, Task: &pb.NewTask{Queue: "q"}, DeadlineSeconds: test.declared,
 				})

@@ -1,4 +1,4 @@
-package rpc
+package schedules_test
 
 import (
 	"strings"
@@ -10,11 +10,13 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 func TestUnchangedScheduleWritesNothing(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		spec := &pb.ScheduleSpec{Expression: "@every 1m", EndAt: timestamppb.New(time.Now().Add(90 * time.Second))}
 		template := &pb.NewTask{Queue: "q", Ref: "a", Labels: map[string]string{"a": "1", "b": "2", "c": "3"}}
 		declared := []*pb.PutScheduleRequest{
@@ -27,7 +29,7 @@ func TestUnchangedScheduleWritesNothing(t *testing.T) {
 		}
 		for _, wait := range []time.Duration{0, 5 * time.Minute} { // before and after the end
 			time.Sleep(wait)
-			audited := len(m.auditCounts("put schedule"))
+			audited := len(m.AuditCounts("put schedule"))
 			for _, req := range declared {
 				req.RequestId = req.GetName() + wait.String()
 				out, err := m.Schedules().PutSchedule(m.Ctx(), req)
@@ -35,7 +37,7 @@ func TestUnchangedScheduleWritesNothing(t *testing.T) {
 					t.Errorf("%s after %v: got revision %d and %v, want revision 1", req.GetName(), wait, out.GetSchedule().GetRevision(), err)
 				}
 			}
-			if got, ids := len(m.auditCounts("put schedule")), m.StoredRequestIDs(); got != audited || audited == 0 || ids != 0 {
+			if got, ids := len(m.AuditCounts("put schedule")), m.StoredRequestIDs(); got != audited || audited == 0 || ids != 0 {
 				t.Errorf("after %v: got %d audit records and %d request IDs, want %d and none", wait, got, ids, audited)
 			}
 		}
@@ -43,7 +45,7 @@ func TestUnchangedScheduleWritesNothing(t *testing.T) {
 }
 
 func TestEveryChangeOfAScheduleIsStored(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		req := &pb.PutScheduleRequest{Name: "s"}
 		for i, change := range []*pb.PutScheduleRequest{
 			{Spec: &pb.ScheduleSpec{Expression: "@daily"}, Task: &pb.NewTask{Queue: "q"}},
@@ -63,7 +65,7 @@ func TestEveryChangeOfAScheduleIsStored(t *testing.T) {
 }
 
 func TestOnlyAnEndedScheduleThatIsMissingIsSkipped(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		in := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(time.Now().Add(d)) }
 		put := func(name string, spec *pb.ScheduleSpec, skip, dryRun bool) (*pb.PutScheduleResponse, error) {
 			return m.Schedules().PutSchedule(m.Ctx(),
@@ -73,7 +75,7 @@ func TestOnlyAnEndedScheduleThatIsMissingIsSkipped(t *testing.T) {
 		m.Must(put("stored", ended, true, false))
 		m.Must(put("firing", &pb.ScheduleSpec{Expression: "@daily"}, true, false))
 		time.Sleep(5 * time.Minute)
-		audited := len(m.auditCounts("put schedule"))
+		audited := len(m.AuditCounts("put schedule"))
 		for _, tt := range []struct {
 			name             string
 			spec             *pb.ScheduleSpec
@@ -97,7 +99,7 @@ func TestOnlyAnEndedScheduleThatIsMissingIsSkipped(t *testing.T) {
 					t.Errorf("%s: got %v, want the advice to delete only for a schedule that exists", tt.name, err)
 				}
 			}
-			if tt.skipped && len(m.auditCounts("put schedule")) != audited {
+			if tt.skipped && len(m.AuditCounts("put schedule")) != audited {
 				t.Errorf("%s: a skipped schedule has an audit record", tt.name)
 			}
 		}

@@ -1,4 +1,4 @@
-package rpc
+package schedules_test
 
 import (
 	"slices"
@@ -10,10 +10,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func (m *member) acknowledge(name string, seen *pb.ScheduleHealth) error {
+func acknowledge(m *rpctest.Member, name string, seen *pb.ScheduleHealth) error {
 	return second(m.Schedules().AcknowledgeSchedule(m.Ctx(), &pb.AcknowledgeScheduleRequest{
 		Name: name, SeenAt: seen.GetLatestProblemAt(), Reason: "known",
 	}))
@@ -22,7 +23,7 @@ func (m *member) acknowledge(name string, seen *pb.ScheduleHealth) error {
 func TestAcknowledgementLastsUntilTheNextFailure(t *testing.T) {
 	h, dir := rpctest.NewHook(t), t.TempDir()
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := startIn(t, dir, rpctest.WithTTL(24*time.Hour))
+		m := servertest.StartIn(t, dir, rpctest.WithTTL(24*time.Hour))
 		put := &pb.PutAlertRequest{Name: "a", Schedules: []string{"*"}, Format: "pagerduty", Url: h.URL + "?routing_key=k"}
 		m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), put))
 		m.PutManual("s", &pb.NewTask{Queue: "q"})
@@ -44,30 +45,30 @@ func TestAcknowledgementLastsUntilTheNextFailure(t *testing.T) {
 		fail()
 		seen := m.Health("s")
 		fail()
-		if err := m.acknowledge("s", seen); status.Code(err) != codes.FailedPrecondition {
+		if err := acknowledge(m, "s", seen); status.Code(err) != codes.FailedPrecondition {
 			t.Fatalf("after a failure that the operator has not seen: got %v, want FailedPrecondition", err)
 		}
 		expect("two failures", 1, trigger)
-		m.Check(m.acknowledge("s", m.Health("s")))
+		m.Check(acknowledge(m, "s", m.Health("s")))
 		fail()
 		expect("another failure before the next evaluation", 1, trigger)
-		m.Check(m.acknowledge("s", m.Health("s")))
+		m.Check(acknowledge(m, "s", m.Health("s")))
 		expect("an acknowledgement", 0, resolve)
 
 		m.PutManual("s", &pb.NewTask{Queue: "q", Kind: "changed"})
 		m.Stop()
-		m = startIn(t, dir, rpctest.WithTTL(24*time.Hour))
+		m = servertest.StartIn(t, dir, rpctest.WithTTL(24*time.Hour))
 		seen = m.HasHealth("s", "failing", "It was acknowledged (known).")
 		if !seen.GetUnhealthy() || seen.GetAcknowledgement().GetReason() != "known" {
 			t.Errorf("after a put and a restart: got %v, want an unhealthy schedule with its acknowledgement", seen)
 		}
-		m.Check(m.acknowledge("s", seen))
+		m.Check(acknowledge(m, "s", seen))
 		expect("a put, a restart and the same acknowledgement", 0)
 
 		m.Must(m.Tasks.RetryTasks(m.Ctx(), &pb.RetryTasksRequest{Ids: []string{seen.GetTaskId()}}))
 		m.Kill(m.LeaseNext(session), "boom")
 		expect("the retry of the dead letter fails", 1, trigger)
-		m.Check(m.acknowledge("s", m.Health("s")))
+		m.Check(acknowledge(m, "s", m.Health("s")))
 		m.Delete(seen.GetTaskId())
 		expect("the dead letter is deleted", 0, resolve)
 		m.Trigger("s")
@@ -81,7 +82,7 @@ func TestAcknowledgementLastsUntilTheNextFailure(t *testing.T) {
 // TestAcknowledgementDoesNotCoverLaterProblemsOfOlderRuns has a run that was fine when a newer run's failure was acknowledged.
 func TestAcknowledgementDoesNotCoverLaterProblemsOfOlderRuns(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, rpctest.WithTTL(time.Hour))
+		m := servertest.Start(t, rpctest.WithTTL(time.Hour))
 		for name, deadline := range map[string]float64{"late": 100, "stuck": 0} {
 			put := rpctest.Daily(name)
 			put.Task.Queue, put.Overlap, put.DeadlineSeconds = name, pb.Overlap_allow, deadline
@@ -92,14 +93,14 @@ func TestAcknowledgementDoesNotCoverLaterProblemsOfOlderRuns(t *testing.T) {
 			time.Sleep(70 * time.Second)
 			m.Trigger(name)
 			m.Kill(m.LeaseNext(session), "boom")
-			m.Check(m.acknowledge(name, m.Health(name)))
+			m.Check(acknowledge(m, name, m.Health(name)))
 			m.HasHealth(name, "failing", "acknowledged")
 			m.Must(m.Workers.CloseSession(m.Ctx(), &pb.CloseSessionRequest{SessionId: session}))
 			time.Sleep(65 * time.Second)
 			if h := m.HasHealth(name, "no_worker", ""); h.GetAcknowledgement() != nil {
 				t.Errorf("%s: got %v, want no acknowledgement", name, h)
 			}
-			m.Check(m.acknowledge(name, m.Health(name)))
+			m.Check(acknowledge(m, name, m.Health(name)))
 			time.Sleep(time.Minute)
 			m.HasHealth(name, "no_worker", "acknowledged")
 		}
@@ -110,7 +111,7 @@ func TestAcknowledgementDoesNotCoverLaterProblemsOfOlderRuns(t *testing.T) {
 func TestAcknowledgementCoversTheRetriesOfItsRun(t *testing.T) {
 	h, dir := rpctest.NewHook(t), t.TempDir()
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := startIn(t, dir, rpctest.WithTTL(24*time.Hour))
+		m := servertest.StartIn(t, dir, rpctest.WithTTL(24*time.Hour))
 		m.Must(pb.NewAlertServiceClient(m.Conn).PutAlert(m.Ctx(), &pb.PutAlertRequest{Name: "a", Schedules: []string{"*"}, Url: h.URL}))
 		put := rpctest.Daily("s")
 		put.Overlap, put.Task.Queue, put.Task.Backoff = pb.Overlap_allow, "q", &pb.Backoff{DelaysSeconds: []float64{20}}
@@ -134,15 +135,15 @@ func TestAcknowledgementCoversTheRetriesOfItsRun(t *testing.T) {
 		m.Trigger("s")
 		retry(5)
 		expect("five failures", "Rowlock alert a fires:")
-		m.Check(m.acknowledge("s", m.Health("s")))
+		m.Check(acknowledge(m, "s", m.Health("s")))
 		expect("an acknowledgement", acknowledged)
 		m.Stop()
-		m = startIn(t, dir, rpctest.WithTTL(24*time.Hour))
+		m = servertest.StartIn(t, dir, rpctest.WithTTL(24*time.Hour))
 		retry(15)
 		expect("a restart and more failures than a task records", "")
 		m.Kill(m.LeaseNext(session), "the vendor is down")
 		expect("the dead letter", "Rowlock alert a fires:")
-		m.Check(m.acknowledge("s", m.Health("s")))
+		m.Check(acknowledge(m, "s", m.Health("s")))
 		expect("another acknowledgement", acknowledged)
 		m.FailWith(older, "the disk is full")
 		retry(1)
@@ -153,7 +154,7 @@ func TestAcknowledgementCoversTheRetriesOfItsRun(t *testing.T) {
 // TestAcknowledgedRunHasADeadlinePerAttempt has default retries, and other tasks that succeed in the same queue.
 func TestAcknowledgedRunHasADeadlinePerAttempt(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, rpctest.WithTTL(time.Hour))
+		m := servertest.Start(t, rpctest.WithTTL(time.Hour))
 		put := &pb.PutScheduleRequest{Name: "s", Spec: &pb.ScheduleSpec{Expression: "@every 25s"}, Task: &pb.NewTask{Queue: "q"}}
 		m.Must(m.Schedules().PutSchedule(m.Ctx(), put))
 		session := m.Session("q")
@@ -177,7 +178,7 @@ func TestAcknowledgedRunHasADeadlinePerAttempt(t *testing.T) {
 		}
 		failUntil(30 * time.Second)
 		time.Sleep(70*time.Second - time.Since(created))
-		m.Check(m.acknowledge("s", m.Health("s")))
+		m.Check(acknowledge(m, "s", m.Health("s")))
 		failUntil(4 * time.Minute)
 		expect("retries beyond the default deadline of 85 seconds", 0)
 		time.Sleep(80 * time.Second)
@@ -186,7 +187,7 @@ func TestAcknowledgedRunHasADeadlinePerAttempt(t *testing.T) {
 			time.Sleep(time.Minute)
 			expect("an attempt that hangs", 1)
 		}
-		m.Check(m.acknowledge("s", m.HasHealth("s", "blocked", "an attempt has been running for 3m")))
+		m.Check(acknowledge(m, "s", m.HasHealth("s", "blocked", "an attempt has been running for 3m")))
 		failUntil(10 * time.Minute)
 		expect("retries after the hang was acknowledged", 0)
 
@@ -198,7 +199,7 @@ func TestAcknowledgedRunHasADeadlinePerAttempt(t *testing.T) {
 }
 
 func TestPauseKeepsItsReason(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		pause := func(reason string) error {
 			return second(m.Schedules().PauseSchedule(m.Ctx(), &pb.PauseScheduleRequest{Name: "b", Reason: reason}))
 		}

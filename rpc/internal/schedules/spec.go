@@ -1,4 +1,4 @@
-package rpc
+package schedules
 
 import (
 	"errors"
@@ -70,7 +70,7 @@ func unpackSchedule(req *pb.PutScheduleRequest) error {
 }
 
 // put validates a request and converts it to a command. The caller must set the first tick.
-func (s *scheduleService) put(req *pb.PutScheduleRequest) (*task.PutSchedule, *cron.Schedule, []string, error) {
+func (s *Service) put(req *pb.PutScheduleRequest) (*task.PutSchedule, *cron.Schedule, []string, error) {
 	c := &task.PutSchedule{Name: req.GetName(), Paused: req.GetPaused()}
 	if err := scheduleSpec(&c.Spec, req.GetSpec()); err != nil {
 		return nil, nil, nil, err
@@ -190,7 +190,7 @@ var overlaps = [...]pb.Overlap_Policy{
 }
 
 // template validates and converts the task that each tick creates.
-func (s *scheduleService) template(c *task.PutSchedule, in *pb.NewTask) error {
+func (s *Service) template(c *task.PutSchedule, in *pb.NewTask) error {
 	t := &c.Template
 	if in == nil {
 		return fault.Invalid("one of task, workflow or batch is required")
@@ -222,8 +222,8 @@ func checkExpanded(holder, schedule string, t *task.NewTask, limit int) error {
 	return nil
 }
 
-// preview returns the schedule that the command would store.
-func preview(c *task.PutSchedule) *task.Schedule {
+// Preview returns the schedule that the command would store.
+func Preview(c *task.PutSchedule) *task.Schedule {
 	v := &task.Schedule{Name: c.Name, Spec: c.Spec, Policy: c.Policy, Template: c.Template, Group: c.Group, Paused: c.Paused, Next: c.Next, Due: c.Due}
 	if v.Policy.Ledger == 0 {
 		v.Policy.Ledger = task.DefaultScheduleLedger
@@ -250,9 +250,9 @@ func nextTimes(parsed *cron.Schedule, schedule *task.Schedule) []*timestamppb.Ti
 // maxListedCommand is the size in bytes up to which a list includes the payload of a crontab entry.
 const maxListedCommand = 4 << 10
 
-// viewSchedule converts a schedule to its API message. Unless whole is set, it omits the payloads
+// View converts a schedule to its API message. Unless whole is set, it omits the payloads
 // and live IDs, which may be large.
-func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
+func View(s *task.Schedule, whole bool) *pb.Schedule {
 	out := &pb.Schedule{
 		Name: s.Name, Paused: s.Paused, Revision: s.Revision,
 		Spec: &pb.ScheduleSpec{

@@ -1,18 +1,18 @@
-package rpc
+package schedules_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // warnsOfPut stores a schedule after a dry run, and then again. All three responses and the health must contain the text, or have no
 // warning if it is empty.
-func (m *member) warnsOfPut(put *pb.PutScheduleRequest, want string) {
+func warnsOfPut(m *rpctest.Member, put *pb.PutScheduleRequest, want string) {
 	m.T.Helper()
 	for _, dryRun := range []bool{true, false, false} {
 		put.DryRun = dryRun
@@ -30,14 +30,14 @@ func (m *member) warnsOfPut(put *pb.PutScheduleRequest, want string) {
 
 func TestPutNamesAnOutdatedRun(t *testing.T) {
 	const remedy = ": to keep its period, "
-	unserved := func(*member) {}
-	waiting := func(m *member) { m.Session("q") }
-	running := func(m *member) { m.LeaseNext(m.Session("q")) }
-	failed := func(m *member) { m.FailWith(m.LeaseNext(m.Session("q")), "boom") }
+	unserved := func(*rpctest.Member) {}
+	waiting := func(m *rpctest.Member) { m.Session("q") }
+	running := func(m *rpctest.Member) { m.LeaseNext(m.Session("q")) }
+	failed := func(m *rpctest.Member) { m.FailWith(m.LeaseNext(m.Session("q")), "boom") }
 	newPayload := func(t *pb.NewTask) { t.Payload = []byte("new secret") }
 	for _, tt := range []struct {
 		name   string
-		state  func(*member)
+		state  func(*rpctest.Member)
 		change func(*pb.NewTask)
 		want   string
 	}{
@@ -50,17 +50,17 @@ func TestPutNamesAnOutdatedRun(t *testing.T) {
 		{"a first attempt", running, newPayload, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			simulateMember(t, func(_ *testing.T, m *member) {
+			servertest.Simulate(t, func(_ *testing.T, m *rpctest.Member) {
 				template := &pb.NewTask{Queue: "q", Payload: []byte("secret {{nominal_time}} {{nominal_date}}")}
 				put := &pb.PutScheduleRequest{Name: "s", Spec: &pb.ScheduleSpec{Expression: "@every 10s"}, Task: template}
-				m.warnsOfPut(put, "")
+				warnsOfPut(m, put, "")
 				m.Until("a tick", func() bool { return m.Health("s").GetLastRun() != nil })
 				m.Enqueue(&pb.NewTask{Queue: "q", Kind: "unrelated"})
 				tt.state(m)
 				tt.change(template)
 				run := m.Health("s").GetLastRun()
 				values := strings.NewReplacer("ID", run.GetTaskId(), "TICK", run.GetNominalAt().AsTime().Format(time.RFC3339))
-				m.warnsOfPut(put, values.Replace(tt.want))
+				warnsOfPut(m, put, values.Replace(tt.want))
 			})
 		})
 	}
@@ -69,7 +69,7 @@ func TestPutNamesAnOutdatedRun(t *testing.T) {
 func TestPutNamesAnOutdatedTaskOfAWorkflowOrBatch(t *testing.T) {
 	for _, group := range []string{"workflow", "batch"} {
 		t.Run(group, func(t *testing.T) {
-			simulateMember(t, func(_ *testing.T, m *member) {
+			servertest.Simulate(t, func(_ *testing.T, m *rpctest.Member) {
 				failing := &pb.NewTask{Queue: "q", Payload: []byte("a")}
 				other := &pb.NewTask{Queue: "q", Payload: []byte("b")}
 				of := func(tasks ...*pb.NewTask) *pb.PutScheduleRequest {
@@ -80,48 +80,48 @@ func TestPutNamesAnOutdatedTaskOfAWorkflowOrBatch(t *testing.T) {
 					other.Ref = "other"
 					return &pb.PutScheduleRequest{Name: "s", Spec: rpctest.OnceADay(), Workflow: &pb.ScheduledWorkflow{Tasks: tasks}}
 				}
-				m.warnsOfPut(of(failing, other), "")
+				warnsOfPut(m, of(failing, other), "")
 				m.Trigger("s")
 				lease := m.LeaseNext(m.Session("q"))
 				m.FailWith(lease, "boom")
 				other.Payload = []byte("changed")
-				m.warnsOfPut(of(other, failing), "")
+				warnsOfPut(m, of(other, failing), "")
 				failing.Payload = []byte("corrected")
-				m.warnsOfPut(of(failing, other), "rowlock task retry "+lease.GetId()+" --payload")
-				m.warnsOfPut(of(other), "let a worker finish it as it is, or run 'rowlock "+group+" cancel ") // a trigger cannot be backfilled
+				warnsOfPut(m, of(failing, other), "rowlock task retry "+lease.GetId()+" --payload")
+				warnsOfPut(m, of(other), "let a worker finish it as it is, or run 'rowlock "+group+" cancel ") // a trigger cannot be backfilled
 			})
 		})
 	}
 }
 
 func TestPutNamesAnOutdatedSecondDeadLetter(t *testing.T) {
-	simulateMember(t, func(_ *testing.T, m *member) {
+	servertest.Simulate(t, func(_ *testing.T, m *rpctest.Member) {
 		tasks := []*pb.NewTask{
 			{Queue: "q", Payload: []byte("a"), MaxAttempts: 1},
 			{Queue: "q", Payload: []byte("b"), MaxAttempts: 1},
 			{Queue: "q", Payload: []byte("keeps the run open")},
 		}
 		put := &pb.PutScheduleRequest{Name: "s", Spec: rpctest.OnceADay(), Batch: &pb.ScheduledBatch{Tasks: tasks}}
-		m.warnsOfPut(put, "")
+		warnsOfPut(m, put, "")
 		m.Trigger("s")
 		session := m.Session("q")
 		m.FailWith(m.LeaseNext(session), "boom")
 		second := m.LeaseNext(session)
 		m.FailWith(second, "boom")
 		tasks[1].Payload = []byte("corrected")
-		m.warnsOfPut(put, "rowlock task retry "+second.GetId()+" --payload")
+		warnsOfPut(m, put, "rowlock task retry "+second.GetId()+" --payload")
 	})
 }
 
 func TestPauseNamesARunThatKeepsRetrying(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		pause := func() *pb.PauseScheduleResponse {
 			resp, err := m.Schedules().PauseSchedule(m.Ctx(), &pb.PauseScheduleRequest{Name: "s"})
 			m.Check(err)
 			return resp
 		}
 		put := rpctest.Daily("s")
-		m.warnsOfPut(put, "")
+		warnsOfPut(m, put, "")
 		m.Trigger("s")
 		session := m.Session("reports")
 		lease := m.LeaseNext(session)
@@ -136,32 +136,14 @@ func TestPauseNamesARunThatKeepsRetrying(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 		m.Must(m.Schedules().ResumeSchedule(m.Ctx(), &pb.ResumeScheduleRequest{Name: "s"}))
-		m.warnsOfPut(put, "")
+		warnsOfPut(m, put, "")
 		put.Paused = true
-		m.warnsOfPut(put, want)
-	})
-}
-
-func TestDeletingAQueueNamesItsSchedules(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
-		for i := range 101 { // more than a page
-			m.PutManual(fmt.Sprintf("s%03d", i), &pb.NewTask{Queue: "many"})
-		}
-		batch := &pb.ScheduledBatch{Tasks: rpctest.Some(1, "other"), OnSuccess: &pb.NewTask{Queue: "callback"}}
-		m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{Name: "z", Spec: rpctest.OnceADay(), Batch: batch}))
-		for queue, want := range map[string]string{"many": "s009 and 91 more)", "callback": "1 schedule (z)", "unused": ""} {
-			m.Delete(m.Enqueue(&pb.NewTask{Queue: queue})[0])
-			resp, err := m.Queues.DeleteQueue(m.Ctx(), &pb.DeleteQueueRequest{Name: queue})
-			m.Check(err)
-			if !strings.Contains(resp.GetWarning(), want) || (resp.Warning == nil) != (want == "") {
-				t.Errorf("%s: got %v, want %q", queue, resp, want)
-			}
-		}
+		warnsOfPut(m, put, want)
 	})
 }
 
 func TestSecondPauseNamesTheEarlierReason(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		m.Must(m.Schedules().PutSchedule(m.Ctx(), rpctest.Daily("s")))
 		for _, c := range []struct{ requestID, reason, want string }{
 			{"first", "", ""},

@@ -1,4 +1,4 @@
-package rpc
+package schedules_test
 
 import (
 	"fmt"
@@ -14,13 +14,14 @@ import (
 
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
 // TestBackfillReportsFiredTicks backfills around a pause, and then until its own entries have displaced the ticks from the history.
 func TestBackfillReportsFiredTicks(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		c := m.Schedules()
 		zero := time.Now().Truncate(10 * time.Second).Add(10 * time.Second)
 		tick := func(n int) time.Time { return zero.Add(time.Duration(n) * 10 * time.Second) }
@@ -71,14 +72,14 @@ func TestBackfillReportsFiredTicks(t *testing.T) {
 
 // hourly is a paused schedule of the queue "q" whose tick 0 is its last before it was stored.
 type hourly struct {
-	*member
+	*rpctest.Member
 	t    *testing.T
 	zero time.Time
 }
 
-func putHourly(t *testing.T, m *member, req *pb.PutScheduleRequest) hourly {
+func putHourly(t *testing.T, m *rpctest.Member, req *pb.PutScheduleRequest) hourly {
 	t.Helper()
-	h := hourly{member: m, t: t, zero: time.Now().Truncate(time.Hour)}
+	h := hourly{Member: m, t: t, zero: time.Now().Truncate(time.Hour)}
 	req.Name = "s"
 	req.Paused = true
 	req.Spec = &pb.ScheduleSpec{Expression: "@hourly"}
@@ -133,7 +134,7 @@ func (h hourly) expectRefusal(from, to int, reason string) {
 
 // TestBackfillSkipsFiredTicks checks which outcomes of a run let its tick fire again.
 func TestBackfillSkipsFiredTicks(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		h := putHourly(t, m, &pb.PutScheduleRequest{})
 		ids := h.expect(&pb.BackfillScheduleRequest{}, -4, 0, "+++++")
 		session := m.Session("q")
@@ -158,7 +159,7 @@ func TestBackfillSkipsFiredTicks(t *testing.T) {
 
 // TestBackfillAroundRegularTicks covers a dead letter that is gone, an unfinished run, a queued tick and a skipped one.
 func TestBackfillAroundRegularTicks(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		time.Sleep(time.Until(time.Now().Truncate(10 * time.Second).Add(11 * time.Second)))
 		m.Must(m.Schedules().PutSchedule(m.Ctx(), &pb.PutScheduleRequest{
 			Name: "s", Spec: &pb.ScheduleSpec{Expression: "@every 10s"}, Task: &pb.NewTask{Queue: "q"}, Overlap: pb.Overlap_queue_one,
@@ -184,7 +185,7 @@ func TestBackfillAroundRegularTicks(t *testing.T) {
 
 // TestBackfillReplacesDeadLetter checks that a tick leaves nothing to retry, and can be backfilled again if its new run dies too.
 func TestBackfillReplacesDeadLetter(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		h := putHourly(t, m, &pb.PutScheduleRequest{})
 		session := m.Session("q")
 		id := h.expect(&pb.BackfillScheduleRequest{}, 0, 0, "+")[0]
@@ -200,7 +201,7 @@ func TestBackfillReplacesDeadLetter(t *testing.T) {
 }
 
 func TestBackfillOfWorkflows(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		h := putHourly(t, m, &pb.PutScheduleRequest{Workflow: aWorkflow()})
 		ids := h.expect(&pb.BackfillScheduleRequest{}, -1, 0, "++")
 		m.JSON(http.MethodPost, "/v1/workflows/"+ids[0]+":cancel", "{}")
@@ -210,7 +211,7 @@ func TestBackfillOfWorkflows(t *testing.T) {
 
 // TestBackfillBeyondTheHistory uses a range whose own ticks displace each other from the history.
 func TestBackfillBeyondTheHistory(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		h := putHourly(t, m, &pb.PutScheduleRequest{})
 		for range 2 { // a retry is not refused
 			h.expect(&pb.BackfillScheduleRequest{RequestId: "week"}, -167, 0, strings.Repeat("+", 168))
@@ -222,7 +223,7 @@ func TestBackfillBeyondTheHistory(t *testing.T) {
 }
 
 func TestConcurrentBackfillsFireATickOnce(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		h := putHourly(t, m, &pb.PutScheduleRequest{})
 		var group sync.WaitGroup
 		for range 8 {
@@ -242,7 +243,7 @@ func TestConcurrentBackfillsFireATickOnce(t *testing.T) {
 // TestBackfillBelowItsLevel checks that a cluster that cannot skip a tick refuses to repeat it.
 func TestBackfillBelowItsLevel(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, rpctest.WithSupportedLevel(task.LevelBackfillGuard-1))
+		m := servertest.Start(t, rpctest.WithSupportedLevel(task.LevelBackfillGuard-1))
 		h := putHourly(t, m, &pb.PutScheduleRequest{})
 		for range 2 {
 			h.expect(&pb.BackfillScheduleRequest{RequestId: "once"}, -1, 0, "++")

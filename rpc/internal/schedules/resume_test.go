@@ -1,4 +1,4 @@
-package rpc
+package schedules_test
 
 import (
 	"strings"
@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 func TestHistorySaysThatARunWasReplaced(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
-		m := start(t, rpctest.WithTTL(time.Hour))
+		m := servertest.Start(t, rpctest.WithTTL(time.Hour))
 		m.PutManual("s", &pb.NewTask{Queue: "q", Kind: "old"})
 		m.Trigger("s")
 		m.PutManual("s", &pb.NewTask{Queue: "q", Kind: "new"})

@@ -1,4 +1,4 @@
-package rpc
+package schedules
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // AcknowledgeSchedule stores the time of the newest problem, not that of the request, so a failure
 // that is committed between the read and the command is not covered.
-func (s *scheduleService) AcknowledgeSchedule(ctx context.Context, req *pb.AcknowledgeScheduleRequest) (*pb.AcknowledgeScheduleResponse, error) {
+func (s *Service) AcknowledgeSchedule(ctx context.Context, req *pb.AcknowledgeScheduleRequest) (*pb.AcknowledgeScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package rpc
+package schedules
 
 import (
 	"time"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -137,16 +138,14 @@ func (p *backfillPlan) check() error {
 			return fault.New(codes.FailedPrecondition, "history_trimmed",
 				"the tick %s may have fired, because the schedule's history only goes back to %s: "+
 					"start the range there, or set rerun (--rerun) to fire every tick in it",
-				formatTick(tick.nominal), formatTick(p.since))
+				message.FormatTime(tick.nominal), message.FormatTime(p.since))
 		}
 		if tick.isSkipped() && p.level < task.LevelBackfillGuard {
 			return fault.New(codes.FailedPrecondition, "feature_level",
 				"the tick %s has fired or is due, and skipping it requires feature level %d: "+
 					"leave it out of the range, or set rerun (--rerun) to fire every tick in it",
-				formatTick(tick.nominal), task.LevelBackfillGuard)
+				message.FormatTime(tick.nominal), task.LevelBackfillGuard)
 		}
 	}
 	return nil
 }
-
-func formatTick(t task.Time) string { return time.UnixMicro(t).UTC().Format(time.RFC3339) }

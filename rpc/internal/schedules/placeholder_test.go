@@ -1,4 +1,4 @@
-package rpc
+package schedules_test
 
 import (
 	"strings"
@@ -7,40 +7,15 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 )
-
-func TestPlaceholderWarnings(t *testing.T) {
-	for text, want := range map[string]string{
-		`{"day":"{{ nominal_time }}"}`: "write {{nominal_time}}", `"{{Nominal-Date}}"`: "write {{nominal_date}}",
-		`"{nominal_unix}"`: "write {{nominal_unix}}", `"{{schedule}"`: "write {{schedule}}", `"{{today}}"`: "the placeholders are",
-		`{"a":{"b":{{nominal_unix}}}}`: "", `[{{nominal_unix}}]`: "", `{"schedule":{}}`: "", `"{{nominal_date}}{{schedule}}"`: "",
-	} {
-		warnings, err := checkPlaceholders(&task.PutSchedule{Template: task.NewTask{Payload: []byte(text)}})
-		if got := strings.Join(warnings, "\n"); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
-			t.Errorf("%s: %q, %v, want %q", text, got, err, want)
-		}
-	}
-	c := &task.PutSchedule{Group: &task.TaskGroup{Tasks: []task.NewTask{{UniqueKey: "{{nominal_time}}", FairKey: "{{schedule}}"}}}}
-	if warnings, err := checkPlaceholders(c); err != nil || len(warnings) != 1 || !c.Policy.ExpandAll {
-		t.Errorf("placeholders in keys: %q, %v, %+v", warnings, err, c.Policy)
-	}
-	c.Spec.Expression = "@daily"
-	c.Policy.ExpandAll = false // as an earlier release has stored it
-	if got := viewSchedule(preview(c), false).GetDescription(); !strings.Contains(got, "placeholders are not replaced") {
-		t.Errorf("a schedule with a literal key is described as %q", got)
-	}
-	c.Group.Tasks[0].UniqueKey = strings.Repeat(task.PlaceholderTime, 15)
-	if _, err := checkPlaceholders(c); err == nil {
-		t.Error("a key that is too long after expansion is accepted")
-	}
-}
 
 // TestScheduleLocalDate fires a schedule by tick, trigger and backfill. It uses two zones, so that at any time at least one has a different
 // date from UTC.
 func TestScheduleLocalDate(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		c, ctx := m.Schedules(), m.Ctx()
 		for _, name := range []string{"Pacific/Kiritimati", "Pacific/Pago_Pago"} {
 			zone, _ := time.LoadLocation(name)

@@ -1,4 +1,4 @@
-package rpc
+package schedules
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 
 // putWarnings returns the warnings about a schedule's earlier runs, and about a limit that stops it.
 // It gives the same result before and after cmd is applied.
-func (s *scheduleService) putWarnings(ctx context.Context, cmd *task.PutSchedule) (warnings []string) {
+func (s *Service) putWarnings(ctx context.Context, cmd *task.PutSchedule) (warnings []string) {
 	_ = s.withSchedule(ctx, cmd.Name, true, func(v *raftfsm.View, schedule *task.Schedule) {
 		if !v.HasSchedule(cmd) {
 			schedule.Spec = cmd.Spec
@@ -45,7 +45,7 @@ func (s *scheduleService) putWarnings(ctx context.Context, cmd *task.PutSchedule
 // earlierPause describes the pause that a schedule has before a request pauses it, or returns "".
 // Unlike the other reads, it confirms the leadership, because a new leader may not have applied
 // that pause yet.
-func (s *scheduleService) earlierPause(ctx context.Context, name string) (text string) {
+func (s *Service) earlierPause(ctx context.Context, name string) (text string) {
 	_ = s.withSchedule(ctx, name, false, func(v *raftfsm.View, schedule *task.Schedule) {
 		if !schedule.Paused {
 			return
@@ -60,7 +60,7 @@ func (s *scheduleService) earlierPause(ctx context.Context, name string) (text s
 
 // pauseWarning names the earlier pause, and a run that keeps retrying although its schedule is
 // paused. It returns nil if there is neither.
-func (s *scheduleService) pauseWarning(ctx context.Context, name, earlier string) *string {
+func (s *Service) pauseWarning(ctx context.Context, name, earlier string) *string {
 	var warnings []string
 	if earlier != "" && !node.Replayed(ctx) { // A retry finds its own pause.
 		warnings = append(warnings, earlier)

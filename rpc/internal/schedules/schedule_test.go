@@ -1,4 +1,4 @@
-package rpc
+package schedules_test
 
 import (
 	"encoding/json"
@@ -15,7 +15,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/schedules"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -23,7 +26,7 @@ import (
 
 // TestScheduleLifecycle calls every method of the schedule service.
 func TestScheduleLifecycle(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		c, ctx := m.Schedules(), m.Ctx()
 		check := func(err error) {
 			t.Helper()
@@ -116,7 +119,7 @@ func second[T any](_ T, err error) error { return err }
 
 // TestScheduleListIsBounded checks that large schedules are split into pages that fit in a response.
 func TestScheduleListIsBounded(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		c, ctx := m.Schedules(), m.Ctx()
 		const n = 300
 		labels := map[string]string{}
@@ -148,7 +151,7 @@ func TestScheduleListIsBounded(t *testing.T) {
 
 // TestScheduleErrors checks that an invalid request is rejected with the field's name, and that nothing is stored.
 func TestScheduleErrors(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		c, ctx := m.Schedules(), m.Ctx()
 		now := time.Now()
 		change := func(r *pb.PutScheduleRequest) *pb.ScheduledWorkflow {
@@ -241,7 +244,7 @@ func TestScheduleErrors(t *testing.T) {
 // TestScheduleRoundTrips checks that putting the result of GetSchedule, even under another name, creates an identical schedule. It covers
 // every field of the schedule and of its task.
 func TestScheduleRoundTrips(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		c := m.Schedules()
 		priority := uint32(7)
 		now := time.Now().Truncate(time.Second)
@@ -297,7 +300,7 @@ func TestScheduleRoundTrips(t *testing.T) {
 
 // TestResumeDuringPutUsesNewSpec checks that a schedule that is replaced while it is being resumed fires only at its new times.
 func TestResumeDuringPutUsesNewSpec(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		put := func(expression string) {
 			req := &pb.PutScheduleRequest{Name: "s", Paused: true, Spec: &pb.ScheduleSpec{Expression: expression}, Task: &pb.NewTask{Queue: "q"}}
 			if _, err := m.Schedules().PutSchedule(m.Ctx(), req); err != nil {
@@ -306,11 +309,12 @@ func TestResumeDuringPutUsesNewSpec(t *testing.T) {
 		}
 		put("0 0 29 2 *")
 		puts := 0
-		service := &scheduleService{now: time.Now, waits: m.server.schedules.waits, node: &busyNode{Node: m.Node, meanwhile: func() {
+		busy := &rpctest.BusyNode{Node: m.Node, Meanwhile: func() {
 			if puts++; puts == 1 {
 				put("* * * * *")
 			}
-		}}}
+		}}
+		service := schedules.New(busy, time.Now, diagnosis.NewWaits(m.Node, time.Now))
 		m.Must(service.ResumeSchedule(node.BeginCall(m.Ctx(), m.Node.Timeline()), &pb.ResumeScheduleRequest{Name: "s"}))
 		got, err := m.Schedules().GetSchedule(m.Ctx(), &pb.GetScheduleRequest{Name: "s"})
 		if err != nil || got.GetSchedule().GetPaused() || time.Until(got.GetSchedule().GetNextTimes()[0].AsTime()) > time.Minute {
@@ -330,7 +334,7 @@ func aWorkflow() *pb.ScheduledWorkflow {
 // TestScheduleCreatesWorkflowsAndBatches checks that workflow and batch schedules round-trip, and that triggers, backfills, the history and
 // overlap errors identify the result as a workflow or batch.
 func TestScheduleCreatesWorkflowsAndBatches(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		c := m.Schedules()
 		for kind, req := range map[string]*pb.PutScheduleRequest{
 			"workflow": {Workflow: aWorkflow()},
@@ -379,7 +383,7 @@ func TestScheduleCreatesWorkflowsAndBatches(t *testing.T) {
 
 // TestScheduleFires checks that a schedule created over HTTP fires by itself, and that each lease identifies its tick.
 func TestScheduleFires(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		m.Schedules()
 		body := `{"spec":{"expression":"* * * * * *"},"task":{"queue":"q","payload_json":{"for":"{{nominal_time}}"}},"overlap":"queue_one"}`
 		m.JSON(http.MethodPut, "/v1/schedules/often", body)

@@ -1,4 +1,4 @@
-package rpc
+package schedules_test
 
 import (
 	"testing"
@@ -7,13 +7,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // TestTriggerNamesFailedRuns checks that a trigger names a failed run until its dead letter is retried, even if the schedule is not reported
 // as unhealthy.
 func TestTriggerNamesFailedRuns(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		for name, put := range map[string]*pb.PutScheduleRequest{
 			"task":     {Task: &pb.NewTask{Queue: "task"}},
 			"workflow": {Workflow: &pb.ScheduledWorkflow{Tasks: []*pb.NewTask{{Queue: "workflow", Ref: "a"}}}},

@@ -1,4 +1,4 @@
-package rpc
+package schedules
 
 import (
 	"context"
@@ -22,10 +22,8 @@ import (
 	"github.com/rowlock/rowlock/task/cron"
 )
 
-// scheduleService implements rowlock.v1.ScheduleService. A tick is one scheduled time of a
-// schedule. The service computes a schedule's next tick and its time zone offset, and passes them
-// to the state machine in the command.
-type scheduleService struct {
+// Service implements rowlock.v1.ScheduleService.
+type Service struct {
 	pb.UnimplementedScheduleServiceServer
 	node  node.Lessor
 	now   func() time.Time
@@ -36,8 +34,14 @@ type scheduleService struct {
 	nameLocks [256]longlock.Mutex
 }
 
+// New returns the service. A member must have only one, because it serializes the commands on each
+// schedule.
+func New(n node.Lessor, now func() time.Time, waits *diagnosis.Waits) *Service {
+	return &Service{node: n, now: now, waits: waits}
+}
+
 // PutSchedule creates or replaces a schedule.
-func (s *scheduleService) PutSchedule(
+func (s *Service) PutSchedule(
 	ctx context.Context,
 	req *pb.PutScheduleRequest,
 ) (*pb.PutScheduleResponse, error) {
@@ -74,7 +78,7 @@ func (s *scheduleService) PutSchedule(
 		node.SkipAudit(ctx)
 		warnings = append(warnings, "it is skipped, because all its ticks are in the past")
 		return &pb.PutScheduleResponse{
-			Schedule: viewSchedule(preview(cmd), true /* whole */),
+			Schedule: View(Preview(cmd), true /* whole */),
 			Warnings: warnings,
 			Skipped:  new(true),
 		}, nil
@@ -85,13 +89,13 @@ func (s *scheduleService) PutSchedule(
 		if err := permit.From(ctx).Commands(ctx, cmd); err != nil {
 			return nil, err
 		}
-		previewed := preview(cmd)
+		previewed := Preview(cmd)
 		s.node.Machine(func(m *task.Machine) { previewed.Runs, previewed.Ended = m.ProgressAfter(cmd) })
 		if previewed.Ended != task.NotEnded {
 			previewed.Next = 0
 			previewed.Due = 0
 		}
-		out := viewSchedule(previewed, true /* whole */)
+		out := View(previewed, true /* whole */)
 		if previewed.Next != 0 {
 			out.NextTimes = nextTimes(parsed, previewed)
 		}
@@ -112,7 +116,7 @@ func (s *scheduleService) PutSchedule(
 
 // proposeIfChanged proposes a schedule unless it is unchanged. Programs declare their schedules at
 // every start, which must succeed even if the cluster is too full to accept a write.
-func (s *scheduleService) proposeIfChanged(
+func (s *Service) proposeIfChanged(
 	ctx context.Context,
 	cmd *task.PutSchedule,
 	requestID string,
@@ -148,7 +152,7 @@ func (s *scheduleService) proposeIfChanged(
 
 // offsetOfDueTick returns the time zone offset at the stored schedule's next tick. If that tick is
 // due when the schedule is replaced, the command may fire it, and needs the offset to do so.
-func (s *scheduleService) offsetOfDueTick(
+func (s *Service) offsetOfDueTick(
 	ctx context.Context,
 	cmd *task.PutSchedule,
 ) (offset task.ZoneOffset, err error) {
@@ -168,7 +172,7 @@ func (s *scheduleService) offsetOfDueTick(
 //     reports it as skipped, and the caller does not store it.
 //
 // A schedule that exists is never skipped, because it would keep firing at its old times.
-func (s *scheduleService) checkTicks(
+func (s *Service) checkTicks(
 	ctx context.Context,
 	cmd *task.PutSchedule,
 	parsed *cron.Schedule,
@@ -208,7 +212,7 @@ func (s *scheduleService) checkTicks(
 
 // tickSearchStart returns the time after which to look for ticks: the current time or the time that
 // the log last recorded, whichever is later.
-func (s *scheduleService) tickSearchStart(ctx context.Context) (now task.Time, err error) {
+func (s *Service) tickSearchStart(ctx context.Context) (now task.Time, err error) {
 	err = s.node.Read(ctx, false /* stale */, func(v *raftfsm.View) error {
 		now = max(s.now().UnixMicro(), v.Now())
 		return nil
@@ -217,7 +221,7 @@ func (s *scheduleService) tickSearchStart(ctx context.Context) (now task.Time, e
 }
 
 // GetSchedule returns a schedule with its health.
-func (s *scheduleService) GetSchedule(
+func (s *Service) GetSchedule(
 	ctx context.Context,
 	req *pb.GetScheduleRequest,
 ) (*pb.GetScheduleResponse, error) {
@@ -231,7 +235,7 @@ func (s *scheduleService) GetSchedule(
 
 // describeSchedule returns a schedule for a response, with its health and the times at which it
 // fires next.
-func (s *scheduleService) describeSchedule(
+func (s *Service) describeSchedule(
 	ctx context.Context,
 	name string,
 	stale bool,
@@ -246,7 +250,7 @@ func (s *scheduleService) describeSchedule(
 		return nil, err
 	}
 
-	out := viewSchedule(&stored, true /* whole */)
+	out := View(&stored, true /* whole */)
 	out.Health = health
 	out.EffectiveDeadlineSeconds = message.Seconds(diagnosis.Deadline(&stored))
 	if parsed, err := cron.Stored(&stored.Spec); err == nil && stored.Next != 0 {
@@ -256,7 +260,7 @@ func (s *scheduleService) describeSchedule(
 }
 
 // storedSchedule returns a copy of a stored schedule.
-func (s *scheduleService) storedSchedule(
+func (s *Service) storedSchedule(
 	ctx context.Context,
 	name string,
 	stale bool,
@@ -268,7 +272,7 @@ func (s *scheduleService) storedSchedule(
 }
 
 // withSchedule authorizes the request, and calls fn with the schedule and the view that it is from.
-func (s *scheduleService) withSchedule(
+func (s *Service) withSchedule(
 	ctx context.Context,
 	name string,
 	stale bool,
@@ -291,7 +295,7 @@ func (s *scheduleService) withSchedule(
 }
 
 // newExaminer returns an Examiner that quotes only the errors that the caller may read.
-func (s *scheduleService) newExaminer(ctx context.Context, v *raftfsm.View) *diagnosis.Examiner {
+func (s *Service) newExaminer(ctx context.Context, v *raftfsm.View) *diagnosis.Examiner {
 	return diagnosis.NewExaminer(v, diagnosis.NewWorkers(s.node.Sessions()), s.now(), permit.From(ctx).Reads)
 }
 
@@ -300,7 +304,7 @@ func noScheduleError(name string) error {
 }
 
 // ListSchedules returns a page of the schedules that the caller may see.
-func (s *scheduleService) ListSchedules(
+func (s *Service) ListSchedules(
 	ctx context.Context,
 	req *pb.ListSchedulesRequest,
 ) (*pb.ListSchedulesResponse, error) {
@@ -347,7 +351,7 @@ func (s *scheduleService) ListSchedules(
 			return health.GetUnhealthy() || !req.GetUnhealthy(), nil
 		},
 		Add: func(item *task.Schedule) bool {
-			view := viewSchedule(item, false /* whole */)
+			view := View(item, false /* whole */)
 			view.Health = health
 			size += proto.Size(view)
 			if size > message.MaxReply && len(out.Schedules) > 0 {
@@ -365,7 +369,8 @@ func (s *scheduleService) ListSchedules(
 	return out, nil
 }
 
-func (s *scheduleService) PauseSchedule(
+// PauseSchedule stops a schedule from firing until it is resumed.
+func (s *Service) PauseSchedule(
 	ctx context.Context,
 	req *pb.PauseScheduleRequest,
 ) (*pb.PauseScheduleResponse, error) {
@@ -389,7 +394,7 @@ func (s *scheduleService) PauseSchedule(
 }
 
 // ResumeSchedule resumes a schedule at its first future tick.
-func (s *scheduleService) ResumeSchedule(
+func (s *Service) ResumeSchedule(
 	ctx context.Context,
 	req *pb.ResumeScheduleRequest,
 ) (*pb.ResumeScheduleResponse, error) {
@@ -408,7 +413,7 @@ func (s *scheduleService) ResumeSchedule(
 		if result.Code != task.ResolveAgain {
 			return &pb.ResumeScheduleResponse{}, err
 		}
-		if round == maxRounds {
+		if round == node.MaxRounds {
 			return nil, fault.New(codes.Aborted, "resolve_again",
 				"schedule %q is being changed concurrently: resume it again", cmd.Name)
 		}
@@ -416,7 +421,7 @@ func (s *scheduleService) ResumeSchedule(
 }
 
 // resumeCommand returns the command that resumes a schedule at its first future tick.
-func (s *scheduleService) resumeCommand(
+func (s *Service) resumeCommand(
 	ctx context.Context,
 	name string,
 ) (*task.SetSchedulePaused, error) {
@@ -439,7 +444,8 @@ func (s *scheduleService) resumeCommand(
 	return cmd, nil
 }
 
-func (s *scheduleService) DeleteSchedule(
+// DeleteSchedule deletes a schedule.
+func (s *Service) DeleteSchedule(
 	ctx context.Context,
 	req *pb.DeleteScheduleRequest,
 ) (*pb.DeleteScheduleResponse, error) {
@@ -456,7 +462,7 @@ func (s *scheduleService) DeleteSchedule(
 //
 // Commands on the same name are serialized. Otherwise a command that was authorized while the name
 // was unused could be applied to a schedule that another team has created in the meantime.
-func (s *scheduleService) proposeChange(
+func (s *Service) proposeChange(
 	ctx context.Context,
 	name, requestID string,
 	cmd task.Command,
@@ -473,7 +479,7 @@ func (s *scheduleService) proposeChange(
 }
 
 // ListScheduleHistory returns a page of a schedule's recorded ticks.
-func (s *scheduleService) ListScheduleHistory(
+func (s *Service) ListScheduleHistory(
 	ctx context.Context,
 	req *pb.ListScheduleHistoryRequest,
 ) (*pb.ListScheduleHistoryResponse, error) {
@@ -528,7 +534,7 @@ func (s *scheduleService) ListScheduleHistory(
 }
 
 // TriggerSchedule fires a schedule at once, even if it is paused.
-func (s *scheduleService) TriggerSchedule(
+func (s *Service) TriggerSchedule(
 	ctx context.Context,
 	req *pb.TriggerScheduleRequest,
 ) (*pb.TriggerScheduleResponse, error) {

@@ -1,4 +1,4 @@
-package rpc
+package schedules
 
 import (
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -8,7 +8,7 @@ import (
 )
 
 // group validates and converts the workflow or batch that each tick creates.
-func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest) (err error) {
+func (s *Service) group(c *task.PutSchedule, req *pb.PutScheduleRequest) (err error) {
 	w := req.GetWorkflow()
 	b := req.GetBatch()
 	if req.GetTask() != nil || (w != nil && b != nil) {
