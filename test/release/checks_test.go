@@ -81,20 +81,31 @@ func TestEveryCheckRuns(t *testing.T) {
 	}
 }
 
-// TestEveryScriptRuns finds a check in .ci that has lost its caller.
-func TestEveryScriptRuns(t *testing.T) {
-	callers := []string{readEntryPoints(t)}
-	for _, reached := range parseMakefile(read(t, "Makefile")).reached(callers[0]) {
+// calledScripts returns the given scripts and the files in .ci that they use, directly or through the Makefile.
+func calledScripts(t *testing.T, scripts ...string) []string {
+	t.Helper()
+	var callers []string
+	for _, name := range scripts {
+		callers = append(callers, read(t, name))
+	}
+	for _, reached := range parseMakefile(read(t, "Makefile")).reached(strings.Join(callers, "")) {
 		callers = append(callers, reached.recipe)
 	}
-	called := slices.Clone(entryPoints)
+	called := slices.Clone(scripts)
 	for i := 0; i < len(callers); i++ {
 		for _, name := range script.FindAllString(comment.ReplaceAllString(callers[i], ""), -1) {
 			if !slices.Contains(called, name) {
-				called, callers = append(called, name), append(callers, read(t, name))
+				called = append(called, name)
+				callers = append(callers, read(t, name))
 			}
 		}
 	}
+	return called
+}
+
+// TestEveryScriptRuns finds a check in .ci that has lost its caller.
+func TestEveryScriptRuns(t *testing.T) {
+	called := calledScripts(t, entryPoints...)
 	for _, name := range trackedFiles(t, ".ci") {
 		if strings.HasPrefix(read(t, name), "#!") && !slices.Contains(called, name) {
 			t.Errorf("no step of %s runs %s", strings.Join(entryPoints, " or "), name)
