@@ -24,11 +24,7 @@ var (
 
 // TestQuickStart runs the README's quick start and its Go program.
 func TestQuickStart(t *testing.T) {
-	root, err := filepath.Abs(filepath.Join("..", ".."))
-	if err != nil {
-		t.Fatal(err)
-	}
-	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
+	readme, err := os.ReadFile(filepath.Join("..", "..", "README.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +55,7 @@ func TestQuickStart(t *testing.T) {
 		t.Errorf("exit code %d, error %v, stdout %q, stderr %q", code, err, stdout, stderr)
 	}
 
-	compiled := compile(t, root, string(program[1]))
+	compiled := compile(t, string(program[1]))
 	code, stdout, stderr, err = process.Run(limited(t), compiled, process.Options{Dir: t.TempDir()})
 	if err != nil || code != 0 || stdout != "sent to ada@example.com\n" {
 		t.Errorf("the program: exit code %d, error %v, stdout %q, stderr %q", code, err, stdout, stderr)
@@ -69,11 +65,11 @@ func TestQuickStart(t *testing.T) {
 }
 
 // compile builds a program as a package of this module, so that it uses the working tree's source.
-func compile(t *testing.T, root, source string) string {
+func compile(t *testing.T, source string) string {
 	t.Helper()
 	dir := t.TempDir()
 	file, overlay, program := filepath.Join(dir, "main.go"), filepath.Join(dir, "overlay.json"), filepath.Join(dir, "program")
-	list, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, "test", "e2e", "readme", "main.go"): file}})
+	list, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join("readme", "main.go"): file}})
 	if err != nil {
 		t.Fatal(err)
 	}

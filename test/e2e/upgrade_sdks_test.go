@@ -53,7 +53,7 @@ func releasedGoApp(t *testing.T, source string) *releasedApp {
 }
 
 func releasedPythonApp(t *testing.T, source string) *releasedApp {
-	runIn(t, "../..", ".ci/sdk-setup", ".bin")
+	runIn(t, ".", "../../.ci/sdk-setup", "../../.bin")
 	options := process.Options{
 		Args: []string{filepath.Join(copyApps(t, source, "sdk"), "app.py")},
 		Env:  []string{"PYTHONPATH=" + filepath.Join(source, "sdk", "python")},
