@@ -79,7 +79,7 @@ func (s *stepService) proposeOne(ctx context.Context, requestID string, c task.C
 	if err := message.CheckRequestID(requestID); err != nil {
 		return task.Item{}, err
 	}
-	res, err := node.Propose(ctx, s.node, onceFor(requestID, kindsOf(s.node, requestID, c), c), false)
+	res, err := node.Propose(ctx, s.node, onceFor(requestID, task.KindsOf(c), c), false)
 	if err != nil {
 		return task.Item{}, err
 	}

@@ -1,15 +1,12 @@
 package rpc
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
-	"github.com/rowlock/rowlock/rpc/internal/permit"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -28,30 +25,6 @@ func signalRule(in pb.RetryFromStepRequest_Signals) (task.SignalRule, error) {
 		return task.DiscardSignals, nil
 	}
 	return 0, fault.Invalid("signals must be keep or discard")
-}
-
-// forFeatureLevel returns the command to propose for c. Below task.LevelLaterSignals, Apply cannot
-// refuse a live task because of its signals, so forFeatureLevel does.
-func (s *stepService) forFeatureLevel(ctx context.Context, c task.Rewind) (*task.Rewind, error) {
-	if c.Signals != task.RefuseSignals {
-		return &c, nil
-	}
-	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-		if v.FeatureLevel() >= task.LevelLaterSignals {
-			return nil
-		}
-		c.Signals = task.KeepSignals
-
-		later := v.LaterSignals(c.ID, c.Name)
-		if len(later) == 0 {
-			return nil
-		}
-		if err := permit.From(ctx).Task(v, c.ID); err != nil {
-			return err
-		}
-		return errSignalReceived(&c, v.LiveState(c.ID), later)
-	})
-	return &c, err
 }
 
 // explainSignalReceived returns the error for a command that Apply has refused for its signals.

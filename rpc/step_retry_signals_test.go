@@ -7,7 +7,6 @@ import (
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 )
 
 // answeredDraft returns a dead letter, or a cancelled task, that received the signal "paid" after its step "draft".
@@ -26,7 +25,7 @@ func (m *member) answeredDraft(cancelled bool) string {
 func TestRetryFromStepAsksAboutLaterSignals(t *testing.T) {
 	for _, cancelled := range []bool{false, true} {
 		t.Run(fmt.Sprint("cancelled ", cancelled), func(t *testing.T) {
-			eachGuardLevel(t, func(t *testing.T, m *member) {
+			simulateMember(t, func(t *testing.T, m *member) {
 				id := m.answeredDraft(cancelled)
 				for _, only := range []bool{false, true} {
 					_, err := m.Steps().RetryFromStep(m.Ctx(), &pb.RetryFromStepRequest{TaskId: id, Name: "draft", Only: only})
@@ -49,19 +48,9 @@ func TestRetryFromStepAsksAboutLaterSignals(t *testing.T) {
 func TestRetryFromStepDiscardsLaterSignals(t *testing.T) {
 	for _, cancelled := range []bool{false, true} {
 		t.Run(fmt.Sprint("cancelled ", cancelled), func(t *testing.T) {
-			eachGuardLevel(t, func(t *testing.T, m *member) {
+			simulateMember(t, func(t *testing.T, m *member) {
 				req := &pb.RetryFromStepRequest{TaskId: m.answeredDraft(cancelled), Name: "draft", Signals: pb.RetryFromStepRequest_discard}
 				out, err := m.Steps().RetryFromStep(m.Ctx(), req)
-
-				var level uint32
-				m.Node.Machine(func(machine *task.Machine) { level = machine.FeatureLevel() })
-				if level < task.LevelLaterSignals {
-					if !strings.Contains(fmt.Sprint(err), "feature level") {
-						t.Errorf("got %v, want a refusal for the feature level", err)
-					}
-					m.wantEntries(req.GetTaskId(), 2)
-					return
-				}
 				m.Check(err)
 				m.wantEntries(out.GetTaskId(), 0)
 			})

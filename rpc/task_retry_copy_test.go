@@ -36,7 +36,7 @@ func (m *member) rewindWith(o retryOptions, id string) *pb.TaskResult {
 func eachCopy(t *testing.T, test func(t *testing.T, m *member, retry copyFunc, id string)) {
 	for name, method := range copyMethods() {
 		t.Run(name, func(t *testing.T) {
-			eachGuardLevel(t, func(t *testing.T, m *member) {
+			simulateMember(t, func(t *testing.T, m *member) {
 				id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
 				l := m.LeaseNext(m.Session("q"))
 				m.Record(l, rpctest.StepOf("look up", nil))

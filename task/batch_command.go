@@ -59,7 +59,7 @@ type CreateBatch struct {
 	Callbacks [callbackKinds]*NewTask
 	// Owner is optional. It requires the feature level LevelBatchOwner; see level.go.
 	Owner *BatchOwner
-	// CreatedBy is the task whose handler creates the batch, or 0. It requires LevelBatchOutcome.
+	// CreatedBy is the task whose handler creates the batch, or 0. It requires levelBatchOutcome.
 	CreatedBy ID
 
 	follows LeaseRef // lease of the task that creates the batch, for quotas; not encoded
@@ -102,13 +102,6 @@ func (c *CreateBatch) encode(b []byte) []byte {
 		b = c.Owner.append(b)
 	}
 	return b
-}
-
-func (c *CreateBatch) level() uint32 {
-	if c.CreatedBy != 0 {
-		return LevelBatchOutcome
-	}
-	return BaseLevel
 }
 
 func (c *CreateBatch) decode(r *reader) {

@@ -28,7 +28,7 @@ func (m *Machine) setHolderNote(key uniqueKey, note holderNote) {
 
 // noteHolder records how a task leaves a key whose window continues.
 func (m *Machine) noteHolder(key uniqueKey, rec *record) {
-	if m.level < LevelBatchOutcome {
+	if m.level < levelBatchOutcome {
 		return
 	}
 	note := holderNote{incomplete: rec.state != Completed && !countsForQuota(rec.state)}
@@ -43,7 +43,7 @@ func (m *Machine) noteHolder(key uniqueKey, rec *record) {
 // cancelled.
 func (m *Machine) countFormerHolder(key uniqueKey, task *NewTask, resp Item) {
 	ofEarlierAttempt := task.AddedBy.ID != 0 && task.AddedBy.ID < resp.ID && resp.ID < task.Batch
-	if !ofEarlierAttempt || resp.Code != Existing || m.level < LevelBatchOutcome {
+	if !ofEarlierAttempt || resp.Code != Existing || m.level < levelBatchOutcome {
 		return
 	}
 	note := m.holderNotes[key]

@@ -37,7 +37,7 @@ func (d *direct) outcomeAfter(wait task.Duration, id task.ID) string {
 }
 
 func TestBatchStaysWhileARetryCouldSucceed(t *testing.T) {
-	d := newAtLevel(t, task.MinLevel)
+	d := newAtLevel(t, task.LevelBatchOutcome-1)
 	dropped, _ := d.batchWithDeadLetter(task.CallbackSuccess)
 	same(t, "at the previous level", d.outcomeAfter(day, dropped), "gone")
 
@@ -97,8 +97,8 @@ func TestRefusedCallbackFailsItsBatch(t *testing.T) {
 
 func TestRetriedFanOutCountsFinishedHolders(t *testing.T) {
 	for level, want := range map[uint32]task.Counts{
-		task.MinLevel:          {Completed: 2},
-		task.LevelBatchOutcome: {Completed: 3, Cancelled: 1},
+		task.LevelBatchOutcome - 1: {Completed: 2},
+		task.LevelBatchOutcome:     {Completed: 3, Cancelled: 1},
 	} {
 		d := newAtLevel(t, level)
 		var handler task.LeaseRef
@@ -133,8 +133,4 @@ func TestRetriedFanOutCountsFinishedHolders(t *testing.T) {
 		same(t, "counts", b.Counts, want)
 		d.checkInvariants()
 	}
-}
-
-func TestCreatorOfABatchNeedsItsLevel(t *testing.T) {
-	same(t, "level", task.LevelOf(&task.CreateBatch{CreatedBy: 1}), task.LevelBatchOutcome)
 }

@@ -165,7 +165,7 @@ const (
 	tagBatchHold                        // a queue number and a history position; repeated
 	tagBatchLiveCallback                // the kind of a callback whose task is live; repeated
 	tagBatchCallbackFinished            // batch.callbackFinishedAt
-	tagBatchSchedule                    // batch.schedule; requires LevelBatchOutcome
+	tagBatchSchedule                    // batch.schedule; requires levelBatchOutcome
 )
 
 // appendTags encodes the tail of a batch's record.

@@ -8,7 +8,7 @@ package task
 // backfilled or its schedule is gone.
 func (m *Machine) scheduleOfTick(tick tickRef) ID {
 	schedule := m.schedules.byName[tick.schedule]
-	if schedule == nil || !tick.isRun() || m.level < LevelBatchOutcome {
+	if schedule == nil || !tick.isRun() || m.level < levelBatchOutcome {
 		return 0
 	}
 	return schedule.id

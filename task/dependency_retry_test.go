@@ -331,7 +331,6 @@ func TestGuardRefusesFailedRefundOfShippedOrder(t *testing.T) {
 		d.endNext("children", task.OutcomeFailPermanent)
 		d.do(&task.Retry{IDs: []task.ID{lateParent}})
 		d.endNext("parents", task.OutcomeComplete)
-		same(t, "the proposer must omit it", new(task.RetryForecast).MustOmit(d.machine(), lateChild), want == task.OK)
 		same(t, "result", d.retryChildGuarded(), want)
 	}
 }
@@ -367,8 +366,6 @@ func TestKeepDependenciesEncoding(t *testing.T) {
 		start.Plan.KeepDependencies = keep
 
 		rewind := &task.Rewind{ID: 1, Name: "step", Only: rapid.Bool().Draw(t, "only"), KeepDependencies: keep}
-		same(t, "the rewind requires level 14", task.LevelOf(rewind) == retryGuardLevel, keep)
-
 		commands := []task.Command{retry, correct, rewind, start, &task.Request{ID: "r", Command: start}}
 		_, entry := (&group{}).encode(commands)
 		_, decoded, err := task.ReadEntry(entry)

@@ -17,7 +17,7 @@ import (
 // SignalRule says what a Rewind does with its later signals.
 type SignalRule uint8
 
-// The rules. All but KeepSignals require LevelLaterSignals.
+// The rules. All but KeepSignals require levelLaterSignals.
 const (
 	// KeepSignals lets the handler receive them again.
 	KeepSignals SignalRule = iota

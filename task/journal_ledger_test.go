@@ -525,7 +525,6 @@ func TestValueTypesRoundTrip(t *testing.T) {
 		same(t, "decode", err, nil)
 		for i, c := range commands {
 			same(t, "command", decoded[i], c)
-			same(t, "level", task.LevelOf(c), task.LevelValueTypes)
 		}
 	}
 }

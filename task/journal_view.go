@@ -74,7 +74,7 @@ type JournalEntry struct {
 	PlainSleep bool   // as in JournalWrite; requires LevelStepRepairs
 	Supplied   bool   // the result came from CompleteStep; requires LevelStepRepairs
 	SaveNumber uint64 // as in JournalWrite; requires LevelStepRepairs
-	TypesLen   uint32 // as in JournalWrite; requires LevelValueTypes
+	TypesLen   uint32 // as in JournalWrite; requires levelValueTypes
 
 	sum    uint32 // checksum of the value, if OnDisk is set
 	origin uint32 // the number in the value's key, if that is not Number

@@ -107,7 +107,7 @@ type change struct {
 
 // applyWrite applies one write of the lease holder, and returns its entry.
 func (m *Machine) applyWrite(slot slot, rec *record, write *JournalWrite) (entry, Code) {
-	if !write.valid() || (write.UsesStepRules() && m.level < write.Level()) {
+	if !write.valid() || (write.UsesStepRules() && m.level < write.level()) {
 		return nil, Invalid
 	}
 

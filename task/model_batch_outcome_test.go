@@ -141,7 +141,7 @@ func TestFanOutModel(t *testing.T) {
 		nightly := &task.TaskGroup{Kind: task.BatchGroup, Tasks: []task.NewTask{*report}}
 		nightly.Callbacks[task.CallbackSuccess] = report
 		g.apply(t, 1,
-			&task.RaiseFeatureLevel{Level: some(r, "level", task.LevelBatchOutcome, task.LevelBatchOutcome, task.MinLevel)},
+			&task.RaiseFeatureLevel{Level: some(r, "level", task.LevelBatchOutcome, task.LevelBatchOutcome, task.LevelBatchOutcome-1)},
 			&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}},
 			&task.PutSchedule{Name: "s", Spec: task.ScheduleSpec{Expression: "@every 60s"}, Group: nightly, Policy: task.SchedulePolicy{Overlap: task.OverlapAllow}},
 			&task.TriggerSchedule{Name: "s"},

@@ -46,7 +46,7 @@ const (
 	hasScoped
 	hasGiveUp
 	hasCost
-	hasValueTypes // the journal field of LevelValueTypes
+	hasValueTypes // the journal field of levelValueTypes
 
 	presenceEnd // the lowest unassigned bit
 )

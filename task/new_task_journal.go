@@ -176,12 +176,12 @@ func (t *NewTask) readStepRepairs(r *reader) {
 	}
 }
 
-// usesValueTypes reports whether a new task requires LevelValueTypes.
+// usesValueTypes reports whether a new task requires levelValueTypes.
 func (t *NewTask) usesValueTypes() bool {
 	return slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.TypesLen != 0 })
 }
 
-// appendValueTypes encodes the field of a new task's entries that LevelValueTypes adds.
+// appendValueTypes encodes the field of a new task's entries that levelValueTypes adds.
 func (t *NewTask) appendValueTypes(b []byte) []byte {
 	for i := range t.Steps {
 		b = appendUint(b, uint64(t.Steps[i].TypesLen))

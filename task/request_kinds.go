@@ -25,14 +25,6 @@ func KindsOf(cmd Command) (kinds KindDigest) {
 // contradicts reports whether both digests are known, and differ.
 func (k KindDigest) contradicts(other KindDigest) bool { return k != 0 && other != 0 && k != other }
 
-// level returns the feature level that a command with the digest requires.
-func (k KindDigest) level() uint32 {
-	if k == 0 {
-		return BaseLevel
-	}
-	return LevelKeysHaveKinds
-}
-
 // tagKinds is the only tag in the tails of Request and of the records of responses, and the first in
 // those of unique windows.
 const tagKinds = 1

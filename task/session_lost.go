@@ -64,7 +64,7 @@ func (m *Machine) LostSessions() iter.Seq[LostSession] {
 
 // note records a session that is about to end, and forgets the oldest ones beyond the limits.
 func (l *lostSessions) note(m *Machine, session *session, evicted bool) {
-	if m.level < LevelLostSessions {
+	if m.level < levelLostSessions {
 		return
 	}
 

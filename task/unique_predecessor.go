@@ -15,7 +15,7 @@ import "slices"
 
 // predecessorOf returns the task for which a new task must wait before it runs, or 0.
 func (m *Machine) predecessorOf(key uniqueKey, task *NewTask) ID {
-	if m.level < LevelPredecessors || task.UniqueMode != UniqueDebounce {
+	if m.level < levelPredecessors || task.UniqueMode != UniqueDebounce {
 		return 0
 	}
 	holder := m.liveHolder(key)
@@ -54,7 +54,7 @@ func (p *resolvedParents) follow(predecessor ID) {
 // would abandon its recorded steps, or fail anything else that waits for it.
 func (m *Machine) isOvertaken(rec *record) bool {
 	blocked := m.blockedOn[rec.id]
-	if m.level < LevelPredecessors || blocked == nil || blocked.waiting != 1 {
+	if m.level < levelPredecessors || blocked == nil || blocked.waiting != 1 {
 		return false
 	}
 	if rec.hasFlag(flagWorkflow|flagBatch|flagJoined|flagChild) || m.journalOf(rec).hasRecordedWork() {

@@ -98,7 +98,6 @@ func TestImportedSuccessorWaits(t *testing.T) {
 	old := task.ImportedTask{ID: 1, NewTask: reindex, State: task.Pending}
 	next := task.ImportedTask{ID: 2, NewTask: reindex, State: task.Blocked, Predecessor: 1}
 	both := &task.ImportTasks{Tasks: []task.ImportedTask{old, next}, Next: 1}
-	same(t, "level", task.LevelOf(both), task.LevelPredecessors)
 
 	d := newDirectAt(t, task.SupportedLevel)
 	d.do(both)

@@ -105,7 +105,6 @@ func TestKindDigestsAreStored(t *testing.T) {
 	for i := range 100 {
 		request := &task.Request{ID: fmt.Sprint(i), Owner: []string{"", "o"}[i%2], Command: &task.OpenProducer{}}
 		request.Kinds = task.KindDigest(random.Uint64()>>random.IntN(64) | 1)
-		same(t, "level", task.LevelOf(&task.Audited{Command: request}), task.LevelKeysHaveKinds)
 		d.do(request)
 		d.reload()
 
@@ -127,8 +126,6 @@ func TestTypeLabelsOfADebounceKeepTheOthers(t *testing.T) {
 			Queue: "q", UniqueKey: "k", UniqueMode: task.UniqueDebounce, Delay: hour, Payload: []byte(payload), Labels: labels,
 		}}}
 	}
-	same(t, "level", task.LevelOf(debounce("", types)), uint32(14))
-	same(t, "level with other labels", task.LevelOf(debounce("", types, team)), task.BaseLevel)
 
 	for name, tt := range map[string]struct {
 		level     uint32

@@ -1,10 +1,6 @@
 package alert
 
-import (
-	"time"
-
-	"github.com/rowlock/rowlock/task"
-)
+import "time"
 
 // A cause stays in its record until the receiver has accepted its resolution, which is ResolveDelay
 // after its end at the earliest. The record says that it has ended, so that every member knows.
@@ -12,10 +8,6 @@ import (
 // markEnded sets Ended in the causes that this Look has not found to hold, and clears it in the others.
 // It reports whether that changed the record.
 func (k *Keeper) markEnded(record *Record, found []Cause, now time.Time) (changed bool) {
-	if k.node.Status().FeatureLevel < task.LevelEndedCauses {
-		return false
-	}
-
 	for i := range record.Causes {
 		cause := &record.Causes[i]
 		observed := findCause(found, cause.ID)

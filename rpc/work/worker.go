@@ -46,7 +46,7 @@ func (s *Service) ListWorkers(
 		sessions = slices.DeleteFunc(sessions, func(session task.Session) bool {
 			return !matchesSearch(&session, req.GetSearch())
 		})
-		if req.GetLostLimit() > 0 && v.FeatureLevel() >= task.LevelLostSessions {
+		if req.GetLostLimit() > 0 {
 			lost = v.LostSessions()
 		}
 		for i := range sessions {

@@ -57,9 +57,6 @@ worker's default name contains its host.`,
 			none = "No workers are visible."
 			defer fmt.Fprintln(p.Stderr, "Your access is limited to some queues. Workers that also serve other queues are hidden.")
 		}
-		if *lost && resp.LostTotal == nil {
-			return cli.Exitf(cli.ExitRefused, "the cluster does not record lost workers until its upgrade is complete: see 'rowlock cluster status'")
-		}
 		if *lost {
 			return cli.PrintList(out, render.LostWorkers(p.Now()), render.NewWorkers(resp.GetLost()), "No lost workers were found.")
 		}

@@ -123,12 +123,3 @@ var samples = map[protoreflect.Kind]any{
 	protoreflect.StringKind:  "a",
 	protoreflect.BytesKind:   []byte("a"),
 }
-
-func TestADebounceWithOnlyTypeLabelsHasAGate(t *testing.T) {
-	for want, labels := range map[uint32]map[string]string{14: {"rowlock.types": "{}"}, 0: {"rowlock.types": "{}", "team": "a"}} {
-		tasks := []*rowlockv1.NewTask{{Labels: labels}, {UniqueMode: rowlockv1.UniqueMode_debounce, Labels: labels}}
-		if got, _ := Required(&rowlockv1.EnqueueRequest{Tasks: tasks}); got != want {
-			t.Errorf("%v requires level %d, want %d", labels, got, want)
-		}
-	}
-}

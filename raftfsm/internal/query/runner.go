@@ -208,22 +208,7 @@ func (r *Runner) next(ctx context.Context, job *job) (command task.Command, err 
 	if errors.Is(err, store.ErrCorrupt) {
 		return abort(fmt.Sprintf("cannot read the history: %v", err)), nil
 	}
-	if err == nil && job.KeepDependencies {
-		err = r.omitUnguarded(step)
-	}
 	return step, err
-}
-
-// omitUnguarded removes from a step of a retry the tasks that Apply would start although they have
-// an unmet dependency.
-func (r *Runner) omitUnguarded(step *task.StepOperation) error {
-	return r.view(func(v *View) error {
-		var forecast task.RetryForecast
-		step.Tasks = slices.DeleteFunc(step.Tasks, func(t task.OperationTask) bool {
-			return forecast.MustOmit(v.Machine, t.ID)
-		})
-		return nil
-	})
 }
 
 // filterOf returns an operation's filter, which it compiles only once. Compilation can fail if a

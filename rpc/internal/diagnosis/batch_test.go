@@ -8,7 +8,6 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 )
 
 // nightly is a server with the schedule "nightly", whose first task, in the queue "start", is running.
@@ -19,9 +18,9 @@ type nightly struct {
 }
 
 // startNightly schedules the task alone, or in the given batch.
-func startNightly(t *testing.T, batch *pb.ScheduledBatch, options ...rpctest.Option) *nightly {
+func startNightly(t *testing.T, batch *pb.ScheduledBatch) *nightly {
 	t.Helper()
-	m := servertest.Start(t, append(options, rpctest.WithTTL(time.Hour))...)
+	m := servertest.Start(t, rpctest.WithTTL(time.Hour))
 	req := &pb.PutScheduleRequest{Name: "nightly", Spec: rpctest.OnceADay(), Batch: batch}
 	if batch == nil {
 		req.Task = &pb.NewTask{Queue: "start"}
@@ -167,16 +166,6 @@ func TestHealthSeesTasksAddedToAScheduledBatch(t *testing.T) {
 		n.fanOut(nil)
 		time.Sleep(2 * time.Minute)
 		n.HasHealth("nightly", "no_worker", "billing")
-	})
-}
-
-func TestHandlerCreatesABatchAtThePreviousLevel(t *testing.T) {
-	rpctest.Simulate(t, func(t *testing.T) {
-		n := startNightly(t, nil, rpctest.WithSupportedLevel(task.MinLevel))
-		batch := n.fanOut(&pb.CreateBatchRequest{OnSuccess: &pb.NewTask{Queue: "ledger"}})
-		n.kill("billing")
-		n.hasOutcome(batch, "failed")
-		n.warns("billing", "held up")
 	})
 }
 

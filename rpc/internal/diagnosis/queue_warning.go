@@ -124,9 +124,7 @@ func (w *Watch) QueueWarnings(ctx context.Context, queues []string) (map[string]
 					add(name, alert.Failing, s.Failing)
 					add(name, alert.Hung, s.Hung)
 					add(name, alert.BreakerOpen, s.Breaker)
-					if v.FeatureLevel() >= task.LevelBatchOutcome { // alerts store their conditions
-						add(name, alert.FailedBatch, s.Batch)
-					}
+					add(name, alert.FailedBatch, s.Batch)
 				}
 			}
 			return nil

@@ -72,9 +72,6 @@ func (s *Service) tryBackfill(ctx context.Context, req *pb.BackfillScheduleReque
 		return previewBackfill(plan, req.GetRerun(), refusal), nil
 	}
 
-	if plan.level < task.LevelBackfillGuard {
-		cmd.Guard = nil // check has found no tick to skip
-	}
 	if schedule.Policy.ExpandAll {
 		for _, nominal := range nominals {
 			cmd.Offsets = append(cmd.Offsets, cron.Offset(&schedule.Spec, nominal))

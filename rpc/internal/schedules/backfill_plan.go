@@ -27,7 +27,6 @@ type backfillPlan struct {
 	since      task.Time // no entry of a tick from this time on has been dropped
 	trimmed    bool      // entries have been dropped
 	ledgerNext uint64
-	level      uint32
 }
 
 // plannedTick is one tick of a backfillPlan.
@@ -47,7 +46,6 @@ func planBackfill(v *raftfsm.View, s *task.Schedule, nominals []task.Time, now t
 		since:      s.CreatedAt,
 		trimmed:    s.LedgerFirst > 1,
 		ledgerNext: s.LedgerNext,
-		level:      v.FeatureLevel(),
 	}
 	if plan.trimmed {
 		plan.since = oldestRegularTick(entries, now)
@@ -139,12 +137,6 @@ func (p *backfillPlan) check() error {
 				"the tick %s may have fired, because the schedule's history only goes back to %s: "+
 					"start the range there, or set rerun (--rerun) to fire every tick in it",
 				message.FormatTime(tick.nominal), message.FormatTime(p.since))
-		}
-		if tick.isSkipped() && p.level < task.LevelBackfillGuard {
-			return fault.New(codes.FailedPrecondition, "feature_level",
-				"the tick %s has fired or is due, and skipping it requires feature level %d: "+
-					"leave it out of the range, or set rerun (--rerun) to fire every tick in it",
-				message.FormatTime(tick.nominal), task.LevelBackfillGuard)
 		}
 	}
 	return nil

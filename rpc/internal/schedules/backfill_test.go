@@ -16,7 +16,6 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 )
 
 // TestBackfillReportsFiredTicks backfills around a pause, and then until its own entries have displaced the ticks from the history.
@@ -237,18 +236,5 @@ func TestConcurrentBackfillsFireATickOnce(t *testing.T) {
 		if ids := m.ListAll(&pb.ListTasksRequest{Queue: "q"}); len(ids) != 3 {
 			t.Errorf("got %d tasks, want 3", len(ids))
 		}
-	})
-}
-
-// TestBackfillBelowItsLevel checks that a cluster that cannot skip a tick refuses to repeat it.
-func TestBackfillBelowItsLevel(t *testing.T) {
-	rpctest.Simulate(t, func(t *testing.T) {
-		m := servertest.Start(t, rpctest.WithSupportedLevel(task.LevelBackfillGuard-1))
-		h := putHourly(t, m, &pb.PutScheduleRequest{})
-		for range 2 {
-			h.expect(&pb.BackfillScheduleRequest{RequestId: "once"}, -1, 0, "++")
-		}
-		h.expectRefusal(-2, 0, "feature_level")
-		h.expect(&pb.BackfillScheduleRequest{Rerun: true}, -1, 0, "++")
 	})
 }
