@@ -84,13 +84,11 @@ func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.
 	r.Body = http.MaxBytesReader(w, r.Body, MaxHeader)
 	defer io.Copy(io.Discard, r.Body) //nolint:errcheck // net/http notices a disconnect only after the body has been read
 
-	var inPath [][]string
-	if rt.parameter != nil {
-		inPath = [][]string{{string(rt.parameter.Name())}}
-	}
-	if !rt.refusesUnknownQuery() {
-		_, err := parseQuery(request, rt.declaredIn(r.URL.Query(), log), inPath)
-		return err
+	if !rt.declaresQuery() {
+		for key := range r.URL.Query() {
+			log.add(rt, key)
+		}
+		return nil
 	}
 
 	err := r.ParseForm()
@@ -100,19 +98,12 @@ func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.
 	if err != nil {
 		return err
 	}
+	var inPath [][]string
+	if rt.parameter != nil {
+		inPath = [][]string{{string(rt.parameter.Name())}}
+	}
 	_, err = parseQuery(request, r.Form, inPath)
 	return err
-}
-
-// declaredIn returns the parameters of a query that the route declares, and logs the others.
-func (rt *route) declaredIn(query url.Values, log *ignoredLog) url.Values {
-	for key := range query {
-		if !rt.declaresQuery() || queryPath(rt.request.Descriptor(), key) == nil {
-			log.add(rt, key)
-			delete(query, key)
-		}
-	}
-	return query
 }
 
 // listSubscript matches the ends of states[] and states[0], which Ruby and PHP write for the

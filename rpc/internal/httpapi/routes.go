@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/rowlock/rowlock/rpc/internal/routetable"
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // A route maps an HTTP method and a path to a unary gRPC method.
@@ -24,17 +23,6 @@ type route struct {
 	body              bool                         // whether the description puts the other fields in the body instead of the query
 	writes            bool                         // whether the HTTP method is not GET
 	destructive       bool                         // whether it refuses every unknown name that has a value
-}
-
-// refusesUnknownQuery reports whether a GET route refuses the names in its query that it does not
-// know. A route that was released without query fields ignores them, and must keep doing so after
-// it gains a field.
-func (rt *route) refusesUnknownQuery() bool {
-	switch rt.method {
-	case pb.WorkerService_ListWorkers_FullMethodName, pb.WorkerService_GetWorker_FullMethodName, pb.ClusterService_GetStatus_FullMethodName:
-		return false
-	}
-	return rt.declaresQuery()
 }
 
 // declaresQuery reports whether the description puts any field in the query.

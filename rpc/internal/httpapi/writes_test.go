@@ -227,7 +227,7 @@ func TestIgnoredNamesAreLoggedOnce(t *testing.T) {
 		send("POST", "/v1/queues/"+name+":pause?color=secret&request_id=r", "")
 		send("POST", "/v1/tasks/"+name+":cancel?color=secret", "")
 		send("POST", "/v1/workflows/"+name+":cancel", `{"color":"secret"}`)
-		send("GET", "/v1/status?color=secret", "")
+		send("GET", "/v1/members?color=secret", "")
 	}
 	if text := out.String(); strings.Count(text, "\n") != 4 || strings.Count(text, "parameter=color") != 4 || strings.Contains(text, "secret") {
 		t.Errorf("got %s, want one warning for each of four methods", text)
