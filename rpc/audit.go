@@ -9,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/internal/operations"
 	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -32,11 +33,11 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 	}
 	for at := max(req.GetAfter(), req.GetBefore()); ; {
 		var part []task.AuditRecord
-		var operations []task.Operation
+		var stored []task.Operation
 		err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
 			part = readAudit(v, req, at, req.GetIncludeKept() || out.GetPartial())
 			if slices.ContainsFunc(part, func(r task.AuditRecord) bool { return startsOperation(&r) }) {
-				operations = v.Operations(0, math.MaxInt32)
+				stored = v.Operations(0, math.MaxInt32)
 			}
 			if !out.GetPartial() {
 				first, before := v.AuditChain()
@@ -55,7 +56,7 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 				continue
 			}
 			record := message.ViewAudit(r)
-			if op := operationOf(r, operations); op != nil {
+			if op := operationOf(r, stored); op != nil {
 				record.Changes = append(record.Changes, fmt.Sprintf("tasks changed by operation %s: %d", op.GetId(), op.GetChanged()))
 			}
 			if out.GetPartial() {
@@ -96,17 +97,17 @@ func startsOperation(r *task.AuditRecord) bool {
 // operationOf returns the operation that a record started. A record is written before its operation
 // has an ID, so they are matched by their time, action and queue. The result is nil if the operation
 // is no longer kept, or if several match.
-func operationOf(r *task.AuditRecord, operations []task.Operation) (found *pb.Operation) {
+func operationOf(r *task.AuditRecord, stored []task.Operation) (found *pb.Operation) {
 	if !startsOperation(r) {
 		return nil
 	}
 	queue, _, _ := strings.Cut(task.AuditTargetText(r.Target), ", ")
-	for i := range operations {
-		op := &operations[i]
+	for i := range stored {
+		op := &stored[i]
 		if op.StartedAt != r.Time || (op.Queue != "" && op.Queue != queue) {
 			continue
 		}
-		view := viewOperation(op)
+		view := operations.View(op)
 		if r.Action != startOperation+view.GetAction().String() {
 			continue
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
 	"github.com/rowlock/rowlock/rpc/internal/metrics"
+	"github.com/rowlock/rowlock/rpc/internal/operations"
 	"github.com/rowlock/rowlock/rpc/internal/queues"
 	"github.com/rowlock/rowlock/rpc/internal/scaler"
 	"github.com/rowlock/rowlock/rpc/members"
@@ -205,7 +206,7 @@ func (s *Server) registerServices(server registrar) {
 		streams: s.streams,
 		now:     cfg.AgreedNow,
 	})
-	pb.RegisterOperationServiceServer(server, &operationService{node: cfg.Node, now: cfg.AgreedNow})
+	pb.RegisterOperationServiceServer(server, operations.New(cfg.Node, cfg.AgreedNow))
 	pb.RegisterBackupServiceServer(server, s.backups)
 	pb.RegisterWatchServiceServer(server, s.watch)
 	pb.RegisterArchiveServiceServer(server, &archiveService{node: cfg.Node, version: cfg.Version})

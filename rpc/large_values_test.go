@@ -103,7 +103,7 @@ func TestOperationStepsAreBoundedByBytes(t *testing.T) {
 			Action: pb.Operation_cancel, Selection: &pb.Selection{Queue: "q0"},
 		})
 		m.Check(err)
-		m.ended(started.GetOperation().GetId())
+		m.AwaitOperation(started.GetOperation().GetId())
 		page, err := m.Tasks.ListTasks(m.Ctx(), &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_cancelled}, OmitPayload: true})
 		m.Check(err)
 		steps := map[time.Time]int{} // the tasks of one step finish at the same time

@@ -14,6 +14,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
+	"github.com/rowlock/rowlock/rpc/internal/search"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -77,7 +78,7 @@ func (s *taskService) listTasks(ctx context.Context, req *pb.ListTasksRequest) (
 	l.now = s.now().UnixMicro()
 	out := &pb.ListTasksResponse{Lag: node.Lag(s.node, req)}
 	if (l.newest && l.finished) || !l.filter.All() {
-		p := &taskPage{listing: l, until: searchUntil(ctx)}
+		p := &taskPage{listing: l, until: search.Until(ctx)}
 		read := p.readWhere
 		if l.newest && l.finished {
 			read = p.readNewest
@@ -120,7 +121,7 @@ func newListing(req *pb.ListTasksRequest) (l listing, err error) {
 	if l.limit, err = page.Limit(req.GetLimit()); err != nil {
 		return l, err
 	}
-	if l.filter, err = compile("where", req.GetWhere()); err != nil {
+	if l.filter, err = search.Compile("where", req.GetWhere()); err != nil {
 		return l, err
 	}
 	if name := req.GetWaitingFor(); name != "" {
@@ -188,7 +189,7 @@ func waitingFor(name, where string) (*filter.Filter, error) {
 	if strings.TrimSpace(where) != "" {
 		expression += " && (" + where + "\n)"
 	}
-	return compile("where", expression)
+	return search.Compile("where", expression)
 }
 
 // historyRange returns the sequences of a queue's history that the list must read.
@@ -390,12 +391,11 @@ func (p *taskPage) readWhere(ctx context.Context, n node.Reader, stale bool) err
 	if p.newest {
 		scan.At = task.BackwardsFrom(task.ID(p.before()))
 	}
-	s := &search{node: n, scan: scan, stale: stale}
-	s.scan.Filter = p.filter
-	s.scan.Now = p.now
+	s := search.New(n, scan, p.filter, time.UnixMicro(p.now))
+	s.Stale = stale
 	defer func() {
-		p.from = s.from
-		p.seen = int(s.visited)
+		p.from = s.From
+		p.seen = int(s.Visited)
 	}()
 	within, cancel := context.WithDeadline(ctx, p.until)
 	defer cancel()
@@ -403,26 +403,26 @@ func (p *taskPage) readWhere(ctx context.Context, n node.Reader, stale bool) err
 	begin := time.Now()
 	keepScanning := func() bool {
 		if !p.yield.IsZero() {
-			return !full && !s.scan.End && (!s.began || !p.full())
+			return !full && !s.Scan.End && (!s.Began || !p.full())
 		}
 		took := time.Since(begin)
-		return !full && !s.scan.End && (!s.began || (((s.visited < maxScan && took < slowPage) || took < pageTime) && !p.pastDeadline()))
+		return !full && !s.Scan.End && (!s.Began || (((s.Visited < maxScan && took < slowPage) || took < pageTime) && !p.pastDeadline()))
 	}
 	for keepScanning() {
-		err := s.chunk(ctx, within, p.limit-len(p.tasks), func(t *task.Task) bool {
-			if p.selects(t, s.scan.Now) {
+		err := s.Chunk(ctx, within, p.limit-len(p.tasks), func(t *task.Task) bool {
+			if p.selects(t, s.Scan.Now) {
 				p.add(t)
 			}
 			full = p.full()
 			return !full
 		})
 		// After a timeout with some progress, the next page continues the scan.
-		if err != nil && (s.visited == 0 || ctx.Err() != nil || within.Err() == nil) {
+		if err != nil && (s.Visited == 0 || ctx.Err() != nil || within.Err() == nil) {
 			return err
 		}
 	}
-	if !s.scan.End {
-		p.setNext(s.scan.At.A, s.scan.At.B)
+	if !s.Scan.End {
+		p.setNext(s.Scan.At.A, s.Scan.At.B)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
+	"github.com/rowlock/rowlock/rpc/internal/search"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -58,7 +59,7 @@ func (s *taskService) SearchTasks(ctx context.Context, req *pb.SearchTasksReques
 	}); err != nil {
 		return nil, err
 	}
-	p := &taskPage{listing: q.listing, until: searchUntil(ctx), yield: time.Now().Add(searchPageTime), preview: int(req.GetPayloadPreviewBytes())}
+	p := &taskPage{listing: q.listing, until: search.Until(ctx), yield: time.Now().Add(searchPageTime), preview: int(req.GetPayloadPreviewBytes())}
 	p.finishedSince = q.since
 	p.finishedUntil = q.until
 	for phase := q.phase; phase < len(q.phases) && p.next == ""; phase++ {
@@ -119,7 +120,7 @@ func newTaskSearch(req *pb.SearchTasksRequest) (*taskSearch, error) {
 		}
 	}
 	if where := filter.And(text, filter.Between(since, until), req.GetWhere()); where != req.GetWhere() {
-		if q.filter, err = compile("text", where); err != nil {
+		if q.filter, err = search.Compile("text", where); err != nil {
 			return nil, err
 		}
 	}

@@ -209,7 +209,7 @@ func TestCountByState(t *testing.T) {
 		}
 		started, err := m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{Action: pb.Operation_retry, Selection: out.GetSelection()})
 		m.Check(err)
-		if op := m.ended(started.GetOperation().GetId()); op.GetChanged() != 2 {
+		if op := m.AwaitOperation(started.GetOperation().GetId()); op.GetChanged() != 2 {
 			t.Errorf("the operation did not change what was counted: %v", op)
 		}
 	})

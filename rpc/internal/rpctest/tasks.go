@@ -157,3 +157,15 @@ func (m *Member) FirstReason(id string) *pb.Reason {
 	m.Check(err)
 	return out.GetReasons()[0]
 }
+
+// AwaitOperation waits until an operation has ended, and returns it.
+func (m *Member) AwaitOperation(id string) (op *pb.Operation) {
+	m.T.Helper()
+	m.Until("the operation ends", func() bool {
+		out, err := m.Operations().GetOperation(m.Ctx(), &pb.GetOperationRequest{Id: id})
+		m.Check(err)
+		op = out.GetOperation()
+		return op.GetEndedAt() != nil
+	})
+	return op
+}

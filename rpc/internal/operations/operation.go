@@ -1,4 +1,4 @@
-package rpc
+package operations
 
 import (
 	"context"
@@ -15,20 +15,27 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
 	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
+	"github.com/rowlock/rowlock/rpc/internal/search"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
-// operationService implements rowlock.v1.OperationService.
-type operationService struct {
+// Service implements rowlock.v1.OperationService.
+type Service struct {
 	pb.UnimplementedOperationServiceServer
 	node node.State
 	now  func() time.Time
 }
 
-func (s *operationService) StartOperation(ctx context.Context, req *pb.StartOperationRequest) (*pb.StartOperationResponse, error) {
+// New returns the service. It evaluates filters at the time that now returns.
+func New(n node.State, now func() time.Time) *Service {
+	return &Service{node: n, now: now}
+}
+
+// StartOperation validates and stores the plan of a new operation.
+func (s *Service) StartOperation(ctx context.Context, req *pb.StartOperationRequest) (*pb.StartOperationResponse, error) {
 	sel, err := s.selection(ctx, req.GetAction(), req.GetSelection())
 	if err != nil {
 		return nil, err
@@ -38,8 +45,8 @@ func (s *operationService) StartOperation(ctx context.Context, req *pb.StartOper
 		return nil, err
 	}
 	if plan.CanaryWait > 0 && plan.Expected == 0 {
-		counted := newSearch(s.node, sel.scan(), sel.filter, s.now())
-		if plan.Expected, _, err = counted.count(ctx, searchUntil(ctx), 0, nil); err != nil {
+		counted := search.New(s.node, sel.scan(), sel.filter, s.now())
+		if plan.Expected, _, err = counted.Count(ctx, search.Until(ctx), 0, nil); err != nil {
 			return nil, err
 		}
 	}
@@ -60,7 +67,7 @@ func (s *operationService) StartOperation(ctx context.Context, req *pb.StartOper
 
 // selection validates and authorizes a selection. Its queue must exist, so that a misspelled name
 // is not mistaken for an empty result.
-func (s *operationService) selection(ctx context.Context, action pb.Operation_Action, in *pb.Selection) (*selection, error) {
+func (s *Service) selection(ctx context.Context, action pb.Operation_Action, in *pb.Selection) (*selection, error) {
 	sel, err := newSelection(action, in)
 	if err != nil {
 		return nil, err
@@ -71,7 +78,7 @@ func (s *operationService) selection(ctx context.Context, action pb.Operation_Ac
 	return sel, s.checkQueueExists(ctx, sel.queue)
 }
 
-func (s *operationService) checkQueueExists(ctx context.Context, name string) error {
+func (s *Service) checkQueueExists(ctx context.Context, name string) error {
 	if name == "" {
 		return nil
 	}
@@ -87,7 +94,7 @@ func noOperation(id task.ID) error {
 	return fault.NotFound("no operation %s: it never existed or is no longer kept", id)
 }
 
-func (s *operationService) read(ctx context.Context, id task.ID) (out *pb.Operation, err error) {
+func (s *Service) read(ctx context.Context, id task.ID) (out *pb.Operation, err error) {
 	err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		if err := permit.From(ctx).Operation(v, id); err != nil {
 			return err
@@ -96,13 +103,14 @@ func (s *operationService) read(ctx context.Context, id task.ID) (out *pb.Operat
 		if !ok {
 			return noOperation(id)
 		}
-		out = viewOperation(&op)
+		out = View(&op)
 		return nil
 	})
 	return out, err
 }
 
-func (s *operationService) GetOperation(ctx context.Context, req *pb.GetOperationRequest) (*pb.GetOperationResponse, error) {
+// GetOperation returns an operation with its progress.
+func (s *Service) GetOperation(ctx context.Context, req *pb.GetOperationRequest) (*pb.GetOperationResponse, error) {
 	id, err := operationID(req.GetId())
 	if err != nil {
 		return nil, err
@@ -114,7 +122,8 @@ func (s *operationService) GetOperation(ctx context.Context, req *pb.GetOperatio
 	return &pb.GetOperationResponse{Operation: op}, nil
 }
 
-func (s *operationService) ListOperations(ctx context.Context, req *pb.ListOperationsRequest) (*pb.ListOperationsResponse, error) {
+// ListOperations returns a page of the operations that the caller may see, newest first.
+func (s *Service) ListOperations(ctx context.Context, req *pb.ListOperationsRequest) (*pb.ListOperationsResponse, error) {
 	query := page.Hash(nil)
 	if req.GetUnfinished() {
 		query = page.Hash(nil, "unfinished")
@@ -134,7 +143,7 @@ func (s *operationService) ListOperations(ctx context.Context, req *pb.ListOpera
 			return permit.From(ctx).CoversOperation(item), nil
 		},
 		Add: func(item *task.Operation) bool {
-			out.Operations = append(out.Operations, viewOperation(item))
+			out.Operations = append(out.Operations, View(item))
 			return true
 		},
 	}.Read(ctx, s.node, req)
@@ -151,7 +160,8 @@ func unfinishedBefore(v *raftfsm.View, before task.ID, limit int) []task.Operati
 	return ops[:min(limit, len(ops))]
 }
 
-func (s *operationService) AbortOperation(ctx context.Context, req *pb.AbortOperationRequest) (*pb.AbortOperationResponse, error) {
+// AbortOperation ends an operation. The changes that it has made remain.
+func (s *Service) AbortOperation(ctx context.Context, req *pb.AbortOperationRequest) (*pb.AbortOperationResponse, error) {
 	id, err := operationID(req.GetId())
 	if err != nil {
 		return nil, err
@@ -262,8 +272,8 @@ var (
 	}
 )
 
-// viewOperation converts an operation to its API message.
-func viewOperation(op *task.Operation) *pb.Operation {
+// View converts an operation to its API message.
+func View(op *task.Operation) *pb.Operation {
 	out := &pb.Operation{
 		Id: op.ID.String(), Action: operationActions[op.Action], Name: op.Name, Rate: op.Rate, State: operationStates[op.State],
 		Selection: &pb.Selection{Queue: op.Queue, Kind: op.Kind, Where: op.Filter},

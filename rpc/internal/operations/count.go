@@ -1,4 +1,4 @@
-package rpc
+package operations
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/search"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -16,7 +17,7 @@ import (
 
 // CountOperation counts the tasks that a bulk operation would select. It counts each task state
 // separately, so that it can use the summaries of live tasks and of the history.
-func (s *operationService) CountOperation(ctx context.Context, req *pb.CountOperationRequest) (*pb.CountOperationResponse, error) {
+func (s *Service) CountOperation(ctx context.Context, req *pb.CountOperationRequest) (*pb.CountOperationResponse, error) {
 	sel, err := s.selection(ctx, req.GetAction(), req.GetSelection())
 	if err != nil {
 		return nil, err
@@ -34,16 +35,16 @@ func (s *operationService) CountOperation(ctx context.Context, req *pb.CountOper
 	for i, state := range slices.Backward(slices.Sorted(slices.Values(sel.states))) { // dead letters first, in case time runs out
 		scan := sel.scan()
 		scan.States = []task.State{state}
-		counted := newSearch(s.node, scan, sel.filter, s.now())
-		counted.stale = i < len(sel.states)-1 // the first count has caught up with the leader
+		counted := search.New(s.node, scan, sel.filter, s.now())
+		counted.Stale = i < len(sel.states)-1 // the first count has caught up with the leader
 		var found []*pb.Task
-		n, complete, err := counted.count(ctx, until, countExamples, func(t *task.Task) { found = append(found, message.ViewTask(t, true)) })
+		n, complete, err := counted.Count(ctx, until, countExamples, func(t *task.Task) { found = append(found, message.ViewTask(t, true)) })
 		if err != nil {
 			return nil, err
 		}
 		out.Matched += n
-		out.Visited += counted.visited
-		out.Failed += counted.failed
+		out.Visited += counted.Visited
+		out.Failed += counted.Failed
 		out.Complete = out.Complete && complete
 		if n > 0 {
 			out.States = append(out.States, &pb.StateCount{State: message.States[state], Tasks: n})
@@ -64,7 +65,7 @@ func (s *operationService) CountOperation(ctx context.Context, req *pb.CountOper
 
 // countDependencyFailed predicts how many tasks a retry would skip for an unmet dependency. Like the
 // operation, it visits the dead letters from the oldest to the newest.
-func (s *operationService) countDependencyFailed(ctx context.Context, sel *selection, until time.Time) (n uint64, complete bool, err error) {
+func (s *Service) countDependencyFailed(ctx context.Context, sel *selection, until time.Time) (n uint64, complete bool, err error) {
 	if !slices.Contains(sel.states, task.DeadLetter) {
 		return 0, true, nil
 	}
@@ -72,10 +73,10 @@ func (s *operationService) countDependencyFailed(ctx context.Context, sel *selec
 	scan.States = []task.State{task.DeadLetter}
 
 	var forecast task.RetryForecast
-	dead := newSearch(s.node, scan, sel.filter, s.now())
-	dead.stale = true // the main count has caught up with the leader
-	complete, err = dead.all(ctx, until, func(ctx context.Context, read raftfsm.Reader) error {
-		tasks, err := dead.scan.Next(ctx, read, task.MaxOperationStep)
+	dead := search.New(s.node, scan, sel.filter, s.now())
+	dead.Stale = true // the main count has caught up with the leader
+	complete, err = dead.All(ctx, until, func(ctx context.Context, read raftfsm.Reader) error {
+		tasks, err := dead.Scan.Next(ctx, read, task.MaxOperationStep)
 		if err != nil {
 			return err
 		}
@@ -92,7 +93,7 @@ func (s *operationService) countDependencyFailed(ctx context.Context, sel *selec
 }
 
 func countUntil(ctx context.Context, seconds float64) (time.Time, error) {
-	until := searchUntil(ctx)
+	until := search.Until(ctx)
 	within, err := message.Microseconds("", "within_seconds", seconds)
 	if asked := time.Now().Add(time.Duration(within) * time.Microsecond); seconds != 0 && asked.Before(until) {
 		until = asked

@@ -1,17 +1,19 @@
-package rpc
+package operations_test
 
 import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/rpc/internal/operations"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // TestCountStopsAtItsTimeLimit checks that a count that runs out of time is marked incomplete, and that one that needs no scan is exact
 // regardless. It runs in real time, because only computation uses up the limit.
 func TestCountStopsAtItsTimeLimit(t *testing.T) {
-	m := start(t)
+	m := servertest.Start(t)
 	const n = 700
 	m.Enqueue(rpctest.Some(n, "q")...)
 	count := func(where string, within float64) *pb.CountOperationResponse {
@@ -27,7 +29,7 @@ func TestCountStopsAtItsTimeLimit(t *testing.T) {
 		t.Errorf("%d in a microsecond, complete: %t", out.GetMatched(), out.GetComplete())
 	}
 	for _, out := range []*pb.CountOperationResponse{count(slow, 0), count(slow, 3600), count("priority < 10", 1e-6)} {
-		if !out.GetComplete() || out.GetMatched() != n || len(out.GetExamples()) != countExamples {
+		if !out.GetComplete() || out.GetMatched() != n || len(out.GetExamples()) != operations.CountExamples {
 			t.Errorf("%d of %d, complete: %t, %d examples", out.GetMatched(), n, out.GetComplete(), len(out.GetExamples()))
 		}
 	}

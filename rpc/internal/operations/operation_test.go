@@ -1,4 +1,4 @@
-package rpc
+package operations_test
 
 import (
 	"fmt"
@@ -10,24 +10,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
+	"github.com/rowlock/rowlock/rpc/internal/servertest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// ended waits until an operation has ended, and returns it.
-func (m *member) ended(id string) (op *pb.Operation) {
-	m.T.Helper()
-	m.Until("the operation ends", func() bool {
-		out, err := m.Operations().GetOperation(m.Ctx(), &pb.GetOperationRequest{Id: id})
-		m.Check(err)
-		op = out.GetOperation()
-		return op.GetEndedAt() != nil
-	})
-	return op
-}
-
 func TestOperationLifecycle(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		s := m.Session("q", "r")
 		ids := m.DeadLetter("q", s, "dial tcp 10.0.0.1:80: i/o timeout", "no user \"ada\"", "dial tcp 10.0.0.2:443: i/o timeout")
 		m.DeadLetter("r", s, "dial tcp 10.0.0.3:80: i/o timeout")
@@ -56,7 +45,7 @@ func TestOperationLifecycle(t *testing.T) {
 			})
 			m.Must(m.Workers.Complete(m.Ctx(), &pb.CompleteRequest{TaskId: leased[0].GetId(), Token: leased[0].GetToken()}))
 		}
-		op := m.ended(id)
+		op := m.AwaitOperation(id)
 		if op.GetState() != pb.Operation_done || op.GetChanged() != 2 || op.GetVisited() != 3 || op.GetStage() != 3 ||
 			op.GetCanary().GetMaxFailedPercent() != 10 || op.GetSelection().GetWhere() != filter.FailedOnly(sel.GetWhere()) || op.GetName() != "ada" {
 			t.Errorf("got %v", op)
@@ -73,7 +62,7 @@ func TestOperationLifecycle(t *testing.T) {
 
 // TestOperationsOverHTTP covers the HTTP routes and paging.
 func TestOperationsOverHTTP(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		m.Operations()
 		m.Enqueue(rpctest.Some(300, "q")...) // minutes of work at the rate of 1 a second
 		var ids []string
@@ -81,7 +70,7 @@ func TestOperationsOverHTTP(t *testing.T) {
 			out := m.JSON("POST", "/v1/operations", fmt.Sprintf(`{"action": "delete", "selection": {"queue": "q", "where": "payload_bytes == %d"}, "rate": 1}`, i))
 			ids = append(ids, out["operation"].(map[string]any)["id"].(string))
 			if i < 2 {
-				m.ended(ids[i])
+				m.AwaitOperation(ids[i])
 			}
 		}
 		if got := m.JSON("POST", "/v1/operations:count", `{"action": "cancel", "selection": {"states": ["pending"]}}`); got["matched"] != "300" || got["complete"] != true {
@@ -104,7 +93,7 @@ func TestOperationsOverHTTP(t *testing.T) {
 		if want := []string{slow, ids[2], ids[1], ids[0]}; fmt.Sprint(seen) != fmt.Sprint(want) {
 			t.Errorf("%v, want %v", seen, want)
 		}
-		m.ended(ids[2])
+		m.AwaitOperation(ids[2])
 		if got := m.JSON("GET", "/v1/operations?unfinished=true", ""); len(got["operations"].([]any)) != 0 {
 			t.Errorf("got %v", got)
 		}
@@ -112,7 +101,7 @@ func TestOperationsOverHTTP(t *testing.T) {
 }
 
 func TestDeadLetterGroups(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		s := m.Session("q", "r")
 		ids := m.DeadLetter("q", s, "user 1 is unknown", "boom", "user 22 is unknown", "user 333 is unknown")
 		m.DeadLetter("r", s, "boom")
@@ -144,7 +133,7 @@ func TestDeadLetterGroups(t *testing.T) {
 
 // TestListWhere pages through live and finished tasks.
 func TestListWhere(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		ids := m.Enqueue(rpctest.Some(30, "q")...)
 		want := ids[10:] // payload 10 and so on
 		req := &pb.ListTasksRequest{Queue: "q", Where: `payload_bytes == 10`, Limit: 7}
@@ -167,7 +156,7 @@ func TestListWhere(t *testing.T) {
 }
 
 func TestInvalidOperationsAreRejected(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		check := func(err error, code codes.Code, want string) {
 			t.Helper()
 			if status.Code(err) != code || !strings.Contains(err.Error(), want) {
@@ -215,7 +204,7 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 func TestExplainOperationThatGoesBackwards(t *testing.T) {
 	for _, action := range []pb.Operation_Action{pb.Operation_cancel, pb.Operation_delete} {
 		t.Run(action.String(), func(t *testing.T) {
-			simulateMember(t, func(t *testing.T, m *member) {
+			servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 				ids := m.Enqueue(rpctest.Some(10, "q")...)
 				m.Must(m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{
 					Action: action, Selection: &pb.Selection{States: []pb.Task_State{pb.Task_pending}}, Rate: 1,
@@ -233,7 +222,7 @@ func TestExplainOperationThatGoesBackwards(t *testing.T) {
 
 // TestExplainOperation checks that a task's explanation names the operation that will change it.
 func TestExplainOperation(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	servertest.Simulate(t, func(t *testing.T, m *rpctest.Member) {
 		ids := m.DeadLetter("q", m.Session("q"), "one", "two", "three")
 		sel := &pb.Selection{States: []pb.Task_State{pb.Task_dead_letter}, Where: `error != "two"`}
 		out, err := m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{

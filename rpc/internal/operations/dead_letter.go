@@ -1,4 +1,4 @@
-package rpc
+package operations
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/internal/page"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
+	"github.com/rowlock/rowlock/rpc/internal/search"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -24,7 +25,7 @@ const maxGroups = 10_000
 const maxGroupSchedules, shownGroupSchedules = 100_000, 10
 
 // ListDeadLetterGroups scans the dead letters, and groups them by queue, kind and error fingerprint.
-func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.ListDeadLetterGroupsRequest) (*pb.ListDeadLetterGroupsResponse, error) {
+func (s *Service) ListDeadLetterGroups(ctx context.Context, req *pb.ListDeadLetterGroupsRequest) (*pb.ListDeadLetterGroupsResponse, error) {
 	if req.GetQueue() != "" {
 		if err := message.CheckQueue("", "queue", req.GetQueue()); err != nil {
 			return nil, err
@@ -34,7 +35,7 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 	if err != nil {
 		return nil, err
 	}
-	f, err := compile("where", req.GetWhere())
+	f, err := search.Compile("where", req.GetWhere())
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +47,7 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 		return nil, err
 	}
 	selected := raftfsm.Scan{Queue: req.GetQueue(), Within: within, Kind: req.GetKind(), States: []task.State{task.DeadLetter}}
-	dead := newSearch(s.node, selected, f, s.now())
+	dead := search.New(s.node, selected, f, s.now())
 	g := groups{by: map[groupKey]*group{}, bySchedule: req.GetBySchedule()}
 	err = s.node.Read(ctx, true, func(v *raftfsm.View) error {
 		g.workers = readKnownWorkers(permit.From(ctx), v)
@@ -56,8 +57,8 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 		return nil, err
 	}
 	out := &pb.ListDeadLetterGroupsResponse{}
-	out.Complete, err = dead.all(ctx, searchUntil(ctx), func(ctx context.Context, read raftfsm.Reader) error {
-		return dead.scan.Each(ctx, read, func(t *task.Task) {
+	out.Complete, err = dead.All(ctx, search.Until(ctx), func(ctx context.Context, read raftfsm.Reader) error {
+		return dead.Scan.Each(ctx, read, func(t *task.Task) {
 			out.TasksTotal++
 			g.add(t)
 		})

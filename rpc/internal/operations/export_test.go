@@ -1,0 +1,3 @@
+package operations
+
+const CountExamples = countExamples
