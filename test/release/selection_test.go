@@ -14,9 +14,10 @@ import (
 )
 
 // recordingGo stands in for the go command. It builds and runs nothing, and records the directory and arguments of each `go test`.
+// Calls can be concurrent, so each has its own file.
 const recordingGo = `#!/usr/bin/env bash
 case $1 in
-  test) (IFS=$'\t'; echo "$PWD${IFS}${*:2}") >>"$RECORD" ;;
+  test) printf '%s\n' "$PWD" "${@:2}" >"$(mktemp "$RECORDS/XXXXXX")" ;;
   run) cat >/dev/null ;;
   env | list) [[ " $* " = *" -export "* ]] || exec "$REAL_GO" "$@" ;;
 esac
@@ -73,27 +74,28 @@ func recordGoTest(t *testing.T, makeArguments string) (calls [][]string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir()
-	record := filepath.Join(dir, "record")
-	for path, content := range map[string]string{filepath.Join(dir, "go"): recordingGo, record: ""} {
-		if err := os.WriteFile(path, []byte(content), 0o700); err != nil {
-			t.Fatal(err)
-		}
+	tools, records := t.TempDir(), t.TempDir()
+	if err := os.WriteFile(filepath.Join(tools, "go"), []byte(recordingGo), 0o700); err != nil {
+		t.Fatal(err)
 	}
 
 	recipes := shell(t, "make --dry-run "+makeArguments)
 	for command := range strings.Lines(strings.ReplaceAll(recipes, "\\\n", "")) {
 		if testCommand.MatchString(command) {
-			shell(t, command, "PATH="+dir+":"+os.Getenv("PATH"), "REAL_GO="+realGo, "RECORD="+record)
+			shell(t, command, "PATH="+tools+":"+os.Getenv("PATH"), "REAL_GO="+realGo, "RECORDS="+records)
 		}
 	}
 
-	recorded, err := os.ReadFile(record)
+	entries, err := os.ReadDir(records)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range strings.Lines(string(recorded)) {
-		calls = append(calls, strings.Split(strings.TrimSuffix(line, "\n"), "\t"))
+	for _, entry := range entries {
+		record, err := os.ReadFile(filepath.Join(records, entry.Name()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		calls = append(calls, strings.Split(strings.TrimSuffix(string(record), "\n"), "\n"))
 	}
 	return calls
 }
