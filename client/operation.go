@@ -54,9 +54,6 @@ type Selection struct {
 	States []State `json:"states,omitempty"`
 	// Where is a boolean CEL filter of up to 4 KiB, such as error.contains("timeout").
 	Where string `json:"where,omitempty"`
-	// KeepDependencies has no effect: a retry always skips the tasks with an unmet dependency. To run
-	// one anyway, use Client.RetryWith.
-	KeepDependencies bool `json:"keep_dependencies,omitempty"`
 }
 
 func (s *Selection) complete(*rowlockv1.Selection) { s.AllQueues = s.Queue == "" }
@@ -177,14 +174,6 @@ func (o Operations) Start(ctx context.Context, a Action, s Selection, options ..
 	for _, option := range options {
 		option(req)
 	}
-	if a == RetryAction && len(s.States) == 0 { // a count returns the selection without the tasks that have not failed
-		count := &rowlockv1.CountOperationRequest{Action: req.GetAction(), Selection: req.GetSelection(), FailedOnly: true, WithinSeconds: 0.001}
-		counted, err := o.service.CountOperation(ctx, count)
-		if err != nil {
-			return nil, err
-		}
-		req.Selection = counted.GetSelection()
-	}
 	resp, err := o.service.StartOperation(ctx, req)
 	return one[OperationInfo](resp.GetOperation(), err)
 }
@@ -209,7 +198,7 @@ func (o Operations) Count(ctx context.Context, a Action, s Selection) (*Operatio
 	if err := s.checkQueues(); err != nil {
 		return nil, err
 	}
-	req := &rowlockv1.CountOperationRequest{Action: a.proto(), Selection: convert[rowlockv1.Selection](&s), FailedOnly: true}
+	req := &rowlockv1.CountOperationRequest{Action: a.proto(), Selection: convert[rowlockv1.Selection](&s)}
 	resp, err := o.service.CountOperation(ctx, req)
 	return one[OperationCount](resp, err)
 }

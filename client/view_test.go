@@ -36,10 +36,13 @@ func TestNoFieldIsLost(t *testing.T) {
 	apifields.Check(t, convert[Imported, pb.ImportResult], omitted{"Imported must stay comparable": "ImportResult.missing_parent_ids"})
 	apifields.Check(t, convert[KeyPage, pb.ListKeysResponse], omitted{"the caller chose a stale read": "ListKeysResponse.lag"})
 	apifields.Check(t, convert[OperationCount, pb.CountOperationResponse], omitted{
-		"it is checked above": "CountOperationResponse.examples",
-		"only Start uses it":  "CountOperationResponse.selection",
+		"it is checked above":            "CountOperationResponse.examples",
+		"the client does not ask for it": "CountOperationResponse.selection",
 	})
-	apifields.Check(t, convert[OperationInfo, pb.Operation], omitted{"the message explains the failure": "Status.code Status.reason"})
+	apifields.Check(t, convert[OperationInfo, pb.Operation], omitted{
+		"the message explains the failure": "Status.code Status.reason",
+		"it is true for every retry":       "Selection.keep_dependencies",
+	})
 	apifields.Check(t, convert[Output, pb.OutputChunk], omitted{
 		"the caller chose the task": "OutputChunk.task_id OutputChunk.queue",
 		"pieces arrive in order":    "OutputChunk.sequence",
@@ -68,7 +71,7 @@ func TestRequestsHaveEveryField(t *testing.T) {
 	apifields.Check(t, roundTrip[Query, pb.ListTasksRequest], nil)
 	apifields.Check(t, roundTrip[QueueSettings, pb.QueueSettings], nil)
 	apifields.Check(t, roundTrip[QuotaLimits, pb.QuotaLimits], nil)
-	apifields.Check(t, roundTrip[Selection, pb.Selection], nil)
+	apifields.Check(t, roundTrip[Selection, pb.Selection], omitted{"it has no effect": "Selection.keep_dependencies"})
 	apifields.Check(t, roundTrip[Correction, pb.Correction], omitted{"it is for HTTP clients": "Correction.payload_json"})
 	apifields.Check(t, roundTrip[WatchQuery, pb.WatchRequest], omitted{"the servers' default serves": "WatchRequest.heartbeat_seconds"})
 	apifields.Check(t, roundTrip[Schedule, pb.RescheduleTaskRequest], omitted{
