@@ -10,7 +10,6 @@ from datetime import datetime
 
 from rowlock import errors
 from rowlock._http import Message
-from rowlock._level import VALUE_TYPES_LEVEL
 from rowlock._memory_journal import MAX_MESSAGES, Clock, MemoryJournal, is_unreceived, mailbox_of
 from rowlock._steps.retries import backoff_of, is_backoff
 
@@ -46,8 +45,7 @@ class Journals:
         entries, j = [e for e in self.page(task_id) if e["kind"] != "message"], self._journals[task_id]
         j.awaited = []
         journal = {"entries": entries, "iterations": j.iterations} if entries or j.iterations else None
-        lease = {"journal": journal, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
-        return lease | {"feature_level": VALUE_TYPES_LEVEL}
+        return {"journal": journal, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
 
     # Writes
 

@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
+from typing import TYPE_CHECKING, Literal, TypedDict
 
 from rowlock import _options, errors, records
 from rowlock._api import Resource
@@ -35,8 +35,6 @@ class Selection(TypedDict, total=False):
     """Live or finished states. Defaults to the live ones that the action covers; a retry leaves out tasks that never failed."""
     where: str
     """A CEL filter, such as `labels.campaign == "spring"`."""
-    keep_dependencies: bool
-    """A retry always skips the tasks with an unmet dependency, so False is refused. Only `Client.retry` can run them."""
 
 
 @dataclass(frozen=True)
@@ -107,13 +105,11 @@ class Operations(Resource):
 
     def count(self, action: Action, **selection: Unpack[Selection]) -> OperationCount:
         """Count the tasks that `start` would change now, and change nothing."""
-        response = self._count({"action": action, "selection": _selection(selection)})
+        body = {"action": action, "selection": _selection(selection)}
+        response = self._client.call("POST", "/v1/operations:count", body, wait=_LONGEST_COUNT)
         response["states"] = {count["state"]: int(count["tasks"]) for count in response["states"]}
         response["examples"] = [task | {"values_omitted": True} for task in response["examples"]]
         return records.read(OperationCount, response)
-
-    def _count(self, body: Message) -> Any:
-        return self._client.call("POST", "/v1/operations:count", body | {"failed_only": True}, wait=_LONGEST_COUNT)
 
     def start(
         self, action: Action, *, name: str = "", rate: int = 0, canary: bool | Canary = False, request_id: str | None = None,
@@ -124,8 +120,6 @@ class Operations(Resource):
         `name` describes it, and `rate` limits the tasks that it changes per second.
         """
         body: Message = {"action": action, "selection": _selection(selection)}
-        if action == "retry":  # a count returns the selection without the tasks that have not failed
-            body["selection"] = self._count(body | {"within_seconds": 0.001})["selection"]
         body |= {"name": name, "rate": rate, "request_id": request_id or uuid.uuid4().hex}
         if canary:
             trial = Canary() if canary is True else canary
@@ -154,7 +148,7 @@ class Operations(Resource):
 
 def _selection(selection: Selection) -> Message:
     """Return a selection in the format of the API, which would read an absent or empty criterion as "any"."""
-    criteria: Message = {name: value for name, value in selection.items() if name not in ("all_queues", "keep_dependencies")}
+    criteria: Message = {name: value for name, value in selection.items() if name != "all_queues"}
     if unknown := criteria.keys() - Selection.__annotations__.keys():
         hint = ": use count" if "dry_run" in unknown else _options.suggestion(min(unknown), Selection.__annotations__)
         raise errors.InvalidError(f"a bulk operation has no option {', '.join(sorted(unknown))}{hint}")
@@ -165,11 +159,6 @@ def _selection(selection: Selection) -> Message:
         if not parts or not all(isinstance(part, str) and part.strip() for part in parts):
             raise errors.InvalidError(f"{name} is {value!r} in a bulk operation: give it a value, or leave it out")
         criteria[name] = parts if name == "states" else value
-
-    if "keep_dependencies" in selection:
-        if not isinstance(keep := selection["keep_dependencies"], bool):
-            raise errors.InvalidError(f"keep_dependencies must be True or False, not {keep!r}")
-        criteria["keep_dependencies"] = keep
     return criteria
 
 

@@ -197,9 +197,6 @@ class Operations(CommandTest):
         self.assertEqual(operations.count("retry", **selection).dependency_failed, 1)
         done = operations.wait(operations.start("retry", **selection).id, 60)
         self.assertEqual((done.matched, done.changed, done.dependency_failed), (1, 0, 1))
-        self.assertEqual(self.changed("retry", **selection, keep_dependencies=True), 0)
-        self.assertRaises(InvalidError, operations.start, "retry", **selection, keep_dependencies=None)
-        self.assertRaisesRegex(InvalidError, "by ID", operations.start, "retry", **selection, keep_dependencies=False)
 
     def test_all_queues_are_covered_only_on_request(self):
         self.client.enqueue_many([NewTask(kind, None, {"queue": queue}) for queue in "abc" for kind in ("old", "new")])

@@ -63,7 +63,7 @@ class FailoverTest(unittest.TestCase):
                 elif name == "first" and test.frozen and self.path == "/healthz":
                     test.released.wait()
                 with contextlib.suppress(OSError):
-                    body = '{"feature_level":13,"results":[{"task_id":"0000000000001"}]}'
+                    body = '{"feature_level":14,"results":[{"task_id":"0000000000001"}]}'
                     self.wfile.write(f"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
 
             def do_GET(self) -> None:

@@ -10,7 +10,7 @@ import tempfile
 import threading
 import time
 import unittest
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections import defaultdict, deque, namedtuple
 from collections.abc import Hashable, Sequence
 from datetime import date, datetime, timedelta
@@ -294,8 +294,8 @@ class Steps(unittest.TestCase):
 
         self.quote = quote
 
-    def serve(self, *flags, command="dev", codec=None):
-        self.server = Server(*flags, command=command)
+    def serve(self, codec=None):
+        self.server = Server()
         self.addCleanup(self.server.remove)
         self.client = Client(self.server.address, codec=codec)
         self.addCleanup(self.client.close)
@@ -323,20 +323,6 @@ class Steps(unittest.TestCase):
             entry = self.run_twice(3)
         self.assertEqual(self.seen, [PRICE] * 2)
         self.assertNotIn(b"decimal", b64decode(entry["value_types"]))
-
-    def test_level_13_stores_the_plain_value(self):
-        self.serve("--bootstrap-expect", "1", "--max-feature-level", "13", command="server")
-        with self.assertLogs("rowlock", "WARNING"):
-            self.assertNotIn("value_types", self.run_twice(3))
-        self.assertEqual(self.seen, ["9.99"] * 2)
-
-        ident = self.client.enqueue("own").id
-        session = self.client.call("POST", "/v1/sessions", {"worker": {"worker_id": "w", "queues": [{"queue": "default"}]}})
-        [lease] = self.client.call("POST", f"/v1/sessions/{session['session_id']}:lease", {})["tasks"]
-        value, types = (b64encode(data).decode() for data in (b"1", b"types"))
-        write = {"task_id": ident, "token": lease["token"], "kind": "step", "name": "a", "value": value, "value_types": types}
-        self.client.call("POST", "/v1/journals:write", {"writes": [write]})
-        self.assertEqual([step.value for step in self.client.steps(ident)], [b"1"])
 
     def test_a_value_at_the_size_limit_is_stored_without_its_types(self):
         self.serve()

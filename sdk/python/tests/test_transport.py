@@ -65,7 +65,7 @@ class Probes(unittest.TestCase):
                 self.assertEqual((member.heard_at, member.urgent_timeout()), (took, timeout))
 
 
-STATUS = [b'HTTP/1.1 200 OK\r\n\r\n{"feature_level":13}']
+STATUS = [b'HTTP/1.1 200 OK\r\n\r\n{"feature_level":14}']
 
 
 @contextlib.contextmanager

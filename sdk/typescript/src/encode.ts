@@ -1,14 +1,13 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Codec, payloadSubject } from "./codec.js";
 import { RowlockError } from "./errors.js";
-import type { DebounceCheck } from "./level.js";
 import { apiOptions, mergeOptions } from "./options.js";
 import type { NewTask } from "./task.js";
 import { currentTrace } from "./trace.js";
 import { type Hints, hintLabels, sealHints } from "./values/hints.js";
 import { decodePayload, type Encoded } from "./values/payload.js";
 import { snapshot, type ValuePolicy } from "./values/policy.js";
-import { restoresTypes, validate, validateDecoded } from "./values/schema.js";
+import { validate, validateDecoded } from "./values/schema.js";
 
 /** Sees every task before it is encoded, including those of workflows, batches and schedules. It returns the task to use, or throws. */
 export type EnqueueMiddleware = (task: NewTask) => NewTask;
@@ -19,18 +18,12 @@ export interface Encoding extends ValuePolicy {
   readonly middleware: readonly EnqueueMiddleware[];
   /** The task is a schedule's template, in whose payload the server replaces placeholders. */
   readonly template?: boolean;
-  /** Absent if another program sends the task, so that the level is unknown. */
-  readonly checkDebounce?: DebounceCheck;
 }
 
 const PLACEHOLDER = /\{\{(nominal_time|nominal_unix|nominal_date|schedule)\}\}/;
 
 /** Converts a task to the API's form. The payload and options are copied before the first `await`, so callers may reuse them at once. */
-export async function encodeTask(
-  encoding: Encoding,
-  given: NewTask,
-  signal?: AbortSignal,
-): Promise<Record<string, unknown>> {
+export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Record<string, unknown>> {
   let t = given;
   if (!t?.type) throw new RowlockError("invalid", "expected a task: create one with type.of(payload, options)");
   for (const change of encoding.middleware) {
@@ -47,23 +40,12 @@ export async function encodeTask(
   if (!encoding.template) task.trace_context ??= currentTrace(); // a new trace would change the schedule
   const { bytes, hints, change } = snapshot(encoding, t.payload, what);
   const own = task.labels as object | undefined;
-  let hasHints = hints !== undefined;
-  if (task.unique_mode === "debounce") {
-    // Below level 14, hints alone would replace the labels of the waiting task. They are omitted if the schema can do their work.
-    const needsLevel = hasHints && Object.keys(own ?? {}).length === 0;
-    const check = encoding.checkDebounce?.(needsLevel, signal);
-    const refusal = check && (await check);
-    if (needsLevel && (refusal || !encoding.checkDebounce)) {
-      hasHints = !(await restoresTypes(schema, { bytes, hints }));
-      if (hasHints && refusal) throw refusal;
-    }
-  }
   // What the worker will decode is validated, rather than what the caller passed.
   if (schema) await (change ? validateDecoded : validate)(schema, decodePayload({ bytes, hints }), what, bytes);
   const payload = bytes.length > 0 ? await seal(encoding, kind, bytes) : "";
   if (payload) task.payload = payload;
   const sealedHints = await sealHints(encoding.codec, hints, payload);
-  if (hints && hasHints) task.labels = { ...own, ...hintLabels(hints, what, own, sealedHints) };
+  if (hints) task.labels = { ...own, ...hintLabels(hints, what, own, sealedHints) };
   return task;
 }
 

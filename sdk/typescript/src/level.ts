@@ -1,7 +1,6 @@
 // A server silently drops the options that its feature level lacks, so a client checks the level before it sends any.
 import { RowlockError } from "./errors.js";
 import { Failure } from "./failures.js";
-import { onAbort } from "./signals.js";
 
 /** The feature level that a call needs. */
 export interface Requirement {
@@ -11,34 +10,7 @@ export interface Requirement {
 }
 
 /** What every call needs. */
-export const BASELINE: Requirement = { level: 13, what: "this version of the SDK" };
-
-/** What a debounced task needs if its only labels are type hints. */
-const DEBOUNCED_TYPES: Requirement = { level: 14, what: "a debounced payload with dates, bigints or bytes" };
-
-/** Resolves to the refusal if the cluster lacks that level. It returns undefined if there is nothing to wait for. */
-export type DebounceCheck = (
-  needsLevel: boolean,
-  signal: AbortSignal | undefined,
-) => Promise<RowlockError | undefined> | undefined;
-
-/** Returns a client's check. While it waits for the level, all debounced tasks wait, so that none overtakes an earlier payload. */
-export function debounceCheck(link: { require(requires: Requirement): Promise<void> | undefined }): DebounceCheck {
-  let pending: Promise<void> | undefined;
-  return (needsLevel, signal) => {
-    if (needsLevel)
-      pending ??= link.require(DEBOUNCED_TYPES)?.finally(() => {
-        pending = undefined;
-      });
-    const answer = pending;
-    if (!answer) return undefined;
-    return new Promise((resolve, reject) => {
-      const abort = (): void => reject(new RowlockError("aborted", "the call was aborted", { cause: signal?.reason }));
-      const fail = (e: RowlockError): void => (e.reason === "feature_level" ? resolve(e) : reject(e));
-      void answer.then(() => resolve(undefined), fail).then(onAbort(signal, abort));
-    });
-  };
-}
+export const BASELINE: Requirement = { level: 14, what: "this version of the SDK" };
 
 /** The levels in a member's status. */
 export interface ApiStatus {

@@ -39,8 +39,6 @@ export interface Call {
   since?: number | undefined;
   /** The feature level that an option of the call needs. Default: `BASELINE`. */
   requires?: Requirement | undefined;
-  /** Only the level is checked, and the call is not sent. */
-  checkOnly?: boolean;
 }
 
 /** Handles a client's calls: a Link, or a test double. */
@@ -49,7 +47,6 @@ export interface Caller {
   readonly patience: Patience;
   readonly logger: Logger;
   call<T>(call: Call): Promise<T>;
-  require(requires: Requirement): Promise<void> | undefined;
   stream(path: string, signal: AbortSignal): AsyncGenerator<string, void, undefined>;
   next(): void;
   close(): void;
@@ -117,7 +114,7 @@ export class Link implements Caller {
         const request = { method, path, token, body, timeout: timeout + wait, signal, urgent, longPoll: wait > 0 };
         const refusal =
           this.level < requires.level && (await this.#checkLevel(member, requires, { token, timeout, signal, urgent }));
-        result = refusal || (call.checkOnly ? {} : decode(member, await member.send(request)));
+        result = refusal || decode(member, await member.send(request));
       } catch (e) {
         if (!(e instanceof NoResponse)) throw ended(e as RowlockError, doubts);
         result = ofNetwork(member, e);
@@ -157,12 +154,6 @@ export class Link implements Caller {
       if (pause > remaining) throw ended(error, doubts);
       await this.#pause(pause, signal);
     }
-  }
-
-  /** Rejects if the cluster lacks a feature level. It returns undefined if the cluster is known to have it. */
-  require(requires: Requirement): Promise<void> | undefined {
-    if (this.level >= requires.level) return undefined;
-    return this.call({ method: "GET", path: "/status", requires, checkOnly: true });
   }
 
   /** Reads an event stream as fast as the caller consumes it. It fails over after an error, but the caller retries. */

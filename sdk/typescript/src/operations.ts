@@ -20,8 +20,6 @@ export type Selection = ({ queue: string; allQueues?: false } | { allQueues: tru
   states?: readonly State[];
   /** A CEL filter, such as `labels.campaign == "spring"`. */
   where?: string;
-  /** A retry always skips the tasks with an unmet dependency, so false is refused. Only `Client.retry` can run them. */
-  keepDependencies?: boolean;
 };
 
 /** Makes a retry begin with one task and then 1% of the tasks, and stop if too many of them fail again. */
@@ -93,7 +91,6 @@ const CRITERIA = {
   kind: true,
   states: true,
   where: true,
-  keepDependencies: true,
 } as const;
 const checkSelection = strictCheck<Selection>("a selection", CRITERIA, { state: "use states" });
 const checkStart = strictCheck<OperationOptions>(
@@ -120,7 +117,13 @@ export class Operations {
     options: { signal?: AbortSignal | undefined } = {},
   ): Promise<OperationCount> {
     checkCount(options);
-    const answer = await this.#count({ action, selection: apiSelection(selection) }, options.signal);
+    const answer = await this.client.link.call<CountAnswer>({
+      method: "POST",
+      path: "/operations:count",
+      body: { action, selection: apiSelection(selection) },
+      wait: LONGEST_COUNT,
+      signal: options.signal,
+    });
     const { examples, states, selection: _, ...numbers } = answer;
     return {
       ...fromApi(numbers),
@@ -129,21 +132,12 @@ export class Operations {
     } as OperationCount;
   }
 
-  #count(request: object, signal: AbortSignal | undefined): Promise<CountAnswer> {
-    const body = { ...request, failed_only: true };
-    return this.client.link.call({ method: "POST", path: "/operations:count", body, wait: LONGEST_COUNT, signal });
-  }
-
   /** Starts an operation on the tasks that exist now, and returns without waiting: `start("cancel", { queue: "mail" })`. */
   async start(action: Action, selection: Selection, options: OperationOptions = {}): Promise<OperationInfo> {
     checkStart(options);
     const { name, rate, signal, requestId = randomUUID() } = options;
     const canary = apiCanary(options.canary);
-    const tasks: { action: Action; selection: object } = { action, selection: apiSelection(selection) };
-    // A count returns the selection without the tasks that have not failed.
-    if (action === "retry")
-      tasks.selection = (await this.#count({ ...tasks, within_seconds: 0.001 }, signal)).selection;
-    const body = { ...tasks, name, rate, canary, request_id: requestId };
+    const body = { action, selection: apiSelection(selection), name, rate, canary, request_id: requestId };
     const wait = canary && LONGEST_COUNT; // the servers count first
     return infoOf(await this.client.link.call({ method: "POST", path: "/operations", body, once: true, wait, signal }));
   }
@@ -182,7 +176,7 @@ export class Operations {
 
 function apiSelection(selection: Selection): object {
   checkSelection(selection);
-  const { queue, allQueues, kind, states, where, keepDependencies } = selection ?? {};
+  const { queue, allQueues, kind, states, where } = selection ?? {};
   if ((allQueues === true) === (queue !== undefined))
     throw new RowlockError("invalid", `a selection needs either queue or allQueues: true, not ${inspect(selection)}`);
   for (const [name, value] of Object.entries({ queue, kind, states, where })) {
@@ -193,9 +187,7 @@ function apiSelection(selection: Selection): object {
         `${name} is ${inspect(value)} in a selection: give it a value, or leave it out`,
       );
   }
-  if ("keepDependencies" in selection && typeof keepDependencies !== "boolean")
-    throw new RowlockError("invalid", `keepDependencies must be true or false, not ${inspect(keepDependencies)}`);
-  return { queue, kind, states, where, keep_dependencies: keepDependencies };
+  return { queue, kind, states, where };
 }
 
 function apiCanary(canary: OperationOptions["canary"]): object | undefined {

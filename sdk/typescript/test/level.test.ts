@@ -32,8 +32,8 @@ describe("the feature level", { timeout: 60_000 }, () => {
   });
 
   it("stops a client, a watch and a worker until the servers are upgraded", async (t) => {
-    const { client, paths } = await withStatus(t, at(12), at(12, 13), at(12));
-    const message = /requires feature level 13, and the cluster is at level 12: upgrade all servers/;
+    const { client, paths } = await withStatus(t, at(13), at(13, 14), at(13));
+    const message = /requires feature level 14, and the cluster is at level 13: upgrade all servers/;
     const refusal = { code: "state", reason: "feature_level", message };
     await assert.rejects(client.enqueue("a"), refusal);
     await assert.rejects(client.watch()[Symbol.asyncIterator]().next(), refusal);
@@ -43,14 +43,14 @@ describe("the feature level", { timeout: 60_000 }, () => {
   });
 
   it("is awaited while the cluster forms", async (t) => {
-    const { client, paths } = await withStatus(t, at(0, 13), at(1, 13));
+    const { client, paths } = await withStatus(t, at(0, 14), at(1, 14));
     await client.enqueue("a");
     assert.deepEqual(paths, ["/status", "/status", "/status", "/tasks"]);
   });
 
   it("stops nothing if the member is about to raise it, or its status is refused", async (t) => {
     const denied = { status: 403, body: { code: 7, status: "PERMISSION_DENIED", reason: "denied" } };
-    for (const reply of [at(12, 14), denied, { status: 404 }]) {
+    for (const reply of [at(13, 15), denied, { status: 404 }]) {
       const { client, paths } = await withStatus(t, reply);
       for (const kind of ["a", "b"]) await client.enqueue(kind);
       assert.deepEqual(paths, ["/status", "/tasks", "/tasks"]);
@@ -64,12 +64,12 @@ describe("the feature level", { timeout: 60_000 }, () => {
   });
 
   it("can be higher for one option", async (t) => {
-    const { client, paths } = await withStatus(t, at(13), at(13, 14), at(14));
+    const { client, paths } = await withStatus(t, at(14), at(14, 15), at(15));
     const { change } = client as unknown as { change(...args: unknown[]): Promise<unknown> }; // it is internal
     const send = () =>
-      change.call(client, "POST", "/tasks", { tasks: [{ queue: "q", kind: "a" }] }, {}, { level: 14, what: "novelty" });
+      change.call(client, "POST", "/tasks", { tasks: [{ queue: "q", kind: "a" }] }, {}, { level: 15, what: "novelty" });
     await client.enqueue("a");
-    await assert.rejects(send(), /novelty requires feature level 14, and the cluster is at level 13/);
+    await assert.rejects(send(), /novelty requires feature level 15, and the cluster is at level 14/);
     await send();
     await send();
     assert.deepEqual(paths, ["/status", "/tasks", "/status", "/status", "/tasks", "/tasks"]);

@@ -25,7 +25,7 @@ describe("a call", { timeout: 60_000 }, () => {
   ): Promise<{ url: string; seen: Seen[] }> {
     const seen: Seen[] = [];
     const server = createServer(async (req, res) => {
-      if (req.url?.endsWith("/v1/status")) return void res.end('{"feature_level":13}');
+      if (req.url?.endsWith("/v1/status")) return void res.end('{"feature_level":14}');
       let text = "";
       for await (const piece of req) text += piece;
       seen.push({ path: req.url ?? "", body: JSON.parse(text || "{}") });

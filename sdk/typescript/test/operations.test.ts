@@ -56,10 +56,6 @@ it("skips a task whose dependency failed", { timeout }, async () => {
   ]) {
     assert.equal(change?.error?.reason, "dependency_failed");
   }
-  const unset = { ...selection, keepDependencies: undefined as never };
-  await assert.rejects(operations.start("retry", unset), { code: "invalid" });
-
-  await assert.rejects(operations.start("retry", { ...selection, keepDependencies: false }), /by ID/);
 
   await client.correct([{ id: taskIds.ship, priority: 9 }], { keepDependencies: false });
   assert.equal((await client.get(taskIds.ship)).state, "pending");

@@ -7,7 +7,7 @@ import { runTask, TestClient } from "@rowlock/sdk/testing";
 import * as fc from "fast-check";
 import * as v from "valibot";
 import { z } from "zod";
-import { Server, serverForFile } from "./server.ts";
+import { serverForFile } from "./server.ts";
 
 const { server, client } = await serverForFile({ config: { strictValues: true } });
 
@@ -337,38 +337,11 @@ describe("through a server", { timeout: 120_000 }, () => {
     });
   }
 
-  it("at level 13, a debounced payload needs labels of its own or a schema for its types", async (t) => {
-    const [held] = (await Server.cluster(1, "--max-feature-level", "13")) as [Server];
-    const c = held.client();
-    t.after(async () => {
-      c.close();
-      await held.stop();
-    });
-    const options = { debounce: { key: "k", delay: "1h" } } as const;
-    const payload = { at: new Date(1) };
-    const { id } = await c.enqueue("x", payload, { ...options, labels: { team: "a" } });
-    const refusal = { code: "state", reason: "feature_level" };
-    await assert.rejects(c.enqueue("x", payload, options), refusal);
-    await assert.rejects(c.enqueue(task("x", { payload: z.any() }), payload, options), refusal);
-    assert.deepEqual((await c.get(id)).payload, payload);
-
-    await c.enqueue(task("x", { payload: z.object({ at: z.date() }) }), payload, options);
-    assert.deepEqual((await c.get(id)).labels, { team: "a" });
-  });
-
-  it("a debounced payload does not overtake one that waits for the level", async () => {
-    const fresh = server.client();
-    const options = { queue: "overtaken", debounce: { key: "k", delay: "1h" } } as const;
-    const [{ id }] = await Promise.all([fresh.enqueue("x", new Date(), options), fresh.enqueue("x", "last", options)]);
-    assert.equal((await fresh.get(id)).payload, "last");
-    fresh.close();
-  });
-
-  it("the outbox, which cannot know the level, sends hints unless the schema restores the types", async () => {
+  it("the outbox keeps the types of a debounced payload, with or without a schema", async () => {
     const options = { debounce: { key: "k", delay: "1h" } } as const;
     const rowOf = async (t: NewTask) => (await new Outbox().statement(t)).values[0];
     assert.match(await rowOf(task<Date>("x").of(new Date(), options)), /rowlock\.types/);
-    assert.doesNotMatch(await rowOf(task("x", { payload: z.date() }).of(new Date(), options)), /rowlock\.types/);
+    assert.match(await rowOf(task("x", { payload: z.date() }).of(new Date(), options)), /rowlock\.types/);
   });
 
   it("a correction is refused if its types are in other places", async () => {

@@ -70,7 +70,7 @@ def type_like(example: Any) -> Any:
     return Any if type(example) in (*hints.SCALARS, list, dict) else type(example)
 
 
-def encode(value: Any, hint: Any, with_types: bool = True) -> tuple[Encoded, Difference]:
+def encode(value: Any, hint: Any) -> tuple[Encoded, Difference]:
     """Encode the value of a journal entry, and return how it changes. Raise TypeError or ValueError if it would lose data."""
     if hint is bytes:
         if not isinstance(value, (bytes, bytearray)):
@@ -79,7 +79,7 @@ def encode(value: Any, hint: Any, with_types: bool = True) -> tuple[Encoded, Dif
     if value is None:
         return Encoded(b""), _UNCHANGED
     try:
-        encoded, difference = encode_json("value", value, hint, with_types)
+        encoded, difference = encode_json("value", value, hint, with_types=True)
         if difference.effect is Effect.LOST:
             raise ValueError(difference.message)
     except (TypeError, ValueError) as e:

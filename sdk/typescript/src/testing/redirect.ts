@@ -67,9 +67,7 @@ export class Redirect {
   #route(): Route {
     const server = [...this.#servers].at(-1);
     if (server) return server;
-    return this.#holders.size > 0
-      ? { ...this.#original, call: async () => refuse(), require: async () => refuse(), stream: refuse }
-      : this.#original;
+    return this.#holders.size > 0 ? { ...this.#original, call: async () => refuse(), stream: refuse } : this.#original;
   }
 
   #apply(): void {
@@ -81,7 +79,6 @@ function routeOf(link: Caller): Route {
   return {
     connection: link.connection,
     call: link.call.bind(link),
-    require: link.require.bind(link),
     stream: link.stream.bind(link),
     next: link.next.bind(link),
     close: link.close.bind(link),

@@ -1,8 +1,7 @@
-import { isDeepStrictEqual } from "node:util";
 import { RowlockError } from "../errors.js";
 import { type Path, replaceAt, restore } from "./hints.js";
 import { contentOf } from "./json.js";
-import { decodePayload, type Encoded, encodePayload } from "./payload.js";
+import { encodePayload } from "./payload.js";
 
 /**
  * The interface of Standard Schema (https://standardschema.dev), version 1, which zod, valibot, arktype and others implement.
@@ -80,16 +79,6 @@ export async function decodeResult(schema: StandardSchema | undefined, raw: Uint
     if (hints && !change) return typed;
   } catch {}
   return contentOf(raw);
-}
-
-/** Reports whether a schema gives a handler the same payload without the type hints as with them. */
-export async function restoresTypes(schema: StandardSchema | undefined, payload: Encoded): Promise<boolean> {
-  try {
-    const plain = await validateDecoded(schema, contentOf(payload.bytes), "the payload", payload.bytes);
-    return isDeepStrictEqual(plain, await validate(schema, decodePayload(payload), "the payload"));
-  } catch {
-    return false;
-  }
 }
 
 /** Reverses what JSON.stringify does to a Buffer or a non-empty Uint8Array. Any other value is returned unchanged. */
