@@ -23,7 +23,7 @@ export function useCounted(action: Operation["action"], selection: Selection | n
     if (c?.complete) best.complete = c;
     else if (c && num(c.matched) >= num(best.partial?.matched)) best.partial = c;
   };
-  const request = { action, selection: selection ?? {}, failed_only: action === "retry" };
+  const request = { action, selection: selection ?? {} };
 
   // The stream repeats a count every second, which is too costly for one that does not finish in time.
   const first = useLiveCount(selection && { ...request, within_seconds: firstSeconds }, {

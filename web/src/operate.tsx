@@ -37,8 +37,7 @@ const clip = (name: string) => name.slice(0, new TextEncoder().encodeInto(name, 
 
 export const operate = (change: Change) => show((close) => <Operate {...change} close={close} />);
 
-function Operate({ action, selection: chosen, what, about, close }: Change & { close: () => void }) {
-  const selection = action === "retry" ? { ...chosen, keep_dependencies: true } : chosen;
+function Operate({ action, selection, what, about, close }: Change & { close: () => void }) {
   const { values, bind } = useDraft({ rate: "" });
   const [canary, setCanary] = useState(true);
   const who = useGet("whoami", {}, { every: 60_000 }).data;
@@ -52,7 +51,7 @@ function Operate({ action, selection: chosen, what, about, close }: Change & { c
   const run = async (request_id: string) => {
     const { operation } = await post("operations", {
       action,
-      selection: n?.selection ?? selection, // the count of a retry leaves out the tasks that have not failed
+      selection,
       name: who?.access_control && who.name ? clip(who.name) + startedHere : "dashboard",
       rate: Number(values.rate),
       expected: n?.complete ? n.matched : "0",

@@ -4,7 +4,6 @@ import { useState } from "preact/hooks";
 import { post } from "../api";
 import { finished } from "../filter";
 import { plural } from "../format";
-import { useStatus } from "../health/members";
 import { toFailure } from "../http";
 import { go, href } from "../route";
 import type { JournalEntry, Task } from "../schema";
@@ -78,28 +77,22 @@ const signalRules = [
 
 type SignalRule = (typeof signalRules)[number]["rule"];
 
-const levelDiscard = 14;
-
 function SignalChoice({ of, chosen, choose }: { of: JournalEntry[]; chosen?: SignalRule; choose: (rule: SignalRule) => void }) {
-  const canDiscard = (useStatus().data?.feature_level ?? 0) >= levelDiscard;
   const distinct = [...new Map(of.map((e) => [e.name, e])).values()];
   return (
     <div role="radiogroup" aria-labelledby="later-signals">
       <p id="later-signals" class="wrap">
         <b>The task received signals after this step{of.length > 0 && `: ${listNames(distinct)}`}.</b>
       </p>
-      {signalRules.map(({ rule, label, hint }) => {
-        const unavailable = rule === "discard" && !canDiscard;
-        return (
-          <label key={rule} class="check">
-            <input type="radio" name="signals" disabled={unavailable} checked={chosen === rule} onChange={() => choose(rule)} />
-            <span>
-              {label}
-              <small>{unavailable ? `This requires feature level ${levelDiscard}.` : hint}</small>
-            </span>
-          </label>
-        );
-      })}
+      {signalRules.map(({ rule, label, hint }) => (
+        <label key={rule} class="check">
+          <input type="radio" name="signals" checked={chosen === rule} onChange={() => choose(rule)} />
+          <span>
+            {label}
+            <small>{hint}</small>
+          </span>
+        </label>
+      ))}
     </div>
   );
 }
