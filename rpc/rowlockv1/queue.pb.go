@@ -140,7 +140,7 @@ type QueueSettings struct {
 	Backoff *Backoff `protobuf:"bytes,5,opt,name=backoff,proto3" json:"backoff,omitempty"`
 	// The default is 24 h.
 	RetentionSeconds float64 `protobuf:"fixed64,6,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
-	// The default is 1 GiB of finished tasks or, from feature level 14, no limit if retention_seconds exceeds 24 h.
+	// The default is 1 GiB of finished tasks, or no limit if retention_seconds exceeds 24 h.
 	RetentionBytes uint64 `protobuf:"varint,7,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`
 	// The default is no limit.
 	RetentionTasks uint64 `protobuf:"varint,8,opt,name=retention_tasks,json=retentionTasks,proto3" json:"retention_tasks,omitempty"`

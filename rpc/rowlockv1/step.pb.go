@@ -87,7 +87,7 @@ const (
 	RetryFromStepRequest_refuse RetryFromStepRequest_Signals = 0
 	// The handler receives them again, even if a repeated step has a new result.
 	RetryFromStepRequest_keep RetryFromStepRequest_Signals = 1
-	// They are removed, and the task waits for new ones. It requires feature level 14.
+	// They are removed, and the task waits for new ones.
 	RetryFromStepRequest_discard RetryFromStepRequest_Signals = 2
 )
 
@@ -256,7 +256,7 @@ type JournalWrite struct {
 	// queue's failing_warning.
 	DelayRequested *bool `protobuf:"varint,28,opt,name=delay_requested,json=delayRequested,proto3,oneof" json:"delay_requested,omitempty"`
 	// With a value: the types that its JSON does not show, in a form that only the worker's SDK reads. A codec encodes them like the value.
-	// Together they may have up to 1 MiB. Below feature level 14 (LeasedTask.feature_level), only the value is stored.
+	// Together they may have up to 1 MiB.
 	ValueTypes    []byte `protobuf:"bytes,29,opt,name=value_types,json=valueTypes,proto3" json:"value_types,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
