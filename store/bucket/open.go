@@ -75,6 +75,3 @@ func openPath(path string) (Bucket, error) {
 	}
 	return bucket.OpenDir(path)
 }
-
-// Same reports whether a and b are the same destination.
-func Same(a, b Bucket) bool { return bucket.Same(a, b) }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rowlock/rowlock/internal/base/bucket"
 	"github.com/rowlock/rowlock/store/bucket/buckettest"
 )
 
@@ -67,7 +68,7 @@ func TestSame(t *testing.T) {
 		{"s3://backups/x", "s3://backups/y", false},
 		{"/backups", "file:///backups/", true},
 	} {
-		if got := Same(open(t, c.a), open(t, c.b)); got != c.want {
+		if got := bucket.Same(open(t, c.a), open(t, c.b)); got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
 	}

@@ -10,10 +10,10 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/backup"
+	"github.com/rowlock/rowlock/internal/base/bucket"
 	"github.com/rowlock/rowlock/internal/base/outbound"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/store"
-	"github.com/rowlock/rowlock/store/bucket"
 )
 
 // probeTimeout limits how long a starting server waits for each backup or archive destination.
