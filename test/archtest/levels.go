@@ -17,6 +17,7 @@ import (
 var mayUseOldGates = []string{
 	"raftfsm/flusher.go",           // writes the entries that precede the raise
 	"raftfsm/offline/recover.go",   // writes entries for a stopped member
+	"task.Machine.HistoryLimit",    // Apply calls it
 	"task.Machine.Kept",            // a restore entry calls it
 	"task.Machine.PrepareRecovery", // runs on the state of a stopped member
 	"task.Machine.PrepareRestore",  // runs on the state of a backup
