@@ -93,7 +93,8 @@ program_exec() {
   values rowlock dlq retry --queue mail --kind quiet --yes -o json
   columns rowlock operation list
   fields rowlock operation list -o json
-  values 'rowlock task retry $good -o json'
+  exits 'rowlock task retry $good'
+  values 'rowlock task retry $good --unfinished-only=false -o json'
   exits rowlock dlq purge --queue mail
   values rowlock dlq purge --queue mail --yes -o json
 
@@ -148,7 +149,7 @@ program_schedules() {
   exits rowlock schedule delete leap --yes
 
   printf 'HOME=/srv\nA=b\n0 3 * * * /usr/bin/backup --all\n*/5 * * * * cd /x && ./poll 50%%x\n' >crontab
-  values 'rowlock schedule import crontab | tee imported.json'
+  values 'rowlock schedule import crontab --zone UTC | tee imported.json'
   exits rowlock schedule apply -f imported.json
 
   exits "rowlock schedule put latest builds --cron '0 4 29 2 *' --overlap replace-waiting --ttl 1h"
