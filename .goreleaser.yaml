@@ -25,7 +25,7 @@ builds:
 
 # Releases are built as snapshots, which need no git tag. 'make version' sets the number.
 snapshot:
-  version_template: 0.12.0
+  version_template: 0.13.0
 
 archives:
   - wrap_in_directory: true

@@ -12,5 +12,5 @@
 //
 // `make bench-peers` writes [the results] to bench/README.md, and the versions and settings to bench/METHOD.md.
 //
-// [the results]: https://github.com/rowlock/rowlock/blob/v0.12.0/bench/README.md#rowlock-and-others
+// [the results]: https://github.com/rowlock/rowlock/blob/v0.13.0/bench/README.md#rowlock-and-others
 package main

@@ -3,8 +3,8 @@ name: rowlock
 description: "Rowlock, a distributed task scheduler: its members and workers"
 type: application
 # 'make version' sets both versions.
-version: 0.12.0
-appVersion: "0.12.0"
+version: 0.13.0
+appVersion: "0.13.0"
 # preStop sleeps without a shell.
 kubeVersion: ">=1.31.0-0"
 home: https://github.com/rowlock/rowlock

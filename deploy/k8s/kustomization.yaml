@@ -14,4 +14,4 @@ images:
   # The image built from deploy/Containerfile. Set your registry and a fixed tag here.
   - name: rowlock
     newName: rowlock
-    newTag: 0.12.0
+    newTag: 0.13.0

@@ -71,7 +71,7 @@ spec:
               app.kubernetes.io/component: member
       containers:
         - name: rowlock
-          image: rowlock:0.12.0
+          image: rowlock:0.13.0
           imagePullPolicy: IfNotPresent
           args:
             - server

@@ -9,7 +9,7 @@ import (
 )
 
 // version is written by 'make version'.
-const version = "0.12.0"
+const version = "0.13.0"
 
 // Config has the fields of the root package's Config, which documents them. That package converts
 // its type to this one, so the compiler reports any difference.

@@ -3,7 +3,7 @@
 package manual
 
 // Root is the URL of the docs directory at the tag of this version. 'make version' keeps it current.
-const Root = "https://github.com/rowlock/rowlock/blob/v0.12.0/docs/"
+const Root = "https://github.com/rowlock/rowlock/blob/v0.13.0/docs/"
 
 // The pages that the command line refers to.
 const (

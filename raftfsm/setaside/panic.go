@@ -12,7 +12,7 @@ import (
 
 // Remedy tells an operator what to do about a PanicError in a member's log.
 const Remedy = "stop all members and run 'rowlock cluster set-aside' on each (see " +
-	"https://github.com/rowlock/rowlock/blob/v0.12.0/docs/runbook/failing-entry.md)"
+	"https://github.com/rowlock/rowlock/blob/v0.13.0/docs/runbook/failing-entry.md)"
 
 // PanicError reports that applying a log entry panicked. The machine is partly modified and must be
 // discarded.

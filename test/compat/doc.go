@@ -5,5 +5,5 @@
 //
 // testdata has the files that each released version stored, and that version's view of them: tasks.jsonl is its `rowlock task export` of
 // all states, and queues.json and similar files are its listings with `-o json`. The archives that are named after a
-// version have directories of members that were killed.
+// version hold further states, which their tests describe.
 package compat

@@ -18,6 +18,7 @@ var replayHashes = map[string]string{
 	"0.9.0":  "05ff40ecc4f035a2",
 	"0.10.0": "33989749494653a8",
 	"0.11.0": "1b9f349c91ad926a",
+	"0.12.0": "066a492b5e6ff2fa",
 }
 
 func TestArchivesReplayToTheirHashes(t *testing.T) {
@@ -25,16 +26,24 @@ func TestArchivesReplayToTheirHashes(t *testing.T) {
 	for _, r := range releases {
 		t.Run(r.version, func(t *testing.T) {
 			t.Parallel()
-			s := unpack(t, r)
-			var report struct {
-				Replays []struct {
-					Hash string `json:"state_hash"`
-				}
-			}
-			s.decode(s.command("backup", "verify", "--log", "--from", s.path("archive"), "-o", "json"), &report)
-			if want := replayHashes[r.version]; len(report.Replays) != 1 || report.Replays[0].Hash != want {
-				t.Errorf("got %+v, want one replay to the hash %s", report.Replays, want)
-			}
+			unpack(t, r).checkReplay(replayHashes[r.version])
 		})
+	}
+	t.Run("debounced-0.12.0", func(t *testing.T) {
+		t.Parallel()
+		unpackDebounced(t).checkReplay("aebad5e9e4c595e7")
+	})
+}
+
+func (s *stored) checkReplay(want string) {
+	s.t.Helper()
+	var report struct {
+		Replays []struct {
+			Hash string `json:"state_hash"`
+		}
+	}
+	s.decode(s.command("backup", "verify", "--log", "--from", s.path("archive"), "-o", "json"), &report)
+	if len(report.Replays) != 1 || report.Replays[0].Hash != want {
+		s.t.Errorf("got %+v, want one replay to the hash %s", report.Replays, want)
 	}
 }

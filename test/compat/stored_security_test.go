@@ -31,6 +31,7 @@ func (s *stored) checkSecurity() {
 		s.decode(text, &list)
 		byKey := map[string]any{}
 		for _, item := range list {
+			delete(item, "problem") // the error of an alert's latest delivery, which the leader retries
 			byKey[fmt.Sprint(item[key])] = item
 		}
 		return byKey

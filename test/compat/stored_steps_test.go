@@ -36,8 +36,7 @@ func testTasksResume(t *testing.T, selected []release) {
 				t.Parallel()
 				s, data := unpack(t, r), from
 				if !slices.Contains(r.directories, from) {
-					data = "restored"
-					s.command("backup", "restore", "--from", s.path(from), "--data-dir", s.path(data), "--node-id", "keep", "--yes")
+					data = s.restore(from)
 				}
 				s.resumeTasks(data)
 			})
@@ -81,6 +80,9 @@ func (s *stored) resumeTasks(data string) {
 	}
 	if s.breaker {
 		s.closeBreaker()
+	}
+	if s.failedBatch {
+		s.resumeFailedBatch()
 	}
 	ids := s.idsByKind("orders")
 	worker := s.work("orders", "sh order.sh")

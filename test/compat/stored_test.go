@@ -46,6 +46,8 @@ type release struct {
 	enqueuer    bool     // it has a token with the role enqueuer, form.token
 	begunFirst  bool     // it has a queue in which a woken task goes before two older ones
 	breaker     bool     // it has an open breaker, whose tasks have a cost and a give-up period
+	failedBatch bool     // it has a batch whose dead letter holds up on_success
+	lostWorker  bool     // it has a lost worker, and its listing, lost.json
 }
 
 var releases = []release{
@@ -91,6 +93,12 @@ var releases = []release{
 		holds: true, repaired: true, pauseReason: true, clockIDs: true, failures: true, enqueuer: true, begunFirst: true,
 		breaker: true,
 	},
+	{
+		version: "0.12.0", commit: "5dc4377a", level: 14, lastIndex: 238, directories: []string{"data", "killed"},
+		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true, replaces: true, races: true, lostLease: true,
+		holds: true, repaired: true, pauseReason: true, clockIDs: true, failures: true, enqueuer: true, begunFirst: true,
+		breaker: true, failedBatch: true, lostWorker: true,
+	},
 }
 
 // binary is built with the faultinject tag, which lets a test set its clock.
@@ -135,7 +143,13 @@ func extract(t *testing.T, name string) (dir string) {
 
 func unpack(t *testing.T, r release) *stored {
 	t.Helper()
-	s := &stored{release: r, t: t, dir: extract(t, r.commit)}
+	return unpackArchive(t, r, r.commit)
+}
+
+// unpackArchive extracts an archive that has a full backup, and sets the clock to the time of that backup.
+func unpackArchive(t *testing.T, r release, name string) *stored {
+	t.Helper()
+	s := &stored{release: r, t: t, dir: extract(t, name)}
 	var backup struct {
 		Created time.Time `json:"created"`
 		Level   uint32    `json:"feature_level"`
@@ -201,21 +215,33 @@ func (s *stored) serve(data string, flags ...string) *process.Node {
 	return n
 }
 
+// restore restores the full backup or the log archive, and returns the name of the new data directory.
+func (s *stored) restore(from string) string {
+	s.t.Helper()
+	s.command("backup", "restore", "--from", s.path(from), "--data-dir", s.path("restored"), "--node-id", "keep", "--yes")
+	return "restored"
+}
+
 // checkTasks compares the server's tasks with those that the released version exported.
 func (s *stored) checkTasks() {
 	s.t.Helper()
-	lines := func(text []byte) map[string]any {
-		tasks := map[string]any{}
-		for line := range bytes.Lines(text) {
-			var t map[string]any
-			s.decode(line, &t)
-			tasks[fmt.Sprint(t["id"])] = t
-		}
-		return tasks
+	s.checkSubset("task", s.tasksByID(readFile(s.t, s.path("tasks.jsonl"))), s.exportTasks())
+}
+
+func (s *stored) exportTasks() map[string]any {
+	s.t.Helper()
+	return s.tasksByID(s.command("task", "export", "--state", "scheduled,blocked,pending,running,completed,cancelled,dead_letter"))
+}
+
+func (s *stored) tasksByID(export []byte) map[string]any {
+	s.t.Helper()
+	tasks := map[string]any{}
+	for line := range bytes.Lines(export) {
+		var t map[string]any
+		s.decode(line, &t)
+		tasks[fmt.Sprint(t["id"])] = t
 	}
-	was := readFile(s.t, s.path("tasks.jsonl"))
-	is := s.command("task", "export", "--state", "scheduled,blocked,pending,running,completed,cancelled,dead_letter")
-	s.checkSubset("task", lines(was), lines(is))
+	return tasks
 }
 
 // checkListings compares the server's listings with those that the released version recorded.
@@ -248,6 +274,17 @@ func (s *stored) checkListings() {
 	if s.pauseReason {
 		s.checkPauseReason()
 	}
+	if s.lostWorker {
+		s.checkLostWorkers()
+	}
+}
+
+func (s *stored) checkLostWorkers() {
+	s.t.Helper()
+	var was, is any
+	s.decode(readFile(s.t, s.path("lost.json")), &was)
+	s.decode(s.command("workers", "list", "--lost", "-o", "json"), &is)
+	s.checkSubset("lost workers", was, is)
 }
 
 // checkPauseReason checks the stored part of a schedule's health, which checkSubset omits.
@@ -413,8 +450,7 @@ func testBackups(t *testing.T, releases []release) {
 				t.Parallel()
 				s := unpack(t, r)
 				s.command("backup", "verify", "--log", "--from", s.path(from))
-				s.command("backup", "restore", "--from", s.path(from), "--data-dir", s.path("restored"), "--node-id", "keep", "--yes")
-				s.serve("restored")
+				s.serve(s.restore(from))
 				s.checkListings()
 			})
 		}

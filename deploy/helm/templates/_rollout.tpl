@@ -17,7 +17,7 @@ that pod is down, as after a bad upgrade. If no pod is ready, there is no quorum
     {{- $down := without $unready (printf "%s-%d" $name (sub $replicas 1)) -}}
     {{- $tolerated := div (sub (min $replicas 5) 1) 2 -}}
     {{- if and (lt (len $unready) $replicas) $down (ge (len $down) $tolerated) -}}
-      {{- $advice := "Wait for them or, if this upgrade repairs them, set rollout.onDelete=true: see https://github.com/rowlock/rowlock/blob/v0.12.0/docs/runbook/kubernetes.md" -}}
+      {{- $advice := "Wait for them or, if this upgrade repairs them, set rollout.onDelete=true: see https://github.com/rowlock/rowlock/blob/v0.13.0/docs/runbook/kubernetes.md" -}}
       {{- fail (printf "this upgrade restarts the members, which would lose the quorum, because these are not ready: %s. %s" (join ", " $down) $advice) -}}
     {{- end -}}
   {{- end -}}

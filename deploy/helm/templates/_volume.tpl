@@ -10,7 +10,7 @@ the workers. Without access to a cluster, nothing is checked.
   {{- $have := include "rowlock.bytes" $size -}}
   {{- $want := include "rowlock.bytes" $.Values.persistence.size -}}
   {{- if or (and $have $want (ne $have $want)) (ne $class ($.Values.persistence.storageClass | default "")) -}}
-    {{- $advice := "To change them, see https://github.com/rowlock/rowlock/blob/v0.12.0/docs/runbook/disk-full.md#grow-the-volume" -}}
+    {{- $advice := "To change them, see https://github.com/rowlock/rowlock/blob/v0.13.0/docs/runbook/disk-full.md#grow-the-volume" -}}
     {{- fail (printf "an upgrade cannot change the members' volumes, which have persistence.size=%v and persistence.storageClass=%q. %s" $size $class $advice) -}}
   {{- end -}}
 {{- end -}}

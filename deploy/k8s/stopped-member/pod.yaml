@@ -21,7 +21,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: rowlock
-      image: rowlock:0.12.0 # the members' image
+      image: rowlock:0.13.0 # the members' image
       args: ["check","--data-dir=/var/lib/rowlock"] # the command; add --yes if it asks for confirmation
       env:
         - name: ROWLOCK_ADDR # the running members

@@ -75,7 +75,7 @@ spec:
               mountPath: /tmp
       containers:
         - name: rowlock
-          image: rowlock:0.12.0
+          image: rowlock:0.13.0
           imagePullPolicy: IfNotPresent
           args:
             - worker

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join, posix, relative } from "node:path";
 
 /** The repository at the tag of this version. `make version` keeps it current. */
-export const repository = "https://github.com/rowlock/rowlock/blob/v0.12.0";
+export const repository = "https://github.com/rowlock/rowlock/blob/v0.13.0";
 
 /** The landing page takes the place of the repository's README. */
 const moved = { "docs/site/home.md": "index.md", "README.md": "overview.md" };

@@ -10,7 +10,7 @@ import (
 
 // Guide is the URL of the guide to large values. Size errors end with it. 'make version' keeps it
 // current.
-const Guide = "https://github.com/rowlock/rowlock/blob/v0.12.0/docs/guides/large-values.md"
+const Guide = "https://github.com/rowlock/rowlock/blob/v0.13.0/docs/guides/large-values.md"
 
 const (
 	// mark starts a reference. It is the mark of encrypted data with version 2, so workers that

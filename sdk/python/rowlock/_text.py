@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 
-LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.12.0/docs/guides/large-values.md"
+LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.13.0/docs/guides/large-values.md"
 """The URL of the guide to large values. Size errors end with it. `make version` keeps it current."""
 
 _MAX_FILE_BYTES = 4 << 20  # far more than any file of tokens or keys needs

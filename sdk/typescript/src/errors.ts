@@ -188,7 +188,7 @@ const CODES: Record<number, ErrorCode> = {
 };
 
 /** The URL of the guide to large values. Size errors end with it. `make version` keeps it current. */
-export const LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.12.0/docs/guides/large-values.md";
+export const LARGE_VALUES = "https://github.com/rowlock/rowlock/blob/v0.13.0/docs/guides/large-values.md";
 
 /** How the servers refuse large values. The remedy is a codec, of which they know nothing. */
 const TOO_LARGE = /: store (the data|large inputs) elsewhere|^the request (body )?is too large \(/;
