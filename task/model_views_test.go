@@ -3,6 +3,7 @@ package task_test
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/rowlock/rowlock/task"
@@ -17,6 +18,9 @@ type reporter interface {
 
 // same fails the test unless got and want print the same, so an empty list equals nil.
 func same(t reporter, what string, got, want any) {
+	if reflect.DeepEqual(got, want) { // printing costs many times more
+		return
+	}
 	t.Helper()
 	if g, w := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); g != w {
 		t.Fatalf("%s:\n got %s\nwant %s", what, g, w)
