@@ -16,21 +16,13 @@ func withActivityFile(c *rpctest.Config) {
 	rpctest.WithAPI(func(api *Config) { api.ActivityFile = path })(c)
 }
 
-// activityTotal returns the member's activity over seven days.
-func (m *member) activityTotal() *pb.ActivityTotal {
-	m.T.Helper()
-	a, err := pb.NewActivityServiceClient(m.Conn).GetActivity(m.Ctx(), &pb.GetActivityRequest{Seconds: 7 * 86400, IncludeCurrent: true})
-	m.Check(err)
-	return a.GetTotal()
-}
-
 func TestActivitySurvivesRestart(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
 		dir := t.TempDir()
 		for i := range uint64(3) {
 			m := startIn(t, dir, withActivityFile)
 			m.Enqueue(rpctest.Some(5, "q")...)
-			if got := m.activityTotal().GetEnqueued(); got != 5*(i+1) {
+			if got := m.ActivityTotal().GetEnqueued(); got != 5*(i+1) {
 				t.Errorf("after %d restarts, %d tasks were enqueued, want %d", i, got, 5*(i+1))
 			}
 			m.Stop()
@@ -51,7 +43,7 @@ func TestActivitySurvivesRollingRestart(t *testing.T) {
 		}
 		agree := func() {
 			for _, m := range group {
-				m.Until("the member has the whole history", func() bool { return proto.Equal(m.activityTotal(), want) })
+				m.Until("the member has the whole history", func() bool { return proto.Equal(m.ActivityTotal(), want) })
 			}
 		}
 		leader := group[0]

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -10,7 +9,6 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -146,10 +144,10 @@ func TestAuditCountsBulkChanges(t *testing.T) {
 		m.Lease(&pb.LeaseRequest{SessionId: m.Session("q"), MaxTasks: 1}) // the first correction is refused
 		m.CancelAll(ids[300])                                             // and the last one enqueues a copy
 		for range 2 {
-			m.correctPayload("once", ids[1:]...)
+			m.CorrectPayload("once", ids[1:]...)
 		}
-		m.correctPayload("", ids...) // the last one has been copied
-		m.correctPayload("", ids[0], "00Z00000000ZZ")
+		m.CorrectPayload("", ids...) // the last one has been copied
+		m.CorrectPayload("", ids[0], "00Z00000000ZZ")
 		expect("correct", "300", "299", task.WrongState.Err().Error())
 
 		large := &pb.EditTasksRequest{}
@@ -164,7 +162,7 @@ func TestAuditCountsBulkChanges(t *testing.T) {
 
 		foreign := m.Get(ids[20])
 		foreign.Id = "0000000ZZZZZZ" // the cluster must advance its counters first
-		m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{foreign}})
+		m.Import(&pb.ImportTasksRequest{Tasks: []*pb.Task{foreign}})
 		expect("import", "1")
 	})
 }
@@ -177,7 +175,7 @@ func TestAuditFindsEveryNamedTask(t *testing.T) {
 			named = append(named, all[i])
 		}
 		m.CancelAll(all[600]) // the only named task in its queue has finished
-		m.correctPayload("", named...)
+		m.CorrectPayload("", named...)
 		m.Must(m.Tasks.MoveTasks(m.Ctx(), &pb.MoveTasksRequest{Ids: named[:10], Queue: "later"}))
 		for target, want := range map[string]string{
 			all[300]: "correct", "task " + all[598]: "correct", strings.ToLower(all[600]): "correct", all[18]: "correct move",
@@ -194,16 +192,4 @@ func TestAuditFindsEveryNamedTask(t *testing.T) {
 			}
 		}
 	})
-}
-
-// unreadable fails the test if the state is read.
-type unreadable struct{ t *testing.T }
-
-func (u unreadable) Read(context.Context, bool, func(*raftfsm.View) error) error {
-	u.t.Error("the state was read")
-	return nil
-}
-
-func TestNoReadWithoutAudit(t *testing.T) {
-	(&change{ids: []task.ID{1}}).auditLive(t.Context(), unreadable{t}, task.None)
 }

@@ -3,10 +3,11 @@
 //	caller -> interceptor -> a service -> node.Node (raftfsm) -> log
 //	HTTP   -> gateway ----------^ (within the process, through the same interceptors)
 //
-// server.go assembles and runs the server. grpc.go and internal/httpapi serve the ports. Each
-// service is in files named after its resource, such as task.go, queue.go and schedule.go. A
-// handler validates the request, builds commands from package task, has the node replicate them,
-// and converts the results to a response. It returns plain errors.
+// This package has the server, its ports, tokens and the cluster. server.go assembles and runs the
+// server, and grpc.go and internal/httpapi serve the ports. The services for the work itself are
+// packages of their own, such as internal/tasks, internal/queues, internal/schedules and work, which
+// know nothing of the server. A handler validates the request, builds commands from package task, has
+// the node replicate them, and converts the results to a response. It returns plain errors.
 //
 // This package is not for applications; see docs/reference/go-packages.md.
 //

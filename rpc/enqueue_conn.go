@@ -19,8 +19,7 @@ const enqueueConnShare = 4
 func (s *Server) newEnqueueConns(i *interceptor) *enqueueconn.Server {
 	const method = pb.TaskService_Enqueue_FullMethodName
 	info := &grpc.UnaryServerInfo{FullMethod: method}
-	tasks := s.newTaskService()
-	handler := func(ctx context.Context, req any) (any, error) { return tasks.Enqueue(ctx, req.(*pb.EnqueueRequest)) }
+	handler := func(ctx context.Context, req any) (any, error) { return s.tasks.Enqueue(ctx, req.(*pb.EnqueueRequest)) }
 	reject := func(ctx context.Context, err error) error { return i.reject(ctx, method, i.now(), err) }
 	limit := math.MaxInt
 	if s.cfg.concurrency.conns > 0 {

@@ -143,7 +143,7 @@ func TestEnqueueConnBadFrames(t *testing.T) {
 		s.Write(frame[:len(frame)-proto.Size(two)/2])
 		s.Close()
 		m.Until("the connections are closed", func() bool { return m.Metric("rowlock_api_enqueue_connections") == 0 })
-		if n, held := m.count("q"), m.Metric("rowlock_api_request_memory_bytes"); n != 1 || held != 0 {
+		if n, held := m.Enqueued("q"), m.Metric("rowlock_api_request_memory_bytes"); n != 1 || held != 0 {
 			t.Errorf("%d tasks exist, and %v bytes are held", n, held)
 		}
 	})

@@ -40,7 +40,7 @@ func TestStoredValuesBreakNoList(t *testing.T) {
 			}
 		}
 		m.Delete(ids...)
-		for _, r := range m.importTasks(&pb.ImportTasksRequest{Tasks: list.GetTasks()}) {
+		for _, r := range m.Import(&pb.ImportTasksRequest{Tasks: list.GetTasks()}) {
 			if r.GetError() != nil {
 				t.Errorf("import: got %v, want no error", r)
 			}
@@ -58,7 +58,7 @@ func TestClampedExpiryDoesNotShortenTTL(t *testing.T) {
 		id := m.Enqueue(&pb.NewTask{Queue: "q", Kind: "k", RunAt: parked, TtlSeconds: 86400})[0]
 		exported := m.Get(id)
 		m.Delete(id)
-		m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{exported}})
+		m.Import(&pb.ImportTasksRequest{Tasks: []*pb.Task{exported}})
 		m.Must(m.Tasks.RescheduleTask(m.Ctx(), &pb.RescheduleTaskRequest{Id: id, DelaySeconds: 60}))
 		got := m.Get(id)
 		if ttl := got.GetExpiresAt().AsTime().Sub(got.GetRunAt().AsTime()); ttl < 24*time.Hour {

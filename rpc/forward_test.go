@@ -1,22 +1,16 @@
 package rpc
 
 import (
-	"context"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	"github.com/rowlock/rowlock/rpc/members"
-	"github.com/rowlock/rowlock/rpc/message"
-	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -90,50 +84,6 @@ func TestRequestsFailWithoutLeader(t *testing.T) {
 		}
 		if st, err := m.Cluster.GetStatus(m.Ctx(), &pb.GetStatusRequest{}); err != nil || len(st.GetMembers()) != 2 {
 			t.Errorf("%v %v", st, err)
-		}
-	})
-}
-
-// deposedNode is a node whose first read fails.
-type deposedNode struct {
-	node.Node
-	why     error
-	deposed atomic.Bool
-}
-
-func (n *deposedNode) Read(ctx context.Context, stale bool, fn func(*raftfsm.View) error) error {
-	if !n.deposed.Swap(true) {
-		return n.why
-	}
-	return n.Node.Read(ctx, stale, fn)
-}
-
-// TestPartlyAppliedRequestIsNotRepeated checks that a request that is rejected after one of its parts was applied reports an unknown
-// outcome, and is not run again.
-func TestPartlyAppliedRequestIsNotRepeated(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
-		parent := m.Enqueue(&pb.NewTask{Queue: "parents"})[0]
-		w := m.Work(rpctest.Hello("parents"), 1)
-		w.Until(func() bool { return len(w.Tasks) == 1 })
-		w.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: parent, Token: w.Tasks[0].GetToken(), Result: &pb.Outcome_Completed{}}}})
-		w.Until(func() bool { return len(w.Acked) == 1 })
-
-		for queue, why := range map[string]error{"deposed": &raftfsm.NotLeaderError{}, "stopped": raftfsm.ErrStopped} {
-			tasks := &taskService{node: &deposedNode{Node: m.Node, why: why}, now: time.Now}
-			list := rpctest.Some(message.PartTasks+1, queue)
-			list[message.PartTasks].DependsOn = []string{parent} // the parent has finished, so the second part reads the history
-			info := &grpc.UnaryServerInfo{FullMethod: pb.TaskService_Enqueue_FullMethodName}
-			_, err := m.server.forward.Unary(node.BeginCall(t.Context(), m.Node.Timeline()), &pb.EnqueueRequest{Tasks: list}, info, func(ctx context.Context, req any) (any, error) {
-				// Enqueue converts the error itself, but other handlers rely on the forwarder.
-				reply, _, err := tasks.enqueueParts(ctx, req.(*pb.EnqueueRequest))
-				return reply, err
-			})
-			if fault.Reason(fault.Status(err)) != "unknown_outcome" {
-				t.Errorf("%s: the call ended with %v", queue, err)
-			}
-			if n := m.count(queue); n != message.PartTasks {
-				t.Errorf("%s: %d tasks, want %d", queue, n, message.PartTasks)
-			}
 		}
 	})
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/operations"
 	"github.com/rowlock/rowlock/rpc/internal/queues"
 	"github.com/rowlock/rowlock/rpc/internal/scaler"
+	"github.com/rowlock/rowlock/rpc/internal/tasks"
 	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
@@ -123,14 +124,6 @@ func (s *Server) advertisedAddr(addr string) string {
 // goroutine.
 const callWorkers = 64
 
-func (s *Server) newTaskService() *taskService {
-	return &taskService{
-		node:    s.cfg.Node,
-		now:     s.cfg.AgreedNow,
-		workers: s.workers,
-	}
-}
-
 func (s *Server) newInterceptor(port access.Port) *interceptor {
 	return &interceptor{
 		metrics:      s.callMetrics,
@@ -184,11 +177,11 @@ func (s *Server) newBaseGRPC(interceptor *interceptor, more ...grpc.ServerOption
 // registerServices registers the services that clients call.
 func (s *Server) registerServices(server registrar) {
 	cfg := &s.cfg
-	pb.RegisterTaskServiceServer(server, s.newTaskService())
-	pb.RegisterWorkflowServiceServer(server, &workflowService{node: cfg.Node})
+	pb.RegisterTaskServiceServer(server, s.tasks)
+	pb.RegisterWorkflowServiceServer(server, tasks.NewWorkflowService(cfg.Node))
 	pb.RegisterQueueServiceServer(server, queues.New(cfg.Node, cfg.AgreedNow))
 	pb.RegisterScheduleServiceServer(server, s.schedules)
-	pb.RegisterBatchServiceServer(server, &batchService{node: cfg.Node})
+	pb.RegisterBatchServiceServer(server, tasks.NewBatchService(cfg.Node))
 	pb.RegisterClusterServiceServer(server, &clusterService{
 		node:      cfg.Node,
 		version:   cfg.Version,
@@ -200,12 +193,7 @@ func (s *Server) registerServices(server registrar) {
 		peers:     s.peers,
 	})
 	pb.RegisterWorkerServiceServer(server, s.workers)
-	pb.RegisterStepServiceServer(server, &stepService{
-		node:    cfg.Node,
-		workers: s.workers,
-		streams: s.streams,
-		now:     cfg.AgreedNow,
-	})
+	pb.RegisterStepServiceServer(server, tasks.NewStepService(cfg.Node, s.workers, s.streams, cfg.AgreedNow))
 	pb.RegisterOperationServiceServer(server, operations.New(cfg.Node, cfg.AgreedNow))
 	pb.RegisterBackupServiceServer(server, s.backups)
 	pb.RegisterWatchServiceServer(server, s.watch)

@@ -97,7 +97,7 @@ func TestStreamReceivesAllLargeTasks(t *testing.T) {
 func TestOperationStepsAreBoundedByBytes(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
 		const n = 3 * task.WorkBytes >> 20
-		m := start(t, withoutCheckpoints, withSlowLog)
+		m := start(t, withoutCheckpoints, rpctest.WithSlowLog)
 		m.enqueueLarge(n, 1, 1<<20)
 		started, err := m.Operations().StartOperation(m.Ctx(), &pb.StartOperationRequest{
 			Action: pb.Operation_cancel, Selection: &pb.Selection{Queue: "q0"},

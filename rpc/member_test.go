@@ -3,7 +3,6 @@ package rpc
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
@@ -81,11 +80,3 @@ func (m *member) handOver(group []*member) *member {
 	}
 	return group[slices.Index(plain, m.HandOver(plain))]
 }
-
-// withSlowLog makes each write to the log take a millisecond, so that requests overlap and entries have different times.
-func withSlowLog(c *rpctest.Config) {
-	c.Node.BeforeWrite = func() { time.Sleep(time.Millisecond) } // fixed wait: a simulated disk
-}
-
-// idsFromOne numbers tasks as a development server does, so that two clusters assign the same IDs.
-func idsFromOne(c *rpctest.Config) { c.Node.TaskIDsFromOne = true }

@@ -6,8 +6,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -15,42 +13,6 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
-
-// wrote returns an output chunk for a lease.
-func wrote(t *pb.LeasedTask, sequence uint32, text string) *pb.OutputChunk {
-	return &pb.OutputChunk{
-		TaskId: t.GetId(), Queue: t.GetQueue(), Token: t.GetToken(), Attempt: t.GetAttempt(), Sequence: sequence, At: timestamppb.Now(), Data: []byte(text),
-	}
-}
-
-// read returns all output of a task as text, and the last response. That response lists the members that were missing from any page.
-func (m *member) read(req *pb.GetOutputRequest) (text string, last *pb.GetOutputResponse) {
-	m.T.Helper()
-	var missing []string
-	req = proto.CloneOf(req)
-	for {
-		out, err := m.Output().GetOutput(m.Ctx(), req)
-		m.Check(err)
-		for _, c := range out.GetChunks() {
-			text += string(c.GetData())
-		}
-		missing = append(missing, out.GetMissingMembers()...)
-		if !out.GetMore() || req.GetLast() {
-			out.MissingMembers = slices.Compact(missing)
-			return text, out
-		}
-		req.After = out.GetPosition()
-	}
-}
-
-// readAll is read with a check that every member responded.
-func (m *member) readAll(req *pb.GetOutputRequest) (text string, last *pb.GetOutputResponse) {
-	m.T.Helper()
-	if text, last = m.read(req); len(last.GetMissingMembers()) > 0 {
-		m.T.Fatalf("%v did not respond", last.GetMissingMembers())
-	}
-	return text, last
-}
 
 // TestOutputIsMergedFromAllMembers checks that output that two attempts wrote to several members can be read from any member, in order and
 // without duplicates, and that it is deleted with its task.
@@ -63,31 +25,31 @@ func TestOutputIsMergedFromAllMembers(t *testing.T) {
 		w.Until(func() bool { return len(w.Tasks) == 1 })
 		first := w.Tasks[0]
 		// A follower may learn of the lease after the worker.
-		if refused := third.WriteOutput(wrote(first, 1, "1a ")); refused != nil {
+		if refused := third.WriteOutput(rpctest.ChunkOf(first, 1, "1a ")); refused != nil {
 			t.Fatalf("refused: %v", refused)
 		}
-		second.WriteOutput(wrote(first, 1, "1a "), wrote(first, 2, "1b ")) // the worker got no response and resent to another member
+		second.WriteOutput(rpctest.ChunkOf(first, 1, "1a "), rpctest.ChunkOf(first, 2, "1b ")) // the worker got no response and resent to another member
 		w.Send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: id, Token: first.GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no"}}}}})
 		w.Until(func() bool { return len(w.Tasks) == 2 })
 		again := w.Tasks[1]
 		// The last output of an attempt can arrive after the next attempt has begun.
-		if refused := lead.WriteOutput(wrote(again, 1, "2a "), wrote(first, 3, "1c ")); refused != nil {
+		if refused := lead.WriteOutput(rpctest.ChunkOf(again, 1, "2a "), rpctest.ChunkOf(first, 3, "1c ")); refused != nil {
 			t.Fatalf("refused: %v", refused)
 		}
 		for _, m := range group {
-			if text, out := m.readAll(&pb.GetOutputRequest{Id: id, LimitBytes: 4}); text != "1a 1b 1c 2a " || out.GetState() != pb.Task_running {
+			if text, out := m.ReadAllOutput(&pb.GetOutputRequest{Id: id, LimitBytes: 4}); text != "1a 1b 1c 2a " || out.GetState() != pb.Task_running {
 				t.Errorf("%s reads %q, %v", m.Node.Status().NodeID, text, out)
 			}
 		}
-		if text, _ := lead.readAll(&pb.GetOutputRequest{Id: id, Attempt: 2}); text != "2a " {
+		if text, _ := lead.ReadAllOutput(&pb.GetOutputRequest{Id: id, Attempt: 2}); text != "2a " {
 			t.Errorf("the second attempt wrote %q", text)
 		}
-		if text, out := lead.readAll(&pb.GetOutputRequest{Id: id, Last: true, LimitBytes: 1}); text != "2a " || !out.GetMore() {
+		if text, out := lead.ReadAllOutput(&pb.GetOutputRequest{Id: id, Last: true, LimitBytes: 1}); text != "2a " || !out.GetMore() {
 			t.Errorf("the last page is %q, more: %t", text, out.GetMore())
 		}
 
 		third.Stop()
-		if text, out := lead.read(&pb.GetOutputRequest{Id: id}); text != "1a 1b 1c 2a " || !slices.Equal(out.GetMissingMembers(), []string{"n3"}) {
+		if text, out := lead.ReadOutput(&pb.GetOutputRequest{Id: id}); text != "1a 1b 1c 2a " || !slices.Equal(out.GetMissingMembers(), []string{"n3"}) {
 			t.Errorf("without n3: got %q, %v", text, out)
 		}
 
@@ -122,13 +84,13 @@ func TestInvalidOutputIsRejected(t *testing.T) {
 			"another queue":                func(c *pb.OutputChunk) { c.Queue = "other" },
 			"an attempt to come":           func(c *pb.OutputChunk) { c.Attempt = 7 },
 		} {
-			c := wrote(leased, 1, "x")
+			c := rpctest.ChunkOf(leased, 1, "x")
 			change(c)
 			if refused := m.WriteOutput(c); !slices.Equal(refused, []string{"stale_token"}) {
 				t.Errorf("%s: refused for %v", name, refused)
 			}
 		}
-		big := wrote(leased, 1, string(make([]byte, 200<<10)))
+		big := rpctest.ChunkOf(leased, 1, string(make([]byte, 200<<10)))
 		if _, err := m.Output().WriteOutput(m.Ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{big}}); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("a large chunk: %v, want InvalidArgument", err)
 		}
@@ -138,7 +100,7 @@ func TestInvalidOutputIsRejected(t *testing.T) {
 		// Output beyond the rate limit is replaced by a count of dropped bytes.
 		const size, chunks = 100 << 10, 60
 		for i := range uint32(chunks) {
-			m.WriteOutput(wrote(leased, i+1, string(make([]byte, size))))
+			m.WriteOutput(rpctest.ChunkOf(leased, i+1, string(make([]byte, size))))
 		}
 		kept, dropped := 0, 0
 		req := &pb.GetOutputRequest{Id: leased.GetId()}
@@ -163,11 +125,11 @@ func TestOutputCanBeDisabled(t *testing.T) {
 		id := m.Enqueue(&pb.NewTask{Queue: "q"})[0]
 		w := m.Work(rpctest.Hello("q"), 1)
 		w.Until(func() bool { return len(w.Tasks) == 1 })
-		_, err := m.Output().WriteOutput(m.Ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{wrote(w.Tasks[0], 1, "x")}})
+		_, err := m.Output().WriteOutput(m.Ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{rpctest.ChunkOf(w.Tasks[0], 1, "x")}})
 		if fault.Reason(status.Convert(err)) != "no_output" {
 			t.Errorf("write: %v", err)
 		}
-		if text, _ := m.read(&pb.GetOutputRequest{Id: id}); text != "" {
+		if text, _ := m.ReadOutput(&pb.GetOutputRequest{Id: id}); text != "" {
 			t.Errorf("read %q", text)
 		}
 	})

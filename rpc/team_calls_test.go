@@ -39,7 +39,7 @@ func TestShortCallsOfOneTeamAreLimited(t *testing.T) {
 	rpctest.Simulate(t, func(t *testing.T) {
 		limits := defaultConcurrencyLimits()
 		limits.short = 4
-		group, root := startGuarded(t, 1, withConcurrency(limits), withSlowLog)
+		group, root := startGuarded(t, 1, withConcurrency(limits), rpctest.WithSlowLog)
 		m, tokens := group[0], map[string]string{"root": root}
 		for _, team := range []string{"billing", "mail"} {
 			req := &pb.CreateTokenRequest{Name: team, Grants: []*pb.Grant{{Role: "producer", Queues: []string{team}}}}
@@ -98,5 +98,12 @@ func TestOnlyFloodsOfRecordsAreRefused(t *testing.T) {
 		if err := r.admit(c.team, c.req); (err != nil) != c.refused {
 			t.Errorf("%s, %T: got %v, want refused = %t", c.team, c.req, err, c.refused)
 		}
+	}
+}
+
+func TestEachRequestIDCountsTowardAFlood(t *testing.T) {
+	calls := newTeamCalls(1, func() bool { return true })
+	if err := calls.records.admit("a", &pb.EnqueueRequest{RequestIds: make([]string, minFlood)}); err == nil {
+		t.Error("got no error, want a refusal")
 	}
 }

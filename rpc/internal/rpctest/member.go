@@ -135,3 +135,11 @@ func (m *Member) AuditCounts(action string) (counts []string) {
 	}
 	return counts
 }
+
+// ActivityTotal returns the member's activity over seven days.
+func (m *Member) ActivityTotal() *pb.ActivityTotal {
+	m.T.Helper()
+	a, err := pb.NewActivityServiceClient(m.Conn).GetActivity(m.Ctx(), &pb.GetActivityRequest{Seconds: 7 * 86400, IncludeCurrent: true})
+	m.Check(err)
+	return a.GetTotal()
+}

@@ -123,3 +123,11 @@ func (w testWriter) Write(p []byte) (int, error) {
 	w.t.Logf("%s", p)
 	return len(p), nil
 }
+
+// WithSlowLog makes each write to the log take a millisecond, so that requests overlap and entries have different times.
+func WithSlowLog(c *Config) {
+	c.Node.BeforeWrite = func() { time.Sleep(time.Millisecond) } // fixed wait: a simulated disk
+}
+
+// WithIDsFromOne numbers tasks as a development server does, so that two clusters assign the same IDs.
+func WithIDsFromOne(c *Config) { c.Node.TaskIDsFromOne = true }

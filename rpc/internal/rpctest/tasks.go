@@ -169,3 +169,31 @@ func (m *Member) AwaitOperation(id string) (op *pb.Operation) {
 	})
 	return op
 }
+
+// CorrectPayload sets the payload of tasks to "new" and retries them.
+func (m *Member) CorrectPayload(requestID string, ids ...string) []*pb.TaskResult {
+	m.T.Helper()
+	req := &pb.CorrectTasksRequest{RequestId: requestID}
+	for _, id := range ids {
+		req.Corrections = append(req.Corrections, &pb.Correction{Id: id, Payload: []byte("new")})
+	}
+	out, err := m.Tasks.CorrectTasks(m.Ctx(), req)
+	m.Check(err)
+	return out.GetResults()
+}
+
+// Enqueued returns the number of tasks that have been enqueued to a queue.
+func (m *Member) Enqueued(queue string) uint64 {
+	m.T.Helper()
+	out, err := m.Queues.GetQueue(m.Ctx(), &pb.GetQueueRequest{Name: queue})
+	m.Check(err)
+	return out.GetQueue().GetEnqueuedTotal()
+}
+
+// Import imports tasks, and returns the result for each.
+func (m *Member) Import(req *pb.ImportTasksRequest) []*pb.ImportResult {
+	m.T.Helper()
+	out, err := m.Tasks.ImportTasks(m.Ctx(), req)
+	m.Check(err)
+	return out.GetResults()
+}
