@@ -57,6 +57,10 @@ var testTools = []string{
 // validation lists the packages with which clienttest checks requests as the servers do. Only tests link it.
 var validation = []string{"rpc/message", "rpc/fault", "task"}
 
+// services lists the services of the API that only the server, package rpc, may import. What two of them share belongs in a
+// package such as rpc/message.
+var services = []string{"rpc/internal/operations", "rpc/internal/queues", "rpc/internal/schedules", "rpc/internal/tasks"}
+
 // impure matches the standard packages that the state machine must not import.
 var impure = regexp.MustCompile(`^(os|os/.*|net|net/.*|math/rand|math/rand/.*|crypto/rand|log|log/.*|sync|sync/.*|context|io/ioutil|runtime|syscall|time/tzdata)$`)
 
@@ -147,6 +151,10 @@ func Imports(packages []Package) []string {
 		for _, path := range unique(p.Imports, p.TestImports, p.XTestImports) {
 			target, ours := p.rel(path)
 			if !ours || slices.Contains(testTools, target) && !slices.Contains(p.Imports, path) {
+				continue
+			}
+			if slices.Contains(services, target) && rel != "rpc" && rel != target {
+				broken = append(broken, fmt.Sprintf("%s imports %s: only the server may import a service", p.ImportPath, path))
 				continue
 			}
 			if target == "internal/base/advice" { // a leaf with which any component suggests a command

@@ -46,6 +46,7 @@ func TestEveryRuleCanFail(t *testing.T) {
 		"m/client imports m/raftfsm: client may not depend on raftfsm", // in a test file
 		"m/helpers: \"helpers\" is not a known component",
 		"m/raftfsm imports m/test/fake: raftfsm may not depend on test",
+		"m/rpc/internal/tasks imports m/rpc/internal/queues: only the server may import a service",
 		"m/worker links go.etcd.io/bbolt",
 		"m/client/clienttest links m/raftfsm", // through rpc/fault
 		"m/task imports os: the core is pure",

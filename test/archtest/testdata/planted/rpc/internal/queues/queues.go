@@ -1,0 +1,2 @@
+// Package queues is a service.
+package queues
