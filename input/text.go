@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
+
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 )
 
 var errZeroBytes = errors.New("it contains NUL bytes and may be UTF-16 without a byte order mark: save it as UTF-8")
@@ -75,10 +77,8 @@ func CheckText(b []byte) error {
 	case b[at] == 0:
 		return errZeroBytes
 	}
-	before := b[max(0, at-12, 1+bytes.LastIndexByte(b[:at], '\n')):at]
-	for len(before) > 0 && !utf8.RuneStart(before[0]) {
-		before = before[1:]
-	}
+	lineStart := 1 + bytes.LastIndexByte(b[:at], '\n')
+	before := excerpt.Tail(b[lineStart:at], 12)
 	where := ""
 	if len(before) > 0 {
 		where = fmt.Sprintf(" after %q", before)

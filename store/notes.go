@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/store/disk"
 )
 
@@ -23,7 +24,7 @@ const maxProblemBytes = 500
 // ProblemOf returns the text of an error as one short line, for a note or a member's status.
 func ProblemOf(err error) string {
 	text := strings.ReplaceAll(err.Error(), "\n", ", ")
-	return strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
+	return excerpt.Head(text, maxProblemBytes)
 }
 
 // DamageMark records that a member has confirmed damage in its files.

@@ -3,6 +3,8 @@ package task
 import (
 	"cmp"
 	"strings"
+
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 )
 
 // A circuit breaker keeps tasks from calling a service that is down. With QueueSettings.Breaker,
@@ -243,7 +245,7 @@ func (t *breakerTable) add(m *Machine, record breaker) *breaker {
 // setError replaces a breaker's last error with a copy of text.
 func (t *breakerTable) setError(m *Machine, breaker *breaker, text string) {
 	t.count(m, breaker, -1)
-	breaker.lastError = strings.Clone(truncateText(text, maxBreakerError))
+	breaker.lastError = strings.Clone(excerpt.Head(text, maxBreakerError))
 	t.count(m, breaker, +1)
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
@@ -144,7 +145,7 @@ const stackHead = 3 << 10
 
 // Error returns the panic value and the top of the stack.
 func (e *PanicError) Error() string {
-	return fmt.Sprintf("panic: %s\n\n%s", formatValue(e.Value), truncateAtRune(string(e.Stack), stackHead))
+	return fmt.Sprintf("panic: %s\n\n%s", formatValue(e.Value), excerpt.Head(e.Stack, stackHead))
 }
 
 // formatValue formats an arbitrary value. If the value is cyclic or very large, formatting it could

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 )
 
 // This file decodes JSON into a protobuf message by walking the text along with the message's
@@ -698,8 +699,5 @@ func parseEnum(
 // clip truncates a value for an error message.
 func clip(raw []byte) string {
 	const most = 60
-	if len(raw) <= most {
-		return string(raw)
-	}
-	return strings.ToValidUTF8(string(raw[:most]), "") + "…"
+	return excerpt.Marked(raw, most)
 }

@@ -3,8 +3,9 @@ package backup
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
+
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 )
 
 // maxProblem limits the text of a failure, which is replicated.
@@ -84,8 +85,7 @@ func (s *Schedule) storedFailure() Failure {
 // noteFailure makes a failed step the current failure.
 func (s *Schedule) noteFailure(ctx context.Context, step string, err error) {
 	st := s.Status()
-	text := err.Error()
-	f := Failure{Step: step, Error: strings.ToValidUTF8(text[:min(len(text), maxProblem)], ""), Since: st.Failure.Since, Last: st.Last.UTC()}
+	f := Failure{Step: step, Error: excerpt.Head(err.Error(), maxProblem), Since: st.Failure.Since, Last: st.Last.UTC()}
 	if f.Since.IsZero() {
 		f.Since = s.Now().UTC().Truncate(time.Second)
 	}

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/base/advice"
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/internal/importer/asynq"
 	"github.com/rowlock/rowlock/internal/taskfile"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -301,7 +301,7 @@ func (t asynqTask) deadLetter(id string) *rowlockv1.Task {
 	}
 	if !t.LastFailedAt.IsZero() {
 		d.FinishedAt = message.TimestampOf(t.LastFailedAt)
-		d.Errors = []*rowlockv1.TaskError{{At: d.FinishedAt, Attempt: failures, Cause: "failed", Message: strings.ToValidUTF8(t.Error[:min(len(t.Error), message.MaxErrorText)], "")}}
+		d.Errors = []*rowlockv1.TaskError{{At: d.FinishedAt, Attempt: failures, Cause: "failed", Message: excerpt.Head(t.Error, message.MaxErrorText)}}
 	}
 	return d
 }

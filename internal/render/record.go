@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/client/keyring"
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/internal/base/largevalue"
 	"github.com/rowlock/rowlock/internal/base/view"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -164,8 +165,5 @@ func (b Bytes) text(most int) string {
 	if !utf8.ValidString(s) {
 		return "(binary)"
 	}
-	if runes := []rune(s); len(runes) > most {
-		return string(runes[:most]) + "…"
-	}
-	return s
+	return excerpt.MarkedRunes(s, most)
 }

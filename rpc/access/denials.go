@@ -11,8 +11,8 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc/codes"
 
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/rpc/fault"
-	"github.com/rowlock/rowlock/rpc/message"
 )
 
 const (
@@ -82,6 +82,6 @@ func (g *Guard) recordDenial(method string, err error, from func() string) {
 		l.suppressed.Add(1)
 		return
 	}
-	g.cfg.Logger.Warn("request denied", "reason", l.reason, "method", message.CutText(method, maxDenialText), "from", from(),
-		"error", message.CutText(own.Error(), maxDenialText), "suppressed", l.suppressed.Swap(0))
+	g.cfg.Logger.Warn("request denied", "reason", l.reason, "method", excerpt.Head(method, maxDenialText), "from", from(),
+		"error", excerpt.Head(own.Error(), maxDenialText), "suppressed", l.suppressed.Swap(0))
 }

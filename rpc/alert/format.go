@@ -10,6 +10,8 @@ import (
 	"path"
 	"strings"
 	"time"
+
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 )
 
 // The formats of notifications.
@@ -79,7 +81,7 @@ func (r *Record) encode(m *message) (to string, body []byte, err error) {
 // summary returns the start of a text's first line.
 func summary(text string) string {
 	text, _, _ = strings.Cut(text, "\n")
-	return strings.ToValidUTF8(text[:min(len(text), maxSummary)], "")
+	return excerpt.Head(text, maxSummary)
 }
 
 // alertmanager returns an alert for each cause. The start time is always set, because Alertmanager

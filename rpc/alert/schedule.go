@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -115,7 +116,7 @@ func (k *Keeper) scheduleCauses(r *Record, now time.Time) (found []Cause) {
 }
 
 func clipReason(reason string) string {
-	return strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
+	return excerpt.Head(reason, maxReason)
 }
 
 // addAcknowledgements marks the causes that an acknowledgement has resolved, in the copy of a
@@ -159,7 +160,7 @@ func quote(text string) string {
 		return r
 	}, text)
 	text = strings.TrimSpace(text)
-	lines := strings.Split(strings.ToValidUTF8(text[max(0, len(text)-maxQuotedBytes):], ""), "\n")
+	lines := strings.Split(excerpt.Tail(text, maxQuotedBytes), "\n")
 	return strings.Join(lines[max(0, len(lines)-maxQuotedLines):], "\n")
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -308,7 +309,7 @@ const maxMessageBytes = 4 << 10
 func withInfo(code codes.Code, reason, text string, meta map[string]string) *status.Status {
 	if len(text) > maxMessageBytes {
 		const half = maxMessageBytes / 2
-		text = strings.ToValidUTF8(text[:half]+"…"+text[len(text)-half:], "")
+		text = excerpt.Head(text, half) + "…" + excerpt.Tail(text, half)
 	}
 	info := &errdetails.ErrorInfo{Reason: reason, Domain: errorDomain, Metadata: meta}
 	return withDetail(status.New(code, text), info)

@@ -5,10 +5,10 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/internal/base/names"
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -54,14 +54,7 @@ func CheckServed(at, field, name string) error {
 // Clip shortens user input for quoting in an error message.
 func Clip(s string) string {
 	const limit = 80
-	if len(s) <= limit {
-		return s
-	}
-	end := limit
-	for end > 0 && !utf8.RuneStart(s[end]) {
-		end--
-	}
-	return s[:end] + "…"
+	return excerpt.Marked(s, limit)
 }
 
 // CheckLength checks that s has at most limit bytes.
@@ -239,17 +232,6 @@ func ParseTaskRef(field, id string, req KeyedRequest) (ref TaskRef, err error) {
 // NoHolder returns the error for a unique key that no task holds.
 func NoHolder(queue, key string) error {
 	return fault.NotFound("no task in queue %q holds the unique key %q: it was not enqueued yet, has finished or is a dead letter", queue, Clip(key))
-}
-
-// CutText truncates s to at most n bytes, without splitting a character.
-func CutText(s string, n int) string {
-	if len(s) <= n {
-		return s
-	}
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return strings.ToValidUTF8(s[:n], "�")
 }
 
 // maxAttempts is the highest limit on attempts that a request may set. The ticks of a schedule can

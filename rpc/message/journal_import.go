@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -126,7 +127,7 @@ func importedEntry(in *pb.JournalEntry) (e task.JournalEntry, err error) {
 	case e.Omitted && e.Kind != task.EntryChild:
 		return e, fault.Invalid("value is missing: the task was read without its values")
 	case e.State == task.EntryFailed:
-		e.Value = append([]byte(CutText(in.GetError(), MaxErrorText)), in.GetErrorDetail()...)
+		e.Value = append([]byte(excerpt.Head(in.GetError(), MaxErrorText)), in.GetErrorDetail()...)
 		e.DetailLen = uint32(len(in.GetErrorDetail()))
 	}
 	if in.GetChildId() != "" {

@@ -179,14 +179,6 @@ func TestQueueNames(t *testing.T) {
 	}
 }
 
-func TestCutText(t *testing.T) {
-	for in, want := range map[string]string{"abc": "abc", "abcdef": "abcd", "abcä": "abc", "äöü": "äö"} {
-		if got := CutText(in, 4); got != want {
-			t.Errorf("%q: %q", in, got)
-		}
-	}
-}
-
 // queued returns n small tasks for a queue.
 func queued(n int, queue string) []*pb.NewTask {
 	list := make([]*pb.NewTask, n)

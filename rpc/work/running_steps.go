@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -61,7 +62,7 @@ func parseSteps(list []*pb.LeaseStep, now time.Time) ([]runningStep, error) {
 		steps[i] = runningStep{
 			id:    id,
 			token: step.GetToken(),
-			name:  message.CutText(step.GetName(), task.MaxEntryName),
+			name:  excerpt.Head(step.GetName(), task.MaxEntryName),
 			began: now.Add(-time.Duration(age * float64(time.Second))),
 		}
 	}

@@ -3,6 +3,7 @@ package work
 import (
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -59,7 +60,7 @@ func progressItem(report *pb.LeaseProgress) (task.ProgressItem, error) {
 		ID:      id,
 		Token:   report.GetToken(),
 		Percent: uint8(percent),
-		Message: message.CutText(report.GetMessage(), message.MaxProgressText),
+		Message: excerpt.Head(report.GetMessage(), message.MaxProgressText),
 	}, nil
 }
 

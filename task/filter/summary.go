@@ -4,7 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
+
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 )
 
 // maxSummary is the maximum length of an error summary, in bytes.
@@ -26,11 +27,7 @@ func ErrorSummary(message string) string {
 	if len(line) <= maxSummary {
 		return line
 	}
-	end := maxSummary - len("…")
-	for end > 0 && !utf8.RuneStart(line[end]) {
-		end--
-	}
-	return line[:end] + "…"
+	return excerpt.Marked(line, maxSummary-len("…"))
 }
 
 func causeLine(lines []string) string {

@@ -102,6 +102,9 @@ func component(rel string) string {
 	if rel == "internal/base/protocol" { // a leaf that the state machine and the SDK share
 		return "protocol"
 	}
+	if rel == "internal/base/excerpt" { // a leaf that the state machine uses, so it must be as pure as protocol
+		return "protocol"
+	}
 	if rel == "internal/base/longlock" { // a leaf that the server and the SDK share
 		return "longlock"
 	}
@@ -158,6 +161,9 @@ func Imports(packages []Package) []string {
 				continue
 			}
 			if target == "internal/base/advice" { // a leaf with which any component suggests a command
+				continue
+			}
+			if target == "internal/base/excerpt" { // a leaf with which any component shortens text
 				continue
 			}
 			if rel == "worker/workertest" && target == "task" { // tests of handlers run on the servers' state machine, which is pure

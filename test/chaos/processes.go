@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/internal/test/cluster"
 	"github.com/rowlock/rowlock/internal/test/process"
 )
@@ -195,7 +196,7 @@ type commandResult struct {
 func (a commandResult) short() string {
 	text := strings.Join(strings.Fields(a.stdout+" "+a.stderr), " ")
 	if len(text) > 160 {
-		text = "…" + strings.ToValidUTF8(text[len(text)-160:], "")
+		text = "…" + excerpt.Tail(text, 160)
 	}
 	return text
 }

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 )
 
 // tally counts the actions of a run and the calls that failed.
@@ -32,10 +34,7 @@ func (t *tally) counts() map[string]int {
 
 // failed counts a load call that was refused or has an unknown outcome.
 func (t *tally) failed(what string, err error) {
-	text := err.Error()
-	if len(text) > 80 {
-		text = text[:80] + "…"
-	}
+	text := excerpt.Marked(err.Error(), 80)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.failures[what+": "+text]++

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
@@ -59,16 +60,13 @@ func (d deletion) concerns(queue string) bool {
 
 func (d deletion) String() string {
 	const maxTarget = 60
-	target := []rune(cli.OneLine(d.Target))
+	target := excerpt.MarkedRunes(cli.OneLine(d.Target), maxTarget)
 	by := ""
-	if len(target) > maxTarget {
-		target = append(target[:maxTarget], '…')
-	}
 	if d.Who != "" {
 		by = " by " + d.Who
 	}
 	return fmt.Sprintf("%s (%s)%s at %s: for the state before it, add --to-index %d",
-		d.Action, string(target), by, d.At.Format(time.RFC3339), d.ToIndex)
+		d.Action, target, by, d.At.Format(time.RFC3339), d.ToIndex)
 }
 
 // describeDeletions returns a line for each of the newest deletions.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/backup"
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/store/archive"
@@ -247,16 +248,9 @@ func diffFields(c backup.TaskChange) (fields []diffField, more int, err error) {
 		if i == diffFieldsMax {
 			return fields, len(all) - i, err
 		}
-		fields = append(fields, diffField{f.Name, truncateValue(f.From), truncateValue(f.To)})
+		from := excerpt.MarkedRunes(f.From, diffValueMax)
+		to := excerpt.MarkedRunes(f.To, diffValueMax)
+		fields = append(fields, diffField{f.Name, from, to})
 	}
 	return fields, 0, err
-}
-
-// truncateValue shortens a value to diffValueMax characters.
-func truncateValue(value string) string {
-	runes := []rune(value)
-	if len(runes) <= diffValueMax {
-		return value
-	}
-	return string(runes[:diffValueMax]) + "…"
 }

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/rowlock/rowlock/internal/base/excerpt"
 )
 
 const (
@@ -196,10 +198,7 @@ func Options(all ...Settings) []string {
 
 // shown returns the text of a value that is not hidden.
 func (v value) shown() string {
-	if len(v.text) > maxValueBytes {
-		return strings.ToValidUTF8(v.text[:maxValueBytes], "") + "…"
-	}
-	return cmp.Or(v.text, unset)
+	return cmp.Or(excerpt.Marked(v.text, maxValueBytes), unset)
 }
 
 // Fit returns the items that fit in limit bytes with their separators, followed by the count of any
