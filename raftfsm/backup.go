@@ -156,12 +156,12 @@ func (b *Backup) describe(m *task.Machine, p store.Position) {
 	b.Term = p.Term
 	b.Epoch = epochOf(p, p.Index)
 	b.Hash = m.Hash()
-	b.Timeline = m.Timeline().ID
-	b.FeatureLevel = m.FeatureLevel()
-	b.StateTime = m.Now()
-	b.LiveTasks = m.LiveTasks()
-	b.Queues = m.QueueCount()
+	b.Timeline = m.View().Timeline().ID
+	b.FeatureLevel = m.View().FeatureLevel()
+	b.StateTime = m.View().Now()
+	b.LiveTasks = m.View().LiveTasks()
+	b.Queues = m.View().QueueCount()
 }
 
 // TimelineName returns the name that archives use for the timeline of m.
-func TimelineName(m *task.Machine) string { return logarchive.TimelineName(m.Timeline().ID) }
+func TimelineName(m task.View) string { return logarchive.TimelineName(m.Timeline().ID) }

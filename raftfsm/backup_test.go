@@ -70,7 +70,7 @@ func TestBackupUnderLoad(t *testing.T) {
 				if at.Index != b.Index || at.Term != b.Term || machine.Hash() != b.Hash {
 					t.Errorf("%s: the image is at %d with hash %x, the backup at %d with %x", b.NodeID, at.Index, machine.Hash(), b.Index, b.Hash)
 				}
-				if machine.LiveTasks() != b.LiveTasks || machine.QueueCount() != b.Queues || machine.Now() != b.StateTime || b.ClusterID == "" {
+				if machine.View().LiveTasks() != b.LiveTasks || machine.View().QueueCount() != b.Queues || machine.View().Now() != b.StateTime || b.ClusterID == "" {
 					t.Errorf("%s: %+v", b.NodeID, b)
 				}
 				wait, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -100,8 +100,8 @@ func TestBackupOfSingleMember(t *testing.T) {
 			t.Fatal(err)
 		}
 		machine, _ := loadBackup(t, b)
-		if machine.Hash() != b.Hash || machine.LiveTasks() != 10 {
-			t.Errorf("%d tasks, hash %x, not %x", machine.LiveTasks(), machine.Hash(), b.Hash)
+		if machine.Hash() != b.Hash || machine.View().LiveTasks() != 10 {
+			t.Errorf("%d tasks, hash %x, not %x", machine.View().LiveTasks(), machine.Hash(), b.Hash)
 		}
 		verdict, err := m.AwaitVerdict(t.Context(), b)
 		if err != nil || verdict != (Checksum{Index: b.Index, Hash: b.Hash}) {
@@ -129,8 +129,8 @@ func TestBackupWithoutMajority(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer b.Close()
-		if m, _ := loadBackup(t, b); m.LiveTasks() != 1 {
-			t.Errorf("%d tasks", m.LiveTasks())
+		if m, _ := loadBackup(t, b); m.View().LiveTasks() != 1 {
+			t.Errorf("%d tasks", m.View().LiveTasks())
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()

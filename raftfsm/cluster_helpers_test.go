@@ -269,7 +269,7 @@ func (g *testCluster) retry(c task.Command) (r task.Result) {
 
 // enqueued returns the total number of tasks that were enqueued in a queue.
 func (m *member) enqueued(queue string) (n uint64) {
-	m.Machine(func(x *task.Machine) {
+	m.Inspect(func(x task.View) {
 		q, _ := x.Queue(queue)
 		n = q.Enqueued
 	})
@@ -277,7 +277,7 @@ func (m *member) enqueued(queue string) (n uint64) {
 }
 
 func (m *member) liveTasks() (n uint64) {
-	m.Machine(func(x *task.Machine) { n = x.LiveTasks() })
+	m.Inspect(func(x task.View) { n = x.LiveTasks() })
 	return n
 }
 

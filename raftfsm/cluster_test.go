@@ -132,7 +132,7 @@ func TestSessionsSurviveLeaderChanges(t *testing.T) {
 		l := g.leader()
 		alive, silent, ttl := l.openSession(t, "q"), l.openSession(t, "q"), l.config.SessionTTL
 		isOpen := func(id uint64) (ok bool) {
-			l.Machine(func(m *task.Machine) { _, ok = m.Session(id) })
+			l.Inspect(func(m task.View) { _, ok = m.Session(id) })
 			return ok
 		}
 		for second := range ttl*5/4/time.Second + 3 { // a new leader adds its lease and up to a quarter of the TTL
@@ -209,7 +209,7 @@ func TestInstallSnapshot(t *testing.T) {
 func checkEvents(t *testing.T, g *testCluster) {
 	t.Helper()
 	events := func(m *member, after task.Position) (out []task.Event) {
-		m.Machine(func(x *task.Machine) {
+		m.Inspect(func(x task.View) {
 			var err error
 			if out, _, err = x.Events(&task.EventFilter{}, after, 1<<20, 1<<20); err != nil {
 				t.Errorf("member %s: events after %v: %v", m.identity.NodeID, after, err)
@@ -220,13 +220,13 @@ func checkEvents(t *testing.T, g *testCluster) {
 	var since task.Position
 	for _, m := range g.running() {
 		var own task.Position
-		m.Machine(func(x *task.Machine) { own = x.OldestEvents() })
+		m.Inspect(func(x task.View) { own = x.OldestEvents() })
 		if since.Before(own) {
 			since = own
 		}
 		if before := own; own.Index > 0 {
 			before.Index--
-			m.Machine(func(x *task.Machine) {
+			m.Inspect(func(x task.View) {
 				if _, _, err := x.Events(&task.EventFilter{}, before, 1, 1); !errors.Is(err, task.ErrPositionLost) {
 					t.Errorf("member %s: events after %v: got %v, want task.ErrPositionLost", m.identity.NodeID, before, err)
 				}

@@ -162,7 +162,7 @@ type archivePin struct {
 func (p *archivePin) from(end uint64) uint64 {
 	var archived task.Archived
 	var now task.Time
-	p.replica.read(func(m *task.Machine) {
+	p.replica.read(func(m task.View) {
 		archived = m.Archived()
 		now = m.Now()
 	})

@@ -119,7 +119,7 @@ func TestLeaseReadsEvictedPayloads(t *testing.T) {
 	m := startReady(t, c)
 	ids := propose(t, m.Node, enqueue("q", 100)).Items
 	m.takeCheckpoint(t)
-	m.Machine(func(x *task.Machine) {
+	m.Inspect(func(x task.View) {
 		if got, _ := x.Task(ids[99].ID); !got.PayloadOnDisk {
 			t.Fatal("the payload is still in memory")
 		}
@@ -164,7 +164,7 @@ func TestCorruptPayloadIsNotDelivered(t *testing.T) {
 	}
 	eventually.True(t, "the lease is given back", func() bool {
 		var x task.Task
-		m.Machine(func(s *task.Machine) { x, _ = s.Task(id) })
+		m.Inspect(func(s task.View) { x, _ = s.Task(id) })
 		return x.State == task.Scheduled && x.Attempt == 0 && x.Failures == 0
 	})
 }

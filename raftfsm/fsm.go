@@ -259,7 +259,7 @@ func (f *fsm) install(received *image) error {
 		f.broken = true
 		return err
 	}
-	f.proposer.enterTimeline(machine.Timeline().ID)
+	f.proposer.enterTimeline(machine.View().Timeline().ID)
 	if err := f.log.reconcileSnapshot(position); err != nil {
 		f.fatal.fail("reconcile the raft log with the leader's state", err)
 		f.broken = true

@@ -17,7 +17,7 @@ func stopWithCheckpoint(t *testing.T, c Config) task.ID {
 	t.Helper()
 	m := startReady(t, c)
 	eventually.True(t, "the feature level rises", func() (ok bool) {
-		m.Machine(func(x *task.Machine) { ok = x.FeatureLevel() == task.SupportedLevel })
+		m.Inspect(func(x task.View) { ok = x.FeatureLevel() == task.SupportedLevel })
 		return ok
 	})
 	propose(t, m.Node, enqueue("q", 1))
@@ -49,7 +49,7 @@ func TestFinishedTaskKeepsAnEvictedCheckpoint(t *testing.T) {
 	m := startReady(t, c)
 	propose(t, m.Node, &task.Cancel{IDs: []task.ID{id}})
 	var recent task.Task
-	m.Machine(func(x *task.Machine) { recent, _ = x.Task(id) })
+	m.Inspect(func(x task.View) { recent, _ = x.Task(id) })
 	if !recent.LacksValues() {
 		t.Fatal("the value was in memory")
 	}

@@ -213,7 +213,7 @@ func TestFinishedWorkDoesNotFillMemory(t *testing.T) {
 		}
 		eventually.True(t, "finished batches are evicted", func() bool { return n.Status().Memory.Used < budget/100*evictPercent })
 		var finished int
-		if n.Machine(func(m *task.Machine) { _, finished = m.GroupBytes() }); uint64(finished) < budget/100*(keepPercent-1) {
+		if n.Inspect(func(m task.View) { _, finished = m.GroupBytes() }); uint64(finished) < budget/100*(keepPercent-1) {
 			t.Errorf("only %d bytes of finished batches are kept", finished)
 		}
 	})
@@ -359,7 +359,7 @@ func TestParentResultsLeaveMemory(t *testing.T) {
 	expectEvicted := func() {
 		t.Helper()
 		cached := 0
-		g.leader().Machine(func(m *task.Machine) {
+		g.leader().Inspect(func(m task.View) {
 			for _, item := range items {
 				for _, p := range m.Parents(item.ID) {
 					cached += len(p.Result)

@@ -11,7 +11,7 @@ func partSizes(f task.Footprint) [len(memoryParts)]uint64 {
 }
 
 // storeFootprint copies what admission needs of a machine's memory footprint.
-func (r *replica) storeFootprint(m *task.Machine) {
+func (r *replica) storeFootprint(m task.View) {
 	f := m.MemoryFootprint()
 	sizes := partSizes(f)
 	largest := 0

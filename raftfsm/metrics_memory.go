@@ -52,7 +52,7 @@ func (c *memoryCollector) Collect(ch chan<- prometheus.Metric) {
 	var queue string
 	var queueBytes, full uint64
 	var cuts map[string]task.ErrorCuts
-	c.guard.replica.read(func(m *task.Machine) {
+	c.guard.replica.read(func(m task.View) {
 		f = m.MemoryFootprint()
 		queue, queueBytes = m.LargestQueue()
 		cuts = maps.Collect(m.ErrorCuts())

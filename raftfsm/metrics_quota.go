@@ -105,7 +105,7 @@ func (c *quotaCollector) collectLimit(
 func (g *quotaGuard) snapshot() (quotas []task.Quota, refused map[limitKey]refusals) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.replica.read(func(m *task.Machine) {
+	g.replica.read(func(m task.View) {
 		quotas = m.Quotas()
 		g.forgetDeletedQuotas(m)
 	})
@@ -114,7 +114,7 @@ func (g *quotaGuard) snapshot() (quotas []task.Quota, refused map[limitKey]refus
 
 // forgetDeletedQuotas drops what the guard has recorded for quotas that no longer exist. The caller
 // holds g.mu.
-func (g *quotaGuard) forgetDeletedQuotas(m *task.Machine) {
+func (g *quotaGuard) forgetDeletedQuotas(m task.View) {
 	deleted := func(pattern string) bool {
 		_, exists := m.Quota(pattern)
 		return !exists

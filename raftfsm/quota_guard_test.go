@@ -237,7 +237,7 @@ func TestDelayedTicksObeyTheMisfirePolicy(t *testing.T) {
 					f.apply(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token}}})
 				}
 			}
-			if due, _ := g.replica.machine.NextSchedule(); !slices.Equal(got, want) || due != 40*minute {
+			if due, _ := g.replica.machine.View().NextSchedule(); !slices.Equal(got, want) || due != 40*minute {
 				t.Errorf("%+v, %+v: got the ticks %d and the next at %d, want %d", limits, row, got, due, want)
 			}
 		}

@@ -34,7 +34,7 @@ func (f outsideFixture) fill(pattern string, limit task.QuotaLimit, command func
 	f.t.Helper()
 	lease := task.LeaseRef{ID: 1, Token: f.leases[0].Leased[0].Token}
 	for i := range 1000 {
-		quota, _ := f.guard.replica.machine.Quota(pattern)
+		quota, _ := f.guard.replica.machine.View().Quota(pattern)
 		if full := quota.Describe(limit); full.Percent() >= 300 {
 			return
 		}

@@ -101,7 +101,7 @@ func (p *quotaPace) allows(used uint64, begun, child bool, now time.Time) bool {
 }
 
 // take gives the turn to a task if the turn is vacant, and reports whether the task now holds it.
-func (t *quotaTurn) take(m *task.Machine, id task.ID, full *task.QuotaError, now time.Time) bool {
+func (t *quotaTurn) take(m task.View, id task.ID, full *task.QuotaError, now time.Time) bool {
 	if id == t.holder {
 		return true
 	}
@@ -116,7 +116,7 @@ func (t *quotaTurn) take(m *task.Machine, id task.ID, full *task.QuotaError, now
 // vacant reports whether the turn can pass to another task. That is the case if the holder has
 // finished, or if the holder is not running and the pace has caught up with the bytes that the
 // holder and its children have added.
-func (t *quotaTurn) vacant(m *task.Machine, full *task.QuotaError, now time.Time) bool {
+func (t *quotaTurn) vacant(m task.View, full *task.QuotaError, now time.Time) bool {
 	switch m.LiveState(t.holder) {
 	case task.None:
 		return true
@@ -132,7 +132,7 @@ func (t *quotaTurn) vacant(m *task.Machine, full *task.QuotaError, now time.Time
 // task needs for that. The turn is nil if the pace allows the task. Otherwise the task takes the
 // turn if it is vacant.
 func (p *quotaPace) admitsTask(
-	m *task.Machine, id task.ID, full *task.QuotaError, now time.Time,
+	m task.View, id task.ID, full *task.QuotaError, now time.Time,
 ) (bool, *quotaTurn) {
 	_, child := m.QuotaCharge(id)
 	begun := m.JournalFootprint(id) > 0
@@ -156,13 +156,13 @@ func (g *quotaGuard) admitStep(id task.ID) (ok bool, err error) {
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.replica.read(func(m *task.Machine) { ok, err = g.paceStep(m, id) })
+	g.replica.read(func(m task.View) { ok, err = g.paceStep(m, id) })
 	return ok, err
 }
 
 // paceStep checks a task against each paced limit of its queue, and notes whether it must pause.
 // Its results are those of admitStep. The caller holds g.mu.
-func (g *quotaGuard) paceStep(m *task.Machine, id task.ID) (ok bool, err error) {
+func (g *quotaGuard) paceStep(m task.View, id task.ID) (ok bool, err error) {
 	lease := leaseOf(m, id)
 	running := lease.ID != 0
 	note := g.notes[lease]
@@ -231,7 +231,7 @@ type leaseNote struct {
 
 // setNote stores the note of an attempt. The notes of attempts that have ended are removed whenever
 // the map has doubled, which spreads the cost of the scan over the notes that were added.
-func (g *quotaGuard) setNote(m *task.Machine, lease task.LeaseRef, note leaseNote) {
+func (g *quotaGuard) setNote(m task.View, lease task.LeaseRef, note leaseNote) {
 	if note == g.notes[lease] {
 		return
 	}
@@ -244,7 +244,7 @@ func (g *quotaGuard) setNote(m *task.Machine, lease task.LeaseRef, note leaseNot
 }
 
 // leaseOf returns a task's current lease, or the zero value if the task is not running.
-func leaseOf(m *task.Machine, id task.ID) task.LeaseRef {
+func leaseOf(m task.View, id task.ID) task.LeaseRef {
 	if _, token, running := m.LeaseOf(id); running {
 		return task.LeaseRef{ID: id, Token: token}
 	}

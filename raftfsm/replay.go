@@ -264,7 +264,7 @@ func (p *replayer) load() (err error) {
 			ErrReplay, own, want)
 	}
 
-	p.now = p.machine.Now()
+	p.now = p.machine.View().Now()
 	targetIsIndex := p.target.Index != 0
 	p.reached = targetIsIndex && p.position.Index >= p.target.Index
 	return nil
@@ -375,7 +375,7 @@ func (p *replayer) step(entry logarchive.Entry) error {
 	}
 
 	p.result.Entries++
-	p.now = p.machine.Now()
+	p.now = p.machine.View().Now()
 	return nil
 }
 
@@ -498,7 +498,7 @@ func (p *replayer) finish() (Replayed, error) {
 
 	result := p.reachedState()
 	result.Path = store.Dir(p.config.Dir).State()
-	result.Audit = p.machine.AuditBefore(0, math.MaxInt32) // all records
+	result.Audit = p.machine.View().AuditBefore(0, math.MaxInt32) // all records
 	return result, nil
 }
 
@@ -509,7 +509,7 @@ func (p *replayer) reachedState() Replayed {
 	result.StateTime = time.UnixMicro(p.now).UTC()
 	if !p.failed {
 		result.Hash = p.machine.Hash()
-		result.LiveTasks = p.machine.LiveTasks()
+		result.LiveTasks = p.machine.View().LiveTasks()
 	}
 	return result
 }

@@ -44,7 +44,7 @@ func watchStates(g *testCluster, stop <-chan struct{}) (moments []stateSample) {
 				continue
 			}
 			m.replica.mu.Lock()
-			x := stateSample{index: m.replica.position.Index, time: m.replica.machine.Now(), hash: m.replica.machine.Hash()}
+			x := stateSample{index: m.replica.position.Index, time: m.replica.machine.View().Now(), hash: m.replica.machine.Hash()}
 			m.replica.mu.Unlock()
 			if known, ok := seen[x.index]; ok && known != x.hash {
 				g.t.Errorf("two members have different states after entry %d", x.index)

@@ -40,11 +40,11 @@ type replica struct {
 func newReplica(m *task.Machine, p store.Position, c *checksums, events int) *replica {
 	r := &replica{machine: m, position: p, checksums: c, events: max(events, 0)}
 	m.KeepEvents(r.events, p.Index)
-	r.timeline.Store(m.Timeline().ID)
-	r.featureLevel.Store(m.FeatureLevel())
-	r.stateTime.Store(m.Now())
-	r.storeFootprint(m)
-	r.metered.Store(m.Metered())
+	r.timeline.Store(m.View().Timeline().ID)
+	r.featureLevel.Store(m.View().FeatureLevel())
+	r.stateTime.Store(m.View().Now())
+	r.storeFootprint(m.View())
+	r.metered.Store(m.View().Metered())
 	r.applied.advance(p.Index)
 	return r
 }
@@ -71,8 +71,8 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 	if out.results, out.effects, err = setaside.Apply(r.machine, l, want); err != nil {
 		r.crashOnPanic(err)
 	}
-	r.featureLevel.Store(r.machine.FeatureLevel())
-	r.stateTime.Store(r.machine.Now())
+	r.featureLevel.Store(r.machine.View().FeatureLevel())
+	r.stateTime.Store(r.machine.View().Now())
 	if errors.Is(err, task.ErrRestored) {
 		r.position = positionAfter(r.position, l)
 	}
@@ -85,13 +85,13 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 		r.position = positionAfter(r.position, l)
 	}
 	r.restoring = out.effects.Image.Timeline != 0
-	out.next, out.timer = r.machine.NextTimer()
-	out.nextSchedule, out.schedule = r.machine.NextSchedule()
+	out.next, out.timer = r.machine.View().NextTimer()
+	out.nextSchedule, out.schedule = r.machine.View().NextSchedule()
 	out.dirty = r.machine.DirtyBytes()
-	r.storeFootprint(r.machine)
-	r.metered.Store(r.machine.Metered())
-	out.rewinding = r.machine.RewindingTime()
-	out.newest = r.machine.NewestOperation()
+	r.storeFootprint(r.machine.View())
+	r.metered.Store(r.machine.View().Metered())
+	out.rewinding = r.machine.View().RewindingTime()
+	out.newest = r.machine.View().NewestOperation()
 	if len(out.effects.Checksums) > 0 { // hash before the next entry, so that all members hash the same state
 		r.checksums.add(Checksum{Index: l.Index, Hash: r.machine.Hash()})
 	}
@@ -143,21 +143,39 @@ func (r *replica) replace(m *task.Machine, p store.Position) {
 	r.machine = m
 	r.position = p
 	r.restoring = false
-	r.timeline.Store(m.Timeline().ID)
-	r.featureLevel.Store(m.FeatureLevel())
-	r.stateTime.Store(m.Now())
-	r.storeFootprint(m)
-	r.metered.Store(m.Metered())
+	r.timeline.Store(m.View().Timeline().ID)
+	r.featureLevel.Store(m.View().FeatureLevel())
+	r.stateTime.Store(m.View().Now())
+	r.storeFootprint(m.View())
+	r.metered.Store(m.View().Metered())
 	r.checksums.clear()
 	r.mu.Unlock()
 	r.applied.advance(p.Index)
 }
 
 // read runs fn under the read lock.
-func (r *replica) read(fn func(m *task.Machine)) {
+func (r *replica) read(fn func(task.View)) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	fn(r.machine)
+	fn(r.machine.View())
+}
+
+// takeTally needs only the read lock, because no query reads the tally.
+func (r *replica) takeTally(teams *task.Teams) task.Tally {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	r.machine.ShareTally(teams)
+	return r.machine.TakeTally()
+}
+
+// kept returns the records that an online restore carries over. The adoption may be zero.
+func (r *replica) kept(adoption task.Adoption) []task.Record {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	if adoption == (task.Adoption{}) {
+		return r.machine.Kept()
+	}
+	return r.machine.KeptAfter(adoption)
 }
 
 // level returns the cluster's feature level.

@@ -29,7 +29,7 @@ func TestRestoreAdoptsTokens(t *testing.T) {
 			if !slices.Equal(m.names(task.SpaceToken), tokens) || !slices.Equal(m.actions(), actions) {
 				t.Errorf("tokens %q and audit log %q, want %q and %q", m.names(task.SpaceToken), m.actions(), tokens, actions)
 			}
-			m.Machine(func(x *task.Machine) {
+			m.Inspect(func(x task.View) {
 				_, before := x.AuditChain()
 				if err := task.VerifyAudit(before, x.Audit(0, 100)); err != nil {
 					t.Error(err)

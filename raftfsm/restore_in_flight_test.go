@@ -133,7 +133,7 @@ func TestRestoreInvalidatesCommandsInFlight(t *testing.T) {
 				if _, there := m.finished(t, done); !there {
 					t.Error("a finished task of the restored state is gone")
 				}
-				m.Machine(func(x *task.Machine) {
+				m.Inspect(func(x task.View) {
 					if got, ok := x.Task(live); !ok || got.State != task.Pending {
 						t.Errorf("a pending task of the restored state: %v %v", got.State, ok)
 					}

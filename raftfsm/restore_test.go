@@ -49,7 +49,7 @@ func save(t *testing.T, m *member) (b backup) {
 		if err := f.Close(); err != nil {
 			t.Fatal(err)
 		}
-		m.Machine(func(x *task.Machine) { b.live = x.LiveTasks() })
+		m.Inspect(func(x task.View) { b.live = x.LiveTasks() })
 		var index uint64
 		index, b.hash = stateOf(m.Node)
 		return index == v.Position().Index
@@ -94,7 +94,7 @@ func (g *testCluster) leased() (session uint64, l task.Leased) {
 }
 
 func (g *testCluster) suspended(m *member) (is bool, timeline uint64) {
-	m.Machine(func(x *task.Machine) {
+	m.Inspect(func(x task.View) {
 		_, is = x.Suspended()
 		timeline = x.Timeline().ID
 	})
@@ -135,7 +135,7 @@ func TestRestoreOnline(t *testing.T) {
 			if is, _ := g.suspended(m); !is {
 				t.Error("a member isn't suspended")
 			}
-			m.Machine(func(x *task.Machine) {
+			m.Inspect(func(x task.View) {
 				if n := x.LiveTasks(); n != b.live {
 					t.Errorf("%d live tasks, want %d", n, b.live)
 				}

@@ -46,7 +46,7 @@ func (g *testCluster) putAll(n int, expression string, policy task.SchedulePolic
 
 // fired returns the ledger of a schedule, oldest first.
 func fired(m *member, name string) (entries []task.LedgerEntry) {
-	m.replica.read(func(m *task.Machine) {
+	m.replica.read(func(m task.View) {
 		newest, _ := m.ScheduleLedger(name, 0, task.MaxScheduleLedger)
 		for i := len(newest) - 1; i >= 0; i-- {
 			entries = append(entries, newest[i])
@@ -79,7 +79,7 @@ func TestSchedulesSurviveFailover(t *testing.T) {
 		}
 		g.converge()
 		made := map[string]task.ID{} // tasks by tick
-		g.leader().replica.read(func(m *task.Machine) {
+		g.leader().replica.read(func(m task.View) {
 			tasks, _ := m.List(task.ListFilter{Limit: 1 << 20, Scan: 1 << 20})
 			for _, x := range tasks {
 				tick := fmt.Sprint(x.Schedule, x.NominalTime)
@@ -197,7 +197,7 @@ func BenchmarkSchedulesAtOnce(b *testing.B) {
 		}()
 		made := uint64(0)
 		for made < uint64(b.N)*n {
-			g.leader().replica.read(func(m *task.Machine) {
+			g.leader().replica.read(func(m task.View) {
 				q, _ := m.Queue("q")
 				made = q.Enqueued
 			})

@@ -19,7 +19,7 @@ type sessionShare struct {
 	since   time.Time
 }
 
-func (s *sessionShare) admits(m *task.Machine, team task.Team, limit uint64) bool {
+func (s *sessionShare) admits(m task.View, team task.Team, limit uint64) bool {
 	if m.MemoryFootprint().Sessions < limit {
 		return true
 	}

@@ -137,7 +137,7 @@ func (s *stepTurns) take(scarce bool, id task.ID, resumed bool) (had, has bool) 
 	}
 
 	running := false
-	s.guard.replica.read(func(m *task.Machine) {
+	s.guard.replica.read(func(m task.View) {
 		running = m.LiveState(id) == task.Running
 		s.turns = slices.DeleteFunc(s.turns, func(t stepTurn) bool { return t.ended(m, now, scarce) })
 	})
@@ -165,7 +165,7 @@ func (s *stepTurns) freeTurns(scarce, resumed bool) int {
 }
 
 // ended reports whether the task has lost its turn.
-func (t stepTurn) ended(m *task.Machine, now time.Time, scarce bool) bool {
+func (t stepTurn) ended(m task.View, now time.Time, scarce bool) bool {
 	idle := now.Sub(t.usedAt) >= turnIdleTime
 	switch m.LiveState(t.id) {
 	case task.None: // it has finished

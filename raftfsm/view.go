@@ -26,7 +26,7 @@ func (n *Node) view(fn func(*View) error) error {
 	r := n.replica
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	err := query.WithView(r.machine, n.store, r.position.Index, fn)
+	err := query.WithView(r.machine.View(), n.store, r.position.Index, fn)
 	if errors.Is(err, store.ErrNotFound) { // the state in memory says that the file has the value
 		n.damage.requestScrub()
 	}

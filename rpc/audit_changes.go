@@ -24,7 +24,7 @@ import (
 
 // describeCommand adds to an audit note what a command is about to change. It leaves the note as it
 // is unless the command changes the settings of a resource.
-func describeCommand(m *task.Machine, command task.Command, note *node.Description) {
+func describeCommand(m task.View, command task.Command, note *node.Description) {
 	var before, after changes.Settings
 	switch c := task.Inner(command).(type) {
 	case *task.PutDocument:
@@ -71,7 +71,7 @@ func describeCommand(m *task.Machine, command task.Command, note *node.Descripti
 	note.Changes = changes.Between(before, after)
 }
 
-func storedDocumentSettings(m *task.Machine, space task.DocumentSpace, name string) changes.Settings {
+func storedDocumentSettings(m task.View, space task.DocumentSpace, name string) changes.Settings {
 	document, ok := m.Document(space, name)
 	if !ok {
 		return nil
@@ -80,7 +80,7 @@ func storedDocumentSettings(m *task.Machine, space task.DocumentSpace, name stri
 }
 
 // documentSettings returns the settings of a quota, an alert or a token. An unreadable one has none.
-func documentSettings(m *task.Machine, document *task.Document) changes.Settings {
+func documentSettings(m task.View, document *task.Document) changes.Settings {
 	switch document.Space {
 	case task.SpaceQuota:
 		if limits, managedBy, ok := task.ReadQuotaBody(document.Body); ok {
@@ -134,7 +134,7 @@ func tokenSettings(record *access.Record) changes.Settings {
 }
 
 // keySettings returns the limits of the fair keys that a command changes.
-func keySettings(m *task.Machine, c *task.SetKeyLimits) (before, after changes.Settings) {
+func keySettings(m task.View, c *task.SetKeyLimits) (before, after changes.Settings) {
 	before = changes.Settings{}
 	after = changes.Settings{}
 	for _, change := range c.Keys {
@@ -160,7 +160,7 @@ func keySettings(m *task.Machine, c *task.SetKeyLimits) (before, after changes.S
 
 // holdSettings returns the end of a target's hold. It omits the reason, which a handler may have
 // written.
-func holdSettings(m *task.Machine, c *task.HoldTasks) (before, after changes.Settings) {
+func holdSettings(m task.View, c *task.HoldTasks) (before, after changes.Settings) {
 	until := task.Time(0)
 	if c.For != 0 {
 		until = m.Now() + c.For
@@ -185,7 +185,7 @@ func heldUntil(until task.Time) changes.Settings {
 	return settings
 }
 
-func storedScheduleSettings(m *task.Machine, name string) changes.Settings {
+func storedScheduleSettings(m task.View, name string) changes.Settings {
 	schedule, ok := m.Schedule(name)
 	if !ok {
 		return nil
@@ -208,7 +208,7 @@ func scheduleSettings(schedule *task.Schedule) changes.Settings {
 
 // sessionSettings returns the state of a worker's session, and makes the worker the note's target.
 func sessionSettings(
-	m *task.Machine, id uint64, next string, note *node.Description,
+	m task.View, id uint64, next string, note *node.Description,
 ) (before, after changes.Settings) {
 	session, open := m.Session(id)
 	if !open {

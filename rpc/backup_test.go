@@ -65,7 +65,7 @@ func TestSaveBackup(t *testing.T) {
 		for i, m := range group {
 			m.Until("all tasks are here", func() bool {
 				var live uint64
-				m.Node.Machine(func(x *task.Machine) { live = x.LiveTasks() })
+				m.Node.Inspect(func(x task.View) { live = x.LiveTasks() })
 				return live == 3
 			})
 			got := m.save()

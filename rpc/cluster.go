@@ -68,7 +68,7 @@ func (s *clusterService) GetStatus(ctx context.Context, req *pb.GetStatusRequest
 	if req.GetProbe() && out.GetLeaderId() == "" {
 		s.probe(ctx, &st, out.GetMembers())
 	}
-	s.node.Machine(func(m *task.Machine) {
+	s.node.Inspect(func(m task.View) {
 		out.LiveTasks = m.LiveTasks()
 		out.Timeline = viewTimeline(m.Timeline())
 		if why, suspended := m.Suspended(); suspended {

@@ -25,7 +25,7 @@ func (s *clusterService) RewindTime(ctx context.Context, req *pb.RewindTimeReque
 		return nil, err
 	}
 	out := &pb.RewindTimeResponse{ClusterTime: timestamppb.New(lead.Cluster), AgreedTime: timestamppb.New(lead.Agreed), Ahead: lead.Ahead}
-	s.node.Machine(func(m *task.Machine) {
+	s.node.Inspect(func(m task.View) {
 		out.LiveTasks = m.LiveTasks()
 		out.Schedules = uint64(m.ScheduleCount())
 	})
@@ -43,7 +43,7 @@ func (s *clusterService) RewindTime(ctx context.Context, req *pb.RewindTimeReque
 func (s *clusterService) awaitRewind(ctx context.Context) error {
 	for {
 		var rewinding bool
-		s.node.Machine(func(m *task.Machine) { rewinding = m.RewindingTime() })
+		s.node.Inspect(func(m task.View) { rewinding = m.RewindingTime() })
 		if !rewinding {
 			return nil
 		}

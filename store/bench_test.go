@@ -299,8 +299,8 @@ func BenchmarkLoadMillion(b *testing.B) {
 				must(b, err)
 				m, _, err := s.Load()
 				must(b, err)
-				if m.LiveTasks() != 1_000_000 {
-					b.Fatal(m.LiveTasks())
+				if m.View().LiveTasks() != 1_000_000 {
+					b.Fatal(m.View().LiveTasks())
 				}
 				must(b, s.Close())
 			}

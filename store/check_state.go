@@ -306,7 +306,7 @@ func (c *check) checkMachine(file string, view *View) error {
 		return nil //nolint:nilerr // it is a finding
 	}
 	c.Hash = m.Hash()
-	c.LiveTasks = m.LiveTasks()
+	c.LiveTasks = m.View().LiveTasks()
 	c.Loaded = true
 
 	for _, problem := range m.Check(c.Most) {
@@ -318,12 +318,12 @@ func (c *check) checkMachine(file string, view *View) error {
 	}
 	c.loaded = m
 
-	forEachQueue(m, func(queue *task.Queue) { c.checkHistory(file, queue) })
+	forEachQueue(m.View(), func(queue *task.Queue) { c.checkHistory(file, queue) })
 	return c.ctx.Err()
 }
 
 // forEachQueue calls visit for each queue of m, in the order of their names.
-func forEachQueue(m *task.Machine, visit func(*task.Queue)) {
+func forEachQueue(m task.View, visit func(*task.Queue)) {
 	const pageSize = 1000
 	after := ""
 	for {

@@ -85,13 +85,13 @@ func readDir(dir string) (all []any, err error) {
 	if err != nil {
 		return nil, err
 	}
-	all = append(all, id, p, m.Hash(), m.LiveTasks())
+	all = append(all, id, p, m.Hash(), m.View().LiveTasks())
 	v, err := s.View()
 	if err != nil {
 		return nil, err
 	}
 	defer v.Close()
-	live, _ := m.List(task.ListFilter{Limit: 10_000, Scan: 10_000})
+	live, _ := m.View().List(task.ListFilter{Limit: 10_000, Scan: 10_000})
 	for _, x := range live {
 		payload, err := v.Payload(x.ID)
 		if err != nil {
@@ -99,7 +99,7 @@ func readDir(dir string) (all []any, err error) {
 		}
 		all = append(all, x.ID, payload)
 	}
-	for _, q := range m.Queues("", 100) {
+	for _, q := range m.View().Queues("", 100) {
 		done, err := v.FinishedFrom(q.Number, q.History.First, 10_000)
 		if err != nil {
 			return nil, err

@@ -29,7 +29,7 @@ func TestReimportedTaskReplacesDeletedOne(t *testing.T) {
 				}
 			}
 			live := loadTest(t, d)
-			got, _ := live.Task(1)
+			got, _ := live.View().Task(1)
 			payload, err := viewTest(t, d.s).Payload(1)
 			must(t, err)
 			if got.State != task.Pending || string(payload) != "second" {
@@ -64,7 +64,7 @@ func TestTaskFinishesTwiceInOneCheckpoint(t *testing.T) {
 
 func (d *driver) putBack(id task.ID, payload []byte) {
 	d.t.Helper()
-	next, imports := d.m.ImportMark()
+	next, imports := d.m.View().ImportMark()
 	item := d.apply(&task.ImportTasks{Next: next, Imports: imports, Tasks: []task.ImportedTask{
 		{ID: id, NewTask: task.NewTask{Queue: "q", Payload: payload}, State: task.Pending},
 	}}).Items[0]

@@ -109,23 +109,23 @@ func TestMachineSurvivesCheckpointAndLoad(t *testing.T) {
 		d.apply(&task.Finish{Outcomes: outcomes})
 	}
 	d.checkpoint(0)
-	want, live := d.m.Hash(), d.m.LiveTasks()
+	want, live := d.m.Hash(), d.m.View().LiveTasks()
 	must(t, s.Close())
 
 	s = openTest(t, dir)
 	m, pos, err := s.Load()
 	must(t, err)
-	if pos.Index != d.index || m.Hash() != want || m.LiveTasks() != live {
-		t.Errorf("loaded %d tasks with hash %x at %d, want %d with %x at %d", m.LiveTasks(), m.Hash(), pos.Index, live, want, d.index)
+	if pos.Index != d.index || m.Hash() != want || m.View().LiveTasks() != live {
+		t.Errorf("loaded %d tasks with hash %x at %d, want %d with %x at %d", m.View().LiveTasks(), m.Hash(), pos.Index, live, want, d.index)
 	}
 	v := viewTest(t, s)
 	spoiled := &scribbler{Loader: task.NewLoader(task.SupportedLevel)}
 	must(t, v.load(spoiled))
 	m2, err := spoiled.Machine()
 	must(t, err)
-	all, _ := m.List(task.ListFilter{Limit: 1000, Scan: 10000})
-	same, _ := m2.List(task.ListFilter{Limit: 1000, Scan: 10000})
-	if fmt.Sprint(all) != fmt.Sprint(same) || fmt.Sprint(m.Queues("", 10)) != fmt.Sprint(m2.Queues("", 10)) || m2.Hash() != want {
+	all, _ := m.View().List(task.ListFilter{Limit: 1000, Scan: 10000})
+	same, _ := m2.View().List(task.ListFilter{Limit: 1000, Scan: 10000})
+	if fmt.Sprint(all) != fmt.Sprint(same) || fmt.Sprint(m.View().Queues("", 10)) != fmt.Sprint(m2.View().Queues("", 10)) || m2.Hash() != want {
 		t.Error("the loader retained memory that it does not own")
 	}
 	checkPayloads(t, v, all, payloads)
@@ -166,7 +166,7 @@ func checkFinished(t *testing.T, v *View, m *task.Machine, finished []task.ID, p
 	if len(finished) == 0 {
 		t.Fatal("nothing has finished")
 	}
-	queue, _ := m.Queue("mail")
+	queue, _ := m.View().Queue("mail")
 	from, err := v.FinishedFrom(queue.Number, queue.History.First, 1000)
 	must(t, err)
 	back, err := v.FinishedBefore(queue.Number, queue.History.Next, queue.History.First, 1000)

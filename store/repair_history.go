@@ -26,7 +26,7 @@ import (
 // repairHistories closes the gaps in each queue's history and rebuilds the index.
 func (r *repair) repairHistories() error {
 	ranges := map[uint32]task.HistoryRange{} // by queue number
-	forEachQueue(r.machine, func(queue *task.Queue) { ranges[queue.Number] = queue.History })
+	forEachQueue(r.machine.View(), func(queue *task.Queue) { ranges[queue.Number] = queue.History })
 
 	err := r.fresh.Update(func(tx *bbolt.Tx) error {
 		strays, err := r.strayChunks(tx, ranges)

@@ -27,7 +27,7 @@ func livePayloads(t *testing.T, dir string) map[task.ID]uint32 {
 	must(t, err)
 	defer v.Close()
 	out := map[task.ID]uint32{}
-	live, _ := m.List(task.ListFilter{Limit: 10_000, Scan: 10_000})
+	live, _ := m.View().List(task.ListFilter{Limit: 10_000, Scan: 10_000})
 	for _, x := range live {
 		payload, err := v.Payload(x.ID)
 		must(t, err)

@@ -99,9 +99,9 @@ func (s *Store) restore(o RestoreOptions) (Restored, error) {
 		Was:       position,
 		Position:  position,
 		Hash:      m.Hash(),
-		StateTime: m.Now(),
-		LiveTasks: m.LiveTasks(),
-		Queues:    m.QueueCount(),
+		StateTime: m.View().Now(),
+		LiveTasks: m.View().LiveTasks(),
+		Queues:    m.View().QueueCount(),
 	}
 	if o.Hash != nil && *o.Hash != restored.Hash {
 		return Restored{}, fmt.Errorf("%w: its hash is %016x, not %016x",
@@ -118,9 +118,9 @@ func (s *Store) restore(o RestoreOptions) (Restored, error) {
 	if o.Place != nil {
 		restored.Position = o.Place(position)
 	}
-	restored.Timeline = m.Timeline()
-	restored.Level = m.FeatureLevel()
-	restored.Tokens = m.TokenRecords()
+	restored.Timeline = m.View().Timeline()
+	restored.Level = m.View().FeatureLevel()
+	restored.Tokens = m.View().TokenRecords()
 
 	// The changes are written as an ordinary checkpoint: Freeze begins the checkpoint, Capture
 	// copies the changed tasks into it, and Frozen returns it.

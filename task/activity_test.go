@@ -27,7 +27,7 @@ func TestMeterQueues(t *testing.T) {
 	var all []task.QueueMeter
 	var names []string
 	for from, step := uint32(0), true; step; step = from != 0 {
-		all, from = d.machine().MeterQueues(all, from, 2)
+		all, from = d.view().MeterQueues(all, from, 2)
 	}
 	for _, q := range all {
 		names = append(names, q.Name)

@@ -49,7 +49,7 @@ func (a *announcements) add(queue *queue) {
 func (m *Machine) endAnnouncements() {
 	all := &m.announcements
 	for _, arrived := range all.arrivals {
-		if !arrived.queue.wakesWorkers && m.LiveState(arrived.id) == Pending {
+		if !arrived.queue.wakesWorkers && m.liveState(arrived.id) == Pending {
 			arrived.queue.wakesWorkers = true
 		}
 	}

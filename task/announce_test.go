@@ -33,10 +33,10 @@ func TestTasksThatTheirEntryLeasesWakeNobody(t *testing.T) {
 	lease := &task.Lease{Session: 1, Max: 100}
 
 	same(t, "after a stray task", d.ready(enqueueOf(1, task.NewTask{Queue: "q", Kind: "stray"})), []string{"q"})
-	same(t, "the stray task suits the worker", d.machine().Suits(1), false)
+	same(t, "the stray task suits the worker", d.view().Suits(1), false)
 	same(t, "after leasing all new tasks", d.ready(enqueueOf(100, plain), lease), []string(nil))
 	same(t, "after leasing all but one", d.ready(enqueueOf(101, plain), lease), []string{"q"})
-	same(t, "that one suits the worker", d.machine().Suits(1), true)
+	same(t, "that one suits the worker", d.view().Suits(1), true)
 	same(t, "after leasing an older task instead", d.ready(enqueueOf(100, plain), lease), []string{"q"})
 }
 
@@ -64,10 +64,10 @@ func TestQueueAtItsLimitWakesNobody(t *testing.T) {
 
 			same(t, "after reaching the limit", d.ready(enqueueOf(2, c.task), lease), []string(nil))
 			same(t, "after another task", d.ready(enqueueOf(1, c.task)), []string(nil))
-			same(t, "a task may start", d.machine().PendingIn("q"), false)
+			same(t, "a task may start", d.view().PendingIn("q"), false)
 			same(t, "after a slot is freed and filled", d.ready(finish(1), lease), []string(nil))
 			same(t, "after a slot is freed", d.ready(finish(2)), []string{"q"})
-			same(t, "a task may start", d.machine().PendingIn("q"), true)
+			same(t, "a task may start", d.view().PendingIn("q"), true)
 		})
 	}
 }

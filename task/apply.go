@@ -56,7 +56,7 @@ func (m *Machine) ApplyIntercepted(
 // beginLogEntry advances the state time, resets the working state, and handles the deadlines that
 // do not wait for a Tick, such as the ends of holds.
 func (m *Machine) beginLogEntry(term uint64, header Header, wantResults bool) {
-	if !m.RewindingTime() {
+	if !m.isRewinding() {
 		// A new leader's clock may be behind the old leader's. The state time must not go back.
 		m.now = max(m.now, header.Time)
 		m.jump = max(m.jump, min(header.Jump, m.now))
@@ -104,7 +104,7 @@ func (m *Machine) executeAll(commands []Command, intercept Interceptor) []Result
 		// Do the work that the command has made due: enqueue the callbacks of batches, admit the
 		// failure tasks that waited for room in a queue, and evict finished workflows and batches.
 		// It creates and removes records, so it waits until no transition is in progress.
-		if !m.RewindingTime() {
+		if !m.isRewinding() {
 			m.stepCallbacks(m.bounds.callbacks)
 			m.stepRoomWaiters(m.bounds.callbacks)
 			m.evictExcess()
@@ -130,7 +130,7 @@ func (m *Machine) endLogEntry() {
 // commands and queries, so open-ended work, such as firing timers, stops when the budget is used up
 // and continues in a later command.
 func (m *Machine) execute(command Command) Result {
-	if m.RewindingTime() && !allowedWhileRewinding(command) {
+	if m.isRewinding() && !allowedWhileRewinding(command) {
 		return Result{Code: TimeRewinding}
 	}
 	m.budget = m.bounds.transitions

@@ -25,7 +25,7 @@ func (d *direct) cutAll() int {
 	d.t.Helper()
 	var found []task.Cuttable
 	for after, more := task.ID(0), true; more; more = after != 0 {
-		found, after = d.machine().ScanCuttable(found, after, 2)
+		found, after = d.view().ScanCuttable(found, after, 2)
 	}
 	for _, c := range found {
 		d.do(&task.CutErrors{Through: c.FailedAt, IDs: []task.ID{c.ID}})
@@ -62,9 +62,9 @@ func TestCutErrorsKeepsTheStartOfTheLastError(t *testing.T) {
 		ids = append(ids, id)
 	}
 
-	before := d.machine().MemoryFootprint().Tasks
+	before := d.view().MemoryFootprint().Tasks
 	same(t, "tasks that the scan finds", d.cutAll(), 3)
-	if saved := before - d.machine().MemoryFootprint().Tasks; saved < 9000 {
+	if saved := before - d.view().MemoryFootprint().Tasks; saved < 9000 {
 		t.Errorf("the cuts saved %d bytes, want at least 9000", saved)
 	}
 	same(t, "tasks that the next scan finds", d.cutAll(), 0)
@@ -74,8 +74,8 @@ func TestCutErrorsKeepsTheStartOfTheLastError(t *testing.T) {
 		same(t, "errors", d.errorTexts(ids[i]), c.want)
 	}
 	same(t, "dead letters", d.queue("q").Live[task.DeadLetter], uint64(len(cases)))
-	same(t, "cuts", maps.Collect(d.machine().ErrorCuts()),
-		map[string]task.ErrorCuts{"q": {Tasks: 3, LastAt: d.machine().Now()}})
+	same(t, "cuts", maps.Collect(d.view().ErrorCuts()),
+		map[string]task.ErrorCuts{"q": {Tasks: 3, LastAt: d.view().Now()}})
 }
 
 func TestCutErrorsSparesATaskThatHasFailedAgain(t *testing.T) {
@@ -85,7 +85,7 @@ func TestCutErrorsSparesATaskThatHasFailedAgain(t *testing.T) {
 	d.session("q")
 	id := d.add(task.NewTask{Queue: "q"})
 	d.failWith(id, long)
-	scanned := d.machine().Now()
+	scanned := d.view().Now()
 	d.failWith(id, long)
 	d.do(&task.CutErrors{Through: scanned, IDs: []task.ID{id, id + 1}})
 	same(t, "errors", d.errorTexts(id), []string{long, long})

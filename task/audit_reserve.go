@@ -165,7 +165,7 @@ func (m *Machine) belongsInReserve(entry *auditEntry) bool {
 }
 
 // keep adds a record to the end of the reserve.
-func (a *audit) keep(entry auditEntry, sequence uint64, unsaved bool) {
+func (a *auditLog) keep(entry auditEntry, sequence uint64, unsaved bool) {
 	a.kept = append(a.kept, keptEntry{
 		auditEntry: entry,
 		sequence:   sequence,
@@ -176,7 +176,7 @@ func (a *audit) keep(entry auditEntry, sequence uint64, unsaved bool) {
 }
 
 // keptUntil returns when the reserve must next be trimmed for age. It must not be empty.
-func (a *audit) keptUntil() Time { return after(a.kept[0].at, auditRetention+sealDelay) }
+func (a *auditLog) keptUntil() Time { return after(a.kept[0].at, auditRetention+sealDelay) }
 
 // trimReserve drops the expired records of the reserve. While the reserve exceeds its limits, it
 // then drops the oldest record of the team whose records cost the most.
@@ -216,7 +216,7 @@ type reserveHolder struct {
 
 // reserveHolders groups the records of the reserve that are not discarded by team. The teams are in
 // the order of their oldest records, so every member breaks a tie between them in the same way.
-func (a *audit) reserveHolders() (holders []*reserveHolder) {
+func (a *auditLog) reserveHolders() (holders []*reserveHolder) {
 	byTeam := map[Team]*reserveHolder{}
 	for i := range a.kept {
 		entry := &a.kept[i]
@@ -237,45 +237,13 @@ func (a *audit) reserveHolders() (holders []*reserveHolder) {
 
 // discardKept deletes a record of the reserve. It stays in a.kept without its value until
 // trimReserve ends, so that the pointers to other records remain valid.
-func (a *audit) discardKept(entry *keptEntry) {
+func (a *auditLog) discardKept(entry *keptEntry) {
 	a.deleted = append(a.deleted, entry.sequence)
 	a.scopeHashSum -= entry.scopeHash
 	entry.value = nil
 }
 
 func (e keptEntry) isDiscarded() bool { return e.value == nil }
-
-// KeptAudit returns up to limit records of the reserve with sequences greater than after, oldest
-// first. They are older than the records that Audit returns.
-func (m *Machine) KeptAudit(after uint64, limit int) []AuditRecord {
-	from, found := m.audit.findKept(after)
-	if found {
-		from++
-	}
-	rest := m.audit.kept[from:]
-	count := min(max(limit, 0), len(rest))
-	return readKept(rest[:count])
-}
-
-// KeptAuditBefore is like AuditBefore for the records of the reserve.
-func (m *Machine) KeptAuditBefore(before uint64, limit int) []AuditRecord {
-	to := len(m.audit.kept)
-	if before != 0 {
-		to, _ = m.audit.findKept(before)
-	}
-	count := min(max(limit, 0), to)
-	records := readKept(m.audit.kept[to-count : to])
-	slices.Reverse(records)
-	return records
-}
-
-// findKept returns the index of the reserve's first record with at least the given sequence, and
-// whether that record has exactly this sequence.
-func (a *audit) findKept(sequence uint64) (int, bool) {
-	return slices.BinarySearchFunc(a.kept, sequence, func(entry keptEntry, sequence uint64) int {
-		return cmp.Compare(entry.sequence, sequence)
-	})
-}
 
 // readKept decodes records of the reserve.
 func readKept(entries []keptEntry) (records []AuditRecord) {
@@ -293,7 +261,7 @@ func readKept(entries []keptEntry) (records []AuditRecord) {
 
 // appendKept appends the records of the reserve. Unless all is set, it appends only the unsaved
 // records, and marks them as saved.
-func (a *audit) appendKept(out []Record, all bool) []Record {
+func (a *auditLog) appendKept(out []Record, all bool) []Record {
 	for i := range a.kept {
 		entry := &a.kept[i]
 		if !all && !entry.unsaved {

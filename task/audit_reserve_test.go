@@ -19,7 +19,7 @@ func (d *direct) notes(team task.Team, n, bytes int) {
 func (d *direct) auditsOf(team task.Team) (n int) {
 	d.t.Helper()
 	m := d.machine()
-	kept, chain := m.KeptAudit(0, 1<<20), m.Audit(0, 1<<20)
+	kept, chain := m.View().KeptAudit(0, 1<<20), m.View().Audit(0, 1<<20)
 	var hashes []byte
 	var seal task.AuditSeal
 	for _, r := range slices.Concat(kept, chain) {
@@ -55,10 +55,10 @@ func TestFloodKeepsOtherTeamsAuditRecords(t *testing.T) {
 	if n := d.auditsOf("billing.*"); n < 990 || n > 1024 {
 		t.Errorf("billing has %d records of 16 KiB, want about 16 MiB of them", n)
 	}
-	same(t, "records that a restore keeps", len(d.machine().Kept()), 3+len(d.machine().Audit(0, 1<<20)))
+	same(t, "records that a restore keeps", len(d.machine().Kept()), 3+len(d.view().Audit(0, 1<<20)))
 
 	d.clock += 402 * day
-	if at, ok := d.machine().NextTimer(); !ok || at > d.clock {
+	if at, ok := d.view().NextTimer(); !ok || at > d.clock {
 		t.Error("no timer is due for the expired records")
 	}
 	d.do(&task.Tick{})
@@ -85,13 +85,13 @@ func TestAuditReserveIsShared(t *testing.T) {
 			tighten()
 		}
 		same(t, "records of the quiet team", d.auditsOf("quiet"), 10)
-		kept, chain := d.machine().KeptAudit(0, 1<<20), d.machine().Audit(0, 1<<20)
+		kept, chain := d.view().KeptAudit(0, 1<<20), d.view().Audit(0, 1<<20)
 		if len(kept) > limit/2 || len(chain) > limit {
 			t.Fatalf("got %d kept records and %d in the chain, want at most %d and %d", len(kept), len(chain), limit/2, limit)
 		}
 		if n := len(kept); n > 3 {
-			same(t, "a page", d.machine().KeptAudit(kept[0].Sequence, 2), kept[1:3])
-			same(t, "a page from the end", d.machine().KeptAuditBefore(kept[n-1].Sequence, 2), []task.AuditRecord{kept[n-2], kept[n-3]})
+			same(t, "a page", d.view().KeptAudit(kept[0].Sequence, 2), kept[1:3])
+			same(t, "a page from the end", d.view().KeptAuditBefore(kept[n-1].Sequence, 2), []task.AuditRecord{kept[n-2], kept[n-3]})
 		}
 	}
 }

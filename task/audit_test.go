@@ -19,7 +19,7 @@ func (d *direct) note(who string, c task.Command) task.Result {
 
 // who returns the Who of each audit record, oldest first.
 func who(m *task.Machine) (names []string) {
-	for _, r := range m.Audit(0, 1<<20) {
+	for _, r := range m.View().Audit(0, 1<<20) {
 		names = append(names, r.Who)
 	}
 	return names
@@ -36,7 +36,7 @@ func TestAuditHashIsStable(t *testing.T) {
 	if _, _, err := m.Apply(1, entry, false); err != nil {
 		t.Fatal(err)
 	}
-	r := m.Audit(0, 1)[0]
+	r := m.View().Audit(0, 1)[0]
 	same(t, "position", r.Position.String(), "17")
 	same(t, "hash", hex.EncodeToString(r.Hash[:]), "a0f73dcc2ef630bf2ad32c98268f9cef8a50c1c182eff27499fe6cec409e9ca9")
 }
@@ -53,7 +53,7 @@ func TestAuditOfNoOpCountsNoChanges(t *testing.T) {
 		d.note("again", c)
 	}
 	d.note("again", &task.ResumeCluster{})
-	for _, r := range d.machine().Audit(0, 100) {
+	for _, r := range d.view().Audit(0, 100) {
 		if want := uint32(b2i(r.Who == "first")); r.Changed != want || r.Code != task.OK {
 			t.Errorf("record %d, %s: changed %d, want %d; %v", r.Sequence, r.Who, r.Changed, want, r.Code)
 		}
@@ -66,7 +66,7 @@ func TestVerifyAuditDetectsTampering(t *testing.T) {
 	for i := range 6 {
 		d.note(fmt.Sprint("user ", i), &task.PurgeQueue{Queue: "q"})
 	}
-	_, before := d.machine().AuditChain()
+	_, before := d.view().AuditChain()
 	for name, c := range map[string]struct {
 		change func(rs []task.AuditRecord) []task.AuditRecord
 		want   string // substring of the error; empty if no error is expected
@@ -88,7 +88,7 @@ func TestVerifyAuditDetectsTampering(t *testing.T) {
 			return rs
 		}, "record 3 "},
 	} {
-		err := task.VerifyAudit(before, c.change(d.machine().Audit(0, 10)))
+		err := task.VerifyAudit(before, c.change(d.view().Audit(0, 10)))
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
@@ -112,7 +112,7 @@ func TestAuditRecordsOutcome(t *testing.T) {
 		{&task.Request{ID: "x", Command: &task.PurgeQueue{Queue: "q"}}, task.OK, 3},
 	} {
 		d.note("ada", c.command)
-		r := d.machine().AuditBefore(0, 1)[0]
+		r := d.view().AuditBefore(0, 1)[0]
 		if r.Code != c.code || r.Changed != c.changed {
 			t.Errorf("%s: %v, %d changed; want %v, %d", show([]task.Command{&task.Audited{Command: c.command}}), r.Code, r.Changed, c.code, c.changed)
 		}
@@ -161,7 +161,7 @@ func TestAuditTextsAreSanitized(t *testing.T) {
 	d := newDirect(t)
 	long := strings.Repeat("x", 255) + "é" + strings.Repeat("y", 1000)
 	d.do(&task.Audited{Note: task.AuditNote{Who: long, From: "a\xffb", Action: long, Target: long, Reason: long, Outcome: long}})
-	r := d.machine().Audit(0, 1)[0]
+	r := d.view().Audit(0, 1)[0]
 	same(t, "lengths", []int{len(r.Who), len(r.Action), len(r.Target), len(r.Reason), len(r.Outcome)}, []int{255, 255, 255, 1024, 255})
 	same(t, "what isn't text", r.From, "ab")
 }
@@ -172,8 +172,8 @@ func TestAuditRetention(t *testing.T) {
 	check := func(d *direct, first uint64, n int) {
 		t.Helper()
 		for range 2 {
-			got, before := d.machine().AuditChain()
-			records := d.machine().Audit(0, 1<<20)
+			got, before := d.view().AuditChain()
+			records := d.view().Audit(0, 1<<20)
 			if err := task.VerifyAudit(before, records); err != nil {
 				t.Error(err)
 			}
@@ -205,7 +205,7 @@ func TestAuditRetention(t *testing.T) {
 			commands[i] = &task.Audited{Note: task.AuditNote{Who: text, From: text, Action: text, Target: text, Reason: strings.Repeat(text, 4)}}
 		}
 		d.do(commands...)
-		if n := len(d.machine().Audit(0, 1<<20)); n < 7500 || n > 8192 {
+		if n := len(d.view().Audit(0, 1<<20)); n < 7500 || n > 8192 {
 			t.Errorf("%d records of over 2 KiB are kept in 16 MiB", n)
 		}
 		d.reload()
@@ -220,7 +220,7 @@ func TestAuditRetention(t *testing.T) {
 		d.note("newer", nil)
 		d.note("newest", nil)
 		d.reload()
-		if at, ok := d.machine().NextTimer(); !ok || at != start+400*day {
+		if at, ok := d.view().NextTimer(); !ok || at != start+400*day {
 			t.Errorf("the next timer is at %d, %v", at, ok)
 		}
 		d.clock = start + 400*day
@@ -246,7 +246,7 @@ func TestAuditGroup(t *testing.T) {
 	d.do(group("replayed", 1), once, group("cut short", 5), put)
 	d.do(put)
 	var got []string
-	for _, r := range d.replicas[0].machine.Audit(0, 10) {
+	for _, r := range d.replicas[0].machine.View().Audit(0, 10) {
 		got = append(got, fmt.Sprintf("%d %s %d %t", r.Sequence, r.Who, r.Changed, r.Code == task.OK))
 	}
 	same(t, "the audit log", got, []string{"1 mixed 2 true", "2 refused 0 false", "3 cut short 1 true"})
@@ -281,7 +281,7 @@ func TestAuditTargetLimitDependsOnLevel(t *testing.T) {
 		d.do(&task.RaiseFeatureLevel{Level: level})
 		d.do(&task.Audited{Note: task.AuditNote{Target: strings.Repeat("x", 20<<10)}})
 		d.reload()
-		if got := len(d.machine().Audit(0, 1)[0].Target); got != want {
+		if got := len(d.view().Audit(0, 1)[0].Target); got != want {
 			t.Errorf("level %d keeps %d bytes, want %d", level, got, want)
 		}
 	}

@@ -1,9 +1,6 @@
 package task
 
-import (
-	"slices"
-	"strings"
-)
+import "strings"
 
 // This file declares the commands of batches and their encoding in the log. batch.go applies them.
 //
@@ -152,14 +149,6 @@ func (o *BatchOwner) clone() *BatchOwner {
 		return nil
 	}
 	return &BatchOwner{Name: strings.Clone(o.Name), Queues: cloneNames(o.Queues)}
-}
-
-// view returns a copy for callers outside the machine, or the zero value if o is nil.
-func (o *BatchOwner) view() BatchOwner {
-	if o == nil {
-		return BatchOwner{}
-	}
-	return BatchOwner{Name: o.Name, Queues: slices.Clone(o.Queues)}
 }
 
 // size estimates the owner's memory in bytes.

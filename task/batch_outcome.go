@@ -1,10 +1,5 @@
 package task
 
-import (
-	"iter"
-	"slices"
-)
-
 // The outcome of a batch (batch.go) says how it has ended. It is derived from the batch and from
 // the tasks of its callbacks, and is not stored. A failed batch is one that needs an operator: work
 // that should have followed it has not happened, and will not happen by itself.
@@ -32,21 +27,6 @@ const (
 // String returns the name that users see, which is empty for BatchUnended.
 func (o BatchOutcome) String() string {
 	return [...]string{"", "cancelled", "failed", "incomplete", "succeeded"}[o]
-}
-
-// BatchFailure says why a batch has failed.
-type BatchFailure struct {
-	Batch    ID
-	Schedule ID // the schedule that created the batch, or 0
-	At       Time
-	// Callback is the callback that is held up, is a dead letter or was refused.
-	Callback CallbackKind
-	// DeadLetters counts the members that hold up the callback. It is 0 if the callback itself
-	// has failed.
-	DeadLetters uint64
-	// Task is the oldest of those members, or the callback's dead letter. It is 0 if the callback
-	// was refused.
-	Task ID
 }
 
 // outcomeOfBatch returns a batch's outcome.
@@ -81,19 +61,11 @@ func (m *Machine) failedCallback(b *batch) CallbackKind {
 	for kind := range b.callbacks {
 		callback := &b.callbacks[kind]
 		refused := callback.state == CallbackDone && callback.code.Err() != nil
-		if refused || (callback.live && m.LiveState(callback.task) == DeadLetter) {
+		if refused || (callback.live && m.liveState(callback.task) == DeadLetter) {
 			return CallbackKind(kind)
 		}
 	}
 	return callbackKinds
-}
-
-// neverFires reports whether a callback waits for a condition that can no longer be met.
-func (b *batch) neverFires(kind CallbackKind) bool {
-	if b.callbacks[kind].state != CallbackWaiting {
-		return false
-	}
-	return (kind == CallbackSuccess && !b.isWhole()) || (kind == CallbackDeath && b.ended != 0)
 }
 
 // noteOutcome updates batches.failed. It must follow every change that can affect a batch's outcome.
@@ -110,63 +82,4 @@ func (m *Machine) noteCallbackState(task ID) {
 	for _, id := range m.batches.byCallback[task] {
 		m.noteOutcome(m.batches.byID[id])
 	}
-}
-
-// failureOfBatch describes a failed batch.
-func (m *Machine) failureOfBatch(b *batch) BatchFailure {
-	failure := BatchFailure{Batch: b.id, Schedule: b.schedule, At: b.ended}
-	if b.awaitsRetry() {
-		failure.Callback = CallbackSuccess
-		failure.DeadLetters = b.counts.DeadLetter
-		for id := range b.deadLetters.from(0) {
-			failure.Task = id
-			break
-		}
-		return failure
-	}
-
-	failure.Callback = m.failedCallback(b)
-	callback := &b.callbacks[failure.Callback]
-	failedAt := callback.at
-	if callback.live {
-		failure.Task = callback.task
-		failedAt = m.tasks.extra(m.tasks.at(m.index.get(callback.task))).at
-	}
-	failure.At = max(failure.At, failedAt)
-	return failure
-}
-
-// FailedBatches yields the failed batches, oldest first, each with the queue that reports it.
-func (m *Machine) FailedBatches() iter.Seq2[string, BatchFailure] {
-	return func(yield func(string, BatchFailure) bool) {
-		for _, id := range m.batches.failed {
-			batch := m.batches.byID[id]
-			failure := m.failureOfBatch(batch)
-			if !yield(m.queueOfFailure(batch, &failure), failure) {
-				return
-			}
-		}
-	}
-}
-
-// queueOfFailure returns the queue in which a failure's task died, or which refused its callback. If
-// that queue does not exist, it returns the queue that has the dead letter, or else one of the
-// members' queues. The result is empty if there is none.
-func (m *Machine) queueOfFailure(b *batch, failure *BatchFailure) string {
-	var names []string
-	if slot := m.index.get(failure.Task); slot != 0 {
-		rec := m.tasks.at(slot)
-		names = append(names, m.coldOf(rec).origin, m.queueOf(rec).name)
-	} else {
-		names = append(names, b.callbacks[failure.Callback].newTask().Queue)
-		for _, hold := range b.holds {
-			names = append(names, m.queues[hold.queue].name)
-		}
-	}
-
-	i := slices.IndexFunc(names, func(name string) bool { return m.queueNames[name] != nil })
-	if i < 0 {
-		return ""
-	}
-	return m.queueNames[names[i]].name
 }

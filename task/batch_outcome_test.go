@@ -30,7 +30,7 @@ func (d *direct) outcomeAfter(wait task.Duration, id task.ID) string {
 	d.reload()
 	d.clock += wait
 	d.settle()
-	if b, ok := d.machine().Batch(id); ok {
+	if b, ok := d.view().Batch(id); ok {
 		return b.Outcome.String()
 	}
 	return "gone"
@@ -67,7 +67,7 @@ func TestGivingUpAFailedBatch(t *testing.T) {
 			same(t, "before", d.outcomeAfter(3*day, batch), "failed")
 			d.do(giveUp(batch, dead))
 			same(t, "after", d.outcomeAfter(day-second, batch), outcome)
-			b, _ := d.machine().Batch(batch)
+			b, _ := d.view().Batch(batch)
 			same(t, "on_success never fires", b.Callbacks[task.CallbackSuccess].Never, true)
 			same(t, "a day later", d.outcomeAfter(second, batch), "gone")
 		})
@@ -129,7 +129,7 @@ func TestRetriedFanOutCountsFinishedHolders(t *testing.T) {
 				d.runNext("q", task.OutcomeComplete)
 			}
 		}
-		b, _ := d.machine().Batch(batch)
+		b, _ := d.view().Batch(batch)
 		same(t, "counts", b.Counts, want)
 		d.checkInvariants()
 	}

@@ -98,29 +98,6 @@ func (b *batch) findHold(queue uint32) (index int, found bool) {
 	return slices.BinarySearchFunc(b.holds, queue, byQueue)
 }
 
-// HistoryRange returns the sequences, from inclusive and before exclusive, between which a queue's
-// history has all its tasks of a batch. That is the whole history if the batch is 0 or was dropped.
-func (m *Machine) HistoryRange(queue *Queue, batch ID) (from, before uint64) {
-	from, before = queue.History.First, queue.History.Next
-	b := m.batches.byID[batch]
-	if b == nil || !m.holdsAllResults(b) {
-		return from, before
-	}
-	index, found := b.findHold(queue.Number)
-	if !found {
-		return before, before
-	}
-	hold := b.holds[index]
-	return max(from, hold.sequence), max(from, hold.before)
-}
-
-// holdsAllResults reports whether a batch is certain to have a hold for each finished member. One
-// from before levelBatchResults is not. The state records only when it reached a later level.
-func (m *Machine) holdsAllResults(batch *batch) bool {
-	isRecent := m.level >= levelCutErrors && batch.created >= m.cutsAfter
-	return isRecent && (len(batch.holds) > 0 || batch.counts.Completed+batch.counts.Cancelled == 0)
-}
-
 // releaseResults releases a batch's holds, so that the results of its members are subject to the
 // normal retention of their queues again. The holds stay in the batch, for its readers.
 func (m *Machine) releaseResults(batch *batch) {
@@ -133,14 +110,6 @@ func (m *Machine) releaseResults(batch *batch) {
 		m.invalidateRetentionAlarm(queue)
 		m.enforceRetention(queue)
 	}
-}
-
-// resultsDropped reports whether a member of a batch has left the history through retention or the
-// deletion of its queue.
-func (m *Machine) resultsDropped(batch *batch) bool {
-	return slices.ContainsFunc(batch.holds, func(hold *resultHold) bool {
-		return hold.sequence < m.queues[hold.queue].history.first
-	})
 }
 
 // awaitCallback keeps a batch unfinished while the task of a callback is live. That task may be an

@@ -38,7 +38,7 @@ func TestCallbacksAreBounded(t *testing.T) {
 	}
 	d.clock += day
 	d.settle()
-	if got := d.machine().Batches(0, 10); len(got) != 0 {
+	if got := d.view().Batches(0, 10); len(got) != 0 {
 		t.Errorf("%d batches remain after their retention, want 0", len(got))
 	}
 }
@@ -103,7 +103,7 @@ func TestBatchWaitsForExistingTask(t *testing.T) {
 				same(t, "response", d.do(&task.Enqueue{Tasks: []task.NewTask{n}})[0].Items[0].ID, existing)
 			}
 			d.do(&task.CloseBatch{ID: ids[0]}, &task.CloseBatch{ID: ids[1]})
-			reports := func() uint64 { q, _ := d.machine().Queue("reports"); return q.Enqueued }
+			reports := func() uint64 { q, _ := d.view().Queue("reports"); return q.Enqueued }
 			if !right {
 				same(t, "reports at once", reports(), uint64(2))
 				return
@@ -116,9 +116,9 @@ func TestBatchWaitsForExistingTask(t *testing.T) {
 			d.do(&task.Lease{Session: d.session("q"), Max: 1})
 			d.end(existing, task.OutcomeComplete, 0)
 			same(t, "reports in the end", reports(), uint64(1))
-			b, _ := d.machine().Batch(ids[0])
+			b, _ := d.view().Batch(ids[0])
 			same(t, "counts", b.Counts, task.Counts{Completed: 1})
-			b, _ = d.machine().Batch(ids[1])
+			b, _ = d.view().Batch(ids[1])
 			same(t, "the cancelled batch has ended", b.EndedAt, d.clock)
 			d.checkInvariants()
 		})
@@ -187,7 +187,7 @@ func TestBatchResultsAreKeptUntilCallbacksFinish(t *testing.T) {
 			d.do(&task.Retry{IDs: []task.ID{callback}})
 			d.runNext("sum", task.OutcomeComplete)
 			same(t, "dropped after the callback has completed", d.droppedAfter(0), true)
-			b, _ := d.machine().Batch(batch)
+			b, _ := d.view().Batch(batch)
 			same(t, "the batch reports it", b.ResultsDropped, true)
 		})
 	}
@@ -211,7 +211,7 @@ func TestHistoryRangeCoversMembersWithoutAHold(t *testing.T) {
 	d.finishMembers(batch, 1, 0)
 
 	queue := d.queue("q")
-	from, before := d.machine().HistoryRange(&queue, batch)
+	from, before := d.view().HistoryRange(&queue, batch)
 	same(t, "from", from, queue.History.First)
 	same(t, "before", before, queue.History.Next)
 }
@@ -226,7 +226,7 @@ func TestHistoryRangeOfADroppedBatchIsTheWholeHistory(t *testing.T) {
 	d.do(&task.CloseBatch{ID: batch})
 	length := func() uint64 {
 		queue := d.queue("q")
-		from, before := d.machine().HistoryRange(&queue, batch)
+		from, before := d.view().HistoryRange(&queue, batch)
 		return before - from
 	}
 	same(t, "tasks to read", length(), 2)

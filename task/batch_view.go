@@ -1,6 +1,9 @@
 package task
 
-import "slices"
+import (
+	"iter"
+	"slices"
+)
 
 // Batch is a copy of a batch. It remains valid when the machine changes.
 type Batch struct {
@@ -39,42 +42,184 @@ type BatchCallback struct {
 }
 
 // Batch returns a batch by its ID.
-func (m *Machine) Batch(id ID) (Batch, bool) {
-	b, ok := m.batches.byID[id]
+func (v View) Batch(id ID) (Batch, bool) {
+	b, ok := v.m.batches.byID[id]
 	if !ok {
 		return Batch{}, false
 	}
-	v := Batch{
-		ID: id, Name: b.name, CreatedAt: b.created, ClosedAt: b.closed, EndedAt: b.ended, ExpiresAt: b.expiresAt(), Idle: b.idle, Counts: b.counts,
-		Cancelled: b.cancelled, Expired: b.expired, Owner: b.owner.view(), ResultsDropped: m.resultsDropped(b),
-		Schedule: b.schedule, Outcome: m.outcomeOfBatch(b),
+
+	copied := Batch{
+		ID:             id,
+		Name:           b.name,
+		CreatedAt:      b.created,
+		ClosedAt:       b.closed,
+		EndedAt:        b.ended,
+		ExpiresAt:      b.expiresAt(),
+		Idle:           b.idle,
+		Counts:         b.counts,
+		Cancelled:      b.cancelled,
+		Expired:        b.expired,
+		Owner:          b.owner.view(),
+		ResultsDropped: v.resultsDropped(b),
+		Schedule:       b.schedule,
+		Outcome:        v.m.outcomeOfBatch(b),
 	}
-	if v.Outcome == BatchFailed {
-		v.Failure = m.failureOfBatch(b)
+	if copied.Outcome == BatchFailed {
+		copied.Failure = v.failureOfBatch(b)
 	}
-	for k := range b.callbacks {
-		c := &b.callbacks[k]
+
+	for kind := range b.callbacks {
+		c := &b.callbacks[kind]
 		if c.state == CallbackNone {
 			continue
 		}
-		v.Callbacks[k] = BatchCallback{State: c.state, Task: c.newTask(), DoneAt: c.at, ID: c.task, Code: c.code, Tries: c.tries, NextAt: c.next}
-		v.Callbacks[k].Never = b.neverFires(CallbackKind(k))
+		copied.Callbacks[kind] = BatchCallback{
+			State:  c.state,
+			Task:   c.newTask(),
+			DoneAt: c.at,
+			ID:     c.task,
+			Code:   c.code,
+			Tries:  c.tries,
+			NextAt: c.next,
+			Never:  b.neverFires(CallbackKind(kind)),
+		}
 	}
-	return v, true
+	return copied, true
 }
 
 // Batches returns up to limit batches with IDs greater than after, in ascending order.
-func (m *Machine) Batches(after ID, limit int) []Batch {
-	order := m.batches.order
+func (v View) Batches(after ID, limit int) []Batch {
+	order := v.m.batches.order
 	i, found := slices.BinarySearch(order, after)
 	if found {
 		i++
 	}
 	var out []Batch
 	for ; i < len(order) && len(out) < limit; i++ {
-		if b, ok := m.Batch(order[i]); ok {
+		if b, ok := v.Batch(order[i]); ok {
 			out = append(out, b)
 		}
 	}
 	return out
+}
+
+// view returns a copy for callers outside the machine, or the zero value if o is nil.
+func (o *BatchOwner) view() BatchOwner {
+	if o == nil {
+		return BatchOwner{}
+	}
+	return BatchOwner{Name: o.Name, Queues: slices.Clone(o.Queues)}
+}
+
+// BatchFailure says why a batch has failed.
+type BatchFailure struct {
+	Batch    ID
+	Schedule ID // the schedule that created the batch, or 0
+	At       Time
+	// Callback is the callback that is held up, is a dead letter or was refused.
+	Callback CallbackKind
+	// DeadLetters counts the members that hold up the callback. It is 0 if the callback itself
+	// has failed.
+	DeadLetters uint64
+	// Task is the oldest of those members, or the callback's dead letter. It is 0 if the callback
+	// was refused.
+	Task ID
+}
+
+// neverFires reports whether a callback waits for a condition that can no longer be met.
+func (b *batch) neverFires(kind CallbackKind) bool {
+	if b.callbacks[kind].state != CallbackWaiting {
+		return false
+	}
+	return (kind == CallbackSuccess && !b.isWhole()) || (kind == CallbackDeath && b.ended != 0)
+}
+
+// failureOfBatch describes a failed batch.
+func (v View) failureOfBatch(b *batch) BatchFailure {
+	failure := BatchFailure{Batch: b.id, Schedule: b.schedule, At: b.ended}
+	if b.awaitsRetry() {
+		failure.Callback = CallbackSuccess
+		failure.DeadLetters = b.counts.DeadLetter
+		for id := range b.deadLetters.from(0) {
+			failure.Task = id
+			break
+		}
+		return failure
+	}
+
+	failure.Callback = v.m.failedCallback(b)
+	callback := &b.callbacks[failure.Callback]
+	failedAt := callback.at
+	if callback.live {
+		failure.Task = callback.task
+		failedAt = v.m.tasks.extra(v.m.tasks.at(v.m.index.get(callback.task))).at
+	}
+	failure.At = max(failure.At, failedAt)
+	return failure
+}
+
+// FailedBatches yields the failed batches, oldest first, each with the queue that reports it.
+func (v View) FailedBatches() iter.Seq2[string, BatchFailure] {
+	return func(yield func(string, BatchFailure) bool) {
+		for _, id := range v.m.batches.failed {
+			batch := v.m.batches.byID[id]
+			failure := v.failureOfBatch(batch)
+			if !yield(v.queueOfFailure(batch, &failure), failure) {
+				return
+			}
+		}
+	}
+}
+
+// queueOfFailure returns the queue in which a failure's task died, or which refused its callback. If
+// that queue does not exist, it returns the queue that has the dead letter, or else one of the
+// members' queues. The result is empty if there is none.
+func (v View) queueOfFailure(b *batch, failure *BatchFailure) string {
+	var names []string
+	if slot := v.m.index.get(failure.Task); slot != 0 {
+		rec := v.m.tasks.at(slot)
+		names = append(names, v.m.coldOf(rec).origin, v.m.queueOf(rec).name)
+	} else {
+		names = append(names, b.callbacks[failure.Callback].newTask().Queue)
+		for _, hold := range b.holds {
+			names = append(names, v.m.queues[hold.queue].name)
+		}
+	}
+
+	i := slices.IndexFunc(names, func(name string) bool { return v.m.queueNames[name] != nil })
+	if i < 0 {
+		return ""
+	}
+	return v.m.queueNames[names[i]].name
+}
+
+// HistoryRange returns the sequences, from inclusive and before exclusive, between which a queue's
+// history has all its tasks of a batch. That is the whole history if the batch is 0 or was dropped.
+func (v View) HistoryRange(queue *Queue, batch ID) (from, before uint64) {
+	from, before = queue.History.First, queue.History.Next
+	b := v.m.batches.byID[batch]
+	if b == nil || !v.holdsAllResults(b) {
+		return from, before
+	}
+	index, found := b.findHold(queue.Number)
+	if !found {
+		return before, before
+	}
+	hold := b.holds[index]
+	return max(from, hold.sequence), max(from, hold.before)
+}
+
+// holdsAllResults reports whether a batch is certain to have a hold for each finished member. One
+// from before levelBatchResults is not. The state records only when it reached a later level.
+func (v View) holdsAllResults(batch *batch) bool {
+	isRecent := v.m.level >= levelCutErrors && batch.created >= v.m.cutsAfter
+	return isRecent && (len(batch.holds) > 0 || batch.counts.Completed+batch.counts.Cancelled == 0)
+}
+
+// resultsDropped reports whether a member of a batch has left the history through retention or the
+// deletion of its queue.
+func (v View) resultsDropped(batch *batch) bool {
+	return slices.ContainsFunc(batch.holds, func(hold *resultHold) bool {
+		return hold.sequence < v.m.queues[hold.queue].history.first
+	})
 }

@@ -365,12 +365,12 @@ func BenchmarkFanOut(b *testing.B) {
 		b.StartTimer()
 		apply(b, m, g, done)
 		for ticks := 0; ; ticks++ {
-			if at, due := m.NextTimer(); !due || at > m.Now() || ticks > children {
+			if at, due := m.View().NextTimer(); !due || at > m.View().Now() || ticks > children {
 				break
 			}
 			apply(b, m, g, &task.Tick{})
 		}
-		if q, _ := m.Queue("q"); q.Live[task.Pending] != children {
+		if q, _ := m.View().Queue("q"); q.Live[task.Pending] != children {
 			b.Fatalf("%d children are pending", q.Live[task.Pending])
 		}
 	}
@@ -407,7 +407,7 @@ func BenchmarkGraph(b *testing.B) {
 			for b.Loop() {
 				m, g := loaded(b, 0)
 				apply(b, m, g, &task.RaiseFeatureLevel{Level: task.SupportedLevel}, c)
-				for m.LiveTasks() > 0 {
+				for m.View().LiveTasks() > 0 {
 					runOnce(b, m, g)
 				}
 			}
@@ -455,7 +455,7 @@ func benchSchedule(i int) *task.PutSchedule {
 // fireAll fires the next tick of every schedule.
 func fireAll(b *testing.B, m *task.Machine, g *group) {
 	for {
-		due := m.DueSchedules(g.clock, fireTicks)
+		due := m.View().DueSchedules(g.clock, fireTicks)
 		if len(due) == 0 {
 			return
 		}
@@ -497,7 +497,7 @@ func BenchmarkFireSchedules(b *testing.B) {
 		for q := range 10 {
 			apply(b, m, g, &task.PurgeQueue{Queue: fmt.Sprint("q", q)})
 		}
-		for m.LiveTasks() > 0 {
+		for m.View().LiveTasks() > 0 {
 			apply(b, m, g, &task.Tick{})
 		}
 		save(m)
@@ -521,7 +521,7 @@ func BenchmarkScheduleMemory(b *testing.B) {
 					for q := range 10 {
 						apply(b, m, g, &task.PurgeQueue{Queue: fmt.Sprint("q", q)})
 					}
-					for m.LiveTasks() > 0 {
+					for m.View().LiveTasks() > 0 {
 						apply(b, m, g, &task.Tick{})
 					}
 					save(m)

@@ -311,7 +311,7 @@ func (t *breakerTable) next() (Time, bool) {
 // expire ends the pauses that are over, and closes idle breakers. Like holdTable.expire, it runs
 // before the commands of every log entry, and leaves any excess to a Tick.
 func (t *breakerTable) expire(m *Machine) {
-	if m.RewindingTime() {
+	if m.isRewinding() {
 		return // some times may not have been corrected yet
 	}
 	for range m.bounds.transitions {
@@ -335,4 +335,17 @@ func (t *breakerTable) rewind(m *Machine, key uniqueKey) {
 	breaker.lastTook = 0
 	breaker.pausedUntil = min(breaker.pausedUntil, after(m.now, breaker.interval(m.now)))
 	t.touch(m, breaker)
+}
+
+// scope returns the scope of the breakers' targets, or 0 for BreakerOff.
+func (mode BreakerMode) scope() HoldScope {
+	return [...]HoldScope{BreakerKind: HoldKind, BreakerKey: HoldKey}[mode]
+}
+
+// openBreakerOf returns the open breaker of a target, or nil.
+func (q *queue) openBreakerOf(target HoldTarget) *breaker {
+	if target.Scope != q.settings.Breaker.scope() {
+		return nil
+	}
+	return q.breakers.open.get(target.Name)
 }

@@ -34,7 +34,7 @@ func (s *stepping) expectOpen(want int) {
 }
 
 func (s *stepping) untilProbe() task.Duration {
-	return s.machine().OpenBreakers("q", "", 1)[0].NextProbe - s.clock
+	return s.view().OpenBreakers("q", "", 1)[0].NextProbe - s.clock
 }
 
 // failStep records a failed attempt of a step, and suspends the task for the step's backoff.
@@ -182,7 +182,7 @@ func TestBreakerAndHoldAreIndependent(t *testing.T) {
 
 func TestPausedTasksStayVisibleUntilLifted(t *testing.T) {
 	inBothModes(t, func(s *stepping, target task.HoldTarget) {
-		demand := func() uint64 { return s.machine().Demand("q", nil, "").Runnable }
+		demand := func() uint64 { return s.view().Demand("q", nil, "").Runnable }
 		s.failNew(5, mail)
 		same(s.t, "demand without pending tasks", demand(), 0)
 
@@ -204,7 +204,7 @@ func TestPausedTasksStayVisibleUntilLifted(t *testing.T) {
 func TestBreakersLeaveRoomForHolds(t *testing.T) {
 	inBothModes(t, func(s *stepping, target task.HoldTarget) {
 		s.failNew(5, mail)
-		same(s.t, "admitted", s.machine().AdmitsControls(&task.HoldTasks{Queue: "q", Target: target}, "", 1), true)
+		same(s.t, "admitted", s.view().AdmitsControls(&task.HoldTasks{Queue: "q", Target: target}, "", 1), true)
 	})
 }
 

@@ -8,12 +8,7 @@ type OpenBreaker struct {
 	OpenedAt  Time
 	NextProbe Time   // 0 if a probe may start now
 	LastTask  ID     // the task that failed last
-	LastError string // the first 256 bytes of its error; see Machine.BreakerError
-}
-
-// scope returns the scope of the breakers' targets, or 0 for BreakerOff.
-func (mode BreakerMode) scope() HoldScope {
-	return [...]HoldScope{BreakerKind: HoldKind, BreakerKey: HoldKey}[mode]
+	LastError string // the first 256 bytes of its error; see View.BreakerError
 }
 
 func (b *breaker) view(queue *queue) OpenBreaker {
@@ -26,33 +21,25 @@ func (b *breaker) view(queue *queue) OpenBreaker {
 	}
 }
 
-// openBreakerOf returns the open breaker of a target, or nil.
-func (q *queue) openBreakerOf(target HoldTarget) *breaker {
-	if target.Scope != q.settings.Breaker.scope() {
-		return nil
-	}
-	return q.breakers.open.get(target.Name)
-}
-
 // BreakerOn returns the open breaker that covers a pending, scheduled or blocked task.
-func (m *Machine) BreakerOn(id ID) (OpenBreaker, bool) {
-	slot := m.index.get(id)
+func (v View) BreakerOn(id ID) (OpenBreaker, bool) {
+	slot := v.m.index.get(id)
 	if slot == 0 {
 		return OpenBreaker{}, false
 	}
-	rec := m.tasks.at(slot)
-	breaker := m.breakers.of(m, rec)
+	rec := v.m.tasks.at(slot)
+	breaker := v.m.breakers.of(v.m, rec)
 	if breaker == nil || !breaker.isOpen() || !waits(rec.state) {
 		return OpenBreaker{}, false
 	}
-	return breaker.view(m.queueOf(rec)), true
+	return breaker.view(v.m.queueOf(rec)), true
 }
 
 // BreakerError returns the whole of a breaker's last error if its task still has it, and otherwise
 // LastError. A traceback names its cause only at the end.
-func (m *Machine) BreakerError(breaker OpenBreaker) string {
-	if slot := m.index.get(breaker.LastTask); slot != 0 {
-		whole := m.lastErrorOf(m.tasks.at(slot)).Message
+func (v View) BreakerError(breaker OpenBreaker) string {
+	if slot := v.m.index.get(breaker.LastTask); slot != 0 {
+		whole := v.m.lastErrorOf(v.m.tasks.at(slot)).Message
 		if strings.HasPrefix(whole, breaker.LastError) {
 			return strings.Clone(whole)
 		}
@@ -61,8 +48,8 @@ func (m *Machine) BreakerError(breaker OpenBreaker) string {
 }
 
 // OpenBreakers returns up to limit open breakers of a queue by name, starting at from.
-func (m *Machine) OpenBreakers(queueName, from string, limit int) (list []OpenBreaker) {
-	queue := m.queueNames[queueName]
+func (v View) OpenBreakers(queueName, from string, limit int) (list []OpenBreaker) {
+	queue := v.m.queueNames[queueName]
 	if queue == nil {
 		return nil
 	}
@@ -76,8 +63,8 @@ func (m *Machine) OpenBreakers(queueName, from string, limit int) (list []OpenBr
 }
 
 // OldestKindBreaker returns the breaker of a queue's kinds that has been open for longest.
-func (m *Machine) OldestKindBreaker(queueName string) (OpenBreaker, bool) {
-	queue := m.queueNames[queueName]
+func (v View) OldestKindBreaker(queueName string) (OpenBreaker, bool) {
+	queue := v.m.queueNames[queueName]
 	if queue == nil || queue.settings.Breaker != BreakerKind || queue.breakers.open.len() == 0 {
 		return OpenBreaker{}, false
 	}
@@ -92,15 +79,15 @@ func (m *Machine) OldestKindBreaker(queueName string) (OpenBreaker, bool) {
 
 // probedKinds counts the kinds that have an open breaker, and an unheld pending task in a class
 // for which suits returns true. Each kind needs one worker slot for its probes.
-func (m *Machine) probedKinds(queue *queue, suits func(class *node) bool) uint64 {
+func (v View) probedKinds(queue *queue, suits func(class *node) bool) uint64 {
 	if queue.held || queue.breakers.open.len() == 0 {
 		return 0
 	}
 	kinds := map[uint32]bool{}
 	for _, number := range queue.classes {
-		class := m.tree.at(number)
+		class := v.m.tree.at(number)
 		hasTasks := !class.held && class.children.tasks > 0
-		if hasTasks && queue.isProbed(m, class) && suits(class) {
+		if hasTasks && queue.isProbed(v.m, class) && suits(class) {
 			kinds[class.index] = true
 		}
 	}

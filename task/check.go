@@ -390,8 +390,8 @@ func (c *checker) audit() {
 	}
 	c.expect("audit", 0, "the bytes of the records", int64(log.bytes), int64(bytes))
 
-	first, previousHash := c.m.AuditChain()
-	records := c.m.Audit(0 /* after */, len(log.entries))
+	first, previousHash := c.m.View().AuditChain()
+	records := c.m.audit.page(0 /* after */, len(log.entries))
 	if err := VerifyAudit(previousHash, records); err != nil {
 		c.report("audit", 0, "%v", err)
 	}

@@ -175,16 +175,6 @@ func (m *Machine) outcomeOf(id ID, parent *parent) ParentOutcome {
 	return outcome
 }
 
-// Parents returns the final or current states of a live task's parents, in the order of its
-// dependencies. It includes up to 256 KiB of results in total.
-func (m *Machine) Parents(id ID) []ParentOutcome {
-	slot := m.index.get(id)
-	if slot == 0 {
-		return nil
-	}
-	return m.outcomes(m.tasks.at(slot), map[ID][]byte{})
-}
-
 // outcomes implements Parents. copies holds the results that have been copied so far, by parent.
 // Calls that pass the same map therefore copy each result only once.
 func (m *Machine) outcomes(rec *record, copies map[ID][]byte) []ParentOutcome {

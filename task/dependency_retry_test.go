@@ -215,10 +215,10 @@ func TestBulkRetryKeepsDependencies(t *testing.T) {
 				}
 			}
 			for _, id := range []task.ID{orderShip, orderNotify} {
-				got, _ := d.machine().Task(id)
+				got, _ := d.view().Task(id)
 				same(t, "a dependent of the charge", got.State, c.want)
 			}
-			o, _ := d.machine().Operation(id)
+			o, _ := d.view().Operation(id)
 			same(t, "skipped", o.DependencyFailed, c.skipped)
 			same(t, "changed, with the refund and the clean-up", o.Changed, o.Matched-c.skipped)
 			same(t, "problems that the check finds", len(d.machine().Check(5)), 0)

@@ -73,7 +73,7 @@ func TestDocumentsRevisionTracksChanges(t *testing.T) {
 	seen := map[uint64]bool{}
 	look := func(what string, space task.DocumentSpace, changed bool) {
 		t.Helper()
-		revision := d.machine().DocumentsRevision(space)
+		revision := d.view().DocumentsRevision(space)
 		if seen[revision] == changed {
 			t.Errorf("%s: revision %d was seen before: %v", what, revision, !changed)
 		}
@@ -96,7 +96,7 @@ func TestDocumentsRevisionTracksChanges(t *testing.T) {
 	}
 	look("recreated", task.SpaceToken, true)
 	m := d.machine()
-	if n := testing.AllocsPerRun(100, func() { m.DocumentsRevision(task.SpaceToken) }); n > 0 {
+	if n := testing.AllocsPerRun(100, func() { m.View().DocumentsRevision(task.SpaceToken) }); n > 0 {
 		t.Errorf("%v allocations to ask for the revision", n)
 	}
 }
@@ -109,7 +109,7 @@ func TestDocumentDoesNotAliasEntry(t *testing.T) {
 		t.Fatal(err)
 	}
 	clear(entry)
-	d, ok := r.machine.Document(1, "name")
+	d, ok := r.machine.View().Document(1, "name")
 	if !ok || string(d.Body) != "body" || d.Name != "name" {
 		t.Errorf("the document is %+v, %v", d, ok)
 	}
@@ -163,7 +163,7 @@ func TestRestoreKeepsTokensSettingsAndAudit(t *testing.T) {
 			want = map[string]string{"changed": "cluster", "new": "cluster"}
 		}
 		got := map[string]string{}
-		for _, x := range m.Documents(s, "", 10) {
+		for _, x := range m.View().Documents(s, "", 10) {
 			got[x.Name] = string(x.Body)
 		}
 		same(t, fmt.Sprintf("documents of space %d", s), got, want)

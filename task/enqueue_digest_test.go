@@ -22,7 +22,7 @@ func TestEnqueueDigestIsRecorded(t *testing.T) {
 		request := &task.Request{ID: strings.Repeat("r", i+1), Command: enqueue}
 		d.do(request)
 		d.reload()
-		if got := d.machine().RecordedItems(request); len(got) != len(enqueue.Tasks) || got[0].Other != enqueue.Digest {
+		if got := d.view().RecordedItems(request); len(got) != len(enqueue.Tasks) || got[0].Other != enqueue.Digest {
 			t.Fatalf("got %+v, want %d items and the digest %d", got, len(enqueue.Tasks), enqueue.Digest)
 		}
 	}

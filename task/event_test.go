@@ -27,23 +27,23 @@ func TestEventRingIsBounded(t *testing.T) {
 		}
 	}
 	all := &task.EventFilter{}
-	if _, _, err := none.Events(all, task.EndOf(5), 10, 10); !errors.Is(err, task.ErrPositionLost) {
+	if _, _, err := none.View().Events(all, task.EndOf(5), 10, 10); !errors.Is(err, task.ErrPositionLost) {
 		t.Errorf("without a ring: %v", err)
 	}
-	if _, _, err := m.Events(all, task.EndOf(2), 10, 10); !errors.Is(err, task.ErrPositionLost) {
+	if _, _, err := m.View().Events(all, task.EndOf(2), 10, 10); !errors.Is(err, task.ErrPositionLost) {
 		t.Errorf("from a dropped position: %v", err)
 	}
-	events, next, err := m.Events(all, task.Position{Index: 4}, 10, 10)
+	events, next, err := m.View().Events(all, task.Position{Index: 4}, 10, 10)
 	if err != nil || len(events) != 7 || next != task.EndOf(5) || events[0].TaskKind != "d" || events[6].TaskKind != "e" {
 		t.Errorf("%d events, then %v, %v: %+v", len(events), next, err, events)
 	}
-	if page, next, err := m.Events(all, task.Position{Index: 4}, 2, 10); err != nil || len(page) != 2 || next != page[1].Position {
+	if page, next, err := m.View().Events(all, task.Position{Index: 4}, 2, 10); err != nil || len(page) != 2 || next != page[1].Position {
 		t.Errorf("a page of %d events, then %v, %v", len(page), next, err)
 	}
-	if got, next, err := m.Events(all, task.EndOf(9), 10, 10); err != nil || len(got) != 0 || next != task.EndOf(9) {
+	if got, next, err := m.View().Events(all, task.EndOf(9), 10, 10); err != nil || len(got) != 0 || next != task.EndOf(9) {
 		t.Errorf("from a future position: %d events, then %v, %v", len(got), next, err)
 	}
-	if got, _, err := m.Events(&task.EventFilter{TaskKind: "a"}, task.Position{Index: 4}, 10, 10); err != nil || len(got) != 0 {
+	if got, _, err := m.View().Events(&task.EventFilter{TaskKind: "a"}, task.Position{Index: 4}, 10, 10); err != nil || len(got) != 0 {
 		t.Errorf("events of a released kind: %+v, %v", got, err)
 	}
 }

@@ -55,8 +55,8 @@ func TestEvictionFollowsFinishOrderAcrossRestarts(t *testing.T) {
 	}
 	d.reload()
 	for i, want := range []bool{true, true, false, true} {
-		_, workflow := d.machine().Workflow(workflows[i])
-		_, batch := d.machine().Batch(batches[i])
+		_, workflow := d.view().Workflow(workflows[i])
+		_, batch := d.view().Batch(batches[i])
 		same(t, "workflow and batch are kept", []bool{workflow, batch}, []bool{want, want})
 	}
 	d.checkInvariants()
@@ -66,7 +66,7 @@ func TestWorkflowIsEvictedDuringItsCancellation(t *testing.T) {
 	d := newEvicting(t, 0)
 	id := d.created(oneTaskWorkflow())
 	d.do(&task.CancelWorkflow{ID: id}, &task.Cancel{IDs: []task.ID{id}}, &task.Tick{})
-	same(t, "workflows", len(d.machine().Workflows(0, 10)), 0)
+	same(t, "workflows", len(d.view().Workflows(0, 10)), 0)
 	d.checkInvariants()
 }
 
@@ -93,22 +93,22 @@ func TestLeastRecentlyUsedProducerIsEvicted(t *testing.T) {
 	d.created(&task.OpenProducer{})
 	same(t, "retry by the evicted producer", enqueue(unused), task.UnknownProducer)
 	same(t, "retry by the busy producer", enqueue(busy), task.OK)
-	same(t, "tasks", d.machine().LiveTasks(), 2)
+	same(t, "tasks", d.view().LiveTasks(), 2)
 }
 
 func TestEvictedRequestIDsAreReportedAsForgotten(t *testing.T) {
 	d := newEvicting(t, 10)
 	sent := d.clock
 	d.do(&task.Request{ID: "old", Command: oneTaskWorkflow()})
-	same(t, "evictable within the retry window", d.machine().CanEvict(&task.EvictFinished{}, sent+retryWindow-1), false)
-	same(t, "evictable after it", d.machine().CanEvict(&task.EvictFinished{}, sent+retryWindow), true)
-	same(t, "evictable within the budget", d.machine().CanEvict(&task.EvictFinished{KeepBytes: 1000}, sent+retryWindow), false)
+	same(t, "evictable within the retry window", d.view().CanEvict(&task.EvictFinished{}, sent+retryWindow-1), false)
+	same(t, "evictable after it", d.view().CanEvict(&task.EvictFinished{}, sent+retryWindow), true)
+	same(t, "evictable within the budget", d.view().CanEvict(&task.EvictFinished{KeepBytes: 1000}, sent+retryWindow), false)
 	d.clock += retryWindow
 	d.do(&task.Request{ID: "recent", Command: oneTaskWorkflow()}, &task.EvictFinished{})
 	d.reload()
-	same(t, "the old request", d.machine().MayHaveForgotten("old", sent), true)
-	same(t, "the recent request", d.machine().MayHaveForgotten("recent", sent), false)
-	same(t, "a new request", d.machine().MayHaveForgotten("new", d.clock), false)
+	same(t, "the old request", d.view().MayHaveForgotten("old", sent), true)
+	same(t, "the recent request", d.view().MayHaveForgotten("recent", sent), false)
+	same(t, "a new request", d.view().MayHaveForgotten("new", d.clock), false)
 }
 
 func TestRequestIDsAreEvictedBySize(t *testing.T) {
@@ -119,13 +119,13 @@ func TestRequestIDsAreEvictedBySize(t *testing.T) {
 	}
 	sent := d.clock
 	d.do(&task.Request{ID: "a", Command: &task.Enqueue{Tasks: tasks}}, &task.Request{ID: "b", Command: oneTaskWorkflow()})
-	same(t, "a large response is evictable", d.machine().CanEvict(&task.EvictFinished{KeepBytes: 2000}, sent+retryWindow), true)
+	same(t, "a large response is evictable", d.view().CanEvict(&task.EvictFinished{KeepBytes: 2000}, sent+retryWindow), true)
 	d.do(&task.EvictFinished{KeepBytes: 2000, MaxRequestBytes: 1 << 20})
-	same(t, "forgotten below the maximum", d.machine().MayHaveForgotten("a", sent), false)
+	same(t, "forgotten below the maximum", d.view().MayHaveForgotten("a", sent), false)
 	d.do(&task.EvictFinished{KeepBytes: 2000, MaxRequestBytes: 2000})
 	d.reload()
-	same(t, "the oldest is forgotten above the maximum", d.machine().MayHaveForgotten("a", sent), true)
-	same(t, "the newest is forgotten", d.machine().MayHaveForgotten("b", sent), false)
+	same(t, "the oldest is forgotten above the maximum", d.view().MayHaveForgotten("a", sent), true)
+	same(t, "the newest is forgotten", d.view().MayHaveForgotten("b", sent), false)
 }
 
 // turnover runs workflows, batches and producers through a machine from start to finish.
@@ -160,7 +160,7 @@ func (u *turnover) run(n int) {
 		u.apply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Batch: batch}}})
 		u.apply(&task.CloseBatch{ID: batch})
 	}
-	for u.machine.LiveTasks() > 0 {
+	for u.machine.View().LiveTasks() > 0 {
 		finish := &task.Finish{}
 		for _, l := range u.apply(&task.Lease{Session: 1, Max: 1000}).Leased {
 			finish.Outcomes = append(finish.Outcomes, task.Outcome{ID: l.ID, Token: l.Token})

@@ -12,9 +12,9 @@ import (
 func (d *direct) streak() task.FailureStreak {
 	d.t.Helper()
 	d.checkInvariants()
-	before := d.machine().FailureStreak("q")
+	before := d.view().FailureStreak("q")
 	d.reload()
-	after := d.machine().FailureStreak("q")
+	after := d.view().FailureStreak("q")
 	same(d.t, "streak after a restart", after, before)
 	return after
 }
@@ -87,7 +87,7 @@ func TestFailureStreak(t *testing.T) {
 				d.do(&task.RaiseFeatureLevel{Level: 10})
 				d.do(&task.SetQueue{Queue: "q", Fields: task.FieldDeadLetterQueue, Settings: task.QueueSettings{DeadLetterQueue: dead}})
 				a := end(d, plain, task.OutcomeFailPermanent, 0)
-				since := d.machine().Now()
+				since := d.view().Now()
 				d.clock += hour
 				b := end(d, plain, task.OutcomeFailPermanent, 0)
 				same(t, "streak", d.streak(), task.FailureStreak{Failures: 2, Tasks: 2, Since: since, Last: b})
@@ -95,7 +95,7 @@ func TestFailureStreak(t *testing.T) {
 				got := d.streak()
 				same(t, "failures", got.Failures, tt.failures)
 				same(t, "the start is kept", got.Since == since, tt.failures > 0 && !tt.restarts)
-				_, live := d.machine().Task(got.Last)
+				_, live := d.view().Task(got.Last)
 				same(t, "the last task is live", live, got.Last != 0)
 			})
 		}
@@ -166,7 +166,7 @@ func TestRecoveredTaskIsNoStraggler(t *testing.T) {
 		"wait 2s", "lease", `step 1 a value=ok forget=a,"a (retry)"`, "sleep 1 trial for=1s", "suspend 1",
 		"wait 2s", "lease", "step 1 b error=no attempt=1 run",
 	})
-	got := s.machine().FailureStreak("q")
+	got := s.view().FailureStreak("q")
 	same(t, "failures", got.Failures, 1)
 }
 
@@ -175,7 +175,7 @@ func TestFailureStreakOfSteps(t *testing.T) {
 	expect := func(failures uint64, lines ...string) {
 		t.Helper()
 		s.run(lines)
-		got := s.machine().FailureStreak("q")
+		got := s.view().FailureStreak("q")
 		same(t, "failures", got.Failures, failures)
 	}
 	expect(1, "level 10", "enqueue", "lease", `sleep 1 "a (retry)" for=1s`, "step 1 a error=no attempt=1 run", "suspend 1")
@@ -184,7 +184,7 @@ func TestFailureStreakOfSteps(t *testing.T) {
 	expect(0, "enqueue", "lease", `sleep 3 "a (retry)" for=1s`, "step 3 a error=429 attempt=1 run requested")
 	expect(1, "step 3 a error=no attempt=2 run forget=a")
 	expect(1, "step 3 a error=429 attempt=3 run requested forget=a", "suspend 3") // nor is it a success
-	got, _ := s.machine().Task(3)
+	got, _ := s.view().Task(3)
 	same(t, "recorded errors", len(got.Errors), 3)
 }
 
@@ -193,7 +193,7 @@ func TestFailureStreakStartsAtLevel10(t *testing.T) {
 	for failures, level := range []uint32{9, 10} {
 		d.do(&task.RaiseFeatureLevel{Level: level})
 		d.end(d.running(task.NewTask{Queue: "q"}), task.OutcomeFailPermanent, 0)
-		got := d.machine().FailureStreak("q")
+		got := d.view().FailureStreak("q")
 		same(t, "failures", got.Failures, uint64(failures))
 	}
 }

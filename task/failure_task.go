@@ -106,17 +106,6 @@ func (c *cold) awaitedQueue() string {
 	return c.failure.WaitingForQueue
 }
 
-// HandlerQueue returns the queue that the failure handler of a live task names, or for which a
-// blocked failure task waits, or "".
-func (m *Machine) HandlerQueue(id ID) string {
-	s := m.index.get(id)
-	if s == 0 {
-		return ""
-	}
-	c := m.coldOf(m.tasks.at(s))
-	return first(c.handler.Queue, c.awaitedQueue())
-}
-
 // namedKind is the first requirement of every failure task. A session meets it by listing its
 // kinds. No real label has an empty key.
 var namedKind = Label{}

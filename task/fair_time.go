@@ -203,7 +203,7 @@ func (c *checker) standings() {
 			part := "fair key " + t.at.key + " of queue " + q.name
 			total += int64(t.activeWeight)
 			c.expect(part, 0, "its load", int64(t.load), int64(t.currentLoad(q)))
-			if !c.m.RewindingTime() { // a key may be throttled until its bucket is corrected
+			if !c.m.isRewinding() { // a key may be throttled until its bucket is corrected
 				c.expect(part, 0, "its active weight", int64(t.activeWeight), int64(t.weight)*int64(b2i(t.isActive(q))))
 			}
 		}

@@ -42,7 +42,7 @@ func TestCountersAtMaximum(t *testing.T) {
 				d.do(&task.Finish{Outcomes: []task.Outcome{{ID: 7, Token: token, Kind: task.OutcomeFail}}})
 			}
 			d.reload()
-			v, _ := d.machine().Task(7)
+			v, _ := d.view().Task(7)
 			if got := (counters{v.State, v.Attempt, v.Failures, v.WorkerDeaths}); got != c.want {
 				t.Errorf("got %+v, want %+v", got, c.want)
 			}
@@ -62,7 +62,7 @@ func TestLongTimeoutIsNotCapped(t *testing.T) {
 		if !right {
 			want = cut
 		}
-		v, _ := d.machine().Task(id)
+		v, _ := d.view().Task(id)
 		same(t, "timeout", v.Timeout, want)
 		same(t, "deadline", v.Deadline, d.clock+want)
 		d.do(&task.Cancel{IDs: []task.ID{id}})
@@ -93,7 +93,7 @@ func TestLimitErrorDetail(t *testing.T) {
 	} {
 		token := d.do(&task.Retry{IDs: []task.ID{id}}, &task.Lease{Session: session, Max: 1})[1].Leased[0].Token
 		d.do(step.prefix, &task.Finish{Outcomes: []task.Outcome{{ID: id, Token: token, Kind: task.OutcomeFail, Data: []byte(text)}}})
-		got, _ := d.machine().Task(id)
+		got, _ := d.view().Task(id)
 		if n := len(got.Errors); n != step.errors || got.Errors[n-1].Message != step.last || int(got.Errors[n-1].Attempt) != i+1 {
 			t.Errorf("step %d: errors %+v", i, got.Errors)
 		}

@@ -69,17 +69,6 @@ const (
 	labelFootprint           = 32
 )
 
-// MemoryFootprint returns the estimate in constant time.
-func (m *Machine) MemoryFootprint() Footprint {
-	var f Footprint
-	for i := range recordKinds {
-		if footprint := recordKinds[i].footprint; footprint != nil {
-			f.add(footprint(m))
-		}
-	}
-	return f
-}
-
 // liveTaskFootprint estimates the memory of the live tasks and their indexes, including the fair
 // keys that have no controls.
 func liveTaskFootprint(m *Machine) int {
@@ -97,42 +86,6 @@ func liveTaskFootprint(m *Machine) int {
 // finished ones.
 func groupFootprint(all, finished int) Footprint {
 	return Footprint{Groups: uint64(all - finished), Finished: uint64(finished)}
-}
-
-// LargestQueue returns the queue whose live tasks, including dead letters, need the most memory,
-// and an estimate of that memory with their keys, but without their dependencies. The name is empty
-// if there are no live tasks.
-func (m *Machine) LargestQueue() (name string, bytes uint64) {
-	for q := range m.allQueues() {
-		n := (q.quotaTasks()+q.live[DeadLetter])*taskFootprint + uint64(m.tasks.cold.byQueue.of(q.number)+m.tasks.shared.of(q.number))
-		if n > bytes {
-			name = q.name
-			bytes = n
-		}
-	}
-	return name, bytes
-}
-
-// JournalFootprint returns the memory of a live task's journal.
-func (m *Machine) JournalFootprint(id ID) int {
-	if s := m.index.get(id); s != 0 {
-		return len(m.journalOf(m.tasks.at(s)))
-	}
-	return 0
-}
-
-// NewTaskFootprint is reserved for a new task in addition to its encoded size. It covers a task
-// with a fair key of its own.
-const NewTaskFootprint = 1024
-
-// TickFootprint estimates the memory that one tick of a schedule allocates, including payloads. It
-// returns 0 for an unknown schedule.
-func (m *Machine) TickFootprint(schedule string) uint64 {
-	s := m.schedules.byName[schedule]
-	if s == nil {
-		return 0
-	}
-	return uint64(len(s.template) + max(s.groupSize, 1)*NewTaskFootprint)
 }
 
 // footprint estimates the memory of the interned keys in bytes. It counts h.key twice, because the
@@ -196,11 +149,4 @@ func (b *queueBytes) add(queue uint32, n int) {
 		*b = append(*b, 0)
 	}
 	(*b)[queue] += n
-}
-
-func (b *queueBytes) of(queue uint32) int {
-	if int(queue) >= len(*b) {
-		return 0
-	}
-	return (*b)[queue]
 }

@@ -95,7 +95,7 @@ func TestFootprintTracksHeap(t *testing.T) {
 			runtime.GC()
 			runtime.GC()
 			runtime.ReadMemStats(&stats)
-			return float64(stats.HeapAlloc), float64(m.MemoryFootprint().Total())
+			return float64(stats.HeapAlloc), float64(m.View().MemoryFootprint().Total())
 		}
 		heap0, estimate0 := add(0, warmUp)
 		heap1, estimate1 := add(warmUp, warmUp+items)
@@ -113,7 +113,7 @@ func TestFootprintAfterRestartAndPurge(t *testing.T) {
 	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel}, &task.SetQueueMode{Queue: "q"})
 	d.do(&task.Cancel{IDs: []task.ID{d.add(task.NewTask{Queue: "q"})}}) // a queue's first task allocates structures that the queue keeps
 	d.do(growthSources()["fair weights"](1))
-	empty := d.machine().MemoryFootprint()
+	empty := d.view().MemoryFootprint()
 	for name, command := range growthSources() {
 		if name != "queues" && name != "fair weights" {
 			d.do(command(1), command(2))
@@ -121,12 +121,12 @@ func TestFootprintAfterRestartAndPurge(t *testing.T) {
 	}
 	d.put(task.SchedulePolicy{}, task.NewTask{Queue: "q"})
 	d.fire()
-	before := d.machine().MemoryFootprint()
+	before := d.view().MemoryFootprint()
 	d.checkpointAndRestart()
-	same(t, "after a restart", d.machine().MemoryFootprint(), before)
+	same(t, "after a restart", d.view().MemoryFootprint(), before)
 	d.do(&task.PurgeQueue{Queue: "q"})
 	d.settle()
-	same(t, "after a purge", d.machine().MemoryFootprint().Tasks, empty.Tasks)
+	same(t, "after a purge", d.view().MemoryFootprint().Tasks, empty.Tasks)
 }
 
 func (d *direct) checkpointAndRestart() {
@@ -143,7 +143,7 @@ func TestLargestQueueCountsBytes(t *testing.T) {
 	d := newDirect(t)
 	expect := func(want string) {
 		t.Helper()
-		if name, _ := d.machine().LargestQueue(); name != want {
+		if name, _ := d.view().LargestQueue(); name != want {
 			t.Errorf("the largest queue is %q, want %q", name, want)
 		}
 	}
@@ -169,8 +169,8 @@ func TestLargestQueueCountsKeys(t *testing.T) {
 		d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
 		expect := func(when, want string) {
 			t.Helper()
-			f := d.machine().MemoryFootprint()
-			queue, bytes := d.machine().LargestQueue()
+			f := d.view().MemoryFootprint()
+			queue, bytes := d.view().LargestQueue()
 			if share := float64(bytes) / float64(f.Tasks+f.UniqueKeys); queue != want || share < 0.8 || share > 1.1 {
 				t.Errorf("%s keys, %s: got queue %q with %.2f of the footprint, want %q with all of it", name, when, queue, share, want)
 			}
@@ -228,7 +228,7 @@ func TestTasksWithoutFailureHandlerNeedNoMoreMemory(t *testing.T) {
 				apply(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token, Kind: task.OutcomeFailPermanent, Data: []byte("no such mailbox")}}})
 			}
 		}
-		if f := m.MemoryFootprint(); f.Tasks+f.UniqueKeys != tt.released+tt.added {
+		if f := m.View().MemoryFootprint(); f.Tasks+f.UniqueKeys != tt.released+tt.added {
 			t.Errorf("%s: got %d bytes, want %d", name, f.Tasks+f.UniqueKeys, tt.released+tt.added)
 		}
 	}

@@ -161,6 +161,6 @@ func TestLabelsAreFoundBesideALimitAndACost(t *testing.T) {
 	s := newScheduling(t, task.QueueSettings{})
 	label := task.Label{Key: "order", Value: "7"}
 	s.add(task.NewTask{Queue: "q", GiveUpAfter: hour, Cost: 300, Labels: []task.Label{label}})
-	found, _ := s.machine().List(task.ListFilter{Label: label, Limit: 10, Scan: 10})
+	found, _ := s.view().List(task.ListFilter{Label: label, Limit: 10, Scan: 10})
 	same(t, "tasks with the label", len(found), 1)
 }

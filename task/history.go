@@ -10,7 +10,7 @@ package task
 // retention, within limits.
 //
 // This file has archive, which adds a task, enforceRetention, which applies the limits, and the
-// deletion of single tasks. history_recent.go reads the tasks that have not reached the state file
+// deletion of single tasks. history_view.go reads the tasks that have not reached the state file
 // yet.
 
 // history is the in-memory accounting of a queue's finished tasks: their number, size and age, in
@@ -159,10 +159,10 @@ func (q *queue) retentionAge() Duration {
 	return first(q.settings.RetentionAge, defaultRetentionAge)
 }
 
-// HistoryLimit returns the limit on the size of a history with these settings, or 0 if it has none.
+// historyLimit returns the limit on the size of a history with these settings, or 0 if it has none.
 // The default limit applies only up to the default age, so that it does not cut short a retention
 // that a user chose.
-func (m *Machine) HistoryLimit(s *QueueSettings) uint64 {
+func (m *Machine) historyLimit(s *QueueSettings) uint64 {
 	if m.level >= levelLongRetention && s.RetentionAge > defaultRetentionAge {
 		return s.RetentionBytes
 	}
@@ -195,7 +195,7 @@ func (m *Machine) exceedsRetention(queue *queue) bool {
 
 	// A block that an unfinished batch holds is exempt from the limit on the count, and may exceed
 	// the limit on the size by bounds.heldBytes.
-	maxBytes := m.HistoryLimit(&queue.settings)
+	maxBytes := m.historyLimit(&queue.settings)
 	tooLarge := maxBytes != 0 && history.bytes > maxBytes
 	if history.oldestIsHeld() {
 		return tooLarge && history.bytes-maxBytes > m.bounds.heldBytes
@@ -324,14 +324,6 @@ func (x *recentIndex) freeze() {
 func (x *recentIndex) clearFrozen() {
 	clear(x.frozen)
 	clear(x.erasedFrozen)
-}
-
-// Erased reports whether a finished task was deleted by an entry that the state file does not
-// include yet.
-func (m *Machine) Erased(id ID) bool {
-	_, current := m.recent.erased[id]
-	_, frozen := m.recent.erasedFrozen[id]
-	return current || frozen
 }
 
 // sequenceRange is the half-open range [first, next) of history sequences.

@@ -27,7 +27,7 @@ func TestLongRetentionLiftsTheDefaultSize(t *testing.T) {
 			d.machine().TightenHistoryBytes(byDefault)
 			d.do(setRetention("q", c.settings))
 			d.finishMembers(0, 20, 256<<10)
-			same(t, "limit", d.machine().HistoryLimit(&c.settings), c.limit)
+			same(t, "limit", d.view().HistoryLimit(&c.settings), c.limit)
 			same(t, "everything is kept", d.queue("q").History.First == 1, c.limit == 0)
 
 			// An operator frees space with a short retention.

@@ -208,7 +208,7 @@ func (t *holdTable) next() (Time, bool) {
 // expire ends the holds that are due. It runs before the commands of every log entry, so its work
 // is bounded. If holds remain due, next reports them, and the leader proposes a Tick.
 func (t *holdTable) expire(m *Machine) {
-	if m.RewindingTime() {
+	if m.isRewinding() {
 		return // some ends may not have been corrected yet
 	}
 	for range m.bounds.transitions {

@@ -27,7 +27,7 @@ func (c *checker) holds() {
 	runningWithKey := map[*queue]int64{}
 	c.each(func(_ slot, rec *record) {
 		queue := m.queueOf(rec)
-		if _, held := m.HoldOn(rec.id); held && rec.state == Pending {
+		if _, held := m.View().HoldOn(rec.id); held && rec.state == Pending {
 			heldTasks[queue]++
 		}
 		if rec.state == Running && m.keysOf(rec).fairKey != "" {

@@ -36,7 +36,7 @@ func TestHeldTasksAreNoDemand(t *testing.T) {
 		{&task.HoldTasks{Queue: "q", Target: task.HoldTarget{Scope: task.HoldQueue}}, 15, 0},
 	} {
 		d.do(step.command)
-		got := []uint64{d.queue("q").Held, d.machine().Demand("q", nil, "").Runnable}
+		got := []uint64{d.queue("q").Held, d.view().Demand("q", nil, "").Runnable}
 		same(t, "held and runnable after "+show([]task.Command{step.command}), got, []uint64{step.held, step.runnable})
 	}
 }
@@ -77,7 +77,7 @@ func TestRewindTimeKeepsTheDurationOfHolds(t *testing.T) {
 	d.rewindTo(start)
 	d.reload()
 	for key, want := range map[string]task.Time{"before": start + 2*lead, "during": start + hour, "endless": 0} {
-		h, _ := d.machine().HoldOf("q", keyTarget(key))
+		h, _ := d.view().HoldOf("q", keyTarget(key))
 		same(t, "start and end of the hold "+key, []task.Time{h.SetAt, h.Until}, []task.Time{start, want})
 	}
 }
@@ -91,7 +91,7 @@ func TestControlsKeepAQueueFromEviction(t *testing.T) {
 	same(t, "a third queue during the hold", d.do(&task.SetQueueMode{Queue: "third"})[0].Code, task.TooManyQueues)
 	d.clock += second
 	d.do(&task.SetQueueMode{Queue: "third"})
-	same(t, "queues after the hold", d.machine().QueueNames(), []string{"limited", "third"})
+	same(t, "queues after the hold", d.view().QueueNames(), []string{"limited", "third"})
 }
 
 func TestHeldKindsAreBounded(t *testing.T) {
@@ -124,10 +124,10 @@ func TestManyControlledKeys(t *testing.T) {
 	d.clock += second
 	d.enqueue(2, task.NewTask{Queue: "q", FairKey: "free"})
 	m := d.machine()
-	same(t, "oldest task and demand", []any{d.queue("q").OldestAt, m.Demand("q", nil, "").Runnable}, []any{d.clock, 2})
-	busiest, approximate := m.BusiestKeys("q", nil, 2)
+	same(t, "oldest task and demand", []any{d.queue("q").OldestAt, m.View().Demand("q", nil, "").Runnable}, []any{d.clock, 2})
+	busiest, approximate := m.View().BusiestKeys("q", nil, 2)
 	same(t, "busiest key, and whether keys were passed over", []any{busiest[0].Key, approximate}, []any{"free", true})
-	for i, k := range m.LimitedKeys("q", name(keys-1000), 2000) {
+	for i, k := range m.View().LimitedKeys("q", name(keys-1000), 2000) {
 		same(t, "limited key", k.Key, name(keys-1000+i))
 	}
 	d.clock += hour

@@ -60,14 +60,14 @@ func idsAt(t Time) uint64 {
 	return uint64(t/second)*idsPerSecond + uint64(t%second)*idsPerSecond/uint64(second)
 }
 
-// Counters returns the machine's current counters.
-func (m *Machine) Counters() Counters {
+// currentCounters returns the machine's current counters.
+func (m *Machine) currentCounters() Counters {
 	return Counters{m.nextID, m.lastToken, m.lastSession, m.lastProducer}
 }
 
-// HasAssignedIDs reports whether the cluster has ever had a task, or anything else that takes its
+// hasAssignedIDs reports whether the cluster has ever had a task, or anything else that takes its
 // ID from the same counter.
-func (m *Machine) HasAssignedIDs() bool { return m.nextID > max(m.firstID, 1) || m.imports.count > 0 }
+func (m *Machine) hasAssignedIDs() bool { return m.nextID > max(m.firstID, 1) || m.imports.count > 0 }
 
 // AdvanceCounters skips task, session and producer IDs and tokens that another history of the
 // cluster may have issued. The code is Invalid if Spare is too large.
@@ -77,7 +77,7 @@ type AdvanceCounters struct {
 	// would move them.
 	Now Time
 	// Least has the minimum value of each counter. The task IDs that it skips do not count for
-	// HasAssignedIDs.
+	// hasAssignedIDs.
 	Least Counters
 }
 
@@ -97,11 +97,11 @@ func (c *AdvanceCounters) apply(m *Machine) Result {
 	if c.Spare > maxSpare || (hasLeast && m.level < LevelClockIDs) {
 		return Result{Code: Invalid}
 	}
-	m.raiseCounters(m.Counters().plus(c.Spare), c.Now)
+	m.raiseCounters(m.currentCounters().plus(c.Spare), c.Now)
 	if !hasLeast {
 		return Result{}
 	}
-	if !m.HasAssignedIDs() && c.Least.NextID > m.nextID {
+	if !m.hasAssignedIDs() && c.Least.NextID > m.nextID {
 		m.firstID = c.Least.NextID
 	}
 	m.raiseCounters(c.Least, 0)

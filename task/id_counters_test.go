@@ -66,11 +66,11 @@ func TestSkippedIDsDoNotCountAsAssigned(t *testing.T) {
 			d.do(&task.RaiseFeatureLevel{Level: task.LevelClockIDs})
 			d.do(&task.AdvanceCounters{Least: task.Counters{NextID: 1000}})
 			d.do(&task.AdvanceCounters{Least: task.Counters{NextID: 2000}})
-			same(t, "next ID", d.machine().Counters().NextID, task.ID(2000))
-			same(t, "assigned after two leaders", d.machine().HasAssignedIDs(), false)
+			same(t, "next ID", d.view().Counters().NextID, task.ID(2000))
+			same(t, "assigned after two leaders", d.view().HasAssignedIDs(), false)
 			d.do(use)
 			d.do(&task.AdvanceCounters{Least: task.Counters{NextID: 3000}})
-			same(t, "assigned after the task and a third leader", d.machine().HasAssignedIDs(), true)
+			same(t, "assigned after the task and a third leader", d.view().HasAssignedIDs(), true)
 		})
 	}
 }
@@ -80,6 +80,6 @@ func TestImportLeavesFencingTokensAlone(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelClockIDs})
 	id := task.ID(start/second) * idsPerSecond
-	d.do(d.machine().Reserve([]task.ImportedTask{{ID: id}}))
-	same(t, "counters", d.machine().Counters(), task.Counters{NextID: id + 1})
+	d.do(d.view().Reserve([]task.ImportedTask{{ID: id}}))
+	same(t, "counters", d.view().Counters(), task.Counters{NextID: id + 1})
 }

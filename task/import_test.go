@@ -10,7 +10,7 @@ import (
 // importOf returns an import whose proposer has just looked up the tasks and found none.
 func importOf(d *direct, tasks ...task.ImportedTask) *task.ImportTasks {
 	c := &task.ImportTasks{Tasks: tasks}
-	c.Next, c.Imports = d.machine().ImportMark()
+	c.Next, c.Imports = d.view().ImportMark()
 	return c
 }
 
@@ -51,13 +51,13 @@ func TestImportLimits(t *testing.T) {
 			t.Errorf("ID %d: %v, want %v", id, got, want)
 		}
 	}
-	if next, _ := d.machine().ImportMark(); next != 1 {
+	if next, _ := d.view().ImportMark(); next != 1 {
 		t.Errorf("the next ID is %d after refusals, want 1", next)
 	}
 	if got := d.do(importOf(d, pendingAgain(highest)))[0].Items[0].Code; got != task.OK {
 		t.Errorf("ID %d: %v, want %v", highest, got, task.OK)
 	}
-	if next, _ := d.machine().ImportMark(); next != highest+1 {
+	if next, _ := d.view().ImportMark(); next != highest+1 {
 		t.Errorf("the next ID is %d", next)
 	}
 }
@@ -85,7 +85,7 @@ func TestImportBetweenExistingIDs(t *testing.T) {
 			}
 		}
 	}
-	tasks, _ := d.machine().List(task.ListFilter{Limit: len(want) + 1, Scan: most})
+	tasks, _ := d.view().List(task.ListFilter{Limit: len(want) + 1, Scan: most})
 	if len(tasks) != len(want) {
 		t.Fatalf("%d tasks are listed, want %d", len(tasks), len(want))
 	}
@@ -93,7 +93,7 @@ func TestImportBetweenExistingIDs(t *testing.T) {
 		if !want[got.ID] || i > 0 && tasks[i-1].ID >= got.ID {
 			t.Fatalf("task %d is listed in place %d", got.ID, i)
 		}
-		if _, ok := d.machine().Task(got.ID); !ok {
+		if _, ok := d.view().Task(got.ID); !ok {
 			t.Fatalf("task %d isn't found", got.ID)
 		}
 	}
@@ -105,7 +105,7 @@ func TestCheckImportChangesNothing(t *testing.T) {
 	d.enqueue(1, task.NewTask{Queue: "q"})
 	c := importOf(d, pendingAgain(1), pendingAgain(2))
 	before := d.machine().Hash()
-	items := d.machine().CheckImport(c)
+	items := d.view().CheckImport(c)
 	if items[0].Code != task.TaskExists || items[1].Code != task.OK || d.machine().Hash() != before {
 		t.Errorf("%+v", items)
 	}

@@ -9,10 +9,10 @@ type Interceptor func(position int, c Command, execute func(Command) Result) Res
 // counted from 1, and the last task that the command changed. Either is 0 if there is none.
 func (m *Machine) Applying() (position int, lastChanged ID) { return m.position, m.lastChanged }
 
-// Footprint predicts how many IDs a command would assign, without executing it. exact reports that
+// predictIDs predicts how many IDs a command would assign, without executing it. exact reports that
 // the prediction is certain and that omitting the command cannot trigger or suppress the creation
 // of other tasks, such as batch callbacks.
-func (m *Machine) Footprint(c Command) (ids uint64, exact bool) {
+func (m *Machine) predictIDs(c Command) (ids uint64, exact bool) {
 	made := c.creates()
 	p, ok := Inner(c).(predictable)
 	return uint64(made.tasks + made.otherIDs), ok && p.isPredictable(m)
@@ -41,7 +41,7 @@ func (m *Machine) isIndependent(id ID) bool {
 // IDs as if it had been applied. It is meant for an Interceptor, and reports whether the command's
 // Footprint is exact.
 func (m *Machine) Skip(c Command) (exact bool) {
-	ids, exact := m.Footprint(c)
+	ids, exact := m.predictIDs(c)
 	m.nextID += ID(ids)
 	m.lastSession += c.creates().sessions
 	m.lastProducer += c.creates().producers

@@ -80,14 +80,6 @@ func (m *Machine) announceUnisolated() {
 	}
 }
 
-// KeptApart reports whether a session holds a task that the given pending task may not share a
-// worker with.
-func (m *Machine) KeptApart(id ID, session uint64) bool {
-	i := m.index.get(id)
-	s, ok := m.sessions.get(session)
-	return i != 0 && ok && !m.admitted(s).has(m.tasks.riskOf(m.tasks.at(i)))
-}
-
 // Quarantine describes a task that became a dead letter because it reached its limit on worker
 // deaths or lost leases.
 type Quarantine struct {

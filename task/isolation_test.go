@@ -103,7 +103,7 @@ func (r *crashRun) step(w *crashWorker) {
 		}
 		return l.ends == r.now
 	})
-	if free := 16 - len(w.running); free > 0 && r.machine().HasBacklog(w.session) {
+	if free := 16 - len(w.running); free > 0 && r.view().HasBacklog(w.session) {
 		for _, l := range r.do(&task.Lease{Session: w.session, Max: uint32(free)})[0].Leased {
 			w.running = append(w.running, crashLease{task.LeaseRef{ID: l.ID, Token: l.Token}, r.now + r.work[l.ID].takes})
 		}

@@ -70,18 +70,6 @@ func (m *Machine) liveChild(parent *record, entry entry) *record {
 	return child
 }
 
-// LastPendingChild returns the newest child of a live task that is waiting for a worker, or 0.
-func (m *Machine) LastPendingChild(id ID) (child ID) {
-	if slot := m.index.get(id); slot != 0 {
-		for _, entry := range m.journalOf(m.tasks.at(slot)).all() {
-			if m.LiveState(entry.child()) == Pending {
-				child = entry.child()
-			}
-		}
-	}
-	return child
-}
-
 // youngerThan reports whether r was enqueued after other. The IDs break a tie.
 func (r *record) youngerThan(other *record) bool {
 	if r.enqueued != other.enqueued {
@@ -214,9 +202,6 @@ func (m *Machine) abandon(parent *record, entry entry) {
 		m.abandoned = append(m.abandoned, child.id)
 	}
 }
-
-// Abandoned returns the children that the next Tick cancels.
-func (m *Machine) Abandoned() []ID { return append([]ID(nil), m.abandoned...) }
 
 // abandonChildren propagates the cancellation of a task.
 func (m *Machine) abandonChildren(rec *record) {

@@ -68,7 +68,7 @@ func TestDeathsMatchTheModel(t *testing.T) {
 			}
 			s.apply(&task.ExpireSessions{Term: 1, Sessions: []task.Expiry{expiry}})
 			m.endLease(expiry.Started != nil)
-			v, _ := s.machine().Task(id)
+			v, _ := s.view().Task(id)
 			same(t, fmt.Sprintf("deaths and lost leases with seed %d after lease %d", seed, lease),
 				[]int{int(v.WorkerDeaths), int(v.LostLeases)}, []int{m.deaths, m.lost})
 			s.pass(second)

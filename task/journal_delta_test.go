@@ -19,7 +19,7 @@ type journalCopy struct {
 
 // update reads the changes in pages of the given size, and returns how many entries it read.
 func (c *journalCopy) update(m *task.Machine, id task.ID, pageBytes int) (read int) {
-	page := m.JournalChanges(id, c.version, 0, pageBytes)
+	page := m.View().JournalChanges(id, c.version, 0, pageBytes)
 	next := journalCopy{page.Version, map[uint32]task.JournalEntry{}}
 	for number, e := range c.entries {
 		if slices.ContainsFunc(page.Unchanged, func(r task.NumberRange) bool { return r.First <= number && number <= r.Last }) {
@@ -34,7 +34,7 @@ func (c *journalCopy) update(m *task.Machine, id task.ID, pageBytes int) (read i
 			*c = next
 			return read
 		}
-		page = m.JournalChanges(id, c.version, page.Entries[len(page.Entries)-1].Number, pageBytes)
+		page = m.View().JournalChanges(id, c.version, page.Entries[len(page.Entries)-1].Number, pageBytes)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestMalformedJournalVersionOmitsNothing(t *testing.T) {
 	for size := range 500 {
 		version := make([]byte, size)
 		_, _ = random.Read(version)
-		same(t, fmt.Sprintf("entries since %x", version), len(s.machine().JournalChanges(l.ID, version, 0, 1<<20).Entries), 5)
+		same(t, fmt.Sprintf("entries since %x", version), len(s.view().JournalChanges(l.ID, version, 0, 1<<20).Entries), 5)
 	}
 }
 

@@ -133,16 +133,6 @@ func (j journal) ofChild(id ID) (last int) {
 	return last
 }
 
-// HasChild reports whether the journal of a live task has an entry for a child.
-func (m *Machine) HasChild(parent, child ID) bool {
-	slot := m.index.get(parent)
-	if slot == 0 || child == 0 {
-		return false
-	}
-	journal := m.journalOf(m.tasks.at(slot))
-	return journal.ofChild(child) != 0
-}
-
 // IsPendingChild reports whether the entry is a child whose outcome is not recorded.
 func (e *JournalEntry) IsPendingChild() bool {
 	return e.Kind == EntryChild && e.State == EntryPending && e.Child != 0

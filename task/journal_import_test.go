@@ -26,7 +26,7 @@ func (s *stepping) importTask(id task.ID, t task.NewTask, state task.State) task
 	if state == task.DeadLetter {
 		c.Tasks[0].Reason = task.ReasonExpired
 	}
-	c.Next, c.Imports = s.machine().ImportMark()
+	c.Next, c.Imports = s.view().ImportMark()
 	r := s.apply(c)
 	if r.Code != task.OK {
 		return r.Code
@@ -37,7 +37,7 @@ func (s *stepping) importTask(id task.ID, t task.NewTask, state task.State) task
 // expectingParent returns a machine with an imported parent that waits for its missing child.
 func expectingParent(t *testing.T) *stepping {
 	s := newStepping(t)
-	same(t, "import", s.importParent(s.machine().Now()+task.ChildImportWait), task.OK)
+	same(t, "import", s.importParent(s.view().Now()+task.ChildImportWait), task.OK)
 	s.suspend(s.next(), false)
 	s.pass(task.ChildImportWait - second)
 	s.is(importedParent, "blocked waiting_for_children")
@@ -67,7 +67,7 @@ func TestImportedDeadChildResumesItsParent(t *testing.T) {
 
 func TestChildThatIsCancelledBeforeItsImport(t *testing.T) {
 	s := newStepping(t)
-	s.importParent(s.machine().Now() + task.ChildImportWait)
+	s.importParent(s.view().Now() + task.ChildImportWait)
 	s.write(s.next(), task.JournalWrite{Cancel: []uint32{1}})
 	s.importChild(task.Pending)
 	s.pass(0)

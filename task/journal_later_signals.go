@@ -65,18 +65,3 @@ func (j journal) discardedBy(c *Rewind) []uint32 {
 	races := j.numbers(func(e entry) bool { return slices.ContainsFunc(e.candidates(), isDiscarded) })
 	return union(signals, races)
 }
-
-// LaterSignals returns the later signals of a rewind of a live task to name, without values.
-func (m *Machine) LaterSignals(id ID, name string) []JournalEntry {
-	slot := m.index.get(id)
-	if slot == 0 {
-		return nil
-	}
-	journal := m.journalOf(m.tasks.at(slot))
-	return journal.views(journal.laterSignals(name))
-}
-
-// LaterSignals is like Machine.LaterSignals for a task from DecodeFinished.
-func (t *Task) LaterSignals(name string) []JournalEntry {
-	return t.journal.views(t.journal.laterSignals(name))
-}

@@ -35,7 +35,7 @@ func (m *ruleModel) step(c task.Command, may func(id task.ID, e *task.JournalEnt
 	}
 	before := m.journals
 	m.journals = map[task.ID][]task.JournalEntry{}
-	tasks, _ := machine.List(task.ListFilter{Limit: 1000, Scan: 1000})
+	tasks, _ := machine.View().List(task.ListFilter{Limit: 1000, Scan: 1000})
 	for i := range tasks {
 		id := tasks[i].ID
 		m.journals[id] = m.group.replicas[0].journal(m.t, id)
@@ -128,7 +128,7 @@ func (m *ruleModel) checkCandidates(id task.ID, before []task.JournalEntry, old,
 		return e.Kind == task.EntryRace && entryNumbered(before, e.Number) == nil
 	})
 	want := slices.Clone(old.Candidates)
-	if addsRace && old.Keep && old.State == task.EntryDone && m.group.replicas[0].machine.FeatureLevel() >= 14 {
+	if addsRace && old.Keep && old.State == task.EntryDone && m.group.replicas[0].machine.View().FeatureLevel() >= 14 {
 		want = slices.DeleteFunc(want, func(number uint32) bool {
 			isListedLater := slices.ContainsFunc(journal, func(e task.JournalEntry) bool {
 				return e.Number > old.Number && slices.Contains(e.Candidates, number)
@@ -156,7 +156,7 @@ func (m *ruleModel) checkMessages(id task.ID) {
 func (m *ruleModel) oneIn(n int) bool { return m.random.IntN(n) == 0 }
 
 func (m *ruleModel) repairs() bool {
-	return m.group.replicas[0].machine.FeatureLevel() >= task.LevelStepRepairs
+	return m.group.replicas[0].machine.View().FeatureLevel() >= task.LevelStepRepairs
 }
 
 func (m *ruleModel) liveTask() task.ID {
@@ -205,10 +205,10 @@ func (m *ruleModel) randomWrite() task.JournalWrite {
 		if w.Interrupt = m.oneIn(5); !w.Interrupt && m.oneIn(2) {
 			w.Failed, w.Value, w.Detail, w.Reopen = true, []byte("no"), m.value(), task.Reopen(m.random.IntN(3))
 		}
-		if m.group.replicas[0].machine.FeatureLevel() >= task.LevelRun {
+		if m.group.replicas[0].machine.View().FeatureLevel() >= task.LevelRun {
 			w.Run, w.Stopped = (w.Interrupt || w.Failed) && m.oneIn(2), w.Interrupt && m.oneIn(2)
 		}
-		if w.Failed && m.group.replicas[0].machine.FeatureLevel() >= task.LevelStepAttempts {
+		if w.Failed && m.group.replicas[0].machine.View().FeatureLevel() >= task.LevelStepAttempts {
 			w.Attempt = m.random.Uint32N(3)
 		}
 	case task.EntryCheckpoint:
@@ -232,7 +232,7 @@ func (m *ruleModel) randomWrite() task.JournalWrite {
 		w.Cancel = append(m.someEntries(l.ID, 1), w.Forget[:len(w.Forget)/2]...)
 	}
 	hasValue := w.Kind == task.EntryCheckpoint || w.Kind == task.EntryStep && !w.Failed && !w.Interrupt
-	if hasValue && m.group.replicas[0].machine.FeatureLevel() >= task.LevelValueTypes && m.oneIn(2) {
+	if hasValue && m.group.replicas[0].machine.View().FeatureLevel() >= task.LevelValueTypes && m.oneIn(2) {
 		w.TypesLen = 1 + m.random.Uint32N(200)
 		w.Value = append([]byte("1"), bytes.Repeat([]byte(typesByte), int(w.TypesLen))...)
 	}
@@ -258,7 +258,7 @@ func mayInterrupt(_ task.ID, e *task.JournalEntry) bool {
 
 // interrupting returns mayInterrupt for the tasks that are being cancelled.
 func (m *ruleModel) interrupting(id task.ID, e *task.JournalEntry) bool {
-	t, _ := m.group.replicas[0].machine.Task(id)
+	t, _ := m.group.replicas[0].machine.View().Task(id)
 	return t.Cancellation.Delivered != 0 && mayInterrupt(id, e)
 }
 
@@ -269,7 +269,7 @@ func (m *ruleModel) finish() {
 		task.OutcomeFail, task.OutcomeFailPermanent,
 	}
 	o := task.Outcome{ID: l.ID, Token: l.Token, Kind: kinds[m.random.IntN(len(kinds))], Data: []byte("."), Await: m.someEntries(l.ID, 2)}
-	o.UsedSteps = m.group.replicas[0].machine.FeatureLevel() >= task.LevelKnownSteps && m.oneIn(2)
+	o.UsedSteps = m.group.replicas[0].machine.View().FeatureLevel() >= task.LevelKnownSteps && m.oneIn(2)
 	if m.repairs() && m.oneIn(2) {
 		o.MissedSteps = []string{m.name(), m.name()}
 	}
@@ -308,8 +308,8 @@ func (m *ruleModel) repair() {
 func (m *ruleModel) rewind(id task.ID) {
 	machine := m.group.replicas[0].machine
 	c := &task.Rewind{ID: id, Name: m.name(), Only: m.oneIn(2)}
-	c.Child.ID = machine.FailedChild(c)
-	if machine.FeatureLevel() >= task.LevelLaterSignals {
+	c.Child.ID = machine.View().FailedChild(c)
+	if machine.View().FeatureLevel() >= task.LevelLaterSignals {
 		c.Signals = task.SignalRule(m.random.IntN(3))
 	}
 
@@ -385,7 +385,7 @@ func (m *ruleModel) settle() {
 	m.group.clock += task.Duration(m.random.IntN(3)) * second
 	for due := true; due; {
 		m.step(&task.Tick{}, m.interrupting)
-		at, ok := m.group.replicas[0].machine.NextTimer()
+		at, ok := m.group.replicas[0].machine.View().NextTimer()
 		due = ok && at <= m.now()
 	}
 }

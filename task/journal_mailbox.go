@@ -3,7 +3,6 @@ package task
 import (
 	"encoding/binary"
 	"math"
-	"slices"
 	"strconv"
 )
 
@@ -107,16 +106,6 @@ func (e entry) isUnreceived() bool {
 	return e.kind() == EntryMessage || (e.isReceived() && e.position() == 0)
 }
 
-// unreceived returns the number of signals and messages that the handler has not reached.
-func (j journal) unreceived() (count uint32) {
-	for _, e := range j.all() {
-		if e.isUnreceived() {
-			count++
-		}
-	}
-	return count
-}
-
 // noteTold records that the worker has been told of a message, because the result of its write
 // includes the entry that holds the message. The result of a decided race includes the message of
 // its winner.
@@ -133,18 +122,6 @@ func (j journal) noteTold(written entry) {
 	if envelope := told.envelope(); envelope != nil && told.state() == EntryDone {
 		envelope[envelopeFlags] |= envelopeTold
 	}
-}
-
-// awaitedMailboxes returns the sorted names of the signals and mailboxes that a suspended task
-// waits for.
-func (j journal) awaitedMailboxes() (names []string) {
-	for e := range j.watched() {
-		if e.kind() == EntrySignal {
-			names = append(names, string(e.mailbox()))
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
 }
 
 // mailboxView is the result of one scan for a mailbox. Offsets are 0 if there is no such entry.

@@ -67,7 +67,7 @@ func expire(e *task.JournalEntry, now task.Time) {
 	}
 }
 
-func (m *journalModel) now() task.Time { return m.group.replicas[0].machine.Now() }
+func (m *journalModel) now() task.Time { return m.group.replicas[0].machine.View().Now() }
 
 // apply applies a command on all replicas, which then checkpoint or restart at random.
 func (m *journalModel) apply(c task.Command) (result task.Result) {
@@ -307,7 +307,7 @@ func (m *journalModel) settle() {
 	m.group.clock += task.Duration(m.random.IntN(3)) * second
 	for due := true; due; {
 		m.apply(&task.Tick{})
-		at, ok := m.group.replicas[0].machine.NextTimer()
+		at, ok := m.group.replicas[0].machine.View().NextTimer()
 		due = ok && at <= m.now()
 	}
 	for len(m.orphans) > 0 {
@@ -318,7 +318,7 @@ func (m *journalModel) settle() {
 		}
 	}
 	for id, j := range m.tasks {
-		v, _ := m.group.replicas[0].machine.Task(id)
+		v, _ := m.group.replicas[0].machine.View().Task(id)
 		same(m.t, fmt.Sprint("suspension of task ", id), v.Reason.Suspended(), j.waits())
 		m.observed[v.Reason.String()]++
 	}
@@ -331,7 +331,7 @@ func (m *journalModel) compare() {
 	for _, r := range m.group.replicas {
 		same(m.t, "invariants", r.machine.Check(3), []task.Problem(nil))
 		same(m.t, "hash", r.machine.Hash(), m.group.replicas[0].machine.Hash())
-		same(m.t, "live tasks", r.machine.LiveTasks(), len(m.tasks))
+		same(m.t, "live tasks", r.machine.View().LiveTasks(), len(m.tasks))
 		for id, j := range m.tasks {
 			var got, want []string
 			for _, e := range r.journal(m.t, id) {

@@ -44,7 +44,7 @@ func TestRacesThatKeepTheirLosers(t *testing.T) {
 		same(t, "candidates in the result of "+race.Name, len(result.Notes[i].Candidates), 1)
 		same(t, "winner of "+race.Name, result.Notes[i].Candidates[0].Name, fmt.Sprint("page/", i))
 	}
-	page, _ := s.machine().Journal(l.ID, 0, 1<<30)
+	page, _ := s.view().Journal(l.ID, 0, 1<<30)
 	same(t, "entries", len(page.Entries), 2*count)
 	for i, race := range page.Entries[count:] {
 		same(t, "candidates of "+race.Name, race.Candidates, numbers[i:i+1])

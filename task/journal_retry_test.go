@@ -54,7 +54,7 @@ func TestRewindCancelsDeadDescendants(t *testing.T) {
 	}
 	s.apply(&task.Rewind{ID: root.ID, Name: "parcel"})
 	s.pass(0)
-	same(t, "live tasks", s.machine().LiveTasks(), 1)
+	same(t, "live tasks", s.view().LiveTasks(), 1)
 }
 
 func TestRetryReopensOnlyTheLastStepFailure(t *testing.T) {
@@ -66,7 +66,7 @@ func TestRetryReopensOnlyTheLastStepFailure(t *testing.T) {
 	// Removing the compensation does not make the first failure unhandled.
 	for range 2 {
 		s.finish(l, task.OutcomeFailPermanent, "no")
-		standing, total := s.machine().StandingFailures(l.ID, 5)
+		standing, total := s.view().StandingFailures(l.ID, 5)
 		same(t, "standing failures", total, 1)
 		same(t, "standing failure", standing[0].Name, "ship")
 		s.apply(&task.Retry{IDs: []task.ID{l.ID}})

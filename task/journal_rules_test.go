@@ -92,7 +92,7 @@ func TestRepairStopsATaskThatWouldRepeatAStep(t *testing.T) {
 		same(t, "restart", s.replicas[0].restart(), nil)
 		s.checkInvariants()
 		s.is(l.ID, "dead_letter failed")
-		v, _ := s.machine().Task(l.ID)
+		v, _ := s.view().Task(l.ID)
 		same(t, "error", v.Errors[len(v.Errors)-1].Message,
 			`a repair of the state file removed journal entry "pay", whose value was lost: a retry repeats it`)
 	}

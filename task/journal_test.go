@@ -83,7 +83,7 @@ func (s *stepping) signal(id task.ID, name, payload string) task.Code {
 
 func (s *stepping) is(id task.ID, want string) {
 	s.t.Helper()
-	v, _ := s.machine().Task(id)
+	v, _ := s.view().Task(id)
 	same(s.t, fmt.Sprint("task ", id), fmt.Sprint(v.State, " ", v.Reason), want)
 }
 
@@ -101,7 +101,7 @@ func (s *stepping) journal(id task.ID, want ...string) {
 // journal returns all entries of a live task with their values.
 func (r *replica) journal(t *testing.T, id task.ID) []task.JournalEntry {
 	t.Helper()
-	page, _ := r.machine.Journal(id, 0, 1<<30)
+	page, _ := r.machine.View().Journal(id, 0, 1<<30)
 	for i := range page.Entries {
 		if e := &page.Entries[i]; e.OnDisk {
 			if err := e.SetValue(r.disk.records[task.KindJournalValue][string(e.ValueKey(id))]); err != nil {
@@ -165,7 +165,7 @@ func TestCheckpointKeepsLoopsWithinTheLimit(t *testing.T) {
 		s.write(l, stepWrite(fmt.Sprint(i), ""))
 	}
 	_, code = s.try(l, childWrite("one too many"))
-	same(t, "too many entries", []any{code, s.machine().LiveTasks()}, []any{task.JournalFull, 1})
+	same(t, "too many entries", []any{code, s.view().LiveTasks()}, []any{task.JournalFull, 1})
 }
 
 // TestSaveNumberBelongsToTheStoredValue also restarts the replica after each write.
@@ -258,7 +258,7 @@ func TestSuspendedTaskHoldsNothing(t *testing.T) {
 	l := s.begin(task.NewTask{MaxAttempts: 1, Timeout: second, TTL: second, SingletonKey: "k"})
 	s.suspend(l, false, s.write(l, sleepWrite("nap", hour)).Number)
 	s.is(l.ID, "scheduled sleeping")
-	same(t, "demand", s.machine().Demand("q", nil, ""), task.Demand{})
+	same(t, "demand", s.view().Demand("q", nil, ""), task.Demand{})
 	s.finish(s.begin(task.NewTask{SingletonKey: "k"}), task.OutcomeComplete, "")
 	s.pass(hour - second)
 	s.is(l.ID, "scheduled sleeping")
@@ -278,7 +278,7 @@ func TestSuspendedTaskKeepsOrderedAndUniqueKeys(t *testing.T) {
 	same(t, "leases while it waits", len(s.apply(&task.Lease{Session: s.worker, Max: 2}).Leased), 0)
 	s.signal(l.ID, "go", "")
 	l = s.next()
-	v, _ := s.machine().Task(l.ID)
+	v, _ := s.view().Task(l.ID)
 	same(t, "payload after a debounce", v.PayloadLen, len("first"))
 	s.finish(l, task.OutcomeComplete, "")
 	same(t, "next of the key", s.next().ID, later)
@@ -293,14 +293,14 @@ func TestSuspendedTaskIsUnfinishedForOthers(t *testing.T) {
 	s.is(l.ID+1, "blocked ")
 	s.apply(&task.CancelWorkflow{ID: l.ID})
 	s.pass(second)
-	same(t, "live tasks", s.machine().LiveTasks(), 0)
+	same(t, "live tasks", s.view().LiveTasks(), 0)
 
 	s.put(task.SchedulePolicy{Overlap: task.OverlapSkip}, task.NewTask{Queue: "q"})
 	s.fire()
 	l = s.next()
 	s.suspend(l, false, s.write(l, waitWrite("go", 0)).Number)
 	s.fire()
-	same(t, "live tasks after an overlapping tick", s.machine().LiveTasks(), 1)
+	same(t, "live tasks after an overlapping tick", s.view().LiveTasks(), 1)
 }
 
 func TestOperatorsAndSleepingTasks(t *testing.T) {
@@ -322,7 +322,7 @@ func TestChildren(t *testing.T) {
 	l := s.begin(task.NewTask{})
 	a, b, c := s.write(l, childWrite("a")), s.write(l, childWrite("b")), s.write(l, childWrite("c"))
 	again, code := s.try(l, childWrite("a"))
-	same(t, "spawned again", []any{code, again.Child, s.machine().LiveTasks()}, []any{task.Existing, a.Child, 4})
+	same(t, "spawned again", []any{code, again.Child, s.view().LiveTasks()}, []any{task.Existing, a.Child, 4})
 	s.finish(s.next(), task.OutcomeComplete, "while the parent runs")
 	s.suspend(l, false, a.Number, b.Number, c.Number)
 	s.is(l.ID, "blocked waiting_for_children")
@@ -348,7 +348,7 @@ func TestCancellationReachesGrandchildren(t *testing.T) {
 	s.is(child.ID, "cancelled parent_cancelled")
 	s.reload()
 	s.pass(0)
-	same(t, "live tasks", s.machine().LiveTasks(), 0)
+	same(t, "live tasks", s.view().LiveTasks(), 0)
 }
 
 func TestRetryReopensOnlyUnhandledFailures(t *testing.T) {
@@ -395,7 +395,7 @@ func TestRewind(t *testing.T) {
 	s.pass(0)
 	s.is(l.ID, "pending ")
 	s.journal(l.ID, "a done 1", "approved done yes")
-	same(t, "child", s.machine().LiveState(child), task.None)
+	same(t, "child", s.view().LiveState(child), task.None)
 	same(t, "values on disk", len(s.replicas[0].disk.records[task.KindJournalValue]), 0)
 }
 
@@ -506,8 +506,8 @@ func TestTenThousandChildren(t *testing.T) {
 	for _, e := range entries {
 		same(t, "result", string(e.Value), e.Child.String())
 	}
-	first, _ := s.machine().Journal(parent, 0, 1000)
-	rest, _ := s.machine().Journal(parent, first.Entries[len(first.Entries)-1].Number, 1<<30)
+	first, _ := s.view().Journal(parent, 0, 1000)
+	rest, _ := s.view().Journal(parent, first.Entries[len(first.Entries)-1].Number, 1<<30)
 	same(t, "pages", []any{first.More, rest.More, len(first.Entries) + len(rest.Entries)}, []any{true, false, n})
 }
 
@@ -590,7 +590,7 @@ func TestUnexpectedSignals(t *testing.T) {
 	s.pass(second)
 	s.signal(l.ID, "payment", "")
 	s.signal(l.ID, "approve", "")
-	same(t, "names", s.machine().UnexpectedSignals(l.ID, 5), []string{"approve"})
+	same(t, "names", s.view().UnexpectedSignals(l.ID, 5), []string{"approve"})
 }
 
 func TestIterationResetsFailuresInTheSummaryIndex(t *testing.T) {
@@ -630,8 +630,8 @@ func TestDormantTasksKeepNothingCached(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		v, _ := r.machine.Task(id)
-		page, _ := r.machine.Journal(id, 0, 1<<30)
+		v, _ := r.machine.View().Task(id)
+		page, _ := r.machine.View().Journal(id, 0, 1<<30)
 		same(t, name+": payload and value are cached", [2]bool{!v.PayloadOnDisk, !page.Entries[0].OnDisk}, [2]bool{test.cached, test.cached})
 		r.journal(t, id)
 		s.checkInvariants()

@@ -1,161 +1,16 @@
 package task
 
-import (
-	"encoding/binary"
-	"math"
-	"slices"
-)
+import "slices"
 
-// This file is the read API of journals, which record the durable steps of a task. A stored journal
-// is a sequence of bytes that any change can move (journal.go), so readers get copies: a
-// JournalEntry for each entry, in pages of limited size.
-//
-// Copying an entry has two steps. journal.view copies everything but the value, which is enough to
-// tell whether the entry fits in a page. Machine.copyValue then adds the value if it is in memory.
-// The machine does no I/O, so a value that is only in the state file is marked OnDisk, and the
-// caller reads it.
-//
-// A value is inline if it is in the journal's own bytes, and external if it is stored separately.
-// An entry's extension has the data that only some kinds of entry need.
-
-const (
-	// JournalPageBytes is the size of the first page of a journal, which comes with a lease or a
-	// task.
-	JournalPageBytes = 256 << 10
-	// maxJournalPage is the size of a page that holds any journal.
-	maxJournalPage = math.MaxInt
-
-	// entryOverhead approximates the size of an entry in a response, without its name and value.
-	entryOverhead = 96
-	// iterationOverhead approximates the size of an Iteration in a response, without its prefix.
-	iterationOverhead = 16
-)
-
-// JournalEntry is a copy of one entry of a journal.
-type JournalEntry struct {
-	Number     uint32
-	Position   uint32 // order in which the handler reached the entry; 0 for a signal not yet reached
-	Kind       EntryKind
-	State      EntryState
-	Name       string
-	Value      []byte // for a failed entry, the error text and then its detail
-	ValueLen   uint32 // the size of the value, even if Value is nil
-	Omitted    bool   // Value is nil, and the journal does not have it
-	OnDisk     bool   // Value is nil: read it from the state file and call SetValue
-	Awaited    bool   // the task is suspended and waits for the entry
-	StartedAt  Time
-	FinishedAt Time
-	Deadline   Time   // of a sleep, a wait, or a pending child that has not been imported yet
-	Child      ID     // set only for a child entry
-	Revision   uint64 // set only for a checkpoint
-
-	// The remaining fields require at least LevelStepRules. These describe a failure; see
-	// journal_failure.go.
-	DetailLen   uint32 // the size of the detail at the end of a failed step's Value
-	Provisional bool   // a retry may undo the failure
-	ByOperator  bool   // only an operator's retry may undo a step's provisional failure
-	Reopened    bool   // a retry wants the step to run again, unless later entries depend on it
-	Confirmed   bool   // the failure stands; an older worker's step is neither this nor Provisional
-
-	Interrupted bool // a graceful cancellation was delivered here
-
-	// These describe a signal or message; see journal_mailbox.go.
-	Mailbox string // of a signal, if that is not its name
-	Digest  uint64 // of a message's ID
-	Starts  bool   // the message was sent with Signal.Start
-
-	// These describe a race; see journal_race.go.
-	Candidates []uint32 // the numbers of the entries that take part
-	Keep       bool     // the race does not cancel its losers
-
-	// These require later levels.
-	Run        bool   // the failure was written with JournalWrite.Run; requires LevelRun
-	Attempt    uint32 // as in JournalWrite; requires LevelStepAttempts
-	PlainSleep bool   // as in JournalWrite; requires LevelStepRepairs
-	Supplied   bool   // the result came from CompleteStep; requires LevelStepRepairs
-	SaveNumber uint64 // as in JournalWrite; requires LevelStepRepairs
-	TypesLen   uint32 // as in JournalWrite; requires levelValueTypes
-
-	sum    uint32 // checksum of the value, if OnDisk is set
-	origin uint32 // the number in the value's key, if that is not Number
-}
-
-// Size approximates the size of the entry in a response, with its value.
-func (e *JournalEntry) Size() int {
-	size := entryOverhead + len(e.Name) + len(e.Mailbox)
-	size += len(e.Candidates) * binary.MaxVarintLen32
-	if e.Omitted {
-		return size
-	}
-	return size + max(int(e.ValueLen), len(e.Value))
-}
-
-// SplitValue divides Value into the value itself and its types, which are nil if it has none.
-func (e *JournalEntry) SplitValue() (value, types []byte) {
-	if e.TypesLen == 0 || len(e.Value) == 0 {
-		return e.Value, nil
-	}
-	at := len(e.Value) - int(e.TypesLen)
-	return e.Value[:at:at], e.Value[at:]
-}
-
-// ref returns the field entryRef of the stored entry, whose meaning depends on the kind.
-func (e *JournalEntry) ref() uint64 {
-	switch e.Kind {
-	case EntrySleep, EntrySignal:
-		return uint64(max(e.Deadline, 0))
-	case EntryChild:
-		return uint64(e.Child)
-	case EntryRace:
-		return uint64(b2i(e.Keep))
-	}
-	if ref := failureRef(e.DetailLen, e.Run, e.Attempt); ref != 0 {
-		return ref
-	}
-	return e.Revision
-}
-
-// JournalPage is a run of entries of one journal, by ascending number.
-type JournalPage struct {
-	Entries []JournalEntry
-	More    bool   // further entries follow
-	Total   uint32 // entries in the whole journal
-	Bytes   int    // approximate size of the whole journal in a response
-
-	Iterations []Iteration // least recently used first
-	Digests    []uint64    // of recent message IDs; only in the first page, and not for workers
-}
-
-// Size approximates the size of the page in a response.
-func (p *JournalPage) Size() (size int) {
-	for i := range p.Entries {
-		size += p.Entries[i].Size()
-	}
-	for _, iteration := range p.Iterations {
-		size += iterationOverhead + len(iteration.Prefix)
-	}
-	return size
-}
+// This file is the read API of journals, which record the durable steps of a task. Readers get the
+// same copies as workers do (journal_page.go). journal_retry_view.go predicts the effects of retries
+// and repairs, and journal_delta_view.go finds what has changed since a worker's last read.
 
 // addState adds what the task's stepState has to the page of the entries after a number.
 func (p *JournalPage) addState(steps stepState, after uint32) {
 	p.Iterations = steps.iterations.list()
 	if after == 0 { // the first page
 		p.Digests = steps.digests.list()
-	}
-}
-
-// summary returns a page that has the journal's totals but no entries.
-func (j journal) summary() JournalPage {
-	total := j.get(journalCount)
-	if total == 0 {
-		return JournalPage{}
-	}
-	valueBytes := int(j.get(journalValueBytes))
-	return JournalPage{
-		Total: total,
-		More:  true,
-		Bytes: len(j) + valueBytes + int(total)*entryOverhead,
 	}
 }
 
@@ -166,186 +21,49 @@ func (j journal) page(after uint32, budget int, fill func(*JournalEntry, entry))
 	return j.pageWithout(skipNone, after, budget, fill)
 }
 
-// pageWithout is like page, but omits the entries for which skip returns true. It calls skip by
-// ascending number.
-func (j journal) pageWithout(
-	skip func(entry) bool, after uint32, budget int, fill func(*JournalEntry, entry),
-) JournalPage {
-	page := j.summary()
-	page.More = false
-	for _, e := range j.all() {
-		if e.number() <= after || skip(e) {
-			continue
-		}
-
-		out := j.view(e)
-		budget -= out.Size()
-		if budget < 0 {
-			page.More = true
-			break
-		}
-		fill(&out, e)
-		page.Entries = append(page.Entries, out)
-	}
-	return page
-}
-
-// view copies an entry without its value.
-func (j journal) view(e entry) JournalEntry {
-	out := JournalEntry{
-		Number:      e.number(),
-		Position:    e.position(),
-		Kind:        e.kind(),
-		State:       e.state(),
-		Name:        string(e.name()),
-		ValueLen:    uint32(e.valueLen()),
-		Omitted:     e.has(entryOmitted),
-		Awaited:     e.has(entryAwaited),
-		StartedAt:   e.started(),
-		Deadline:    e.deadline(),
-		Child:       e.child(),
-		Interrupted: e.mark() == markInterrupted,
-		Supplied:    e.mark() == markSupplied,
-	}
-	if e.state() != EntryPending { // a pending child stores its deadline as its end time
-		out.FinishedAt = e.ended()
-	}
-	if e.kind() == EntryCheckpoint {
-		out.Revision = e.ref()
-		out.SaveNumber = e.saveNumber()
-	}
-	if e.failed() {
-		out.copyFailure(e, j.provisional(e))
-	}
-	if e.has(entryExtended) {
-		out.copyExtension(e)
-	}
-	return out
-}
-
-// copyFailure sets the fields that describe a failed or timed-out entry.
-func (e *JournalEntry) copyFailure(stored entry, provisional bool) {
-	e.DetailLen = uint32(stored.detailLen())
-	e.Run = stored.failedInRun()
-	e.Attempt = stored.attempt()
-
-	e.Provisional = provisional
-	if provisional {
-		e.ByOperator = stored.mark() == markByOperator
-		e.Reopened = stored.kind() == EntryStep && stored.has(entryReopened)
-	} else {
-		e.Confirmed = !stored.isUnmarkedStep()
-	}
-}
-
-// copyExtension sets the fields that only an entry with an extension has.
-func (e *JournalEntry) copyExtension(stored entry) {
-	e.PlainSleep = stored.kind() == EntrySleep // a sleep has no other extension
-	e.TypesLen = stored.typesLen()
-
-	e.Candidates = stored.candidates()
-	e.Keep = stored.keepsLosers()
-
-	e.Digest = stored.digest()
-	e.Starts = stored.envelopeHas(envelopeStarts)
-	e.origin = stored.origin()
-	if stored.hasMailbox() {
-		e.Mailbox = string(stored.mailbox())
-	}
-}
-
-// copyValue adds the value to an entry of a live task, from the cache if it is external. It also
-// clears the fields that the cluster's feature level does not have yet.
-func (m *Machine) copyValue(out *JournalEntry, id ID, stored entry) {
-	if m.level < LevelStepRules {
-		out.Provisional = false
-		out.Confirmed = false
-	}
-
-	if stored.has(entryExternal) {
-		key := valueKey{task: id, number: stored.origin()}
-		out.fill(stored, m.cachedValue(key))
-	} else {
-		out.fill(stored, stored.inlineValue())
-	}
-}
-
-// fill sets e.Value to a copy of value. If value is empty and the stored entry's value is external,
-// it sets e.OnDisk instead.
-func (e *JournalEntry) fill(stored entry, value []byte) {
-	if len(value) > 0 {
-		e.Value = slices.Clone(value)
-	} else if stored.has(entryExternal) {
-		e.OnDisk = true
-		e.sum = stored.valueSum()
-	}
-}
-
 // Journal returns a live task's entries whose numbers are greater than after, as many as fit in
 // budget bytes. It returns false if the task is not live.
-func (m *Machine) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
-	slot := m.index.get(id)
+func (v View) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
+	slot := v.m.index.get(id)
 	if slot == 0 {
 		return JournalPage{}, false
 	}
-	return m.journalPage(m.tasks.at(slot), after, budget), true
+	return v.journalPage(v.m.tasks.at(slot), after, budget), true
 }
 
 // journalPage implements Journal.
-func (m *Machine) journalPage(rec *record, after uint32, budget int) JournalPage {
-	fill := func(out *JournalEntry, e entry) { m.copyValue(out, rec.id, e) }
-	page := m.journalOf(rec).page(after, budget, fill)
-	page.addState(m.stepStateOf(rec), after)
-	return page
-}
-
-// workerPage is journalPage without the messages, which a worker gets only by receiving them, and
-// without the entries that skip accepts.
-func (m *Machine) workerPage(
-	rec *record, skip func(entry) bool, after uint32, budget int,
-) JournalPage {
-	journal := m.journalOf(rec)
-	hidden := func(e entry) bool { return e.kind() == EntryMessage || skip(e) }
-	fill := func(out *JournalEntry, e entry) { m.copyValue(out, rec.id, e) }
-	page := journal.pageWithout(hidden, after, budget, fill)
-	if m.level < LevelStepRules {
-		return page // there are no messages or iterations yet
-	}
-
-	for _, e := range journal.all() {
-		if e.kind() == EntryMessage {
-			page.Total--
-		}
-	}
-	page.Iterations = m.stepStateOf(rec).iterations.list()
+func (v View) journalPage(rec *record, after uint32, budget int) JournalPage {
+	fill := func(out *JournalEntry, e entry) { v.m.copyValue(out, rec.id, e) }
+	page := v.m.journalOf(rec).page(after, budget, fill)
+	page.addState(v.m.stepStateOf(rec), after)
 	return page
 }
 
 // NamedEntry returns an entry of a live task's journal. Its kind is NoEntry if there is no such
 // entry. It returns false if the task is not live.
-func (m *Machine) NamedEntry(id ID, kind EntryKind, name string) (out JournalEntry, live bool) {
-	slot := m.index.get(id)
+func (v View) NamedEntry(id ID, kind EntryKind, name string) (out JournalEntry, live bool) {
+	slot := v.m.index.get(id)
 	if slot == 0 {
 		return out, false
 	}
 
-	journal := m.journalOf(m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.at(slot))
 	if _, stored := journal.findByName(kind, name); stored != nil {
 		out = journal.view(stored)
-		m.copyValue(&out, id, stored)
+		v.m.copyValue(&out, id, stored)
 	}
 	return out, true
 }
 
 // Awaited returns up to limit of the entries that a suspended task waits for, how many there are,
 // and whether one is enough to resume it.
-func (m *Machine) Awaited(id ID, limit int) (entries []JournalEntry, total int, first bool) {
-	slot := m.index.get(id)
+func (v View) Awaited(id ID, limit int) (entries []JournalEntry, total int, first bool) {
+	slot := v.m.index.get(id)
 	if slot == 0 {
 		return nil, 0, false
 	}
 
-	journal := m.journalOf(m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.at(slot))
 	for e := range journal.watched() {
 		if e.kind() == EntryRace {
 			continue // its candidates follow
@@ -360,27 +78,27 @@ func (m *Machine) Awaited(id ID, limit int) (entries []JournalEntry, total int, 
 }
 
 // AwaitsSignal reports whether the recipient of a signal has a pending wait for it.
-func (m *Machine) AwaitsSignal(c *Signal) bool {
-	slot := m.index.get(m.recipient(c))
+func (v View) AwaitsSignal(c *Signal) bool {
+	slot := v.m.index.get(v.m.recipient(c))
 	if slot == 0 {
 		return false
 	}
-	journal := m.journalOf(m.tasks.at(slot))
+	journal := v.m.journalOf(v.m.tasks.at(slot))
 	mailbox := journal.openMailbox(c.Name, 0 /* now */) // ignores the deadlines
 	return mailbox.receiver != 0
 }
 
 // UnexpectedSignals returns the names of up to limit signals that a live task has received since it
 // last started, and that it was not waiting for.
-func (m *Machine) UnexpectedSignals(id ID, limit int) (names []string) {
-	slot := m.index.get(id)
+func (v View) UnexpectedSignals(id ID, limit int) (names []string) {
+	slot := v.m.index.get(id)
 	if slot == 0 {
 		return nil
 	}
 
-	rec := m.tasks.at(slot)
-	lastStart := m.tasks.extra(rec).started
-	for _, e := range m.journalOf(rec).all() {
+	rec := v.m.tasks.at(slot)
+	lastStart := v.m.tasks.extra(rec).started
+	for _, e := range v.m.journalOf(rec).all() {
 		if len(names) >= limit {
 			break
 		}
@@ -394,7 +112,7 @@ func (m *Machine) UnexpectedSignals(id ID, limit int) (names []string) {
 	return names
 }
 
-// ReadJournal is Machine.Journal for a task from DecodeFinished or DecodeTask.
+// ReadJournal is View.Journal for a task from DecodeFinished or DecodeTask.
 func (t *Task) ReadJournal(after uint32, budget int) JournalPage {
 	page := t.journal.page(after, budget, t.copyEntryValue)
 	page.addState(decodeStepState(t.steps), after)
@@ -423,4 +141,68 @@ func (t *Task) copyEntryValue(out *JournalEntry, stored entry) {
 func (t *Task) HasSignal(name string) bool {
 	_, e := t.journal.findByName(EntrySignal, name)
 	return e != nil && e.state() == EntryDone
+}
+
+// InterruptsWait reports whether a task would get a requested cancellation if it waited for the
+// given entries.
+func (v View) InterruptsWait(id ID, await []uint32) bool {
+	slot := v.m.index.get(id)
+	if slot == 0 {
+		return false
+	}
+	sorted := slices.Sorted(slices.Values(await))
+	interrupted := v.m.toInterrupt(v.m.tasks.at(slot), sorted)
+	return len(interrupted) > 0
+}
+
+// LastPendingChild returns the newest child of a live task that is waiting for a worker, or 0.
+func (v View) LastPendingChild(id ID) (child ID) {
+	if slot := v.m.index.get(id); slot != 0 {
+		for _, entry := range v.m.journalOf(v.m.tasks.at(slot)).all() {
+			if v.m.liveState(entry.child()) == Pending {
+				child = entry.child()
+			}
+		}
+	}
+	return child
+}
+
+// Abandoned returns the children that the next Tick cancels.
+func (v View) Abandoned() []ID { return append([]ID(nil), v.m.abandoned...) }
+
+// HasChild reports whether the journal of a live task has an entry for a child.
+func (v View) HasChild(parent, child ID) bool {
+	slot := v.m.index.get(parent)
+	if slot == 0 || child == 0 {
+		return false
+	}
+	journal := v.m.journalOf(v.m.tasks.at(slot))
+	return journal.ofChild(child) != 0
+}
+
+// KeyHolder returns the task that receives the signals for a unique key, or 0.
+func (v View) KeyHolder(queue, key string) ID {
+	return v.m.recipient(&Signal{Queue: queue, UniqueKey: key})
+}
+
+// unreceived returns the number of signals and messages that the handler has not reached.
+func (j journal) unreceived() (count uint32) {
+	for _, e := range j.all() {
+		if e.isUnreceived() {
+			count++
+		}
+	}
+	return count
+}
+
+// awaitedMailboxes returns the sorted names of the signals and mailboxes that a suspended task
+// waits for.
+func (j journal) awaitedMailboxes() (names []string) {
+	for e := range j.watched() {
+		if e.kind() == EntrySignal {
+			names = append(names, string(e.mailbox()))
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }

@@ -139,18 +139,6 @@ func (j journal) interruptibleOf(sorted []uint32) (numbers []uint32) {
 	return j.filterInterruptible(numbers)
 }
 
-// InterruptsWait reports whether a task would get a requested cancellation if it waited for the
-// given entries.
-func (m *Machine) InterruptsWait(id ID, await []uint32) bool {
-	slot := m.index.get(id)
-	if slot == 0 {
-		return false
-	}
-	sorted := slices.Sorted(slices.Values(await))
-	interrupted := m.toInterrupt(m.tasks.at(slot), sorted)
-	return len(interrupted) > 0
-}
-
 // waitsFor returns the reason and the timer of a suspended task. If it waits for several kinds of
 // entry, a signal determines the reason before a child, and a child before a sleep.
 func (j journal) waitsFor() (why Reason, at Time) {

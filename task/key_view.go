@@ -14,17 +14,17 @@ import (
 
 // HoldOn returns the hold that covers a pending, scheduled or blocked task. If several do, it
 // returns the one that ends last.
-func (m *Machine) HoldOn(id ID) (last ActiveHold, held bool) {
-	slot := m.index.get(id)
-	if slot == 0 || !waits(m.tasks.at(slot).state) {
+func (v View) HoldOn(id ID) (last ActiveHold, held bool) {
+	slot := v.m.index.get(id)
+	if slot == 0 || !waits(v.m.tasks.at(slot).state) {
 		return ActiveHold{}, false
 	}
 
-	rec := m.tasks.at(slot)
-	queue := m.queueOf(rec)
+	rec := v.m.tasks.at(slot)
+	queue := v.m.queueOf(rec)
 	targets := [...]HoldTarget{
-		{Scope: HoldKey, Name: m.keysOf(rec).fairKey},
-		{Scope: HoldKind, Name: m.kindOf(rec)},
+		{Scope: HoldKey, Name: v.m.keysOf(rec).fairKey},
+		{Scope: HoldKind, Name: v.m.kindOf(rec)},
 		{Scope: HoldQueue},
 	}
 	for _, target := range targets {
@@ -41,8 +41,8 @@ func (m *Machine) HoldOn(id ID) (last ActiveHold, held bool) {
 }
 
 // HoldOf returns the hold on a target.
-func (m *Machine) HoldOf(queue string, target HoldTarget) (ActiveHold, bool) {
-	q := m.queueNames[queue]
+func (v View) HoldOf(queue string, target HoldTarget) (ActiveHold, bool) {
+	q := v.m.queueNames[queue]
 	if q == nil {
 		return ActiveHold{}, false
 	}
@@ -54,8 +54,8 @@ func (m *Machine) HoldOf(queue string, target HoldTarget) (ActiveHold, bool) {
 }
 
 // QueueHolds returns the hold on a whole queue, and then those on its kinds by name.
-func (m *Machine) QueueHolds(queue string) (list []ActiveHold) {
-	q := m.queueNames[queue]
+func (v View) QueueHolds(queue string) (list []ActiveHold) {
+	q := v.m.queueNames[queue]
 	if q == nil {
 		return nil
 	}
@@ -89,17 +89,17 @@ type FairKey struct {
 }
 
 // FairKey returns a key of a queue. Neither has to exist.
-func (m *Machine) FairKey(queue, key string) FairKey {
-	if q := m.queueNames[queue]; q != nil {
-		return m.keyView(q, key)
+func (v View) FairKey(queue, key string) FairKey {
+	if q := v.m.queueNames[queue]; q != nil {
+		return v.keyView(q, key)
 	}
 	return FairKey{Key: key}
 }
 
 // keyView copies the counts and controls of a fair key, which need not have a record.
-func (m *Machine) keyView(queue *queue, name string) FairKey {
-	number := m.fairKeys.byKey[queueKey{queue.number, name}]
-	key := m.fairKeys.get(number)
+func (v View) keyView(queue *queue, name string) FairKey {
+	number := v.m.fairKeys.byKey[queueKey{queue.number, name}]
+	key := v.m.fairKeys.get(number)
 	view := FairKey{Key: name, Limits: key.ownLimits()}
 	if key != nil {
 		view.Pending = uint64(key.pending)
@@ -121,8 +121,8 @@ func (m *Machine) keyView(queue *queue, name string) FairKey {
 func (q *queue) runningWithoutKey() uint64 { return q.live[Running] - uint64(q.runningWithKey) }
 
 // HeldKeys returns up to limit held keys of a queue by name, starting at from.
-func (m *Machine) HeldKeys(queue, from string, limit int) (list []FairKey) {
-	q := m.queueNames[queue]
+func (v View) HeldKeys(queue, from string, limit int) (list []FairKey) {
+	q := v.m.queueNames[queue]
 	if q == nil {
 		return nil
 	}
@@ -130,14 +130,14 @@ func (m *Machine) HeldKeys(queue, from string, limit int) (list []FairKey) {
 		if hold.Target.Scope != HoldKey || len(list) >= limit {
 			break
 		}
-		list = append(list, m.keyView(q, hold.Target.Name))
+		list = append(list, v.keyView(q, hold.Target.Name))
 	}
 	return list
 }
 
 // LimitedKeys is like HeldKeys for the keys that have their own limits.
-func (m *Machine) LimitedKeys(queue, from string, limit int) (list []FairKey) {
-	q := m.queueNames[queue]
+func (v View) LimitedKeys(queue, from string, limit int) (list []FairKey) {
+	q := v.m.queueNames[queue]
 	if q == nil {
 		return nil
 	}
@@ -145,7 +145,7 @@ func (m *Machine) LimitedKeys(queue, from string, limit int) (list []FairKey) {
 		if len(list) >= limit {
 			break
 		}
-		list = append(list, m.keyView(q, key.at.key))
+		list = append(list, v.keyView(q, key.at.key))
 	}
 	return list
 }
@@ -157,10 +157,10 @@ const maxKeysSeen = 16_384
 // of pending tasks and then by name. If from is not nil, the list starts at its position.
 // approximate reports that some keys were skipped, none of which has twice as many pending tasks as
 // the last one in the list.
-func (m *Machine) BusiestKeys(
+func (v View) BusiestKeys(
 	queue string, from *FairKey, limit int,
 ) (list []FairKey, approximate bool) {
-	q := m.queueNames[queue]
+	q := v.m.queueNames[queue]
 	if q == nil {
 		return nil, false
 	}
@@ -177,7 +177,7 @@ func (m *Machine) BusiestKeys(
 	for size := start.size(); size >= 0 && len(found) < limit; size-- {
 		next := q.keysBySize[size]
 		for seen := 0; next != 0 && seen < maxKeysSeen; seen++ {
-			key := m.fairKeys.get(next)
+			key := v.m.fairKeys.get(next)
 			next = key.next
 			if key.isListed(q) && busierFirst(key, start) >= 0 {
 				found = append(found, key)
@@ -189,7 +189,7 @@ func (m *Machine) BusiestKeys(
 	slices.SortFunc(found, busierFirst)
 	count := min(len(found), max(limit, 0))
 	for _, key := range found[:count] {
-		list = append(list, m.keyView(q, key.at.key))
+		list = append(list, v.keyView(q, key.at.key))
 	}
 	return list, approximate
 }
@@ -209,4 +209,43 @@ func busierFirst(a, b *fairKey) int {
 		return cmp.Compare(b.pending, a.pending)
 	}
 	return strings.Compare(a.at.key, b.at.key)
+}
+
+// AdmitsControls reports whether a Team may propose a HoldTasks or SetKeyLimits, given a limit in
+// bytes on Footprint.Controls. Other commands, and those that only change or remove controls, are
+// always admitted.
+//
+// Operators need holds in an incident, even if key limits have used up the memory. Holds may
+// therefore exceed the limit by a quarter. A hold on a whole queue is always admitted, because each
+// queue has at most one. For the same reason, breakers do not count toward the limit.
+func (v View) AdmitsControls(c Command, team Team, limit uint64) bool {
+	creator, ok := c.(control)
+	if !ok {
+		return true
+	}
+	if h, ok := c.(*HoldTasks); ok {
+		if h.Target.Scope == HoldQueue {
+			return true
+		}
+		limit += limit / 4
+	}
+
+	_, growth := creator.growth(v.m)
+	used := v.m.controlBytes - v.m.breakers.bytes
+	if growth == 0 || uint64(used) < limit {
+		return true
+	}
+
+	// One team must not lock out the others, so there is a reserve beyond the limit for teams that
+	// use little; see MayTake. Without access control, there are no teams to share it.
+	if team == "" {
+		return false
+	}
+	teamBytes := 0
+	for queue := range v.m.allQueues() {
+		if queue.controlBytes > 0 && team.Covers(queue.name) {
+			teamBytes += queue.controlBytes - queue.breakers.bytes
+		}
+	}
+	return MayTake(teamBytes, used, int(limit))
 }

@@ -19,7 +19,7 @@ func TestDemandCountsRunnableTasks(t *testing.T) {
 	}
 	is := func(what string, want task.Demand, labels ...task.Label) {
 		t.Helper()
-		if got := d.machine().Demand("q", labels, "cpu"); got != want {
+		if got := d.view().Demand("q", labels, "cpu"); got != want {
 			t.Errorf("%s: %+v, want %+v", what, got, want)
 		}
 	}
@@ -54,7 +54,7 @@ func TestDemandCountsRunnableTasks(t *testing.T) {
 	set(task.FieldRate|task.FieldKeyRate, task.QueueSettings{})
 
 	d.do(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}})
-	session := d.machine().Sessions()[0].ID
+	session := d.view().Sessions()[0].ID
 	d.do(&task.Lease{Session: session, Max: 2})
 	is("two run", task.Demand{Running: 2, Runnable: 13})
 	d.do(&task.SetQueueMode{Queue: "q", Mode: task.QueuePaused})

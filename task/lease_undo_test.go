@@ -151,7 +151,7 @@ func TestUnstartedTaskDoesNotHoldItsOrderedKey(t *testing.T) {
 	s := newScheduling(t, task.QueueSettings{})
 	s.enqueue(2, task.NewTask{Queue: "q", SingletonKey: "k", Ordered: true})
 	s.giveBack(s.leasedIDs()...)
-	same(t, "hold", s.machine().Hold(2), task.Hold{Earlier: 1})
+	same(t, "hold", s.view().Hold(2), task.Hold{Earlier: 1})
 	same(t, "leased", s.leasedIDs(), []task.ID{1})
 }
 

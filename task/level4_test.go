@@ -30,7 +30,7 @@ func (d *direct) put(policy task.SchedulePolicy, of task.NewTask) {
 
 // fire fires the schedule's next tick.
 func (d *direct) fire() task.Item {
-	s, _ := d.machine().Schedule("s")
+	s, _ := d.view().Schedule("s")
 	d.clock = max(d.clock, s.Next)
 	next := s.Next + 60*second
 	return d.do(&task.FireSchedules{Ticks: []task.ScheduleTick{{Schedule: "s", Revision: s.Revision, Nominal: s.Next, Next: next, Due: next}}})[0].Items[0]
@@ -104,8 +104,8 @@ func TestRefusedTickCancelsNothing(t *testing.T) {
 				d.do(&task.Lease{Session: w, Max: 1})
 				d.do(x.before)
 				got := d.fire()
-				first, live := d.machine().Task(id)
-				runs := live && first.State == task.Running && !d.machine().IsStopping(id)
+				first, live := d.view().Task(id)
+				runs := live && first.State == task.Running && !d.view().IsStopping(id)
 				if want := corrected && x.code != task.OK; runs != want {
 					t.Errorf("the first task goes on: %v, want %v", runs, want)
 				}
@@ -190,7 +190,7 @@ func TestTimeToLiveCountsFromRunTime(t *testing.T) {
 			d.clock += x.after
 			d.do(&task.Tick{})
 			for _, id := range []task.ID{delayed, off, first} {
-				got, _ := d.machine().Task(id)
+				got, _ := d.view().Task(id)
 				if want := x.want; corrected && got.State != want || !corrected && got.State != task.DeadLetter {
 					t.Errorf("%v later task %v is %v, want %v", goDuration(x.after), id, got.State, want)
 				}

@@ -301,23 +301,23 @@ func compareBatches(t reporter, r *replica, m *model) {
 		}
 		b.ResultsDropped = m.resultsDropped(t, m.batches[id])
 		want = append(want, b)
-		got, _ := r.machine.Batch(id)
+		got, _ := r.machine.View().Batch(id)
 		same(t, "batch", got, b)
 	}
 	var got []task.Batch
 	for after := task.ID(0); ; after = got[len(got)-1].ID {
-		page := r.machine.Batches(after, 2)
+		page := r.machine.View().Batches(after, 2)
 		got = append(got, page...)
 		if len(page) < 2 {
 			break
 		}
 	}
 	same(t, "batches", got, want)
-	for _, failure := range r.machine.FailedBatches() {
+	for _, failure := range r.machine.View().FailedBatches() {
 		gotFailed = append(gotFailed, failure)
 	}
 	same(t, "failed batches", gotFailed, failed)
-	if b, ok := r.machine.Batch(m.lastID + 1); ok {
+	if b, ok := r.machine.View().Batch(m.lastID + 1); ok {
 		t.Fatalf("unexpected batch: %+v", b)
 	}
 }

@@ -18,6 +18,7 @@ func newDirect(t *testing.T) *direct {
 }
 
 func (d *direct) machine() *task.Machine { return d.replicas[0].machine }
+func (d *direct) view() task.View        { return d.machine().View() }
 
 func (d *direct) do(commands ...task.Command) []task.Result {
 	d.t.Helper()
@@ -44,7 +45,7 @@ func (d *direct) enqueue(n int, of task.NewTask) {
 
 func (d *direct) queue(name string) task.Queue {
 	d.t.Helper()
-	q, ok := d.machine().Queue(name)
+	q, ok := d.view().Queue(name)
 	if !ok {
 		d.t.Fatalf("no queue %s", name)
 	}
@@ -55,7 +56,7 @@ func (d *direct) queue(name string) task.Queue {
 func (d *direct) settle() {
 	d.t.Helper()
 	for range 100 {
-		at, ok := d.machine().NextTimer()
+		at, ok := d.view().NextTimer()
 		if !ok || at > d.clock {
 			return
 		}
@@ -140,7 +141,7 @@ func TestProducerResponsesAreBounded(t *testing.T) {
 	}
 	same(t, "the sequence that fell out", call(1).Code, task.SequenceForgotten)
 	same(t, "the oldest that is kept", call(2).Items[0].ID, task.ID(2))
-	same(t, "tasks", d.machine().LiveTasks(), uint64(producerWindow+1))
+	same(t, "tasks", d.view().LiveTasks(), uint64(producerWindow+1))
 }
 
 // TestDeleteOnlyInState checks that a deletion with Only set skips a task that has left that state, such as a retried dead letter.

@@ -175,10 +175,10 @@ func (m *model) countProbe(t *modelTask) {
 func compareBreakers(t reporter, r *replica, m *model) {
 	t.Helper()
 	for _, q := range m.allQueues() {
-		same(t, "open breakers of "+q.Name, r.machine.OpenBreakers(q.Name, "", 100), q.openBreakers())
+		same(t, "open breakers of "+q.Name, r.machine.View().OpenBreakers(q.Name, "", 100), q.openBreakers())
 	}
 	for id, live := range m.live {
-		_, got := r.machine.BreakerOn(id)
+		_, got := r.machine.View().BreakerOn(id)
 		want := waiting(live.State) && m.queueOf(live).openBreaker(m.breakerTarget(live)) != nil
 		same(t, fmt.Sprint("a breaker on task ", id), got, want)
 	}
@@ -264,5 +264,5 @@ func (g *group) endOutage(t *rapid.T) {
 	}
 	g.apply(t, 1, &task.Lease{Session: 1, Max: 100})
 	g.apply(t, 1, g.model.endAll(task.OutcomeComplete))
-	same(t, "open breakers after the outage", len(g.replicas[1].machine.OpenBreakers("q", "", 100)), 0)
+	same(t, "open breakers after the outage", len(g.replicas[1].machine.View().OpenBreakers("q", "", 100)), 0)
 }

@@ -98,7 +98,7 @@ func (c *churn) finish(most int) {
 // cleanUp cancels about 98% of the live tasks.
 func (c *churn) cleanUp() {
 	c.leased = nil
-	tasks, _ := c.machine().List(task.ListFilter{Limit: 1 << 20, Scan: 1 << 20})
+	tasks, _ := c.view().List(task.ListFilter{Limit: 1 << 20, Scan: 1 << 20})
 	cancel := &task.Cancel{}
 	for _, t := range tasks {
 		if c.random.IntN(50) > 0 {
@@ -141,7 +141,7 @@ func TestChurn(t *testing.T) {
 		if step%10 == 0 {
 			for _, r := range c.replicas[1:] {
 				same(t, "state hash", r.machine.Hash(), c.machine().Hash())
-				same(t, "live tasks", r.machine.LiveTasks(), c.machine().LiveTasks())
+				same(t, "live tasks", r.machine.View().LiveTasks(), c.view().LiveTasks())
 			}
 		}
 	}

@@ -83,7 +83,7 @@ func compareDocuments(t reporter, r *replica, m *model) {
 		}
 		slices.SortFunc(want, func(a, b task.Document) int { return cmp.Compare(a.Name, b.Name) })
 		for after := ""; ; {
-			page := r.machine.Documents(space, after, 2)
+			page := r.machine.View().Documents(space, after, 2)
 			got = append(got, page...)
 			if len(page) < 2 {
 				break
@@ -92,7 +92,7 @@ func compareDocuments(t reporter, r *replica, m *model) {
 		}
 		same(t, "documents", got, want)
 		for _, name := range documentNames {
-			d, ok := r.machine.Document(space, name)
+			d, ok := r.machine.View().Document(space, name)
 			want := m.document(space, name)
 			if ok != (want != nil) {
 				t.Fatalf("document %s of space %d: there: %v", name, space, ok)
@@ -224,23 +224,23 @@ func (m *model) forgetAudits() {
 // compareAudit reads the audit in both directions, page by page.
 func compareAudit(t reporter, r *replica, m *model) {
 	t.Helper()
-	first, before := r.machine.AuditChain()
+	first, before := r.machine.View().AuditChain()
 	if len(m.audits) > 0 {
 		same(t, "sequence of the first audit record", first, m.audits[0].Sequence)
 	}
-	all := r.machine.Audit(0, 1000)
+	all := r.machine.View().Audit(0, 1000)
 	if err := task.VerifyAudit(before, all); err != nil {
 		t.Fatalf("verify the audit: %v", err)
 	}
 	var up, down []task.AuditRecord
 	for cursor := uint64(0); ; cursor = up[len(up)-1].Sequence {
-		page := r.machine.Audit(cursor, 3)
+		page := r.machine.View().Audit(cursor, 3)
 		if up = append(up, page...); len(page) < 3 {
 			break
 		}
 	}
 	for at := uint64(0); ; at = down[len(down)-1].Sequence {
-		page := r.machine.AuditBefore(at, 3)
+		page := r.machine.View().AuditBefore(at, 3)
 		if down = append(down, page...); len(page) < 3 {
 			break
 		}

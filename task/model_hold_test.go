@@ -159,7 +159,7 @@ func (m *model) setKeyLimits(c *task.SetKeyLimits) task.Result {
 func compareHolds(t reporter, r *replica, m *model) {
 	t.Helper()
 	for id, live := range m.live {
-		got, _ := r.machine.HoldOn(id)
+		got, _ := r.machine.View().HoldOn(id)
 		want, _ := m.holdOn(live)
 		same(t, fmt.Sprintf("hold on task %d", id), got, want)
 	}
@@ -171,10 +171,10 @@ func compareHolds(t reporter, r *replica, m *model) {
 		where := func(ok func(task.FairKey) bool) string {
 			return showKeys(slices.DeleteFunc(slices.Clone(keys), func(k task.FairKey) bool { return !ok(k) }))
 		}
-		same(t, "held keys", showKeys(r.machine.HeldKeys(q.Name, "", 100)), where(func(k task.FairKey) bool { return k.Hold != nil }))
-		same(t, "limited keys", showKeys(r.machine.LimitedKeys(q.Name, "", 100)), where(func(k task.FairKey) bool { return k.Limits != task.KeyLimits{} }))
+		same(t, "held keys", showKeys(r.machine.View().HeldKeys(q.Name, "", 100)), where(func(k task.FairKey) bool { return k.Hold != nil }))
+		same(t, "limited keys", showKeys(r.machine.View().LimitedKeys(q.Name, "", 100)), where(func(k task.FairKey) bool { return k.Limits != task.KeyLimits{} }))
 		slices.SortStableFunc(keys, func(a, b task.FairKey) int { return cmp.Compare(b.Pending, a.Pending) })
-		busiest, _ := r.machine.BusiestKeys(q.Name, nil, 100)
+		busiest, _ := r.machine.View().BusiestKeys(q.Name, nil, 100)
 		same(t, "busiest keys", showKeys(busiest), showKeys(keys))
 	}
 }

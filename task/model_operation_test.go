@@ -218,7 +218,7 @@ func compareOperations(t reporter, r *replica, m *model) {
 	var unfinished []task.Operation
 	for _, o := range slices.Backward(m.operations) {
 		want = append(want, *o)
-		got, ok := r.machine.Operation(o.ID)
+		got, ok := r.machine.View().Operation(o.ID)
 		if !ok {
 			t.Fatalf("operation %d is lost", o.ID)
 		}
@@ -227,12 +227,12 @@ func compareOperations(t reporter, r *replica, m *model) {
 			unfinished = append([]task.Operation{*o}, unfinished...)
 		}
 	}
-	same(t, "operations", r.machine.Operations(0, 1<<20), want)
-	same(t, "unfinished operations", r.machine.UnfinishedOperations(), unfinished)
+	same(t, "operations", r.machine.View().Operations(0, 1<<20), want)
+	same(t, "unfinished operations", r.machine.View().UnfinishedOperations(), unfinished)
 	if len(want) > 1 {
-		same(t, "a page of operations", r.machine.Operations(want[0].ID, 1), want[1:2])
+		same(t, "a page of operations", r.machine.View().Operations(want[0].ID, 1), want[1:2])
 	}
-	if _, ok := r.machine.Operation(m.lastID + 1); ok {
+	if _, ok := r.machine.View().Operation(m.lastID + 1); ok {
 		t.Fatalf("unexpected operation")
 	}
 }

@@ -37,7 +37,7 @@ func (g *group) encode(commands []task.Command) (task.Header, []byte) {
 	g.entries++
 	h := task.Header{Time: g.clock, Jump: g.jump, Seed: g.entries * 0x9e3779b97f4a7c15, Node: 1, Seq: g.entries}
 	if len(g.replicas) > 0 {
-		h.Timeline = g.replicas[0].machine.Timeline().ID
+		h.Timeline = g.replicas[0].machine.View().Timeline().ID
 	}
 	b := task.AppendHeader(nil, h)
 	for _, c := range commands {
@@ -64,8 +64,8 @@ func (g *group) apply(t reporter, term uint64, commands ...task.Command) []task.
 		same(t, fmt.Sprintf("replica %d: results of %s", i, show(commands)), got, want)
 		same(t, fmt.Sprintf("replica %d: effects of %s", i, show(commands)), effects, wantEffects)
 		if _, ticked := commands[len(commands)-1].(*task.Tick); ticked && !slices.ContainsFunc(g.model.schedules, g.model.startable) {
-			if at, ok := r.machine.NextTimer(); ok && at <= r.machine.Now() && len(g.model.cascades) == 0 && !g.model.hasUnusedRoom() {
-				t.Fatalf("replica %d: a timer is due at %d, right after the Tick at %d", i, at, r.machine.Now())
+			if at, ok := r.machine.View().NextTimer(); ok && at <= r.machine.View().Now() && len(g.model.cascades) == 0 && !g.model.hasUnusedRoom() {
+				t.Fatalf("replica %d: a timer is due at %d, right after the Tick at %d", i, at, r.machine.View().Now())
 			}
 		}
 	}

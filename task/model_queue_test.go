@@ -253,9 +253,9 @@ func TestQueueEvictionSurvivesRestarts(t *testing.T) {
 		grown := map[uint32]growth{}
 		noteGrowth := func() {
 			m := g.replicas[0].machine
-			for _, q := range m.Queues("", 100) {
+			for _, q := range m.View().Queues("", 100) {
 				if grown[q.Number].next != q.History.Next {
-					grown[q.Number] = growth{q.History.Next, m.Now()}
+					grown[q.Number] = growth{q.History.Next, m.View().Now()}
 				}
 			}
 		}
@@ -263,10 +263,10 @@ func TestQueueEvictionSurvivesRestarts(t *testing.T) {
 			r := random{t, g.model}
 			g.clock += rapid.SampledFrom([]task.Duration{0, 0, second, 40 * second, day}).Draw(t, "clock goes on")
 			c := r.queueCommand()
-			before := g.replicas[0].machine.Queues("", 100)
+			before := g.replicas[0].machine.View().Queues("", 100)
 			g.apply(t, terms[0], c)
 			for _, q := range before {
-				now, there := g.replicas[0].machine.Queue(q.Name)
+				now, there := g.replicas[0].machine.View().Queue(q.Name)
 				if there && now.Number == q.Number {
 					continue
 				}
@@ -279,7 +279,7 @@ func TestQueueEvictionSurvivesRestarts(t *testing.T) {
 				}
 				_, asked := c.(*task.DeleteQueue)
 				_, ticked := c.(*task.Tick)
-				expired := ticked && grown[q.Number].at+defaultRetentionAge <= g.replicas[0].machine.Now()
+				expired := ticked && grown[q.Number].at+defaultRetentionAge <= g.replicas[0].machine.View().Now()
 				kept := q.History.Bytes > 0 && !expired
 				if asked && q.Live != [8]uint64{} || !asked && (q.Mode != task.QueueOpen || kept || fmt.Sprint(q.Settings) != unset) {
 					t.Fatalf("%s: %+v is gone", show([]task.Command{c}), q)

@@ -172,7 +172,7 @@ func (r *replica) hydrateLeased(results []task.Result) error {
 
 // task returns a live or finished task, wherever it is.
 func (r *replica) task(want task.Task) (task.Task, bool, error) {
-	t, ok := r.machine.Task(want.ID)
+	t, ok := r.machine.View().Task(want.ID)
 	if !ok && want.State.Finished() {
 		return r.disk.finished(want.QueueNumber, want.HistorySequence)
 	}

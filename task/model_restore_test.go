@@ -96,10 +96,10 @@ func (m *model) everyID() []task.ID {
 
 func compareRestore(t reporter, r *replica, m *model) {
 	t.Helper()
-	s, ok := r.machine.Suspended()
+	s, ok := r.machine.View().Suspended()
 	same(t, "suspension", []any{s, ok}, []any{m.suspension, m.suspended()})
-	same(t, "timeline", r.machine.Timeline(), m.timeline)
-	same(t, "counters", r.machine.Counters(), task.Counters{
+	same(t, "timeline", r.machine.View().Timeline(), m.timeline)
+	same(t, "counters", r.machine.View().Counters(), task.Counters{
 		NextID: m.lastID + 1, LastToken: m.lastToken, LastSession: m.lastSession, LastProducer: m.lastProducer,
 	})
 	if m.suspended() {
@@ -151,7 +151,7 @@ func (g *group) restoreRarely(t *rapid.T) {
 	if rapid.IntRange(0, 4).Draw(t, "restore") < 4 {
 		return
 	}
-	before := g.replicas[0].machine.Counters()
+	before := g.replicas[0].machine.View().Counters()
 	r := task.Restoration{Now: g.clock, Index: g.entries, Timeline: g.model.timeline.ID + 1, Why: "restored"}
 	if rapid.Bool().Draw(t, "into a group") {
 		r.Counters, r.Timeline, r.Level = before, r.Timeline+2, task.SupportedLevel

@@ -88,7 +88,7 @@ func (s *modelSchedule) putRun(level uint32, run task.Run) {
 
 func compareRuns(t reporter, r *replica, s *modelSchedule) {
 	t.Helper()
-	runs, success := r.machine.ScheduleRuns(s.Name)
+	runs, success := r.machine.View().ScheduleRuns(s.Name)
 	same(t, "runs of "+s.Name, runs, s.runs)
 	same(t, "last success of "+s.Name, success, s.success)
 }

@@ -640,10 +640,10 @@ func compareSchedules(t reporter, r *replica, m *model) {
 	t.Helper()
 	m.leaveSchedules()
 	byName := slices.SortedFunc(slices.Values(m.schedules), func(a, b *modelSchedule) int { return cmp.Compare(a.Name, b.Name) })
-	same(t, "number of schedules", r.machine.ScheduleCount(), len(byName))
+	same(t, "number of schedules", r.machine.View().ScheduleCount(), len(byName))
 	var listed []string
 	for after, n := "", 0; n <= len(byName); n++ {
-		page := r.machine.Schedules("", after, 1)
+		page := r.machine.View().Schedules("", after, 1)
 		if len(page) == 0 {
 			break
 		}
@@ -663,14 +663,14 @@ func compareSchedules(t reporter, r *replica, m *model) {
 	if m.suspended() {
 		next = 0
 	}
-	at, _ := r.machine.NextSchedule()
+	at, _ := r.machine.View().NextSchedule()
 	same(t, "next schedule", at, next)
 	compareDue(t, r, m)
 }
 
 func compareSchedule(t reporter, r *replica, m *model, s *modelSchedule) {
 	t.Helper()
-	got, ok := r.machine.Schedule(s.Name)
+	got, ok := r.machine.View().Schedule(s.Name)
 	if !ok {
 		t.Fatalf("schedule %s is lost", s.Name)
 	}
@@ -695,7 +695,7 @@ func compareSchedule(t reporter, r *replica, m *model, s *modelSchedule) {
 	}
 	var entries []task.LedgerEntry // newest first
 	for before := uint64(0); ; before = entries[len(entries)-1].Sequence {
-		page, _ := r.machine.ScheduleLedger(s.Name, before, 3)
+		page, _ := r.machine.View().ScheduleLedger(s.Name, before, 3)
 		if len(page) == 0 {
 			break
 		}
@@ -717,7 +717,7 @@ func compareDue(t reporter, r *replica, m *model) {
 		for _, s := range due[:min(limit, len(due))] {
 			want = append(want, fmt.Sprint(s.Name, s.Revision, s.Next, s.Due))
 		}
-		for _, d := range r.machine.DueSchedules(m.now, limit) {
+		for _, d := range r.machine.View().DueSchedules(m.now, limit) {
 			got = append(got, fmt.Sprint(d.Name, d.Revision, d.Nominal, d.Due))
 		}
 		same(t, "due schedules", got, want)

@@ -297,7 +297,7 @@ func compareEvents(t reporter, r *replica, m *model) {
 	t.Helper()
 	m.compareFrom(t, r, &task.EventFilter{Progress: true}, task.EndOf(m.index-1))
 	m.compareFrom(t, r, &task.EventFilter{Progress: true}, task.Position{Index: m.index, Ordinal: 1})
-	m.compareFrom(t, r, &task.EventFilter{Progress: true}, task.EndOf(r.machine.EventsSince()))
+	m.compareFrom(t, r, &task.EventFilter{Progress: true}, task.EndOf(r.machine.View().EventsSince()))
 	for _, f := range []task.EventFilter{
 		{Queue: "q"}, {TaskKind: "b", States: []task.State{task.Pending, task.DeadLetter}}, {Queue: "no such queue"},
 		{IDs: map[task.ID]struct{}{m.lastID: {}, m.lastID / 2: {}}, Progress: true},
@@ -313,13 +313,13 @@ func (m *model) compareFrom(t reporter, r *replica, f *task.EventFilter, after t
 	}
 	var got []task.Event
 	for at := after; ; {
-		page, next, err := r.machine.Events(f, at, 3, 5)
+		page, next, err := r.machine.View().Events(f, at, 3, 5)
 		if err != nil {
 			newer := slices.IndexFunc(m.events, func(e task.Event) bool { return after.Before(e.Position) })
-			if at == after && (after.Before(task.EndOf(r.machine.EventsSince())) || newer >= 0 && len(m.events)-newer >= modelEvents) {
+			if at == after && (after.Before(task.EndOf(r.machine.View().EventsSince())) || newer >= 0 && len(m.events)-newer >= modelEvents) {
 				return // the replica may have lost them
 			}
-			t.Fatalf("events after %v are lost at %v, which begin at %v: %v", after, at, r.machine.EventsSince(), err)
+			t.Fatalf("events after %v are lost at %v, which begin at %v: %v", after, at, r.machine.View().EventsSince(), err)
 		}
 		got = append(got, page...)
 		if next == at || next == task.EndOf(m.index) {

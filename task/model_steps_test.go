@@ -59,7 +59,7 @@ func (r *replica) readLeasedJournals(t reporter, results []task.Result) {
 // readJournal applies modeledJournal to a live or finished task.
 func (r *replica) readJournal(t reporter, of *task.Task) {
 	t.Helper()
-	page, live := r.machine.Journal(of.ID, 0, task.JournalPageBytes)
+	page, live := r.machine.View().Journal(of.ID, 0, task.JournalPageBytes)
 	if !live {
 		of.FillValues(r.disk.journalValue)
 		page = of.ReadJournal(0, task.JournalPageBytes)

@@ -83,7 +83,7 @@ func (m *model) streakView(q *modelQueue) task.FailureStreak {
 func compareStreaks(t reporter, r *replica, m *model) {
 	t.Helper()
 	for _, q := range m.allQueues() {
-		got := r.machine.FailureStreak(q.Name)
+		got := r.machine.View().FailureStreak(q.Name)
 		same(t, "failure streak of queue "+q.Name, got, m.streakView(q))
 	}
 }

@@ -30,38 +30,38 @@ func (g tightGroup) syncModel() {
 	r, old := g.replicas[0].machine, g.model
 	m := newModel()
 	g.model = m
-	c := r.Counters()
-	m.now, m.level, m.timeline, m.archived = r.Now(), r.FeatureLevel(), r.Timeline(), r.Archived()
+	c := r.View().Counters()
+	m.now, m.level, m.timeline, m.archived = r.View().Now(), r.View().FeatureLevel(), r.View().Timeline(), r.View().Archived()
 	m.lastID, m.lastToken, m.lastSession, m.lastProducer = c.NextID-1, c.LastToken, c.LastSession, c.LastProducer
-	_, m.imports = r.ImportMark()
-	tasks, _ := r.List(task.ListFilter{Limit: 1 << 20, Scan: 1 << 20})
+	_, m.imports = r.View().ImportMark()
+	tasks, _ := r.View().List(task.ListFilter{Limit: 1 << 20, Scan: 1 << 20})
 	for _, t := range tasks {
 		m.live[t.ID] = &modelTask{Task: t}
 	}
 	for _, known := range []map[task.ID]task.Task{old.finished, liveTasks(old)} {
 		for id := range known {
-			if t, ok := r.Task(id); ok && t.State.Finished() {
+			if t, ok := r.View().Task(id); ok && t.State.Finished() {
 				m.finished[id] = t
 			}
 		}
 	}
-	for _, s := range r.Sessions() {
+	for _, s := range r.View().Sessions() {
 		m.sessions = append(m.sessions, &modelSession{Session: s})
 	}
-	for _, s := range r.Schedules("", "", 100) {
+	for _, s := range r.View().Schedules("", "", 100) {
 		m.schedules = append(m.schedules, &modelSchedule{Schedule: s})
 	}
-	for _, b := range r.Batches(0, 1000) {
+	for _, b := range r.View().Batches(0, 1000) {
 		m.batches[b.ID] = &modelBatch{Batch: b}
 	}
-	for _, w := range r.Workflows(0, 1000) {
+	for _, w := range r.View().Workflows(0, 1000) {
 		m.workflows = append(m.workflows, &modelWorkflow{id: w.ID})
 	}
-	for _, o := range r.Operations(0, 1000) {
+	for _, o := range r.View().Operations(0, 1000) {
 		m.operations = append(m.operations, &o)
 	}
 	for _, s := range documentSpaces {
-		for _, x := range r.Documents(s, "", 1000) {
+		for _, x := range r.View().Documents(s, "", 1000) {
 			m.documents = append(m.documents, &x)
 		}
 	}
@@ -150,7 +150,7 @@ func (g tightGroup) tick(t *rapid.T) {
 	before := g.replicas[0].machine.Hash()
 	resting := -1
 	for i, r := range g.replicas {
-		if at, ok := r.machine.NextTimer(); !ok || at > r.machine.Now() {
+		if at, ok := r.machine.View().NextTimer(); !ok || at > r.machine.View().Now() {
 			resting = i
 		}
 	}

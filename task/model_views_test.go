@@ -30,13 +30,13 @@ func same(t reporter, what string, got, want any) {
 // compare compares every view of the machine with the model.
 func compare(t reporter, r *replica, m *model) {
 	t.Helper()
-	same(t, "state time", r.machine.Now(), m.now)
-	same(t, "feature level", r.machine.FeatureLevel(), m.level)
-	next, imports := r.machine.ImportMark()
+	same(t, "state time", r.machine.View().Now(), m.now)
+	same(t, "feature level", r.machine.View().FeatureLevel(), m.level)
+	next, imports := r.machine.View().ImportMark()
 	same(t, "mark of imports", []uint64{uint64(next), imports}, []uint64{uint64(m.lastID) + 1, m.imports})
-	same(t, "archived", r.machine.Archived(), m.archived)
+	same(t, "archived", r.machine.View().Archived(), m.archived)
 	compareRestore(t, r, m)
-	same(t, "number of live tasks", r.machine.LiveTasks(), uint64(len(m.live)))
+	same(t, "number of live tasks", r.machine.View().LiveTasks(), uint64(len(m.live)))
 	compareQueues(t, r, m) // first, because it adopts the machine's history watermarks
 	compareTasks(t, r, m)
 	compareHolds(t, r, m)
@@ -63,11 +63,11 @@ func compareTasks(t reporter, r *replica, m *model) {
 		case ok && finished.HistorySequence >= m.queues[finished.QueueNumber-1].History.First:
 			compareTask(t, r, finished)
 		default:
-			if got, ok := r.machine.Task(id); ok && !got.State.Finished() {
+			if got, ok := r.machine.View().Task(id); ok && !got.State.Finished() {
 				t.Fatalf("task %d is live but shouldn't be: %+v", id, got)
 			}
 		}
-		session, token, leased := r.machine.LeaseOf(id)
+		session, token, leased := r.machine.View().LeaseOf(id)
 		if isRunning := live && want.State == task.Running; leased != isRunning {
 			t.Fatalf("task %d: leased is %v, want %v", id, leased, isRunning)
 		} else if leased {
@@ -96,7 +96,7 @@ func compareTask(t reporter, r *replica, want task.Task) {
 func comparePosition(t reporter, r *replica, m *model, id task.ID) {
 	t.Helper()
 	const most = 3
-	got, ok := r.machine.Position(id, most)
+	got, ok := r.machine.View().Position(id, most)
 	of, live := m.live[id]
 	if pending := live && of.State == task.Pending; ok != pending {
 		t.Fatalf("task %d: has a position: %v, want %v", id, ok, pending)
@@ -145,7 +145,7 @@ func compareList(t reporter, r *replica, m *model) {
 			slices.Reverse(want)
 		}
 		for page := f; ; {
-			tasks, cursor := r.machine.List(page)
+			tasks, cursor := r.machine.View().List(page)
 			if len(tasks) > page.Limit {
 				t.Fatalf("list %+v returned %d tasks", page, len(tasks))
 			}
@@ -183,7 +183,7 @@ func selects(f task.ListFilter, t task.Task) bool {
 func compareQueues(t reporter, r *replica, m *model) {
 	t.Helper()
 	for _, q := range m.allQueues() {
-		got, ok := r.machine.Queue(q.Name)
+		got, ok := r.machine.View().Queue(q.Name)
 		if !ok {
 			t.Fatalf("queue %s is lost", q.Name)
 		}
@@ -194,15 +194,15 @@ func compareQueues(t reporter, r *replica, m *model) {
 		want := m.queueView(q)
 		want.History.Bytes = got.History.Bytes
 		same(t, "queue "+q.Name, got, want)
-		byNumber, _ := r.machine.QueueByNumber(q.Number)
+		byNumber, _ := r.machine.View().QueueByNumber(q.Number)
 		same(t, fmt.Sprintf("queue number %d", q.Number), byNumber, want)
 	}
-	if q, ok := r.machine.QueueByNumber(uint32(len(m.queues) + 1)); ok {
+	if q, ok := r.machine.View().QueueByNumber(uint32(len(m.queues) + 1)); ok {
 		t.Fatalf("unexpected queue: %+v", q)
 	}
 	var names []string
 	for page := ""; ; {
-		qs := r.machine.Queues(page, 2)
+		qs := r.machine.View().Queues(page, 2)
 		for _, q := range qs {
 			names = append(names, q.Name)
 		}
@@ -282,26 +282,26 @@ func compareSessions(t reporter, r *replica, m *model) {
 			}
 		}
 		want = append(want, view)
-		got, _ := r.machine.Session(s.ID)
+		got, _ := r.machine.View().Session(s.ID)
 		same(t, fmt.Sprintf("session %d", s.ID), got, view)
-		same(t, fmt.Sprintf("leases of session %d", s.ID), r.machine.SessionLeases(s.ID), refs)
-		same(t, fmt.Sprintf("leases of session %d that are to stop", s.ID), r.machine.Stopping(s.ID), stopping)
-		same(t, fmt.Sprintf("unrecorded leases of session %d", s.ID), r.machine.UnrecordedLeases(s.ID), m.unrecordedLeases(s))
-		n, digest, ok := r.machine.SessionHeld(s.ID)
+		same(t, fmt.Sprintf("leases of session %d", s.ID), r.machine.View().SessionLeases(s.ID), refs)
+		same(t, fmt.Sprintf("leases of session %d that are to stop", s.ID), r.machine.View().Stopping(s.ID), stopping)
+		same(t, fmt.Sprintf("unrecorded leases of session %d", s.ID), r.machine.View().UnrecordedLeases(s.ID), m.unrecordedLeases(s))
+		n, digest, ok := r.machine.View().SessionHeld(s.ID)
 		same(t, fmt.Sprintf("held by session %d", s.ID), []any{n, digest, ok}, []any{int(view.Running), view.Digest, true})
 		backlog := m.liveWhere(func(t *modelTask) bool {
 			return t.State == task.Pending && m.entry(s, t.Queue) >= 0 && (len(s.Kinds) == 0 || slices.Contains(s.Kinds, t.Kind)) &&
 				satisfies(s, t.keys.require) && (t.reserved == 0 || t.reserved == s.ID || !m.waitsForSession(t.reserved))
 		})
-		same(t, fmt.Sprintf("a backlog for session %d", s.ID), r.machine.HasBacklog(s.ID), len(backlog) > 0)
-		same(t, fmt.Sprintf("pending for session %d", s.ID), r.machine.PendingFor(s.ID), m.pendingFor(s))
+		same(t, fmt.Sprintf("a backlog for session %d", s.ID), r.machine.View().HasBacklog(s.ID), len(backlog) > 0)
+		same(t, fmt.Sprintf("pending for session %d", s.ID), r.machine.View().PendingFor(s.ID), m.pendingFor(s))
 	}
-	same(t, "sessions", r.machine.Sessions(), want)
-	same(t, "lost sessions", slices.Collect(r.machine.LostSessions()), m.lost[:min(len(m.lost), r.machine.MaxLostSessions())])
+	same(t, "sessions", r.machine.View().Sessions(), want)
+	same(t, "lost sessions", slices.Collect(r.machine.View().LostSessions()), m.lost[:min(len(m.lost), r.machine.MaxLostSessions())])
 	unknown := m.lastSession + 1
-	_, there := r.machine.Session(unknown)
-	_, _, held := r.machine.SessionHeld(unknown)
-	same(t, "an unknown session", []any{there, held, r.machine.PendingFor(unknown), len(r.machine.SessionLeases(unknown))}, []any{false, false, uint64(0), 0})
+	_, there := r.machine.View().Session(unknown)
+	_, _, held := r.machine.View().SessionHeld(unknown)
+	same(t, "an unknown session", []any{there, held, r.machine.View().PendingFor(unknown), len(r.machine.View().SessionLeases(unknown))}, []any{false, false, uint64(0), 0})
 }
 
 // pendingFor counts the tasks in the lanes that are eligible for a session.
@@ -341,7 +341,7 @@ func (m *model) pendingFor(s *modelSession) uint64 {
 // the past right after a Tick.
 func compareTimer(t reporter, r *replica, m *model) {
 	t.Helper()
-	got, ok := r.machine.NextTimer()
+	got, ok := r.machine.View().NextTimer()
 	if m.suspended() {
 		same(t, "a timer while the cluster is suspended", ok, false)
 		return
@@ -474,7 +474,7 @@ func compareSearches(t reporter, r *replica, m *model) {
 				if all, match, known := p.Total(); known {
 					same(t, name+": total", [2]uint64{all, match}, [2]uint64{uint64(len(asked)), uint64(len(want))})
 				}
-				same(t, name+": all", r.machine.Total(&f), uint64(len(asked)))
+				same(t, name+": all", r.machine.View().Total(&f), uint64(len(asked)))
 			}
 			same(t, name, found(t, r.machine, f, x), [2]uint64{uint64(len(asked)), uint64(len(want))})
 		}
@@ -485,7 +485,7 @@ func (x *expression) poll(machine *task.Machine, f *task.ListFilter) *task.Poll 
 	if x.chance == nil {
 		return nil
 	}
-	p := machine.Poll(f)
+	p := machine.View().Poll(f)
 	if p != nil {
 		p.Ask(x.chance)
 	}
@@ -499,8 +499,8 @@ func found(t reporter, machine *task.Machine, f task.ListFilter, x expression) (
 	var portion task.Portion
 	for {
 		portion.Reset()
-		next := machine.Search(&s, func(seen *task.Sight) bool {
-			whole, _ := machine.Task(seen.ID)
+		next := machine.View().Search(&s, func(seen *task.Sight) bool {
+			whole, _ := machine.View().Task(seen.ID)
 			portion.Add(seen, true)
 			copied := portion.At(portion.Len() - 1)
 			copied.Fill()

@@ -474,24 +474,24 @@ func compareGraphs(t reporter, r *replica, m *model) {
 	for _, w := range m.workflows {
 		view := m.workflowView(w)
 		all = append([]task.Workflow{view}, all...)
-		got, _ := r.machine.Workflow(w.id)
+		got, _ := r.machine.View().Workflow(w.id)
 		same(t, fmt.Sprintf("workflow %d", w.id), got, view)
-		same(t, fmt.Sprintf("queues of workflow %d", w.id), r.machine.WorkflowQueues(w.id), w.queues)
+		same(t, fmt.Sprintf("queues of workflow %d", w.id), r.machine.View().WorkflowQueues(w.id), w.queues)
 	}
 	var got []task.Workflow
 	for below := task.ID(0); ; below = got[len(got)-1].ID {
-		page := r.machine.Workflows(below, 2)
+		page := r.machine.View().Workflows(below, 2)
 		got = append(got, page...)
 		if len(page) < 2 {
 			break
 		}
 	}
 	same(t, "workflows", got, all)
-	if w, ok := r.machine.Workflow(m.lastID + 1); ok {
+	if w, ok := r.machine.View().Workflow(m.lastID + 1); ok {
 		t.Fatalf("unexpected workflow: %+v", w)
 	}
 	for id, l := range m.live {
-		same(t, fmt.Sprintf("parents of task %d", id), r.machine.Parents(id), m.outcomes(l.Task))
+		same(t, fmt.Sprintf("parents of task %d", id), r.machine.View().Parents(id), m.outcomes(l.Task))
 	}
 }
 

@@ -39,7 +39,7 @@ func TestOperationLimits(t *testing.T) {
 			}
 			same(t, "state hash after a restart", d.machine().Hash(), hash)
 		}
-		kept := d.machine().Operations(0, 1<<20)
+		kept := d.view().Operations(0, 1<<20)
 		same(t, "kept", len(kept), maxEndedOperations)
 		same(t, "the oldest that is kept", kept[len(kept)-1].ID, first)
 	}
@@ -83,7 +83,7 @@ func TestBulkRetryOfFailingParent(t *testing.T) {
 		d.clock += second
 		op := d.do(&task.StartOperation{Plan: task.OperationPlan{Action: task.OperationRetry, States: []task.State{task.DeadLetter}}})[0].Items[0].ID
 		step := func(end bool, ids ...task.ID) {
-			o, _ := d.machine().Operation(op)
+			o, _ := d.view().Operation(op)
 			s := &task.StepOperation{ID: op, From: o.Cursor, To: task.OperationCursor{A: uint64(ids[len(ids)-1])}, End: end}
 			for _, id := range ids {
 				s.Tasks = append(s.Tasks, task.OperationTask{ID: id, State: task.DeadLetter})
@@ -98,16 +98,16 @@ func TestBulkRetryOfFailingParent(t *testing.T) {
 		if !corrected {
 			want, failed = task.Pending, 0
 		}
-		first, _ := d.machine().Task(b)
+		first, _ := d.view().Task(b)
 		same(t, "the one that needs it", first.State, want)
-		if o, _ := d.machine().Operation(op); o.Failed != failed {
+		if o, _ := d.view().Operation(op); o.Failed != failed {
 			t.Errorf("%d failed, want %d", o.Failed, failed)
 		}
-		if last, _ := d.machine().Task(c); corrected && last.State != task.DeadLetter {
+		if last, _ := d.view().Task(c); corrected && last.State != task.DeadLetter {
 			t.Errorf("the last task of the chain is %s", last.State)
 		}
 		d.do(&task.Retry{IDs: []task.ID{b}})
-		first, _ = d.machine().Task(b)
+		first, _ = d.view().Task(b)
 		same(t, "retried by itself", first.State, task.Pending)
 	})
 }

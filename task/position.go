@@ -13,7 +13,7 @@ import (
 //
 // Another cluster, a restored one or a copy has other events at the same indexes. Mark tells such
 // histories apart: it is the state time of the last event up to the position. It is 0 before the
-// cluster reached levelMarks, and until Machine.Marked has set it.
+// cluster reached levelMarks, and until View.Marked has set it.
 type Position struct {
 	Index   uint64
 	Ordinal uint32
@@ -77,24 +77,6 @@ func ParsePosition(s string) (Position, error) {
 		p.Mark = Time(t)
 	}
 	return p, nil
-}
-
-// Marked returns p with the mark that it has in this cluster's history. p must not be before
-// OldestEvents, or after the applied entries.
-func (m *Machine) Marked(p Position) Position {
-	l := &m.events
-	switch {
-	case !p.Before(m.lastMark):
-		p.Mark = m.lastMark.Mark
-	case p.Before(l.firstMark):
-		p.Mark = 0
-	default:
-		p.Mark = l.firstMark.Mark
-		if e := l.lastUpTo(p); e != nil && !e.position().Before(l.firstMark) {
-			p.Mark = markOf(e.at)
-		}
-	}
-	return p
 }
 
 func markOf(t Time) Time { return max(t, 1) }

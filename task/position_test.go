@@ -66,12 +66,12 @@ func TestMarksAreTheSameOnAllMembers(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			issued[index] = members[2].Marked(task.EndOf(index))
-			same(t, "has a mark", issued[index].Mark != 0, members[2].FeatureLevel() == task.SupportedLevel)
+			issued[index] = members[2].View().Marked(task.EndOf(index))
+			same(t, "has a mark", issued[index].Mark != 0, members[2].View().FeatureLevel() == task.SupportedLevel)
 			for _, m := range []*task.Machine{members[0], members[1], members[3]} {
 				for _, want := range issued {
-					if !want.Before(m.OldestEvents()) {
-						same(t, "position", m.Marked(task.EndOf(want.Index)), want)
+					if !want.Before(m.View().OldestEvents()) {
+						same(t, "position", m.View().Marked(task.EndOf(want.Index)), want)
 					}
 				}
 			}

@@ -5,9 +5,7 @@ import (
 	"hash/maphash"
 	"math/rand/v2"
 	"reflect"
-	"runtime"
 	"slices"
-	"strings"
 	"testing"
 	"unsafe"
 
@@ -15,14 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// writeMethods are the methods of Machine that need the write lock. Every other exported method is tested as a read.
-var writeMethods = []string{
-	"Apply", "BeginEntry", "KeepEvents", "PrepareRestore", "Hash", "Check", "Prepare", "Freeze", "Capture", "Frozen", "Shed", "Committed",
-	"ApplyIntercepted", "Skip", "PrepareRecovery",
-	"TakeTally", "ShareTally", // the exceptions: they have a single caller and write only what no other read touches, so the read lock is enough
-}
-
-// TestReadsChangeNothing calls every read method with random arguments on random states with tiny limits. Readers share a lock, so a
+// TestReadsChangeNothing calls every method of View with random arguments on random states with tiny limits. Readers share a lock, so a
 // read must leave not only the state hash unchanged, but also every cache and scratch buffer.
 func TestReadsChangeNothing(t *testing.T) {
 	reads := readMethods(t)
@@ -44,22 +35,15 @@ func TestReadsChangeNothing(t *testing.T) {
 				args.call(m, method)
 			}
 			if digestMemory(m, seed) != memory {
-				t.Fatalf("%s wrote to the machine; if it needs the write lock, add it to writeMethods", method.Name)
+				t.Fatalf("%s wrote to the machine; if it needs the write lock, it is a method of Machine", method.Name)
 			}
 		}
 		same(t, "state hash", m.Hash(), hash)
 	})
 }
 
-func readMethods(t *testing.T) (reads []reflect.Method) {
-	machine := reflect.TypeFor[*task.Machine]()
-	for i := range machine.NumMethod() {
-		method := machine.Method(i)
-		file, _ := runtime.FuncForPC(method.Func.Pointer()).FileLine(method.Func.Pointer())
-		if !slices.Contains(writeMethods, method.Name) && !strings.HasSuffix(file, "_test.go") {
-			reads = append(reads, method)
-		}
-	}
+func readMethods(t *testing.T) []reflect.Method {
+	reads := slices.Collect(reflect.TypeFor[task.View]().Methods())
 	if len(reads) < 70 {
 		t.Fatalf("found only %d read methods", len(reads))
 	}
@@ -73,7 +57,7 @@ type randomArgs struct {
 }
 
 func (a randomArgs) call(m *task.Machine, method reflect.Method) {
-	in := []reflect.Value{reflect.ValueOf(m)}
+	in := []reflect.Value{reflect.ValueOf(m.View())}
 	for i := 1; i < method.Type.NumIn(); i++ {
 		in = append(in, reflect.New(method.Type.In(i)).Elem())
 		a.fill(in[i])
@@ -88,8 +72,8 @@ func (a randomArgs) call(m *task.Machine, method reflect.Method) {
 func (a randomArgs) fill(v reflect.Value) {
 	m := a.commands.m
 	switch p := v.Addr().Interface().(type) {
-	case **task.Machine:
-		*p = task.NewMachine()
+	case *task.View:
+		*p = task.NewMachine().View()
 	case *task.Command:
 		*p = a.commands.command(true)
 	case **task.ImportTasks:
@@ -227,8 +211,8 @@ func TestDryRunPredictsQueueEviction(t *testing.T) {
 		d.machine().TightenQueues(1)
 		d.do(&task.RaiseFeatureLevel{Level: 4}, &task.SetQueueMode{Queue: "old", Mode: mode})
 		c := &task.ImportTasks{Tasks: []task.ImportedTask{{ID: 7, State: task.Pending, NewTask: task.NewTask{Queue: "new"}}}}
-		same(t, "dry run", d.machine().CheckImport(c)[0].Code, want)
-		same(t, "queues", d.machine().QueueNames(), []string{"old"})
+		same(t, "dry run", d.view().CheckImport(c)[0].Code, want)
+		same(t, "queues", d.view().QueueNames(), []string{"old"})
 		same(t, "import", d.do(c)[0].Items[0].Code, want)
 	}
 }

@@ -120,24 +120,6 @@ func (x *pattern) join(q *queue) {
 	}
 }
 
-// PendingIn reports whether the named queue, or any queue that matches the pattern, has a pending
-// task that its limits allow to start.
-func (m *Machine) PendingIn(name string) bool {
-	if q, ok := m.queueNames[name]; ok {
-		return q.mayStart()
-	}
-	x := m.patterns.all[name]
-	if x == nil {
-		return false
-	}
-	for n := x.queues.next(m.patterns.pending, 0); n != 0; n = x.queues.next(m.patterns.pending, n+1) {
-		if m.queues[n].mayStart() {
-			return true
-		}
-	}
-	return false
-}
-
 // eachPending calls fn for the queues that s.queues[i] serves, until fn returns false. For a
 // pattern, it visits only queues with pending tasks, in order of creation, starting after the queue
 // that was served last and wrapping around.

@@ -35,23 +35,23 @@ func TestDeleteQueueRemovesItsState(t *testing.T) {
 	d.do(&task.Finish{Outcomes: []task.Outcome{{ID: dies.ID, Token: dies.Token, Kind: task.OutcomeFail}}})
 	same(t, "one that is empty", d.deleteQueue("q"), task.OK)
 	for range 2 {
-		if _, ok := d.machine().Queue("q"); ok || d.machine().QueueCount() != 1 {
-			t.Fatalf("the deleted queue exists, among %d queues", d.machine().QueueCount())
+		if _, ok := d.view().Queue("q"); ok || d.view().QueueCount() != 1 {
+			t.Fatalf("the deleted queue exists, among %d queues", d.view().QueueCount())
 		}
-		if got, ok := d.machine().Task(done.ID); ok {
+		if got, ok := d.view().Task(done.ID); ok {
 			t.Errorf("the deleted queue's history exists: %+v", got)
 		}
 		d.reload()
 	}
 	d.do(&task.Retry{IDs: []task.ID{dies.ID}})
-	if got, _ := d.machine().Task(dies.ID); got.Queue != "q" || got.State != task.Pending {
+	if got, _ := d.view().Task(dies.ID); got.Queue != "q" || got.State != task.Pending {
 		t.Errorf("a dead letter of it is retried as %v in %s", got.State, got.Queue)
 	}
 	d.enqueue(1, once)
 	d.reload()
 	again := d.do(&task.Lease{Session: w, Max: 9})[0].Leased
 	same(t, "tasks of the new queue that run", len(again), 2)
-	if q, _ := d.machine().Queue("q"); !q.Settings.KeyRate.IsZero() || q.Enqueued != 1 {
+	if q, _ := d.view().Queue("q"); !q.Settings.KeyRate.IsZero() || q.Enqueued != 1 {
 		t.Errorf("the recreated queue is not empty: %+v", q)
 	}
 	for _, p := range d.machine().Check(9) {
@@ -81,11 +81,11 @@ func TestIdleQueuesAreEvicted(t *testing.T) {
 	graph := d.do(&task.EnqueueGraph{Tasks: []task.NewTask{{Queue: "customer-0"}, {Queue: "new"}, {Queue: "newer"}}})[0]
 	same(t, "a graph of two new queues and an idle one", graph.Code, task.OK)
 	for name, want := range map[string]bool{"customer-0": true, "customer-1": false, "customer-2": false, "customer-3": true, "new": true, "set": true, "paused": true} {
-		if _, ok := d.machine().Queue(name); ok != want {
+		if _, ok := d.view().Queue(name); ok != want {
 			t.Errorf("queue %s is there: %v, want %v", name, ok, want)
 		}
 	}
-	same(t, "queues", d.machine().QueueCount(), most)
+	same(t, "queues", d.view().QueueCount(), most)
 	// A refusal removes the queues that are in use from the idle candidates.
 	same(t, "without an idle one", d.do(&task.Enqueue{Tasks: []task.NewTask{{Queue: "newest"}}})[0].Items[0].Code, task.TooManyQueues)
 	d.do(&task.Delete{IDs: ids[3:4]}) // makes the queue a candidate again
@@ -99,10 +99,10 @@ func TestResumedQueueIsEvictedForAWaitingFailureTask(t *testing.T) {
 	d.replicas[0].tighten()
 	d.do(&task.SetQueueMode{Queue: "paused", Mode: task.QueuePaused})
 	d.failTask("ops")
-	same(t, "queues while one is paused", d.machine().QueueNames(), []string{"paused", "q"})
+	same(t, "queues while one is paused", d.view().QueueNames(), []string{"paused", "q"})
 
 	d.do(&task.SetQueueMode{Queue: "paused", Mode: task.QueueOpen})
-	same(t, "queues after it is resumed", d.machine().QueueNames(), []string{"ops", "q"})
+	same(t, "queues after it is resumed", d.view().QueueNames(), []string{"ops", "q"})
 }
 
 // TestQueueDeletedInAnnouncingEntry checks that one entry can give a queue its first task, cancel it and delete the queue. Group commit can
@@ -139,8 +139,8 @@ func TestEventsOfDeletedQueues(t *testing.T) {
 		do(&task.Enqueue{Tasks: []task.NewTask{{Queue: queue}}}, &task.Delete{IDs: []task.ID{id}}, &task.DeleteQueue{Queue: queue})
 	}
 	do(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}}})
-	same(t, "queues", m.QueueCount(), 1)
-	events, _, err := m.Events(&task.EventFilter{Queue: "q"}, task.EndOf(0), 10, 1<<20)
+	same(t, "queues", m.View().QueueCount(), 1)
+	events, _, err := m.View().Events(&task.EventFilter{Queue: "q"}, task.EndOf(0), 10, 1<<20)
 	if err != nil || len(events) != 3 {
 		t.Errorf("want the 2 events of the deleted queue and that of its successor, got: %+v (%v)", events, err)
 	}

@@ -38,40 +38,40 @@ type HistoryRange struct {
 }
 
 // Queue returns a queue by its name.
-func (m *Machine) Queue(name string) (Queue, bool) {
-	queue, ok := m.queueNames[name]
+func (v View) Queue(name string) (Queue, bool) {
+	queue, ok := v.m.queueNames[name]
 	if !ok {
 		return Queue{}, false
 	}
-	return m.queueView(queue), true
+	return v.queueView(queue), true
 }
 
 // HasQueue reports whether a queue exists.
-func (m *Machine) HasQueue(name string) bool { return m.queueNames[name] != nil }
+func (v View) HasQueue(name string) bool { return v.m.queueNames[name] != nil }
 
 // IsPurging reports whether a queue has a purge in progress.
-func (m *Machine) IsPurging(name string) bool {
-	queue, ok := m.queueNames[name]
+func (v View) IsPurging(name string) bool {
+	queue, ok := v.m.queueNames[name]
 	return ok && queue.isPurging()
 }
 
 // QueueByNumber returns a queue by its number. A deleted queue has an empty name and history.
-func (m *Machine) QueueByNumber(number uint32) (Queue, bool) {
-	if number == 0 || int(number) >= len(m.queues) {
+func (v View) QueueByNumber(number uint32) (Queue, bool) {
+	if number == 0 || int(number) >= len(v.m.queues) {
 		return Queue{}, false
 	}
-	return m.queueView(m.queues[number]), true
+	return v.queueView(v.m.queues[number]), true
 }
 
 // QueueCount returns the number of queues.
-func (m *Machine) QueueCount() int { return len(m.queueNames) }
+func (v View) QueueCount() int { return len(v.m.queueNames) }
 
 // QueueNames returns the sorted names of all queues.
-func (m *Machine) QueueNames() []string { return sortedKeys(m.queueNames) }
+func (v View) QueueNames() []string { return sortedKeys(v.m.queueNames) }
 
 // Queues returns up to limit queues whose names sort after the given name, in order.
-func (m *Machine) Queues(after string, limit int) []Queue {
-	names := m.QueueNames()
+func (v View) Queues(after string, limit int) []Queue {
+	names := v.QueueNames()
 	i, found := slices.BinarySearch(names, after)
 	if found {
 		i++
@@ -79,13 +79,13 @@ func (m *Machine) Queues(after string, limit int) []Queue {
 
 	var out []Queue
 	for ; i < len(names) && len(out) < limit; i++ {
-		out = append(out, m.queueView(m.queueNames[names[i]]))
+		out = append(out, v.queueView(v.m.queueNames[names[i]]))
 	}
 	return out
 }
 
 // queueView copies a queue's settings and counts.
-func (m *Machine) queueView(queue *queue) Queue {
+func (v View) queueView(queue *queue) Queue {
 	view := Queue{
 		Number:       queue.number,
 		Name:         queue.name,
@@ -115,7 +115,7 @@ func (m *Machine) queueView(queue *queue) Queue {
 	view.Live[Cancelled] = 0
 
 	view.Settings.Backoff.Delays = slices.Clone(queue.settings.Backoff.Delays)
-	view.OldestAt = m.oldestEnqueueTime(queue)
+	view.OldestAt = v.oldestEnqueueTime(queue)
 	return view
 }
 
@@ -124,8 +124,8 @@ const maxLanesSeen = 65_536
 
 // oldestEnqueueTime returns the earliest enqueue time among the first tasks of the queue's lanes,
 // or 0 if no task is pending. It skips held tasks.
-func (m *Machine) oldestEnqueueTime(queue *queue) Time {
-	if rec := m.oldestPending(queue); rec != nil {
+func (v View) oldestEnqueueTime(queue *queue) Time {
+	if rec := v.oldestPending(queue); rec != nil {
 		return rec.enqueued
 	}
 	return 0
@@ -133,52 +133,52 @@ func (m *Machine) oldestEnqueueTime(queue *queue) Time {
 
 // OldestPending returns the task that determines a queue's OldestAt, and since when it has been
 // pending. It returns 0 if there is none.
-func (m *Machine) OldestPending(name string) (id ID, since Time) {
-	queue, ok := m.queueNames[name]
+func (v View) OldestPending(name string) (id ID, since Time) {
+	queue, ok := v.m.queueNames[name]
 	if !ok {
 		return 0, 0
 	}
-	rec := m.oldestPending(queue)
+	rec := v.oldestPending(queue)
 	if rec == nil {
 		return 0, 0
 	}
-	return rec.id, m.pendingSince(rec)
+	return rec.id, v.pendingSince(rec)
 }
 
 // DueSince returns the earliest time at which a pending task became due, which is after its delay
 // or backoff. It returns 0 if the queue has no pending task that is not held.
-func (m *Machine) DueSince(name string) Time {
-	queue, ok := m.queueNames[name]
+func (v View) DueSince(name string) Time {
+	queue, ok := v.m.queueNames[name]
 	if !ok {
 		return 0
 	}
-	rec := m.earliestPending(queue, m.pendingSince)
+	rec := v.earliestPending(queue, v.pendingSince)
 	if rec == nil {
 		return 0
 	}
-	return m.pendingSince(rec)
+	return v.pendingSince(rec)
 }
 
 // pendingSince returns when a task last became pending.
-func (m *Machine) pendingSince(rec *record) Time {
-	return first(m.tasks.extra(rec).ready, rec.enqueued)
+func (v View) pendingSince(rec *record) Time {
+	return first(v.m.tasks.extra(rec).ready, rec.enqueued)
 }
 
 // oldestPending returns the task whose enqueue time is the queue's OldestAt, or nil.
-func (m *Machine) oldestPending(queue *queue) *record {
-	return m.earliestPending(queue, func(rec *record) Time { return rec.enqueued })
+func (v View) oldestPending(queue *queue) *record {
+	return v.earliestPending(queue, func(rec *record) Time { return rec.enqueued })
 }
 
 // earliestPending returns the pending task for which the function at returns the earliest time, or
 // nil. It examines only the first task of each lane, and skips held tasks. A tie goes to the lowest
 // ID.
-func (m *Machine) earliestPending(queue *queue, at func(*record) Time) (oldest *record) {
+func (v View) earliestPending(queue *queue, at func(*record) Time) (oldest *record) {
 	isEarlier := func(a, b *record) bool {
 		return at(a) < at(b) || (at(a) == at(b) && a.id < b.id)
 	}
 	everyNode := func(*node) bool { return true }
-	m.eachUnheldLane(queue, everyNode, func(lane *node) {
-		rec := m.tasks.at(lane.head)
+	v.eachUnheldLane(queue, everyNode, func(lane *node) {
+		rec := v.m.tasks.at(lane.head)
 		if oldest == nil || isEarlier(rec, oldest) {
 			oldest = rec
 		}
@@ -196,17 +196,17 @@ type Pace struct {
 const paceSpan = 600 * second
 
 // Pace returns the queue's recent throughput, or the zero value if it is unknown.
-func (m *Machine) Pace(name string) (pace Pace) {
-	queue, ok := m.queueNames[name]
+func (v View) Pace(name string) (pace Pace) {
+	queue, ok := v.m.queueNames[name]
 	if !ok {
 		return pace
 	}
 
 	// The history counts finished tasks in blocks. Add up the blocks that began within paceSpan.
 	blocks := queue.history.blocks
-	for i := len(blocks) - 1; i >= 0 && m.now-blocks[i].start <= paceSpan; i-- {
+	for i := len(blocks) - 1; i >= 0 && v.m.now-blocks[i].start <= paceSpan; i-- {
 		pace.Tasks += blocks[i].count
-		pace.Over = m.now - blocks[i].start
+		pace.Over = v.m.now - blocks[i].start
 	}
 	return pace
 }
@@ -223,7 +223,53 @@ func (p Pace) For(tasks uint64) Duration {
 }
 
 // IsQueuePaused reports whether a queue exists and is paused.
-func (m *Machine) IsQueuePaused(name string) bool {
-	q, ok := m.queueNames[name]
+func (v View) IsQueuePaused(name string) bool {
+	q, ok := v.m.queueNames[name]
 	return ok && q.mode == QueuePaused
+}
+
+// PendingIn reports whether the named queue, or any queue that matches the pattern, has a pending
+// task that its limits allow to start.
+func (v View) PendingIn(name string) bool {
+	if q, ok := v.m.queueNames[name]; ok {
+		return q.mayStart()
+	}
+	x := v.m.patterns.all[name]
+	if x == nil {
+		return false
+	}
+	for n := x.queues.next(v.m.patterns.pending, 0); n != 0; n = x.queues.next(v.m.patterns.pending, n+1) {
+		if v.m.queues[n].mayStart() {
+			return true
+		}
+	}
+	return false
+}
+
+// QuietTasks describes the running tasks of a queue that show no progress. It is the zero value if
+// there are none.
+type QuietTasks struct {
+	ID    ID   // the task that started, reported progress or wrote to its journal last
+	Since Time // when it did
+}
+
+// QuietTasks reports whether all running tasks of a queue have no timeout, and have not started,
+// reported progress or written to their journals after the given time. It stops at the first task
+// that has, so it costs little in a queue that works.
+func (v View) QuietTasks(queue string, after Time) (found QuietTasks) {
+	q, ok := v.m.queueNames[queue]
+	if !ok {
+		return found
+	}
+	for _, s := range slices.Backward(q.running) { // recent leases tend to be at the end
+		r := v.m.tasks.at(s)
+		at := v.m.lastProgress(r)
+		if at > after || v.m.tasks.shape(r).timeout != 0 {
+			return QuietTasks{}
+		}
+		if at > found.Since || (at == found.Since && r.id < found.ID) {
+			found = QuietTasks{ID: r.id, Since: at}
+		}
+	}
+	return found
 }

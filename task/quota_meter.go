@@ -143,9 +143,6 @@ func (t *meter) footprint() int {
 	return charges*chargeFootprint + mapEntries*meteredFootprint
 }
 
-// Metered reports whether a quota may refuse work.
-func (m *Machine) Metered() bool { return m.meter.mode == meterAll }
-
 // resetMeter stops metering for quotas. It keeps the queue to which each unique window is charged,
 // because a window's key is a hash from which the queue cannot be found again.
 func (m *Machine) resetMeter() {

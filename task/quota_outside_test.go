@@ -16,7 +16,7 @@ func TestOutsideMarkSurvivesARestart(t *testing.T) {
 	leased := d.do(&task.Lease{Session: uint64(session), Max: 1})[0].Leased[0]
 	lease := task.LeaseRef{ID: leased.ID, Token: leased.Token}
 	follow := func(c task.Command) task.ID {
-		d.machine().QuotaNeeds(c, d.machine().MarkOutside)
+		d.view().QuotaNeeds(c, d.view().MarkOutside)
 		return d.do(c)[0].Items[0].ID
 	}
 
@@ -30,11 +30,11 @@ func TestOutsideMarkSurvivesARestart(t *testing.T) {
 	follow(&task.Enqueue{Tasks: []task.NewTask{member}})
 
 	d.reload()
-	quota, _ := d.machine().Quota("b.*")
+	quota, _ := d.view().Quota("b.*")
 	if full := quota.Describe(task.LimitPayloads); full.UsedForTicks() != 100 || full.Used != 1100 {
 		t.Errorf("got %d of %d bytes for ticks, want 100 of 1100", full.UsedForTicks(), full.Used)
 	}
-	if labelled, _ := d.machine().Count(task.ListFilter{Label: member.Labels[0], Scan: 100}); labelled != 1 {
+	if labelled, _ := d.view().Count(task.ListFilter{Label: member.Labels[0], Scan: 100}); labelled != 1 {
 		t.Errorf("got %d tasks with the label, want 1", labelled)
 	}
 	d.checkInvariants()

@@ -22,7 +22,7 @@ func (d *direct) setQuota(pattern string, limits task.QuotaLimits) {
 }
 
 func (d *direct) quotaUse(pattern string) task.QuotaUse {
-	quota, _ := d.machine().Quota(pattern)
+	quota, _ := d.view().Quota(pattern)
 	return quota.Use
 }
 
@@ -37,7 +37,7 @@ func TestQuotaLimitsSurviveARestart(t *testing.T) {
 		pattern := fmt.Sprint(i%7, "*")
 		d.setQuota(pattern, want)
 		d.reload()
-		if got, _ := d.machine().Quota(pattern); got.Limits != want {
+		if got, _ := d.view().Quota(pattern); got.Limits != want {
 			t.Fatalf("got %+v, want %+v", got.Limits, want)
 		}
 	}
@@ -90,7 +90,7 @@ func TestQuotaLimitsQueuesInApply(t *testing.T) {
 	if got := d.do(&task.EnqueueGraph{Tasks: []task.NewTask{{Queue: "a.2"}, {Queue: "a.3"}}})[0].Code; got != task.QuotaExceeded {
 		t.Errorf("a workflow with two new queues: got %v, want QuotaExceeded", got)
 	}
-	next, imports := d.machine().ImportMark()
+	next, imports := d.view().ImportMark()
 	dead := task.ImportedTask{ID: 1000, NewTask: task.NewTask{Queue: "a.2"}, Origin: "a.3", State: task.DeadLetter, Reason: task.ReasonFailed}
 	if got := d.do(&task.ImportTasks{Tasks: []task.ImportedTask{dead}, Next: next, Imports: imports})[0].Items[0].Code; got != task.QuotaExceeded {
 		t.Errorf("an import with two new queues: got %v, want QuotaExceeded", got)
@@ -126,7 +126,7 @@ func TestDeletingAQueueFreesNoQuotaThatIsStillUsed(t *testing.T) {
 		}
 		d.checkInvariants()
 		memory = append(memory, use.MemoryBytes)
-		quota, _ := d.machine().Quota("a.*")
+		quota, _ := d.view().Quota("a.*")
 		for _, limit := range []task.QuotaError{quota.Describe(task.LimitPayloads), quota.Describe(task.LimitMemory)} {
 			if len(limit.Parts()) == 1 {
 				parts = append(parts, strings.Split(limit.Remedy(), ",")[0])
@@ -144,7 +144,7 @@ func TestQuotasApplyAlikeAfterRestarts(t *testing.T) {
 	steady, restarted, random := newWithQuotas(t), newWithQuotas(t), rand.New(rand.NewPCG(3, 4))
 	for i := range 600 {
 		queue, pattern := fmt.Sprintf("%c.%d", 'a'+random.IntN(2), random.IntN(4)), []string{"*", "a.*", "*.1"}[random.IntN(3)]
-		next, _ := steady.machine().ImportMark()
+		next, _ := steady.view().ImportMark()
 		cs := []task.Command{
 			&task.Enqueue{Tasks: []task.NewTask{{Queue: queue, Payload: make([]byte, random.IntN(300))}}}, &task.Cancel{IDs: []task.ID{next}},
 		}
@@ -208,8 +208,8 @@ func BenchmarkQuotas(b *testing.B) {
 				for _, l := range apply(b, m, g, &task.Lease{Session: 1, Max: perEntry})[0].Leased {
 					finish.Outcomes = append(finish.Outcomes, task.Outcome{ID: l.ID, Token: l.Token, Session: 1})
 				}
-				if m.Metered() {
-					m.QuotaNeeds(enqueue, func(*task.QuotaNeed) {})
+				if m.View().Metered() {
+					m.View().QuotaNeeds(enqueue, func(*task.QuotaNeed) {})
 				}
 				if apply(b, m, g, finish, enqueue); n%(500*perEntry) == 0 {
 					b.StopTimer()
@@ -273,7 +273,7 @@ func TestPauseKeepsDelayedTicks(t *testing.T) {
 	d.put(task.SchedulePolicy{Overlap: task.OverlapAllow}, task.NewTask{Queue: "q"})
 	at := func(minutes task.Time) task.Time { return start + minutes*minute }
 	fire := func(overQuota bool) {
-		s, _ := d.machine().Schedule("s")
+		s, _ := d.view().Schedule("s")
 		d.clock = max(d.clock, s.Due)
 		next := s.Next + minute
 		d.do(&task.FireSchedules{Ticks: []task.ScheduleTick{

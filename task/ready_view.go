@@ -24,20 +24,20 @@ type Place struct {
 }
 
 // Position returns the place of a pending task, or false if the task is not pending.
-func (m *Machine) Position(id ID, bound int) (Place, bool) {
-	slot := m.index.get(id)
-	if slot == 0 || m.tasks.at(slot).state != Pending {
+func (v View) Position(id ID, bound int) (Place, bool) {
+	slot := v.m.index.get(id)
+	if slot == 0 || v.m.tasks.at(slot).state != Pending {
 		return Place{}, false
 	}
-	rec := m.tasks.at(slot)
-	queue := m.queueOf(rec)
-	key := m.fairKeyOfPending(rec)
-	ageOf := m.agesInKey(queue, key)
+	rec := v.m.tasks.at(slot)
+	queue := v.m.queueOf(rec)
+	key := v.fairKeyOfPending(rec)
+	ageOf := v.agesInKey(queue, key)
 
 	place := Place{Keys: queue.activeKeys}
 	for _, share := range key.shares {
-		m.tree.each(share, func(lane uint32) bool {
-			place.Ahead += m.aheadInLane(queue, lane, rec, ageOf, bound-place.Ahead)
+		v.m.tree.each(share, func(lane uint32) bool {
+			place.Ahead += v.aheadInLane(queue, lane, rec, ageOf, bound-place.Ahead)
 			return place.Ahead < bound
 		})
 	}
@@ -45,44 +45,44 @@ func (m *Machine) Position(id ID, bound int) (Place, bool) {
 }
 
 // fairKeyOfPending returns the fair key of a pending task.
-func (m *Machine) fairKeyOfPending(rec *record) *fairKey {
-	lane := m.tree.at(rec.owner)
-	share := m.tree.at(lane.parent)
-	return m.fairKeys.get(share.key)
+func (v View) fairKeyOfPending(rec *record) *fairKey {
+	lane := v.m.tree.at(rec.owner)
+	share := v.m.tree.at(lane.parent)
+	return v.m.fairKeys.get(share.key)
 }
 
 // agesInKey returns a function that gives the age with which a task of a fair key competes with
 // other priorities. A begun task is work in progress, which goes before the other tasks of its
 // priority (begun_first.go). As in bestLane, it counts as at least as old as the tasks that it has
 // overtaken.
-func (m *Machine) agesInKey(queue *queue, key *fairKey) func(*record) Duration {
+func (v View) agesInKey(queue *queue, key *fairKey) func(*record) Duration {
 	// overtaken has, by priority, the age of the oldest task that leads a share and has not begun.
 	var overtaken [priorities]Duration
 	for _, share := range key.shares {
-		node := m.tree.at(share)
+		node := v.m.tree.at(share)
 		if len(node.children.heap) == 0 || isBegun(node.order) {
 			continue
 		}
-		priority := m.tree.at(node.parent).priority
-		overtaken[priority] = max(overtaken[priority], m.ageOfFirst(queue, share))
+		priority := v.m.tree.at(node.parent).priority
+		overtaken[priority] = max(overtaken[priority], v.m.ageOfFirst(queue, share))
 	}
 
 	return func(rec *record) Duration {
-		age := m.age(queue, rec)
+		age := v.m.age(queue, rec)
 		if isBegun(rec.order) {
-			return max(age, overtaken[m.tasks.shape(rec).priority])
+			return max(age, overtaken[v.m.tasks.shape(rec).priority])
 		}
 		return age
 	}
 }
 
 // aheadInLane counts the tasks of a lane that will be leased before rec, up to bound.
-func (m *Machine) aheadInLane(
+func (v View) aheadInLane(
 	queue *queue, lane uint32, rec *record, ageOf func(*record) Duration, bound int,
 ) (ahead int) {
-	node := m.tree.at(lane)
-	priority := m.tasks.shape(rec).priority
-	lanePriority := m.tasks.shape(m.tasks.at(node.head)).priority
+	node := v.m.tree.at(lane)
+	priority := v.m.tasks.shape(rec).priority
+	lanePriority := v.m.tasks.shape(v.m.tasks.at(node.head)).priority
 
 	// Without aging, the tasks of another priority are either all ahead or all behind.
 	if queue.settings.PriorityAging == 0 && lanePriority != priority {
@@ -93,8 +93,8 @@ func (m *Machine) aheadInLane(
 	}
 
 	for slot := node.head; slot != 0 && ahead < bound; ahead++ {
-		other := m.tasks.at(slot)
-		if !m.isLeasedBefore(other, rec, ageOf) {
+		other := v.m.tasks.at(slot)
+		if !v.isLeasedBefore(other, rec, ageOf) {
 			break
 		}
 		slot = other.next
@@ -104,9 +104,9 @@ func (m *Machine) aheadInLane(
 
 // isLeasedBefore reports whether task a precedes task b of the same fair key. Tasks of one priority
 // are compared by their order. Others are compared by age, and the higher priority wins a tie.
-func (m *Machine) isLeasedBefore(a, b *record, ageOf func(*record) Duration) bool {
-	priorityA := m.tasks.shape(a).priority
-	priorityB := m.tasks.shape(b).priority
+func (v View) isLeasedBefore(a, b *record, ageOf func(*record) Duration) bool {
+	priorityA := v.m.tasks.shape(a).priority
+	priorityB := v.m.tasks.shape(b).priority
 	if priorityA == priorityB {
 		return leaseOrder(a.order) < leaseOrder(b.order)
 	}
@@ -150,62 +150,62 @@ type Hold struct {
 
 // Hold returns the conditions that hold back a pending task. It returns the zero value for any
 // other task.
-func (m *Machine) Hold(id ID) (h Hold) {
-	slot := m.index.get(id)
-	if slot == 0 || m.tasks.at(slot).state != Pending {
+func (v View) Hold(id ID) (h Hold) {
+	slot := v.m.index.get(id)
+	if slot == 0 || v.m.tasks.at(slot).state != Pending {
 		return Hold{}
 	}
-	rec := m.tasks.at(slot)
-	queue := m.queueOf(rec)
+	rec := v.m.tasks.at(slot)
+	queue := v.m.queueOf(rec)
 	h.Paused = queue.mode == QueuePaused
 
 	if limit := uint64(queue.settings.MaxRunning); limit > 0 && queue.live[Running] >= limit {
 		h.Running = queue.live[Running]
 	}
-	if !queue.limit.allows(queue.settings.Rate, m.now) {
+	if !queue.limit.allows(queue.settings.Rate, v.m.now) {
 		h.RateUntil = queue.limit.opensAt(queue.settings.Rate)
 	}
 
-	key := m.fairKeyOfPending(rec)
+	key := v.fairKeyOfPending(rec)
 	if key.closed {
 		h.KeyLimits = KeyLimits{MaxRunning: key.maxRunning(queue), Rate: key.rate(queue)}
 	}
 	if limit := h.KeyLimits.MaxRunning; limit > 0 && key.running >= limit {
 		h.KeyRunning = key.running
 	}
-	if !key.limit.allows(h.KeyLimits.Rate, m.now) {
+	if !key.limit.allows(h.KeyLimits.Rate, v.m.now) {
 		h.KeyRateUntil = key.limit.opensAt(h.KeyLimits.Rate)
 	}
 
-	h.Singleton, h.Earlier = m.singletonObstacle(rec)
-	if session, ok := m.sessions.get(m.reservedFor(rec)); ok {
+	h.Singleton, h.Earlier = v.singletonObstacle(rec)
+	if session, ok := v.m.sessions.get(v.m.reservedFor(rec)); ok {
 		h.ReservedFor = session.worker
-		h.ReservedUntil = m.tasks.extra(rec).at
+		h.ReservedUntil = v.m.tasks.extra(rec).at
 	}
 	return h
 }
 
 // singletonObstacle returns the task that a pending task waits for because of its singleton key:
 // the holder of the key, or else an earlier task that must run first. Both are 0 if there is none.
-func (m *Machine) singletonObstacle(rec *record) (holder, earlier ID) {
-	key := m.singletons.of(m.tree.at(rec.owner))
+func (v View) singletonObstacle(rec *record) (holder, earlier ID) {
+	key := v.m.singletons.of(v.m.tree.at(rec.owner))
 	switch {
 	case key == nil || key.holder == rec.id:
 		return 0, 0
 	case key.holder != 0:
 		return key.holder, 0
 	case key.running > 0:
-		return m.singletonHolder(key), 0
+		return v.singletonHolder(key), 0
 	case key.ordered > 0 && readyOrder(rec.order) != key.next:
-		return 0, m.firstOf(key)
+		return 0, v.firstOf(key)
 	}
 	return 0, 0
 }
 
 // firstOf returns the pending task of an ordered singleton key that runs next.
-func (m *Machine) firstOf(key *singleton) ID {
+func (v View) firstOf(key *singleton) ID {
 	for _, lane := range key.lanes {
-		head := m.tasks.at(m.tree.at(lane).head)
+		head := v.m.tasks.at(v.m.tree.at(lane).head)
 		if readyOrder(head.order) == key.next {
 			return head.id
 		}
@@ -214,9 +214,9 @@ func (m *Machine) firstOf(key *singleton) ID {
 }
 
 // singletonHolder searches the running tasks of a singleton key's queue for the one with that key.
-func (m *Machine) singletonHolder(key *singleton) ID {
-	for _, slot := range m.queues[key.at.queue].running {
-		if rec := m.tasks.at(slot); m.keysOf(rec).singleton == key.at.key {
+func (v View) singletonHolder(key *singleton) ID {
+	for _, slot := range v.m.queues[key.at.queue].running {
+		if rec := v.m.tasks.at(slot); v.m.keysOf(rec).singleton == key.at.key {
 			return rec.id
 		}
 	}
@@ -233,17 +233,17 @@ type Demand struct {
 }
 
 // Demand returns a queue's demand for workers with the given labels and pool.
-func (m *Machine) Demand(queue string, labels []Label, pool string) (d Demand) {
-	q, ok := m.queueNames[queue]
+func (v View) Demand(queue string, labels []Label, pool string) (d Demand) {
+	q, ok := v.m.queueNames[queue]
 	if !ok {
 		return Demand{}
 	}
 	running := q.live[Running]
-	if q.mode == QueuePaused || m.isClusterSuspended() {
+	if q.mode == QueuePaused || v.m.isClusterSuspended() {
 		return Demand{Running: running}
 	}
 
-	runnable := m.runnable(q, labels, pool)
+	runnable := v.runnable(q, labels, pool)
 	if limit := uint64(q.settings.MaxRunning); limit > 0 {
 		free := limit - min(limit, running)
 		runnable = min(runnable, free)
@@ -263,23 +263,23 @@ func (r Rate) capPerSecond(n uint64) uint64 {
 
 // runnable counts the pending tasks that holds, keys and labels allow to start. It examines at most
 // maxLanesSeen lanes.
-func (m *Machine) runnable(queue *queue, labels []Label, pool string) (total uint64) {
+func (v View) runnable(queue *queue, labels []Label, pool string) (total uint64) {
 	suits := func(class *node) bool {
-		return matchesLabels(labels, pool, m.stages.all[class.key].require)
+		return matchesLabels(labels, pool, v.m.stages.all[class.key].require)
 	}
 
 	// A kind with an open breaker counts as one task, so its lanes are not examined.
-	total = m.probedKinds(queue, suits)
-	unprobed := func(class *node) bool { return suits(class) && !queue.isProbed(m, class) }
+	total = v.probedKinds(queue, suits)
+	unprobed := func(class *node) bool { return suits(class) && !queue.isProbed(v.m, class) }
 
 	byFairKey := map[uint32]uint64{} // by number
 	seen := map[*singleton]bool{}
-	m.eachUnheldLane(queue, unprobed, func(lane *node) {
+	v.eachUnheldLane(queue, unprobed, func(lane *node) {
 		if lane.place == 0 { // not open
 			return
 		}
-		number := m.tree.at(lane.parent).key
-		switch singleton := m.singletons.of(lane); {
+		number := v.m.tree.at(lane.parent).key
+		switch singleton := v.m.singletons.of(lane); {
 		case singleton == nil:
 			byFairKey[number] += uint64(lane.count)
 		case !seen[singleton]: // only one task per singleton key can start
@@ -290,7 +290,7 @@ func (m *Machine) runnable(queue *queue, labels []Label, pool string) (total uin
 
 	for number, tasks := range byFairKey {
 		if number != queue.emptyKey { // limits by key do not apply to tasks without one
-			tasks = m.fairKeys.get(number).capRunnable(queue, tasks)
+			tasks = v.m.fairKeys.get(number).capRunnable(queue, tasks)
 		}
 		total += tasks
 	}
@@ -313,26 +313,26 @@ func (t *fairKey) capRunnable(queue *queue, tasks uint64) uint64 {
 
 // eachUnheldLane calls fn for up to maxLanesSeen lanes that no hold covers, in the classes that
 // suits accepts. It visits the open shares first, so that many held keys cannot hide the others.
-func (m *Machine) eachUnheldLane(queue *queue, suits func(class *node) bool, fn func(lane *node)) {
+func (v View) eachUnheldLane(queue *queue, suits func(class *node) bool, fn func(lane *node)) {
 	if queue.held {
 		return
 	}
 	budget := maxLanesSeen
 	visitLane := func(lane uint32) bool {
-		fn(m.tree.at(lane))
+		fn(v.m.tree.at(lane))
 		budget--
 		return budget > 0
 	}
 
 	var withClosed []uint32 // classes with tasks that are neither eligible nor held
 	for _, number := range queue.classes {
-		class := m.tree.at(number)
+		class := v.m.tree.at(number)
 		if budget == 0 || class.held || !suits(class) {
 			continue
 		}
 		openShares := class.children.heap
 		for i := 0; i < len(openShares) && budget > 0; i++ {
-			m.tree.each(openShares[i], visitLane)
+			v.m.tree.each(openShares[i], visitLane)
 		}
 		if class.count < class.children.tasks {
 			withClosed = append(withClosed, number)
@@ -340,16 +340,16 @@ func (m *Machine) eachUnheldLane(queue *queue, suits func(class *node) bool, fn 
 	}
 
 	visitClosedShare := func(number uint32) bool {
-		switch share := m.tree.at(number); {
+		switch share := v.m.tree.at(number); {
 		case share.place != 0: // open, and therefore visited above
-		case m.fairKeys.get(share.key).held:
+		case v.m.fairKeys.get(share.key).held:
 			budget--
 		default:
-			m.tree.each(number, visitLane)
+			v.m.tree.each(number, visitLane)
 		}
 		return budget > 0
 	}
 	for i := 0; i < len(withClosed) && budget > 0; i++ {
-		m.tree.each(withClosed[i], visitClosedShare)
+		v.m.tree.each(withClosed[i], visitClosedShare)
 	}
 }

@@ -67,7 +67,7 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 		b = append(b, tagExpiry)
 		b = m.expiry.append(b)
 	}
-	if m.RewindingTime() {
+	if m.isRewinding() {
 		b = append(b, tagTimeRewind)
 		b = m.timeRewind.append(b)
 	}

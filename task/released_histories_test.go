@@ -101,7 +101,7 @@ func (h *recordedHistory) replay(fields []string, last bool) error {
 	}
 	got, err := h.apply(uint64(numbers[0]), uint64(numbers[1]), entry, last)
 	if want := strings.Join(fields[4:], " "); err == nil && got != want {
-		return fmt.Errorf("at level %d: got %s, want %s", h.machine.FeatureLevel(), got, want)
+		return fmt.Errorf("at level %d: got %s, want %s", h.machine.View().FeatureLevel(), got, want)
 	}
 	return err
 }
@@ -109,7 +109,7 @@ func (h *recordedHistory) replay(fields []string, last bool) error {
 // apply returns the outcome of an entry: the state hash and a checksum of the results and effects. Every 7th entry and the last one are
 // followed by a checkpoint, and add a checksum of the saved records. Every 49th is followed by a restart.
 func (h *recordedHistory) apply(term, index uint64, entry []byte, last bool) (string, error) {
-	level := h.machine.FeatureLevel()
+	level := h.machine.View().FeatureLevel()
 	h.machine.BeginEntry(index)
 	results, effects, err := h.machine.Apply(term, entry, true)
 	if err != nil {

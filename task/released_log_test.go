@@ -44,7 +44,7 @@ func replayRecorded(t *testing.T, file string, tight bool, wantSaved string) {
 			t.Fatalf("entry %d: %v", entries, err)
 		}
 		if r.machine.Hash() != want {
-			t.Fatalf("entry %d, of level %d: the state differs from what it became before: %x", entries, r.machine.FeatureLevel(), entry)
+			t.Fatalf("entry %d, of level %d: the state differs from what it became before: %x", entries, r.machine.View().FeatureLevel(), entry)
 		}
 		if entries%7 == 0 || len(log) == 0 || binary.BigEndian.Uint32(log) == 0 {
 			if err := r.checkpoint(); err != nil {

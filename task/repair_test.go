@@ -109,8 +109,8 @@ func TestRepairYieldsValidState(t *testing.T) {
 		if found := m.Check(10); len(found) > 0 {
 			t.Fatalf("round %d: %v", round, found)
 		}
-		if int(m.LiveTasks()) != len(i.tasks) {
-			t.Fatalf("round %d: %d tasks are left of %d", round, m.LiveTasks(), len(i.tasks))
+		if int(m.View().LiveTasks()) != len(i.tasks) {
+			t.Fatalf("round %d: %d tasks are left of %d", round, m.View().LiveTasks(), len(i.tasks))
 		}
 		notes, cp := l.Repaired()
 		again, err := i.with(cp).load(NewLoader(SupportedLevel))

@@ -18,7 +18,7 @@ func TestMayHaveForgotten(t *testing.T) {
 		d.do(&task.Request{ID: id, Command: &task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}}}})
 	}
 	request("a")
-	if m.MayHaveForgotten("b", start) {
+	if m.View().MayHaveForgotten("b", start) {
 		t.Error("MayHaveForgotten is true below the count limit")
 	}
 	request("b")
@@ -28,13 +28,13 @@ func TestMayHaveForgotten(t *testing.T) {
 		since task.Time
 		want  bool
 	}{{"a", start + hour, true}, {"b", start, false}, {"d", start + 2*hour, true}, {"d", start + 2*hour + 1, false}} {
-		if m.MayHaveForgotten(x.id, x.since) != x.want {
+		if m.View().MayHaveForgotten(x.id, x.since) != x.want {
 			t.Errorf("%s since %s: not %v", x.id, clock(x.since), x.want)
 		}
 	}
 	d.clock += day
 	d.do(&task.Tick{})
-	if !m.MayHaveForgotten("b", start+hour) || m.MayHaveForgotten("d", d.clock-hour) {
+	if !m.View().MayHaveForgotten("b", start+hour) || m.View().MayHaveForgotten("d", d.clock-hour) {
 		t.Error("after a day, MayHaveForgotten does not depend on the age alone")
 	}
 }

@@ -37,7 +37,7 @@ func (d *direct) refuseCallbacks(n int) {
 // Tick makes more callbacks due than a command may enqueue, or exhausts its budget.
 func TestDueCallbacksAreSaved(t *testing.T) {
 	due := func(d *direct) (n int) {
-		for _, b := range d.machine().Batches(0, 1000) {
+		for _, b := range d.view().Batches(0, 1000) {
 			n += b2i(b.Callbacks[task.CallbackComplete].State == task.CallbackDue)
 		}
 		return n
@@ -71,10 +71,10 @@ func TestDueCallbacksAreSaved(t *testing.T) {
 			d.reload()
 			d.do(&task.SetQueueMode{Queue: "ops"})
 			d.clock += hour
-			for at, ok := d.machine().NextTimer(); ok && at <= d.clock; at, ok = d.machine().NextTimer() {
+			for at, ok := d.view().NextTimer(); ok && at <= d.clock; at, ok = d.view().NextTimer() {
 				d.do(&task.Tick{})
 			}
-			if got, want := int(d.queue("ops").Live[task.Pending]), len(d.machine().Batches(0, 1000)); got != want {
+			if got, want := int(d.queue("ops").Live[task.Pending]), len(d.view().Batches(0, 1000)); got != want {
 				t.Errorf("%d callbacks were enqueued in the end, want %d", got, want)
 			}
 		})

@@ -74,7 +74,7 @@ const (
 	TooManyBatches
 	// TaskExists refuses to import a task whose ID belongs to a live or finished task.
 	TaskExists
-	// HasDependants refuses to replace a task on which others depend.
+	// hasDependants refuses to replace a task on which others depend.
 	HasDependants
 	// IDOutOfRange refuses an ID that is far above every ID that can have been assigned.
 	IDOutOfRange

@@ -1,7 +1,5 @@
 package task
 
-import "slices"
-
 // runningIndex lists the running tasks of a queue, in no particular order. It is not part of the
 // replicated state.
 //
@@ -26,34 +24,6 @@ func (x *runningIndex) remove(tasks *slab, r *record) {
 	if last == 0 && cap(*x) > maxIdleRunningIndex {
 		*x = nil
 	}
-}
-
-// QuietTasks describes the running tasks of a queue that show no progress. It is the zero value if
-// there are none.
-type QuietTasks struct {
-	ID    ID   // the task that started, reported progress or wrote to its journal last
-	Since Time // when it did
-}
-
-// QuietTasks reports whether all running tasks of a queue have no timeout, and have not started,
-// reported progress or written to their journals after the given time. It stops at the first task
-// that has, so it costs little in a queue that works.
-func (m *Machine) QuietTasks(queue string, after Time) (found QuietTasks) {
-	q, ok := m.queueNames[queue]
-	if !ok {
-		return found
-	}
-	for _, s := range slices.Backward(q.running) { // recent leases tend to be at the end
-		r := m.tasks.at(s)
-		at := m.lastProgress(r)
-		if at > after || m.tasks.shape(r).timeout != 0 {
-			return QuietTasks{}
-		}
-		if at > found.Since || (at == found.Since && r.id < found.ID) {
-			found = QuietTasks{ID: r.id, Since: at}
-		}
-	}
-	return found
 }
 
 // runningIndexes checks each queue's index against its tasks.

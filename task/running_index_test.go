@@ -13,13 +13,13 @@ func TestQuietTasks(t *testing.T) {
 		d.clock += hour
 		for range 2 {
 			d.checkInvariants()
-			same(t, step, d.machine().QuietTasks("q", d.clock), want)
-			same(t, step+", with a sign of life since", d.machine().QuietTasks("q", want.Since-1), task.QuietTasks{})
+			same(t, step, d.view().QuietTasks("q", d.clock), want)
+			same(t, step+", with a sign of life since", d.view().QuietTasks("q", want.Since-1), task.QuietTasks{})
 			d.reload()
 		}
 	}
 	start := func(n task.NewTask) task.QuietTasks {
-		return task.QuietTasks{ID: d.running(n), Since: d.machine().Now()}
+		return task.QuietTasks{ID: d.running(n), Since: d.view().Now()}
 	}
 	expect("no queue", task.QuietTasks{})
 	a := start(task.NewTask{Queue: "q"})
@@ -28,7 +28,7 @@ func TestQuietTasks(t *testing.T) {
 	start(task.NewTask{Queue: "other", Timeout: 1000 * hour})
 	expect("a later task", b)
 	d.do(&task.Progress{Items: []task.ProgressItem{{ID: a.ID, Token: d.get(a.ID).Token}}})
-	a.Since = d.machine().Now()
+	a.Since = d.view().Now()
 	expect("progress", a)
 	limited := start(task.NewTask{Queue: "q", Timeout: 1000 * hour})
 	expect("a timeout", task.QuietTasks{})

@@ -25,7 +25,7 @@ func withDeadRun(t *testing.T, level uint32, test func(t *testing.T, d *direct, 
 			d.do(&task.SetQueue{Queue: "q", Fields: task.FieldDeadLetterQueue, Settings: task.QueueSettings{DeadLetterQueue: "dead"}})
 			d.do(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}})
 			run := d.backfill(nil).ID
-			size := d.machine().LiveTasks()
+			size := d.view().LiveTasks()
 			d.failAll()
 			same(t, "dead letters", d.queue("dead").Live[task.DeadLetter], size)
 			test(t, d, run, size)
@@ -58,8 +58,8 @@ func TestBackfillReplacesDeadLetters(t *testing.T) {
 		same(t, "dead letters of the other tick", d.queue("dead").Live[task.DeadLetter], size)
 		d.do(&task.Tick{})
 		d.reload()
-		same(t, "those and the new run", d.machine().LiveTasks(), 2*size)
-		if kind := task.GroupKind(made.Other); kind != task.NoGroup && !d.machine().RunHasFailed("s", run, kind) {
+		same(t, "those and the new run", d.view().LiveTasks(), 2*size)
+		if kind := task.GroupKind(made.Other); kind != task.NoGroup && !d.view().RunHasFailed("s", run, kind) {
 			t.Error("the replaced group no longer counts as failed")
 		}
 	})
@@ -69,7 +69,7 @@ func TestBackfillReplacesDeadLettersAfterTheirBatchIsDropped(t *testing.T) {
 	withDeadRun(t, task.SupportedLevel, func(t *testing.T, d *direct, run task.ID, _ uint64) {
 		d.clock += 2 * task.BatchTTL
 		d.do(&task.Tick{})
-		if _, ok := d.machine().Batch(run); ok {
+		if _, ok := d.view().Batch(run); ok {
 			t.Fatal("the batch is still there")
 		}
 		d.backfill(nil)
@@ -80,16 +80,16 @@ func TestBackfillReplacesDeadLettersAfterTheirBatchIsDropped(t *testing.T) {
 // TestBackfillSparesRetriedTask retries a dead letter after the leader has decided to fire its tick.
 func TestBackfillSparesRetriedTask(t *testing.T) {
 	withDeadRun(t, task.SupportedLevel, func(t *testing.T, d *direct, _ task.ID, size uint64) {
-		s, _ := d.machine().Schedule("s")
-		dead, _ := d.machine().List(task.ListFilter{Queue: "dead", Limit: 9, Scan: 99})
+		s, _ := d.view().Schedule("s")
+		dead, _ := d.view().List(task.ListFilter{Queue: "dead", Limit: 9, Scan: 99})
 		retried := min(dead[0].ID, dead[len(dead)-1].ID)
 		d.do(&task.Retry{IDs: []task.ID{retried}})
 
 		same(t, "a guarded tick", d.backfill(&task.BackfillGuard{LedgerNext: s.LedgerNext, Skip: []bool{false}}), task.Item{})
-		same(t, "tasks", d.machine().LiveTasks(), size)
+		same(t, "tasks", d.view().LiveTasks(), size)
 		same(t, "a rerun", d.backfill(nil).Code, task.OK)
-		same(t, "the retried task", d.machine().LiveState(retried), task.Pending)
-		same(t, "it and the new run", d.machine().LiveTasks(), 1+size)
+		same(t, "the retried task", d.view().LiveState(retried), task.Pending)
+		same(t, "it and the new run", d.view().LiveTasks(), 1+size)
 	})
 }
 
@@ -131,7 +131,7 @@ func TestBackfillBoundsReplacements(t *testing.T) {
 			same(t, "the last two ticks", []task.Code{items[c.fits-1].Code, items[c.fits].Code}, []task.Code{task.OK, task.WrongState})
 			d.do(&task.BackfillSchedule{Name: "s", Nominals: ticks[c.fits:]})
 			same(t, "dead letters", d.queue("q").Live[task.DeadLetter], uint64(0))
-			same(t, "new runs", d.machine().LiveTasks(), uint64(len(ticks)))
+			same(t, "new runs", d.view().LiveTasks(), uint64(len(ticks)))
 		})
 	}
 }

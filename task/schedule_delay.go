@@ -41,13 +41,3 @@ func (m *Machine) skipGaps(s *schedule) {
 		}
 	}
 }
-
-// RunsBlockTick reports whether the unfinished runs of a schedule would keep a tick from creating
-// its task.
-func (m *Machine) RunsBlockTick(name string) bool {
-	s := m.schedules.byName[name]
-	if s == nil || s.policy.Overlap >= OverlapTerminate {
-		return false
-	}
-	return len(s.live) >= MaxScheduleLive || (len(s.live) > 0 && s.policy.Overlap != OverlapAllow)
-}

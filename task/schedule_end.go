@@ -129,21 +129,5 @@ func (m *Machine) progressAfterResume(schedule *schedule) scheduleProgress {
 	return scheduleProgress{runs: schedule.progress.runs}
 }
 
-// ProgressAfter predicts a schedule's count of runs after c, and the limit that then stops it.
-func (m *Machine) ProgressAfter(c *PutSchedule) (runs uint32, ended ScheduleEnd) {
-	schedule := m.schedules.byName[c.Name]
-	if schedule == nil {
-		return 0, NotEnded
-	}
-
-	progress := schedule.progress
-	unpaused := *c // a pause is no edit
-	unpaused.Paused = false
-	if !m.HasSchedule(&unpaused) {
-		progress = m.progressAfterEdit(schedule, c)
-	}
-	return progress.runs, progress.ended
-}
-
 // reachedLimit reports whether n has reached bound, where 0 is unlimited.
 func reachedLimit(n, bound uint32) bool { return bound != 0 && n >= bound }

@@ -54,7 +54,7 @@ func TestEditKeepsTheCountOfRuns(t *testing.T) {
 				s.apply(put)
 			}
 			more := 0
-			for got, _ := s.machine().Schedule("s"); got.Next != 0 && more < 9; got, _ = s.machine().Schedule("s") {
+			for got, _ := s.view().Schedule("s"); got.Next != 0 && more < 9; got, _ = s.view().Schedule("s") {
 				same(t, "failures", got.Failures, 0)
 				s.fire()
 				more++
@@ -82,7 +82,7 @@ func TestEditsMatchTheModel(t *testing.T) {
 				put.Spec.Expression = some(r, "expression", "@every 60s", "@every 60s", "@every 2m")
 				put.Spec.Jitter = some(r, "jitter", 0, second)
 				put.Paused = r.number("paused", 0, 7) == 7
-				runs, ended := g.replicas[0].machine.ProgressAfter(put)
+				runs, ended := g.replicas[0].machine.View().ProgressAfter(put)
 				g.apply(t, 1, put)
 				same(t, "prediction", fmt.Sprint(runs, ended), fmt.Sprint(s.Runs, s.Ended))
 			case 2:

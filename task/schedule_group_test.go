@@ -50,16 +50,16 @@ func TestTickCreatesGroup(t *testing.T) {
 	withGroups(t, task.SchedulePolicy{}, func(t *testing.T, d *direct, g *task.TaskGroup) {
 		first := d.fire()
 		same(t, "the first tick", []any{first.Code, first.Other}, []any{task.OK, uint64(g.Kind)})
-		if _, ok := d.machine().Workflow(first.ID); ok != (g.Kind == task.WorkflowGroup) {
+		if _, ok := d.view().Workflow(first.ID); ok != (g.Kind == task.WorkflowGroup) {
 			t.Errorf("it is a workflow: %v", ok)
 		}
-		if b, ok := d.machine().Batch(first.ID); ok != (g.Kind == task.BatchGroup) || ok && (b.ClosedAt == 0 || b.Counts.Total() != 2) {
+		if b, ok := d.view().Batch(first.ID); ok != (g.Kind == task.BatchGroup) || ok && (b.ClosedAt == 0 || b.Counts.Total() != 2) {
 			t.Errorf("it is a batch: %v, %+v", ok, b)
 		}
-		same(t, "tasks", d.machine().LiveTasks(), uint64(2))
-		s, _ := d.machine().Schedule("s")
+		same(t, "tasks", d.view().LiveTasks(), uint64(2))
+		s, _ := d.view().Schedule("s")
 		same(t, "queues, which decide who may trigger it", s.Queues(), []string{"q", "r"})
-		made, _ := d.machine().List(task.ListFilter{Queue: "q", Limit: 9, Scan: 99})
+		made, _ := d.view().List(task.ListFilter{Queue: "q", Limit: 9, Scan: 99})
 		same(t, "payload", string(made[0].Payload), "1700000060")
 		same(t, "made by", []any{made[0].Schedule, made[0].NominalTime}, []any{"s", start + 60*second})
 		d.attempt(task.OutcomeComplete)
@@ -81,8 +81,8 @@ func TestGroupIsCreatedAtomically(t *testing.T) {
 		d.fire()
 		d.do(&task.SetQueueMode{Queue: "r", Mode: task.QueueDraining})
 		same(t, "a tick", d.fire().Code, task.Draining)
-		same(t, "tasks", d.machine().LiveTasks(), uint64(2))
-		s, _ := d.machine().Schedule("s")
+		same(t, "tasks", d.view().LiveTasks(), uint64(2))
+		s, _ := d.view().Schedule("s")
 		same(t, "what hasn't ended", len(s.Live), 1)
 	})
 }
@@ -95,9 +95,9 @@ func TestGroupIsSuperseded(t *testing.T) {
 		d.do(&task.SetQueue{Queue: "r", Fields: task.FieldMaxTasks, Settings: task.QueueSettings{MaxTasks: 1}}, &task.Lease{Session: 1, Max: 1})
 		second := d.fire()
 		same(t, "the next tick", second.Code, task.OK)
-		same(t, "tasks", d.machine().LiveTasks(), uint64(2))
-		w, _ := d.machine().Workflow(first.ID)
-		b, _ := d.machine().Batch(first.ID)
+		same(t, "tasks", d.view().LiveTasks(), uint64(2))
+		w, _ := d.view().Workflow(first.ID)
+		b, _ := d.view().Batch(first.ID)
 		same(t, "cancelled", []any{w.Cancelled || b.Cancelled, w.Counts.Cancelled + b.Counts.Cancelled}, []any{true, uint64(2)})
 	})
 }
@@ -111,7 +111,7 @@ func TestFailedGroupsEndSchedule(t *testing.T) {
 			if g.Kind == task.BatchGroup { // in the workflow, the second task dies with the first
 				d.attempt(task.OutcomeFailPermanent)
 			}
-			s, _ := d.machine().Schedule("s")
+			s, _ := d.view().Schedule("s")
 			same(t, "failures", []any{s.Failures, s.Ended}, []any{uint32(i + 1), want})
 		}
 	})
@@ -128,7 +128,7 @@ func TestBackfillOfGroupsIsBounded(t *testing.T) {
 		for i := range large.Tasks {
 			large.Tasks[i].Queue = "q"
 		}
-		s, _ := d.machine().Schedule("s")
+		s, _ := d.view().Schedule("s")
 		d.do(&task.PutSchedule{Name: "s", Spec: s.Spec, Policy: s.Policy, Group: &large, Next: s.Next, Due: s.Next})
 		same(t, "eleven ticks of 1,000 tasks", d.do(&task.BackfillSchedule{Name: "s", Nominals: make([]task.Time, 11)})[0].Code, task.Invalid)
 	})

@@ -83,6 +83,27 @@ type ledger struct {
 	blocks []ledgerBlock
 }
 
+// page returns up to limit entries with sequences less than before, newest first. If before is 0,
+// it starts at the newest.
+func (l *ledger) page(before uint64, limit int) (page []LedgerEntry) {
+	for i := len(l.blocks) - 1; i >= 0 && len(page) < limit; i-- {
+		block := &l.blocks[i]
+		if before != 0 && block.first >= before {
+			continue
+		}
+		entries, err := block.entries()
+		if err != nil {
+			panic("task: a ledger in memory doesn't decode")
+		}
+		for j := len(entries) - 1; j >= 0 && len(page) < limit; j-- {
+			if before == 0 || entries[j].Sequence < before {
+				page = append(page, entries[j])
+			}
+		}
+	}
+	return page
+}
+
 func (e *LedgerEntry) append(b []byte) []byte {
 	kind := byte(e.Outcome)
 	kind |= byte(e.Origin) << 4

@@ -29,13 +29,13 @@ func TestScheduleNotesComeFromTheAuditNote(t *testing.T) {
 	}
 	put := &task.PutSchedule{Name: "s", Template: task.NewTask{Queue: "q"}, Paused: true}
 	d.do(by("ann", put), by("bob", &task.AcknowledgeSchedule{Name: "s", Through: 1 << 60}), by("cat", put))
-	now, reason := d.machine().Now(), strings.Repeat("é", task.MaxScheduleReason/2)
+	now, reason := d.view().Now(), strings.Repeat("é", task.MaxScheduleReason/2)
 	want := task.ScheduleNotes{
 		Pause: task.OperatorNote{At: now, By: "ann", Reason: reason}, Acknowledgement: task.OperatorNote{At: now, By: "bob", Reason: reason}, Through: now,
 	}
 	d.reload()
-	same(t, "the notes", d.machine().ScheduleNotes("s"), want)
+	same(t, "the notes", d.view().ScheduleNotes("s"), want)
 
 	d.rewindTo(now - 3600*second)
-	same(t, "the acknowledged time after a rewind", d.machine().ScheduleNotes("s").Through, task.Time(0))
+	same(t, "the acknowledged time after a rewind", d.view().ScheduleNotes("s").Through, task.Time(0))
 }

@@ -1,6 +1,10 @@
 package task
 
-import "slices"
+import (
+	"bytes"
+	"hash/crc32"
+	"slices"
+)
 
 // After a deploy, a run may have a kind or payload that no worker can run any more. Under
 // OverlapSkip it would stop its schedule, so the next tick replaces it.
@@ -91,4 +95,32 @@ func (m *Machine) forgetUnreached(s slot, r *record) {
 	if m.level >= levelTickReplacesOutdated && r.flags&flagFromSchedule != 0 {
 		m.noteUnreached(s, r, &Outcome{Kind: OutcomeRelease})
 	}
+}
+
+// payloadDigest stands for a payload in comparisons, because a task's payload may be on disk.
+type payloadDigest struct{ length, sum uint32 }
+
+func (r *record) payloadDigest() payloadDigest {
+	return payloadDigest{length: r.payloadLen, sum: r.payloadSum}
+}
+
+// payloadDigests returns the digests of the payloads that a template can give a tick.
+func (p *SchedulePolicy) payloadDigests(template *NewTask, tick tickRef) []payloadDigest {
+	// The date of a tick depends on the offset of its time zone, which is not stored. The two
+	// extreme offsets and UTC produce every possible date.
+	offsets := []ZoneOffset{0}
+	if bytes.Contains(template.Payload, []byte(PlaceholderDate)) {
+		offsets = []ZoneOffset{-maxZoneOffset, 0, maxZoneOffset}
+	}
+
+	var digests []payloadDigest
+	for _, offset := range offsets {
+		expanded := *template
+		p.Expand(&expanded, tick.schedule, tick.nominal, offset)
+		digests = append(digests, payloadDigest{
+			length: uint32(len(expanded.Payload)),
+			sum:    crc32.Checksum(expanded.Payload, castagnoli),
+		})
+	}
+	return digests
 }

@@ -122,13 +122,13 @@ func TestTickReplacesOnlyAnOutdatedRunThatCannotRun(t *testing.T) {
 			item := d.fire()
 			d.checkInvariants()
 			d.reload()
-			s, _ := d.machine().Schedule("s")
+			s, _ := d.view().Schedule("s")
 			if !tt.replaced {
 				same(t, "unfinished runs", s.Live, []task.ID{d.run})
 				return
 			}
 			same(t, "unfinished runs", s.Live, []task.ID{item.ID})
-			runs, _ := d.machine().ScheduleRuns("s")
+			runs, _ := d.view().ScheduleRuns("s")
 			same(t, "the old run", []any{runs[0].ID, runs[0].Superseded}, []any{d.run, true})
 			e := d.ledger()[0]
 			same(t, "the ledger", []any{e.Outcome, e.Code, e.Task}, []any{task.TickFired, task.ScheduleOverlap, item.ID})
@@ -191,7 +191,7 @@ func TestTickReplacesAllRunsOrNone(t *testing.T) {
 	same(t, "states", []task.State{d.state(d.run), d.state(other)}, []task.State{task.Scheduled, task.Running})
 	d.do(&task.Finish{Outcomes: []task.Outcome{{ID: other, Token: d.get(other).Token, Session: session, Kind: task.OutcomeSnooze, Data: []byte("down")}}})
 	id := d.fire().ID
-	s, _ := d.machine().Schedule("s")
+	s, _ := d.view().Schedule("s")
 	same(t, "unfinished runs", s.Live, []task.ID{id})
 }
 

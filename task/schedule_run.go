@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"iter"
 	"slices"
-	"strings"
 )
 
 // A run is the work that one tick of a schedule has created, and a schedule's health is derived
@@ -139,7 +138,7 @@ func (m *Machine) continuesOutage(rec *record) bool {
 	}
 
 	failure, recovery := lastFailureAndRecovery(schedule.runs.sortedByEnd())
-	if recovery != 0 || m.LiveState(failure) != DeadLetter {
+	if recovery != 0 || m.liveState(failure) != DeadLetter {
 		return false
 	}
 	deadLetter := m.tasks.at(m.index.get(failure))
@@ -315,26 +314,8 @@ func (run *Run) read(r *reader) {
 	}
 }
 
-// ScheduleRuns returns a schedule's recorded runs by ascending ID, and its last success, whose ID
-// is 0 if there is none. Runs that ended below LevelScheduleHealth are not recorded.
-func (m *Machine) ScheduleRuns(name string) (ended []Run, success Run) {
-	schedule, ok := m.schedules.byName[name]
-	if !ok {
-		return nil, Run{}
-	}
-	return slices.Clone(schedule.runs.ended), schedule.runs.lastSuccess
-}
-
-// OpenRuns returns unfinished runs of the schedules that are not paused: for each schedule, the
-// oldest one and the newest KeptRuns. Only the ID and Group of each run are set.
-func (m *Machine) OpenRuns() (runs []Run) {
-	for _, schedule := range m.schedules.sorted {
-		runs = m.appendOpenRuns(runs, schedule)
-	}
-	return runs
-}
-
-// appendOpenRuns appends the runs of one schedule that OpenRuns returns.
+// appendOpenRuns appends the oldest and the newest KeptRuns of a schedule's unfinished runs, unless
+// it is paused. Only the ID and Group of each run are set.
 func (m *Machine) appendOpenRuns(runs []Run, schedule *schedule) []Run {
 	for i, id := range schedule.live {
 		isOldest := i == 0
@@ -344,42 +325,6 @@ func (m *Machine) appendOpenRuns(runs []Run, schedule *schedule) []Run {
 		}
 	}
 	return runs
-}
-
-// RunTasks summarizes the live tasks of a run. Each field of the type ID names one task that is in
-// the described condition, or is 0 if there is none.
-type RunTasks struct {
-	// Nominal is the time of the run's tick, without jitter. Created is when the run's batch was
-	// created, or else when the first of the examined tasks was enqueued.
-	Nominal, Created Time
-
-	Running  ID
-	Retrying ID // an unfinished task that has failed, or that retries a step
-	Dead     ID // a dead letter
-	Waiting  ID // a scheduled or blocked task
-
-	// Pending has up to maxPendingExamples pending tasks that differ in their queue, kind or options.
-	Pending []ID
-
-	// Deferred is a scheduled task whose last lease did not reach its handler.
-	Deferred ID
-	// Unreached says since when and why leases have not reached the handler. It describes Deferred
-	// or, if there is no such task, a pending task with the same problem.
-	Unreached Unreached
-
-	// Retries lists every task that is being retried.
-	Retries []RunRetry
-	// LastFailure is the latest time at which a task in Retries failed or a task became a dead
-	// letter.
-	LastFailure Time
-
-	// DeadLetters lists every dead letter.
-	DeadLetters []ID
-	// LastDeath is the latest time at which a task became a dead letter.
-	LastDeath Time
-
-	// Starts has the time at which each running task was leased.
-	Starts []Time
 }
 
 // RunRetry describes an unfinished task that has failed, or that retries a step.
@@ -392,49 +337,8 @@ type RunRetry struct {
 	FailedAt, StartedAt, ReadyAt Time
 }
 
-// maxPendingExamples limits RunTasks.Pending.
-const maxPendingExamples = 8
-
-// RunTasks examines the live tasks of a run. It reads at most MaxGraphTasks dead letters, and as
-// many other tasks.
-func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
-	if batch := m.batches.byID[id]; batch != nil {
-		out.Created = batch.created
-	}
-
-	// A shape is the queue, kind and options that similar tasks share. out.Pending has one task for
-	// each of these shapes.
-	var shapes []*shape
-	for rec := range m.liveRunTasks(id, group) {
-		out.Created = first(out.Created, rec.enqueued)
-		if out.Nominal == 0 && rec.id >= id { // an older task has joined from elsewhere
-			out.Nominal = m.coldOf(rec).tick.nominal
-		}
-		out.addByState(rec, m.tasks.extra(rec))
-		if retry := m.describeRetry(rec); retry.Failures > 0 {
-			out.Retrying = first(out.Retrying, rec.id)
-			out.Retries = append(out.Retries, retry)
-			out.LastFailure = max(out.LastFailure, retry.FailedAt)
-		}
-
-		wasLeased := m.tasks.extra(rec).token != 0
-		awaitsLease := rec.state == Scheduled || rec.state == Pending
-		if out.Deferred == 0 && wasLeased && awaitsLease {
-			out.noteUnreached(rec, m.coldOf(rec).unreached)
-		}
-
-		shape := m.tasks.shape(rec)
-		wantsExample := rec.state == Pending && len(shapes) < maxPendingExamples
-		if wantsExample && !slices.Contains(shapes, shape) {
-			shapes = append(shapes, shape)
-			out.Pending = append(out.Pending, rec.id)
-		}
-	}
-	return out
-}
-
-// liveRunTasks yields the tasks that RunTasks examines. A batch that knows its schedule has indexes,
-// which include the tasks that were added later.
+// liveRunTasks yields a run's live tasks: at most MaxGraphTasks dead letters, and as many others. A
+// batch that knows its schedule has indexes, which include the tasks that were added later.
 func (m *Machine) liveRunTasks(id ID, group GroupKind) iter.Seq[*record] {
 	return func(yield func(*record) bool) {
 		batch := m.batches.byID[id]
@@ -466,7 +370,7 @@ func (m *Machine) yieldOldest(members *sortedSet[ID, ID], yield func(*record) bo
 	return true
 }
 
-// runIDRange returns the first of the consecutive task IDs that RunTasks examines for a run, and
+// runIDRange returns the first of the consecutive task IDs that liveRunTasks examines for a run, and
 // their number. A workflow's first task has the ID of the workflow, and a batch's first task has
 // the ID after that of the batch.
 func (m *Machine) runIDRange(id ID, group GroupKind) (from ID, count int) {
@@ -495,34 +399,6 @@ func (m *Machine) liveRunTask(member, run ID, group GroupKind) *record {
 		return nil
 	}
 	return rec
-}
-
-// noteUnreached records that the last leases of a task did not reach its handler, if that is so.
-func (t *RunTasks) noteUnreached(rec *record, unreached Unreached) {
-	if unreached.Since == 0 {
-		return
-	}
-	t.Unreached = Unreached{Since: unreached.Since, Reason: strings.Clone(unreached.Reason)}
-	if rec.state == Scheduled {
-		t.Deferred = rec.id
-	}
-}
-
-// addByState records a task under its state.
-func (t *RunTasks) addByState(rec *record, extra *extra) {
-	switch rec.state {
-	case DeadLetter:
-		diedAt := extra.at
-		t.Dead = first(t.Dead, rec.id)
-		t.LastFailure = max(t.LastFailure, diedAt)
-		t.DeadLetters = append(t.DeadLetters, rec.id)
-		t.LastDeath = max(t.LastDeath, diedAt)
-	case Running:
-		t.Running = first(t.Running, rec.id)
-		t.Starts = append(t.Starts, extra.started)
-	case Scheduled, Blocked:
-		t.Waiting = first(t.Waiting, rec.id)
-	}
 }
 
 // describeRetry describes a live task's failures. The result has no failures unless the task is

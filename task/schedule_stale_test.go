@@ -31,10 +31,10 @@ func TestScheduledBatchEndsWithAnAddedTask(t *testing.T) {
 			s.finish(s.next(), task.OutcomeComplete, "")
 			at("after it has ended")
 			s.pass(48 * hour)
-			_, kept := s.machine().Batch(batch)
+			_, kept := s.view().Batch(batch)
 			same(t, "the batch is kept", kept, false)
 			at("after the batch is removed")
-			schedule, _ := s.machine().Schedule("s")
+			schedule, _ := s.view().Schedule("s")
 			same(t, "unfinished runs", len(schedule.Live), 0)
 		})
 	}
@@ -61,7 +61,7 @@ func TestOutageOfAnImportedJobLeavesOneDeadLetter(t *testing.T) {
 				s.fire()
 				s.pass(31 * second)
 			}
-			q, _ := s.machine().Queue("q")
+			q, _ := s.view().Queue("q")
 			same(t, "dead letters", q.Live[task.DeadLetter], (outage+1)*c.dead)
 			s.fire()
 			s.finish(s.next(), task.OutcomeComplete, "")
@@ -89,7 +89,7 @@ func TestScheduledBatchEndsWithAJoinedTask(t *testing.T) {
 		d, _ := growRun(t, level, task.SchedulePolicy{}, task.NewTask{Queue: "other", UniqueKey: "k", UniqueMode: task.UniqueReturn})
 		d.runNext("other", task.OutcomeComplete)
 		d.checkpointAndRestart()
-		schedule, _ := d.machine().Schedule("s")
+		schedule, _ := d.view().Schedule("s")
 		same(t, "unfinished runs", len(schedule.Live), stale)
 
 		results := d.do(&task.RaiseFeatureLevel{Level: grownRunsLevel}, &task.TriggerSchedule{Name: "s"})

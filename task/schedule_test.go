@@ -34,7 +34,7 @@ func TestScheduleLimits(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, code, task.Invalid)
 		}
 	}
-	if d.machine().Hash() != hash || d.machine().ScheduleCount() != 0 {
+	if d.machine().Hash() != hash || d.view().ScheduleCount() != 0 {
 		t.Error("a refused schedule changed the state")
 	}
 	if code := put(task.PutSchedule{Template: task.NewTask{Queue: "q"}}); code != task.OK {
@@ -57,7 +57,7 @@ func TestScheduleLiveTasksAreBounded(t *testing.T) {
 		}
 	}
 	it := d.do(&task.TriggerSchedule{Name: "s"})[0].Items[0]
-	if entries, _ := d.machine().ScheduleLedger("s", 0, 1); it.Code != task.ScheduleFull || entries[0].Code != task.ScheduleFull {
+	if entries, _ := d.view().ScheduleLedger("s", 0, 1); it.Code != task.ScheduleFull || entries[0].Code != task.ScheduleFull {
 		t.Errorf("the tick beyond the bound: %v, ledger %+v", it.Code, entries)
 	}
 }
@@ -86,16 +86,16 @@ func TestTerminateIsBounded(t *testing.T) {
 		if made := d.queue("q").Cancelled - before; made > maxTransitions {
 			t.Fatalf("%d tasks cancelled by one command", made)
 		}
-		if left := len(d.machine().DueSchedules(start, n)); left != n-want {
+		if left := len(d.view().DueSchedules(start, n)); left != n-want {
 			t.Fatalf("round %d: %d schedules are left, want %d", round, left, n-want)
 		}
 	}
-	same(t, "tasks", d.machine().LiveTasks(), uint64(n))
+	same(t, "tasks", d.view().LiveTasks(), uint64(n))
 }
 
 // ledger returns the schedule's ledger, newest first.
 func (d *direct) ledger() []task.LedgerEntry {
-	entries, _ := d.machine().ScheduleLedger("s", 0, 100)
+	entries, _ := d.view().ScheduleLedger("s", 0, 100)
 	return entries
 }
 
@@ -136,10 +136,10 @@ func TestDueTickSurvivesUpdate(t *testing.T) {
 				same(t, "outcome", got.Outcome, x.want.Outcome)
 				same(t, "code", got.Code, x.want.Code)
 				same(t, "nominal time", got.Nominal, first)
-				if made, ok := d.machine().Task(got.Task); ok && made.Queue != "new" {
+				if made, ok := d.view().Task(got.Task); ok && made.Queue != "new" {
 					t.Errorf("the task was created from the old definition, in queue %s", made.Queue)
 				}
-				s, _ := d.machine().Schedule("s")
+				s, _ := d.view().Schedule("s")
 				same(t, "next", s.Next, first+60*second)
 			})
 		})
@@ -151,7 +151,7 @@ func TestTickFiresOnceDespiteLateUpdate(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
 	d.put(task.SchedulePolicy{}, task.NewTask{Queue: "q"})
-	s, _ := d.machine().Schedule("s")
+	s, _ := d.view().Schedule("s")
 	d.clock = s.Next
 	spec := s.Spec
 	spec.Jitter = second
@@ -197,14 +197,14 @@ func TestScheduleEndsAtItsLimits(t *testing.T) {
 			for _, o := range x.outcomes {
 				run(o)
 			}
-			s, _ := d.machine().Schedule("s")
+			s, _ := d.view().Schedule("s")
 			same(t, "ended", s.Ended, x.want)
 			same(t, "has a next tick", s.Next != 0, x.want == task.NotEnded)
 			if x.want == task.NotEnded {
 				return
 			}
 			d.put(x.policy, of) // an unchanged definition, as in a redeployment
-			s, _ = d.machine().Schedule("s")
+			s, _ = d.view().Schedule("s")
 			same(t, "ended after the same put", s.Ended, x.want)
 			of.Kind = "repaired"
 			d.put(x.policy, of)
@@ -233,8 +233,8 @@ func TestPlaceholdersUseTickOffset(t *testing.T) {
 			if all {
 				want = "s-" + time.UnixMicro(start).UTC().AddDate(0, 0, -1).Format(time.DateOnly)
 			}
-			entries, _ := d.machine().ScheduleLedger("s", 0, 1)
-			if got, _ := d.machine().Task(entries[0].Task); entries[0].Outcome != task.TickFired || got.UniqueKey != want {
+			entries, _ := d.view().ScheduleLedger("s", 0, 1)
+			if got, _ := d.view().Task(entries[0].Task); entries[0].Outcome != task.TickFired || got.UniqueKey != want {
 				t.Fatalf("%s: %v with key %q, want %q", how, entries[0].Outcome, got.UniqueKey, want)
 			}
 		}

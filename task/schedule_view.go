@@ -1,6 +1,7 @@
 package task
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 )
@@ -41,38 +42,10 @@ type Schedule struct {
 	LedgerFirst, LedgerNext uint64
 }
 
-// Queues returns the distinct queues of the schedule's tasks and callbacks.
-func (s *Schedule) Queues() []string {
-	return s.queuesBy(func(t *NewTask) string { return t.Queue })
-}
-
 // FailureQueues returns the queues that the failure handlers of the schedule's tasks name.
 func (s *Schedule) FailureQueues() []string {
 	names := s.queuesBy(func(t *NewTask) string { return t.OnFailure.Queue })
 	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
-}
-
-// queuesBy returns the distinct results of queueOf for the schedule's tasks and callbacks.
-func (s *Schedule) queuesBy(queueOf func(*NewTask) string) []string {
-	if s.Group == nil {
-		return []string{queueOf(&s.Template)}
-	}
-
-	var names []string
-	add := func(name string) {
-		if !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	for i := range s.Group.Tasks {
-		add(queueOf(&s.Group.Tasks[i]))
-	}
-	for _, callback := range s.Group.Callbacks {
-		if callback != nil {
-			add(queueOf(callback))
-		}
-	}
-	return names
 }
 
 // DueSchedule has the data that a proposer needs to fire a due tick.
@@ -89,7 +62,7 @@ type DueSchedule struct {
 
 // scheduleView copies a schedule. The copy's Template or Group aliases the encoded template. That
 // is safe, because templates are replaced and never modified.
-func (m *Machine) scheduleView(stored *schedule) Schedule {
+func (v View) scheduleView(stored *schedule) Schedule {
 	view := Schedule{
 		ID:          stored.id,
 		Name:        stored.name,
@@ -101,7 +74,7 @@ func (m *Machine) scheduleView(stored *schedule) Schedule {
 		Due:         stored.due,
 		Queued:      stored.queued.nominal,
 		Live:        slices.Clone(stored.live),
-		LiveGroups:  m.groupKindsOf(stored.live),
+		LiveGroups:  v.groupKindsOf(stored.live),
 		Runs:        stored.progress.runs,
 		Failures:    stored.progress.failures,
 		Ended:       stored.progress.ended,
@@ -124,9 +97,9 @@ func (m *Machine) scheduleView(stored *schedule) Schedule {
 }
 
 // groupKindsOf returns the GroupKind of each run, or nil if all are single tasks.
-func (m *Machine) groupKindsOf(runs []ID) (kinds []GroupKind) {
+func (v View) groupKindsOf(runs []ID) (kinds []GroupKind) {
 	for i, id := range runs {
-		kind := m.groupOf(id)
+		kind := v.m.groupOf(id)
 		if kind == NoGroup {
 			continue
 		}
@@ -139,51 +112,51 @@ func (m *Machine) groupKindsOf(runs []ID) (kinds []GroupKind) {
 }
 
 // Schedule returns a schedule by its name.
-func (m *Machine) Schedule(name string) (Schedule, bool) {
-	stored, ok := m.schedules.byName[name]
+func (v View) Schedule(name string) (Schedule, bool) {
+	stored, ok := v.m.schedules.byName[name]
 	if !ok {
 		return Schedule{}, false
 	}
-	return m.scheduleView(stored), true
+	return v.scheduleView(stored), true
 }
 
 // Schedules returns up to limit schedules whose names start with prefix and sort after the given
 // name, in order.
-func (m *Machine) Schedules(prefix, after string, limit int) []Schedule {
-	start, found := m.schedules.search(max(prefix, after))
-	if found && m.schedules.sorted[start].name == after {
+func (v View) Schedules(prefix, after string, limit int) []Schedule {
+	start, found := v.m.schedules.search(max(prefix, after))
+	if found && v.m.schedules.sorted[start].name == after {
 		start++
 	}
 
 	var page []Schedule
-	for _, stored := range m.schedules.sorted[start:] {
+	for _, stored := range v.m.schedules.sorted[start:] {
 		if len(page) >= limit || !strings.HasPrefix(stored.name, prefix) {
 			break
 		}
-		page = append(page, m.scheduleView(stored))
+		page = append(page, v.scheduleView(stored))
 	}
 	return page
 }
 
 // ScheduleCount returns the number of schedules.
-func (m *Machine) ScheduleCount() int { return len(m.schedules.sorted) }
+func (v View) ScheduleCount() int { return len(v.m.schedules.sorted) }
 
 // NextSchedule returns when the earliest schedule tick is due. It returns false if there is none,
 // if the cluster is suspended, or while the state time is being set back.
-func (m *Machine) NextSchedule() (Time, bool) {
-	if len(m.schedules.due) == 0 || m.isClusterSuspended() || m.RewindingTime() {
+func (v View) NextSchedule() (Time, bool) {
+	if len(v.m.schedules.due) == 0 || v.m.isClusterSuspended() || v.m.isRewinding() {
 		return 0, false
 	}
-	return m.schedules.due[0].due, true
+	return v.m.schedules.due[0].due, true
 }
 
 // DueSchedules returns up to limit schedules whose next tick is due at now, earliest first.
-func (m *Machine) DueSchedules(now Time, limit int) []DueSchedule {
-	if m.isClusterSuspended() {
+func (v View) DueSchedules(now Time, limit int) []DueSchedule {
+	if v.m.isClusterSuspended() {
 		return nil
 	}
 
-	walk := dueScheduleWalk{heap: m.schedules.due, now: now}
+	walk := dueScheduleWalk{heap: v.m.schedules.due, now: now}
 	walk.offer(0) // the root
 
 	var due []DueSchedule
@@ -250,28 +223,67 @@ func (w *dueScheduleWalk) take() *schedule {
 // ScheduleLedger returns up to limit ledger entries with sequences less than before, newest first.
 // If before is 0, it starts at the newest. To continue, pass the sequence of the last entry
 // returned.
-func (m *Machine) ScheduleLedger(name string, before uint64, limit int) ([]LedgerEntry, bool) {
-	stored, ok := m.schedules.byName[name]
+func (v View) ScheduleLedger(name string, before uint64, limit int) ([]LedgerEntry, bool) {
+	stored, ok := v.m.schedules.byName[name]
 	if !ok {
 		return nil, false
 	}
+	return stored.ledger.page(before, limit), true
+}
 
-	var page []LedgerEntry
-	for i := len(stored.ledger.blocks) - 1; i >= 0 && len(page) < limit; i-- {
-		block := &stored.ledger.blocks[i]
-		if before != 0 && block.first >= before {
-			continue
-		}
-
-		entries, err := block.entries()
-		if err != nil {
-			panic("task: a ledger in memory doesn't decode")
-		}
-		for j := len(entries) - 1; j >= 0 && len(page) < limit; j-- {
-			if before == 0 || entries[j].Sequence < before {
-				page = append(page, entries[j])
-			}
-		}
+// HasSchedule reports whether the stored schedule is already what c declares, so that c would only
+// raise its revision.
+func (v View) HasSchedule(c *PutSchedule) bool {
+	stored := v.m.schedules.byName[c.Name]
+	if stored == nil {
+		return false
 	}
-	return page, true
+
+	policy := c.Policy
+	policy.Ledger = first(policy.Ledger, DefaultScheduleLedger)
+	keepsPauseState := stored.paused || !c.Paused
+	sameTemplateKind := (stored.groupSize > 0) == (c.Group != nil)
+	return stored.spec == c.Spec && stored.policy == policy && keepsPauseState &&
+		sameTemplateKind && bytes.Equal(stored.template, c.appendTemplate(nil))
+}
+
+// ProgressAfter predicts a schedule's count of runs after c, and the limit that then stops it.
+func (v View) ProgressAfter(c *PutSchedule) (runs uint32, ended ScheduleEnd) {
+	schedule := v.m.schedules.byName[c.Name]
+	if schedule == nil {
+		return 0, NotEnded
+	}
+
+	progress := schedule.progress
+	unpaused := *c // a pause is no edit
+	unpaused.Paused = false
+	if !v.HasSchedule(&unpaused) {
+		progress = v.m.progressAfterEdit(schedule, c)
+	}
+	return progress.runs, progress.ended
+}
+
+// ScheduleNotes returns the notes of a schedule, or the zero value.
+func (v View) ScheduleNotes(name string) ScheduleNotes {
+	if schedule, ok := v.m.schedules.byName[name]; ok {
+		return schedule.notes
+	}
+	return ScheduleNotes{}
+}
+
+// RetriesAcknowledged reports whether a run was being retried when its schedule was last
+// acknowledged. The acknowledgement then covers the run's further failed attempts.
+func (v View) RetriesAcknowledged(name string, run ID) bool {
+	s, ok := v.m.schedules.byName[name]
+	return ok && s.notes.Through != 0 && slices.Contains(s.acknowledgedRuns, run)
+}
+
+// RunsBlockTick reports whether the unfinished runs of a schedule would keep a tick from creating
+// its task.
+func (v View) RunsBlockTick(name string) bool {
+	s := v.m.schedules.byName[name]
+	if s == nil || s.policy.Overlap >= OverlapTerminate {
+		return false
+	}
+	return len(s.live) >= MaxScheduleLive || (len(s.live) > 0 && s.policy.Overlap != OverlapAllow)
 }

@@ -42,7 +42,7 @@ func TestSearchOfManyKinds(t *testing.T) {
 	} {
 		same(t, fmt.Sprintf("%+v", c.f), found(t, m, c.f, x), [2]uint64{c.visits, c.finds})
 	}
-	if p := m.Poll(&task.ListFilter{}); p != nil {
+	if p := m.View().Poll(&task.ListFilter{}); p != nil {
 		t.Error("the search evaluates every kind before it finds the first task")
 	}
 }
@@ -55,7 +55,7 @@ func TestPollIgnoresReusedKindNumber(t *testing.T) {
 	}
 	old := enqueue("old")
 	m := d.machine()
-	p := m.Poll(&task.ListFilter{})
+	p := m.View().Poll(&task.ListFilter{})
 	p.Ask(func(s *task.Sort) task.Chance { return chance(s.Kind == "old") })
 	d.do(&task.Delete{IDs: []task.ID{old}})
 	for range modelEvents { // events also hold references to kinds
@@ -64,7 +64,7 @@ func TestPollIgnoresReusedKindNumber(t *testing.T) {
 	enqueue("new")
 	s := task.Search{ListFilter: task.ListFilter{Scan: 100}, Poll: p, Tally: true}
 	looked := 0
-	m.Search(&s, func(*task.Sight) bool { looked++; return true })
+	m.View().Search(&s, func(*task.Sight) bool { looked++; return true })
 	if looked != 1 || s.Sure != 0 {
 		t.Errorf("%d tasks were examined, and %d counted as certain matches", looked, s.Sure)
 	}
@@ -90,7 +90,7 @@ func TestFillLastError(t *testing.T) {
 	}
 	d.enqueue(1, task.NewTask{Queue: "q"})
 	var got, want []string
-	d.machine().Search(&task.Search{ListFilter: task.ListFilter{Scan: 100}}, func(s *task.Sight) bool {
+	d.view().Search(&task.Search{ListFilter: task.ListFilter{Scan: 100}}, func(s *task.Sight) bool {
 		s.FillLastError()
 		for _, e := range s.Errors {
 			got = append(got, fmt.Sprint(s.ID, e))
@@ -142,9 +142,9 @@ func TestCountMatchesList(t *testing.T) {
 				counted, listed := uint64(0), uint64(0)
 				for next := task.ID(1); next != 0; setCursor(&f, next) {
 					var n uint64
-					n, next = m.Count(f)
+					n, next = m.View().Count(f)
 					f.Limit = 1000
-					tasks, after := m.List(f)
+					tasks, after := m.View().List(f)
 					if after != next {
 						t.Fatalf("%+v: Count returned the cursor %d, want %d as from List", f, next, after)
 					}
@@ -157,7 +157,7 @@ func TestCountMatchesList(t *testing.T) {
 		}
 	}
 	// Queue a has the oldest tasks, so the scan stops before the others.
-	if n, next := m.Count(task.ListFilter{Queue: "a", Scan: 20}); n != 20 || next != 0 {
+	if n, next := m.View().Count(task.ListFilter{Queue: "a", Scan: 20}); n != 20 || next != 0 {
 		t.Errorf("a scan of 20 tasks counted %d with the cursor %d, want 20 and 0", n, next)
 	}
 }
@@ -170,7 +170,7 @@ func TestCountOfDeadLetters(t *testing.T) {
 	d.clock += 2 * second
 	d.do(&task.Tick{})
 	for queue, want := range map[string]uint64{"a": 0, "dead": 3, "": 3} {
-		if n, _ := d.machine().Count(task.ListFilter{Queue: queue, States: []task.State{task.DeadLetter}, Scan: 100}); n != want {
+		if n, _ := d.view().Count(task.ListFilter{Queue: queue, States: []task.State{task.DeadLetter}, Scan: 100}); n != want {
 			t.Errorf("%d dead letters are in queue %q, want %d", n, queue, want)
 		}
 	}
@@ -196,7 +196,7 @@ func TestListRunningSkipsWaitingTasks(t *testing.T) {
 	d.enqueue(100, task.NewTask{Queue: "q"})
 	list := func(f task.ListFilter) (ids []task.ID) {
 		for pages := 0; ; pages++ {
-			tasks, next := d.machine().List(f)
+			tasks, next := d.view().List(f)
 			for _, found := range tasks {
 				ids = append(ids, found.ID)
 			}
@@ -215,7 +215,7 @@ func TestListRunningSkipsWaitingTasks(t *testing.T) {
 	}
 	var want []task.ID
 	for _, found := range list(task.ListFilter{Limit: 1000, Scan: 1000}) {
-		if state, ok := d.machine().Task(found); ok && state.State == task.Running {
+		if state, ok := d.view().Task(found); ok && state.State == task.Running {
 			want = append(want, found)
 		}
 	}
@@ -234,7 +234,7 @@ func TestListRunningSkipsWaitingTasks(t *testing.T) {
 			t.Errorf("backwards, looking at %d at a time: %v, not %v", scan, got, want)
 		}
 	}
-	if tasks, next := d.machine().List(task.ListFilter{States: []task.State{task.Running}, Limit: 100, Scan: 60, Backwards: true, Below: 1 << 63}); len(tasks) != 60 || next != 0 {
+	if tasks, next := d.view().List(task.ListFilter{States: []task.State{task.Running}, Limit: 100, Scan: 60, Backwards: true, Below: 1 << 63}); len(tasks) != 60 || next != 0 {
 		t.Errorf("a scan of 60 tasks found %d with the cursor %d", len(tasks), next)
 	}
 }

@@ -24,10 +24,10 @@ func TestSessionWithManyKindsLeasesThemInOrder(t *testing.T) {
 	for _, kind := range []string{open.Kinds[999], "other", open.Kinds[500], open.Kinds[0]} {
 		d.add(task.NewTask{Queue: "q", Kind: kind})
 	}
-	footprint := d.machine().MemoryFootprint().Sessions
+	footprint := d.view().MemoryFootprint().Sessions
 	d.checkpointAndRestart()
-	same(t, "footprint", d.machine().MemoryFootprint().Sessions, footprint)
-	same(t, "pending tasks", d.machine().PendingFor(session), uint64(3))
+	same(t, "footprint", d.view().MemoryFootprint().Sessions, footprint)
+	same(t, "pending tasks", d.view().PendingFor(session), uint64(3))
 
 	leased := d.do(&task.Lease{Session: session, Max: 10})[0].Leased
 	same(t, "leased tasks", len(leased), 3)

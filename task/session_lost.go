@@ -3,7 +3,6 @@ package task
 import (
 	"bytes"
 	"cmp"
-	"iter"
 	"slices"
 )
 
@@ -47,19 +46,6 @@ type lostSessions struct {
 type lostRecord struct {
 	sequence uint64 // its key in the state file; starts at 1
 	value    []byte // immutable
-}
-
-// LostSessions yields the lost sessions, latest first. The caller may use the iterator after it has
-// released the machine's lock.
-func (m *Machine) LostSessions() iter.Seq[LostSession] {
-	records := slices.Clone(m.lost.records)
-	return func(yield func(LostSession) bool) {
-		for _, record := range slices.Backward(records) {
-			if !yield(record.decode()) {
-				return
-			}
-		}
-	}
 }
 
 // note records a session that is about to end, and forgets the oldest ones beyond the limits.

@@ -29,7 +29,7 @@ func TestLostSessionsAreLimitedInBytes(t *testing.T) {
 	d.reload()
 
 	var names []string
-	for lost := range d.machine().LostSessions() {
+	for lost := range d.view().LostSessions() {
 		names = append(names, lost.Worker)
 	}
 	same(t, "lost workers", names, []string{"w5", "w4", "w3", "w2"})
@@ -39,7 +39,7 @@ func TestSessionWithShortTTLWasLastSeenOneTTLAgo(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
 	d.loseSession(&task.OpenSession{Worker: "w", TTL: second}, hour)
-	lost := slices.Collect(d.machine().LostSessions())[0]
+	lost := slices.Collect(d.view().LostSessions())[0]
 	same(t, "silence", lost.LostAt-lost.SeenAt, second)
 }
 
@@ -50,6 +50,6 @@ func TestRewindTimeCorrectsLostSessions(t *testing.T) {
 	d.loseSession(&task.OpenSession{Worker: "w"}, 0)
 	d.rewindTo(start)
 	d.reload()
-	lost := slices.Collect(d.machine().LostSessions())[0]
+	lost := slices.Collect(d.view().LostSessions())[0]
 	same(t, "times", []task.Time{lost.OpenedAt, lost.SeenAt, lost.LostAt}, []task.Time{start, start, start})
 }

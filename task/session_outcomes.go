@@ -34,38 +34,71 @@ func (m *Machine) noteSessionFailure(r *record) {
 	m.sessions.all[r.owner].failedAt = m.now
 }
 
-// SessionFailedAt returns when a task or step of an open session last failed or timed out, or 0.
-// Unlike SessionOutcomes, it includes the steps whose errors the handler has caught. It is not
-// replicated either.
-func (m *Machine) SessionFailedAt(id uint64) Time {
-	s, ok := m.sessions.get(id)
-	if !ok {
-		return 0
-	}
-	return s.failedAt
-}
-
 // rememberSession keeps a closing session if it had failures, so that they can be traced to its
 // labels after a deployment is rolled back.
 func (m *Machine) rememberSession(s *session) {
 	if s.outcomes.Failed == 0 {
 		return
 	}
-	view, _ := m.Session(s.id)
 	closed := m.sessions.closed
 	closed = slices.Delete(closed, 0, max(0, len(closed)+1-maxClosedSessions))
-	m.sessions.closed = append(closed, ClosedSession{Session: view, ClosedAt: m.now})
+	m.sessions.closed = append(closed, ClosedSession{Session: s.copy(), ClosedAt: m.now})
 }
 
-// SessionOutcomes returns the counts of an open session.
-func (m *Machine) SessionOutcomes(id uint64) SessionOutcomes {
-	s, ok := m.sessions.get(id)
-	if !ok {
-		return SessionOutcomes{}
+// Session is a copy of a worker session.
+type Session struct {
+	ID       uint64
+	Worker   string
+	Pool     string
+	Queues   []QueueWeight
+	Kinds    []string
+	Labels   []Label
+	OpenedAt Time
+
+	// SilentSince is when the worker became silent according to the log, or 0 if no silence is
+	// recorded.
+	SilentSince Time
+	Draining    bool     // it receives no new leases
+	TTL         Duration // see OpenSession
+	Local       bool
+	Renewer     string // see RecordRenewer
+	Running     uint32
+	Digest      uint64 // XOR of LeaseDigest over its leases
+}
+
+// copy returns a Session that shares no memory with the session.
+func (s *session) copy() Session {
+	copied := s.view(nil /* buffer */)
+	copied.Kinds = slices.Clone(copied.Kinds)
+	copied.Labels = slices.Clone(copied.Labels)
+	return copied
+}
+
+// view returns a Session that shares the session's kinds and labels, and appends its queues to
+// buffer.
+func (s *session) view(buffer []QueueWeight) Session {
+	for i := range s.queues {
+		served := &s.queues[i]
+		buffer = append(buffer, QueueWeight{
+			Queue:      served.name,
+			Weight:     uint16(served.weight),
+			MaxRunning: uint16(served.maxRunning),
+		})
 	}
-	return s.outcomes
+	return Session{
+		ID:          s.id,
+		Worker:      s.worker,
+		Pool:        s.pool,
+		Queues:      buffer,
+		Kinds:       s.kinds,
+		Labels:      s.labels,
+		OpenedAt:    s.openedAt,
+		SilentSince: s.silentSince,
+		Draining:    s.draining,
+		TTL:         s.ttl,
+		Local:       s.local,
+		Renewer:     s.renewer,
+		Running:     s.running,
+		Digest:      s.digest,
+	}
 }
-
-// ClosedSessions returns the most recently closed sessions that had failures. Like SessionOutcomes,
-// they are not replicated.
-func (m *Machine) ClosedSessions() []ClosedSession { return slices.Clone(m.sessions.closed) }

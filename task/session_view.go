@@ -13,27 +13,6 @@ import (
 // queue that ask the same of a worker, such as its labels. A class has the tasks of one stage with
 // the same kind, priority and risk, which classifies a task by its worker deaths and lost leases.
 
-// Session is a copy of a worker session.
-type Session struct {
-	ID       uint64
-	Worker   string
-	Pool     string
-	Queues   []QueueWeight
-	Kinds    []string
-	Labels   []Label
-	OpenedAt Time
-
-	// SilentSince is when the worker became silent according to the log, or 0 if no silence is
-	// recorded.
-	SilentSince Time
-	Draining    bool     // it receives no new leases
-	TTL         Duration // see OpenSession
-	Local       bool
-	Renewer     string // see RecordRenewer
-	Running     uint32
-	Digest      uint64 // XOR of LeaseDigest over its leases
-}
-
 // Serves reports whether the session serves a queue, by its name or by a pattern.
 func (s *Session) Serves(queue string) bool {
 	return slices.ContainsFunc(s.Queues, func(served QueueWeight) bool {
@@ -41,70 +20,20 @@ func (s *Session) Serves(queue string) bool {
 	})
 }
 
-// LeaseRef identifies a lease.
-type LeaseRef struct {
-	ID    ID
-	Token uint64
-}
-
-// LeaseDigest returns a lease's contribution to the digest in heartbeats: the 64-bit MurmurHash3
-// finalizer of its token.
-func LeaseDigest(token uint64) uint64 {
-	x := token
-	x ^= x >> 33
-	x *= 0xff51afd7ed558ccd
-	x ^= x >> 33
-	x *= 0xc4ceb9fe1a85ec53
-	x ^= x >> 33
-	return x
-}
-
 // Session returns an open worker session.
-func (m *Machine) Session(id uint64) (Session, bool) {
-	session, ok := m.sessions.get(id)
+func (v View) Session(id uint64) (Session, bool) {
+	session, ok := v.m.sessions.get(id)
 	if !ok {
 		return Session{}, false
 	}
-	view := session.view(nil /* buffer */)
-	view.Kinds = slices.Clone(view.Kinds)
-	view.Labels = slices.Clone(view.Labels)
-	return view, true
-}
-
-// view returns a Session that shares the session's kinds and labels, and appends its queues to
-// buffer.
-func (s *session) view(buffer []QueueWeight) Session {
-	for i := range s.queues {
-		served := &s.queues[i]
-		buffer = append(buffer, QueueWeight{
-			Queue:      served.name,
-			Weight:     uint16(served.weight),
-			MaxRunning: uint16(served.maxRunning),
-		})
-	}
-	return Session{
-		ID:          s.id,
-		Worker:      s.worker,
-		Pool:        s.pool,
-		Queues:      buffer,
-		Kinds:       s.kinds,
-		Labels:      s.labels,
-		OpenedAt:    s.openedAt,
-		SilentSince: s.silentSince,
-		Draining:    s.draining,
-		TTL:         s.ttl,
-		Local:       s.local,
-		Renewer:     s.renewer,
-		Running:     s.running,
-		Digest:      s.digest,
-	}
+	return session.copy(), true
 }
 
 // Sessions returns copies of the open worker sessions by ID.
-func (m *Machine) Sessions() []Session {
+func (v View) Sessions() []Session {
 	var sessions []Session
-	for _, id := range m.sessions.ids() {
-		session, _ := m.Session(id)
+	for _, id := range v.m.sessions.ids() {
+		session, _ := v.Session(id)
 		sessions = append(sessions, session)
 	}
 	return sessions
@@ -113,10 +42,10 @@ func (m *Machine) Sessions() []Session {
 // EachSession yields the open worker sessions in no particular order, without copying them. Each
 // step overwrites the Session and its Queues. Kinds and Labels remain valid, because a session never
 // changes them, and neither may the caller.
-func (m *Machine) EachSession() iter.Seq[*Session] {
+func (v View) EachSession() iter.Seq[*Session] {
 	return func(yield func(*Session) bool) {
 		var view Session
-		for _, session := range m.sessions.all {
+		for _, session := range v.m.sessions.all {
 			if session == nil {
 				continue
 			}
@@ -129,30 +58,30 @@ func (m *Machine) EachSession() iter.Seq[*Session] {
 }
 
 // SessionDrains reports whether a session is draining.
-func (m *Machine) SessionDrains(id uint64) bool {
-	session, ok := m.sessions.get(id)
+func (v View) SessionDrains(id uint64) bool {
+	session, ok := v.m.sessions.get(id)
 	return ok && session.draining
 }
 
 // SessionLeases returns a session's leases, by ascending token.
-func (m *Machine) SessionLeases(id uint64) []LeaseRef {
-	session, ok := m.sessions.get(id)
+func (v View) SessionLeases(id uint64) []LeaseRef {
+	session, ok := v.m.sessions.get(id)
 	if !ok {
 		return nil
 	}
 
 	leases := make([]LeaseRef, 0, session.running)
 	for slot := session.head; slot != 0; {
-		rec := m.tasks.at(slot)
-		leases = append(leases, LeaseRef{ID: rec.id, Token: m.tasks.extra(rec).token})
+		rec := v.m.tasks.at(slot)
+		leases = append(leases, LeaseRef{ID: rec.id, Token: v.m.tasks.extra(rec).token})
 		slot = rec.next
 	}
 	return leases
 }
 
 // SessionHeld returns the number and digest of a session's leases.
-func (m *Machine) SessionHeld(id uint64) (n int, digest uint64, ok bool) {
-	session, ok := m.sessions.get(id)
+func (v View) SessionHeld(id uint64) (n int, digest uint64, ok bool) {
+	session, ok := v.m.sessions.get(id)
 	if !ok {
 		return 0, 0, false
 	}
@@ -165,37 +94,37 @@ const enoughPending = 1024
 // PendingFor returns the number of pending tasks that are eligible for a session, or 0 for an
 // unknown session. If the session serves a pattern, a result of enoughPending or more is a lower
 // bound.
-func (m *Machine) PendingFor(session uint64) uint64 {
-	s, ok := m.sessions.get(session)
+func (v View) PendingFor(session uint64) uint64 {
+	s, ok := v.m.sessions.get(session)
 	if !ok {
 		return 0
 	}
-	return m.pendingFor(s, enoughPending)
+	return v.m.pendingFor(s, enoughPending)
 }
 
 // Suits reports whether a task that may start has a queue, kind and required labels that suit a
 // session. If not, PendingFor is 0 for every session with the same queues, kinds, pool and labels.
 // The result is true for an unknown session, which says nothing about others.
-func (m *Machine) Suits(session uint64) bool {
-	worker, ok := m.sessions.get(session)
+func (v View) Suits(session uint64) bool {
+	worker, ok := v.m.sessions.get(session)
 	if !ok {
 		return true
 	}
 
-	suitsStage := func(stage *stage) bool { return m.hasReadyTaskFor(worker, stage) }
-	return m.anyServedQueue(worker, func(queue *queue) bool {
+	suitsStage := func(stage *stage) bool { return v.hasReadyTaskFor(worker, stage) }
+	return v.anyServedQueue(worker, func(queue *queue) bool {
 		return queue.freeSlots() > 0 && slices.ContainsFunc(queue.stages, suitsStage)
 	})
 }
 
 // hasReadyTaskFor reports whether a stage has a task that may start, and whose kind and required
 // labels suit a session.
-func (m *Machine) hasReadyTaskFor(session *session, stage *stage) bool {
+func (v View) hasReadyTaskFor(session *session, stage *stage) bool {
 	if !session.satisfies(stage.require) {
 		return false
 	}
 	for risk := range riskCount {
-		if stage.nonEmpty[risk] != 0 && m.countReady(session, stage, risk) > 0 {
+		if stage.nonEmpty[risk] != 0 && v.m.countReady(session, stage, risk) > 0 {
 			return true
 		}
 	}
@@ -204,10 +133,10 @@ func (m *Machine) hasReadyTaskFor(session *session, stage *stage) bool {
 
 // anyServedQueue reports whether matches accepts one of the queues that a session serves. Of the
 // queues of a pattern, it tries only those with pending tasks.
-func (m *Machine) anyServedQueue(session *session, matches func(*queue) bool) bool {
+func (v View) anyServedQueue(session *session, matches func(*queue) bool) bool {
 	found := false
 	for i := 0; i < len(session.queues) && !found; i++ {
-		m.eachPending(session, i, func(queue *queue) bool {
+		v.m.eachPending(session, i, func(queue *queue) bool {
 			found = found || matches(queue)
 			return !found
 		})
@@ -217,18 +146,18 @@ func (m *Machine) anyServedQueue(session *session, matches func(*queue) bool) bo
 
 // HasBacklog reports whether any pending task suits a session, including tasks that a limit or
 // pause holds back.
-func (m *Machine) HasBacklog(session uint64) bool {
-	worker, ok := m.sessions.get(session)
+func (v View) HasBacklog(session uint64) bool {
+	worker, ok := v.m.sessions.get(session)
 	if !ok {
 		return false
 	}
 
 	suitsClass := func(number uint32) bool {
-		class := m.tree.at(number)
-		kind := *m.kinds.at(class.index) // a class has its kind in index, and its stage in key
-		return worker.takes(kind) && m.mayTake(worker, m.stages.all[class.key])
+		class := v.m.tree.at(number)
+		kind := *v.m.kinds.at(class.index) // a class has its kind in index, and its stage in key
+		return worker.takes(kind) && v.m.mayTake(worker, v.m.stages.all[class.key])
 	}
-	return m.anyServedQueue(worker, func(queue *queue) bool {
+	return v.anyServedQueue(worker, func(queue *queue) bool {
 		return slices.ContainsFunc(queue.classes, suitsClass)
 	})
 }
@@ -239,21 +168,21 @@ const maxUnblockedScan = 10_000
 
 // HasUnblocked reports whether a task that suits the session is blocked on a parent that has
 // already ended. The next Tick resolves that dependency, which may make the task pending.
-func (m *Machine) HasUnblocked(session uint64) bool {
-	worker, ok := m.sessions.get(session)
+func (v View) HasUnblocked(session uint64) bool {
+	worker, ok := v.m.sessions.get(session)
 	if !ok {
 		return false
 	}
 
 	examined := 0
-	for _, cascade := range m.cascades { // one for each ended parent with children to notify
-		blocked := m.blockedOn[cascade.parent]
+	for _, cascade := range v.m.cascades { // one for each ended parent with children to notify
+		blocked := v.m.blockedOn[cascade.parent]
 		if blocked == nil {
 			continue
 		}
 		for _, child := range blocked.children {
 			examined++
-			if examined > maxUnblockedScan || m.isWaitingChildFor(worker, child, cascade.parent) {
+			if examined > maxUnblockedScan || v.isWaitingChildFor(worker, child, cascade.parent) {
 				return true
 			}
 		}
@@ -263,19 +192,123 @@ func (m *Machine) HasUnblocked(session uint64) bool {
 
 // isWaitingChildFor reports whether child still waits for parent, and has a queue and a kind that
 // the session serves.
-func (m *Machine) isWaitingChildFor(session *session, child, parent ID) bool {
-	slot := m.index.get(child)
+func (v View) isWaitingChildFor(session *session, child, parent ID) bool {
+	slot := v.m.index.get(child)
 	if slot == 0 {
 		return false
 	}
-	rec := m.tasks.at(slot)
-	if !m.waitsFor(rec, parent) {
+	rec := v.m.tasks.at(slot)
+	if !v.m.waitsFor(rec, parent) {
 		return false
 	}
-	servesQueue := session.entry(m.queueOf(rec)) >= 0
-	return servesQueue && session.takes(m.kindOf(rec))
+	servesQueue := session.entry(v.m.queueOf(rec)) >= 0
+	return servesQueue && session.takes(v.m.kindOf(rec))
 }
 
 // SessionAssigned reports whether id has already been assigned or skipped, so that no future
 // session can have it.
-func (m *Machine) SessionAssigned(id uint64) bool { return id <= m.lastSession }
+func (v View) SessionAssigned(id uint64) bool { return id <= v.m.lastSession }
+
+// KeptApart reports whether a session holds a task that the given pending task may not share a
+// worker with.
+func (v View) KeptApart(id ID, session uint64) bool {
+	i := v.m.index.get(id)
+	s, ok := v.m.sessions.get(session)
+	return i != 0 && ok && !v.m.admitted(s).has(v.m.tasks.riskOf(v.m.tasks.at(i)))
+}
+
+// Stopping returns a session's leases whose tasks have been asked to stop, by ascending token.
+func (v View) Stopping(session uint64) []LeaseRef { return v.leasesWhere(session, v.m.isStopping) }
+
+// Cancelling returns a session's leases whose graceful cancellations wait to be delivered.
+func (v View) Cancelling(session uint64) []LeaseRef {
+	return v.leasesWhere(session, func(rec *record) bool {
+		return v.m.stepStateOf(rec).cancel.awaitsDelivery()
+	})
+}
+
+func (v View) leasesWhere(session uint64, selects func(*record) bool) []LeaseRef {
+	var out []LeaseRef
+	s, ok := v.m.sessions.get(session)
+	if !ok {
+		return nil
+	}
+	for i := s.head; i != 0; i = v.m.tasks.at(i).next {
+		if r := v.m.tasks.at(i); selects(r) {
+			out = append(out, LeaseRef{ID: r.id, Token: v.m.tasks.extra(r).token})
+		}
+	}
+	return out
+}
+
+// IsStopping reports whether a task is running and has been asked to stop.
+func (v View) IsStopping(id ID) bool {
+	s := v.m.index.get(id)
+	return s != 0 && v.m.isStopping(v.m.tasks.at(s))
+}
+
+// LostSessions yields the lost sessions, latest first. The caller may use the iterator after it has
+// released the machine's lock.
+func (v View) LostSessions() iter.Seq[LostSession] {
+	records := slices.Clone(v.m.lost.records)
+	return func(yield func(LostSession) bool) {
+		for _, record := range slices.Backward(records) {
+			if !yield(record.decode()) {
+				return
+			}
+		}
+	}
+}
+
+// SessionFailedAt returns when a task or step of an open session last failed or timed out, or 0.
+// Unlike SessionOutcomes, it includes the steps whose errors the handler has caught. It is not
+// replicated either.
+func (v View) SessionFailedAt(id uint64) Time {
+	s, ok := v.m.sessions.get(id)
+	if !ok {
+		return 0
+	}
+	return s.failedAt
+}
+
+// SessionOutcomes returns the counts of an open session.
+func (v View) SessionOutcomes(id uint64) SessionOutcomes {
+	s, ok := v.m.sessions.get(id)
+	if !ok {
+		return SessionOutcomes{}
+	}
+	return s.outcomes
+}
+
+// ClosedSessions returns the most recently closed sessions that had failures. Like SessionOutcomes,
+// they are not replicated.
+func (v View) ClosedSessions() []ClosedSession { return slices.Clone(v.m.sessions.closed) }
+
+// UnrecordedLeases returns a session's leases whose starts are not recorded, and whose tasks must
+// be quarantined at their first worker death. If a new leader did not know that such a task had
+// started, it would count no death, and the task would run again.
+func (v View) UnrecordedLeases(sessionID uint64) (leases []LeaseRef) {
+	session, ok := v.m.sessions.get(sessionID)
+	if !ok || session.oneDeathLeases == 0 {
+		return nil
+	}
+
+	for slot := session.head; slot != 0; slot = v.m.tasks.at(slot).next {
+		rec := v.m.tasks.at(slot)
+		token := v.m.tasks.extra(rec).token
+		_, recorded := slices.BinarySearch(session.startedTokens, token)
+		if !recorded && v.m.tasks.shape(rec).maxDeaths == 1 {
+			leases = append(leases, LeaseRef{ID: rec.id, Token: token})
+		}
+	}
+	return leases
+}
+
+// RecordedStarts returns the tokens that RecordStarts has recorded for a session. The caller must
+// not modify them.
+func (v View) RecordedStarts(sessionID uint64) []uint64 {
+	if s, ok := v.m.sessions.get(sessionID); ok {
+		return s.startedTokens
+	}
+	return nil
+}

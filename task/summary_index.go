@@ -217,12 +217,3 @@ func (m *Machine) labelBitsOf(rec *record) (bits labelBits) {
 	})
 	return bits
 }
-
-// hasLabel reports whether a task has a label.
-func (m *Machine) hasLabel(rec *record, want Label) (found bool) {
-	m.eachLabel(rec, func(label Label) bool {
-		found = label == want
-		return !found
-	})
-	return found
-}

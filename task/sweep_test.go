@@ -8,7 +8,7 @@ import (
 
 // state returns a task's state, or None if it is not live.
 func (d *direct) state(id task.ID) task.State {
-	v, _ := d.machine().Task(id)
+	v, _ := d.view().Task(id)
 	return v.State
 }
 
@@ -25,7 +25,7 @@ func (d *direct) add(n task.NewTask) task.ID {
 // end reports an outcome for a running task.
 func (d *direct) end(id task.ID, how task.OutcomeKind, delay task.Duration) {
 	d.t.Helper()
-	v, _ := d.machine().Task(id)
+	v, _ := d.view().Task(id)
 	if item := d.do(&task.Finish{Outcomes: []task.Outcome{{ID: id, Token: v.Token, Kind: how, Delay: delay}}})[0].Items[0]; item.Code != task.OK {
 		d.t.Fatalf("task %d: %v, want %v", id, item.Code, task.OK)
 	}
@@ -109,7 +109,7 @@ func TestSweptDependentsAreNotDeadLettered(t *testing.T) {
 				d.reload()
 				d.settle()
 				q := d.queue("q")
-				alarms, _ := d.machine().Queue("alarms")
+				alarms, _ := d.view().Queue("alarms")
 				if dead := q.Live[task.DeadLetter] + alarms.Live[task.Pending]; (dead == 0) != right {
 					t.Errorf("%d dead letters and alarms", dead)
 				}
@@ -141,7 +141,7 @@ func TestPurgedTaskIsTreatedAsDeleted(t *testing.T) {
 			t.Errorf("leased %+v, want the new task", got)
 		}
 		d.settle()
-		same(t, "live tasks", d.machine().LiveTasks(), uint64(1))
+		same(t, "live tasks", d.view().LiveTasks(), uint64(1))
 		d.checkInvariants()
 	})
 }
@@ -198,14 +198,14 @@ func TestTimeToLiveEndsWithTheFirstLease(t *testing.T) {
 		for _, how := range []task.OutcomeKind{task.OutcomeFail, task.OutcomeSnooze, task.OutcomeRelease} {
 			id := d.add(task.NewTask{Queue: "q", TTL: 10 * second})
 			d.do(&task.Lease{Session: s, Max: 1})
-			if v, _ := d.machine().Task(id); (v.ExpiresAt == 0) != right {
+			if v, _ := d.view().Task(id); (v.ExpiresAt == 0) != right {
 				t.Errorf("a running task expires at %d", v.ExpiresAt)
 			}
 			d.clock += 9 * second
 			d.end(id, how, hour)
 			d.clock += 2 * second
 			d.do(&task.Tick{})
-			if v, _ := d.machine().Task(id); (v.Reason != task.ReasonExpired) != right {
+			if v, _ := d.view().Task(id); (v.Reason != task.ReasonExpired) != right {
 				t.Errorf("after outcome %d the task is %v (%v)", how, v.State, v.Reason)
 			}
 			d.do(&task.Cancel{IDs: []task.ID{id}})

@@ -4,10 +4,10 @@ import "slices"
 
 // This file is the read API for single tasks. A live task, one that has not finished or been
 // deleted, is stored in four compact parts: its record, shape, extra and cold fields (see "A task
-// in memory" in doc.go). Machine.Task assembles them into a Task that the caller owns. LeaseOf,
-// LiveState, LiveQueue and LiveWork answer narrower questions without that copy.
+// in memory" in doc.go). View.Task assembles them into a Task that the caller owns. LeaseOf,
+// liveState, LiveQueue and LiveWork answer narrower questions without that copy.
 //
-// task_list.go lists live tasks, and history_recent.go reads the finished ones that are in memory.
+// task_list_view.go lists live tasks, and history_view.go reads the finished ones that are in memory.
 
 // Task is a copy of all data of one task. It remains valid when the machine changes.
 type Task struct {
@@ -90,7 +90,7 @@ type Task struct {
 	SpawnedBy       ID     // the task whose child it is, or 0
 
 	// Journal summarizes the task's durable steps. It has no entries unless the caller adds them;
-	// see Machine.Journal and ReadJournal.
+	// see View.Journal and ReadJournal.
 	Journal JournalPage
 
 	// The state of its durable steps.
@@ -109,39 +109,32 @@ type Task struct {
 	missing *missingValues // see LacksValues
 }
 
-// ProgressNote is a task's last progress report.
-type ProgressNote struct {
-	At      Time
-	Percent uint8
-	Message string
-}
-
 // Task returns a copy of a live task, or of one that has finished but is not yet in the state file.
 // If it returns false, the task may still be in the history on disk.
-func (m *Machine) Task(id ID) (Task, bool) {
-	if s := m.index.get(id); s != 0 {
-		return m.view(m.tasks.at(s)), true
+func (v View) Task(id ID) (Task, bool) {
+	if s := v.m.index.get(id); s != 0 {
+		return v.view(v.m.tasks.at(s)), true
 	}
-	ref, ok := m.recent.get(id)
+	ref, ok := v.m.recent.get(id)
 	if !ok {
 		return Task{}, false
 	}
-	return m.RecentFinishedAt(ref.queue, ref.seq)
+	return v.RecentFinishedAt(ref.queue, ref.seq)
 }
 
 // view returns a copy of a live task that shares no memory with the machine. If the payload has
 // been evicted from memory, it sets PayloadOnDisk instead of Payload.
-func (m *Machine) view(r *record) Task {
+func (v View) view(r *record) Task {
 	var t Task
-	m.outline(&t, r)
+	v.outline(&t, r)
 	switch {
 	case r.payload != 0:
-		t.Payload = slices.Clone(m.arena.get(r.payload, int(r.payloadLen)))
+		t.Payload = slices.Clone(v.m.arena.get(r.payload, int(r.payloadLen)))
 	case r.payloadLen > 0:
 		t.PayloadOnDisk = true
 	}
 	if r.cold != 0 {
-		c := m.coldOf(r)
+		c := v.m.coldOf(r)
 		c.detach()
 		t.fill(&c)
 		t.Unreceived = c.journal.unreceived()
@@ -151,16 +144,16 @@ func (m *Machine) view(r *record) Task {
 
 // outline sets the fields of t that need no decoding or allocation: all but the payload and the
 // cold fields.
-func (m *Machine) outline(t *Task, r *record) {
-	m.outlineShape(t, m.tasks.shape(r))
-	m.outlineRecord(t, r)
+func (v View) outline(t *Task, r *record) {
+	v.outlineShape(t, v.m.tasks.shape(r))
+	v.outlineRecord(t, r)
 }
 
 // outlineShape sets the fields of t that come from its shape, which many tasks share.
-func (m *Machine) outlineShape(t *Task, s *shape) {
-	t.Queue = m.queues[s.queue].name
+func (v View) outlineShape(t *Task, s *shape) {
+	t.Queue = v.m.queues[s.queue].name
 	t.QueueNumber = s.queue
-	t.Kind = *m.kinds.at(s.kind)
+	t.Kind = *v.m.kinds.at(s.kind)
 	t.Priority = s.priority
 	t.MaxAttempts = s.maxAttempts
 	t.MaxWorkerDeaths = s.maxDeaths
@@ -168,13 +161,13 @@ func (m *Machine) outlineShape(t *Task, s *shape) {
 }
 
 // outlineRecord sets the fields of t that come from its record and extra.
-func (m *Machine) outlineRecord(t *Task, r *record) {
+func (v View) outlineRecord(t *Task, r *record) {
 	t.ID = r.id
 	t.State = r.state
 	t.PayloadLen = r.payloadLen
 	t.EnqueuedAt = r.enqueued
 
-	x := m.tasks.extra(r)
+	x := v.m.tasks.extra(r)
 	t.Reason = x.reason
 	t.Attempt = x.attempt
 	t.Failures = x.failures
@@ -192,7 +185,7 @@ func (m *Machine) outlineRecord(t *Task, r *record) {
 	t.Worker = ""
 	t.setTimes(r.state, x.at)
 	if r.state == Running {
-		s := m.sessions.all[r.owner]
+		s := v.m.sessions.all[r.owner]
 		t.Session = s.id
 		t.Worker = s.worker
 	}
@@ -208,30 +201,22 @@ func (t *Task) fill(c *cold) {
 }
 
 // LeaseOf returns the session and the token of a running task.
-func (m *Machine) LeaseOf(id ID) (session, token uint64, ok bool) {
-	s := m.index.get(id)
+func (v View) LeaseOf(id ID) (session, token uint64, ok bool) {
+	s := v.m.index.get(id)
 	if s == 0 {
 		return 0, 0, false
 	}
-	r := m.tasks.at(s)
+	r := v.m.tasks.at(s)
 	if r.state != Running {
 		return 0, 0, false
 	}
-	return m.sessions.all[r.owner].id, m.tasks.extra(r).token, true
-}
-
-// LiveState returns the state of a live task, or None if there is none with the ID.
-func (m *Machine) LiveState(id ID) State {
-	if s := m.index.get(id); s != 0 {
-		return m.tasks.at(s).state
-	}
-	return None
+	return v.m.sessions.all[r.owner].id, v.m.tasks.extra(r).token, true
 }
 
 // LiveQueue returns the queue of a live task, or "" if there is none with the ID.
-func (m *Machine) LiveQueue(id ID) string {
-	if s := m.index.get(id); s != 0 {
-		return m.queueOf(m.tasks.at(s)).name
+func (v View) LiveQueue(id ID) string {
+	if s := v.m.index.get(id); s != 0 {
+		return v.m.queueOf(v.m.tasks.at(s)).name
 	}
 	return ""
 }
@@ -249,14 +234,14 @@ func (t *Task) Work() Work {
 }
 
 // LiveWork returns the Work of a live task, or the zero value if there is none with the ID.
-func (m *Machine) LiveWork(id ID) Work {
-	s := m.index.get(id)
+func (v View) LiveWork(id ID) Work {
+	s := v.m.index.get(id)
 	if s == 0 {
 		return Work{}
 	}
 
-	rec := m.tasks.at(s)
-	work := Work{Queue: m.queueOf(rec).name, Kind: m.kindOf(rec), Require: m.keysOf(rec).require}
+	rec := v.m.tasks.at(s)
+	work := Work{Queue: v.m.queueOf(rec).name, Kind: v.m.kindOf(rec), Require: v.m.keysOf(rec).require}
 	if len(work.Require) > 0 && work.Require[0] == namedKind {
 		work.Failure = true
 		work.Require = work.Require[1:]
@@ -266,4 +251,7 @@ func (m *Machine) LiveWork(id ID) Work {
 
 // Assigned reports whether id has already been assigned or skipped, so that no future task,
 // workflow, batch or operation can have it.
-func (m *Machine) Assigned(id ID) bool { return id < m.nextID }
+func (v View) Assigned(id ID) bool { return id < v.m.nextID }
+
+// LiveState returns the state of a live task, or None if there is none with the ID.
+func (v View) LiveState(id ID) State { return v.m.liveState(id) }

@@ -16,7 +16,7 @@ const lead = 30 * day
 
 // rewindStep returns the next step of a rewind, in which every schedule ticks at multiples of a minute after start.
 func rewindStep(m *task.Machine) *task.StepRewindTime {
-	to, schedules := m.TimeRewind(2)
+	to, schedules := m.View().TimeRewind(2)
 	step := &task.StepRewindTime{}
 	for _, s := range schedules {
 		next := to + 60*second - (to-start)%(60*second)
@@ -34,7 +34,7 @@ func (d *direct) rewind() (steps int) {
 
 // leap moves the clock forward, and reports the jump as a leader would.
 func (g *group) leap(by task.Duration) {
-	if g.clock += by; by > 0 && g.replicas[0].machine.FeatureLevel() >= task.LevelJumps {
+	if g.clock += by; by > 0 && g.replicas[0].machine.View().FeatureLevel() >= task.LevelJumps {
 		g.jump = g.clock
 	}
 }
@@ -43,16 +43,16 @@ func (d *direct) rewindTo(to task.Time) (steps int) {
 	d.t.Helper()
 	same(d.t, "code of the rewind", d.do(&task.RewindTime{To: to})[0].Code, task.OK)
 	same(d.t, "code of an entry with the old time", d.do(&task.Tick{})[0].Code, task.TimeRewinding)
-	for d.clock, d.jump = to, 0; d.machine().RewindingTime(); steps++ {
+	for d.clock, d.jump = to, 0; d.view().RewindingTime(); steps++ {
 		d.do(rewindStep(d.machine()))
 	}
-	same(d.t, "state time", d.machine().Now(), d.clock)
+	same(d.t, "state time", d.view().Now(), d.clock)
 	d.checkInvariants()
 	return steps
 }
 
 func (d *direct) get(id task.ID) task.Task {
-	v, _ := d.machine().Task(id)
+	v, _ := d.view().Task(id)
 	return v
 }
 
@@ -170,7 +170,7 @@ func debounced(maxWait task.Duration) waiter {
 func imported(sleeping bool) waiter {
 	return func(d *direct, q string) func(task.Duration, task.Time) task.ID {
 		return func(_ task.Duration, at task.Time) task.ID {
-			id, imports := d.machine().ImportMark()
+			id, imports := d.view().ImportMark()
 			v := task.ImportedTask{ID: id, NewTask: task.NewTask{Queue: q, RunAt: at}, State: task.Scheduled}
 			if sleeping {
 				v.State = task.Pending
@@ -193,7 +193,7 @@ func ticked(d *direct, q string) func(task.Duration, task.Time) task.ID {
 			Name: q, Spec: task.ScheduleSpec{Expression: "@every 60s"}, Policy: task.SchedulePolicy{Grace: hour},
 			Template: task.NewTask{Queue: q, Delay: delay}, Next: at, Due: at,
 		})
-		s, _ := d.machine().Schedule(q)
+		s, _ := d.view().Schedule(q)
 		tick := task.ScheduleTick{Schedule: q, Revision: s.Revision, Nominal: at, Next: at + hour, Due: at + hour}
 		return d.do(&task.FireSchedules{Ticks: []task.ScheduleTick{tick}})[0].Items[0].ID
 	}
@@ -244,7 +244,7 @@ func TestRewindTimeMakesNothingEarly(t *testing.T) {
 			case event == 2:
 				d.do(upgrade)
 			}
-			if w, created := ways[random.IntN(len(ways))], now; d.machine().FeatureLevel() >= w.level {
+			if w, created := ways[random.IntN(len(ways))], now; d.view().FeatureLevel() >= w.level {
 				wait := w.waiter(d, fmt.Sprint(w.name, i))
 				later = append(later, func() {
 					delay, at := far+span(), task.Time(0)
@@ -295,16 +295,16 @@ func TestRewindTimeKeepsDurations(t *testing.T) {
 
 	d.rewind()
 	same(t, "finish time in the history", d.get(id).FinishedAt, start)
-	same(t, "a request from before the jump may be forgotten", d.machine().MayHaveForgotten("other", start-hour), true)
+	same(t, "a request from before the jump may be forgotten", d.view().MayHaveForgotten("other", start-hour), true)
 	for _, wait := range []task.Duration{hour - 1, hour} {
 		d.clock = start + wait
 		same(t, "the unique key is free", d.do(unique)[0].Items[0].Code == task.OK, wait == hour)
 		same(t, "the rate allows a task", len(d.do(lease)[0].Leased) == 1, wait == hour)
 	}
-	same(t, "the request is remembered", d.machine().HasResponse(request), true)
+	same(t, "the request is remembered", d.view().HasResponse(request), true)
 	d.clock = start + 29*day
 	d.do(&task.Tick{})
-	same(t, "the request is remembered after its time", d.machine().HasResponse(request), false)
+	same(t, "the request is remembered after its time", d.view().HasResponse(request), false)
 	same(t, "bytes of history after its retention", d.queue("q").History.Bytes, uint64(0))
 }
 
@@ -316,7 +316,7 @@ func TestRewindTimeRepeatsNoTick(t *testing.T) {
 		d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
 		d.put(task.SchedulePolicy{Overlap: task.OverlapAllow, Ledger: ledger}, task.NewTask{Queue: "q"})
 		jumpTo := func(next task.Time) {
-			s, _ := d.machine().Schedule("s")
+			s, _ := d.view().Schedule("s")
 			d.leap(next - d.clock)
 			missed := task.ScheduleTick{
 				Schedule: "s", Revision: s.Revision, Nominal: s.Next, Next: next, Due: next, Missed: 1, Last: next - 2*minute,
@@ -329,7 +329,7 @@ func TestRewindTimeRepeatsNoTick(t *testing.T) {
 		}
 		d.rewind()
 		d.reload()
-		runs, _ := d.machine().ScheduleRuns("s")
+		runs, _ := d.view().ScheduleRuns("s")
 		same(t, "end of the last run", runs[len(runs)-1].Ended, d.clock)
 		d.fire()
 		same(t, "first tick after the rewind", []any{d.ledger()[0].Nominal, d.ledger()[0].Outcome}, []any{start + early*minute, task.TickFired})
@@ -389,8 +389,8 @@ func TestRewindTimeOnAnyState(t *testing.T) {
 			}
 			same(t, "hash", restarting.machine.Hash(), steady.machine.Hash())
 		}
-		g.clock, g.jump = steady.machine.Now()-by, 0
-		for apply(&task.RewindTime{To: g.clock}); steady.machine.RewindingTime(); {
+		g.clock, g.jump = steady.machine.View().Now()-by, 0
+		for apply(&task.RewindTime{To: g.clock}); steady.machine.View().RewindingTime(); {
 			apply(rewindStep(steady.machine))
 		}
 		for range 12 {

@@ -179,7 +179,7 @@ func (s *stage) token(a *arguments, id task.ID) uint64 {
 		return a.number("token")
 	}
 	s.flush()
-	_, token, ok := s.machine().LeaseOf(id)
+	_, token, ok := s.view().LeaseOf(id)
 	if !ok {
 		a.t.Fatalf("%s: task %d has no lease, give a token", a.line, id)
 	}

@@ -39,7 +39,7 @@ func (s *stage) scheduleCommand(a *arguments) task.Command {
 		return c
 	case "fire":
 		s.flush()
-		v, _ := s.machine().Schedule(a.word())
+		v, _ := s.view().Schedule(a.word())
 		t := task.ScheduleTick{
 			Schedule: v.Name, Revision: v.Revision, Nominal: v.Next, Next: a.time("next"), Due: a.time("due"),
 			Missed: uint32(a.number("missed")), Last: a.time("last"),
@@ -77,17 +77,17 @@ func (s *stage) scheduleQuery(a *arguments) func() {
 	switch a.verb {
 	case "schedules":
 		return func() {
-			for _, v := range s.machine().Schedules("", "", 100) {
+			for _, v := range s.view().Schedules("", "", 100) {
 				s.printf("%s", scheduleLine(v))
 			}
-			if s.machine().ScheduleCount() == 0 {
+			if s.view().ScheduleCount() == 0 {
 				s.printf("none")
 			}
 		}
 	case "ledger":
 		name := a.word()
 		return func() {
-			entries, _ := s.machine().ScheduleLedger(name, 0, 100)
+			entries, _ := s.view().ScheduleLedger(name, 0, 100)
 			for _, e := range entries {
 				s.printf("%s", ledgerLine(e))
 			}
@@ -212,7 +212,7 @@ func (s *stage) dependencies(a *arguments, n *task.NewTask) {
 }
 
 func (s *stage) showWorkflow(id task.ID) {
-	w, ok := s.machine().Workflow(id)
+	w, ok := s.view().Workflow(id)
 	if !ok {
 		s.printf("workflow %d: not there", id)
 		return
@@ -223,7 +223,7 @@ func (s *stage) showWorkflow(id task.ID) {
 }
 
 func (s *stage) showParents(id task.ID) {
-	for _, p := range s.machine().Parents(id) {
+	for _, p := range s.view().Parents(id) {
 		s.printf("%s", parentLine(p))
 	}
 }
@@ -281,7 +281,7 @@ func (s *stage) printBatchResult(c task.Command, r task.Result) {
 }
 
 func (s *stage) showBatch(id task.ID) {
-	b, ok := s.machine().Batch(id)
+	b, ok := s.view().Batch(id)
 	if !ok {
 		s.printf("batch %d: not there", id)
 		return
@@ -347,7 +347,7 @@ func (s *stage) operationCommand(a *arguments) task.Command {
 	}
 	s.flush()
 	c := &task.StepOperation{ID: task.ID(a.parseNumber(a.word())), End: a.flag("end")}
-	o, _ := s.machine().Operation(c.ID)
+	o, _ := s.view().Operation(c.ID)
 	c.From = o.Cursor
 	if a.has("from") {
 		c.From.A = a.number("from")
@@ -358,7 +358,7 @@ func (s *stage) operationCommand(a *arguments) task.Command {
 	}
 	c.Visited = c.To.A - c.From.A
 	for _, id := range a.ids() {
-		t, ok := s.machine().Task(id)
+		t, ok := s.view().Task(id)
 		if !ok {
 			t.State = task.Pending
 		}
@@ -382,7 +382,7 @@ func stateOf(a *arguments, name string) task.State {
 }
 
 func (s *stage) operation(id task.ID) {
-	o, ok := s.machine().Operation(id)
+	o, ok := s.view().Operation(id)
 	if !ok {
 		s.printf("operation %d: not there", id)
 		return
@@ -399,7 +399,7 @@ func (s *stage) operation(id task.ID) {
 		}
 		s.printf("%s", line)
 	}
-	if o.NextAt > s.machine().Now() {
+	if o.NextAt > s.view().Now() {
 		s.printf("  goes on at %s", clock(o.NextAt))
 	}
 	for _, e := range o.Errors {
@@ -422,9 +422,9 @@ func (s *stage) restoreQuery(a *arguments) func() {
 
 // cluster prints the timeline and suspension.
 func (s *stage) cluster() {
-	t := s.machine().Timeline()
+	t := s.view().Timeline()
 	s.printf("timeline %d of %d, from entry %d at %s", t.ID, t.Parent, t.Index, clock(t.Time))
-	if why, suspended := s.machine().Suspended(); suspended {
+	if why, suspended := s.view().Suspended(); suspended {
 		s.printf("suspended since %s: %s", clock(why.Since), why.Why)
 	}
 }

@@ -70,7 +70,7 @@ func (s *stepStage) execute(a *arguments) {
 	case a.verb == "level":
 		s.apply(&task.RaiseFeatureLevel{Level: uint32(a.parseNumber(a.word()))})
 	case a.verb == "notices":
-		for _, l := range s.machine().Cancelling(1) {
+		for _, l := range s.view().Cancelling(1) {
 			s.printf("the worker of task %d is told", l.ID)
 		}
 	case a.verb == "lease":
@@ -111,7 +111,7 @@ func (s *stepStage) repairLine(a *arguments) {
 		s.change(a, &task.Reschedule{ID: id, Priority: task.KeepPriority})
 	case "rewind":
 		c := &task.Rewind{ID: id, Only: a.flag("only"), Name: a.word()}
-		if child, ok := s.ended[s.machine().FailedChild(c)]; ok {
+		if child, ok := s.ended[s.view().FailedChild(c)]; ok {
 			c.Child = task.EndedChild{ID: child.ID, State: child.State, Result: string(child.Result)}
 		}
 		s.change(a, c)
@@ -127,8 +127,8 @@ func (s *stepStage) repairLine(a *arguments) {
 
 // showErrors prints the errors of a live task, its failing step, and the failures of its queue.
 func (s *stepStage) showErrors(id task.ID) {
-	t, _ := s.machine().Task(id)
-	q, _ := s.machine().Queue(t.Queue)
+	t, _ := s.view().Task(id)
+	q, _ := s.view().Queue(t.Queue)
 	s.printf("task %d: %d failures, %d in the queue", id, t.Failures, q.Failures)
 	for _, e := range t.Errors {
 		s.printf("  error of step %q, attempt %d: %s", e.Step, e.StepAttempt, e.Message)
@@ -146,8 +146,8 @@ func (s *stepStage) change(a *arguments, c task.Command) task.Result {
 	if s.ended == nil {
 		s.ended = map[task.ID]task.Task{}
 	}
-	for id := task.ID(1); s.machine().Assigned(id); id++ {
-		if t, ok := s.machine().Task(id); ok && t.State.Finished() {
+	for id := task.ID(1); s.view().Assigned(id); id++ {
+		if t, ok := s.view().Task(id); ok && t.State.Finished() {
 			s.ended[id] = t
 		}
 	}
@@ -242,7 +242,7 @@ func (s *stepStage) sendLine(a *arguments) {
 }
 
 func (s *stepStage) showTask(id task.ID) {
-	t, live := s.machine().Task(id)
+	t, live := s.view().Task(id)
 	entries := s.replicas[0].journal(s.t, id)
 	if !live {
 		t = s.ended[id]
@@ -265,7 +265,7 @@ func (s *stepStage) showTask(id task.ID) {
 	for i := range entries {
 		s.printf("  %s", describeEntry(&entries[i]))
 	}
-	failures, _ := s.machine().StandingFailures(id, 5)
+	failures, _ := s.view().StandingFailures(id, 5)
 	for i := range failures {
 		if f := &failures[i]; t.State == task.DeadLetter {
 			s.printf("  a retry replays %q, followed by %q, undecided %v", f.Name, f.Next.Name, f.Undecided)

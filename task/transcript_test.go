@@ -98,6 +98,7 @@ type stage struct {
 }
 
 func (s *stage) machine() *task.Machine { return s.replicas[0].machine }
+func (s *stage) view() task.View        { return s.machine().View() }
 
 func (s *stage) printf(format string, args ...any) {
 	fmt.Fprintf(&s.out, format+"\n", args...)
@@ -154,7 +155,7 @@ func (s *stage) propose(commands ...task.Command) {
 func (s *stage) wait(d task.Duration) {
 	until := s.clock + d
 	for range 1000 {
-		next, ok := s.machine().NextTimer()
+		next, ok := s.view().NextTimer()
 		if !ok || next > until {
 			break
 		}

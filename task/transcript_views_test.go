@@ -31,13 +31,13 @@ func (s *stage) query(a *arguments) func() {
 		queue := a.word()
 		return func() { s.history(queue) }
 	case "archived":
-		return func() { s.printf("archived up to entry %d", s.machine().Archived().Index) }
+		return func() { s.printf("archived up to entry %d", s.view().Archived().Index) }
 	case "restore":
 		return s.restoreQuery(a)
 	case "cluster":
 		return s.cluster
 	case "feature-level":
-		return func() { s.printf("feature level %d", s.machine().FeatureLevel()) }
+		return func() { s.printf("feature level %d", s.view().FeatureLevel()) }
 	case "events":
 		from := a.value("after")
 		f := task.EventFilter{Queue: a.value("queue"), TaskKind: a.value("kind"), Progress: true}
@@ -67,7 +67,7 @@ func (s *stage) query(a *arguments) func() {
 	case "position":
 		id := task.ID(a.parseNumber(a.word()))
 		return func() {
-			if n, ok := s.machine().Position(id, 100); ok {
+			if n, ok := s.view().Position(id, 100); ok {
 				keys := ""
 				if n.Keys > 1 {
 					keys = fmt.Sprintf(", %d keys take turns", n.Keys)
@@ -79,7 +79,7 @@ func (s *stage) query(a *arguments) func() {
 		}
 	case "timer":
 		return func() {
-			at, _ := s.machine().NextTimer()
+			at, _ := s.view().NextTimer()
 			s.printf("next timer: %s", clock(at))
 		}
 	case "checkpoint":
@@ -97,7 +97,7 @@ func (s *stage) query(a *arguments) func() {
 }
 
 func (s *stage) list(f task.ListFilter) {
-	tasks, _ := s.machine().List(f)
+	tasks, _ := s.view().List(f)
 	for _, t := range tasks {
 		s.printf("task %d: %s", t.ID, summary(t))
 	}
@@ -174,7 +174,7 @@ func idList(ids []task.ID) string {
 }
 
 func (s *stage) counts(queue string) {
-	q, ok := s.machine().Queue(queue)
+	q, ok := s.view().Queue(queue)
 	if !ok {
 		s.printf("no such queue")
 		return
@@ -195,14 +195,14 @@ func (s *stage) counts(queue string) {
 
 // history prints a queue's history, including tasks that are not yet on disk.
 func (s *stage) history(queue string) {
-	q, _ := s.machine().Queue(queue)
+	q, _ := s.view().Queue(queue)
 	n := 0
 	for sequence := q.History.First; sequence < q.History.Next; sequence++ {
 		t, ok, err := s.replicas[0].disk.finished(q.Number, sequence)
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		if recent := s.machine().RecentFinished(q.Number, sequence, 1); !ok && len(recent) == 1 && recent[0].HistorySequence == sequence {
+		if recent := s.view().RecentFinished(q.Number, sequence, 1); !ok && len(recent) == 1 && recent[0].HistorySequence == sequence {
 			t, ok = recent[0], true
 		}
 		if ok {
@@ -216,7 +216,7 @@ func (s *stage) history(queue string) {
 }
 
 func (s *stage) lostSessions() {
-	all := slices.Collect(s.machine().LostSessions())
+	all := slices.Collect(s.view().LostSessions())
 	for _, v := range all {
 		why := "expired"
 		if v.Evicted {
@@ -230,9 +230,9 @@ func (s *stage) lostSessions() {
 }
 
 func (s *stage) sessions() {
-	all := s.machine().Sessions()
+	all := s.view().Sessions()
 	for _, v := range all {
-		line := fmt.Sprintf("session %d: worker %s holds %d, could lease %d", v.ID, v.Worker, v.Running, s.machine().PendingFor(v.ID))
+		line := fmt.Sprintf("session %d: worker %s holds %d, could lease %d", v.ID, v.Worker, v.Running, s.view().PendingFor(v.ID))
 		if v.SilentSince != 0 {
 			line += ", silent since " + clock(v.SilentSince)
 		}
@@ -255,7 +255,7 @@ func (s *stage) events(f task.EventFilter, from string) {
 			s.t.Fatal(err)
 		}
 	}
-	events, next, err := s.machine().Events(&f, after, 100, 1000)
+	events, next, err := s.view().Events(&f, after, 100, 1000)
 	if err != nil {
 		s.printf("%v", err)
 		return

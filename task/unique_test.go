@@ -139,7 +139,7 @@ func TestTypeLabelsOfADebounceKeepTheOthers(t *testing.T) {
 		d := newDirectAt(t, tt.level)
 		id := d.do(debounce("old", tt.old...))[0].Items[0].ID
 		same(t, name+": code", d.do(debounce("new", types))[0].Items[0].Code, tt.code)
-		got, _ := d.machine().Task(id)
+		got, _ := d.view().Task(id)
 		same(t, name+": labels", got.Labels, tt.want)
 	}
 }

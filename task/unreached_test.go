@@ -69,7 +69,7 @@ func TestUnreachedTasksFollowAnOutage(t *testing.T) {
 	}
 	expect := func(step, queue string, want task.ID) {
 		t.Helper()
-		got := d.machine().UnreachedTasks(queue, d.clock)
+		got := d.view().UnreachedTasks(queue, d.clock)
 		if got.ID != want || want != 0 && got.OldestAt > began {
 			t.Errorf("%s: got %+v, want task %v", step, got, want)
 		}
@@ -108,7 +108,7 @@ func TestDueSinceExcludesTheDelay(t *testing.T) {
 	d := newDirect(t)
 	d.do(&task.RaiseFeatureLevel{Level: 9})
 	d.enqueue(1, task.NewTask{Queue: "q", Kind: "delayed", Delay: 100 * second})
-	if got := d.machine().DueSince("q"); got != 0 {
+	if got := d.view().DueSince("q"); got != 0 {
 		t.Errorf("during the delay: got %d, want 0", got)
 	}
 	d.clock += 60 * second
@@ -116,7 +116,7 @@ func TestDueSinceExcludesTheDelay(t *testing.T) {
 	want := d.clock
 	d.clock += 50 * second
 	d.do(&task.Tick{})
-	if got := d.machine().DueSince("q"); got != want {
+	if got := d.view().DueSince("q"); got != want {
 		t.Errorf("got %d, want %d, when the task without a delay was enqueued", got, want)
 	}
 }

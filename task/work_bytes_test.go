@@ -71,8 +71,8 @@ func TestTickIsBoundedByBytes(t *testing.T) {
 				}
 				for left := largeTasks; left > 0; {
 					d.do(&task.Tick{})
-					if left = max(left-step, 0); d.machine().LiveTasks() != uint64(left) {
-						d.t.Fatalf("got %d live tasks after a Tick, want %d", d.machine().LiveTasks(), left)
+					if left = max(left-step, 0); d.view().LiveTasks() != uint64(left) {
+						d.t.Fatalf("got %d live tasks after a Tick, want %d", d.view().LiveTasks(), left)
 					}
 				}
 				d.checkInvariants()
@@ -114,8 +114,8 @@ func TestScheduleTicksAreBoundedByBytes(t *testing.T) {
 		}
 		for fired := 0; fired < largeTasks; {
 			d.do(fire)
-			if fired = min(fired+step, largeTasks); d.machine().LiveTasks() != uint64(fired) {
-				d.t.Fatalf("got %d tasks, want %d", d.machine().LiveTasks(), fired)
+			if fired = min(fired+step, largeTasks); d.view().LiveTasks() != uint64(fired) {
+				d.t.Fatalf("got %d tasks, want %d", d.view().LiveTasks(), fired)
 			}
 		}
 	})
@@ -161,7 +161,7 @@ func TestLeaseIsBoundedByBytes(t *testing.T) {
 func TestListIsBoundedByBytes(t *testing.T) {
 	d := newDirect(t)
 	d.enqueueLarge(task.NewTask{})
-	tasks, next := d.machine().List(task.ListFilter{Limit: 1000, Scan: 1000, Bytes: 3 << 20})
+	tasks, next := d.view().List(task.ListFilter{Limit: 1000, Scan: 1000, Bytes: 3 << 20})
 	if len(tasks) != 3 || next != tasks[2].ID {
 		t.Errorf("got %d tasks and the cursor %v, want 3 and the last one's ID", len(tasks), next)
 	}

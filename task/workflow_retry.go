@@ -100,9 +100,9 @@ func (w *workflow) noteCompensation(step *cold) {
 	}
 }
 
-// IsCompensated reports whether a step of the task's workflow has compensated its failure, or is
+// isCompensated reports whether a step of the task's workflow has compensated its failure, or is
 // about to.
-func (m *Machine) IsCompensated(id ID) bool {
+func (m *Machine) isCompensated(id ID) bool {
 	w := m.workflows.containing(id)
 	if w == nil {
 		return false

@@ -48,7 +48,7 @@ func (s *stepping) retryGuarded(ids ...task.ID) task.Code {
 
 func (s *stepping) expectWorkflow(want task.State) {
 	s.t.Helper()
-	w, _ := s.machine().Workflow(1)
+	w, _ := s.view().Workflow(1)
 	same(s.t, "state of the workflow", w.State, want)
 }
 

@@ -44,7 +44,7 @@ func TestCancelIsBounded(t *testing.T) {
 	if q := d.queue("q"); q.Cancelled != workflows*task.MaxGraphTasks || q.DeadLettered != 0 {
 		t.Errorf("%d tasks were cancelled, %d died", q.Cancelled, q.DeadLettered)
 	}
-	for _, w := range d.machine().Workflows(0, 100) {
+	for _, w := range d.view().Workflows(0, 100) {
 		if w.Cancelling || !w.Cancelled || w.Counts.Cancelled != task.MaxGraphTasks || w.EndedAt == 0 {
 			t.Errorf("workflow %+v", w)
 		}

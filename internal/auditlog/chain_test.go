@@ -28,10 +28,10 @@ func TestEvictionIsDistinguishedFromTampering(t *testing.T) {
 		t.Fatal(err)
 	}
 	var views []*rowlockv1.AuditRecord
-	for _, r := range slices.Concat(m.KeptAudit(0, 10), m.Audit(0, 2000)) {
+	for _, r := range slices.Concat(m.View().KeptAudit(0, 10), m.View().Audit(0, 2000)) {
 		views = append(views, message.ViewAudit(&r))
 	}
-	_, before := m.AuditChain()
+	_, before := m.View().AuditChain()
 	type records = []render.AuditRecord
 	without := func(from, to int) func(records) records {
 		return func(all records) records { return slices.Delete(all, from, to) }

@@ -33,8 +33,8 @@ type File struct {
 	Path string
 	Size int64 // the size in bytes at which the file is rotated to PATH.1, PATH.1 to PATH.2, and so on
 	Keep int   // the number of rotated files to keep
-	// Machine runs fn on the member's state.
-	Machine func(fn func(*task.Machine))
+	// Inspect runs fn on the member's state.
+	Inspect func(fn func(task.View))
 	Logger  *slog.Logger
 
 	file *os.File // nil until the next Write opens it
@@ -138,7 +138,7 @@ func (f *File) Write() (err error) {
 func (f *File) next() (part []task.AuditRecord, continues bool) {
 	last := f.last.Sequence
 	var newest []task.AuditRecord
-	f.Machine(func(m *task.Machine) {
+	f.Inspect(func(m task.View) {
 		part = m.Audit(last-min(last, 1), filePart)
 		newest = m.AuditBefore(0, 1)
 	})

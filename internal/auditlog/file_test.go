@@ -47,7 +47,7 @@ func TestFileKeepsEveryRecord(t *testing.T) {
 	m, act := history(t, "ada")
 	write := func() {
 		t.Helper()
-		f := &File{Path: path, Size: 2000, Keep: 100, Machine: func(fn func(*task.Machine)) { fn(m) }, Logger: slog.New(slog.DiscardHandler)}
+		f := &File{Path: path, Size: 2000, Keep: 100, Inspect: func(fn func(task.View)) { fn(m.View()) }, Logger: slog.New(slog.DiscardHandler)}
 		for range 2 {
 			if err := f.Write(); err != nil {
 				t.Fatal(err)
@@ -126,7 +126,7 @@ func TestFileKeepsEveryRecord(t *testing.T) {
 // start returns the audit file of a server that has just started with the state m.
 func start(t *testing.T, path string, m *task.Machine) *File {
 	t.Helper()
-	f := &File{Path: path, Size: 1 << 20, Keep: 2, Machine: func(fn func(*task.Machine)) { fn(m) }, Logger: slog.New(slog.DiscardHandler)}
+	f := &File{Path: path, Size: 1 << 20, Keep: 2, Inspect: func(fn func(task.View)) { fn(m.View()) }, Logger: slog.New(slog.DiscardHandler)}
 	t.Cleanup(f.close)
 	return f
 }

@@ -162,15 +162,15 @@ func (d *differ) finish(a, b *extract.Source) (Difference, error) {
 	if err != nil {
 		return Difference{}, err
 	}
-	if d.Queues, err = compare(queuesOf(ma), queuesOf(mb)); err != nil {
+	if d.Queues, err = compare(queuesOf(ma.View()), queuesOf(mb.View())); err != nil {
 		return Difference{}, err
 	}
-	d.Schedules, err = compare(schedulesOf(ma), schedulesOf(mb))
+	d.Schedules, err = compare(schedulesOf(ma.View()), schedulesOf(mb.View()))
 	return d.Difference, err
 }
 
 // queuesOf returns the mode and settings of each queue.
-func queuesOf(m *task.Machine) map[string]any {
+func queuesOf(m task.View) map[string]any {
 	out := map[string]any{}
 	for _, q := range m.Queues("", math.MaxInt) {
 		out[q.Name] = struct {
@@ -182,7 +182,7 @@ func queuesOf(m *task.Machine) map[string]any {
 }
 
 // schedulesOf returns the definition of each schedule, without its progress.
-func schedulesOf(m *task.Machine) map[string]any {
+func schedulesOf(m task.View) map[string]any {
 	out := map[string]any{}
 	for _, s := range m.Schedules("", "", math.MaxInt) {
 		out[s.Name] = struct {

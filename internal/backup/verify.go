@@ -66,7 +66,7 @@ func Verify(ctx context.Context, from *archive.Reader, o VerifyOptions) error {
 				return task.Restoration{}, fmt.Errorf("an invariant is violated: %s", broken[0])
 			}
 			return task.Restoration{
-				Now: o.Now().UnixMicro(), Index: p.Index, Timeline: machine.Timeline().ID + 1, Why: "trial restore",
+				Now: o.Now().UnixMicro(), Index: p.Index, Timeline: machine.View().Timeline().ID + 1, Why: "trial restore",
 			}, nil
 		},
 	})

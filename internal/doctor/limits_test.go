@@ -14,7 +14,7 @@ import (
 
 // TestEveryLimitIsReported covers the limits that the state machine reports.
 func TestEveryLimitIsReported(t *testing.T) {
-	for _, u := range task.NewMachine().Usage() {
+	for _, u := range task.NewMachine().View().Usage() {
 		if got := limitFindings(t, u, u.Max/2, time.Second); len(got) != 0 {
 			t.Errorf("%s, half used: %+v", u.Name, got)
 		}

@@ -38,11 +38,11 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 	s.ClusterID = func() string { return n.Status().ClusterID }
 	s.Leads = func() bool {
 		var suspended bool
-		n.Machine(func(m *task.Machine) { _, suspended = m.Suspended() })
+		n.Inspect(func(m task.View) { _, suspended = m.Suspended() })
 		return n.Serving() && !suspended
 	}
 	s.Unused = func() (unused bool) {
-		n.Machine(func(m *task.Machine) { unused = raftfsm.Unused(m) })
+		n.Inspect(func(m task.View) { unused = raftfsm.Unused(m) })
 		return unused
 	}
 	s.Failures = backupFailures{n}
@@ -118,7 +118,7 @@ const backupFailureDocument = "backup-failure"
 type backupFailures struct{ node *raftfsm.Node }
 
 func (b backupFailures) Load() (f backup.Failure) {
-	b.node.Machine(func(m *task.Machine) {
+	b.node.Inspect(func(m task.View) {
 		if d, ok := m.Document(task.SpaceSetting, backupFailureDocument); ok {
 			_ = json.Unmarshal(d.Body, &f) // the next attempt replaces an unreadable record
 		}

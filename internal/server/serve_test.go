@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"reflect"
 	"runtime"
 	"testing"
 	"weak"
@@ -26,7 +27,10 @@ func TestRepairFreesTheOldState(t *testing.T) {
 		var old weak.Pointer[task.Machine]
 		opened := make(chan struct{}, 2)
 		config.OnOpen = func(server *Server) {
-			server.node.Machine(func(state *task.Machine) { old = weak.Make(state) })
+			server.node.Inspect(func(state task.View) {
+				machine := reflect.ValueOf(state).Field(0) // a View does not expose it
+				old = weak.Make((*task.Machine)(machine.UnsafePointer()))
+			})
 			opened <- struct{}{}
 		}
 		kept := 0

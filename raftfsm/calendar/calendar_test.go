@@ -92,7 +92,7 @@ func TestBrokenScheduleIsSkipped(t *testing.T) {
 	}
 	var log strings.Builder
 	now := func() task.Time { return noon.UnixMicro() }
-	s := New(now, func(fn func(*task.Machine)) { fn(m) }, slog.New(slog.NewTextHandler(&log, nil)))
+	s := New(now, func(fn func(task.View)) { fn(m.View()) }, slog.New(slog.NewTextHandler(&log, nil)))
 	for range 2 {
 		cs := s.Commands()
 		if len(cs) != 1 || len(cs[0].(*task.FireSchedules).Ticks) != 1 || cs[0].(*task.FireSchedules).Ticks[0].Schedule != "UTC" {

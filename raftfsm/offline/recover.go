@@ -98,8 +98,8 @@ func newCluster(dataDir, address string, logger *slog.Logger, confirm func(*Reco
 	if err != nil {
 		return err
 	}
-	r.LiveTasks = machine.LiveTasks()
-	r.Timeline = machine.Timeline().ID
+	r.LiveTasks = machine.View().LiveTasks()
+	r.Timeline = machine.View().Timeline().ID
 	if !ok || r.LastIndex == 0 {
 		return fmt.Errorf("%w: the data directory holds no state to recover", ErrRefused)
 	}
@@ -135,7 +135,7 @@ func newCluster(dataDir, address string, logger *slog.Logger, confirm func(*Reco
 	}
 	// Write the entries before the identity. After a crash between the two, Recover can be run again.
 	alone := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: identity.ServerID(id), Address: raft.ServerAddress(address)}}}
-	if err := log.StoreLogs(r.entries(alone, machine.FeatureLevel())); err != nil {
+	if err := log.StoreLogs(r.entries(alone, machine.View().FeatureLevel())); err != nil {
 		return err
 	}
 	id.ClusterID = r.NewClusterID

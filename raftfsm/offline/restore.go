@@ -156,13 +156,13 @@ func (r *Restore) prepare(
 // that issue them are therefore advanced, so that no value is issued twice.
 func (r *Restore) restoration(m *task.Machine, backup store.Position) (task.Restoration, error) {
 	now := r.Now().UnixMicro()
-	counters := m.Counters().Ahead() // in case the local clock is behind
+	counters := m.View().Counters().Ahead() // in case the local clock is behind
 	return task.Restoration{
 		Now:      now,
 		Index:    backup.Index,
-		Timeline: m.Timeline().ID + 1,
+		Timeline: m.View().Timeline().ID + 1,
 		Why:      r.Why,
-		Counters: counters.After(m.Now(), now),
+		Counters: counters.After(m.View().Now(), now),
 	}, nil
 }
 

@@ -204,7 +204,7 @@ func (j *setAsideJob) pass(ctx context.Context) (err error) {
 		if entry.Type != raft.LogCommand || restored {
 			continue
 		}
-		before := j.machine.Counters()
+		before := j.machine.View().Counters()
 		if restored, err = j.apply(&entry); err != nil {
 			return err
 		}

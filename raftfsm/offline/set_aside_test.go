@@ -97,7 +97,7 @@ func wantTasks(t *testing.T, dir, want string) (entries [][]byte) {
 			}
 		}
 		for id := range task.ID(20) {
-			if v, ok := m.Task(id); ok && !v.State.Finished() {
+			if v, ok := m.View().Task(id); ok && !v.State.Finished() {
 				got = append(got, fmt.Sprintf("%d:%s", id, v.Kind))
 			}
 		}

@@ -62,7 +62,7 @@ func (x *keeperTest) set(fn func()) {
 	fn()
 }
 
-func (x *keeperTest) readState(fn func(*task.Machine)) { x.set(func() { fn(x.machine) }) }
+func (x *keeperTest) readState(fn func(task.View)) { x.set(func() { fn(x.machine.View()) }) }
 
 // proposals waits until all goroutines are blocked, and returns the proposed expiries.
 func (x *keeperTest) proposals() []*task.ExpireSessions {
@@ -71,7 +71,7 @@ func (x *keeperTest) proposals() []*task.ExpireSessions {
 }
 
 func (x *keeperTest) isOpen(id uint64) (open bool) {
-	x.readState(func(m *task.Machine) { _, open = m.Session(id) })
+	x.readState(func(m task.View) { _, open = m.Session(id) })
 	return open
 }
 
@@ -157,7 +157,7 @@ func TestSessionsExpire(t *testing.T) {
 		}
 		for i, l := range leased {
 			var got task.Task
-			x.readState(func(m *task.Machine) { got, _ = m.Task(l.ID) })
+			x.readState(func(m task.View) { got, _ = m.Task(l.ID) })
 			if (got.WorkerDeaths == 1) != (i == 1) {
 				t.Errorf("task %d has seen %d deaths", i, got.WorkerDeaths)
 			}
@@ -280,7 +280,7 @@ func TestNewLeaderGrantsFullTTL(t *testing.T) {
 		}
 		synctest.Sleep(10 * time.Second)
 		left := 0
-		x.readState(func(m *task.Machine) { left = len(m.Sessions()) })
+		x.readState(func(m task.View) { left = len(m.Sessions()) })
 		if left != 0 || len(x.proposals()) < 5 {
 			t.Fatalf("%d sessions left, %d proposals", left, len(x.proposals()))
 		}
@@ -339,7 +339,7 @@ func (x *keeperTest) marks() []*task.MarkSilent {
 // since returns the time since which the state marks a session as silent, or 0.
 func (x *keeperTest) since(id uint64) (at task.Time) {
 	synctest.Wait()
-	x.readState(func(m *task.Machine) {
+	x.readState(func(m task.View) {
 		s, _ := m.Session(id)
 		at = s.SilentSince
 	})

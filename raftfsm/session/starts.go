@@ -19,7 +19,7 @@ func (s *Keeper) SaveStarts(ctx context.Context, id uint64) error {
 	}
 	var leases []task.LeaseRef
 	var saved []uint64
-	s.member.Read(func(m *task.Machine) {
+	s.member.Read(func(m task.View) {
 		if x.local {
 			leases = m.SessionLeases(id)
 			saved = m.RecordedStarts(id)

@@ -95,7 +95,7 @@ func withFault(m *task.Machine, kind string, next task.Interceptor) task.Interce
 			r = next(position, c, execute)
 		}
 		if _, id := m.Applying(); id != 0 {
-			if t, ok := m.Task(id); ok && t.Kind == kind && t.State == task.Pending {
+			if t, ok := m.View().Task(id); ok && t.Kind == kind && t.State == task.Pending {
 				panic("injected fault")
 			}
 		}

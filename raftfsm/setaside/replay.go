@@ -179,7 +179,7 @@ func (r *Replay) write(file io.Writer, record Record) {
 // omit records the omission of a command that panicked, and keeps later tasks from taking the IDs
 // that the command would have assigned. It returns the command's replacement, or nil.
 func (r *Replay) omit(m *task.Machine, c task.Command, panicked *PanicError) task.Command {
-	before := m.Counters()
+	before := m.View().Counters()
 	if !r.Changed() {
 		r.lastToken = before.LastToken
 	}
@@ -193,9 +193,9 @@ func (r *Replay) omit(m *task.Machine, c task.Command, panicked *PanicError) tas
 	}
 
 	// The members apply the rewritten entry, so the IDs must be reserved by a command in it.
-	ids, _ := m.Footprint(c)
+	ids, _ := m.View().PredictIDs(c)
 	reserve := &task.AdvanceCounters{Spare: ids}
-	if ids > 0 && m.FeatureLevel() >= task.LevelOf(reserve) {
+	if ids > 0 && m.View().FeatureLevel() >= task.LevelOf(reserve) {
 		return reserve
 	}
 	return nil
@@ -234,7 +234,7 @@ func (r *Replay) applyDependent(
 		return task.Result{}
 	}
 
-	next := m.Counters().NextID
+	next := m.View().Counters().NextID
 	result := execute(c)
 	switch code := rejection(result); {
 	case code != task.OK:
@@ -271,7 +271,7 @@ func (r *Replay) matchLeases(m *task.Machine, finish *task.Finish) (withheld []t
 			withheld = append(withheld, outcome)
 			continue
 		}
-		session, token, running := m.LeaseOf(outcome.ID)
+		session, token, running := m.View().LeaseOf(outcome.ID)
 		leasedAfterOmission := outcome.Token > r.lastToken
 		if running && leasedAfterOmission {
 			finish.Outcomes[i].Session = session

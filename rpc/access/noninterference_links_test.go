@@ -45,7 +45,7 @@ func (c *cluster) deadLetter(token, queue, options string) string {
 func (c *cluster) inputOf(text string) (input string, state task.State) {
 	id := must[task.ID](c.t)(task.ParseID(text))
 	_ = c.node.Read(c.t.Context(), true, func(v *raftfsm.View) error {
-		t, _ := v.Machine.Task(id)
+		t, _ := v.Memory.Task(id)
 		if state = v.LiveState(id); state != task.None && task.MatchQueue("mail.*", cmp.Or(t.OriginQueue, t.Queue)) {
 			page, _ := v.Journal(id, 0, math.MaxInt)
 			input = fmt.Sprint(string(t.Payload), t.Priority, page.Entries)

@@ -52,8 +52,13 @@ func newCluster(t testing.TB, size int) *cluster {
 	return c
 }
 
-func (m *member) Machine(fn func(*task.Machine)) { fn(m.machine) }
-func (m *member) Ready() <-chan struct{}         { return nil }
+func (m *member) Inspect(fn func(task.View)) { fn(m.machine.View()) }
+func (m *member) Ready() <-chan struct{}     { return nil }
+
+func (m *member) TakeTally(teams *task.Teams) task.Tally {
+	m.machine.ShareTally(teams)
+	return m.machine.TakeTally()
+}
 
 func (m *member) Status() raftfsm.Status {
 	s := raftfsm.Status{ServerID: m.id, Serving: !m.isolated}

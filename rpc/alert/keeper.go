@@ -113,7 +113,7 @@ func (k *Keeper) Look(ctx context.Context) {
 	// that were read earlier could lack the cause of a newer incident.
 	open := k.takeOpen()
 	var documents []task.Document
-	k.node.Machine(func(m *task.Machine) {
+	k.node.Inspect(func(m task.View) {
 		documents = m.Documents(task.SpaceAlert, "" /* after */, MaxAlerts)
 	})
 	if len(documents)+len(open) == 0 {
@@ -158,7 +158,7 @@ func (k *Keeper) meterQueues() (queues []task.QueueMeter) {
 	const step = 500
 	var from uint32
 	for {
-		k.node.Machine(func(m *task.Machine) { queues, from = m.MeterQueues(queues, from, step) })
+		k.node.Inspect(func(m task.View) { queues, from = m.MeterQueues(queues, from, step) })
 		if from == 0 {
 			return queues
 		}
@@ -463,7 +463,7 @@ func (k *Keeper) Test(ctx context.Context, record *Record) error {
 // Undelivered counts the alerts whose last notification failed, or whose record cannot be read.
 func Undelivered(member node.Inspector) (count int) {
 	var documents []task.Document
-	member.Machine(func(m *task.Machine) {
+	member.Inspect(func(m task.View) {
 		documents = m.Documents(task.SpaceAlert, "" /* after */, MaxAlerts)
 	})
 	for i := range documents {

@@ -39,6 +39,8 @@ type Node interface {
 	AwaitApplied(ctx context.Context, index uint64) error
 	// Ready is closed when a leader is known.
 	Ready() <-chan struct{}
+	// TakeTally returns the events that this member has applied since the previous call.
+	TakeTally(teams *task.Teams) task.Tally
 }
 
 // Reader reads the replicated state.
@@ -60,8 +62,8 @@ type Writer interface {
 
 // Inspector reports this member's own state, without contacting others.
 type Inspector interface {
-	// Machine runs fn under the state's read lock, so fn must be quick.
-	Machine(fn func(*task.Machine))
+	// Inspect runs fn under the state's read lock, so fn must be quick.
+	Inspect(fn func(task.View))
 	Status() raftfsm.Status
 	FeatureLevel() uint32
 }

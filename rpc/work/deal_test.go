@@ -69,7 +69,7 @@ func TestBusyWorkerKeepsItsTurnForOtherTasks(t *testing.T) {
 
 func TestLoadsOfEndedSessionsAreForgotten(t *testing.T) {
 	d := polled(t, 1)
-	d.loads.sweep(task.NewMachine())
+	d.loads.sweep(task.NewMachine().View())
 	if n := len(d.loads.sessions); n != 0 {
 		t.Errorf("%d loads remain", n)
 	}

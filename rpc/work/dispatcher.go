@@ -216,7 +216,7 @@ func (d *dispatcher) drop(requester *leaseRequester) {
 // recorded for the original.
 func (d *dispatcher) leaseOnce(requester *leaseRequester) {
 	var asks []leaseProposal
-	d.inspect(func(m *task.Machine) {
+	d.inspect(func(m task.View) {
 		mayBeRecorded := requester.requestID != "" || requester.replaying
 		pending := requester.look(m, mayBeRecorded)
 		asks = requester.ask(asks, pending, nil /* source */)

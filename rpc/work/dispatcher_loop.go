@@ -18,8 +18,8 @@ type leaseProposal struct {
 
 // inspect calls fn with the state machine, while holding mu. Nothing reads the state machine while
 // it holds mu already.
-func (d *dispatcher) inspect(fn func(m *task.Machine)) {
-	d.node.Machine(func(m *task.Machine) {
+func (d *dispatcher) inspect(fn func(m task.View)) {
+	d.node.Inspect(func(m task.View) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		fn(m)
@@ -30,7 +30,7 @@ func (d *dispatcher) inspect(fn func(m *task.Machine)) {
 func (d *dispatcher) serve() {
 	for d.hasDirty() {
 		var asks []leaseProposal
-		d.inspect(func(m *task.Machine) { asks = d.plan(m) })
+		d.inspect(func(m task.View) { asks = d.plan(m) })
 		d.propose(asks)
 	}
 }
@@ -45,7 +45,7 @@ func (d *dispatcher) hasDirty() bool {
 
 // plan returns the Lease commands for some dirty requesters, and then for some dirty wait lists.
 // The caller must hold mu.
-func (d *dispatcher) plan(m *task.Machine) (asks []leaseProposal) {
+func (d *dispatcher) plan(m task.View) (asks []leaseProposal) {
 	d.loads.recount(m)
 	for examined := 0; len(d.dirty) > 0 && examined < maxCandidates; examined++ {
 		t := d.dirty[0]
@@ -121,7 +121,7 @@ const sweptRequesters = 32
 // of the starved requesters. One that is starved despite pending tasks in two consecutive sweeps has
 // missed a wake-up. One sweep is not evidence, because an entry's effects may still be in progress.
 func (d *dispatcher) sweep() {
-	d.inspect(func(m *task.Machine) {
+	d.inspect(func(m task.View) {
 		d.losses.prune(m, d.requesters)
 		d.loads.sweep(m)
 		for _, l := range d.waitLists {

@@ -60,7 +60,7 @@ func (s *Service) replayable(ctx context.Context, session uint64, previous []tas
 	if err := s.node.Read(ctx, false, func(*raftfsm.View) error { return nil }); err != nil {
 		return nil, err
 	}
-	s.node.Machine(func(m *task.Machine) {
+	s.node.Inspect(func(m task.View) {
 		tasks = slices.DeleteFunc(tasks, func(t task.Leased) bool { return !stillLeased(m, &t) })
 	})
 	for i := range tasks {
@@ -71,7 +71,7 @@ func (s *Service) replayable(ctx context.Context, session uint64, previous []tas
 
 // endedResponses filters a list in place, and returns the responses whose leases have all ended.
 func (s *Service) endedResponses(list []*response) []*response {
-	s.node.Machine(func(m *task.Machine) {
+	s.node.Inspect(func(m task.View) {
 		list = slices.DeleteFunc(list, func(r *response) bool {
 			return slices.ContainsFunc(r.tasks, func(t task.Leased) bool { return stillLeased(m, &t) })
 		})
@@ -79,7 +79,7 @@ func (s *Service) endedResponses(list []*response) []*response {
 	return list
 }
 
-func stillLeased(m *task.Machine, t *task.Leased) bool {
+func stillLeased(m task.View, t *task.Leased) bool {
 	_, token, ok := m.LeaseOf(t.ID)
 	return ok && token == t.Token
 }

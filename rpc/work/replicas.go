@@ -42,7 +42,7 @@ func (r *idleReplicas) add(t *leaseRequester) {
 }
 
 // includes reports whether t is certain to find no task.
-func (r idleReplicas) includes(t *leaseRequester, m *task.Machine) bool {
+func (r idleReplicas) includes(t *leaseRequester, m task.View) bool {
 	known := r.find(t)
 	if known == nil {
 		return false

@@ -17,7 +17,7 @@ type idleFleet struct {
 	entries uint64
 }
 
-func (f *idleFleet) Machine(fn func(*task.Machine)) { fn(f.machine) }
+func (f *idleFleet) Inspect(fn func(task.View)) { fn(f.machine.View()) }
 
 func newIdleFleet(t *testing.T) *idleFleet {
 	f := &idleFleet{t: t, machine: task.NewMachine()}
@@ -41,7 +41,7 @@ func (f *idleFleet) connect(n int, maxRunning uint16, kind string) (all []*lease
 	for i := range n {
 		queues := []task.QueueWeight{{Queue: "q", Weight: 1, MaxRunning: maxRunning}}
 		id := f.apply(&task.OpenSession{Worker: fmt.Sprint("w", i), Queues: queues, Kinds: []string{kind}}).Items[0].ID
-		session, _ := f.machine.Session(uint64(id))
+		session, _ := f.machine.View().Session(uint64(id))
 		requester := newLeaseRequester(&session, nil)
 		requester.capacity = 5
 		if err := f.add(requester); err != nil {
@@ -62,7 +62,7 @@ func TestSearchLooksOnceForAllReplicas(t *testing.T) {
 	late := f.connect(1, 0, "stray")[0]
 	f.enqueue("stray")
 
-	asks, examined := f.waitLists["q"].share(nil, f.machine)
+	asks, examined := f.waitLists["q"].share(nil, f.machine.View())
 	if examined > 2 || len(asks) != 1 || asks[0].requester != late {
 		t.Errorf("examined %d workers for %d commands, want 2 and a command for the last", examined, len(asks))
 	}
@@ -80,7 +80,7 @@ func TestReplicaOfAWorkerAtItsLimitGetsTheTask(t *testing.T) {
 	}
 	f.enqueue("k")
 
-	if asks, _ := f.waitLists["q"].share(nil, f.machine); len(asks) != 1 || asks[0].requester != replicas[2] {
+	if asks, _ := f.waitLists["q"].share(nil, f.machine.View()); len(asks) != 1 || asks[0].requester != replicas[2] {
 		t.Errorf("got %d commands, want one for the idle replica", len(asks))
 	}
 }
@@ -89,7 +89,7 @@ func TestSweepChecksASampleAndRepairsAMissedWakeup(t *testing.T) {
 	f := newIdleFleet(t)
 	all := f.connect(1000, 0, "k")
 	for len(f.dirty) > 0 {
-		f.plan(f.machine)
+		f.plan(f.machine.View())
 	}
 	f.enqueue("k") // without its effects
 

@@ -77,7 +77,7 @@ func (s *Service) recordSteps(session uint64, steps []runningStep) {
 	}
 
 	// The session cannot end under the machine's lock, so its report is not stored after forget.
-	s.node.Machine(func(m *task.Machine) {
+	s.node.Inspect(func(m task.View) {
 		held := map[task.ID]runningStep{}
 		for _, step := range steps {
 			holder, token, ok := m.LeaseOf(step.id)
@@ -93,7 +93,7 @@ func (s *Service) recordSteps(session uint64, steps []runningStep) {
 // RunningStep returns the oldest running step of a lease, or nil if none was reported to this member.
 func (s *Service) RunningStep(id task.ID, token uint64) *pb.RunningStep {
 	var session uint64
-	s.node.Machine(func(m *task.Machine) { session, _, _ = m.LeaseOf(id) })
+	s.node.Inspect(func(m task.View) { session, _, _ = m.LeaseOf(id) })
 
 	step, ok := s.steps.get(session, id)
 	if !ok || step.token != token { // the session may have leased the task again since its report

@@ -30,7 +30,7 @@ func (l *sessionLoad) suspect() bool {
 }
 
 // refresh updates the load from the state machine, and reports whether the session is open.
-func (l *sessionLoad) refresh(m *task.Machine) (open bool) {
+func (l *sessionLoad) refresh(m task.View) (open bool) {
 	l.held, _, open = m.SessionHeld(l.session)
 
 	// Convert to the local clock, because the state time stands still in an idle cluster.
@@ -72,7 +72,7 @@ func (t *loadTable) touch(session uint64) *sessionLoad {
 }
 
 // recount refreshes the loads of the touched sessions.
-func (t *loadTable) recount(m *task.Machine) {
+func (t *loadTable) recount(m task.View) {
 	for _, load := range t.stale {
 		load.refresh(m)
 		load.stale = false
@@ -82,7 +82,7 @@ func (t *loadTable) recount(m *task.Machine) {
 
 // sweep forgets the sessions that have ended. It refreshes the others, because leases can end and
 // steps can fail without the dispatcher.
-func (t *loadTable) sweep(m *task.Machine) {
+func (t *loadTable) sweep(m task.View) {
 	for session, load := range t.sessions {
 		open := load.refresh(m)
 		if !open {
@@ -115,7 +115,7 @@ func (d *dispatcher) reported(outcomes []task.Outcome) {
 
 // reportedEarlier records an outcome whose entry has already been applied.
 func (d *dispatcher) reportedEarlier(session uint64, kind task.OutcomeKind) {
-	d.inspect(func(m *task.Machine) {
+	d.inspect(func(m task.View) {
 		d.loads.report(session, kind)
 		d.loads.recount(m)
 	})

@@ -26,7 +26,7 @@ func (s *Service) saveStarts(
 
 	var unrecorded []task.LeaseRef
 	open := false
-	s.node.Machine(func(m *task.Machine) {
+	s.node.Inspect(func(m task.View) {
 		_, _, open = m.SessionHeld(session)
 		held = m.SessionLeases(session)
 		unrecorded = m.UnrecordedLeases(session)

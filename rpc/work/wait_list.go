@@ -46,7 +46,7 @@ type waitList struct {
 // The search stops at the first worker whose pending tasks have all been requested by other
 // commands, so one task costs one command however many workers wait. Those commands may lease other
 // tasks instead, so their results mark the list as dirty again, and that worker has the next turn.
-func (l *waitList) share(asks []leaseProposal, m *task.Machine) (_ []leaseProposal, examined int) {
+func (l *waitList) share(asks []leaseProposal, m task.View) (_ []leaseProposal, examined int) {
 	candidates := make([]candidate, 0, usualCandidates)
 	turns := 1 // how many candidates use up their turn; see advancePast
 	var idle idleReplicas

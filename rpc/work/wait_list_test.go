@@ -13,9 +13,9 @@ func TestSearchContinuesAfterIneligibleWorkers(t *testing.T) {
 		l.add(&leaseRequester{session: session + 1, capacity: 1, payloadSize: 1, waitLists: []*waitList{l}})
 	}
 	m := task.NewMachine()
-	l.share(nil, m)
+	l.share(nil, m.View())
 	l.wakeups++
-	l.share(nil, m)
+	l.share(nil, m.View())
 	if last := l.requesters[len(l.requesters)-1]; !last.starved() {
 		t.Error("two searches did not reach the last worker")
 	}

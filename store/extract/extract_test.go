@@ -123,7 +123,7 @@ func TestTasksMatchSelection(t *testing.T) {
 		var got []task.ID
 		missing, err := s.Tasks(context.Background(), c.sel, func(found *task.Task) error {
 			got = append(got, found.ID)
-			want, live := m.Task(found.ID)
+			want, live := m.View().Task(found.ID)
 			if live && !found.State.Finished() {
 				want.Payload, want.PayloadOnDisk = found.Payload, false
 				if g, w := fmt.Sprintf("%+v", *found), fmt.Sprintf("%+v", want); g != w {

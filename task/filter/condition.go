@@ -232,7 +232,7 @@ func (p *compiler) has(selection ast.SelectExpr) condition {
 	return p.payloadHas(selection)
 }
 
-// searchMacro compiles search(text); see search.go.
+// searchMacro compiles search(text); see search_view.go.
 func (p *compiler) searchMacro(text string) condition {
 	search, err := parseSearch(text)
 	if p.sort || err != nil {

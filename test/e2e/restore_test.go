@@ -52,8 +52,8 @@ func archiveOf(t *testing.T, dataDir string) string {
 		t.Fatal(err)
 	}
 	_, err = w.Close(archive.Manifest{
-		Kind: archive.Full, ClusterID: "source", Created: time.Now(), Timeline: fmt.Sprintf("%016x", m.Timeline().ID), Index: p.Index, Term: p.Term,
-		StateTime: time.UnixMicro(m.Now()), FeatureLevel: m.FeatureLevel(), Hash: fmt.Sprintf("%016x", m.Hash()), LiveTasks: m.LiveTasks(),
+		Kind: archive.Full, ClusterID: "source", Created: time.Now(), Timeline: fmt.Sprintf("%016x", m.View().Timeline().ID), Index: p.Index, Term: p.Term,
+		StateTime: time.UnixMicro(m.View().Now()), FeatureLevel: m.View().FeatureLevel(), Hash: fmt.Sprintf("%016x", m.Hash()), LiveTasks: m.View().LiveTasks(),
 	})
 	v.Close()
 	if err := errors.Join(err, f.Close(), s.Close()); err != nil {

@@ -52,14 +52,14 @@ func (a *attempt) activeChildren(j *Journal, start bool) (active []*spawn, now t
 	m.leaseAll()
 	// The machine gets no Tick, which would also end its leases, so it never cancels the stand-ins
 	// of abandoned children.
-	abandoned := slices.Sorted(slices.Values(m.Abandoned()))
+	abandoned := slices.Sorted(slices.Values(m.View().Abandoned()))
 	for _, s := range j.children {
 		if a.children[s.task.GetKind()] == nil {
 			continue
 		}
 		_, cancelled := slices.BinarySearch(abandoned, s.standIn)
 		switch {
-		case m.LiveState(s.standIn) != task.Running:
+		case m.View().LiveState(s.standIn) != task.Running:
 			s.run = nil
 		case cancelled:
 			s.cancel(m)
@@ -102,7 +102,7 @@ func (s *spawn) cancel(parent *machine) {
 	if s.run == nil || s.cancelling {
 		return
 	}
-	standIn, _ := parent.Task(s.standIn)
+	standIn, _ := parent.View().Task(s.standIn)
 	grace := time.Duration(standIn.Cancellation.At-parent.now()) * time.Microsecond
 	if standIn.Cancellation.At <= parent.now() || !s.run.waiting {
 		s.run = nil

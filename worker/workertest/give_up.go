@@ -42,6 +42,6 @@ func (e *execution) expiry() worker.Outcome {
 func (j *Journal) storedTask() task.Task {
 	m := j.lock()
 	defer j.mu.Unlock()
-	t, _ := m.Task(m.id)
+	t, _ := m.View().Task(m.id)
 	return t
 }

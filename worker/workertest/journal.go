@@ -224,12 +224,12 @@ func (j *Journal) lease(
 		Queue:           raw.Queue,
 		Token:           raw.Token,
 		TimeoutSeconds:  raw.Timeout.Seconds(),
-		FeatureLevel:    m.FeatureLevel(),
+		FeatureLevel:    m.View().FeatureLevel(),
 		KeyPrefix:       j.keyPrefix,
 		CancelRequested: j.cancelling,
 		MaxAttempts:     uint32(max(raw.MaxAttempts, 0)),
 		Backoff:         backoff,
-		Journal:         j.viewPage(m.JournalChanges(m.id, nil, 0, math.MaxInt).JournalPage),
+		Journal:         j.viewPage(m.View().JournalChanges(m.id, nil, 0, math.MaxInt).JournalPage),
 		AttemptsLeft:    j.attemptsLeft(),
 	}
 }
@@ -248,7 +248,7 @@ func (j *Journal) attemptsLeft() *uint32 {
 		return nil
 	}
 
-	switch stored, _ := j.machine.Task(j.machine.id); {
+	switch stored, _ := j.machine.View().Task(j.machine.id); {
 	case stored.Failures == 0:
 		// The machine counts no failure since the last progress, so all failures are forgiven.
 		j.forgivenFailures = j.failures

@@ -77,7 +77,7 @@ func (m *machine) leaseAll() {
 	}
 }
 
-func (m *machine) live() bool { return m.LiveState(m.id) != task.None }
+func (m *machine) live() bool { return m.View().LiveState(m.id) != task.None }
 
 // report ends the lease, applies commands to the task while it has none, and leases it again.
 func (m *machine) report(o task.Outcome, then ...task.Command) (last task.Result) {
@@ -98,7 +98,7 @@ var yield = task.Outcome{Kind: task.OutcomeSuspend, Await: []uint32{math.MaxUint
 
 // page returns the whole journal, including unreceived messages.
 func (m *machine) page() task.JournalPage {
-	if page, live := m.Journal(m.id, 0, math.MaxInt); live {
+	if page, live := m.View().Journal(m.id, 0, math.MaxInt); live {
 		return page
 	}
 	return m.last
@@ -141,7 +141,7 @@ func (m *machine) readyAt(s *pb.Suspension) task.Time {
 
 // interrupts reports whether a requested cancellation ends a suspension.
 func (m *machine) interrupts(s *pb.Suspension) bool {
-	return !s.GetShielded() && m.InterruptsWait(m.id, s.GetEntries())
+	return !s.GetShielded() && m.View().InterruptsWait(m.id, s.GetEntries())
 }
 
 // store is a Journal as the handler uses it. Its leases have all entries with their values.
@@ -180,7 +180,7 @@ func (s store) Write(_ context.Context, writes []*pb.JournalWrite) (results []*p
 func (s store) Read(_ context.Context, req *pb.ReadJournalRequest) (*pb.Journal, error) {
 	m := s.lock()
 	defer s.mu.Unlock()
-	return s.viewPage(m.JournalChanges(m.id, nil, req.GetAfter(), math.MaxInt).JournalPage), nil
+	return s.viewPage(m.View().JournalChanges(m.id, nil, req.GetAfter(), math.MaxInt).JournalPage), nil
 }
 
 func (store) Result(context.Context, string) ([]byte, error) { return nil, errors.ErrUnsupported }

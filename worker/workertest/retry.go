@@ -77,7 +77,7 @@ func (j *Journal) repair(o task.Outcome, command task.Command) task.Code {
 	j.suspension = nil
 	code := m.report(o, command).Items[0].Code
 	for _, s := range j.children {
-		if s.failed && m.LiveState(s.standIn) == task.Running {
+		if s.failed && m.View().LiveState(s.standIn) == task.Running {
 			s.started = false
 			s.failed = false
 			s.journal.Retry()

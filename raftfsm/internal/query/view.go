@@ -24,18 +24,21 @@ import (
 // callback that receives it. That callback blocks the application of entries, so it must be quick
 // and must not propose.
 //
-// The methods of the embedded Machine read only memory. The methods of View also read the disk.
+// The methods of the embedded Memory do not read the disk. Those of View do.
 type View struct {
-	*task.Machine
+	Memory
 	store *store.Store
 	disk  *store.View // opened on first use
 	index uint64
 }
 
+// Memory is the part of a View that is in memory.
+type Memory = task.View
+
 // WithView calls fn with a view of a machine, which has applied the log up to index, and of its
 // state file. The caller must hold the machine's read lock.
-func WithView(m *task.Machine, stateFile *store.Store, index uint64, fn func(*View) error) error {
-	view := &View{Machine: m, store: stateFile, index: index}
+func WithView(m task.View, stateFile *store.Store, index uint64, fn func(*View) error) error {
+	view := &View{Memory: m, store: stateFile, index: index}
 	defer view.close()
 	return fn(view)
 }
@@ -80,7 +83,7 @@ func (v *View) WatchPosition() task.Position { return v.Marked(task.EndOf(v.inde
 // Task returns a live or finished task with its payload. It returns false if the task does not
 // exist or has been trimmed from the history, and store.ErrCorrupt if the data on disk is damaged.
 func (v *View) Task(id task.ID) (task.Task, bool, error) {
-	found, ok := v.Machine.Task(id)
+	found, ok := v.Memory.Task(id)
 	if !ok {
 		return v.storedTask(id)
 	}
@@ -141,7 +144,7 @@ func (v *View) storedTask(id task.ID) (task.Task, bool, error) {
 // PeekTask returns a live or finished task, or the zero value. Unlike Task, it does not read the
 // payload of a live task from the disk.
 func (v *View) PeekTask(id task.ID) (task.Task, error) {
-	if t, ok := v.Machine.Task(id); ok {
+	if t, ok := v.Memory.Task(id); ok {
 		return t, nil
 	}
 	t, _, err := v.Task(id)

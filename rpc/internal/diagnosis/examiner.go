@@ -77,7 +77,7 @@ func NewExaminer(
 
 // liveTask returns a quotable copy of a live task, or a zero task if id is not live.
 func (e *Examiner) liveTask(id task.ID) *task.Task {
-	subject, _ := e.View.Machine.Task(id)
+	subject, _ := e.View.Memory.Task(id)
 	return e.quotable(&subject)
 }
 

@@ -25,7 +25,7 @@ func (e explainer) isolation(t *task.Task) (why *pb.Reason, others int) {
 	if len(history) == 0 {
 		return nil, 0
 	}
-	fit := e.workers.isolationFit(e.View.Machine, t)
+	fit := e.workers.isolationFit(e.View.Memory, t)
 	if fit.closed == 0 {
 		return nil, fit.others
 	}
@@ -62,7 +62,7 @@ func (f *isolationFit) add(other isolationFit) {
 }
 
 // isolationFit examines the workers of a pending task's queue.
-func (w *Workers) isolationFit(m *task.Machine, t *task.Task) (total isolationFit) {
+func (w *Workers) isolationFit(m task.View, t *task.Task) (total isolationFit) {
 	key := isolationKey{keyOf(t.Work()), t.WorkerDeaths, t.MaxWorkerDeaths, t.LostLeases}
 	for _, crew := range w.crewsOf(m, t.Queue) {
 		part, known := crew.isolations[key]
@@ -78,7 +78,7 @@ func (w *Workers) isolationFit(m *task.Machine, t *task.Task) (total isolationFi
 	return total
 }
 
-func isolationFitOf(m *task.Machine, members []*worker, t *task.Task) (f isolationFit) {
+func isolationFitOf(m task.View, members []*worker, t *task.Task) (f isolationFit) {
 	needs := t.Work()
 	for _, member := range members {
 		switch {

@@ -88,7 +88,7 @@ func (r *ScheduleReport) needsAttention() bool {
 // fingerprint returns a value that identifies a live task's last error, or "" if the task has none.
 // The value does not reveal the error's text, so the permission to read errors is not checked.
 func (e *Examiner) fingerprint(id task.ID) string {
-	subject, _ := e.View.Machine.Task(id)
+	subject, _ := e.View.Memory.Task(id)
 	if filter.LastError(&subject) == "" {
 		return ""
 	}

@@ -83,14 +83,14 @@ func TestIndexAgreesWithExaminingEverySession(t *testing.T) {
 				Require: labels(),
 				Failure: random.IntN(4) == 0,
 			}
-			got := workers.fit(nil, needs)
+			got := workers.fit(task.View{}, needs)
 			var gotExample uint64
 			if got.example != nil {
 				gotExample = got.example.ID
 				got.example = nil
 			}
 			want, wantExample := naiveFit(sessions, pauses, needs)
-			if got != want || gotExample != wantExample || int(workers.Serving(nil, needs.Queue)) != want.serving {
+			if got != want || gotExample != wantExample || int(workers.Serving(task.View{}, needs.Queue)) != want.serving {
 				t.Fatalf("%+v: got %+v with worker %d, want %+v with worker %d", needs, got, gotExample, want, wantExample)
 			}
 		}
@@ -105,7 +105,7 @@ func TestQueuesOfAPatternShareOneExamination(t *testing.T) {
 	}
 	workers := workersOf(sessions, map[uint64]session.Pause{})
 	for i := range 1000 {
-		workers.fit(nil, task.Work{Queue: fmt.Sprint("t", i), Kind: "k", Require: []task.Label{{Key: "gpu"}}})
+		workers.fit(task.View{}, task.Work{Queue: fmt.Sprint("t", i), Kind: "k", Require: []task.Label{{Key: "gpu"}}})
 	}
 
 	examined := map[*crew]int{}

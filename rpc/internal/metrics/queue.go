@@ -68,7 +68,7 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	const queuesPerRead = 500
 	var meters []task.QueueMeter
 	sessions := 0
-	c.node.Machine(func(m *task.Machine) {
+	c.node.Inspect(func(m task.View) {
 		for range m.EachSession() {
 			sessions++
 		}
@@ -77,7 +77,7 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	// MeterQueues returns the queue number from which to continue, or 0 after the last queue.
 	var from uint32
 	for {
-		c.node.Machine(func(m *task.Machine) {
+		c.node.Inspect(func(m task.View) {
 			meters, from = m.MeterQueues(meters, from, queuesPerRead)
 		})
 		if from == 0 {
@@ -112,7 +112,7 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 
 // addWorkers adds to each sample the number of the queue's workers.
 func (c *queueCollector) addWorkers(samples []queueSample, workers *diagnosis.Workers) {
-	c.node.Machine(func(m *task.Machine) {
+	c.node.Inspect(func(m task.View) {
 		for i := range samples {
 			samples[i].workers = workers.Serving(m, samples[i].Name)
 			samples[i].hasWorkers = true

@@ -82,7 +82,7 @@ func (s *Service) countDependencyFailed(ctx context.Context, sel *selection, unt
 		}
 		return read(func(v *raftfsm.View) error {
 			for i := range tasks {
-				if forecast.Refuses(v.Machine, tasks[i].ID) {
+				if forecast.Refuses(v.Memory, tasks[i].ID) {
 					n++
 				}
 			}

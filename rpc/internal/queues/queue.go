@@ -43,7 +43,7 @@ func (s *Service) ListQueues(ctx context.Context, req *pb.ListQueuesRequest) (*p
 		Advance: func(at *page.Cursor, item *task.Queue) { at.Name = item.Name },
 		Visible: func(_ *raftfsm.View, item *task.Queue) (bool, error) { return permit.From(ctx).Covers(item.Name), nil },
 		Add: func(item *task.Queue) bool {
-			q := viewQueue(item, workers.Serving(exam.View.Machine, item.Name))
+			q := viewQueue(item, workers.Serving(exam.View.Memory, item.Name))
 			q.Health = exam.QueueHealth(item)
 			q.OpenBreakers = viewOpenBreakers(exam.View, item)
 			out.Queues = append(out.Queues, q)
@@ -79,7 +79,7 @@ func (s *Service) read(ctx context.Context, name string, stale bool) (out *pb.Qu
 			return fault.NotFound("no queue %q", name)
 		}
 		workers := diagnosis.NewWorkersOf(s.node.Sessions(), name)
-		out = viewQueue(&q, workers.Serving(v.Machine, name))
+		out = viewQueue(&q, workers.Serving(v.Memory, name))
 		if n := v.JournalBytes(name); n > 0 {
 			out.JournalBytes = &n
 		}
@@ -180,7 +180,7 @@ const maxPurgeWait, purgePoll = 5 * time.Second, 10 * time.Millisecond
 func (s *Service) awaitPurge(ctx context.Context, queue string) {
 	for start := time.Now(); ctx.Err() == nil && time.Since(start) < maxPurgeWait; time.Sleep(purgePoll) {
 		var purging bool
-		s.node.Machine(func(m *task.Machine) { purging = m.IsPurging(queue) })
+		s.node.Inspect(func(m task.View) { purging = m.IsPurging(queue) })
 		if !purging {
 			return
 		}

@@ -52,7 +52,7 @@ func (s *QuotaService) SetQuota(ctx context.Context, req *pb.SetQuotaRequest) (*
 	}
 	var put *task.PutDocument
 	err := s.node.Read(ctx, false, func(v *raftfsm.View) (err error) {
-		put, err = quotaChange(v.Machine, req)
+		put, err = quotaChange(v.Memory, req)
 		return err
 	})
 	if err != nil {
@@ -73,7 +73,7 @@ func (s *QuotaService) SetQuota(ctx context.Context, req *pb.SetQuotaRequest) (*
 }
 
 // quotaChange returns the command that applies a request to the current limits.
-func quotaChange(m *task.Machine, req *pb.SetQuotaRequest) (*task.PutDocument, error) {
+func quotaChange(m task.View, req *pb.SetQuotaRequest) (*task.PutDocument, error) {
 	old, exists := m.Quota(req.GetPattern())
 	if !exists {
 		if len(m.Documents(task.SpaceQuota, "", task.MaxQuotas)) == task.MaxQuotas {

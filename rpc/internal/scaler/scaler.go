@@ -22,7 +22,7 @@ import (
 
 // Node is the part of raftfsm.Node that the service uses.
 type Node interface {
-	Machine(fn func(*task.Machine))
+	Inspect(fn func(task.View))
 	Lag() (entries uint64, contact time.Duration)
 }
 
@@ -123,7 +123,7 @@ func (s *Service) demand(ctx context.Context, ref *externalscaler.ScaledObjectRe
 		return 0, fault.Unavailable("behind", "this member has had no contact with the leader for %s: use another member",
 			silence.Round(time.Second))
 	}
-	s.node.Machine(func(m *task.Machine) {
+	s.node.Inspect(func(m task.View) {
 		var running uint64
 		for _, q := range p.matching(m) {
 			d := m.Demand(q, p.labels, p.name)
@@ -139,7 +139,7 @@ func (s *Service) demand(ctx context.Context, ref *externalscaler.ScaledObjectRe
 }
 
 // matching returns the names of the pool's queues, with patterns expanded.
-func (p *pool) matching(m *task.Machine) []string {
+func (p *pool) matching(m task.View) []string {
 	if !slices.ContainsFunc(p.queues, task.IsPattern) {
 		return slices.Compact(slices.Sorted(slices.Values(p.queues)))
 	}

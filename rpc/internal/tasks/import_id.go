@@ -41,7 +41,7 @@ func assignID(v *raftfsm.View, t *task.ImportedTask) (bool, error) {
 // taskAt returns the task with the given ID. A live task is returned without its payload.
 func taskAt(v *raftfsm.View, id task.ID) (task.Task, bool, error) {
 	if v.LiveState(id) != task.None {
-		t, ok := v.Machine.Task(id)
+		t, ok := v.Memory.Task(id)
 		return t, ok, nil
 	}
 	return v.Task(id)

@@ -228,7 +228,7 @@ func (s *StepService) cancelChildren(ctx context.Context, parent task.ID, entrie
 	var live []task.ID
 	err := s.node.Read(ctx, true, func(v *raftfsm.View) error {
 		for i := range entries {
-			if child, ok := v.Machine.Task(entries[i].Child); ok && child.IsChildOf(parent) {
+			if child, ok := v.Memory.Task(entries[i].Child); ok && child.IsChildOf(parent) {
 				live = append(live, child.ID)
 			}
 		}

@@ -70,7 +70,7 @@ func TestLargeValuesAreEvictedAndReloaded(t *testing.T) {
 		child := m.LeaseNext(session)
 		m.CompleteWith(child, large('r'))
 		m.Until("all values are evicted", func() (evicted bool) {
-			m.Node.Machine(func(machine *task.Machine) {
+			m.Node.Inspect(func(machine task.View) {
 				parsed, _ := task.ParseID(id)
 				page, _ := machine.Journal(parsed, 0, 1<<30)
 				evicted = page.Entries[0].OnDisk && page.Entries[1].OnDisk && page.Entries[2].OnDisk

@@ -43,7 +43,7 @@ const (
 // Node is the part of raftfsm.Node that the service uses.
 type Node interface {
 	node.Reader
-	Machine(fn func(*task.Machine))
+	Inspect(fn func(task.View))
 	Applied() uint64
 	AwaitApplied(ctx context.Context, index uint64) error
 	AwaitPassed(ctx context.Context, index uint64) error
@@ -217,7 +217,7 @@ func (w *watch) begin(ctx context.Context) error {
 	resumed := w.at
 	switch {
 	case w.oldest:
-		n.Machine(func(m *task.Machine) { w.at = m.OldestEvents() })
+		n.Inspect(func(m task.View) { w.at = m.OldestEvents() })
 	case w.at == task.Position{}:
 		w.at = task.EndOf(n.Applied())
 	}
@@ -227,7 +227,7 @@ func (w *watch) begin(ctx context.Context) error {
 		return fault.New(codes.OutOfRange, "position_lost", "after %s: this member has not reached that position: "+
 			"if it is from another cluster or predates a restore, list the tasks and watch from the position in the response", w.at)
 	}
-	n.Machine(func(m *task.Machine) {
+	n.Inspect(func(m task.View) {
 		w.since = m.EventsSince()
 		w.at = m.Marked(w.at)
 	})
@@ -273,7 +273,7 @@ func (w *watch) readEvents() (events []task.Event, next task.Position, err error
 	n := w.service.node
 	applied := task.EndOf(n.Applied()) // Raft's own entries have no events, but advance the position
 	since := w.since
-	n.Machine(func(m *task.Machine) {
+	n.Inspect(func(m task.View) {
 		since = m.EventsSince()
 		events, next, err = m.Events(&w.filter, w.at, watchBatch, watchScan)
 		if next.IsEnd() && next.Before(applied) {

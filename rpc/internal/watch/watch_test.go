@@ -203,9 +203,9 @@ type countingNode struct {
 	reads atomic.Int64
 }
 
-func (n *countingNode) Machine(fn func(*task.Machine)) {
+func (n *countingNode) Inspect(fn func(task.View)) {
 	n.reads.Add(1)
-	n.Node.Machine(fn)
+	n.Node.Inspect(fn)
 }
 
 // TestOtherEventsDoNotWakeWatches checks that a watch costs nothing for events that it doesn't select, and keeps its position although
@@ -263,12 +263,12 @@ type replacedNode struct {
 	fresh *task.Machine
 }
 
-func (n *replacedNode) Machine(fn func(*task.Machine)) {
+func (n *replacedNode) Inspect(fn func(task.View)) {
 	select {
 	case <-n.now:
-		fn(n.fresh)
+		fn(n.fresh.View())
 	default:
-		n.Node.Machine(fn)
+		n.Node.Inspect(fn)
 	}
 }
 
@@ -361,7 +361,7 @@ func TestWatchAcrossLeaders(t *testing.T) {
 		for _, m := range group {
 			m.Until("it has applied all entries", func() bool { return m.Node.Applied() >= last.Index })
 			var want []string
-			m.Node.Machine(func(x *task.Machine) {
+			m.Node.Inspect(func(x task.View) {
 				events, _, err := x.Events(&task.EventFilter{}, task.EndOf(x.EventsSince()), 1<<20, 1<<20)
 				if err != nil {
 					t.Error(err)

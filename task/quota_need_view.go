@@ -1,6 +1,6 @@
 package task
 
-import "iter"
+import "slices"
 
 // The leader enforces most limits of quotas (quota.go) before it proposes a command. This file
 // estimates what a command would add to the use of the quotas. The estimate for one part of a
@@ -102,7 +102,7 @@ func (c *CreateBatch) Follow(lease LeaseRef) { c.follows = lease }
 // KeyDecides reports whether a new task can be admitted although a limit is exceeded, because it
 // would add nothing to that limit. This is so if its unique key is taken and it will not be
 // enqueued, or if it replaces a task that uses at least as much of the limit.
-func (m *Machine) KeyDecides(need *QuotaNeed, exceeded *QuotaError) bool {
+func (v View) KeyDecides(need *QuotaNeed, exceeded *QuotaError) bool {
 	task := need.task
 	if task == nil || need.NewQueue != "" {
 		return false
@@ -110,59 +110,37 @@ func (m *Machine) KeyDecides(need *QuotaNeed, exceeded *QuotaError) bool {
 
 	// Unless the command names the task that it replaces, the unique key may determine it.
 	replaced := need.replaces
-	queue := m.queueNames[task.Queue]
+	queue := v.m.queueNames[task.Queue]
 	claimsKey := task.UniqueKey != "" && task.RetryOf == 0
 	if replaced == 0 && queue != nil && claimsKey {
 		key := makeUniqueKey(queue.number, task.UniqueKey)
-		replaced = m.holderOf(key)
+		replaced = v.m.holderOf(key)
 		if task.UniqueMode == UniqueReject || task.UniqueMode == UniqueReturn {
 			return replaced != 0
 		}
-		if !m.hasKey(replaced, key) {
+		if !v.m.hasKey(replaced, key) {
 			return false
 		}
 	}
 
-	slot := m.index.get(replaced)
-	if slot == 0 || m.yieldsKey(m.tasks.at(slot), task) {
+	slot := v.m.index.get(replaced)
+	if slot == 0 || v.m.yieldsKey(v.m.tasks.at(slot), task) {
 		return false
 	}
 
 	// The replaced task makes room only if it is charged to the quota that is exceeded.
-	chargedQueue, charge := m.measureTask(m.tasks.at(slot))
+	chargedQueue, charge := v.m.measureTask(v.m.tasks.at(slot))
 	freed := charge.use()
 	needed := task.estimateUse()
 	return MatchQueue(exceeded.Pattern, chargedQueue) &&
 		needed.Of(exceeded.Limit) <= freed.Of(exceeded.Limit)
 }
 
-// QuotaCharge returns what a live task adds to its quotas, and whether it is a child.
-func (m *Machine) QuotaCharge(id ID) (use QuotaUse, child bool) {
-	slot := m.index.get(id)
-	use = m.meter.chargeOf(slot).use()
-	child = slot != 0 && m.tasks.at(slot).hasFlag(flagChild)
-	return use, child
-}
-
-// AwaitsChild reports whether a live task has a child that has not ended.
-func (m *Machine) AwaitsChild(id ID) bool {
-	slot := m.index.get(id)
-	if slot == 0 {
-		return false
-	}
-	for _, entry := range m.journalOf(m.tasks.at(slot)).all() {
-		if entry.kind() == EntryChild && entry.state() == EntryPending {
-			return true
-		}
-	}
-	return false
-}
-
 // QuotaNeeds calls visit for each part of a command that adds to a quota. Commands that only run,
 // finish or remove work have no needs. Recording a step has none either, because the step has
 // already run. The leader instead makes tasks wait before they start further steps.
-func (m *Machine) QuotaNeeds(cmd Command, visit func(*QuotaNeed)) {
-	cmd.needs(&needWalk{m: m, visit: visit})
+func (v View) QuotaNeeds(cmd Command, visit func(*QuotaNeed)) {
+	cmd.needs(&needWalk{m: v.m, visit: visit})
 }
 
 // needWalk computes the needs of one command, and passes them to visit.
@@ -338,7 +316,7 @@ func (w *needWalk) yieldSignal(cmd *Signal) {
 		need.Adds.Add(adds)
 		need.templates = []*NewTask{cmd.Start}
 		w.yield(need)
-	case m.index.get(id) != 0 && m.HasQuotas() && !m.AwaitsSignal(cmd):
+	case m.index.get(id) != 0 && m.View().HasQuotas() && !m.View().AwaitsSignal(cmd):
 		w.yieldJournalEntry(id, adds)
 	}
 }
@@ -361,7 +339,7 @@ func (w *needWalk) yieldTick(tick *ScheduleTick) {
 	if schedule == nil || tick.Missed > 0 {
 		return
 	}
-	if len(w.m.quotasOfSchedule(schedule)) == 0 {
+	if len(w.m.View().quotasOfSchedule(schedule)) == 0 {
 		return
 	}
 	policy := &schedule.policy
@@ -398,13 +376,13 @@ func (w *needWalk) needOfTicks(name string, n uint64) QuotaNeed {
 		MemoryBytes:  tasks * uint64(taskFootprint+chargeFootprint+len(schedule.name)),
 		PayloadBytes: n * uint64(len(schedule.template)),
 	}
-	return QuotaNeed{Quotas: w.m.quotasOfSchedule(schedule), Adds: adds, Tasks: tasks}
+	return QuotaNeed{Quotas: w.m.View().quotasOfSchedule(schedule), Adds: adds, Tasks: tasks}
 }
 
 // quotasOfSchedule returns the quotas to which a schedule is charged.
-func (m *Machine) quotasOfSchedule(schedule *schedule) []*Quota {
-	if item := m.meter.items[itemKey{KindSchedule, uint64(schedule.id)}]; item != nil {
-		return m.meter.quotasOfItem(item)
+func (v View) quotasOfSchedule(schedule *schedule) []*Quota {
+	if item := v.m.meter.items[itemKey{KindSchedule, uint64(schedule.id)}]; item != nil {
+		return v.m.meter.quotasOfItem(item)
 	}
 	return nil
 }
@@ -483,7 +461,7 @@ func (w *needWalk) yieldSchedule(cmd *PutSchedule) {
 
 	entered := quotas
 	if existing := w.m.schedules.byName[cmd.Name]; existing != nil {
-		entered = quotasExcept(quotas, w.m.quotasOfSchedule(existing))
+		entered = quotasExcept(quotas, w.m.View().quotasOfSchedule(existing))
 		w.yield(QuotaNeed{
 			Quotas: quotasExcept(quotas, entered),
 			Adds:   QuotaUse{MemoryBytes: uint64(max(size-existing.size(), 0))},
@@ -505,44 +483,22 @@ func quotasExcept(list, except []*Quota) []*Quota {
 // NewQueueFootprint is the memory of a queue without tasks.
 const NewQueueFootprint = queueFootprint
 
-// JournalBytes returns the size of a queue's journals. It is 0 for a queue without max_bytes.
-func (m *Machine) JournalBytes(name string) uint64 {
-	if queue := m.queueNames[name]; queue == nil || queue.settings.MaxBytes == 0 {
-		return 0
+// MarkOutside marks the tasks of an admitted need if one of its quotas does not cover the task that
+// adds them.
+func (v View) MarkOutside(d *QuotaNeed) {
+	if d.Parent == 0 {
+		return
 	}
-	if account := m.meter.byName[name]; account != 0 {
-		return m.meter.accounts[account].journals
+	own := v.m.quotasOf(v.LiveQueue(d.Parent))
+	if !slices.ContainsFunc(d.Quotas, func(q *Quota) bool { return !slices.Contains(own, q) }) {
+		return
 	}
-	return 0
-}
-
-// ByteLimits yields the limits on memory and payloads that apply to an existing queue.
-func (m *Machine) ByteLimits(name string) iter.Seq[QuotaError] {
-	return func(yield func(QuotaError) bool) {
-		queue := m.queueNames[name]
-		if queue == nil {
-			return
-		}
-
-		for _, quota := range queue.quotas {
-			for _, limit := range [...]QuotaLimit{LimitMemory, LimitPayloads} {
-				described := quota.Describe(limit)
-				if described.Max != 0 && !yield(described) {
-					return
-				}
-			}
+	if d.task != nil {
+		d.task.outside = true
+	}
+	for _, t := range d.templates {
+		if t != nil {
+			t.outside = true
 		}
 	}
-}
-
-// FullestQuota returns the queue's memory or payload limit with the highest percentage used, or
-// false if it has no such limit.
-func (m *Machine) FullestQuota(queue string) (fullest QuotaError, ok bool) {
-	for limit := range m.ByteLimits(queue) {
-		if !ok || limit.Percent() > fullest.Percent() {
-			fullest = limit
-			ok = true
-		}
-	}
-	return fullest, ok
 }

@@ -2,7 +2,7 @@ package task
 
 import "slices"
 
-// A search (search.go) shows each task to its caller as a Sight, which decodes only as much as the
+// A search (search_view.go) shows each task to its caller as a Sight, which decodes only as much as the
 // caller asks for. At first it has the fields of the task's record and of its shape, which holds
 // the attributes that many tasks share, such as the queue and kind. Fill adds the cold fields
 // (cold.go), which are stored in encoded form, and FillPayload adds the payload.
@@ -48,9 +48,9 @@ func (t *Sight) load(rec *record) {
 
 	if rec.shape != t.shape { // consecutive tasks usually share a shape
 		t.shape = rec.shape
-		t.m.outlineShape(&t.Task, t.m.tasks.shape(rec))
+		t.m.View().outlineShape(&t.Task, t.m.tasks.shape(rec))
 	}
-	t.m.outlineRecord(&t.Task, rec)
+	t.m.View().outlineRecord(&t.Task, rec)
 }
 
 // coldBytes returns the encoded cold fields, or nil if the task has none.
@@ -127,10 +127,10 @@ func (t *Sight) FillPayload() {
 	}
 }
 
-// Copy returns a copy of the task as Machine.Task does. It includes the payload only if payload is
+// Copy returns a copy of the task as View.Task does. It includes the payload only if payload is
 // true.
 func (t *Sight) Copy(payload bool) Task {
-	return t.m.listed(t.r, &ListFilter{OmitPayload: !payload})
+	return t.m.View().listed(t.r, &ListFilter{OmitPayload: !payload})
 }
 
 // Portion holds copies of tasks from a search, for evaluations that are too slow to run under the
@@ -169,7 +169,7 @@ func (p *Portion) Add(sight *Sight, payload bool) {
 	*added = Sight{labels: added.labels[:0], errors: added.errors[:0]}
 
 	rec := sight.r
-	sight.m.outline(&added.Task, rec)
+	sight.m.View().outline(&added.Task, rec)
 	added.cold = p.keep(sight.coldBytes())
 	if !payload {
 		return

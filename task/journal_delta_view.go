@@ -15,14 +15,6 @@ import (
 // Changes are mostly near the end, so the last block has one entry, and each block is twice as long
 // as the next.
 
-const (
-	versionBlockBytes = 12 // the uint32 number and the uint64 hash
-	maxVersionBlocks  = 32
-	// maxResentJournal is the size up to which sending a journal with each lease is cheaper than
-	// another request.
-	maxResentJournal = 16 << 10
-)
-
 // NumberRange is an inclusive range of entry numbers.
 type NumberRange struct{ First, Last uint32 }
 
@@ -35,12 +27,12 @@ type JournalChanges struct {
 
 // JournalChanges is like Journal, but omits entries that are the same as in the version since. It
 // omits none for an empty or malformed version.
-func (m *Machine) JournalChanges(id ID, since []byte, after uint32, budget int) JournalChanges {
-	s := m.index.get(id)
+func (v View) JournalChanges(id ID, since []byte, after uint32, budget int) JournalChanges {
+	s := v.m.index.get(id)
 	if s == 0 {
 		return JournalChanges{}
 	}
-	j := m.journalOf(m.tasks.at(s))
+	j := v.m.journalOf(v.m.tasks.at(s))
 	out := JournalChanges{Version: j.version(), Unchanged: j.unchangedSince(since)}
 	rest := out.Unchanged
 	unchanged := func(e entry) bool {
@@ -49,19 +41,8 @@ func (m *Machine) JournalChanges(id ID, since []byte, after uint32, budget int) 
 		}
 		return len(rest) > 0 && rest[0].First <= e.number()
 	}
-	out.JournalPage = m.workerPage(m.tasks.at(s), unchanged, after, budget)
+	out.JournalPage = v.m.workerPage(v.m.tasks.at(s), unchanged, after, budget)
 	return out
-}
-
-// leasePageBytes returns how much of the journal comes with a lease. Workers that confirm failures
-// also cache journals, so their leases omit a large journal, and they read only its changes. Other
-// workers always get a full page, because they may not expect a small journal to have further
-// pages.
-func (j journal) leasePageBytes() int {
-	if j.time(journalWrittenAt) != 0 && j.time(journalWriterStart) == 0 && j.summary().Bytes > maxResentJournal {
-		return 0
-	}
-	return JournalPageBytes
 }
 
 func (j journal) version() (version []byte) {

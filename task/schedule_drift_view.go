@@ -1,48 +1,16 @@
 package task
 
-import (
-	"bytes"
-	"hash/crc32"
-	"slices"
-)
+import "slices"
 
 // Updating a schedule (schedule.go) does not change the runs that it has already created. A task of
 // such a run has drifted if the schedule would now create a different task for the same tick: one
 // with another queue, kind or payload, or none at all.
 //
 // FirstDrift detects this. It finds the template that corresponds to a task, expands the template's
-// placeholders for the task's tick, and compares the two. Nothing in this file changes the state.
+// placeholders for the task's tick, and compares the two.
 //
 // A tick is one occurrence of a schedule. A run is the task, workflow or batch that a tick creates.
 // A template describes a task that each tick enqueues.
-
-// payloadDigest stands for a payload in comparisons, because a task's payload may be on disk.
-type payloadDigest struct{ length, sum uint32 }
-
-func (r *record) payloadDigest() payloadDigest {
-	return payloadDigest{length: r.payloadLen, sum: r.payloadSum}
-}
-
-// payloadDigests returns the digests of the payloads that a template can give a tick.
-func (p *SchedulePolicy) payloadDigests(template *NewTask, tick tickRef) []payloadDigest {
-	// The date of a tick depends on the offset of its time zone, which is not stored. The two
-	// extreme offsets and UTC produce every possible date.
-	offsets := []ZoneOffset{0}
-	if bytes.Contains(template.Payload, []byte(PlaceholderDate)) {
-		offsets = []ZoneOffset{-maxZoneOffset, 0, maxZoneOffset}
-	}
-
-	var digests []payloadDigest
-	for _, offset := range offsets {
-		expanded := *template
-		p.Expand(&expanded, tick.schedule, tick.nominal, offset)
-		digests = append(digests, payloadDigest{
-			length: uint32(len(expanded.Payload)),
-			sum:    crc32.Checksum(expanded.Payload, castagnoli),
-		})
-	}
-	return digests
-}
 
 // Drift says how a task differs from the one that its schedule would create for the same tick now.
 type Drift struct {
@@ -64,21 +32,21 @@ type taskForm struct {
 // FirstDrift returns how the first drifted task among ids differs from what the schedule would
 // create now. The IDs are tasks of run, and those that are not live are ignored. The schedule may
 // be a definition that is not stored.
-func (m *Machine) FirstDrift(schedule *Schedule, run *Run, ids []ID) (Drift, bool) {
+func (v View) FirstDrift(schedule *Schedule, run *Run, ids []ID) (Drift, bool) {
 	tick := tickRef{schedule: schedule.Name, nominal: run.Nominal}
 	var currentForms map[taskForm]bool // built on demand, because that expands every template
 	for _, id := range ids {
-		slot := m.index.get(id)
+		slot := v.m.index.get(id)
 		if slot == 0 {
 			continue
 		}
-		rec := m.tasks.at(slot)
-		if m.wasAddedToBatch(rec, run) {
+		rec := v.m.tasks.at(slot)
+		if v.wasAddedToBatch(rec, run) {
 			continue
 		}
 
-		form := m.formOf(rec)
-		template := m.templateFor(schedule, run, rec)
+		form := v.formOf(rec)
+		template := v.templateFor(schedule, run, rec)
 		drift := schedule.driftFrom(template, tick, form)
 		if drift == (Drift{}) {
 			continue
@@ -143,25 +111,25 @@ func (s *Schedule) formsAt(tick tickRef) map[taskForm]bool {
 }
 
 // formOf returns the form of a live task.
-func (m *Machine) formOf(rec *record) taskForm {
-	_, ref := m.membership(rec)
+func (v View) formOf(rec *record) taskForm {
+	_, ref := v.m.membership(rec)
 	return taskForm{
 		ref:     ref,
-		queue:   first(m.coldOf(rec).origin, m.queueOf(rec).name), // a dead letter may have been moved
-		kind:    m.kindOf(rec),
+		queue:   first(v.m.coldOf(rec).origin, v.m.queueOf(rec).name), // a dead letter may have been moved
+		kind:    v.m.kindOf(rec),
 		payload: rec.payloadDigest(),
 	}
 }
 
 // wasAddedToBatch reports whether a handler added a task to a run, so that it never had a template.
-func (m *Machine) wasAddedToBatch(rec *record, run *Run) bool {
-	batch := m.batches.byID[run.ID]
-	return batch != nil && (rec.enqueued > batch.created || m.batchOf(rec) != batch.id)
+func (v View) wasAddedToBatch(rec *record, run *Run) bool {
+	batch := v.m.batches.byID[run.ID]
+	return batch != nil && (rec.enqueued > batch.created || v.m.batchOf(rec) != batch.id)
 }
 
 // templateFor returns the template that corresponds to a task of a run, or nil. The tasks of a
 // workflow correspond by ref, and those of a batch by position, if their number is the same.
-func (m *Machine) templateFor(schedule *Schedule, run *Run, rec *record) *NewTask {
+func (v View) templateFor(schedule *Schedule, run *Run, rec *record) *NewTask {
 	if schedule.Group == nil && run.Group == NoGroup {
 		return &schedule.Template
 	}
@@ -171,7 +139,7 @@ func (m *Machine) templateFor(schedule *Schedule, run *Run, rec *record) *NewTas
 	templates := schedule.Group.Tasks
 
 	if run.Group == BatchGroup {
-		if len(templates) != m.membersOf(run.ID) {
+		if len(templates) != v.m.membersOf(run.ID) {
 			return nil
 		}
 		position := int(rec.id - run.ID - 1) // the tasks' IDs follow the batch's; see makeGroup
@@ -181,7 +149,7 @@ func (m *Machine) templateFor(schedule *Schedule, run *Run, rec *record) *NewTas
 		return &templates[position]
 	}
 
-	_, ref := m.membership(rec)
+	_, ref := v.m.membership(rec)
 	for i := range templates {
 		if templates[i].Ref == ref {
 			return &templates[i]

@@ -14,11 +14,11 @@ import (
 // its cohort together with its state. A Sort describes the tasks with one mark; it is not an
 // ordering. A search has three steps:
 //
-//  1. Machine.Poll lists the Sorts that exist.
+//  1. View.Poll lists the Sorts that exist.
 //  2. Poll.Ask evaluates the expression once for each Sort. The result is a Chance: none of its
 //     tasks match, all do, or each must be evaluated.
-//  3. Machine.Search walks the tasks, and looks up the Chance of each by its mark. It reads a
-//     task's record only if the task may match, and passes it on as a Sight (search_sight.go).
+//  3. View.Search walks the tasks, and looks up the Chance of each by its mark. It reads a
+//     task's record only if the task may match, and passes it on as a Sight (search_sight_view.go).
 
 // Sort describes a group of live tasks by the attributes that the summary index records.
 type Sort struct {
@@ -74,19 +74,19 @@ const maxSorts = 10_000
 
 // Poll returns an unevaluated poll of the Sorts that a filter selects, or nil if there are too many
 // cohorts.
-func (m *Machine) Poll(filter *ListFilter) *Poll {
-	cohorts := &m.summaryIndex.cohorts
+func (v View) Poll(filter *ListFilter) *Poll {
+	cohorts := &v.m.summaryIndex.cohorts
 	if cohorts.top() > maxSorts {
 		return nil
 	}
 	poll := &Poll{
 		chances: make([]Chance, cohorts.top()<<markStates),
 		keys:    make([]cohortKey, cohorts.top()),
-		kinds:   &m.kinds,
-		reused:  m.kinds.held.reused,
+		kinds:   &v.m.kinds,
+		reused:  v.m.kinds.held.reused,
 	}
 
-	selected := m.selectCohorts(&Search{ListFilter: *filter})
+	selected := v.selectCohorts(&Search{ListFilter: *filter})
 	for i, chance := range selected.chances {
 		if chance == leftOut {
 			continue
@@ -98,8 +98,8 @@ func (m *Machine) Poll(filter *ListFilter) *Poll {
 		poll.keys[number] = cohort.cohortKey
 		poll.sorts = append(poll.sorts, pollEntry{
 			Sort: Sort{
-				Queue:    m.queues[cohort.queue].name,
-				Kind:     *m.kinds.at(cohort.kind),
+				Queue:    v.m.queues[cohort.queue].name,
+				Kind:     *v.m.kinds.at(cohort.kind),
 				State:    state,
 				Priority: cohort.priority,
 				Failed:   cohort.failed,
@@ -138,7 +138,7 @@ func (p *Poll) Total() (all, match uint64, known bool) {
 // Search holds the parameters and counters of a search of the live tasks. The search uses the
 // summary index to read only the records that may match, and copies none.
 type Search struct {
-	ListFilter // Limit is ignored; the callback of Machine.Search decides when to stop
+	ListFilter // Limit is ignored; the callback of View.Search decides when to stop
 
 	Poll  *Poll  // a poll for the same filter, or nil
 	Other Chance // for tasks that Poll does not cover; defaults to SomeChance
@@ -165,9 +165,9 @@ const skipsPerVisit = 32
 
 // Search calls look for each task that may match, in ascending or descending ID order, until look
 // returns false. It returns the cursor from which to continue, or 0 if no tasks remain.
-func (m *Machine) Search(search *Search, look func(t *Sight) (more bool)) (cursor ID) {
-	sight := Sight{m: m}
-	return m.search(search, func(rec *record) bool {
+func (v View) Search(search *Search, look func(t *Sight) (more bool)) (cursor ID) {
+	sight := Sight{m: v.m}
+	return v.search(search, func(rec *record) bool {
 		sight.load(rec)
 		return look(&sight)
 	})
@@ -182,18 +182,18 @@ type selection struct {
 
 // selectCohorts determines the Chance of every mark that has tasks and that the filter selects. It
 // removes the search's poll if that is no longer valid.
-func (m *Machine) selectCohorts(search *Search) selection {
-	if search.Poll != nil && !search.Poll.isValid(m) {
+func (v View) selectCohorts(search *Search) selection {
+	if search.Poll != nil && !search.Poll.isValid(v.m) {
 		search.Poll = nil
 	}
-	onlyQueue, onlyKind, exist := m.queueAndKindNumbers(&search.ListFilter)
+	onlyQueue, onlyKind, exist := v.queueAndKindNumbers(&search.ListFilter)
 	if !exist {
 		return selection{}
 	}
 	stateMask := statesOf(search.States)
-	within := m.queuesWithin(search.Within)
+	within := v.queuesWithin(search.Within)
 
-	cohorts := &m.summaryIndex.cohorts
+	cohorts := &v.m.summaryIndex.cohorts
 	selected := selection{chances: make([]Chance, cohorts.top()<<markStates)}
 	for number := range cohorts.top() {
 		cohort := cohorts.at(uint32(number))
@@ -217,9 +217,9 @@ func (m *Machine) selectCohorts(search *Search) selection {
 
 // queueAndKindNumbers returns the numbers of the filter's queue and kind, or 0 for one that it does
 // not name. exist is false if it names an unknown queue or kind.
-func (m *Machine) queueAndKindNumbers(filter *ListFilter) (queue, kind uint32, exist bool) {
+func (v View) queueAndKindNumbers(filter *ListFilter) (queue, kind uint32, exist bool) {
 	if filter.Queue != "" {
-		named := m.queueNames[filter.Queue]
+		named := v.m.queueNames[filter.Queue]
 		if named == nil {
 			return 0, 0, false
 		}
@@ -229,7 +229,7 @@ func (m *Machine) queueAndKindNumbers(filter *ListFilter) (queue, kind uint32, e
 	if filter.Kind == "" {
 		return queue, 0, true
 	}
-	kind, exist = m.kinds.numbers[filter.Kind]
+	kind, exist = v.m.kinds.numbers[filter.Kind]
 	return queue, kind, exist
 }
 
@@ -239,12 +239,12 @@ type queueSet []bool
 func (s queueSet) has(number uint32) bool { return s == nil || s[number] }
 
 // queuesWithin returns the queues that match one of the patterns, or all queues if patterns is nil.
-func (m *Machine) queuesWithin(patterns []string) queueSet {
+func (v View) queuesWithin(patterns []string) queueSet {
 	if patterns == nil {
 		return nil
 	}
-	set := make(queueSet, len(m.queues))
-	for queue := range m.allQueues() {
+	set := make(queueSet, len(v.m.queues))
+	for queue := range v.m.allQueues() {
 		set[queue.number] = MatchAnyQueue(patterns, queue.name)
 	}
 	return set
@@ -261,16 +261,16 @@ func statesOf(list []State) uint16 {
 // selectLazily is selectCohorts without the pass over all cohorts. With very many cohorts, that
 // pass takes longer than a typical search, which encounters few of them. It uses the counts of the
 // queues instead, so the filter must not name a kind.
-func (m *Machine) selectLazily(search *Search) selection {
-	onlyQueue := m.queueNames[search.Queue] // nil selects all queues
+func (v View) selectLazily(search *Search) selection {
+	onlyQueue := v.m.queueNames[search.Queue] // nil selects all queues
 	if onlyQueue == nil && search.Queue != "" {
 		return selection{}
 	}
 	stateMask := statesOf(search.States)
-	within := m.queuesWithin(search.Within)
+	within := v.queuesWithin(search.Within)
 
 	var tasks uint64
-	for queue := range m.allQueues() {
+	for queue := range v.m.allQueues() {
 		otherQueue := onlyQueue != nil && queue != onlyQueue
 		if otherQueue || !within.has(queue.number) {
 			continue
@@ -283,7 +283,7 @@ func (m *Machine) selectLazily(search *Search) selection {
 	}
 
 	chanceOf := func(taskMark mark) Chance {
-		cohort := m.summaryIndex.cohorts.at(taskMark.cohortNumber())
+		cohort := v.m.summaryIndex.cohorts.at(taskMark.cohortNumber())
 		otherQueue := onlyQueue != nil && cohort.queue != onlyQueue.number
 		otherState := stateMask&(1<<taskMark.state()) == 0
 		if otherQueue || !within.has(cohort.queue) || otherState {
@@ -300,18 +300,18 @@ func (f *ListFilter) bySummary() bool {
 }
 
 // Total returns how many live tasks a filter selects by queue, kind and state.
-func (m *Machine) Total(filter *ListFilter) uint64 {
-	selected := m.selectCohorts(&Search{ListFilter: *filter})
+func (v View) Total(filter *ListFilter) uint64 {
+	selected := v.selectCohorts(&Search{ListFilter: *filter})
 	return selected.tasks
 }
 
 // search calls look for the records of the tasks that may match.
-func (m *Machine) search(search *Search, look func(r *record) (more bool)) (cursor ID) {
+func (v View) search(search *Search, look func(r *record) (more bool)) (cursor ID) {
 	var selected selection
-	if m.summaryIndex.cohorts.top() > maxSorts && search.Kind == "" {
-		selected = m.selectLazily(search)
+	if v.m.summaryIndex.cohorts.top() > maxSorts && search.Kind == "" {
+		selected = v.selectLazily(search)
 	} else {
-		selected = m.selectCohorts(search)
+		selected = v.selectCohorts(search)
 	}
 	if selected.tasks == 0 {
 		return 0
@@ -324,7 +324,7 @@ func (m *Machine) search(search *Search, look func(r *record) (more bool)) (curs
 	}
 
 	iterator := taskIterator{
-		m:         m,
+		m:         v.m,
 		chances:   selected.chances,
 		lazy:      selected.lazy,
 		remaining: selected.tasks,
@@ -335,7 +335,7 @@ func (m *Machine) search(search *Search, look func(r *record) (more bool)) (curs
 		switch {
 		case chance == NoChance:
 			return
-		case wantedLabel != 0 && !m.summaryIndex.mayHave(slot, wantedLabel):
+		case wantedLabel != 0 && !v.m.summaryIndex.mayHave(slot, wantedLabel):
 			return
 		case chance == FullChance && mayTally:
 			search.Sure++
@@ -343,8 +343,8 @@ func (m *Machine) search(search *Search, look func(r *record) (more bool)) (curs
 		}
 
 		iterator.steps += skipsPerVisit - 1 // advance has counted one step
-		rec := m.tasks.at(slot)
-		if !m.matches(rec, &search.ListFilter) {
+		rec := v.m.tasks.at(slot)
+		if !v.matches(rec, &search.ListFilter) {
 			return
 		}
 		if more := look(rec); !more {
@@ -407,7 +407,7 @@ func (t *taskIterator) run(filter *ListFilter) (finished bool) {
 
 	onlyRunning := len(filter.States) == 1 && filter.States[0] == Running
 	if onlyRunning {
-		if running, few := t.m.runningBetween(filter.After, filter.Below, filter.Scan); few {
+		if running, few := t.m.View().runningBetween(filter.After, filter.Below, filter.Scan); few {
 			if filter.Backwards {
 				slices.Reverse(running)
 			}
@@ -428,4 +428,13 @@ func (t *taskIterator) runOver(slots []slot) (finished bool) {
 		}
 	}
 	return true
+}
+
+// hasLabel reports whether a task has a label.
+func (v View) hasLabel(rec *record, want Label) (found bool) {
+	v.m.eachLabel(rec, func(label Label) bool {
+		found = label == want
+		return !found
+	})
+	return found
 }

@@ -34,30 +34,30 @@ func (w *WaitingTask) keepOlder(m *Machine, rec *record) {
 
 // BreakerBacklog examines at most maxLanesSeen lanes of a queue. It returns the zero value if no
 // breaker is open.
-func (m *Machine) BreakerBacklog(queueName string) (backlog BreakerBacklog) {
-	queue := m.queueNames[queueName]
+func (v View) BreakerBacklog(queueName string) (backlog BreakerBacklog) {
+	queue := v.m.queueNames[queueName]
 	if queue == nil || queue.breakers.open.len() == 0 {
 		return backlog
 	}
-	stopped := queue.mode == QueuePaused || m.isClusterSuspended()
+	stopped := queue.mode == QueuePaused || v.m.isClusterSuspended()
 
-	m.eachUnheldLane(queue, func(*node) bool { return true }, func(lane *node) {
-		head := m.tasks.at(lane.head)
+	v.eachUnheldLane(queue, func(*node) bool { return true }, func(lane *node) {
+		head := v.m.tasks.at(lane.head)
 		switch {
-		case m.breakers.blocksOrderedKey(m, lane):
-			backlog.Behind.keepOlder(m, head)
-		case m.breakers.covers(m, head):
-			backlog.Covered.keepOlder(m, head)
+		case v.m.breakers.blocksOrderedKey(v.m, lane):
+			backlog.Behind.keepOlder(v.m, head)
+		case v.m.breakers.covers(v.m, head):
+			backlog.Covered.keepOlder(v.m, head)
 			if lane.place != 0 && !stopped {
 				backlog.Tasks += uint64(lane.count)
 			}
 		default:
-			backlog.Other.keepOlder(m, head)
+			backlog.Other.keepOlder(v.m, head)
 		}
 	})
 
 	if id := backlog.Covered.ID; id != 0 {
-		breaker := m.breakers.of(m, m.tasks.at(m.index.get(id)))
+		breaker := v.m.breakers.of(v.m, v.m.tasks.at(v.m.index.get(id)))
 		afterInterval := after(breaker.activeAt, breaker.interval(breaker.activeAt))
 		backlog.ProbeDue = max(breaker.pausedUntil, afterInterval)
 	}

@@ -1,0 +1,47 @@
+package task
+
+// HasDependants reports whether a live task depends on the task id.
+func (v View) HasDependants(id ID) bool { return v.m.hasDependants(id) }
+
+// Parents returns the final or current states of a live task's parents, in the order of its
+// dependencies. It includes up to 256 KiB of results in total.
+func (v View) Parents(id ID) []ParentOutcome {
+	slot := v.m.index.get(id)
+	if slot == 0 {
+		return nil
+	}
+	return v.m.outcomes(v.m.tasks.at(slot), map[ID][]byte{})
+}
+
+// HasUnmetDependency reports whether a task is a dead letter that the guard does not let start.
+func (v View) HasUnmetDependency(id ID) bool {
+	slot := v.m.index.get(id)
+	return slot != 0 && v.m.hasUnmetDependency(v.m.tasks.at(slot), nil /* retried */)
+}
+
+// RetryForecast predicts which tasks the guard refuses if they are retried one after another, and
+// none of them ends meanwhile. The zero value is ready for the first task.
+type RetryForecast struct {
+	retried map[ID]bool // only those on which a later verdict can depend
+}
+
+// Refuses returns the verdict on the next task.
+func (f *RetryForecast) Refuses(v View, id ID) bool {
+	m := v.m
+	slot := m.index.get(id)
+	if slot == 0 {
+		return false
+	}
+	rec := m.tasks.at(slot)
+	if m.hasUnmetDependency(rec, f.retried) {
+		return true
+	}
+
+	if m.hasDependants(id) || m.coldOf(rec).handler.Kind != "" {
+		if f.retried == nil {
+			f.retried = map[ID]bool{}
+		}
+		f.retried[id] = true
+	}
+	return false
+}
