@@ -1,6 +1,9 @@
 package task
 
-import "math/bits"
+import (
+	"cmp"
+	"math/bits"
+)
 
 // timeTransition records how long a task of q has waited or run, when it starts or stops running.
 func (q *queue) timeTransition(r *record, x *extra, from, to State, now Time) {
@@ -8,7 +11,7 @@ func (q *queue) timeTransition(r *record, x *extra, from, to State, now Time) {
 		q.timed().ran.add(now - x.started)
 	}
 	if to == Running {
-		q.timed().waited.add(now - first(x.ready, r.enqueued))
+		q.timed().waited.add(now - cmp.Or(x.ready, r.enqueued))
 	}
 }
 

@@ -1,6 +1,9 @@
 package task
 
-import "math/bits"
+import (
+	"cmp"
+	"math/bits"
+)
 
 // This file computes how long a failed task waits before its next attempt. The policy is the task's
 // own Backoff or, if it has none, that of its queue.
@@ -24,12 +27,12 @@ func (m *Machine) backoff(rec *record, cold *cold, failures uint16) Duration {
 		return policy.Delays[i]
 	}
 
-	initial := first(policy.Initial, defaultBackoffInitial)
-	limit := first(policy.Maximum, defaultBackoffMaximum)
+	initial := cmp.Or(policy.Initial, defaultBackoffInitial)
+	limit := cmp.Or(policy.Maximum, defaultBackoffMaximum)
 	if policy.Maximum == 0 && m.level >= levelLongBackoff {
 		limit = max(limit, initial)
 	}
-	factor := Duration(first(policy.Multiplier, defaultBackoffFactor))
+	factor := Duration(cmp.Or(policy.Multiplier, defaultBackoffFactor))
 
 	delay := min(initial, limit)
 	for i := uint16(1); i < failures && delay < limit; i++ {

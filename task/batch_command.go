@@ -1,6 +1,9 @@
 package task
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // This file declares the commands of batches and their encoding in the log. batch.go applies them.
 //
@@ -92,7 +95,7 @@ func (c *CreateBatch) encode(b []byte) []byte {
 		}
 	}
 	if c.CreatedBy != 0 {
-		b = first(c.Owner, &BatchOwner{}).append(b)
+		b = cmp.Or(c.Owner, &BatchOwner{}).append(b)
 		return appendUint(b, uint64(c.CreatedBy))
 	}
 	if !c.Owner.isZero() {

@@ -1,5 +1,7 @@
 package task
 
+import "cmp"
+
 // A batch remembers the schedule that created it, directly or through one of its tasks, so that the
 // batch's failure (batch_outcome.go) shows in the schedule's health. Only a batch that is a run of
 // the schedule can hold back a tick, and only until the batch ends.
@@ -23,7 +25,7 @@ func (m *Machine) scheduleBehind(task ID) ID {
 		if cold.tick.schedule != "" {
 			return m.scheduleOfTick(cold.tick)
 		}
-		batch := m.batches.byID[first(m.batchOf(rec), cold.callbackOf)]
+		batch := m.batches.byID[cmp.Or(m.batchOf(rec), cold.callbackOf)]
 		if batch != nil && batch.schedule != 0 {
 			return batch.schedule
 		}

@@ -1,5 +1,7 @@
 package task
 
+import "cmp"
+
 // BreakerBacklog divides a queue's pending tasks by how its open breakers affect them. The tasks of
 // a breaker soon become the oldest, so OldestPending alone would hide the problems of all others.
 // Held tasks are left out.
@@ -27,7 +29,7 @@ type WaitingTask struct {
 // keepOlder replaces w with a task that was enqueued earlier.
 func (w *WaitingTask) keepOlder(m *Machine, rec *record) {
 	if w.ID == 0 || rec.enqueued < w.enqueued || (rec.enqueued == w.enqueued && rec.id < w.ID) {
-		since := first(m.tasks.extra(rec).ready, rec.enqueued)
+		since := cmp.Or(m.tasks.extra(rec).ready, rec.enqueued)
 		*w = WaitingTask{ID: rec.id, Since: since, enqueued: rec.enqueued}
 	}
 }

@@ -1,5 +1,7 @@
 package task
 
+import "cmp"
+
 // This file paces and selects the probes of an open breaker (breaker.go).
 //
 // Probes alternate between the task that is next anyway and the newest task that has never failed.
@@ -86,9 +88,9 @@ func (t *breakerTable) selectProbe(m *Machine, session *session, next slot) slot
 	complete := search.visitTarget()
 	m.budget -= (limit - search.left) / tasksPerTransition
 	if !complete {
-		return first(search.amongHighestIDs(limit), next)
+		return cmp.Or(search.amongHighestIDs(limit), next)
 	}
-	return first(search.newest, next)
+	return cmp.Or(search.newest, next)
 }
 
 // probeSearch finds the task of a breaker that became ready last, among those that a session may

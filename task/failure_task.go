@@ -129,7 +129,7 @@ func (m *Machine) createFailureTask(dead *record, from *queue) {
 		failure.Error = of.errors[n-1].Message
 	}
 	q := from
-	name := first(of.handler.Queue, from.name)
+	name := cmp.Or(of.handler.Queue, from.name)
 	if name != from.name && (m.isAwaited(name) || !m.hasRoom(name, dead)) {
 		failure.WaitingForQueue = name
 	} else {

@@ -1,5 +1,7 @@
 package task
 
+import "cmp"
+
 // FailureStreak describes a queue's failed attempts since its last success. They include timeouts,
 // the failures of steps and quarantines, but neither the runs of schedules nor failures for which
 // the handler has asked for a delay. From feature level 11, they include backfills, a run does not
@@ -31,5 +33,5 @@ func (v View) HandlerQueue(id ID) string {
 		return ""
 	}
 	c := v.m.coldOf(v.m.tasks.at(s))
-	return first(c.handler.Queue, c.awaitedQueue())
+	return cmp.Or(c.handler.Queue, c.awaitedQueue())
 }

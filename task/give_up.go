@@ -1,5 +1,7 @@
 package task
 
+import "cmp"
+
 // NewTask.GiveUpAfter is a time to live that does not end when the task starts. Once the period has
 // passed, no attempt starts or resumes, and a waiting task expires. A running attempt may finish,
 // but the task expires if it returns to waiting.
@@ -75,7 +77,7 @@ func (m *Machine) deadline(rec *record) Time {
 		return at
 	}
 	limit := m.giveUpAt(rec)
-	return min(first(at, limit), limit)
+	return min(cmp.Or(at, limit), limit)
 }
 
 // setGiveUp stores the limit of a live task, and updates its timer. A task that is being cancelled
@@ -98,7 +100,7 @@ func (m *Machine) setGiveUp(slot slot, rec *record, limit giveUp) {
 // restartGiveUp starts a new period at runAt. If period is 0, it is as long as the old one.
 func (m *Machine) restartGiveUp(slot slot, rec *record, period Duration, runAt Time, delay Duration) {
 	limit, _ := m.leadingCold(rec)
-	limit.period = first(max(period, 0), limit.period)
+	limit.period = cmp.Or(max(period, 0), limit.period)
 	if limit.period != 0 {
 		limit.endAfter(limit.period, m.now, runAt, delay)
 		m.setGiveUp(slot, rec, limit)

@@ -1,5 +1,7 @@
 package task
 
+import "cmp"
+
 // A task that finishes leaves memory and joins its queue's history, where it gets the next sequence
 // number. The history is in the state file. In memory, a queue keeps only the totals of consecutive
 // tasks, in blocks. Retention drops the oldest block by advancing a watermark, without visiting its
@@ -156,7 +158,7 @@ func (m *Machine) blockIsFull(queue *queue, block *historyBlock) bool {
 }
 
 func (q *queue) retentionAge() Duration {
-	return first(q.settings.RetentionAge, defaultRetentionAge)
+	return cmp.Or(q.settings.RetentionAge, defaultRetentionAge)
 }
 
 // historyLimit returns the limit on the size of a history with these settings, or 0 if it has none.
@@ -166,7 +168,7 @@ func (m *Machine) historyLimit(s *QueueSettings) uint64 {
 	if m.level >= levelLongRetention && s.RetentionAge > defaultRetentionAge {
 		return s.RetentionBytes
 	}
-	return first(s.RetentionBytes, m.bounds.historyBytes)
+	return cmp.Or(s.RetentionBytes, m.bounds.historyBytes)
 }
 
 // enforceRetention advances the watermark past the blocks that exceed the retention by age, count

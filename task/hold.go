@@ -104,7 +104,7 @@ func (h *hold) compare(target HoldTarget) int {
 }
 
 // end is Until, or the largest time for a hold that lasts until it is lifted.
-func (h *ActiveHold) end() Time { return first(h.Until, math.MaxInt64) }
+func (h *ActiveHold) end() Time { return cmp.Or(h.Until, math.MaxInt64) }
 
 // storedKey returns the key of a target's hold in the state file: a hash of the queue number and
 // the target. A time rewind visits holds and fair keys in the same pass, so their keys must differ

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"strconv"
@@ -68,7 +69,7 @@ func (e entry) envelope() []byte {
 func (e entry) origin() uint32 {
 	if envelope := e.envelope(); envelope != nil {
 		origin := binary.LittleEndian.Uint32(envelope[envelopeOrigin:])
-		return first(origin, e.number())
+		return cmp.Or(origin, e.number())
 	}
 	return e.number()
 }

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -58,7 +59,7 @@ func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
 	steps := decodeStepState(t.steps)
 	steps.replace(t.journal.views(removed))
 	plan.Inherits = &Inheritance{
-		KeyPrefix:  first(t.KeyPrefix, t.ID.String()),
+		KeyPrefix:  cmp.Or(t.KeyPrefix, t.ID.String()),
 		Iterations: steps.iterations.list(),
 		Replaced:   steps.replaced.list(),
 		Cancel:     cancel,

@@ -36,7 +36,7 @@ func JournalValueKey(id ID, number uint32) []byte {
 }
 
 // ValueKey returns the key of the record of KindJournalValue that has the entry's value.
-func (e *JournalEntry) ValueKey(id ID) []byte { return JournalValueKey(id, first(e.origin, e.Number)) }
+func (e *JournalEntry) ValueKey(id ID) []byte { return JournalValueKey(id, cmp.Or(e.origin, e.Number)) }
 
 // cachedValue is a journal value in the arena. Cached values count as cached payloads. The state
 // hash covers them through their entries' checksums.

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -399,7 +400,7 @@ func (m *Machine) applyConsequences(slot slot, rec *record, change *change, offs
 
 	case change.Kind == EntrySignal && m.level >= LevelStepRules:
 		// A message may already be in the mailbox that the new entry waits on.
-		moved = m.match(slot, rec, first(change.Mailbox, change.Name))
+		moved = m.match(slot, rec, cmp.Or(change.Mailbox, change.Name))
 	}
 
 	if moved {

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"math"
 	"math/bits"
 )
@@ -159,7 +160,7 @@ func (m *Machine) bestLane(session *session, queue *queue) (uint32, bool) {
 
 // age returns how long a task has been ready, plus the aging bonus for its priority.
 func (m *Machine) age(queue *queue, rec *record) Duration {
-	readyAt := first(m.tasks.extra(rec).ready, rec.enqueued)
+	readyAt := cmp.Or(m.tasks.extra(rec).ready, rec.enqueued)
 	bonus := Duration(m.tasks.shape(rec).priority) * queue.settings.PriorityAging
 	return m.now - readyAt + bonus
 }

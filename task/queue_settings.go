@@ -134,7 +134,7 @@ func (r Rate) interval() Duration { return max(r.Per/Duration(max(r.Tasks, 1)), 
 // burstAllowance returns how far a burst may run ahead of the average rate. For example, 10 tasks
 // per second with a burst of 5 have an interval of 100 ms, and a burst may run 400 ms ahead.
 func (r Rate) burstAllowance() Duration {
-	return Duration(first(r.Burst, r.Tasks)-1) * r.interval()
+	return Duration(cmp.Or(r.Burst, r.Tasks)-1) * r.interval()
 }
 
 // Built-in defaults for settings that a queue leaves unset.

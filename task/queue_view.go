@@ -1,6 +1,9 @@
 package task
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Queue is a copy of a queue's settings and counts.
 type Queue struct {
@@ -161,7 +164,7 @@ func (v View) DueSince(name string) Time {
 
 // pendingSince returns when a task last became pending.
 func (v View) pendingSince(rec *record) Time {
-	return first(v.m.tasks.extra(rec).ready, rec.enqueued)
+	return cmp.Or(v.m.tasks.extra(rec).ready, rec.enqueued)
 }
 
 // oldestPending returns the task whose enqueue time is the queue's OldestAt, or nil.

@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"strings"
@@ -334,7 +335,7 @@ func (m *Machine) measureTask(rec *record) (queue string, measured charge) {
 	}
 
 	if rec.state == DeadLetter {
-		queue = first(m.coldOf(rec).origin, queue)
+		queue = cmp.Or(m.coldOf(rec).origin, queue)
 	}
 	if m.isOutside(rec) {
 		measured.journal |= outsideCharge

@@ -1,6 +1,9 @@
 package task
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // The leader enforces most limits of quotas (quota.go) before it proposes a command. This file
 // estimates what a command would add to the use of the quotas. The estimate for one part of a
@@ -276,7 +279,7 @@ func labelsSize(labels []Label) (size int) {
 func (w *needWalk) yieldImport(imported *ImportedTask) {
 	task := imported.NewTask
 	if imported.State == DeadLetter {
-		task.Queue = first(imported.Origin, task.Queue)
+		task.Queue = cmp.Or(imported.Origin, task.Queue)
 	}
 
 	need := w.needOfTask(&task)

@@ -166,7 +166,7 @@ func (m *Machine) limitQueue(q *queue) {
 func (m *Machine) applyQueueLimits(q *queue, before *QueueSettings) {
 	for t := range m.fairKeys.of(q) {
 		t.weight = q.settings.weightOf(t.at.key)
-		oldRate := first(t.ownLimits().Rate, before.KeyRate)
+		oldRate := cmp.Or(t.ownLimits().Rate, before.KeyRate)
 		clamped := m.forgivesDebt(oldRate, t.rate(q)) && t.limit.clamp(t.rate(q), m.now)
 		if clamped {
 			m.touchFairKey(t)

@@ -1,6 +1,9 @@
 package task
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Updating a schedule (schedule.go) does not change the runs that it has already created. A task of
 // such a run has drifted if the schedule would now create a different task for the same tick: one
@@ -115,7 +118,7 @@ func (v View) formOf(rec *record) taskForm {
 	_, ref := v.m.membership(rec)
 	return taskForm{
 		ref:     ref,
-		queue:   first(v.m.coldOf(rec).origin, v.m.queueOf(rec).name), // a dead letter may have been moved
+		queue:   cmp.Or(v.m.coldOf(rec).origin, v.m.queueOf(rec).name), // a dead letter may have been moved
 		kind:    v.m.kindOf(rec),
 		payload: rec.payloadDigest(),
 	}

@@ -1,5 +1,7 @@
 package task
 
+import "cmp"
+
 // A run that waits in its backoff holds back the ticks of OverlapSkip and OverlapQueueOne, for up
 // to an hour after the cause of its failure is gone. So a tick that such a run holds back ends the
 // backoff, if the run is a single task and nobody has chosen its retry policy.
@@ -63,7 +65,7 @@ func (m *Machine) addedAttempts(r *record) (added uint16, builtIn bool) {
 	}
 	c := m.coldOf(r)
 	s := m.schedules.byName[c.tick.schedule]
-	q := m.queueNames[first(c.origin, m.queueOf(r).name)]
+	q := m.queueNames[cmp.Or(c.origin, m.queueOf(r).name)]
 	if s == nil || (s.groupSize == 0 && s.unexpandedTask().MaxAttempts != 0) || (q != nil && q.settings.MaxAttempts != 0) {
 		return 0, false
 	}

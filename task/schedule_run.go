@@ -104,7 +104,7 @@ func lastFailureAndRecovery(byEnd []Run) (failure, recovery ID) {
 			failure = run.ID
 			recovery = 0
 		case run.State == Completed && failure != 0 && run.ID > failure:
-			recovery = first(recovery, run.ID)
+			recovery = cmp.Or(recovery, run.ID)
 		}
 	}
 	return failure, recovery
@@ -215,7 +215,7 @@ func (m *Machine) hasDroppedTasks(id ID) bool {
 func (m *Machine) recordRecovery(schedule *schedule, rec *record, to State) {
 	// The run is the task's workflow, or else the task itself or its batch.
 	workflowID, _ := m.membership(rec)
-	i, found := schedule.runs.find(first(workflowID, rec.id))
+	i, found := schedule.runs.find(cmp.Or(workflowID, rec.id))
 	if !found && workflowID == 0 {
 		i, found = schedule.runs.find(m.batchOf(rec))
 	}

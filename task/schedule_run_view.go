@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -74,13 +75,13 @@ func (v View) RunTasks(id ID, group GroupKind) (out RunTasks) {
 	// each of these shapes.
 	var shapes []*shape
 	for rec := range v.m.liveRunTasks(id, group) {
-		out.Created = first(out.Created, rec.enqueued)
+		out.Created = cmp.Or(out.Created, rec.enqueued)
 		if out.Nominal == 0 && rec.id >= id { // an older task has joined from elsewhere
 			out.Nominal = v.m.coldOf(rec).tick.nominal
 		}
 		out.addByState(rec, v.m.tasks.extra(rec))
 		if retry := v.m.describeRetry(rec); retry.Failures > 0 {
-			out.Retrying = first(out.Retrying, rec.id)
+			out.Retrying = cmp.Or(out.Retrying, rec.id)
 			out.Retries = append(out.Retries, retry)
 			out.LastFailure = max(out.LastFailure, retry.FailedAt)
 		}
@@ -117,15 +118,15 @@ func (t *RunTasks) addByState(rec *record, extra *extra) {
 	switch rec.state {
 	case DeadLetter:
 		diedAt := extra.at
-		t.Dead = first(t.Dead, rec.id)
+		t.Dead = cmp.Or(t.Dead, rec.id)
 		t.LastFailure = max(t.LastFailure, diedAt)
 		t.DeadLetters = append(t.DeadLetters, rec.id)
 		t.LastDeath = max(t.LastDeath, diedAt)
 	case Running:
-		t.Running = first(t.Running, rec.id)
+		t.Running = cmp.Or(t.Running, rec.id)
 		t.Starts = append(t.Starts, extra.started)
 	case Scheduled, Blocked:
-		t.Waiting = first(t.Waiting, rec.id)
+		t.Waiting = cmp.Or(t.Waiting, rec.id)
 	}
 }
 

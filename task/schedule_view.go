@@ -2,6 +2,7 @@ package task
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -240,7 +241,7 @@ func (v View) HasSchedule(c *PutSchedule) bool {
 	}
 
 	policy := c.Policy
-	policy.Ledger = first(policy.Ledger, DefaultScheduleLedger)
+	policy.Ledger = cmp.Or(policy.Ledger, DefaultScheduleLedger)
 	keepsPauseState := stored.paused || !c.Paused
 	sameTemplateKind := (stored.groupSize > 0) == (c.Group != nil)
 	return stored.spec == c.Spec && stored.policy == policy && keepsPauseState &&

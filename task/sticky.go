@@ -104,7 +104,7 @@ func (m *Machine) reserve(r *record) uint64 {
 	if !ok || s.entry(q) < 0 || !s.takes(m.kindOf(r)) || !s.satisfies(f.require) {
 		return 0
 	}
-	m.tasks.setAt(r, after(m.now, first(q.settings.StickyWait, defaultStickyWait)))
+	m.tasks.setAt(r, after(m.now, cmp.Or(q.settings.StickyWait, defaultStickyWait)))
 	return e.session
 }
 

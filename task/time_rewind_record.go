@@ -1,6 +1,9 @@
 package task
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // This file has the rewinders of the records other than tasks, schedules, holds and breakers. A
 // corrected record gets a new alarm for its earlier deadline. The old alarm stays and has no
@@ -43,7 +46,7 @@ func (m *Machine) rewindHistory(h *history) {
 	if i > 0 {
 		c.floor = max(c.floor, h.blocks[i-1].last)
 	}
-	c.floor = first(w.floor, c.floor)
+	c.floor = cmp.Or(w.floor, c.floor)
 	if start := h.blocks[i].start; start > w.to {
 		w.wrongSince = min(w.wrongSince, start)
 	}

@@ -1,5 +1,7 @@
 package task
 
+import "cmp"
+
 // maxUnreachedText is the maximum length of Unreached.Reason, in bytes.
 const maxUnreachedText = 128
 
@@ -47,7 +49,7 @@ func (m *Machine) noteUnreached(slot slot, rec *record, outcome *Outcome) {
 	cold := m.coldOf(rec)
 	var next Unreached // the zero value ends the series
 	if outcome.isUnreached() {
-		next.Since = first(cold.unreached.Since, m.now)
+		next.Since = cmp.Or(cold.unreached.Since, m.now)
 		if m.level >= levelUnreachedTime {
 			next.Since = min(next.Since, m.now) // the clock may have been set back
 		}
