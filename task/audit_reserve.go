@@ -71,97 +71,94 @@ type keptEntry struct {
 // so a record costs its size, but at least the byte limit divided by the count limit.
 func (e *auditEntry) cost() int { return max(len(e.value), maxAuditBytes/maxAudits) }
 
-// expireAudit drops the expired records. If that adds a seal, the log may exceed its count and size
+// expire drops the expired records. If that adds a seal, the log may exceed its count and size
 // limits until the next record is added, because no timer enforces them.
-func (m *Machine) expireAudit() {
+func (a *auditLog) expire(m *Machine) {
 	if m.level < levelTeams {
-		m.trimAudit(m.bounds.audits, m.bounds.auditBytes)
+		a.trim(m, m.bounds.audits, m.bounds.auditBytes)
 		return
 	}
-	m.trimAudit(math.MaxInt, math.MaxInt)
+	a.trim(m, math.MaxInt, math.MaxInt)
 }
 
-// trimAudit enforces the age limit of the audit log, and the given limits on its count and size.
-func (m *Machine) trimAudit(maxCount, maxBytes int) {
-	log := &m.audit
-	firstBefore := log.firstSequence
-	wasFull := m.dropAudits(maxCount, maxBytes)
-	if len(log.kept) == 0 {
+// trim enforces the age limit of the audit log, and the given limits on its count and size.
+func (a *auditLog) trim(m *Machine, maxCount, maxBytes int) {
+	firstBefore := a.firstSequence
+	wasFull := a.dropOldest(m, maxCount, maxBytes)
+	if len(a.kept) == 0 {
 		return
 	}
 
 	// The newest seal stays valid while the chain has the same first record, and the reserve does
 	// not have to be trimmed for age.
-	if log.firstSequence == firstBefore && log.keptUntil() > m.now {
+	if a.firstSequence == firstBefore && a.keptUntil() > m.now {
 		return
 	}
 
 	if wasFull { // make room for the seal, and for the records until the next one
-		m.dropAudits(maxCount-maxCount/sealShare-1, maxBytes-maxBytes/sealShare-sealBytes)
+		a.dropOldest(m, maxCount-maxCount/sealShare-1, maxBytes-maxBytes/sealShare-sealBytes)
 	}
-	m.trimReserve()
-	m.sealReserve()
+	a.trimReserve(m)
+	a.sealReserve(m)
 }
 
 // sealReserve appends a seal that describes the current reserve to the chain.
-func (m *Machine) sealReserve() {
-	log := &m.audit
+func (a *auditLog) sealReserve(m *Machine) {
 	digest := sha256.New()
-	for i := range log.kept {
-		digest.Write(log.kept[i].hash[:])
+	for i := range a.kept {
+		digest.Write(a.kept[i].hash[:])
 	}
 
-	m.appendAudit(AuditRecord{
-		Sequence: log.nextSequence(),
+	a.chain(m, AuditRecord{
+		Sequence: a.nextSequence(),
 		Position: EndOf(m.events.index),
 		Time:     m.now,
 		AuditNote: AuditNote{
 			Who:     "cluster",
 			Action:  sealAction,
-			Target:  fmt.Sprintf(sealFormat, len(log.kept), log.firstSequence, digest.Sum(nil)),
+			Target:  fmt.Sprintf(sealFormat, len(a.kept), a.firstSequence, digest.Sum(nil)),
 			Outcome: "done",
 		},
 	})
 }
 
-// dropAudits removes the oldest records from the chain while they have expired or it exceeds a
+// dropOldest removes the oldest records from the chain while they have expired or it exceeds a
 // limit, and reports whether it did exceed one. The newest record stays, to continue the chain.
-func (m *Machine) dropAudits(maxCount, maxBytes int) (wasFull bool) {
-	log := &m.audit
-	for len(log.entries) > 1 {
-		oldest := log.entries[0]
+func (a *auditLog) dropOldest(m *Machine, maxCount, maxBytes int) (wasFull bool) {
+	for len(a.entries) > 1 {
+		oldest := a.entries[0]
 		expired := after(oldest.at, auditRetention) <= m.now
-		withinLimits := len(log.entries) <= maxCount && log.bytes <= maxBytes
+		withinLimits := len(a.entries) <= maxCount && a.bytes <= maxBytes
 		if !expired && withinLimits {
 			break
 		}
 		wasFull = wasFull || !expired
 
 		switch {
-		case !expired && m.belongsInReserve(&oldest):
+		case !expired && a.belongsInReserve(m, &oldest):
 			kept := oldest
 			kept.value = append(slices.Clip(oldest.value), keptMark)
-			log.keep(kept, log.firstSequence, true /* unsaved */)
+			a.keep(kept, a.firstSequence, true /* unsaved */)
 			m.dirty.bytes += len(kept.value)
-		case log.firstSequence < log.savedBelow: // the record is in the state file
-			log.deleted = append(log.deleted, log.firstSequence)
+		case a.firstSequence < a.savedBelow: // the record is in the state file
+			a.deleted = append(a.deleted, a.firstSequence)
 		}
 
-		log.updateTotals(&oldest, -1)
-		log.entries[0] = auditEntry{}
-		log.entries = log.entries[1:]
-		log.firstSequence++
+		a.updateTotals(&oldest, -1)
+		a.entries[0] = auditEntry{}
+		a.entries = a.entries[1:]
+		a.firstSequence++
 	}
 	return wasFull
 }
 
 // belongsInReserve reports whether a record that leaves the chain before it expires is kept: it is
 // not a seal, and its team has at most half of the log.
-func (m *Machine) belongsInReserve(entry *auditEntry) bool {
+func (a *auditLog) belongsInReserve(m *Machine, entry *auditEntry) bool {
 	if entry.isSeal || m.level < levelTeams {
 		return false
 	}
-	return 2*m.audit.costByTeam[entry.team] <= m.audit.totalCost
+	return 2*a.costByTeam[entry.team] <= a.totalCost
 }
 
 // keep adds a record to the end of the reserve.
@@ -180,21 +177,20 @@ func (a *auditLog) keptUntil() Time { return after(a.kept[0].at, auditRetention+
 
 // trimReserve drops the expired records of the reserve. While the reserve exceeds its limits, it
 // then drops the oldest record of the team whose records cost the most.
-func (m *Machine) trimReserve() {
-	log := &m.audit
+func (a *auditLog) trimReserve(m *Machine) {
 	var count, bytes int
-	for i := range log.kept {
-		entry := &log.kept[i]
+	for i := range a.kept {
+		entry := &a.kept[i]
 		if after(entry.at, auditRetention) <= m.now {
-			log.discardKept(entry)
+			a.discardKept(entry)
 			continue
 		}
 		count++
 		bytes += len(entry.value)
 	}
 
-	holders := log.reserveHolders()
-	byCost := func(a, b *reserveHolder) int { return cmp.Compare(a.cost, b.cost) }
+	holders := a.reserveHolders()
+	byCost := func(x, y *reserveHolder) int { return cmp.Compare(x.cost, y.cost) }
 	for count > Reserve(m.bounds.audits) || bytes > Reserve(m.bounds.auditBytes) {
 		largest := slices.MaxFunc(holders, byCost)
 		oldest := largest.entries[0]
@@ -202,10 +198,10 @@ func (m *Machine) trimReserve() {
 		largest.entries = largest.entries[1:]
 		count--
 		bytes -= len(oldest.value)
-		log.discardKept(oldest)
+		a.discardKept(oldest)
 	}
 
-	log.kept = slices.DeleteFunc(log.kept, keptEntry.isDiscarded)
+	a.kept = slices.DeleteFunc(a.kept, keptEntry.isDiscarded)
 }
 
 // reserveHolder is one team's part of the reserve.

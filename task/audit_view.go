@@ -63,3 +63,39 @@ func (a *auditLog) findKept(sequence uint64) (int, bool) {
 		return cmp.Compare(entry.sequence, sequence)
 	})
 }
+
+// Adopts decides whether restoring a backup should bring the backup's tokens, settings and audit
+// log into this cluster. Only a new cluster adopts them: one that shares no history with the
+// backup, has not been restored before, and either has no tokens or has never had a task. Any other
+// cluster keeps its own tokens, which are more recent than the backup's.
+func (v View) Adopts(backup View) Adoption {
+	last := Adoption{Sequence: backup.m.audit.nextSequence() - 1, Hash: backup.m.audit.lastHash}
+	if last.Sequence == 0 {
+		return Adoption{}
+	}
+
+	restored := v.m.timeline.ID != 0
+	trimmedAudit := v.m.audit.firstSequence > 1
+	inUse := v.TokenRecords() > 0 && v.m.hasAssignedIDs()
+	if restored || trimmedAudit || inUse {
+		return Adoption{}
+	}
+
+	// The cluster shares history with the backup if it has the backup's oldest audit record.
+	oldest := backup.m.audit.page(0, 1)[0]
+	if own := v.m.audit.page(oldest.Sequence-1, 1); len(own) > 0 && own[0].Hash == oldest.Hash {
+		return Adoption{}
+	}
+	return last
+}
+
+func (a *auditLog) usage(m *Machine) []Usage {
+	var oldest Time
+	if len(a.entries) > 0 {
+		oldest = a.entries[0].at
+	}
+	return []Usage{
+		evictingLimit("audit_records", len(a.entries), m.bounds.audits, oldest),
+		evictingLimit("audit_bytes", a.bytes, m.bounds.auditBytes, oldest),
+	}
+}

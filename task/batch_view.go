@@ -223,3 +223,11 @@ func (v View) resultsDropped(batch *batch) bool {
 		return hold.sequence < v.m.queues[hold.queue].history.first
 	})
 }
+
+func (t *batchTable) usage(m *Machine) []Usage {
+	oldest := t.finished.oldest().since
+	return []Usage{
+		evictingLimit("finished_batches", len(t.finished.heap), m.bounds.finished, oldest),
+		evictingLimit("finished_batch_bytes", t.finished.bytes, m.bounds.finishedBytes, oldest),
+	}
+}

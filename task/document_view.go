@@ -20,3 +20,18 @@ func (v View) DocumentsRevision(space DocumentSpace) uint64 {
 	}
 	return v.m.documents.loaded
 }
+
+// TokenRecords returns the number of named tokens and OIDC grants.
+func (v View) TokenRecords() int {
+	if space := v.m.documents.spaces[SpaceToken]; space != nil {
+		return len(space.sorted)
+	}
+	return 0
+}
+
+func (t *documentTable) usage(m *Machine) []Usage {
+	return []Usage{
+		refusingLimit("documents", len(t.byKey), m.bounds.documents),
+		refusingLimit("document_bytes", t.bytes, m.bounds.documentBytes),
+	}
+}

@@ -79,40 +79,32 @@ type Usage struct {
 
 // Usage reports the cluster-wide limits. It takes constant time.
 func (v View) Usage() []Usage {
-	refuses := func(name string, used, limit int) Usage {
-		return Usage{Name: name, Used: uint64(used), Max: uint64(limit)}
-	}
-	evicts := func(name string, used, limit int, oldest Time) Usage {
-		return Usage{Name: name, Used: uint64(used), Max: uint64(limit), Evicts: true, Oldest: oldest}
-	}
-
-	var oldestRequest, oldestAudit Time
-	if v.m.requests.entries.len() > 0 {
-		oldestRequest = v.m.requests.entries.at(0).at
-	}
-	if len(v.m.audit.entries) > 0 {
-		oldestAudit = v.m.audit.entries[0].at
+	m := v.m
+	var oldestRequest Time
+	if m.requests.entries.len() > 0 {
+		oldestRequest = m.requests.entries.at(0).at
 	}
 
-	workflows := &v.m.workflows.finished
-	batches := &v.m.batches.finished
-	oldestWorkflow := workflows.oldest().since
-	oldestBatch := batches.oldest().since
-	return []Usage{
-		refuses("queues", len(v.m.queueNames), v.m.bounds.queues),
-		refuses("queues_created", len(v.m.queues)-1, maxQueueNumbers),
-		refuses("schedules", len(v.m.schedules.byName), MaxSchedules),
-		refuses("schedule_bytes", v.m.schedules.bytes, MaxScheduleBytes),
-		refuses("operations", v.m.operations.unfinished, MaxOperations),
-		refuses("documents", len(v.m.documents.byKey), v.m.bounds.documents),
-		refuses("document_bytes", v.m.documents.bytes, v.m.bounds.documentBytes),
-		evicts("request_ids", v.m.requests.entries.len(), v.m.requests.limit, oldestRequest),
-		evicts("audit_records", len(v.m.audit.entries), v.m.bounds.audits, oldestAudit),
-		evicts("audit_bytes", v.m.audit.bytes, v.m.bounds.auditBytes, oldestAudit),
-		evicts("producers", len(v.m.producers), v.m.bounds.producers, v.m.producersByUse.oldest().since),
-		evicts("finished_workflows", len(workflows.heap), v.m.bounds.finished, oldestWorkflow),
-		evicts("finished_workflow_bytes", workflows.bytes, v.m.bounds.finishedBytes, oldestWorkflow),
-		evicts("finished_batches", len(batches.heap), v.m.bounds.finished, oldestBatch),
-		evicts("finished_batch_bytes", batches.bytes, v.m.bounds.finishedBytes, oldestBatch),
+	usage := []Usage{
+		refusingLimit("queues", len(m.queueNames), m.bounds.queues),
+		refusingLimit("queues_created", len(m.queues)-1, maxQueueNumbers),
 	}
+	usage = append(usage, m.schedules.usage()...)
+	usage = append(usage, m.operations.usage())
+	usage = append(usage, m.documents.usage(m)...)
+	usage = append(usage, evictingLimit("request_ids", m.requests.entries.len(), m.requests.limit, oldestRequest))
+	usage = append(usage, m.audit.usage(m)...)
+	usage = append(usage, evictingLimit("producers", len(m.producers), m.bounds.producers, m.producersByUse.oldest().since))
+	usage = append(usage, m.workflows.usage(m)...)
+	return append(usage, m.batches.usage(m)...)
+}
+
+// refusingLimit describes a limit at which further records are refused.
+func refusingLimit(name string, used, limit int) Usage {
+	return Usage{Name: name, Used: uint64(used), Max: uint64(limit)}
+}
+
+// evictingLimit describes a limit at which the oldest record is evicted.
+func evictingLimit(name string, used, limit int, oldest Time) Usage {
+	return Usage{Name: name, Used: uint64(used), Max: uint64(limit), Evicts: true, Oldest: oldest}
 }

@@ -347,7 +347,7 @@ func (l *Loader) Machine() (*Machine, error) {
 	// sticky keys, the throttled queues and fair keys, the batch callbacks that wait for a queue, and
 	// the indexes of schedules.
 	m.sortSticky()
-	m.documents.loaded = m.lastToken // no loaded document has a higher revision
+	m.documents.finishLoading(m)
 	m.resumeLimits()
 	m.loading = false
 	m.resumeWaiters()

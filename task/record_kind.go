@@ -384,20 +384,9 @@ var recordKinds = [kindEnd]recordKind{
 		hash:   (*Machine).hashArchived,
 	},
 
-	KindDocument: {
-		keyed:  true,
-		load:   func(l *Loader, key, value []byte) error { return l.m.readDocument(key, value) },
-		encode: encodeDocument,
-		hashes: func(m *Machine) *hashSum { return &m.documents.hashes },
-		checks: []func(*checker){(*checker).documents, (*checker).quotas},
-	},
+	KindDocument: documentRecords,
 
-	KindAudit: { // encodeRest saves the new records
-		load:   func(l *Loader, key, value []byte) error { return l.loadAudit(storedID(key), value) },
-		hash:   func(m *Machine) uint64 { return m.audit.hash(m) },
-		next:   func(m *Machine) (Time, bool) { return m.audit.nextExpiry() },
-		checks: []func(*checker){(*checker).audit},
-	},
+	KindAudit: auditRecords,
 
 	KindJournalValue: {
 		keyed:  true,

@@ -288,3 +288,10 @@ func (v View) RunsBlockTick(name string) bool {
 	}
 	return len(s.live) >= MaxScheduleLive || (len(s.live) > 0 && s.policy.Overlap != OverlapAllow)
 }
+
+func (t *scheduleTable) usage() []Usage {
+	return []Usage{
+		refusingLimit("schedules", len(t.byName), MaxSchedules),
+		refusingLimit("schedule_bytes", t.bytes, MaxScheduleBytes),
+	}
+}

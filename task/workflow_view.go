@@ -63,3 +63,11 @@ func (v View) Workflows(below ID, limit int) []Workflow {
 	}
 	return out
 }
+
+func (t *workflowTable) usage(m *Machine) []Usage {
+	oldest := t.finished.oldest().since
+	return []Usage{
+		evictingLimit("finished_workflows", len(t.finished.heap), m.bounds.finished, oldest),
+		evictingLimit("finished_workflow_bytes", t.finished.bytes, m.bounds.finishedBytes, oldest),
+	}
+}
