@@ -77,7 +77,7 @@ func (m *Machine) fireAlarm(due alarm) (counts bool) {
 	case alarmRetention:
 		m.handleRetentionAlarm(m.queues[due.id], due.at)
 	case alarmOperation:
-		return m.expireOperation(ID(due.id))
+		return m.operations.removalAlarm(m, ID(due.id))
 	case alarmWorkflow:
 		return m.workflowAlarm(ID(due.id))
 	case alarmBatch:
@@ -122,7 +122,7 @@ func (m *Machine) isObsolete(a alarm) bool {
 	case alarmRetention:
 		return m.queues[a.id].history.alarmAt != a.at
 	case alarmOperation:
-		return m.operations.all[ID(a.id)] == nil
+		return !m.operations.has(ID(a.id))
 	case alarmWorkflow:
 		return m.workflows.byID[ID(a.id)] == nil
 	case alarmBatch, alarmBatchIdle, alarmCallback:

@@ -67,7 +67,7 @@ func (m *Machine) currentCounters() Counters {
 
 // hasAssignedIDs reports whether the cluster has ever had a task, or anything else that takes its
 // ID from the same counter.
-func (m *Machine) hasAssignedIDs() bool { return m.nextID > max(m.firstID, 1) || m.imports.count > 0 }
+func (m *Machine) hasAssignedIDs() bool { return m.nextID > max(m.firstID, 1) || m.imports.any() }
 
 // AdvanceCounters skips task, session and producer IDs and tokens that another history of the
 // cluster may have issued. The code is Invalid if Spare is too large.

@@ -9,7 +9,7 @@ func (v View) ImportMark() (next ID, imports uint64) { return v.m.nextID, v.m.im
 func (v View) CheckImport(c *ImportTasks) []Item {
 	items := make([]Item, len(c.Tasks))
 	for i := range c.Tasks {
-		items[i], _ = v.m.validateImport(c, &c.Tasks[i], v.m.canAddQueues)
+		items[i], _ = c.validate(v.m, &c.Tasks[i], v.m.canAddQueues)
 	}
 	return items
 }

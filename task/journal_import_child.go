@@ -21,7 +21,7 @@ const neverImported = "the task was not imported with its parent, and its outcom
 // childrenAreStale reports whether a pending child may have finished since the proposer looked for
 // it. Such a child would never report its outcome to the imported parent, so the proposer must
 // repeat the lookup.
-func (m *Machine) childrenAreStale(c *ImportTasks, task *ImportedTask) bool {
+func (c *ImportTasks) childrenAreStale(m *Machine, task *ImportedTask) bool {
 	for i := range task.Steps {
 		e := &task.Steps[i]
 		if !e.IsPendingChild() || m.index.get(e.Child) != 0 {
@@ -31,7 +31,7 @@ func (m *Machine) childrenAreStale(c *ImportTasks, task *ImportedTask) bool {
 		// The child is not live now. The proposer gives the entry a deadline only if it did not
 		// find the child, so a child without a deadline was live at the lookup.
 		wasLive := e.Deadline <= 0
-		if wasLive || !m.stillAbsent(c, e.Child) {
+		if wasLive || !c.stillAbsent(m, e.Child) {
 			return true
 		}
 	}

@@ -134,7 +134,7 @@ func (m *model) importedParents(t *task.ImportedTask) ([]task.ID, task.Code) {
 	return nil, task.OK
 }
 
-// createImported creates an imported task that has passed all checks.
+// ImportedTask.create creates an imported task that has passed all checks.
 func (m *model) createImported(t task.ImportedTask, waits []task.ID, keys keysInUse) task.State {
 	q := m.ensureQueue(t.Queue)
 	last := max(m.lastID, t.ID)

@@ -57,7 +57,7 @@ func (v View) NewestOperation() ID { return v.m.operations.newest }
 
 // CanaryOf returns how many of an operation's canary tasks have a known result, and how many of
 // them failed again.
-func (v View) CanaryOf(op *Operation) (known, failed int) { return v.m.countCanaryResults(op) }
+func (v View) CanaryOf(op *Operation) (known, failed int) { return op.countCanaryResults(v.m) }
 
 func (t *operationTable) usage() Usage {
 	return refusingLimit("operations", t.unfinished, MaxOperations)

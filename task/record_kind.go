@@ -182,7 +182,7 @@ var recordKinds = [kindEnd]recordKind{
 		rewind: rewindByID(
 			rewindSessions,
 			func(m *Machine) map[uint64]uint32 { return m.sessions.byID },
-			(*Machine).rewindSession,
+			func(index uint32, m *Machine) { m.rewindSession(index) },
 		),
 		checks: []func(*checker){(*checker).leases},
 	},
@@ -197,7 +197,7 @@ var recordKinds = [kindEnd]recordKind{
 		rewind: rewindByID(
 			rewindProducers,
 			func(m *Machine) map[uint64]*producer { return m.producers },
-			(*Machine).rewindProducer,
+			(*producer).rewind,
 		),
 		checks: []func(*checker){(*checker).producers},
 	},
@@ -300,19 +300,7 @@ var recordKinds = [kindEnd]recordKind{
 		},
 	},
 
-	KindOperation: {
-		load: func(l *Loader, key, value []byte) error {
-			return l.loadOperation(storedID(key), value)
-		},
-		encode: encodeOperation,
-		hashes: func(m *Machine) *hashSum { return &m.operations.hashes },
-		rewind: rewindByID(
-			rewindOperations,
-			func(m *Machine) map[ID]*operation { return m.operations.all },
-			(*Machine).rewindOperation,
-		),
-		checks: []func(*checker){(*checker).operations},
-	},
+	KindOperation: operationRecords,
 
 	KindParent: {
 		load: (*Loader).parent,
@@ -340,7 +328,7 @@ var recordKinds = [kindEnd]recordKind{
 		rewind: rewindByID(
 			rewindWorkflows,
 			func(m *Machine) map[ID]*workflow { return m.workflows.byID },
-			(*Machine).rewindWorkflow,
+			(*workflow).rewind,
 		),
 		checks: []func(*checker){(*checker).workflows},
 	},
@@ -360,7 +348,7 @@ var recordKinds = [kindEnd]recordKind{
 		rewind: rewindByID(
 			rewindBatches,
 			func(m *Machine) map[ID]*batch { return m.batches.byID },
-			(*Machine).rewindBatch,
+			(*batch).rewind,
 		),
 		checks: []func(*checker){
 			(*checker).batches,
@@ -370,11 +358,7 @@ var recordKinds = [kindEnd]recordKind{
 		},
 	},
 
-	KindImport: {
-		load:   func(l *Loader, _, value []byte) error { return l.m.imports.read(value) },
-		encode: func(m *Machine, b []byte, _ recordKey) []byte { return m.imports.append(b) },
-		hash:   func(m *Machine) uint64 { return m.imports.hash(m) },
-	},
+	KindImport: importRecords,
 
 	KindArchived: {
 		load: func(l *Loader, key, value []byte) error {

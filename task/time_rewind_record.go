@@ -105,7 +105,7 @@ func (m *Machine) rewindSession(index uint32) {
 	m.touchSession(s)
 }
 
-func (m *Machine) rewindProducer(p *producer) {
+func (p *producer) rewind(m *Machine) {
 	p.lastUsed = m.timeRewind.past(p.lastUsed)
 	m.producersByUse.put(&p.eviction, p.id, p.lastUsed, p.size())
 	m.producerOwners.put(p)
@@ -139,7 +139,7 @@ func (m *Machine) rewindRequests() bool {
 	return sequence >= l.end()
 }
 
-func (m *Machine) rewindWorkflow(w *workflow) {
+func (w *workflow) rewind(m *Machine) {
 	m.timeRewind.events(&w.created, &w.ended)
 	m.touchWorkflow(w)
 	if w.ended != 0 {
@@ -147,7 +147,7 @@ func (m *Machine) rewindWorkflow(w *workflow) {
 	}
 }
 
-func (m *Machine) rewindBatch(b *batch) {
+func (b *batch) rewind(m *Machine) {
 	m.touchBatch(b)
 	m.budget -= b.size() / rewindBytes
 	times := []*Time{&b.created, &b.closed, &b.ended, &b.active, &b.callbackFinishedAt}
@@ -164,13 +164,4 @@ func (m *Machine) rewindBatch(b *batch) {
 	m.armBatchIdle(b)
 	m.armBatchRemoval(b)
 	m.finishBatch(b)
-}
-
-func (m *Machine) rewindOperation(o *operation) {
-	m.touchOperation(o)
-	m.timeRewind.events(&o.StartedAt, &o.UpdatedAt, &o.EndedAt)
-	o.NextAt = m.timeRewind.deadline(o.NextAt)
-	if o.State.Ended() {
-		m.armOperationRemoval(o)
-	}
 }
