@@ -79,13 +79,13 @@ func (m *Machine) fireAlarm(due alarm) (counts bool) {
 	case alarmOperation:
 		return m.operations.removalAlarm(m, ID(due.id))
 	case alarmWorkflow:
-		return m.workflowAlarm(ID(due.id))
+		return m.workflows.removalAlarm(m, ID(due.id))
 	case alarmBatch:
-		return m.batchAlarm(ID(due.id), due.at)
+		return m.batches.removalAlarm(m, ID(due.id), due.at)
 	case alarmBatchIdle:
-		return m.batchIdleAlarm(ID(due.id), due.at)
+		return m.batches.idleAlarm(m, ID(due.id), due.at)
 	case alarmCallback:
-		return m.callbackAlarm(ID(due.id), due.at)
+		return m.batches.callbackAlarm(m, ID(due.id), due.at)
 	case alarmCancel:
 		return m.handleCancelAlarm(ID(due.id), due.at)
 	}
@@ -124,9 +124,9 @@ func (m *Machine) isObsolete(a alarm) bool {
 	case alarmOperation:
 		return !m.operations.has(ID(a.id))
 	case alarmWorkflow:
-		return m.workflows.byID[ID(a.id)] == nil
+		return m.workflows.get(ID(a.id)) == nil
 	case alarmBatch, alarmBatchIdle, alarmCallback:
-		return m.batches.byID[ID(a.id)] == nil
+		return m.batches.get(ID(a.id)) == nil
 	case alarmCancel:
 		return m.index.get(ID(a.id)) == 0
 	}

@@ -105,7 +105,7 @@ func (m *Machine) executeAll(commands []Command, intercept Interceptor) []Result
 		// failure tasks that waited for room in a queue, and evict finished workflows and batches.
 		// It creates and removes records, so it waits until no transition is in progress.
 		if !m.isRewinding() {
-			m.stepCallbacks(m.bounds.callbacks)
+			m.batches.stepCallbacks(m, m.bounds.callbacks)
 			m.stepRoomWaiters(m.bounds.callbacks)
 			m.evictExcess()
 		}

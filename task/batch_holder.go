@@ -41,7 +41,7 @@ func (m *Machine) noteHolder(key uniqueKey, rec *record) {
 // countFormerHolder counts the task that a key's window has returned in place of a new task, if an
 // earlier attempt of the same handler may have enqueued it. A holder that did not complete counts as
 // cancelled.
-func (m *Machine) countFormerHolder(key uniqueKey, task *NewTask, resp Item) {
+func (t *batchTable) countFormerHolder(m *Machine, key uniqueKey, task *NewTask, resp Item) {
 	ofEarlierAttempt := task.AddedBy.ID != 0 && task.AddedBy.ID < resp.ID && resp.ID < task.Batch
 	if !ofEarlierAttempt || resp.Code != Existing || m.level < levelBatchOutcome {
 		return
@@ -54,13 +54,13 @@ func (m *Machine) countFormerHolder(key uniqueKey, task *NewTask, resp Item) {
 	m.setHolderNote(key, note)
 	m.dirty.markUnique(key)
 
-	batch := m.batches.byID[task.Batch]
+	batch := t.byID[task.Batch]
 	switch {
 	case m.index.get(resp.ID) != 0: // such as a dead letter, which joins the batch
 	case note.incomplete:
-		m.countInBatch(batch, resp.ID, None, Cancelled)
+		batch.count(m, resp.ID, None, Cancelled)
 	default:
-		m.countInBatch(batch, resp.ID, None, Completed)
+		batch.count(m, resp.ID, None, Completed)
 	}
 }
 

@@ -14,18 +14,18 @@ import "slices"
 // maxJoined is how many batches may count a task besides its own.
 const maxJoined = 1000
 
-// admitToBatch returns OK if a new task has no batch or may be added to it, and otherwise the
+// admit returns OK if a new task has no batch or may be added to it, and otherwise the
 // reason for the refusal.
-func (m *Machine) admitToBatch(task *NewTask) Code {
+func (t *batchTable) admit(m *Machine, task *NewTask) Code {
 	if task.Batch == 0 {
 		return OK
 	}
 
-	batch := m.batches.byID[task.Batch]
+	batch := t.byID[task.Batch]
 	if batch == nil {
 		return NoSuchBatch
 	}
-	if batch.closed != 0 && !m.addsToBatch(task.AddedBy, batch) {
+	if batch.closed != 0 && !batch.acceptsFrom(m, task.AddedBy) {
 		return BatchClosed
 	}
 	return OK
@@ -44,10 +44,10 @@ func (m *Machine) mayJoinBatch(key uniqueKey, mode UniqueMode) bool {
 	return holder.flags&flagJoined == 0 || len(m.coldOf(holder).joined) < maxJoined
 }
 
-// joinBatch adds the existing task that a unique key returned to the batch of the requested task,
+// join adds the existing task that a unique key returned to the batch of the requested task,
 // so that the batch waits for the work regardless of who enqueued it first. A finished task is left
-// to countFormerHolder. joinBatch returns resp unchanged.
-func (m *Machine) joinBatch(batch ID, resp Item) Item {
+// to countFormerHolder. batchTable.join returns resp unchanged.
+func (t *batchTable) join(m *Machine, batch ID, resp Item) Item {
 	if batch == 0 || resp.Code != Existing || m.level < levelDuplicateJoinsBatch {
 		return resp
 	}
@@ -62,13 +62,13 @@ func (m *Machine) joinBatch(batch ID, resp Item) Item {
 
 	m.touch(slot, rec)
 	cold := m.coldOf(rec)
-	isDropped := func(id ID) bool { return m.batches.byID[id] == nil }
+	isDropped := func(id ID) bool { return t.byID[id] == nil }
 	cold.joined = slices.DeleteFunc(cold.joined, isDropped)
 	cold.joined = append(cold.joined, batch)
 	m.setCold(rec, cold)
 	rec.flags |= flagJoined
 
-	m.countInBatch(m.batches.byID[batch], rec.id, None, rec.state)
+	t.byID[batch].count(m, rec.id, None, rec.state)
 	return resp
 }
 
@@ -115,33 +115,33 @@ func (m *Machine) countBatches() map[ID]Counts {
 	return counted
 }
 
-// countInBatches updates the counts of a task's batches for a transition. It must be called before
+// countTask updates the counts of a task's batches for a transition. It must be called before
 // the record is discarded. For a new task, from is None.
-func (m *Machine) countInBatches(rec *record, from, to State) {
-	own := m.batches.byID[m.batchOf(rec)]
+func (t *batchTable) countTask(m *Machine, rec *record, from, to State) {
+	own := t.byID[m.batchOf(rec)]
 	if own != nil { // a dead letter can outlive its batch
-		m.countInBatch(own, rec.id, from, to)
+		own.count(m, rec.id, from, to)
 	}
 
 	if rec.flags&flagJoined == 0 {
 		return
 	}
 	for _, id := range m.coldOf(rec).joined {
-		if joined := m.batches.byID[id]; joined != nil {
-			m.countInBatch(joined, rec.id, from, to)
+		if joined := t.byID[id]; joined != nil {
+			joined.count(m, rec.id, from, to)
 		}
 	}
 }
 
-// countInBatch counts a member's transition, and updates what depends on the counts: the idle
+// count counts a member's transition, and updates what depends on the counts: the idle
 // timeout, the callbacks and the end of the batch.
-func (m *Machine) countInBatch(batch *batch, member ID, from, to State) {
-	m.touchBatch(batch)
-	wasKept := m.isKeptForRetry(batch)
-	batch.counts.move(from, to)
-	batch.indexMember(member, from, to)
-	if wasKept && !batch.isWhole() {
-		m.giveUpSuccess(batch)
+func (b *batch) count(m *Machine, member ID, from, to State) {
+	b.touch(m)
+	wasKept := b.isKeptForRetry(m)
+	b.counts.move(from, to)
+	b.indexMember(member, from, to)
+	if wasKept && !b.isWhole() {
+		b.giveUpSuccess(m)
 	}
 
 	// countsForQuota is true for waiting and running tasks. A change in its result therefore means
@@ -149,14 +149,14 @@ func (m *Machine) countInBatch(batch *batch, member ID, from, to State) {
 	added := from == None
 	endedOrRevived := countsForQuota(from) != countsForQuota(to)
 	if added || endedOrRevived {
-		batch.active = m.now
+		b.active = m.now
 	}
 
 	if to == DeadLetter {
-		m.makeDue(batch, CallbackDeath)
+		b.makeDue(m, CallbackDeath)
 	}
-	m.updateBatchEnd(batch)
-	m.armBatchIdle(batch)
+	b.updateEnd(m)
+	b.armIdle(m)
 }
 
 // indexFor returns the index for the members that are in a state, or nil.
@@ -186,17 +186,28 @@ func (b *batch) indexMember(member ID, from, to State) {
 }
 
 // indexLoadedMembers builds the indexes of all batches.
-func (m *Machine) indexLoadedMembers() {
-	if len(m.batches.byID) == 0 {
+func (t *batchTable) indexLoadedMembers(m *Machine) {
+	if len(t.byID) == 0 {
 		return
 	}
 	m.index.after(0, func(slot slot) bool {
 		rec := m.tasks.at(slot)
 		for _, id := range m.batchesOf(rec) {
-			if batch := m.batches.byID[id]; batch != nil {
+			if batch := t.byID[id]; batch != nil {
 				batch.indexMember(rec.id, None, rec.state)
 			}
 		}
 		return true
 	})
+}
+
+// acceptsFrom reports whether the given lease is the current lease of a task in the batch. Such a
+// task may add tasks after the batch is closed, unless the batch is cancelled.
+func (b *batch) acceptsFrom(m *Machine, by LeaseRef) bool {
+	slot := m.index.get(by.ID)
+	if slot == 0 || b.cancelled {
+		return false
+	}
+	adder := m.tasks.at(slot)
+	return m.heldUnder(adder, by.Token) && m.isInBatch(adder, b.id)
 }

@@ -29,14 +29,14 @@ func (o BatchOutcome) String() string {
 	return [...]string{"", "cancelled", "failed", "incomplete", "succeeded"}[o]
 }
 
-// outcomeOfBatch returns a batch's outcome.
-func (m *Machine) outcomeOfBatch(b *batch) BatchOutcome {
+// outcome returns a batch's outcome.
+func (b *batch) outcome(m *Machine) BatchOutcome {
 	switch {
 	case b.ended == 0:
 		return BatchUnended
 	case b.cancelled:
 		return BatchCancelled
-	case b.awaitsRetry() || m.failedCallback(b) != callbackKinds:
+	case b.awaitsRetry() || b.failedCallback(m) != callbackKinds:
 		return BatchFailed
 	case !b.isWhole() || b.counts.DeadLetter > 0:
 		return BatchIncomplete
@@ -57,7 +57,7 @@ func (b *batch) awaitsRetry() bool {
 
 // failedCallback returns the first callback that is a dead letter or was finally refused, or
 // callbackKinds. The code Existing is no refusal: the callback's unique mode has asked for it.
-func (m *Machine) failedCallback(b *batch) CallbackKind {
+func (b *batch) failedCallback(m *Machine) CallbackKind {
 	for kind := range b.callbacks {
 		callback := &b.callbacks[kind]
 		refused := callback.state == CallbackDone && callback.code.Err() != nil
@@ -69,8 +69,8 @@ func (m *Machine) failedCallback(b *batch) CallbackKind {
 }
 
 // noteOutcome updates batches.failed. It must follow every change that can affect a batch's outcome.
-func (m *Machine) noteOutcome(b *batch) {
-	if m.outcomeOfBatch(b) == BatchFailed {
+func (b *batch) noteOutcome(m *Machine) {
+	if b.outcome(m) == BatchFailed {
 		insertID(&m.batches.failed, b.id)
 	} else {
 		removeID(&m.batches.failed, b.id)
@@ -78,8 +78,8 @@ func (m *Machine) noteOutcome(b *batch) {
 }
 
 // noteCallbackState is called when a task has become a dead letter or has stopped being one.
-func (m *Machine) noteCallbackState(task ID) {
-	for _, id := range m.batches.byCallback[task] {
-		m.noteOutcome(m.batches.byID[id])
+func (t *batchTable) noteCallbackState(m *Machine, task ID) {
+	for _, id := range t.byCallback[task] {
+		t.byID[id].noteOutcome(m)
 	}
 }

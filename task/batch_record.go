@@ -18,7 +18,30 @@ import "strings"
 //
 // The lists of pending work and the alarms are not stored. Loading derives them from the records.
 
-// append encodes the record of a batch, which readBatch reads.
+// batchRecords is the row of KindBatch in recordKinds.
+var batchRecords = recordKind{
+	load: func(l *Loader, key, value []byte) error {
+		return l.m.batches.load(l.m, ID(storedID(key)), value)
+	},
+	encode: encodeBatch,
+	hashes: func(m *Machine) *hashSum { return &m.batches.hashes },
+	busy: func(m *Machine) bool {
+		return len(m.batches.cancelling)+len(m.batches.due)+len(m.batches.queuesWithSpace) > 0
+	},
+	footprint: func(m *Machine) Footprint { return m.batches.footprint() },
+	rewind: rewindByID(
+		rewindBatches,
+		func(m *Machine) map[ID]*batch { return m.batches.byID },
+		(*batch).rewind,
+	),
+	checks: []func(*checker){
+		(*checker).batches,
+		(*checker).batchEviction,
+		(*checker).resultHolds,
+	},
+}
+
+// append encodes the record of a batch, which batchTable.load reads.
 func (b *batch) append(to []byte) []byte {
 	to = append(to, recordVersion)
 	to = appendBytes(to, b.name)
@@ -40,8 +63,8 @@ func (b *batch) append(to []byte) []byte {
 	return b.appendTags(to)
 }
 
-// readBatch decodes a batch and adds it to the machine. Batches must be read by ascending ID.
-func (m *Machine) readBatch(id ID, value []byte) error {
+// load decodes a batch and adds it to the machine. Batches must be read by ascending ID.
+func (t *batchTable) load(m *Machine, id ID, value []byte) error {
 	r := reader{b: value}
 	version := r.byte()
 	loaded := &batch{
@@ -68,25 +91,25 @@ func (m *Machine) readBatch(id ID, value []byte) error {
 		return errCorrupt
 	}
 
-	known := m.batches.order
+	known := t.order
 	outOfOrder := len(known) > 0 && id <= known[len(known)-1]
 	if outOfOrder || id >= m.nextID {
 		return errCorrupt
 	}
 
-	m.batches.add(loaded)
-	m.batches.hashes.changed(loaded)
-	m.armLoadedBatch(loaded)
+	t.add(loaded)
+	t.hashes.changed(loaded)
+	loaded.armLoaded(m)
 	return nil
 }
 
-// armLoadedBatch sets the alarms that a batch had when it was saved.
-func (m *Machine) armLoadedBatch(batch *batch) {
-	m.armBatchRemoval(batch)
-	m.armBatchIdle(batch)
-	for i := range batch.callbacks {
-		if callback := &batch.callbacks[i]; callback.state == CallbackRefused {
-			m.armCallbackRetry(batch, callback)
+// armLoaded sets the alarms that a batch had when it was saved.
+func (b *batch) armLoaded(m *Machine) {
+	b.armRemoval(m)
+	b.armIdle(m)
+	for i := range b.callbacks {
+		if callback := &b.callbacks[i]; callback.state == CallbackRefused {
+			b.armCallbackRetry(m, callback)
 		}
 	}
 }
@@ -246,4 +269,39 @@ func (b *batch) readLiveCallback(r *reader) {
 func (b *batch) hashNow(m *Machine) uint64 {
 	m.scratch = b.append(m.scratch[:0])
 	return hashOf(uint64(b.id), m.scratch)
+}
+
+// encodeBatch encodes a batch, with its counts and callbacks.
+func encodeBatch(m *Machine, b []byte, k recordKey) []byte {
+	if batch, ok := m.batches.byID[ID(k.id)]; ok {
+		batch.dirty = false
+		return batch.append(b)
+	}
+	return nil
+}
+
+// repairBatches counts the lost tasks of each batch as deleted, which may end the batch.
+func (l *Loader) repairBatches() {
+	m := l.m
+	counted := m.countBatches()
+	for _, id := range sortedKeys(m.batches.byID) {
+		batch := m.batches.byID[id]
+		counts := batch.counts.withLive(counted[id])
+		if counts == batch.counts {
+			continue
+		}
+		l.repair.note("batch %v has lost tasks, which count as deleted", id)
+
+		storedTotal := batch.counts.Total()
+		if total := counts.Total(); total < storedTotal {
+			counts.Deleted += storedTotal - total
+		}
+		batch.counts = counts
+
+		batch.updateEnd(m)
+		batch.armIdle(m)
+		batch.armRemoval(m) // it may have been kept for the lost dead letters
+		m.batches.hashes.changed(batch)
+		l.repair.markChanged(KindBatch, uint64(id))
+	}
 }

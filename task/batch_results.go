@@ -15,7 +15,7 @@ import (
 //  1. When a member enters a history, holdResult gives the batch a resultHold there.
 //  2. Retention keeps a history's oldest block while history.oldestIsHeld.
 //  3. awaitCallback and callbackFinished track the callbacks' tasks.
-//  4. finishBatch releases the holds.
+//  4. batch.finish releases the holds.
 //
 // The holds also tell a reader where to look for the members; see HistoryRange.
 //
@@ -58,23 +58,23 @@ func (h *history) oldestIsHeld() bool {
 
 // holdResult keeps the result of a task that is entering the history, for every batch that counts
 // the task.
-func (m *Machine) holdResult(rec *record, queue *queue) {
+func (t *batchTable) holdResult(m *Machine, rec *record, queue *queue) {
 	if rec.flags&(flagBatch|flagJoined) == 0 || m.level < levelBatchResults {
 		return
 	}
 
-	m.holdHistory(m.batchOf(rec), queue)
+	t.holdHistory(m, m.batchOf(rec), queue)
 	if rec.flags&flagJoined != 0 {
 		for _, id := range m.coldOf(rec).joined {
-			m.holdHistory(id, queue)
+			t.holdHistory(m, id, queue)
 		}
 	}
 }
 
 // holdHistory extends a batch's hold in a queue to the task that is entering the history. The first
 // such task creates the hold.
-func (m *Machine) holdHistory(id ID, queue *queue) {
-	batch := m.batches.byID[id]
+func (t *batchTable) holdHistory(m *Machine, id ID, queue *queue) {
+	batch := t.byID[id]
 	if batch == nil {
 		return
 	}
@@ -88,8 +88,8 @@ func (m *Machine) holdHistory(id ID, queue *queue) {
 	hold := &resultHold{queue: queue.number, sequence: next, before: next + 1}
 	batch.holds = slices.Insert(batch.holds, index, hold)
 	queue.history.holds.add(bySequence{}, hold)
-	m.batches.size += resultHoldSize
-	m.touchBatch(batch)
+	t.size += resultHoldSize
+	batch.touch(m)
 }
 
 // findHold returns the index of the batch's hold in a queue, or where that hold would be inserted.
@@ -100,8 +100,8 @@ func (b *batch) findHold(queue uint32) (index int, found bool) {
 
 // releaseResults releases a batch's holds, so that the results of its members are subject to the
 // normal retention of their queues again. The holds stay in the batch, for its readers.
-func (m *Machine) releaseResults(batch *batch) {
-	for _, hold := range batch.holds {
+func (b *batch) releaseResults(m *Machine) {
+	for _, hold := range b.holds {
 		queue := m.queues[hold.queue]
 		if hold.place == 0 || queue == m.tombstone {
 			continue // already released, or the queue has been deleted
@@ -115,7 +115,7 @@ func (m *Machine) releaseResults(batch *batch) {
 // awaitCallback keeps a batch unfinished while the task of a callback is live. That task may be an
 // existing task that stands in for the callback because of its unique key. It may also be a dead
 // letter, which can be retried.
-func (m *Machine) awaitCallback(batch *batch, callback *callback) {
+func (b *batch) awaitCallback(m *Machine, callback *callback) {
 	if m.level < levelBatchResults {
 		return
 	}
@@ -123,35 +123,35 @@ func (m *Machine) awaitCallback(batch *batch, callback *callback) {
 	accepted := callback.code.Err() == nil
 	if accepted && m.index.get(task) != 0 {
 		callback.live = true
-		m.batches.byCallback[task] = append(m.batches.byCallback[task], batch.id)
+		m.batches.byCallback[task] = append(m.batches.byCallback[task], b.id)
 	}
 }
 
 // callbackFinished is called for a task that is leaving memory. If the task is a callback of any
 // batches, it records that they no longer wait for the task, which may finish them.
-func (m *Machine) callbackFinished(task ID) {
-	waiting, ok := m.batches.byCallback[task]
+func (t *batchTable) callbackFinished(m *Machine, task ID) {
+	waiting, ok := t.byCallback[task]
 	if !ok {
 		return
 	}
-	delete(m.batches.byCallback, task)
+	delete(t.byCallback, task)
 
 	// Every server of the cluster must notify the batches in the same order. A running server lists
 	// them in the order in which their callbacks were enqueued, but a restarted server has loaded
 	// them by ascending ID. Sorting removes that difference.
 	slices.Sort(waiting)
 	for _, id := range slices.Compact(waiting) {
-		batch := m.batches.byID[id]
+		batch := t.byID[id]
 		for i := range batch.callbacks {
 			if batch.callbacks[i].task == task {
 				batch.callbacks[i].live = false
 			}
 		}
 		batch.callbackFinishedAt = m.now
-		m.touchBatch(batch)
-		m.armBatchRemoval(batch)
-		m.noteOutcome(batch)
-		m.finishBatch(batch)
+		batch.touch(m)
+		batch.armRemoval(m)
+		batch.noteOutcome(m)
+		batch.finish(m)
 	}
 }
 
@@ -163,14 +163,27 @@ func (b *batch) isFinished() bool {
 	return endedWithCallbacks && b.counts.DeadLetter == 0
 }
 
-// finishBatch releases a batch's results and makes it evictable, if it has finished.
-func (m *Machine) finishBatch(batch *batch) {
-	if !batch.isFinished() {
+// queueNames returns the queues and patterns of the batch's owner, and the queues of its callbacks.
+func (b *batch) queueNames() (names []string) {
+	if b.owner != nil {
+		names = slices.Clone(b.owner.Queues)
+	}
+	for i := range b.callbacks {
+		if callback := &b.callbacks[i]; len(callback.template) > 0 {
+			names = append(names, callback.newTask().Queue)
+		}
+	}
+	return names
+}
+
+// finish releases a batch's results and makes it evictable, if it has finished.
+func (b *batch) finish(m *Machine) {
+	if !b.isFinished() {
 		return
 	}
-	finishedAt := batch.removalTime() - BatchTTL // removal is due BatchTTL after the finish
-	m.batches.finished.put(&batch.eviction, uint64(batch.id), finishedAt, batch.size())
-	m.releaseResults(batch)
+	finishedAt := b.removalTime() - BatchTTL // removal is due BatchTTL after the finish
+	m.batches.finished.put(&b.eviction, uint64(b.id), finishedAt, b.size())
+	b.releaseResults(m)
 }
 
 // linkBatches rebuilds the indexes that connect loaded batches with histories and callback tasks. A
@@ -179,7 +192,7 @@ func (l *Loader) linkBatches() error {
 	m := l.m
 	for _, id := range m.batches.order {
 		batch := m.batches.byID[id]
-		broken := m.dropBrokenLinks(batch)
+		broken := batch.dropBrokenLinks(m)
 		if broken && l.repair == nil {
 			return fmt.Errorf("batch %v refers to a missing queue or callback task: %w",
 				id, errCorrupt)
@@ -187,44 +200,44 @@ func (l *Loader) linkBatches() error {
 		if broken {
 			l.repair.note("batch %v referred to a lost queue or callback task", id)
 			l.repair.markChanged(KindBatch, uint64(id))
-			m.armBatchRemoval(batch)
+			batch.armRemoval(m)
 		}
-		m.linkLoadedBatch(batch)
-		m.noteOutcome(batch)
+		batch.linkLoaded(m)
+		batch.noteOutcome(m)
 	}
-	m.indexLoadedMembers()
+	m.batches.indexLoadedMembers(m)
 	return nil
 }
 
-// linkLoadedBatch registers a batch with its live callback tasks. It then puts the batch's holds
+// linkLoaded registers a batch with its live callback tasks. It then puts the batch's holds
 // into their histories or, if the batch has finished, makes it evictable.
-func (m *Machine) linkLoadedBatch(batch *batch) {
-	for i := range batch.callbacks {
-		if callback := &batch.callbacks[i]; callback.live {
-			m.awaitCallback(batch, callback)
+func (b *batch) linkLoaded(m *Machine) {
+	for i := range b.callbacks {
+		if callback := &b.callbacks[i]; callback.live {
+			b.awaitCallback(m, callback)
 		}
 	}
-	for _, hold := range batch.holds {
+	for _, hold := range b.holds {
 		queue := m.queues[hold.queue]
 		hold.before = queue.history.next
-		if queue != m.tombstone && !batch.isFinished() {
+		if queue != m.tombstone && !b.isFinished() {
 			queue.history.holds.add(bySequence{}, hold)
 		}
 	}
-	m.finishBatch(batch)
+	b.finish(m)
 }
 
 // dropBrokenLinks removes a loaded batch's references to missing queues and tasks, and reports
 // whether it had any.
-func (m *Machine) dropBrokenLinks(batch *batch) bool {
-	oldSize := batch.size()
+func (b *batch) dropBrokenLinks(m *Machine) bool {
+	oldSize := b.size()
 	lacksQueue := func(hold *resultHold) bool { return int(hold.queue) >= len(m.queues) }
-	batch.holds = slices.DeleteFunc(batch.holds, lacksQueue)
-	m.batches.size += batch.size() - oldSize
-	broken := batch.size() != oldSize
+	b.holds = slices.DeleteFunc(b.holds, lacksQueue)
+	m.batches.size += b.size() - oldSize
+	broken := b.size() != oldSize
 
-	for i := range batch.callbacks {
-		if callback := &batch.callbacks[i]; callback.live && m.index.get(callback.task) == 0 {
+	for i := range b.callbacks {
+		if callback := &b.callbacks[i]; callback.live && m.index.get(callback.task) == 0 {
 			callback.live = false
 			broken = true
 		}

@@ -62,7 +62,7 @@ func (v View) Batch(id ID) (Batch, bool) {
 		Owner:          b.owner.view(),
 		ResultsDropped: v.resultsDropped(b),
 		Schedule:       b.schedule,
-		Outcome:        v.m.outcomeOfBatch(b),
+		Outcome:        b.outcome(v.m),
 	}
 	if copied.Outcome == BatchFailed {
 		copied.Failure = v.failureOfBatch(b)
@@ -147,7 +147,7 @@ func (v View) failureOfBatch(b *batch) BatchFailure {
 		return failure
 	}
 
-	failure.Callback = v.m.failedCallback(b)
+	failure.Callback = b.failedCallback(v.m)
 	callback := &b.callbacks[failure.Callback]
 	failedAt := callback.at
 	if callback.live {

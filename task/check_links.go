@@ -290,29 +290,6 @@ func (c *checker) sticky() {
 	}
 }
 
-// lists checks that the ID lists are sorted, and that the lists of pending work refer to existing
-// records.
-func (c *checker) lists() {
-	m := c.m
-	batchExists := func(id ID) bool { return m.batches.byID[id] != nil }
-	c.list("batches", "batches", m.batches.order, nil) // may include dropped batches
-	c.list("batches", "batches whose callbacks are due", m.batches.due, batchExists)
-	c.list("batches", "batches that are being cancelled", m.batches.cancelling, batchExists)
-
-	workflowExists := func(id ID) bool { return m.workflows.byID[id] != nil }
-	c.list("workflows", "workflows", m.workflows.order, nil) // may include dropped workflows
-	c.list("workflows", "workflows that are being cancelled", m.workflows.cancelling, workflowExists)
-
-	withNextTick := 0
-	for _, schedule := range m.schedules.sorted {
-		withNextTick += b2i(schedule.next != 0)
-	}
-	c.expect("schedules", 0, "the number of schedules that will be due",
-		int64(len(m.schedules.due)), int64(withNextTick))
-
-	c.windows()
-}
-
 // list checks that ids are in ascending order. If exists is not nil, it must accept each ID.
 func (c *checker) list(part, what string, ids []ID, exists func(ID) bool) {
 	for i, id := range ids {

@@ -5,7 +5,7 @@ func (m *Machine) changeQueue(r *record, q *queue) {
 	from := m.queueOf(r)
 	from.live[r.state]--
 	from.countBytes(r, r.state, None)
-	m.recheckWaiters(from)
+	m.batches.recheckWaiters(from)
 	m.touchQueue(from)
 	m.tasks.reshape(r, func(s *shape) { s.queue = q.number })
 	q.live[r.state]++

@@ -62,8 +62,9 @@ func (v View) CanEvict(c *EvictFinished, now Time) bool {
 // GroupBytes estimates the memory of workflow and batch records, without their tasks. EvictFinished
 // can free the memory of the finished records.
 func (v View) GroupBytes() (live, finished int) {
-	finished = v.m.workflows.finished.bytes + v.m.batches.finished.bytes
-	return v.m.workflows.size + v.m.batches.size - finished, finished
+	groups := v.m.workflows.footprint()
+	groups.add(v.m.batches.footprint())
+	return int(groups.Groups), int(groups.Finished)
 }
 
 // Usage describes how much of one cluster-wide limit is in use.

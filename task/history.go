@@ -114,7 +114,7 @@ func (m *Machine) archive(rec *record, to State, worker string, result []byte) {
 	queue.recent = append(queue.recent, finished)
 	m.recent.add(rec.id, recentRef{queue: queue.number, seq: finished.Sequence})
 	m.dirty.bytes += int(size)
-	m.holdResult(rec, queue)
+	m.batches.holdResult(m, rec, queue)
 	m.addToOpenBlock(queue, size)
 
 	m.enforceRetention(queue)

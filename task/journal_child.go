@@ -246,14 +246,3 @@ func (m *Machine) cancelAbandoned(id ID) {
 	}
 	m.toFinished(slot, child, Cancelled, ReasonParentCancelled, nil)
 }
-
-// addsToBatch reports whether the given lease is the current lease of a task in the batch. Such a
-// task may add tasks after the batch is closed, unless the batch is cancelled.
-func (m *Machine) addsToBatch(by LeaseRef, batch *batch) bool {
-	slot := m.index.get(by.ID)
-	if slot == 0 || batch.cancelled {
-		return false
-	}
-	adder := m.tasks.at(slot)
-	return m.heldUnder(adder, by.Token) && m.isInBatch(adder, batch.id)
-}

@@ -228,7 +228,7 @@ func (l *Loader) linkCold(rec *record, cold *cold, stored *storedTask) (changed 
 
 	// Count the task in its workflow. If the workflow is missing or does not include the task, a
 	// repair keeps the task without a workflow.
-	enrolled := m.enroll(rec, cold)
+	enrolled := m.workflows.enroll(rec, cold)
 	if !enrolled {
 		if l.repair == nil {
 			return false, errCorrupt
@@ -350,7 +350,7 @@ func (l *Loader) Machine() (*Machine, error) {
 	m.documents.finishLoading(m)
 	m.resumeLimits()
 	m.loading = false
-	m.resumeWaiters()
+	m.batches.resumeWaiters(m)
 	if err := m.finishLoadingSchedules(); err != nil {
 		return nil, err
 	}
@@ -401,7 +401,7 @@ func (l *Loader) checkReferences() error {
 			return fmt.Errorf("purge of an unknown queue: %w", errCorrupt)
 		}
 	}
-	if !m.checkParents() || !m.checkWorkflows() {
+	if !m.checkParents() || !m.workflows.matchesLoadedTasks() {
 		return fmt.Errorf("parent outcomes or workflow counts do not match the tasks: %w",
 			errCorrupt)
 	}

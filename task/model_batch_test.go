@@ -89,7 +89,7 @@ func (m *model) cancelBatch(id task.ID) task.Result {
 	return task.Result{Items: []task.Item{{ID: id, Other: n}}}
 }
 
-// addsToBatch reports whether a lease is that of a running member, which may add tasks to its closed batch.
+// acceptsFrom reports whether a lease is that of a running member, which may add tasks to its closed batch.
 func (m *model) addsToBatch(by task.LeaseRef, b *modelBatch) bool {
 	t := m.live[by.ID]
 	return !b.Cancelled && slices.Contains(b.members, t) && t.State == task.Running && t.Token == by.Token

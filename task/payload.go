@@ -24,7 +24,7 @@ func (m *Machine) takePayload(rec *record, payload []byte) {
 func (m *Machine) replacePayload(queue *queue, rec *record, payload []byte) {
 	if countsForQuota(rec.state) {
 		queue.bytes += uint64(len(payload)) - uint64(rec.payloadLen)
-		m.recheckWaiters(queue)
+		m.batches.recheckWaiters(queue)
 	}
 
 	if rec.payload != 0 {

@@ -464,10 +464,10 @@ func (m *Machine) meteredItems() iter.Seq[itemKey] {
 	for id := range m.schedules.byID {
 		keys = append(keys, itemKey{KindSchedule, uint64(id)})
 	}
-	for id := range m.workflows.byID {
+	for id := range m.workflows.ids() {
 		keys = append(keys, itemKey{KindWorkflow, uint64(id)})
 	}
-	for id := range m.batches.byID {
+	for id := range m.batches.ids() {
 		keys = append(keys, itemKey{KindBatch, uint64(id)})
 	}
 	return slices.Values(keys)
@@ -498,11 +498,11 @@ func (m *Machine) measureItem(key itemKey) (use QuotaUse, live bool) {
 			use.Schedules = 1
 		}
 	case KindWorkflow:
-		if workflow := m.workflows.byID[id]; workflow != nil && workflow.ended == 0 {
+		if workflow := m.workflows.get(id); workflow != nil && !workflow.isFinished() {
 			size = workflow.size()
 		}
 	case KindBatch:
-		if batch := m.batches.byID[id]; batch != nil && !batch.isFinished() {
+		if batch := m.batches.get(id); batch != nil && !batch.isFinished() {
 			size = batch.size()
 		}
 	}
@@ -530,17 +530,9 @@ func (m *Machine) itemQueues(key itemKey) (names []string) {
 		}
 		return []string{schedule.task(occurrence{}).Queue}
 	case KindWorkflow:
-		return m.workflows.byID[id].queues
+		return m.workflows.get(id).queueNames()
 	case KindBatch:
-		batch := m.batches.byID[id]
-		if batch.owner != nil {
-			names = slices.Clone(batch.owner.Queues)
-		}
-		for i := range batch.callbacks {
-			if callback := &batch.callbacks[i]; len(callback.template) > 0 {
-				names = append(names, callback.newTask().Queue)
-			}
-		}
+		return m.batches.get(id).queueNames()
 	}
 	return names
 }

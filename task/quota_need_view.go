@@ -205,8 +205,8 @@ func (w *needWalk) needOfTask(task *NewTask) QuotaNeed {
 	// A running task that adds a task to its own batch has identified itself by its lease, so the new
 	// task is a follow-up even without a call of Follow.
 	lease := task.follows
-	batch := w.m.batches.byID[task.Batch]
-	if batch != nil && w.m.addsToBatch(task.AddedBy, batch) {
+	batch := w.m.batches.get(task.Batch)
+	if batch != nil && batch.acceptsFrom(w.m, task.AddedBy) {
 		lease = task.AddedBy
 	}
 	if len(w.quotas) == 0 {

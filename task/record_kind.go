@@ -199,7 +199,7 @@ var recordKinds = [kindEnd]recordKind{
 			func(m *Machine) map[uint64]*producer { return m.producers },
 			(*producer).rewind,
 		),
-		checks: []func(*checker){(*checker).producers},
+		checks: []func(*checker){(*checker).producers, (*checker).producerEviction},
 	},
 
 	KindRequest: {
@@ -230,7 +230,7 @@ var recordKinds = [kindEnd]recordKind{
 			listKeys:      (*Machine).endedWindows,
 			correctRecord: (*Machine).rewindWindow,
 		},
-		checks: []func(*checker){(*checker).unique},
+		checks: []func(*checker){(*checker).unique, (*checker).windows},
 	},
 
 	KindTenant: {
@@ -315,48 +315,9 @@ var recordKinds = [kindEnd]recordKind{
 		checks: []func(*checker){(*checker).parents},
 	},
 
-	KindWorkflow: {
-		load: func(l *Loader, key, value []byte) error {
-			return l.m.readWorkflow(ID(storedID(key)), value)
-		},
-		encode: encodeWorkflow,
-		hashes: func(m *Machine) *hashSum { return &m.workflows.hashes },
-		busy:   func(m *Machine) bool { return len(m.workflows.cancelling) > 0 },
-		footprint: func(m *Machine) Footprint {
-			return groupFootprint(m.workflows.size, m.workflows.finished.bytes)
-		},
-		rewind: rewindByID(
-			rewindWorkflows,
-			func(m *Machine) map[ID]*workflow { return m.workflows.byID },
-			(*workflow).rewind,
-		),
-		checks: []func(*checker){(*checker).workflows},
-	},
+	KindWorkflow: workflowRecords,
 
-	KindBatch: {
-		load: func(l *Loader, key, value []byte) error {
-			return l.m.readBatch(ID(storedID(key)), value)
-		},
-		encode: encodeBatch,
-		hashes: func(m *Machine) *hashSum { return &m.batches.hashes },
-		busy: func(m *Machine) bool {
-			return len(m.batches.cancelling)+len(m.batches.due)+len(m.batches.queuesWithSpace) > 0
-		},
-		footprint: func(m *Machine) Footprint {
-			return groupFootprint(m.batches.size, m.batches.finished.bytes)
-		},
-		rewind: rewindByID(
-			rewindBatches,
-			func(m *Machine) map[ID]*batch { return m.batches.byID },
-			(*batch).rewind,
-		),
-		checks: []func(*checker){
-			(*checker).batches,
-			(*checker).lists,
-			(*checker).eviction,
-			(*checker).resultHolds,
-		},
-	},
+	KindBatch: batchRecords,
 
 	KindImport: importRecords,
 

@@ -182,58 +182,6 @@ func (l *Loader) repairBlockedTasks() {
 	})
 }
 
-// repairWorkflows counts the lost tasks of each workflow as deleted, which may end the workflow.
-func (l *Loader) repairWorkflows() {
-	m := l.m
-	for _, id := range sortedKeys(m.workflows.byID) {
-		workflow := m.workflows.byID[id]
-		counts := workflow.counts.withLive(workflow.loaded)
-		if counts == workflow.counts {
-			continue
-		}
-		l.repair.note("workflow %v has lost tasks, which count as deleted", id)
-
-		// The deleted tasks are the members that no other count includes.
-		members := uint64(workflow.members)
-		counts.Deleted = 0
-		counts.Deleted = members - min(members, counts.Total())
-		workflow.counts = counts
-
-		if counts.live() == 0 && workflow.ended == 0 {
-			workflow.ended = m.now
-			m.armWorkflow(workflow)
-		}
-		m.workflows.hashes.changed(workflow)
-		l.repair.markChanged(KindWorkflow, uint64(id))
-	}
-}
-
-// repairBatches counts the lost tasks of each batch as deleted, which may end the batch.
-func (l *Loader) repairBatches() {
-	m := l.m
-	counted := m.countBatches()
-	for _, id := range sortedKeys(m.batches.byID) {
-		batch := m.batches.byID[id]
-		counts := batch.counts.withLive(counted[id])
-		if counts == batch.counts {
-			continue
-		}
-		l.repair.note("batch %v has lost tasks, which count as deleted", id)
-
-		storedTotal := batch.counts.Total()
-		if total := counts.Total(); total < storedTotal {
-			counts.Deleted += storedTotal - total
-		}
-		batch.counts = counts
-
-		m.updateBatchEnd(batch)
-		m.armBatchIdle(batch)
-		m.armBatchRemoval(batch) // it may have been kept for the lost dead letters
-		m.batches.hashes.changed(batch)
-		l.repair.markChanged(KindBatch, uint64(id))
-	}
-}
-
 // repairKeys frees the unique keys that have neither a window nor a task that holds them.
 func (l *Loader) repairKeys() {
 	m := l.m

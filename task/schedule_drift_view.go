@@ -126,8 +126,8 @@ func (v View) formOf(rec *record) taskForm {
 
 // wasAddedToBatch reports whether a handler added a task to a run, so that it never had a template.
 func (v View) wasAddedToBatch(rec *record, run *Run) bool {
-	batch := v.m.batches.byID[run.ID]
-	return batch != nil && (rec.enqueued > batch.created || v.m.batchOf(rec) != batch.id)
+	batch := v.m.batches.get(run.ID)
+	return batch != nil && (rec.enqueued > batch.createdAt() || v.m.batchOf(rec) != run.ID)
 }
 
 // templateFor returns the template that corresponds to a task of a run, or nil. The tasks of a

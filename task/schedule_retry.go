@@ -48,7 +48,7 @@ func (m *Machine) endBackoffs(s *schedule) {
 		// added attempts multiplied by the time since the last one started. The age alone is not
 		// enough, because it includes waiting for a worker and running.
 		if m.now-r.enqueued < longestRetrying || added == 0 || m.now-x.started < longestRetrying/Duration(added) {
-			m.tasks.reshape(r, func(s *shape) { s.maxAttempts = increment(s.maxAttempts, m.level) })
+			m.tasks.reshape(r, func(shape *shape) { shape.maxAttempts = increment(shape.maxAttempts, m.level) })
 		}
 	}
 }

@@ -159,8 +159,8 @@ func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State)
 	}
 
 	created := rec.enqueued
-	if batch := m.batches.byID[id]; batch != nil { // the task may have been added later
-		created = batch.created
+	if batch := m.batches.get(id); batch != nil { // the task may have been added later
+		created = batch.createdAt()
 	}
 
 	hadErrors := rec.flags&flagErrors != 0
@@ -195,18 +195,6 @@ func (m *Machine) inheritedTick(added *NewTask) tickRef {
 		return tickRef{}
 	}
 	return m.coldOf(adder).tick
-}
-
-// hasDroppedTasks reports whether tasks of a workflow or batch were removed instead of being run.
-func (m *Machine) hasDroppedTasks(id ID) bool {
-	switch m.groupOf(id) {
-	case WorkflowGroup:
-		return m.workflows.byID[id].state() == Cancelled
-	case BatchGroup:
-		counts := m.batches.byID[id].counts
-		return counts.Cancelled > 0 || counts.Deleted > 0
-	}
-	return false
 }
 
 // recordRecovery is called when a task of a schedule ends in the state to. If the task belongs to a
@@ -340,13 +328,10 @@ type RunRetry struct {
 // liveRunTasks yields a run's live tasks: at most MaxGraphTasks dead letters, and as many others. A
 // batch that knows its schedule has indexes, which include the tasks that were added later.
 func (m *Machine) liveRunTasks(id ID, group GroupKind) iter.Seq[*record] {
+	if batch := m.batches.get(id); batch != nil && batch.indexesMembers() {
+		return batch.oldestMembers(m)
+	}
 	return func(yield func(*record) bool) {
-		batch := m.batches.byID[id]
-		if batch != nil && batch.schedule != 0 {
-			_ = m.yieldOldest(&batch.deadLetters, yield) && m.yieldOldest(&batch.unfinished, yield)
-			return
-		}
-
 		from, count := m.runIDRange(id, group)
 		for member := from; member < from+ID(count); member++ {
 			if rec := m.liveRunTask(member, id, group); rec != nil && !yield(rec) {
@@ -354,20 +339,6 @@ func (m *Machine) liveRunTasks(id ID, group GroupKind) iter.Seq[*record] {
 			}
 		}
 	}
-}
-
-// yieldOldest yields up to MaxGraphTasks live tasks of an index, and reports whether to continue.
-func (m *Machine) yieldOldest(members *sortedSet[ID, ID], yield func(*record) bool) bool {
-	left := MaxGraphTasks
-	for id := range members.from(0) {
-		if !yield(m.tasks.at(m.index.get(id))) {
-			return false
-		}
-		if left--; left == 0 {
-			break
-		}
-	}
-	return true
 }
 
 // runIDRange returns the first of the consecutive task IDs that liveRunTasks examines for a run, and

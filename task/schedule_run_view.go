@@ -67,8 +67,8 @@ const maxPendingExamples = 8
 // RunTasks examines the live tasks of a run. It reads at most MaxGraphTasks dead letters, and as
 // many other tasks.
 func (v View) RunTasks(id ID, group GroupKind) (out RunTasks) {
-	if batch := v.m.batches.byID[id]; batch != nil {
-		out.Created = batch.created
+	if batch := v.m.batches.get(id); batch != nil {
+		out.Created = batch.createdAt()
 	}
 
 	// A shape is the queue, kind and options that similar tasks share. out.Pending has one task for

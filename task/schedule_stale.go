@@ -28,7 +28,7 @@ func (m *Machine) endStaleRuns() {
 // leaveBatchRun is called when a task of b that has no tick ends. It may have been added before the
 // feature level rose. b may be nil.
 func (m *Machine) leaveBatchRun(b *batch) {
-	if b != nil && b.closed == b.created && b.counts.Unfinished() == 0 { // a schedule closes its batch when it creates it
+	if b != nil && b.mayBeEndedRun() {
 		m.endStaleRuns()
 	}
 }
@@ -39,8 +39,8 @@ func (m *Machine) leaveOtherRuns(r *record) {
 	if r.flags&(flagJoined|flagWorkflow) == 0 || m.level < levelGrownRuns {
 		return
 	}
-	m.leaveBatchRun(m.batches.byID[m.batchOf(r)])
+	m.leaveBatchRun(m.batches.get(m.batchOf(r)))
 	for _, id := range m.coldOf(r).joined {
-		m.leaveBatchRun(m.batches.byID[id])
+		m.leaveBatchRun(m.batches.get(id))
 	}
 }

@@ -138,30 +138,3 @@ func (m *Machine) rewindRequests() bool {
 	}
 	return sequence >= l.end()
 }
-
-func (w *workflow) rewind(m *Machine) {
-	m.timeRewind.events(&w.created, &w.ended)
-	m.touchWorkflow(w)
-	if w.ended != 0 {
-		m.armWorkflow(w)
-	}
-}
-
-func (b *batch) rewind(m *Machine) {
-	m.touchBatch(b)
-	m.budget -= b.size() / rewindBytes
-	times := []*Time{&b.created, &b.closed, &b.ended, &b.active, &b.callbackFinishedAt}
-	for i := range b.callbacks {
-		c := &b.callbacks[i]
-		times = append(times, &c.at, &c.since)
-		c.next = m.timeRewind.deadline(c.next)
-		if c.state == CallbackRefused {
-			m.armCallbackRetry(b, c)
-		}
-	}
-	m.timeRewind.events(times...)
-	b.idleArmed = false
-	m.armBatchIdle(b)
-	m.armBatchRemoval(b)
-	m.finishBatch(b)
-}

@@ -26,11 +26,11 @@ func (m *Machine) awaitsRetryOf(step *cold, parent ID) bool {
 
 // mayHaveDeadSteps returns the workflow of a task, if the task has children and the workflow has
 // dead letters. Otherwise it returns nil.
-func (m *Machine) mayHaveDeadSteps(parent ID) *workflow {
+func (t *workflowTable) mayHaveDeadSteps(m *Machine, parent ID) *workflow {
 	if m.level < levelRetriedSteps || m.parents.byID[parent] == nil {
 		return nil
 	}
-	if w := m.workflows.containing(parent); w != nil && w.counts.DeadLetter > 0 {
+	if w := t.containing(parent); w != nil && w.counts.DeadLetter > 0 {
 		return w
 	}
 	return nil
@@ -38,8 +38,8 @@ func (m *Machine) mayHaveDeadSteps(parent ID) *workflow {
 
 // cancelDeadSteps applies the end of a parent that has left memory to the steps of its workflow
 // that are dead letters for a failed dependency. It returns false if the budget is used up first.
-func (m *Machine) cancelDeadSteps(ended cascade) (complete bool) {
-	w := m.mayHaveDeadSteps(ended.parent)
+func (t *workflowTable) cancelDeadSteps(m *Machine, ended cascade) (complete bool) {
+	w := t.mayHaveDeadSteps(m, ended.parent)
 	if w == nil || m.index.get(ended.parent) != 0 {
 		return true
 	}
@@ -102,8 +102,8 @@ func (w *workflow) noteCompensation(step *cold) {
 
 // isCompensated reports whether a step of the task's workflow has compensated its failure, or is
 // about to.
-func (m *Machine) isCompensated(id ID) bool {
-	w := m.workflows.containing(id)
+func (t *workflowTable) isCompensated(m *Machine, id ID) bool {
+	w := t.containing(id)
 	if w == nil {
 		return false
 	}

@@ -7,7 +7,7 @@ import (
 
 // IsCompensated reports whether a step of the task's workflow has compensated its failure, or is
 // about to.
-func (v View) IsCompensated(id ID) bool { return v.m.isCompensated(id) }
+func (v View) IsCompensated(id ID) bool { return v.m.workflows.isCompensated(v.m, id) }
 
 // Workflow is a copy of a workflow's record.
 type Workflow struct {
