@@ -9,16 +9,6 @@ import (
 // batch's failure (batch_outcome.go) shows in the schedule's health. Only a batch that is a run of
 // the schedule can hold back a tick, and only until the batch ends.
 
-// scheduleOfTick returns the ID of the schedule that has fired a tick, or 0 if the tick was
-// backfilled or its schedule is gone.
-func (m *Machine) scheduleOfTick(tick tickRef) ID {
-	schedule := m.schedules.byName[tick.schedule]
-	if schedule == nil || !tick.isRun() || m.level < levelBatchOutcome {
-		return 0
-	}
-	return schedule.id
-}
-
 // scheduleBehind returns the ID of the schedule that a live task works for, or 0. That is the
 // schedule of its tick, of the batch whose member or callback it is, or of the task that spawned it.
 func (t *batchTable) scheduleBehind(m *Machine, task ID) ID {
@@ -26,7 +16,7 @@ func (t *batchTable) scheduleBehind(m *Machine, task ID) ID {
 		rec := m.tasks.at(slot)
 		cold := m.coldOf(rec)
 		if cold.tick.schedule != "" {
-			return m.scheduleOfTick(cold.tick)
+			return m.schedules.idOfTick(m, cold.tick)
 		}
 		batch := t.byID[cmp.Or(m.batchOf(rec), cold.callbackOf)]
 		if batch != nil && batch.schedule != 0 {
@@ -38,18 +28,6 @@ func (t *batchTable) scheduleBehind(m *Machine, task ID) ID {
 		task = cold.spawner
 	}
 	return 0
-}
-
-// cancelFailedRun records that an operator has given up a batch, if it is a failed run.
-func (m *Machine) cancelFailedRun(batch *batch) {
-	schedule := m.schedules.byID[batch.schedule]
-	if schedule == nil {
-		return
-	}
-	if i, found := schedule.runs.find(batch.id); found && schedule.runs.ended[i].State == DeadLetter {
-		schedule.runs.ended[i].State = Cancelled
-		m.touchSchedule(schedule)
-	}
 }
 
 // batch implements runGroup.

@@ -475,3 +475,38 @@ func (c *checker) summaryIndex() {
 	c.expect("census", 0, "the number of cohorts",
 		int64(index.cohorts.live()), int64(len(index.byKey)))
 }
+
+// counts compares the maintained counts of live tasks with a recount.
+func (c *checker) counts(part string, id ID, kept, counted Counts) {
+	c.expect(part, id, "the number of waiting tasks", int64(kept.Waiting), int64(counted.Waiting))
+	c.expect(part, id, "the number of running tasks", int64(kept.Running), int64(counted.Running))
+	c.expect(part, id, "the number of dead letters",
+		int64(kept.DeadLetter), int64(counted.DeadLetter))
+}
+
+// producerEviction checks the producers' eviction queue against the records.
+func (c *checker) producerEviction() {
+	producers := map[uint64]evictable{}
+	for id, producer := range c.m.producers {
+		producers[id] = evictable{since: producer.lastUsed, size: producer.size()}
+	}
+	c.evictionQueue("producers", &c.m.producersByUse, producers)
+}
+
+// evictionQueue checks that queue has exactly the entries in want, and that its heap is ordered.
+func (c *checker) evictionQueue(part string, queue *evictionQueue, want map[uint64]evictable) {
+	bytes := 0
+	for i, entry := range queue.heap {
+		bytes += entry.size
+		wanted := want[entry.id]
+		outdated := entry.since != wanted.since || entry.size != wanted.size
+		parent := queue.heap[(i-1)/indexedArity] // the root is its own parent
+		misplaced := entry.place != i+1 || (byAge{}).less(entry, parent)
+		if outdated || misplaced {
+			c.report(part, 0, "record %d has a wrong entry in the eviction queue", entry.id)
+		}
+	}
+
+	c.expect(part, 0, "the number of evictable records", int64(len(queue.heap)), int64(len(want)))
+	c.expect(part, 0, "the size of evictable records", int64(queue.bytes), int64(bytes))
+}

@@ -37,16 +37,6 @@ func (v View) JournalFootprint(id ID) int {
 // with a fair key of its own.
 const NewTaskFootprint = 1024
 
-// TickFootprint estimates the memory that one tick of a schedule allocates, including payloads. It
-// returns 0 for an unknown schedule.
-func (v View) TickFootprint(schedule string) uint64 {
-	s := v.m.schedules.byName[schedule]
-	if s == nil {
-		return 0
-	}
-	return uint64(len(s.template) + max(s.groupSize, 1)*NewTaskFootprint)
-}
-
 func (b *queueBytes) of(queue uint32) int {
 	if int(queue) >= len(*b) {
 		return 0

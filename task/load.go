@@ -351,7 +351,7 @@ func (l *Loader) Machine() (*Machine, error) {
 	m.resumeLimits()
 	m.loading = false
 	m.batches.resumeWaiters(m)
-	if err := m.finishLoadingSchedules(); err != nil {
+	if err := m.schedules.finishLoading(m); err != nil {
 		return nil, err
 	}
 	if err := l.checkDeadLetterQueues(); err != nil {

@@ -122,7 +122,7 @@ func (l *Loader) ledger(key, value []byte) error {
 		schedule := ID(binary.BigEndian.Uint64(key))
 		l.repair.ledgers[schedule] = append(l.repair.ledgers[schedule], slices.Clone(key))
 	}
-	return l.m.loadLedger(key, value)
+	return l.m.schedules.loadLedger(key, value)
 }
 
 // parent loads the outcome of an ended task that live tasks depend on.

@@ -461,7 +461,7 @@ func (m *Machine) meteredItems() iter.Seq[itemKey] {
 	for id := range m.sessions.byID {
 		keys = append(keys, itemKey{KindSession, id})
 	}
-	for id := range m.schedules.byID {
+	for id := range m.schedules.ids() {
 		keys = append(keys, itemKey{KindSchedule, uint64(id)})
 	}
 	for id := range m.workflows.ids() {
@@ -490,11 +490,9 @@ func (m *Machine) measureItem(key itemKey) (use QuotaUse, live bool) {
 			use.SessionBytes = uint64(size)
 		}
 	case KindSchedule:
-		if schedule := m.schedules.byID[id]; schedule != nil {
+		if schedule := m.schedules.get(id); schedule != nil {
 			part = partSchedules
-			size = scheduleFootprint + schedule.size()
-			size += len(schedule.ledger.blocks) * ledgerFootprint
-			size += len(schedule.runs.ended) * runFootprint
+			size = schedule.footprint()
 			use.Schedules = 1
 		}
 	case KindWorkflow:
@@ -523,12 +521,7 @@ func (m *Machine) itemQueues(key itemKey) (names []string) {
 			names = append(names, session.queues[i].name)
 		}
 	case KindSchedule:
-		schedule := m.schedules.byID[id]
-		if schedule.groupSize > 0 {
-			view := Schedule{Group: schedule.group()}
-			return view.Queues()
-		}
-		return []string{schedule.task(occurrence{}).Queue}
+		return m.schedules.get(id).queueNames()
 	case KindWorkflow:
 		return m.workflows.get(id).queueNames()
 	case KindBatch:

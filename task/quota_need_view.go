@@ -336,60 +336,6 @@ func (w *needWalk) yieldJournalEntry(id ID, adds QuotaUse) {
 	}
 }
 
-// yieldTick yields the needs of a due tick, unless it is going to create no task anyway.
-func (w *needWalk) yieldTick(tick *ScheduleTick) {
-	schedule := w.m.schedules.byName[tick.Schedule]
-	if schedule == nil || tick.Missed > 0 {
-		return
-	}
-	if len(w.m.View().quotasOfSchedule(schedule)) == 0 {
-		return
-	}
-	policy := &schedule.policy
-	skipsForOverlap := policy.Overlap == OverlapSkip && len(schedule.live) > 0
-	if skipsForOverlap && policy.Misfire != MisfireCatchUp {
-		return
-	}
-
-	// Refusing one of the needs refuses the tick, so the others are then omitted.
-	yield := func(need QuotaNeed) {
-		need.Kind = NeedTick
-		need.tick = tick
-		if !tick.OverQuota {
-			w.yield(need)
-		}
-	}
-
-	// Creating the tasks may create their queues, each of which is a need of its own.
-	for _, name := range w.m.itemQueues(itemKey{KindSchedule, uint64(schedule.id)}) {
-		yield(w.needOfQueue(name))
-	}
-	yield(w.needOfTicks(tick.Schedule, 1))
-}
-
-// needOfTicks returns the need of n ticks of a schedule.
-func (w *needWalk) needOfTicks(name string, n uint64) QuotaNeed {
-	schedule := w.m.schedules.byName[name]
-	if schedule == nil {
-		return QuotaNeed{}
-	}
-
-	tasks := n * uint64(max(schedule.groupSize, 1))
-	adds := QuotaUse{
-		MemoryBytes:  tasks * uint64(taskFootprint+chargeFootprint+len(schedule.name)),
-		PayloadBytes: n * uint64(len(schedule.template)),
-	}
-	return QuotaNeed{Quotas: w.m.View().quotasOfSchedule(schedule), Adds: adds, Tasks: tasks}
-}
-
-// quotasOfSchedule returns the quotas to which a schedule is charged.
-func (v View) quotasOfSchedule(schedule *schedule) []*Quota {
-	if item := v.m.meter.items[itemKey{KindSchedule, uint64(schedule.id)}]; item != nil {
-		return v.m.meter.quotasOfItem(item)
-	}
-	return nil
-}
-
 // yieldChange yields the needs of moving, editing or retrying a live task. For a quota that covers
 // the task's new queue but not its current one, the task counts as a new task. For a quota that
 // covers both, only a larger payload needs space, and only the retry of a dead letter counts toward
@@ -449,31 +395,6 @@ func (w *needWalk) yieldSettings(cmd *SetQueue) {
 	if cmd.Fields&FieldDeadLetterQueue != 0 && dead != "" {
 		w.yield(w.needOfQueue(dead))
 	}
-}
-
-// yieldSchedule yields the needs of creating or updating a schedule. A quota to which the schedule
-// is already charged needs space only for the growth of the definition. Any other quota needs space
-// for the whole schedule.
-func (w *needWalk) yieldSchedule(cmd *PutSchedule) {
-	updated := Schedule{Template: cmd.Template, Group: cmd.Group}
-	quotas := w.m.quotasOfAll(updated.Queues())
-	if len(quotas) == 0 {
-		return
-	}
-	size := len(cmd.appendTemplate(nil)) + len(cmd.Name) + len(cmd.Spec.Expression)
-
-	entered := quotas
-	if existing := w.m.schedules.byName[cmd.Name]; existing != nil {
-		entered = quotasExcept(quotas, w.m.View().quotasOfSchedule(existing))
-		w.yield(QuotaNeed{
-			Quotas: quotasExcept(quotas, entered),
-			Adds:   QuotaUse{MemoryBytes: uint64(max(size-existing.size(), 0))},
-		})
-	}
-	w.yield(QuotaNeed{
-		Quotas: entered,
-		Adds:   QuotaUse{MemoryBytes: uint64(scheduleFootprint + size), Schedules: 1},
-	})
 }
 
 func quotasExcept(list, except []*Quota) []*Quota {

@@ -145,3 +145,11 @@ func (v View) AdmitsWeights(team Team, limit uint64) bool {
 	}
 	return MayTake(held, v.m.weightBytes, int(limit))
 }
+
+// quotasOfRecord returns the quotas to which a record other than a task is charged.
+func (t *meter) quotasOfRecord(key itemKey) []*Quota {
+	if item := t.items[key]; item != nil {
+		return t.quotasOfItem(item)
+	}
+	return nil
+}

@@ -259,46 +259,11 @@ var recordKinds = [kindEnd]recordKind{
 		checks: []func(*checker){(*checker).sticky},
 	},
 
-	// A schedule is stored as three kinds, so that a tick does not rewrite its definition. The row
-	// of KindScheduleState hashes, rewinds and checks the schedule.
-	KindSchedule: {
-		load: func(l *Loader, key, value []byte) error {
-			return l.m.loadSchedule(ID(storedID(key)), value)
-		},
-		encode: encodeSchedule,
-		footprint: func(m *Machine) Footprint {
-			size := len(m.schedules.byID)*scheduleFootprint + m.schedules.bytes
-			return Footprint{Schedules: uint64(size)}
-		},
-	},
+	KindSchedule: scheduleRecords,
 
-	KindScheduleState: {
-		load: func(l *Loader, key, value []byte) error {
-			return l.m.loadScheduleState(ID(storedID(key)), value)
-		},
-		encode: encodeSchedule,
-		hashes: func(m *Machine) *hashSum {
-			return &m.schedules.hashes // includes the definitions
-		},
-		busy: func(m *Machine) bool { return len(m.schedules.wakes) > 0 },
-		footprint: func(m *Machine) Footprint {
-			return Footprint{Schedules: uint64(m.schedules.runCount * runFootprint)}
-		},
-		rewind: rewinder{
-			phase: rewindSchedules,
-			step:  func(m *Machine, c *StepRewindTime) bool { return m.rewindSchedules(c.Ticks) },
-		},
-		checks: []func(*checker){(*checker).schedules},
-	},
+	KindScheduleState: scheduleStateRecords,
 
-	KindScheduleLedger: {
-		keyed:  true,
-		load:   (*Loader).ledger,
-		encode: func(m *Machine, b []byte, k recordKey) []byte { return m.appendLedger(b, k.key) },
-		footprint: func(m *Machine) Footprint {
-			return Footprint{Schedules: uint64(m.schedules.ledgerBlocks * ledgerFootprint)}
-		},
-	},
+	KindScheduleLedger: ledgerRecords,
 
 	KindOperation: operationRecords,
 

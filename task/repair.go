@@ -194,44 +194,6 @@ func (l *Loader) repairKeys() {
 	}
 }
 
-// repairSchedules removes the lost runs from each schedule, and repairs its ledger.
-func (l *Loader) repairSchedules() {
-	m := l.m
-	for _, name := range sortedKeys(m.schedules.byName) {
-		schedule := m.schedules.byName[name]
-		runsBefore := len(schedule.live)
-		schedule.live = slices.DeleteFunc(schedule.live, func(id ID) bool { return !m.isRun(id) })
-		ledgerDropped := l.repairLedger(schedule)
-
-		if ledgerDropped || len(schedule.live) != runsBefore {
-			m.schedules.hashes.changed(schedule)
-			l.repair.markChanged(KindScheduleState, uint64(schedule.id))
-		}
-	}
-}
-
-// repairLedger drops a schedule's ledger, the history of its ticks, if the blocks do not end where
-// the schedule's record says. It reports whether it did.
-func (l *Loader) repairLedger(schedule *schedule) (dropped bool) {
-	ledger := &schedule.ledger
-	end := ledger.next
-	if len(ledger.blocks) > 0 {
-		last := &ledger.blocks[len(ledger.blocks)-1]
-		end = last.first + uint64(last.count)
-	}
-	if ledger.next != 0 && end == ledger.next { // sequences start at 1
-		return false
-	}
-
-	l.repair.note("schedule %s has lost a part of its records: its history is dropped", schedule.name)
-	ledger.next = max(ledger.next, end, 1)
-	ledger.blocks = nil
-	for _, key := range l.repair.ledgers[schedule.id] {
-		l.repair.dropped = append(l.repair.dropped, Record{Kind: KindScheduleLedger, Key: key})
-	}
-	return true
-}
-
 // repairQueues drops the purges of queues that do not exist, and recreates lost dead letter queues.
 func (l *Loader) repairQueues() {
 	m := l.m

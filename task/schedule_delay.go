@@ -8,11 +8,11 @@ package task
 
 // pauseTicks clears a schedule's next tick. It keeps the ticks that a quota has delayed for
 // resumeTicks.
-func (m *Machine) pauseTicks(s *schedule) {
+func (s *schedule) pauseTicks(m *Machine) {
 	delayed := (s.next <= m.now && s.due > s.next+s.spec.Jitter) || len(s.pauseGaps) > 0
 	switch {
 	case s.next == 0 || !delayed || m.level < LevelQuotaDelays:
-		m.resolveDueTick(s, 0, 0)
+		s.resolveDueTick(m, 0, 0)
 	case len(s.pauseGaps) == maxTickRanges:
 		s.pauseGaps[maxTickRanges-1].last = s.next
 	default:
@@ -22,7 +22,7 @@ func (m *Machine) pauseTicks(s *schedule) {
 }
 
 // resumeTicks continues a schedule with its delayed ticks, and then with next.
-func (m *Machine) resumeTicks(s *schedule, next, due Time) {
+func (s *schedule) resumeTicks(m *Machine, next, due Time) {
 	if n := len(s.pauseGaps); n > 0 {
 		next, s.pauseGaps[n-1].last = s.pauseGaps[n-1].last, next
 		due = m.now + 1
@@ -32,7 +32,7 @@ func (m *Machine) resumeTicks(s *schedule, next, due Time) {
 
 // skipGaps moves a schedule's next tick past the pauses that it has reached. It makes the new tick
 // due slightly late, so that the leader treats it as delayed too.
-func (m *Machine) skipGaps(s *schedule) {
+func (s *schedule) skipGaps(m *Machine) {
 	for ; len(s.pauseGaps) > 0 && (s.next == 0 || s.next > s.pauseGaps[0].first); s.pauseGaps = s.pauseGaps[1:] {
 		if end := s.pauseGaps[0].last; end == 0 {
 			m.schedules.setNextTick(s, 0, 0)

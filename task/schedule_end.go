@@ -62,22 +62,22 @@ func (p *scheduleProgress) read(r *reader) {
 }
 
 // countRun counts a tick that created its task toward MaxRuns.
-func (m *Machine) countRun(schedule *schedule, tick occurrence) {
-	progress := &schedule.progress
-	if schedule.policy.MaxRuns == 0 || tick.origin != FromTick || progress.ended != NotEnded {
+func (s *schedule) countRun(m *Machine, tick occurrence) {
+	progress := &s.progress
+	if s.policy.MaxRuns == 0 || tick.origin != FromTick || progress.ended != NotEnded {
 		return
 	}
 
 	progress.runs++
-	if reachedLimit(progress.runs, schedule.policy.MaxRuns) {
-		m.endSchedule(schedule, EndedByRuns)
+	if reachedLimit(progress.runs, s.policy.MaxRuns) {
+		s.end(m, EndedByRuns)
 	}
 }
 
 // countEnd updates the count of consecutive failures when a run of the schedule ends in state to.
-func (m *Machine) countEnd(schedule *schedule, to State) {
-	progress := &schedule.progress
-	if schedule.policy.MaxFailures == 0 || progress.ended != NotEnded {
+func (s *schedule) countEnd(m *Machine, to State) {
+	progress := &s.progress
+	if s.policy.MaxFailures == 0 || progress.ended != NotEnded {
 		return
 	}
 
@@ -86,35 +86,35 @@ func (m *Machine) countEnd(schedule *schedule, to State) {
 		progress.failures = 0
 	case DeadLetter:
 		progress.failures++
-		if reachedLimit(progress.failures, schedule.policy.MaxFailures) {
-			m.endSchedule(schedule, EndedByFailures)
+		if reachedLimit(progress.failures, s.policy.MaxFailures) {
+			s.end(m, EndedByFailures)
 		}
 	}
 }
 
-// endSchedule ends a schedule that has reached a limit. It drops the ticks that have not fired,
+// end ends a schedule that has reached a limit. It drops the ticks that have not fired,
 // except for a queued manual trigger.
-func (m *Machine) endSchedule(schedule *schedule, why ScheduleEnd) {
-	schedule.progress.ended = why
-	schedule.pauseGaps = nil
-	m.schedules.setNextTick(schedule, 0 /* next */, 0 /* due */)
+func (s *schedule) end(m *Machine, why ScheduleEnd) {
+	s.progress.ended = why
+	s.pauseGaps = nil
+	m.schedules.setNextTick(s, 0 /* next */, 0 /* due */)
 
-	if queued := schedule.queued; queued.nominal != 0 && queued.origin == FromTick {
-		schedule.queued = occurrence{}
-		m.skip(schedule, queued, Item{Code: ScheduleEnded})
+	if queued := s.queued; queued.nominal != 0 && queued.origin == FromTick {
+		s.queued = occurrence{}
+		s.skip(m, queued, Item{Code: ScheduleEnded})
 	}
-	m.touchSchedule(schedule)
+	s.touch(m)
 }
 
 // progressAfterEdit returns the progress of a schedule once c has changed its definition.
-func (m *Machine) progressAfterEdit(schedule *schedule, c *PutSchedule) scheduleProgress {
-	was, now := &schedule.spec, &c.Spec
+func (s *schedule) progressAfterEdit(m *Machine, c *PutSchedule) scheduleProgress {
+	was, now := &s.spec, &c.Spec
 	newTimes := was.Expression != now.Expression || was.TimeZone != now.TimeZone || was.Start != now.Start
-	if m.level < levelKeptRuns || (newTimes && schedule.progress.ended == EndedByRuns) {
+	if m.level < levelKeptRuns || (newTimes && s.progress.ended == EndedByRuns) {
 		return scheduleProgress{}
 	}
 
-	progress := scheduleProgress{runs: schedule.progress.runs}
+	progress := scheduleProgress{runs: s.progress.runs}
 	if reachedLimit(progress.runs, c.Policy.MaxRuns) {
 		progress.ended = EndedByRuns
 	}
@@ -122,11 +122,11 @@ func (m *Machine) progressAfterEdit(schedule *schedule, c *PutSchedule) schedule
 }
 
 // progressAfterResume returns the progress of an ended schedule once it is resumed.
-func (m *Machine) progressAfterResume(schedule *schedule) scheduleProgress {
-	if m.level < levelKeptRuns || schedule.progress.ended == EndedByRuns {
+func (s *schedule) progressAfterResume(m *Machine) scheduleProgress {
+	if m.level < levelKeptRuns || s.progress.ended == EndedByRuns {
 		return scheduleProgress{}
 	}
-	return scheduleProgress{runs: schedule.progress.runs}
+	return scheduleProgress{runs: s.progress.runs}
 }
 
 // reachedLimit reports whether n has reached bound, where 0 is unlimited.

@@ -164,7 +164,7 @@ func (k *ledgerBlock) entries() ([]LedgerEntry, error) {
 }
 
 // recordTick appends an entry to the ledger and trims it.
-func (m *Machine) recordTick(s *schedule, e LedgerEntry) {
+func (s *schedule) recordTick(m *Machine, e LedgerEntry) {
 	if e.Outcome != TickSkipped || e.Code == ScheduleOverlap || e.Code == ScheduleFull {
 		e.Group = m.groupOf(e.Task)
 	}
@@ -181,12 +181,12 @@ func (m *Machine) recordTick(s *schedule, e LedgerEntry) {
 	k.count++
 	l.next++
 	m.dirty.ledger(s.id, k.first)
-	m.touchSchedule(s)
-	m.trimLedger(s)
+	s.touch(m)
+	s.trimLedger(m)
 }
 
 // trimLedger drops the oldest blocks while the remaining ones hold at least policy.Ledger entries.
-func (m *Machine) trimLedger(s *schedule) {
+func (s *schedule) trimLedger(m *Machine) {
 	l := &s.ledger
 	for len(l.blocks) > 1 && l.next-l.blocks[1].first >= uint64(s.policy.Ledger) {
 		m.dirty.ledger(s.id, l.blocks[0].first)

@@ -24,8 +24,8 @@ func (p replacement) applies(o occurrence) bool {
 	m := p.m
 	s := p.s
 	keeps := func(id ID) bool { return p.keeps(id, o.origin) }
-	return m.level >= levelTickReplacesOutdated && s.policy.Overlap == OverlapSkip && len(s.live) > 0 && !m.isHeldByPause(s, o) &&
-		!slices.ContainsFunc(s.live, keeps) && m.wouldAccept(s, o)
+	return m.level >= levelTickReplacesOutdated && s.policy.Overlap == OverlapSkip && len(s.live) > 0 && !s.isHeldByPause(m, o) &&
+		!slices.ContainsFunc(s.live, keeps) && s.wouldAccept(m, o)
 }
 
 // keeps reports whether a run must stay.

@@ -23,12 +23,56 @@ import (
 //
 //	version | number of entries | entries
 //
-// The other two kinds are loaded after the definitions, and finishLoadingSchedules then checks that
+// The other two kinds are loaded after the definitions, and finishLoading then checks that
 // they agree. Released encodings never change; tail.go says where new fields go.
 //
 // A tick is one occurrence of a schedule. A run is the task, workflow or batch that a tick creates.
 // The ledger is a schedule's history of recent ticks. Early ticks are those that were handled while
 // the state time was ahead, and must not run again.
+
+// scheduleRecords is the row of KindSchedule in recordKinds. A schedule is stored as three kinds, so
+// that a tick does not rewrite its definition.
+var scheduleRecords = recordKind{
+	load: func(l *Loader, key, value []byte) error {
+		return l.m.schedules.loadDefinition(l.m, ID(storedID(key)), value)
+	},
+	encode: encodeSchedule,
+	footprint: func(m *Machine) Footprint {
+		size := len(m.schedules.byID)*scheduleFootprint + m.schedules.bytes
+		return Footprint{Schedules: uint64(size)}
+	},
+}
+
+// scheduleStateRecords is the row of KindScheduleState in recordKinds. It hashes, rewinds and checks
+// the whole schedule.
+var scheduleStateRecords = recordKind{
+	load: func(l *Loader, key, value []byte) error {
+		return l.m.schedules.loadState(ID(storedID(key)), value)
+	},
+	encode: encodeSchedule,
+	hashes: func(m *Machine) *hashSum {
+		return &m.schedules.hashes // includes the definitions
+	},
+	busy: func(m *Machine) bool { return len(m.schedules.wakes) > 0 },
+	footprint: func(m *Machine) Footprint {
+		return Footprint{Schedules: uint64(m.schedules.runCount * runFootprint)}
+	},
+	rewind: rewinder{
+		phase: rewindSchedules,
+		step:  func(m *Machine, c *StepRewindTime) bool { return m.schedules.rewind(m, c.Ticks) },
+	},
+	checks: []func(*checker){(*checker).schedules},
+}
+
+// ledgerRecords is the row of KindScheduleLedger in recordKinds.
+var ledgerRecords = recordKind{
+	keyed:  true,
+	load:   (*Loader).ledger,
+	encode: func(m *Machine, b []byte, k recordKey) []byte { return m.schedules.appendLedger(b, k.key) },
+	footprint: func(m *Machine) Footprint {
+		return Footprint{Schedules: uint64(m.schedules.ledgerBlocks * ledgerFootprint)}
+	},
+}
 
 // appendDefinition encodes the fields that PutSchedule sets.
 func (s *schedule) appendDefinition(b []byte) []byte {
@@ -77,7 +121,7 @@ func (s *schedule) readTag(tag byte, r *reader) {
 	}
 }
 
-// appendState encodes the schedule's state, which loadScheduleState reads.
+// appendState encodes the schedule's state, which loadState reads.
 func (s *schedule) appendState(b []byte) []byte {
 	if tail := s.appendTags(nil); len(tail) > 0 {
 		b = append(b, taggedScheduleState)
@@ -187,24 +231,24 @@ func (d *dirtySet) ledger(id ID, first uint64) {
 	d.markKey(KindScheduleLedger, ledgerKey(id, first))
 }
 
-// appendSchedule encodes a schedule's definition or state, depending on kind. It returns nil if the
+// appendRecord encodes a schedule's definition or state, depending on kind. It returns nil if the
 // schedule was deleted.
-func (m *Machine) appendSchedule(b []byte, kind Kind, id ID) []byte {
-	schedule, ok := m.schedules.byID[id]
+func (t *scheduleTable) appendRecord(b []byte, kind Kind, id ID) []byte {
+	schedule, ok := t.byID[id]
 	if !ok {
 		return nil
 	}
 	if kind == KindSchedule {
 		return schedule.appendDefinition(b)
 	}
-	schedule.dirty = false // so that touchSchedule marks the next change
+	schedule.dirty = false // so that schedule.touch marks the next change
 	return schedule.appendState(b)
 }
 
 // appendLedger encodes the ledger block with the given key. It returns nil if there is none.
-func (m *Machine) appendLedger(b []byte, key uniqueKey) []byte {
+func (t *scheduleTable) appendLedger(b []byte, key uniqueKey) []byte {
 	id, firstSequence := splitLedgerKey(key)
-	schedule, ok := m.schedules.byID[id]
+	schedule, ok := t.byID[id]
 	if !ok {
 		return nil
 	}
@@ -236,8 +280,8 @@ func (s *schedule) hashNow(m *Machine) uint64 {
 	return sum
 }
 
-// loadSchedule reads a schedule's definition from the state file, and adds the schedule.
-func (m *Machine) loadSchedule(id ID, value []byte) error {
+// loadDefinition reads a schedule's definition from the state file, and adds the schedule.
+func (t *scheduleTable) loadDefinition(m *Machine, id ID, value []byte) error {
 	r := reader{b: value}
 	if version := r.byte(); version != recordVersion {
 		return errCorrupt
@@ -270,20 +314,20 @@ func (m *Machine) loadSchedule(id ID, value []byte) error {
 		return err
 	}
 
-	_, nameTaken := m.schedules.byName[loaded.name]
+	_, nameTaken := t.byName[loaded.name]
 	if nameTaken || loaded.name == "" || id >= m.nextID {
 		return errCorrupt
 	}
-	m.schedules.byName[loaded.name] = loaded
-	m.schedules.byID[id] = loaded
-	m.schedules.bytes += loaded.size()
+	t.byName[loaded.name] = loaded
+	t.byID[id] = loaded
+	t.bytes += loaded.size()
 	return nil
 }
 
-// loadScheduleState reads a schedule's state from the state file. Its definition must be loaded
+// loadState reads a schedule's state from the state file. Its definition must be loaded
 // already.
-func (m *Machine) loadScheduleState(id ID, value []byte) error {
-	schedule, ok := m.schedules.byID[id]
+func (t *scheduleTable) loadState(id ID, value []byte) error {
+	schedule, ok := t.byID[id]
 	if !ok {
 		return errCorrupt
 	}
@@ -318,8 +362,8 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	}
 
 	schedule.runs = runs
-	m.schedules.runCount += len(runs.ended)
-	m.schedules.setNextTick(schedule, next, due)
+	t.runCount += len(runs.ended)
+	t.setNextTick(schedule, next, due)
 	return nil
 }
 
@@ -344,12 +388,12 @@ func (s *schedule) readVersionAndTail(r *reader) error {
 
 // loadLedger reads a ledger block from the state file. Its schedule and the ledger's earlier blocks
 // must be loaded already.
-func (m *Machine) loadLedger(key, value []byte) error {
+func (t *scheduleTable) loadLedger(key, value []byte) error {
 	if len(key) != len(uniqueKey{}) {
 		return errCorrupt
 	}
 	id, firstSequence := splitLedgerKey(uniqueKey(key))
-	schedule, ok := m.schedules.byID[id]
+	schedule, ok := t.byID[id]
 	if !ok {
 		return errCorrupt
 	}
@@ -371,15 +415,14 @@ func (m *Machine) loadLedger(key, value []byte) error {
 		return errCorrupt
 	}
 	schedule.ledger.blocks = append(earlier, block)
-	m.schedules.ledgerBlocks++
+	t.ledgerBlocks++
 	return nil
 }
 
-// finishLoadingSchedules validates the loaded schedules and rebuilds their indexes.
-func (m *Machine) finishLoadingSchedules() error {
-	table := &m.schedules
-	for _, name := range sortedKeys(table.byName) {
-		schedule := table.byName[name]
+// finishLoading validates the loaded schedules and rebuilds their indexes.
+func (t *scheduleTable) finishLoading(m *Machine) error {
+	for _, name := range sortedKeys(t.byName) {
+		schedule := t.byName[name]
 		if !schedule.ledger.agreesWithState() {
 			return fmt.Errorf("schedule %q: its records are inconsistent: %w", name, errCorrupt)
 		}
@@ -389,10 +432,10 @@ func (m *Machine) finishLoadingSchedules() error {
 			}
 		}
 
-		table.sorted = append(table.sorted, schedule)
-		table.hashes.changed(schedule)
-		if m.canFireQueuedTick(schedule) {
-			table.wake(schedule.id)
+		t.sorted = append(t.sorted, schedule)
+		t.hashes.changed(schedule)
+		if schedule.canFireQueuedTick(m) {
+			t.wake(schedule.id)
 		}
 	}
 	return nil
@@ -409,4 +452,48 @@ func (l *ledger) agreesWithState() bool {
 	}
 	last := &l.blocks[len(l.blocks)-1]
 	return last.first+uint64(last.count) == l.next
+}
+
+// encodeSchedule encodes a schedule's definition or its progress, depending on k.kind. They are
+// separate records, so that a tick does not rewrite the definition.
+func encodeSchedule(m *Machine, b []byte, k recordKey) []byte {
+	return m.schedules.appendRecord(b, k.kind, ID(k.id))
+}
+
+// repairSchedules removes the lost runs from each schedule, and repairs its ledger.
+func (l *Loader) repairSchedules() {
+	m := l.m
+	for _, name := range sortedKeys(m.schedules.byName) {
+		schedule := m.schedules.byName[name]
+		runsBefore := len(schedule.live)
+		schedule.live = slices.DeleteFunc(schedule.live, func(id ID) bool { return !m.isRun(id) })
+		ledgerDropped := l.repairLedger(schedule)
+
+		if ledgerDropped || len(schedule.live) != runsBefore {
+			m.schedules.hashes.changed(schedule)
+			l.repair.markChanged(KindScheduleState, uint64(schedule.id))
+		}
+	}
+}
+
+// repairLedger drops a schedule's ledger, the history of its ticks, if the blocks do not end where
+// the schedule's record says. It reports whether it did.
+func (l *Loader) repairLedger(schedule *schedule) (dropped bool) {
+	ledger := &schedule.ledger
+	end := ledger.next
+	if len(ledger.blocks) > 0 {
+		last := &ledger.blocks[len(ledger.blocks)-1]
+		end = last.first + uint64(last.count)
+	}
+	if ledger.next != 0 && end == ledger.next { // sequences start at 1
+		return false
+	}
+
+	l.repair.note("schedule %s has lost a part of its records: its history is dropped", schedule.name)
+	ledger.next = max(ledger.next, end, 1)
+	ledger.blocks = nil
+	for _, key := range l.repair.ledgers[schedule.id] {
+		l.repair.dropped = append(l.repair.dropped, Record{Kind: KindScheduleLedger, Key: key})
+	}
+	return true
 }

@@ -25,7 +25,7 @@ func (m *Machine) noteBackoff(r *record, minDelay Duration) {
 }
 
 // endBackoffs makes the runs pending that hold back a tick only because of the built-in retry policy.
-func (m *Machine) endBackoffs(s *schedule) {
+func (s *schedule) endBackoffs(m *Machine) {
 	if s.policy.Overlap != OverlapSkip && s.policy.Overlap != OverlapQueueOne {
 		return
 	}

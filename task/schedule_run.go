@@ -147,7 +147,7 @@ func (m *Machine) continuesOutage(rec *record) bool {
 
 // recordRun records that the run id has ended in the given state. rec is the last of the run's
 // tasks to end, and supplies the tick and the details of the outcome.
-func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State) {
+func (s *schedule) recordRun(m *Machine, id ID, rec *record, state State) {
 	if m.level < LevelScheduleHealth {
 		return
 	}
@@ -174,8 +174,8 @@ func (m *Machine) recordRun(schedule *schedule, id ID, rec *record, state State)
 		Retried:    state == Completed && hadErrors,
 		Superseded: state == Cancelled && m.tasks.extra(rec).reason == ReasonSuperseded,
 	}
-	m.schedules.runCount += schedule.runs.put(m.level, run)
-	m.touchSchedule(schedule)
+	m.schedules.runCount += s.runs.put(m.level, run)
+	s.touch(m)
 }
 
 // inheritedTick returns the tick that a new task inherits from its adder, which is the running task
@@ -200,12 +200,12 @@ func (m *Machine) inheritedTick(added *NewTask) tickRef {
 // recordRecovery is called when a task of a schedule ends in the state to. If the task belongs to a
 // run that is recorded as failed, and the whole run has thereby succeeded, it changes the record to
 // a success. This happens when the run's dead letters are retried.
-func (m *Machine) recordRecovery(schedule *schedule, rec *record, to State) {
+func (s *schedule) recordRecovery(m *Machine, rec *record, to State) {
 	// The run is the task's workflow, or else the task itself or its batch.
 	workflowID, _ := m.membership(rec)
-	i, found := schedule.runs.find(cmp.Or(workflowID, rec.id))
+	i, found := s.runs.find(cmp.Or(workflowID, rec.id))
 	if !found && workflowID == 0 {
-		i, found = schedule.runs.find(m.batchOf(rec))
+		i, found = s.runs.find(m.batchOf(rec))
 	}
 	if !found {
 		return
@@ -213,7 +213,7 @@ func (m *Machine) recordRecovery(schedule *schedule, rec *record, to State) {
 
 	// A dead letter can outlive its batch. The run's ID then no longer refers to a group of the
 	// recorded kind, and there are no counts to show that the whole run has succeeded.
-	run := schedule.runs.ended[i]
+	run := s.runs.ended[i]
 	if run.State != DeadLetter || run.Group != m.groupOf(run.ID) {
 		return
 	}
@@ -233,8 +233,8 @@ func (m *Machine) recordRecovery(schedule *schedule, rec *record, to State) {
 	run.State = Completed
 	run.Ended = m.now
 	run.Retried = true
-	schedule.runs.put(m.level, run)
-	m.touchSchedule(schedule)
+	s.runs.put(m.level, run)
+	s.touch(m)
 }
 
 func (l *runLog) append(b []byte) []byte {
@@ -304,11 +304,11 @@ func (run *Run) read(r *reader) {
 
 // appendOpenRuns appends the oldest and the newest KeptRuns of a schedule's unfinished runs, unless
 // it is paused. Only the ID and Group of each run are set.
-func (m *Machine) appendOpenRuns(runs []Run, schedule *schedule) []Run {
-	for i, id := range schedule.live {
+func (s *schedule) appendOpenRuns(m *Machine, runs []Run) []Run {
+	for i, id := range s.live {
 		isOldest := i == 0
-		isRecent := i >= len(schedule.live)-KeptRuns
-		if !schedule.paused && (isOldest || isRecent) {
+		isRecent := i >= len(s.live)-KeptRuns
+		if !s.paused && (isOldest || isRecent) {
 			runs = append(runs, Run{ID: id, Group: m.groupOf(id)})
 		}
 	}
@@ -397,4 +397,26 @@ func (m *Machine) describeRetry(rec *record) RunRetry {
 		}
 	}
 	return out
+}
+
+// idOfTick returns the ID of the schedule that has fired a tick, or 0 if the tick was
+// backfilled or its schedule is gone.
+func (t *scheduleTable) idOfTick(m *Machine, tick tickRef) ID {
+	schedule := t.byName[tick.schedule]
+	if schedule == nil || !tick.isRun() || m.level < levelBatchOutcome {
+		return 0
+	}
+	return schedule.id
+}
+
+// cancelFailedRun records that an operator has given up a batch, if it is a failed run.
+func (t *scheduleTable) cancelFailedRun(m *Machine, scheduleID, batch ID) {
+	schedule := t.byID[scheduleID]
+	if schedule == nil {
+		return
+	}
+	if i, found := schedule.runs.find(batch); found && schedule.runs.ended[i].State == DeadLetter {
+		schedule.runs.ended[i].State = Cancelled
+		schedule.touch(m)
+	}
 }

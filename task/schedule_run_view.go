@@ -20,7 +20,7 @@ func (v View) ScheduleRuns(name string) (ended []Run, success Run) {
 // oldest one and the newest KeptRuns. Only the ID and Group of each run are set.
 func (v View) OpenRuns() (runs []Run) {
 	for _, schedule := range v.m.schedules.sorted {
-		runs = v.m.appendOpenRuns(runs, schedule)
+		runs = schedule.appendOpenRuns(v.m, runs)
 	}
 	return runs
 }

@@ -14,12 +14,12 @@ func (m *Machine) mayTrack(id ID) bool {
 }
 
 // endStaleRuns ends the runs whose batches have ended.
-func (m *Machine) endStaleRuns() {
-	for _, s := range m.schedules.sorted {
+func (t *scheduleTable) endStaleRuns(m *Machine) {
+	for _, s := range t.sorted {
 		for i, id := range slices.Backward(s.live) {
 			if !m.isRun(id) {
 				as, _ := m.endOf(id, None)
-				m.endRun(s, i, as)
+				s.endRun(m, i, as)
 			}
 		}
 	}
@@ -27,20 +27,20 @@ func (m *Machine) endStaleRuns() {
 
 // leaveBatchRun is called when a task of b that has no tick ends. It may have been added before the
 // feature level rose. b may be nil.
-func (m *Machine) leaveBatchRun(b *batch) {
+func (t *scheduleTable) leaveBatchRun(m *Machine, b *batch) {
 	if b != nil && b.mayBeEndedRun() {
-		m.endStaleRuns()
+		t.endStaleRuns(m)
 	}
 }
 
-// leaveOtherRuns is leaveBatchRun for the batches that leaveSchedule overlooks: those that a task
+// leaveOtherRuns is leaveBatchRun for the batches that taskEnded overlooks: those that a task
 // has joined by its unique key, and the batch of a workflow's task.
-func (m *Machine) leaveOtherRuns(r *record) {
+func (t *scheduleTable) leaveOtherRuns(m *Machine, r *record) {
 	if r.flags&(flagJoined|flagWorkflow) == 0 || m.level < levelGrownRuns {
 		return
 	}
-	m.leaveBatchRun(m.batches.get(m.batchOf(r)))
+	t.leaveBatchRun(m, m.batches.get(m.batchOf(r)))
 	for _, id := range m.coldOf(r).joined {
-		m.leaveBatchRun(m.batches.get(id))
+		t.leaveBatchRun(m, m.batches.get(id))
 	}
 }

@@ -259,7 +259,7 @@ func (v View) ProgressAfter(c *PutSchedule) (runs uint32, ended ScheduleEnd) {
 	unpaused := *c // a pause is no edit
 	unpaused.Paused = false
 	if !v.HasSchedule(&unpaused) {
-		progress = v.m.progressAfterEdit(schedule, c)
+		progress = schedule.progressAfterEdit(v.m, c)
 	}
 	return progress.runs, progress.ended
 }
@@ -294,4 +294,49 @@ func (t *scheduleTable) usage() []Usage {
 		refusingLimit("schedules", len(t.byName), MaxSchedules),
 		refusingLimit("schedule_bytes", t.bytes, MaxScheduleBytes),
 	}
+}
+
+// Queues returns the distinct queues of the schedule's tasks and callbacks.
+func (s *Schedule) Queues() []string {
+	return s.queuesBy(func(t *NewTask) string { return t.Queue })
+}
+
+// queuesBy returns the distinct results of queueOf for the schedule's tasks and callbacks.
+func (s *Schedule) queuesBy(queueOf func(*NewTask) string) []string {
+	if s.Group == nil {
+		return []string{queueOf(&s.Template)}
+	}
+	return s.Group.queuesBy(queueOf)
+}
+
+// TickFootprint estimates the memory that one tick of a schedule allocates, including payloads. It
+// returns 0 for an unknown schedule.
+func (v View) TickFootprint(schedule string) uint64 {
+	s := v.m.schedules.byName[schedule]
+	if s == nil {
+		return 0
+	}
+	return uint64(len(s.template) + max(s.groupSize, 1)*NewTaskFootprint)
+}
+
+// TimeRewind returns the target of the rewind in progress, and up to limit schedules for which the
+// next step needs a FirstTick.
+func (v View) TimeRewind(limit int) (to Time, schedules []DueSchedule) {
+	rewind := &v.m.timeRewind
+	if rewind.phase != rewindSchedules {
+		return rewind.to, nil
+	}
+
+	// In this phase, the cursor is the number of schedules that have been corrected.
+	done := min(keyNumber(rewind.cursor), uint64(len(v.m.schedules.sorted)))
+	rest := v.m.schedules.sorted[done:]
+	for _, schedule := range rest[:min(limit, len(rest))] {
+		schedules = append(schedules, DueSchedule{
+			Name:    schedule.name,
+			Spec:    schedule.spec,
+			Nominal: schedule.next,
+			Due:     schedule.due,
+		})
+	}
+	return rewind.to, schedules
 }

@@ -3,28 +3,6 @@ package task
 // RewindingTime reports whether a rewind is in progress.
 func (v View) RewindingTime() bool { return v.m.isRewinding() }
 
-// TimeRewind returns the target of the rewind in progress, and up to limit schedules for which the
-// next step needs a FirstTick.
-func (v View) TimeRewind(limit int) (to Time, schedules []DueSchedule) {
-	rewind := &v.m.timeRewind
-	if rewind.phase != rewindSchedules {
-		return rewind.to, nil
-	}
-
-	// In this phase, the cursor is the number of schedules that have been corrected.
-	done := min(keyNumber(rewind.cursor), uint64(len(v.m.schedules.sorted)))
-	rest := v.m.schedules.sorted[done:]
-	for _, schedule := range rest[:min(limit, len(rest))] {
-		schedules = append(schedules, DueSchedule{
-			Name:    schedule.name,
-			Spec:    schedule.spec,
-			Nominal: schedule.next,
-			Due:     schedule.due,
-		})
-	}
-	return rewind.to, schedules
-}
-
 // HistoryNeedsCorrection reports whether a queue's history has records whose times CorrectFinished
 // changes.
 func (v View) HistoryNeedsCorrection(queue uint32) bool {

@@ -57,12 +57,12 @@ func (ranges *tickRanges) read(r *reader) {
 	}
 }
 
-// rewindSchedules corrects schedules in the order of their names, and reports whether it has
+// rewind corrects schedules in the order of their names, and reports whether it has
 // corrected the last one. ticks has the first tick after the rewind's target for each of the next
 // schedules, and the work stops where that list ends. The cursor is the number of corrected
 // schedules.
-func (m *Machine) rewindSchedules(ticks []FirstTick) bool {
-	schedules := m.schedules.sorted
+func (t *scheduleTable) rewind(m *Machine, ticks []FirstTick) bool {
+	schedules := t.sorted
 	total := uint64(len(schedules))
 	done := keyNumber(m.timeRewind.cursor)
 	for _, tick := range ticks {
@@ -72,7 +72,7 @@ func (m *Machine) rewindSchedules(ticks []FirstTick) bool {
 		if tick.Schedule != schedules[done].name || !isNominalTime(tick.Next) {
 			break
 		}
-		m.rewindSchedule(schedules[done], tick)
+		schedules[done].rewind(m, tick)
 		done++
 	}
 
@@ -80,47 +80,47 @@ func (m *Machine) rewindSchedules(ticks []FirstTick) bool {
 	return done >= total
 }
 
-// rewindSchedule corrects one schedule, given its first tick after the rewind's target.
-func (m *Machine) rewindSchedule(schedule *schedule, tick FirstTick) {
+// rewind corrects one schedule, given its first tick after the rewind's target.
+func (s *schedule) rewind(m *Machine, tick FirstTick) {
 	rewind := &m.timeRewind
-	m.budget -= 1 + len(schedule.ledger.blocks) + schedule.size()/rewindBytes
-	m.noteEarlyTicks(schedule)
+	m.budget -= 1 + len(s.ledger.blocks) + s.size()/rewindBytes
+	s.noteEarlyTicks(m)
 
 	// A next tick that is already due stays, unless a pause reached beyond the target.
-	pausedAhead := slices.ContainsFunc(schedule.pauseGaps, func(gap tickRange) bool {
+	pausedAhead := slices.ContainsFunc(s.pauseGaps, func(gap tickRange) bool {
 		return max(gap.first, gap.last) > rewind.to
 	})
 	if pausedAhead {
-		schedule.pauseGaps = nil
+		s.pauseGaps = nil
 	}
-	active := !schedule.paused && schedule.progress.ended == NotEnded
-	nextIsDue := schedule.next != 0 && schedule.next <= rewind.to
+	active := !s.paused && s.progress.ended == NotEnded
+	nextIsDue := s.next != 0 && s.next <= rewind.to
 	if active && (!nextIsDue || pausedAhead) {
-		m.schedules.setNextTick(schedule, tick.Next, tick.Due)
+		m.schedules.setNextTick(s, tick.Next, tick.Due)
 	}
 
-	schedule.queued.due = rewind.past(schedule.queued.due)
-	schedule.notes.rewind(rewind)
-	runs := &schedule.runs
+	s.queued.due = rewind.past(s.queued.due)
+	s.notes.rewind(rewind)
+	runs := &s.runs
 	rewind.events(&runs.lastSuccess.Created, &runs.lastSuccess.Ended)
 	for i := range runs.ended {
 		rewind.events(&runs.ended[i].Created, &runs.ended[i].Ended)
 	}
-	m.touchSchedule(schedule)
+	s.touch(m)
 
-	if schedule.updated > rewind.to {
-		rewind.events(&schedule.created, &schedule.updated)
-		m.touchDefinition(schedule)
+	if s.updated > rewind.to {
+		rewind.events(&s.created, &s.updated)
+		s.touchDefinition(m)
 	}
 }
 
 // noteEarlyTicks adds the ticks after the rewind's target that the ledger shows as handled. Missed
 // ticks did not run, and separate the ranges. If the ledger no longer reaches back to the jump, the
 // first range starts at timeRewind.wrongSince.
-func (m *Machine) noteEarlyTicks(schedule *schedule) {
+func (s *schedule) noteEarlyTicks(m *Machine) {
 	rewind := &m.timeRewind
-	blocks := schedule.ledger.blocks
-	early := slices.DeleteFunc(schedule.earlyTicks, func(r tickRange) bool {
+	blocks := s.ledger.blocks
+	early := slices.DeleteFunc(s.earlyTicks, func(r tickRange) bool {
 		return r.last <= rewind.to
 	})
 
@@ -143,7 +143,7 @@ func (m *Machine) noteEarlyTicks(schedule *schedule) {
 				early[last].last = max(early[last].last, nominal)
 			case afterGap:
 				wrongSecond := rewind.wrongSince - rewind.wrongSince%second
-				start := max(wrongSecond, schedule.created)
+				start := max(wrongSecond, s.created)
 				early = append(early, tickRange{first: min(nominal, start), last: nominal})
 				inRange = true
 			default:
@@ -153,7 +153,7 @@ func (m *Machine) noteEarlyTicks(schedule *schedule) {
 			afterGap = false
 		}
 	}
-	schedule.earlyTicks = early.normalize()
+	s.earlyTicks = early.normalize()
 }
 
 // normalize sorts the ranges in place, removes duplicates, and merges the last ones until at most
