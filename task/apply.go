@@ -69,7 +69,7 @@ func (m *Machine) beginLogEntry(term uint64, header Header, wantResults bool) {
 
 	// A limit on the detail of stored errors lasts only for the entry that sets it.
 	m.detail = DetailFull
-	clear(m.quotas.detail)
+	m.quotas.forgetDetails()
 
 	for i := range recordKinds {
 		if expire := recordKinds[i].expire; expire != nil {
@@ -123,7 +123,7 @@ func (m *Machine) endLogEntry() {
 	m.endTimeRewind()    // if this entry had the rewind's last step
 	m.endAnnouncements() // report the queues whose tasks can start
 	m.hashAhead()        // bound the work that is left for Hash
-	m.settleMeter()      // charge the changed records to their quotas
+	m.meter.settle(m)    // charge the changed records to their quotas
 }
 
 // execute applies one command, with a full budget of transitions and bytes. Apply blocks all other

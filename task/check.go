@@ -10,8 +10,8 @@ import (
 //
 // A check is a method of checker, and the row of each kind of record in recordKinds lists the checks
 // for that kind. This file checks the tasks, the queues and the smaller tables. check_ready.go
-// checks the order of dispatch, check_links.go the references between records, check_groups.go the
-// records that stand for many tasks, and check_quotas.go the use of quotas.
+// checks the order of dispatch, check_links.go the references between records, and check_hash.go the
+// cached hashes. A subject with its own type has its checks in a file such as batch_check.go.
 
 // Problem is a violated invariant that Check found.
 type Problem struct {

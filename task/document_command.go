@@ -67,7 +67,7 @@ func (c *PutDocument) apply(m *Machine) Result {
 	m.documents.bytes += growth
 	m.documents.hashes.changed(stored)
 	m.dirty.bytes += stored.size()
-	m.documentChanged(c.Space, c.Name)
+	m.quotas.documentChanged(m, c.Space, c.Name)
 	return Result{Items: []Item{{Other: stored.Revision}}}
 }
 
@@ -95,7 +95,7 @@ func (c *DeleteDocument) apply(m *Machine) Result {
 	m.documents.bytes -= stored.size()
 	m.documents.hashes.drop(stored)
 	m.documents.touch(m, key, c.Space)
-	m.documentChanged(c.Space, c.Name)
+	m.quotas.documentChanged(m, c.Space, c.Name)
 	return Result{Items: []Item{{Code: OK}}}
 }
 

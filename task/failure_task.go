@@ -196,7 +196,7 @@ func (m *Machine) hasRoom(name string, r *record) bool {
 	if q := m.queueNames[name]; q != nil {
 		return (q == m.queueOf(r) && r.state == Blocked) || (q.mode != QueueDraining && q.admits(int(r.payloadLen), nil))
 	}
-	return m.admitsQueue(name, nil) && m.canAddQueues(1, func(string) bool { return false })
+	return m.quotas.admitsQueue(name, nil) && m.canAddQueues(1, func(string) bool { return false })
 }
 
 // roomWaiters lists the blocked failure tasks by the queue that they wait for, sorted by its name.

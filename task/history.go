@@ -119,7 +119,7 @@ func (m *Machine) archive(rec *record, to State, worker string, result []byte) {
 
 	m.enforceRetention(queue)
 	for _, quota := range queue.quotas {
-		m.trimHistory(quota, queue)
+		quota.trimHistory(m, queue)
 	}
 }
 

@@ -366,8 +366,8 @@ func (l *Loader) Machine() (*Machine, error) {
 	}
 
 	// Build the quotas from their documents, and then measure how much of them the records use.
-	m.resumeQuotas()
-	m.settleMeter()
+	m.quotas.resume(m)
+	m.meter.settle(m)
 	return m, nil
 }
 

@@ -109,7 +109,7 @@ func (l *Loader) window(storedKey, value []byte) error {
 	m.unique[key] = entry
 	m.setHolderNote(key, note)
 	if queue != "" {
-		m.meterWindow(key, queue)
+		m.meter.chargeWindow(m, key, queue)
 	}
 	m.alarms.push(alarm{at: entry.until, kind: alarmUnique, key: key})
 	return nil

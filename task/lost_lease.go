@@ -60,7 +60,7 @@ func (m *Machine) loseLease(slot slot, rec *record) {
 		Message: text,
 		Worker:  worker,
 	})
-	m.detailOf(rec).trim(&cold)
+	m.quotas.detailOf(m, rec).trim(&cold)
 	m.setCold(rec, cold)
 	m.quarantine(slot, rec, worker)
 }

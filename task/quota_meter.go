@@ -18,7 +18,7 @@ import (
 //   - A window is the time for which a unique key stays taken, even after its task has finished.
 //
 // While an entry is applied, noteTask and noteItem collect the records that change. When the entry
-// ends, settleMeter measures them again and books the differences.
+// ends, meter.settle measures them again and books the differences.
 
 // meter attributes memory and payloads to queues, and through them to quotas. Like the Footprint,
 // its figures never affect the result of Apply.
@@ -144,16 +144,19 @@ func (t *meter) footprint() int {
 	return charges*chargeFootprint + mapEntries*meteredFootprint
 }
 
-// resetMeter stops metering for quotas. It keeps the queue to which each unique window is charged,
+// measuresAll reports whether every record is being charged.
+func (t *meter) measuresAll() bool { return t.mode == meterAll }
+
+// reset stops metering for quotas. It keeps the queue to which each unique window is charged,
 // because a window's key is a hash from which the queue cannot be found again.
-func (m *Machine) resetMeter() {
-	old := m.meter
-	m.meter = newMeter()
+func (t *meter) reset(m *Machine) {
+	old := *t
+	*t = newMeter()
 	for key := range old.windows {
-		m.meterWindow(key, old.queueOfWindow(key))
+		t.chargeWindow(m, key, old.queueOfWindow(key))
 	}
 	for queue := range m.allQueues() {
-		m.meter.noteSettings(queue)
+		t.noteSettings(queue)
 	}
 }
 
@@ -186,56 +189,54 @@ func (t *meter) noteItem(kind Kind, id uint64) {
 	}
 }
 
-// settleMeter measures the records that have changed, or all records if the meter has to cover more
+// settle measures the records that have changed, or all records if the meter has to cover more
 // than before.
-func (m *Machine) settleMeter() {
-	meter := &m.meter
-	if meter.wanted > meter.mode && m.level >= LevelQuotas {
-		meter.mode = meter.wanted
-		m.meterEverything()
+func (t *meter) settle(m *Machine) {
+	if t.wanted > t.mode && m.level >= LevelQuotas {
+		t.mode = t.wanted
+		t.measureAll(m)
 	}
 
-	for _, slot := range meter.changedTasks {
-		m.meterTask(slot)
+	for _, slot := range t.changedTasks {
+		t.chargeTask(m, slot)
 	}
-	for _, key := range meter.changedItems {
-		m.meterItem(key)
+	for _, key := range t.changedItems {
+		t.chargeItem(m, key)
 	}
-	meter.changedTasks = meter.changedTasks[:0]
-	meter.changedItems = meter.changedItems[:0]
+	t.changedTasks = t.changedTasks[:0]
+	t.changedItems = t.changedItems[:0]
 }
 
-// meterEverything measures all records that the current mode covers.
-func (m *Machine) meterEverything() {
-	forQuotas := m.meter.mode == meterAll
+// measureAll measures all records that the current mode covers.
+func (t *meter) measureAll(m *Machine) {
+	forQuotas := t.mode == meterAll
 	m.index.after(0, func(slot slot) bool {
-		m.meterTask(slot)
+		t.chargeTask(m, slot)
 		if rec := m.tasks.at(slot); forQuotas && rec.hasFlag(flagHoldsUnique) {
 			queue := m.queueOf(rec)
 			key := makeUniqueKey(queue.number, m.coldOf(rec).uniqueKey)
-			m.meterWindow(key, queue.name)
+			t.chargeWindow(m, key, queue.name)
 		}
 		return true
 	})
 
 	if forQuotas {
 		for key := range m.meteredItems() {
-			m.meterItem(key)
+			t.chargeItem(m, key)
 		}
 	}
 }
 
 // acquireAccount returns the number of a name's account, and adds a reference to it.
-func (m *Machine) acquireAccount(name string) uint32 {
-	meter := &m.meter
-	number := meter.byName[name]
+func (t *meter) acquireAccount(m *Machine, name string) uint32 {
+	number := t.byName[name]
 	if number == 0 {
-		number = meter.newAccountNumber()
-		opened := &account{name: strings.Clone(name), quotas: m.quotasOf(name)}
-		meter.accounts[number] = opened
-		meter.byName[opened.name] = number
+		number = t.newAccountNumber()
+		opened := &account{name: strings.Clone(name), quotas: m.quotas.ofQueue(m, name)}
+		t.accounts[number] = opened
+		t.byName[opened.name] = number
 	}
-	meter.accounts[number].refs++
+	t.accounts[number].refs++
 	return number
 }
 
@@ -267,7 +268,7 @@ func (a *account) add(use QuotaUse) {
 	addUse(a.quotas, use)
 }
 
-// addQuota attaches a new quota to the accounts that it covers, and adds what is already metered to
+// quotaTable.add attaches a new quota to the accounts that it covers, and adds what is already metered to
 // its use.
 func (t *meter) addQuota(quota *Quota) {
 	t.wanted = meterAll
@@ -284,7 +285,7 @@ func (t *meter) addQuota(quota *Quota) {
 	}
 }
 
-// removeQuota detaches a quota from all accounts.
+// quotaTable.remove detaches a quota from all accounts.
 func (t *meter) removeQuota(quota *Quota) {
 	for _, account := range t.accounts {
 		if account != nil {
@@ -367,27 +368,26 @@ func (t *meter) setCharge(slot slot, booked charge) {
 	t.charges[page][slot%chargePage] = booked
 }
 
-// meterTask replaces the charge of a slot with that of the task that is in it now, if any.
-func (m *Machine) meterTask(slot slot) {
-	meter := &m.meter
+// chargeTask replaces the charge of a slot with that of the task that is in it now, if any.
+func (t *meter) chargeTask(m *Machine, slot slot) {
 	rec := m.tasks.at(slot)
-	previous := meter.chargeOf(slot)
+	previous := t.chargeOf(slot)
 
 	var current charge
-	covered := meter.mode == meterAll || rec.hasFlag(flagJournal)
+	covered := t.mode == meterAll || rec.hasFlag(flagJournal)
 	if covered && m.index.get(rec.id) == slot { // a free slot is not in the index
 		var queue string
 		queue, current = m.measureTask(rec)
-		current.account = m.acquireAccount(queue)
+		current.account = t.acquireAccount(m, queue)
 	}
 
 	if current != previous {
-		meter.book(current, +1)
-		meter.book(previous, -1)
-		meter.setCharge(slot, current)
+		t.book(current, +1)
+		t.book(previous, -1)
+		t.setCharge(slot, current)
 	}
 	if previous.account != 0 {
-		meter.releaseAccount(previous.account)
+		t.releaseAccount(previous.account)
 	}
 }
 
@@ -419,28 +419,23 @@ func (t *meter) book(charge charge, sign int) {
 	account.journals += uint64(sign * journalBytes)
 }
 
-// meterWindow charges a unique key to a queue if the key has a window, which can outlive its task.
-func (m *Machine) meterWindow(key uniqueKey, queue string) {
-	meter := &m.meter
-	alreadyCharged := meter.windows[key] != 0
+// chargeWindow charges a unique key to a queue if the key has a window, which can outlive its task.
+func (t *meter) chargeWindow(m *Machine, key uniqueKey, queue string) {
+	alreadyCharged := t.windows[key] != 0
 	if alreadyCharged || m.unique[key].until == 0 {
 		return
 	}
-	number := m.acquireAccount(queue)
-	meter.windows[key] = number
-	meter.accounts[number].add(windowUse)
+	number := t.acquireAccount(m, queue)
+	t.windows[key] = number
+	t.accounts[number].add(windowUse)
 }
 
-// dropKey removes the entry of a unique key, and the charge for its window.
-func (m *Machine) dropKey(key uniqueKey) {
-	delete(m.unique, key)
-	delete(m.holderNotes, key)
-
-	meter := &m.meter
-	if number := meter.windows[key]; number != 0 {
-		meter.accounts[number].add(windowUse.Negated())
-		meter.releaseAccount(number)
-		delete(meter.windows, key)
+// dropWindow removes the charge for the window of a unique key, if there is one.
+func (t *meter) dropWindow(key uniqueKey) {
+	if number := t.windows[key]; number != 0 {
+		t.accounts[number].add(windowUse.Negated())
+		t.releaseAccount(number)
+		delete(t.windows, key)
 	}
 }
 
@@ -473,8 +468,8 @@ func (m *Machine) meteredItems() iter.Seq[itemKey] {
 	return slices.Values(keys)
 }
 
-// measureItem returns the use of a record, or false if it is gone or can be evicted.
-func (m *Machine) measureItem(key itemKey) (use QuotaUse, live bool) {
+// measure returns the use of a record, or false if it is gone or can be evicted.
+func (key itemKey) measure(m *Machine) (use QuotaUse, live bool) {
 	size := 0
 	part := partGroups
 	switch id := ID(key.id); key.kind {
@@ -510,8 +505,8 @@ func (m *Machine) measureItem(key itemKey) (use QuotaUse, live bool) {
 	return use, size != 0
 }
 
-// itemQueues returns the queues and patterns that an existing record involves.
-func (m *Machine) itemQueues(key itemKey) (names []string) {
+// queueNames returns the queues and patterns that an existing record involves.
+func (key itemKey) queueNames(m *Machine) (names []string) {
 	switch id := ID(key.id); key.kind {
 	case KindQueue:
 		return []string{m.queues[id].name}
@@ -530,30 +525,29 @@ func (m *Machine) itemQueues(key itemKey) (names []string) {
 	return names
 }
 
-// meterItem measures a record again, and adds the difference to its quotas. The record's queues are
+// chargeItem measures a record again, and adds the difference to its quotas. The record's queues are
 // determined only when its item is created.
-func (m *Machine) meterItem(key itemKey) {
-	meter := &m.meter
-	use, live := m.measureItem(key)
+func (t *meter) chargeItem(m *Machine, key itemKey) {
+	use, live := key.measure(m)
 	if !live {
-		meter.dropItem(key)
+		t.dropItem(key)
 		return
 	}
 
-	metered := meter.items[key]
+	metered := t.items[key]
 	if metered == nil {
 		metered = &item{}
-		for _, name := range m.itemQueues(key) {
-			number := m.acquireAccount(name)
+		for _, name := range key.queueNames(m) {
+			number := t.acquireAccount(m, name)
 			metered.accounts = append(metered.accounts, number)
 		}
-		meter.items[key] = metered
+		t.items[key] = metered
 	}
 
 	if use != metered.use {
 		change := metered.use.Negated()
 		change.Add(use)
-		addUse(meter.quotasOfItem(metered), change)
+		addUse(t.quotasOfItem(metered), change)
 		metered.use = use
 	}
 }
@@ -579,10 +573,10 @@ func (t *meter) quotasOfItem(item *item) (all []*Quota) {
 	return all
 }
 
-// quotasOfAll returns the quotas that cover at least one of the names.
-func (m *Machine) quotasOfAll(names []string) (all []*Quota) {
+// ofQueues returns the quotas that cover at least one of the names.
+func (t *quotaTable) ofQueues(m *Machine, names []string) (all []*Quota) {
 	for _, name := range names {
-		all = unionOfQuotas(all, m.quotasOf(name))
+		all = unionOfQuotas(all, t.ofQueue(m, name))
 	}
 	return all
 }

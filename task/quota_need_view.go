@@ -331,7 +331,7 @@ func (w *needWalk) yieldJournalEntry(id ID, adds QuotaUse) {
 		return
 	}
 	queue, _ := w.m.measureTask(w.m.tasks.at(slot))
-	if quotas := w.m.quotasOf(queue); len(quotas) > 0 {
+	if quotas := w.m.quotas.ofQueue(w.m, queue); len(quotas) > 0 {
 		w.yield(QuotaNeed{Kind: NeedSignal, Quotas: quotas, Adds: adds})
 	}
 }
@@ -354,7 +354,7 @@ func (w *needWalk) yieldChange(cmd *Correct) {
 	}
 	rec := w.m.tasks.at(slot)
 	queue, charge := w.m.measureTask(rec)
-	current := w.m.quotasOf(queue)
+	current := w.m.quotas.ofQueue(w.m, queue)
 
 	// need is what the change adds to each quota of the task's new queue.
 	need := QuotaNeed{Quotas: current}
@@ -413,7 +413,7 @@ func (v View) MarkOutside(d *QuotaNeed) {
 	if d.Parent == 0 {
 		return
 	}
-	own := v.m.quotasOf(v.LiveQueue(d.Parent))
+	own := v.m.quotas.ofQueue(v.m, v.LiveQueue(d.Parent))
 	if !slices.ContainsFunc(d.Quotas, func(q *Quota) bool { return !slices.Contains(own, q) }) {
 		return
 	}

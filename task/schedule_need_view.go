@@ -54,7 +54,7 @@ func (w *needWalk) needOfTicks(name string, n uint64) QuotaNeed {
 // for the whole schedule.
 func (w *needWalk) yieldSchedule(cmd *PutSchedule) {
 	updated := Schedule{Template: cmd.Template, Group: cmd.Group}
-	quotas := w.m.quotasOfAll(updated.Queues())
+	quotas := w.m.quotas.ofQueues(w.m, updated.Queues())
 	if len(quotas) == 0 {
 		return
 	}

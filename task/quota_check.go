@@ -36,9 +36,9 @@ func (c *checker) quotas() {
 
 	// Items are the records other than tasks that count toward quotas.
 	for key := range m.meteredItems() {
-		if use, live := m.measureItem(key); live {
-			queues := m.itemQueues(key)
-			counted.add(m.quotasOfAll(queues), use)
+		if use, live := key.measure(m); live {
+			queues := key.queueNames(m)
+			counted.add(m.quotas.ofQueues(m, queues), use)
 		}
 	}
 
@@ -73,6 +73,6 @@ func (c *checker) meteredTasks(counted quotaRecount) {
 			seen[key] = true
 			use.MemoryBytes += uint64(charge.shapeBytes)
 		}
-		counted.add(c.m.quotasOf(queue), use)
+		counted.add(c.m.quotas.ofQueue(c.m, queue), use)
 	})
 }
